@@ -62,11 +62,14 @@ impl Answers {
             }
             Answer::Found(None) | Answer::Listed(_) => return Ok(()),
         };
+        if !done.action.level().is_majority() {
+            return Ok(());
+        }
         let (coordinator, ring) = (NodeId(done.node), rings.last());
         let key = Key::trusted(done.action.key());
         let lasts = lasts && !is_forgotten(&key, version);
         let epoch = inspect(hosts, coordinator, |node| node.inspect_key(&key, |s| s.epoch()));
-        if !done.action.level().is_majority() || epoch != Some(ring.epoch()) {
+        if epoch != Some(ring.epoch()) {
             return Ok(());
         }
         let owners = ring.owners(ring.slot_of(key.as_str()));

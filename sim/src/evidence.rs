@@ -16,6 +16,7 @@ use kv::{
     },
     node::config::NodeConfig,
 };
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::{
     check::p10::AllCrashed,
@@ -128,7 +129,7 @@ fn is_beyond_horizon(
 }
 
 fn written(hosts: &Hosts<Store>) -> BTreeMap<(Key, Version), Option<Value>> {
-    let mut written = BTreeMap::new();
+    let mut written = FxHashMap::default();
     for node in hosts.nodes() {
         for entry in hosts.entries(node, 0).iter().flat_map(|entries| entries.iter()) {
             if let Entry::Record(key, record) = entry {
@@ -139,7 +140,7 @@ fn written(hosts: &Hosts<Store>) -> BTreeMap<(Key, Version), Option<Value>> {
             }
         }
     }
-    written
+    written.into_iter().collect()
 }
 
 /// The same operation. But a read that was told of a value that it is over counts as having found it.
@@ -180,5 +181,6 @@ pub fn difference(
 
 /// The keys of a history.
 pub fn keys(history: &[Done]) -> BTreeSet<String> {
-    history.iter().map(|done| done.action.key().to_string()).collect()
+    let keys: FxHashSet<&str> = history.iter().map(|done| done.action.key()).collect();
+    keys.into_iter().map(str::to_string).collect()
 }

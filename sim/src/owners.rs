@@ -54,13 +54,13 @@ fn check_all(ring: &Ring, owners: impl Fn(Slot) -> Owners) -> Result<(), Violati
 
 /// The first R members whose next token is nearest, clockwise from a slot on.
 fn successors(ring: &Ring, slot: Slot, is: fn(MemberState) -> bool) -> Vec<NodeId> {
-    let size = u32::from(ring.size());
     let distance = |member: &Member| {
         let tokens = member.tokens.iter();
-        tokens.map(|token| (u32::from(token.0) + size - u32::from(slot.0)) % size).min()
+        // Tokens before the slot come last, whatever the size of the ring.
+        tokens.map(|token| token.0.wrapping_sub(slot.0)).min()
     };
     let members = ring.members().iter().filter(|(_, member)| is(member.state));
-    let mut nearest: Vec<(Option<u32>, NodeId)> =
+    let mut nearest: Vec<(Option<u16>, NodeId)> =
         members.map(|(id, member)| (distance(member), *id)).collect();
     nearest.sort_unstable();
     nearest.truncate(ring.replication());

@@ -42,7 +42,7 @@ where
     }
 
     fn send(&self, outbox: &mut Outbox) {
-        outbox.messages.drain(..).for_each(|(to, message)| self.0.send(to.0, message));
+        self.0.send_all(outbox.messages.drain(..).map(|(to, message)| (to.0, message)));
         outbox.replies.drain(..).for_each(|(request, reply)| self.0.answer(request.0, reply));
     }
 }

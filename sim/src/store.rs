@@ -24,7 +24,7 @@ use kv::{
         time::Timestamp,
         types::{Epoch, Incarnation, Key, NodeId, RequestId, Slot, Value},
     },
-    node::{Alarm, Batch, Era, Node, Ports as _, recover::Recovered},
+    node::{Alarm, Batch, Era, Node, Outbox, Ports as _, recover::Recovered},
     resp::expiry::Until,
 };
 
@@ -61,8 +61,11 @@ pub struct Running {
     /// The node.
     pub node: Node<SimPorts>,
     batch: Batch,
+    outbox: Outbox,
     /// The key that its last step was about, if it was about one.
     pub touched: Option<Key>,
+    /// The version that it holds of that key.
+    pub holds: Option<Version>,
 }
 
 /// What a client was told that has its answer.
@@ -118,7 +121,7 @@ impl System for Store {
         let config = setup.config(id.0, recovered.next_incarnation().0);
         let node = Node::start(id, &config, ring, recovered, ports);
         let batch = node.batch();
-        Running { node, batch, touched: None }
+        Running { node, batch, outbox: Outbox::default(), touched: None, holds: None }
     }
 
     fn open_journal(
@@ -144,14 +147,14 @@ impl System for Store {
     }
 
     fn step(running: &mut Running, input: Input<Self>, io: &Io<Self>) {
-        let Running { node, batch, touched } = running;
+        let Running { node, batch, outbox, touched, holds } = running;
         let before = io.appended();
         *touched = key_of(&input);
         let moved = shards_of(&input, node.shards());
         match input {
             Input::Message(from, message) => {
                 node.message(batch, NodeId(from), message);
-                node.run_and_flush(batch);
+                node.run(batch, outbox);
             }
             Input::Ask(ticket, (asked, era)) => {
                 batch.set_era(era);
@@ -162,20 +165,24 @@ impl System for Store {
                         node.list(batch, RequestId(ticket), slot, from);
                     }
                 }
-                node.run_and_flush(batch);
+                node.run(batch, outbox);
             }
             Input::Timer(alarm) => {
                 node.timer(batch, alarm);
-                node.run_and_flush(batch);
+                node.run(batch, outbox);
             }
             Input::Durable(_) => node.durable(),
             Input::Change(change) => node.change(change),
         }
+        node.flush(outbox);
         match touched {
-            Some(key) => node.inspect_key(key, |shard| shard.check_invariants(Some(key))),
+            Some(key) => {
+                let (slot, shard) = node.locate(key);
+                *holds = node.shard(shard).checked_version(slot, key);
+            }
             // What is stored changes together with the journal.
             None if io.appended() == before => {
-                moved.for_each(|shard| node.inspect(shard, |s| s.check_requests()));
+                moved.for_each(|shard| node.shard(shard).check_requests());
             }
             None => check_all(node),
         }
@@ -472,7 +479,7 @@ pub fn had(hosts: &Hosts<Store>, id: NodeId, key: &Key, ring: &Ring, version: Ve
 /// Whether a node's journal had this version of a key, or a newer one, for certain.
 pub fn had_it(hosts: &Hosts<Store>, id: NodeId, key: &Key, version: Version) -> bool {
     has_entry(hosts, id, |entry| match entry {
-        Entry::Record(of, record) => of == key && record.version >= version,
+        Entry::Record(of, record) => record.version >= version && of == key,
         Entry::Collected(..)
         | Entry::Opened(_)
         | Entry::ClockFloor(_)

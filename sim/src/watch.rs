@@ -16,6 +16,7 @@ use kv::core::{
     ring::{MemberState, Ring},
     types::{Key, NodeId},
 };
+use rustc_hash::FxHashMap;
 
 use crate::{
     answers::Answers,
@@ -54,7 +55,7 @@ pub struct StoreWatch {
     /// The rings that some node has for certain.
     pub rings: Rings,
     /// The newest version of each key that each node's store held.
-    seen: BTreeMap<NodeId, BTreeMap<Key, Version>>,
+    seen: BTreeMap<NodeId, FxHashMap<Key, Version>>,
     /// Each crash of all nodes, and what they had when they started again.
     pub all_crashed: Vec<AllCrashed>,
     /// The tombstones that were collected for certain.
@@ -107,7 +108,7 @@ impl Watch<Store> for StoreWatch {
         let versions = kept.iter().map(|(key, record)| (key.clone(), record.version));
         let versions: BTreeMap<Key, Version> = versions.collect();
         self.all_crashed.iter_mut().for_each(|crash| crash.started(id, &versions));
-        self.seen.insert(id, versions);
+        self.seen.insert(id, versions.into_iter().collect());
         self.collecting.remove(&id);
         if scene.hosts.says_something(node) {
             self.check_start_is_safe(scene.hosts, id)?;
@@ -139,8 +140,9 @@ impl Watch<Store> for StoreWatch {
         if self.opened.contains_key(&id) && hosts.says_something(node) {
             self.check_start_is_safe(hosts, id)?;
         }
-        if entries.is_empty() && running.touched.is_none() {
-            return Ok(());
+        let touched = running.touched.as_ref().map(|key| (key, running.holds));
+        if entries.is_empty() {
+            return touched.map_or(Ok(()), |held| self.check_held(scene, id, held));
         }
         let (mut dropped, mut changed): (Vec<&Key>, Vec<&Key>) = (Vec::new(), Vec::new());
         let mut collected: Vec<&Key> = Vec::new();
@@ -148,6 +150,7 @@ impl Watch<Store> for StoreWatch {
             match entry {
                 Entry::Dropped(_, keys) => dropped.extend(keys),
                 Entry::Collected(_, _, keys) => collected.extend(keys),
+                Entry::Record(key, _) if running.touched.as_ref() == Some(key) => {}
                 Entry::Record(key, _) => changed.push(key),
                 Entry::Opened(_)
                 | Entry::Ring(_)
@@ -165,14 +168,9 @@ impl Watch<Store> for StoreWatch {
             dropped.into_iter().filter_map(|key| seen.remove_entry(key)).collect();
         let collected: Vec<(Key, Version)> =
             collected.into_iter().filter_map(|key| seen.remove_entry(key)).collect();
-        for key in changed.into_iter().chain(&running.touched) {
-            let holds = running.node.inspect_key(key, |shard| shard.version(key.as_str()));
-            let before = seen.get(key).copied();
-            check_version(scene, id, key, before, holds)?;
-            self.collected.check((hosts, self.rings.last()), id, key, holds)?;
-            if let Some(version) = holds.filter(|_| holds != before) {
-                seen.insert(key.clone(), version);
-            }
+        let held = |key| (key, running.node.inspect_key(key, |shard| shard.version(key)));
+        for held in changed.into_iter().map(held).chain(touched) {
+            self.check_held(scene, id, held)?;
         }
         for (key, version) in forgotten {
             self.check_given_up(hosts, id, "dropped", &key, version)?;
@@ -302,6 +300,24 @@ fn check_was_over(
 }
 
 impl StoreWatch {
+    /// P2, P11 and P14 of what a node holds of a key now.
+    fn check_held(
+        &mut self,
+        scene: &Scene<'_, Store>,
+        id: NodeId,
+        (key, holds): (&Key, Option<Version>),
+    ) -> Result<(), Violation> {
+        let seen = self.seen.entry(id).or_default();
+        let before = seen.get_mut(key);
+        check_version(scene, id, key, before.as_deref().copied(), holds)?;
+        match (before, holds) {
+            (Some(before), Some(version)) => *before = version,
+            (None, Some(version)) => drop(seen.insert(key.clone(), version)),
+            (_, None) => {}
+        }
+        self.collected.check((scene.hosts, self.rings.last()), id, key, holds)
+    }
+
     /// A node that spoke and forgot that it had started would use the same numbers again for other things.
     fn check_start_is_safe(&mut self, hosts: &Hosts<Store>, id: NodeId) -> Result<(), Violation> {
         let needed = self.opened.remove(&id).unwrap_or_default();

@@ -19,7 +19,7 @@ use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
-use self::swim::{Effects, Life, addressee, suspicion, swim_config, updates};
+use self::swim::{Effects, Life, addressee_and_updates, suspicion, swim_config};
 use crate::core::{
     env::{Clock, DetectorTimer, Network, Note, Timers, Trace},
     message::{Body, Message},
@@ -158,11 +158,16 @@ impl Detector {
 
     /// How each other member seems.
     pub fn health(&self) -> BTreeMap<NodeId, Health> {
-        let seems = |node| match self.known(node) {
-            None if self.may_still_come(node) => Health::Unknown,
-            _ => self.health_of(node),
-        };
-        self.others().map(|node| (node, seems(node))).collect()
+        self.others().map(|node| (node, self.seems(node))).collect()
+    }
+
+    fn seems(&self, node: NodeId) -> Health {
+        match self.health_of(node) {
+            Health::Down if self.known(node).is_none() && self.may_still_come(node) => {
+                Health::Unknown
+            }
+            health => health,
+        }
     }
 
     /// Whether a member of which nobody was heard is so new that this says nothing of it.
@@ -242,18 +247,18 @@ impl Detector {
         if !self.ring.members().contains_key(&from) {
             return;
         }
-        if updates(bytes).is_none() {
+        let Some((to, _)) = addressee_and_updates(bytes) else {
             return env.note(Note::GossipRefused);
-        }
-        self.catch_up(bytes, env);
+        };
+        self.catch_up(to, env);
         self.drive(env, |swim, runtime| swim.handle_data(bytes, runtime));
     }
 
     /// If a message is for a later life of this node, this life takes a number above that one: peers ignore what
     /// earlier lives say. That happens when a machine was restored from a snapshot, or when the peer heard something
     /// wrong.
-    fn catch_up(&mut self, bytes: &[u8], env: &mut impl DetectorEnv) {
-        let (Some(to), ours) = (addressee(bytes), *self.swim.identity()) else { return };
+    fn catch_up(&mut self, to: Life, env: &mut impl DetectorEnv) {
+        let ours = *self.swim.identity();
         if to.node == ours.node && to.win_addr_conflict(&ours) {
             env.note(Note::TakenForDead);
             let later = to.renew().expect("there is always a later one");
@@ -272,12 +277,36 @@ impl Detector {
             let timer = entry.remove();
             self.drive(env, |swim, runtime| swim.handle_timer(timer, runtime));
         }
+        if self.is_all_well() {
+            self.turn = self.turn.wrapping_add(1);
+            return env.set_timer(DetectorTimer, self.tick());
+        }
         self.expect(now);
         self.greet(env);
         self.end_suspicions(now, env);
         self.tell_silent(env);
         self.judge(now, env);
         env.set_timer(DetectorTimer, self.tick());
+    }
+
+    /// Whether all members seem alive, as they did at the last look. That is the usual case, and there is nothing to do.
+    fn is_all_well(&self) -> bool {
+        let (mut alive, members) = (0, self.ring.members());
+        for member in self.swim.iter_membership_state() {
+            let node = member.id().node;
+            match member.state() {
+                State::Alive => {
+                    alive += usize::from(node != self.config.node && members.contains_key(&node))
+                }
+                State::Suspect => return false,
+                State::Down => {}
+            }
+        }
+        alive + usize::from(members.contains_key(&self.config.node)) == members.len()
+            && [&self.expected, &self.suspect_since, &self.down_since]
+                .iter()
+                .all(|of| of.is_empty())
+            && [&self.cut, &self.silent, &self.gone].iter().all(|of| of.is_empty())
     }
 
     /// Notes since when members are expected that were never heard of.
@@ -346,10 +375,9 @@ impl Detector {
 
     /// Tells the shards who does not answer, when that changes. Nobody waits for probes of one that cannot be reached.
     fn tell_silent(&mut self, env: &mut impl DetectorEnv) {
-        let all = self.health().into_iter();
-        let silent = all.filter(|(_, health)| matches!(health, Health::Suspect | Health::Down));
-        let silent = silent.map(|(node, _)| node).chain(self.cut.iter().copied());
-        let silent: BTreeSet<NodeId> = silent.collect();
+        let is_silent = |node: &NodeId| matches!(self.seems(*node), Health::Suspect | Health::Down);
+        let mut silent = self.cut.clone();
+        silent.extend(self.others().filter(is_silent));
         if silent != self.silent {
             self.silent.clone_from(&silent);
             env.silent(silent);

@@ -109,7 +109,12 @@ impl Store {
 
     /// The version of a key.
     pub fn version(&self, key: &(impl AsRef<[u8]> + ?Sized)) -> Option<Version> {
-        self.find(slot_of(key, self.size), key.as_ref()).map(|cell| cell.version)
+        self.version_in(slot_of(key, self.size), key.as_ref())
+    }
+
+    /// The version of a key whose slot is known.
+    pub fn version_in(&self, slot: Slot, key: &[u8]) -> Option<Version> {
+        self.find(slot, key).map(|cell| cell.version)
     }
 
     fn find(&self, slot: Slot, key: &[u8]) -> Option<Cell<'_>> {
@@ -223,6 +228,7 @@ impl Store {
 
     /// The digest of a slot: equal on two replicas when (but for a collision of 64-bit hashes) they
     /// hold the same versions of the same keys. Zero for a slot without records.
+    #[inline]
     pub fn digest(&self, slot: Slot) -> u64 {
         self.slot(slot).map_or(0, |state| state.digest)
     }
@@ -232,6 +238,14 @@ impl Store {
         let mut all: Vec<_> = self.slots.iter().map(|state| (state.slot, state.digest)).collect();
         all.sort_unstable();
         all
+    }
+
+    /// Some of the slots that have records, ascending.
+    pub fn slots_that(&self, is_meant: impl Fn(&Slot) -> bool) -> Vec<Slot> {
+        let mut slots: Vec<Slot> =
+            self.slots.iter().map(|state| state.slot).filter(is_meant).collect();
+        slots.sort_unstable();
+        slots
     }
 
     /// The digest of each group of slots: that of its slots' digests.
@@ -414,9 +428,11 @@ impl Store {
             let cell = self.cells.get(place);
             let key = cell.key;
             assert_eq!(slot_of(key, self.size), slot, "{key:?} is in a foreign slot");
-            let found = self.find(slot, key).map(|found| found.version);
-            assert_eq!(found, Some(cell.version), "{key:?} is not found by its key");
-            digest ^= mixed(xxh3_64(cell.key), cell.version);
+            let key_hash = xxh3_64(key);
+            let has_key = |at| (at == place || self.cells.get(at).key == key).then_some(at);
+            let found = state.leaves.of(key).find(self.mark_of(key_hash), has_key);
+            assert_eq!(found.map(|(_, at)| at), Some(place), "{key:?} is not found by its key");
+            digest ^= mixed(key_hash, cell.version);
             dead += u32::from(!cell.is_live());
         }
         assert_eq!(digest, state.digest, "the digest of {slot}");
@@ -435,6 +451,7 @@ impl Store {
         assert_eq!(mortal, self.mortal, "values with a deadline");
     }
 
+    #[inline]
     fn slot(&self, slot: Slot) -> Option<&SlotState> {
         self.slots.find(slot_hash(slot), |state| state.slot == slot)
     }

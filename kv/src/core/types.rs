@@ -278,6 +278,7 @@ macro_rules! bytes {
             }
 
             /// What it consists of.
+            #[inline]
             pub fn as_bytes(&self) -> &[u8] {
                 &self.0
             }
@@ -289,6 +290,7 @@ macro_rules! bytes {
         }
 
         impl AsRef<[u8]> for $kind {
+            #[inline]
             fn as_ref(&self) -> &[u8] {
                 &self.0
             }

@@ -52,11 +52,13 @@ impl Pauses {
         }
     }
 
+    #[inline]
     pub(super) fn era(&self) -> Era {
         Era(self.era.load(Ordering::Acquire))
     }
 
     /// Whether requests of an era may still be coordinated, at a shard's epoch.
+    #[inline]
     pub(super) fn lets_through(&self, era: Era, epoch: Epoch) -> bool {
         era == self.era()
             && era.0 == self.confirmed.load(Ordering::Acquire)

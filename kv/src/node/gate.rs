@@ -45,8 +45,13 @@ impl<P: Ports> Node<P> {
 
     /// Tells the node's own machines what is for them in an outbox.
     fn tell(&self, outbox: &mut Outbox) {
-        let Some(told) = outbox.told.take() else { return };
-        let Told { rings, synced, silent, gone, confirmed } = *told;
+        if let Some(told) = outbox.told.take() {
+            self.tell_machines(*told);
+        }
+    }
+
+    #[cold]
+    fn tell_machines(&self, Told { rings, synced, silent, gone, confirmed }: Told) {
         for ring in rings {
             self.publish(&ring);
         }
@@ -97,7 +102,9 @@ impl<P: Ports> Node<P> {
         // With nothing to wait for, effects go straight into the caller's outbox.
         let durable = self.ports.durable();
         let is_open = wrote.highest <= durable;
-        let outbox = if is_open { &mut *leaving.at_once } else { &mut leaving.held };
+        let Leaving { at_once, held } = leaving;
+        let outbox =
+            if is_open { &mut **at_once } else { &mut held.get_or_insert_default().outbox };
         let ports = &self.ports;
         let before = wrote.highest;
         let marks = outbox.marks();
@@ -107,24 +114,26 @@ impl<P: Ports> Node<P> {
         if is_open && wrote.highest == before {
             return;
         }
+        let held = held.get_or_insert_default();
         if wrote.no_record <= durable {
-            outbox.take_requests(marks, &mut leaving.requests);
+            let outbox = if is_open { &mut **at_once } else { &mut held.outbox };
+            outbox.take_requests(marks, &mut held.requests);
         }
         if is_open {
-            leaving.at_once.move_behind(marks, &mut leaving.held);
+            at_once.move_behind(marks, &mut held.outbox);
         }
-        leaving.upto = leaving.upto.max(wrote.highest);
+        held.upto = held.upto.max(wrote.highest);
     }
 
     /// Lets what was held back through to the caller's outbox if the journal is far enough; else keeps it.
+    #[inline]
     pub(super) fn pass(&self, leaving: Leaving<'_>) {
-        let Leaving { at_once, held, mut requests, upto } = leaving;
-        at_once.messages.append(&mut requests);
-        if held.is_empty() {
-            return;
-        }
-        if let Some(held) = self.gate.hold(upto, held, &self.ports) {
-            at_once.append(held);
+        let Some(Held { outbox, mut requests, upto }) = leaving.held else { return };
+        leaving.at_once.messages.append(&mut requests);
+        if !outbox.is_empty()
+            && let Some(outbox) = self.gate.hold(upto, outbox, &self.ports)
+        {
+            leaving.at_once.append(outbox);
         }
     }
 
@@ -157,7 +166,14 @@ impl<P: Ports> Node<P> {
 /// is then answered once, and not once for each shard.
 pub(super) struct Leaving<'a> {
     at_once: &'a mut Outbox,
-    held: Outbox,
+    /// None in most batches: they write nothing.
+    held: Option<Held>,
+}
+
+/// What machines did while some of their entries were not durable.
+#[derive(Default)]
+struct Held {
+    outbox: Outbox,
     /// What peers are asked about keys: it need not wait for records. So a write is on its way to the disks of its owners
     /// while it is on its way to ours.
     requests: Vec<(NodeId, Message)>,
@@ -167,7 +183,6 @@ pub(super) struct Leaving<'a> {
 impl<'a> Leaving<'a> {
     /// Nothing yet. What need not wait is added to this outbox.
     pub(super) fn new(at_once: &'a mut Outbox) -> Self {
-        let (held, requests) = (Outbox::default(), Vec::new());
-        Self { at_once, held, requests, upto: Position::default() }
+        Self { at_once, held: None }
     }
 }

@@ -52,6 +52,7 @@ impl Gate {
     }
 
     /// Since when the journal has not moved though something waits for it, by the monotonic clock. None: nothing waits.
+    #[inline]
     pub(super) fn waits_since(&self) -> Option<Micros> {
         self.since.load(Relaxed).checked_sub(1).map(Micros)
     }

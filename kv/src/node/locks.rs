@@ -43,6 +43,11 @@ impl<T> Mutex<T> {
         Self(imp::Mutex::new(value))
     }
 
+    /// What it guards, for a caller that shares it with nobody.
+    pub fn get_mut(&mut self) -> &mut T {
+        self.0.get_mut().expect("a thread panicked while it held this lock")
+    }
+
     /// Waits for the lock.
     pub fn lock(&self) -> MutexGuard<'_, T> {
         self.0.lock().expect("a thread panicked while it held this lock")

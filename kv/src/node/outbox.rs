@@ -58,6 +58,7 @@ impl Outbox {
         self.told.get_or_insert_default()
     }
 
+    #[inline]
     pub(super) fn marks(&self) -> [usize; 4] {
         let told = self.told.as_ref().map(|told| [told.rings.len(), told.synced.len()]);
         let [rings, synced] = told.unwrap_or_default();

@@ -89,6 +89,7 @@ impl Pulse {
     }
 
     /// How long ago the last look was, by the clock that says more.
+    #[inline]
     fn gap(&self, times: Times) -> Micros {
         let since = times.1.0.saturating_sub(self.last.load(Ordering::Acquire));
         let leap = growth(self.lead.load(Ordering::Acquire), lead(times));

@@ -21,7 +21,7 @@ use crate::core::{
     detector::{Detector, DetectorInput},
     env::{Clients as _, Entry, Failure, Note, Reply, Request, Trace as _},
     message::{Body, Message},
-    ring::{Change, Ring, slot_of},
+    ring::{Change, Ring},
     shard::{Input, Shard},
     topology::TopologyInput,
     types::{NodeId, RequestId, Slot},
@@ -86,8 +86,7 @@ impl<P: Ports> Node<P> {
 
     /// Adds a client's request to a batch.
     pub fn request(&self, batch: &mut Batch, id: RequestId, request: Request) {
-        let slot = slot_of(request.key().as_bytes(), self.ring_size);
-        let shard = self.shard_of(slot);
+        let (slot, shard) = self.locate(request.key());
         batch.shards[shard].push(Input::Request(id, slot, request));
     }
 
@@ -112,8 +111,7 @@ impl<P: Ports> Node<P> {
         let Message { epoch, body } = message;
         match body {
             Body::KeyRequest(body) => {
-                let slot = slot_of(body.key().as_bytes(), self.ring_size);
-                let shard = self.shard_of(slot);
+                let (slot, shard) = self.locate(body.key());
                 batch.shards[shard].push(Input::KeyRequest(from, slot, Message { epoch, body }));
             }
             Body::Shard(body) => self.sort(batch, from, Message { epoch, body }),

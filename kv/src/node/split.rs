@@ -100,9 +100,16 @@ impl<P: Ports> Node<P> {
         request: impl Fn(Vec<T>) -> SlotsRequest,
     ) {
         let shards = self.shards.len();
+        let shard_of = |item: &T| self.shard_of(slot_of(item));
+        // A peer with as many shards speaks to one of ours.
+        if let Some(only) = list.first().map(shard_of)
+            && list.iter().all(|item| shard_of(item) == only)
+        {
+            return batch.shards[only].push(asked(sender, shard, request(list)));
+        }
         let mut lists: Vec<Vec<T>> = (0..shards).map(|_| Vec::new()).collect();
         for item in list {
-            lists[usize::from(slot_of(&item).0) % shards].push(item);
+            lists[shard_of(&item)].push(item);
         }
         for (inputs, list) in batch.shards.iter_mut().zip(lists) {
             if !list.is_empty() {

@@ -154,7 +154,8 @@ impl<P: Ports> Node<P> {
 
     /// The shard that has a slot.
     pub(super) fn shard_of(&self, slot: Slot) -> usize {
-        usize::from(slot.0) % self.shards.len()
+        let (slot, shards) = (usize::from(slot.0), self.shards.len());
+        if shards.is_power_of_two() { slot & (shards - 1) } else { slot % shards }
     }
 
     /// Looks at a shard, under its lock.
@@ -164,8 +165,18 @@ impl<P: Ports> Node<P> {
 
     /// Looks at the shard of a key.
     pub fn inspect_key<T>(&self, key: &Key, look: impl FnOnce(&Shard) -> T) -> T {
+        self.inspect(self.locate(key).1, look)
+    }
+
+    /// A shard of a node that no other thread has. That costs no lock.
+    pub fn shard(&mut self, shard: usize) -> &Shard {
+        &self.shards[shard].get_mut().machine
+    }
+
+    /// The slot of a key, and the number of its shard.
+    pub fn locate(&self, key: &Key) -> (Slot, usize) {
         let slot = crate::core::ring::slot_of(key.as_bytes(), self.ring_size);
-        self.inspect(self.shard_of(slot), look)
+        (slot, self.shard_of(slot))
     }
 
     /// The epochs of all shards, the oldest.

@@ -9,7 +9,7 @@ use std::{
 };
 
 use derive_where::derive_where;
-use xxhash_rust::xxh3::Xxh3;
+use rustc_hash::FxHasher;
 
 use crate::{fault::FaultKind, scenario::script::ScriptStep, system::System, world::network::Fate};
 
@@ -153,7 +153,8 @@ pub type Told<S> = Vec<(u64, Happened<S>)>;
 
 /// The log of a run.
 pub struct Log<S: System> {
-    hash: Hashing,
+    /// Events consist of small numbers, and this hash takes one multiplication for each.
+    hash: FxHasher,
     text: Option<String>,
     told: Told<S>,
     events: u64,
@@ -163,14 +164,22 @@ impl<S: System> Log<S> {
     /// An empty log that keeps its text, and what a story tells, or only hashes.
     pub fn new(keep_text: bool) -> Self {
         let text = keep_text.then(String::new);
-        Self { hash: Hashing::default(), text, told: Vec::new(), events: 0 }
+        Self { hash: FxHasher::default(), text, told: Vec::new(), events: 0 }
     }
 
     /// Something happened, so many microseconds into the run.
+    #[inline]
     pub fn record(&mut self, at: u64, event: &Event<'_, S>) {
         self.events += 1;
         at.hash(&mut self.hash);
         event.hash(&mut self.hash);
+        if self.text.is_some() {
+            self.write(at, event);
+        }
+    }
+
+    #[cold]
+    fn write(&mut self, at: u64, event: &Event<'_, S>) {
         if let Some(text) = &mut self.text {
             writeln!(text, "{:>10}.{:03} {event}", at / 1_000, at % 1_000)
                 .expect("a string takes all text");
@@ -198,81 +207,5 @@ impl<S: System> Log<S> {
     /// The log's text, and what a story tells, if they were kept.
     pub fn into_text(self) -> (Option<String>, Told<S>) {
         (self.text, self.told)
-    }
-}
-
-/// Gathers what is hashed: events consist of small numbers, and each call of the hash costs more than they do.
-struct Hashing {
-    hash: Xxh3,
-    gathered: [u8; 1_024],
-    length: usize,
-}
-
-impl Default for Hashing {
-    fn default() -> Self {
-        Self { hash: Xxh3::new(), gathered: [0; 1_024], length: 0 }
-    }
-}
-
-impl Hashing {
-    /// Makes room for so many bytes, which are no more than all of it.
-    #[inline]
-    fn make_room(&mut self, count: usize) {
-        if self.length + count > self.gathered.len() {
-            self.hash.update(&self.gathered[..self.length]);
-            self.length = 0;
-        }
-    }
-
-    /// A number: its length is known, so it is copied without a call.
-    #[inline]
-    fn number<const N: usize>(&mut self, bytes: [u8; N]) {
-        self.make_room(N);
-        self.gathered[self.length..][..N].copy_from_slice(&bytes);
-        self.length += N;
-    }
-}
-
-impl Hasher for Hashing {
-    fn write(&mut self, bytes: &[u8]) {
-        self.make_room(bytes.len());
-        match self.gathered.get_mut(self.length..self.length + bytes.len()) {
-            Some(room) => {
-                room.copy_from_slice(bytes);
-                self.length += bytes.len();
-            }
-            None => self.hash.update(bytes),
-        }
-    }
-
-    #[inline]
-    fn write_u8(&mut self, number: u8) {
-        self.number(number.to_ne_bytes());
-    }
-
-    #[inline]
-    fn write_u16(&mut self, number: u16) {
-        self.number(number.to_ne_bytes());
-    }
-
-    #[inline]
-    fn write_u32(&mut self, number: u32) {
-        self.number(number.to_ne_bytes());
-    }
-
-    #[inline]
-    fn write_u64(&mut self, number: u64) {
-        self.number(number.to_ne_bytes());
-    }
-
-    #[inline]
-    fn write_usize(&mut self, number: usize) {
-        self.number(number.to_ne_bytes());
-    }
-
-    fn finish(&self) -> u64 {
-        let mut hash = self.hash.clone();
-        hash.update(&self.gathered[..self.length]);
-        hash.digest()
     }
 }

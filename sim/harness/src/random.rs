@@ -43,6 +43,7 @@ impl Random {
     }
 
     /// A number below `count`; any number where that is zero, which stands for 2^32.
+    #[inline]
     fn below_u32(&mut self, count: u32) -> u32 {
         let word = self.0.next_u32();
         if count == 0 {
@@ -58,6 +59,7 @@ impl Random {
     }
 
     /// A number below `count`; any number where that is zero, which stands for 2^64.
+    #[inline]
     fn below_u64(&mut self, count: u64) -> u64 {
         let word = self.0.next_u64();
         if count == 0 {

@@ -281,6 +281,11 @@ impl<S: System> Io<S> {
         self.0.borrow_mut().effects.messages.push((to, message));
     }
 
+    /// Sends several messages, in this order.
+    pub fn send_all(&self, messages: impl Iterator<Item = (u32, S::Message)>) {
+        self.0.borrow_mut().effects.messages.extend(messages);
+    }
+
     /// Answers a client.
     pub fn answer(&self, ticket: u64, reply: S::Reply) {
         self.0.borrow_mut().effects.replies.push((ticket, reply));

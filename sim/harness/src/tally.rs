@@ -133,6 +133,24 @@ impl Tally {
     }
 }
 
+/// Counts of names that come in most steps. They are told apart by their addresses, which is cheaper than by their letters.
+#[derive(Default)]
+pub(crate) struct Frequent(Vec<(&'static str, u64)>);
+
+impl Frequent {
+    pub(crate) fn add(&mut self, name: &'static str) {
+        match self.0.iter_mut().find(|(of, _)| std::ptr::eq(*of, name)) {
+            Some((_, count)) => *count += 1,
+            None => self.0.push((name, 1)),
+        }
+    }
+
+    /// A name may have several addresses: the tally adds up their counts.
+    pub(crate) fn move_to(&mut self, topic: Topic, tally: &mut Tally) {
+        self.0.drain(..).for_each(|(name, count)| tally.add_many(topic, name, count));
+    }
+}
+
 #[cfg(test)]
 impl Tally {
     /// These events, each once.

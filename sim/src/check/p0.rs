@@ -2,9 +2,9 @@
 //! failed, wrote, or absent.
 
 use crate::texts::AsText as _;
-use std::collections::BTreeMap;
 
 use harness::{history::Outcome, tally::Tally, violation::Violation};
+use rustc_hash::FxHashMap;
 
 use super::property::Property;
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
 
 /// Looks at all reads that found a value.
 pub fn check(history: &[Done], tally: &mut Tally) -> Result<(), Violation> {
-    let mut writes: BTreeMap<(&str, &str), usize> = BTreeMap::new();
+    let mut writes: FxHashMap<(&str, &str), usize> = FxHashMap::default();
     for (place, done) in history.iter().enumerate() {
         if let Some(Some(value)) = done.action.written() {
             writes.insert((done.action.key(), value), place);

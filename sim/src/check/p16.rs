@@ -20,6 +20,7 @@ use kv::{
     },
     node::config::NodeConfig,
 };
+use rustc_hash::FxHashMap;
 
 use super::property::Property;
 use crate::{
@@ -38,6 +39,19 @@ fn allowed(level: Level, config: &NodeConfig) -> Micros {
     Micros(late + late / 1_000)
 }
 
+/// What a record tells of its write: the key, and the value or, for a tombstone, the coordinator.
+#[derive(PartialEq, Eq, Hash)]
+enum Name<'a> {
+    Put(&'a str, &'a str),
+    Delete(&'a str, u32),
+}
+
+impl<'a> Name<'a> {
+    fn of(key: &'a str, value: Option<&'a str>, coordinator: u32) -> Self {
+        value.map_or(Self::Delete(key, coordinator), |value| Self::Put(key, value))
+    }
+}
+
 /// Looks at each record that was ever written.
 pub fn check(
     history: &[Done],
@@ -47,27 +61,21 @@ pub fn check(
     if config.max_clock_drift.0 == 0 {
         return Ok(());
     }
-    let mut of_key: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
-    for (place, done) in history.iter().enumerate().filter(|(_, done)| done.action.is_write()) {
-        of_key.entry(done.action.key()).or_default().push(place);
+    // For each write: until when it may get its version. Of deletes that cannot be told apart, the last one counts.
+    let mut latest: FxHashMap<Name<'_>, (usize, u64)> = FxHashMap::default();
+    for (place, done) in history.iter().enumerate() {
+        let Some(value) = done.action.written() else { continue };
+        let late = allowed(done.action.level(), config).0 + config.max_clock_drift.0;
+        let upto = done.invoked_us + late;
+        let known =
+            latest.entry(Name::of(done.action.key(), value, done.node)).or_insert((place, upto));
+        if known.1 < upto {
+            *known = (place, upto);
+        }
     }
     for ((key, version), value) in written {
-        let mut latest: Option<(usize, u64)> = None;
-        for place in of_key.get(key.as_str()).into_iter().flatten() {
-            let done = &history[*place];
-            // A value names its write; of a tombstone the coordinator is known.
-            let is_it = match (done.action.written(), value) {
-                (Some(Some(put)), Some(value)) => put == value.as_str(),
-                (Some(None), None) => done.node == version.node.0,
-                _ => false,
-            };
-            let late = allowed(done.action.level(), config).0 + config.max_clock_drift.0;
-            let upto = done.invoked_us + late;
-            if is_it && latest.is_none_or(|(_, latest)| latest < upto) {
-                latest = Some((*place, upto));
-            }
-        }
-        let Some((place, upto)) = latest else { continue };
+        let name = Name::of(key.as_str(), value.as_ref().map(Value::as_str), version.node.0);
+        let Some(&(place, upto)) = latest.get(&name) else { continue };
         let bound = true_time(upto);
         if version.timestamp > bound {
             let late_us = version.timestamp.micros() - bound.micros();

@@ -7,6 +7,7 @@ use harness::{
     violation::Violation,
 };
 use kv::core::{quorum::Level, record::Version};
+use rustc_hash::FxHashMap;
 
 use crate::{
     check::property::Property,
@@ -21,11 +22,11 @@ pub type Begun = order::Begun<Version>;
 
 /// The operations of each key, as places in the history.
 pub fn by_key(history: &[Done]) -> BTreeMap<&str, Vec<usize>> {
-    let mut keys: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+    let mut keys: FxHashMap<&str, Vec<usize>> = FxHashMap::default();
     for (place, done) in history.iter().enumerate() {
         keys.entry(done.action.key()).or_default().push(place);
     }
-    keys
+    keys.into_iter().collect()
 }
 
 /// Finds a read that began after something was seen and found an older version of the key.

@@ -73,23 +73,18 @@ impl Runtime<Life> for Effects {
     }
 }
 
-/// To whom a message is addressed.
-pub(super) fn addressee(bytes: &[u8]) -> Option<Life> {
-    let (header, _) = exact::take::<Header<Life>>(bytes).ok()?;
-    Some(header.dst)
-}
-
-/// How many updates a message has. None: SWIM would not have encoded it so, though its codec takes it.
-pub(super) fn updates(bytes: &[u8]) -> Option<u16> {
-    let (_, rest) = exact::take::<Header<Life>>(bytes).ok()?;
+/// To whom a message is addressed, and how many updates it has. None: SWIM would not have encoded it so, though its codec
+/// takes it.
+pub(super) fn addressee_and_updates(bytes: &[u8]) -> Option<(Life, u16)> {
+    let (header, rest) = exact::take_shortest::<Header<Life>>(bytes).ok()?;
     let Some((count, mut rest)) = rest.split_first_chunk() else {
-        return rest.is_empty().then_some(0);
+        return rest.is_empty().then_some((header.dst, 0));
     };
     let count = u16::from_be_bytes(*count);
     for _ in 0..count {
-        (_, rest) = exact::take::<Member<Life>>(rest).ok()?;
+        (_, rest) = exact::take_shortest::<Member<Life>>(rest).ok()?;
     }
-    rest.is_empty().then_some(count)
+    rest.is_empty().then_some((header.dst, count))
 }
 
 /// For how many periods a member is suspected before it seems down: what one says reaches n others, and the

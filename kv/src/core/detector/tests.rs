@@ -483,7 +483,8 @@ fn gossip_is_heard_only_as_it_is_encoded() {
         cluster.step(to.0, DetectorInput::Gossip(from, bytes.clone()));
         assert_eq!(cluster.count(Note::GossipRefused), refused, "{bytes:?}");
         heard += 1;
-        with_updates += usize::from(updates(&bytes) > Some(0));
+        with_updates +=
+            usize::from(addressee_and_updates(&bytes).is_some_and(|(_, count)| count > 0));
         // The first byte is a node's id. The same number, longer than need be, and a byte too much.
         let longer = [&[bytes[0] | 0x80, 0], &bytes[1..]].concat();
         for spoilt in [longer, [&bytes[..], &[0]].concat()] {

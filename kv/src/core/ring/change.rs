@@ -415,11 +415,13 @@ impl Ring {
 
 impl Owners {
     /// Whether a node is among the old owners.
+    #[inline]
     pub fn is_old(&self, node: NodeId) -> bool {
         self.position(node).is_some_and(|at| self.old.contains(at))
     }
 
     /// Whether a node is among the new owners.
+    #[inline]
     pub fn is_new(&self, node: NodeId) -> bool {
         self.position(node).is_some_and(|at| self.new.contains(at))
     }

@@ -352,6 +352,7 @@ impl Ring {
     }
 
     /// The owners of a slot.
+    #[inline]
     pub fn owners(&self, slot: Slot) -> &Arc<Owners> {
         let set = self.table[usize::from(slot.0)];
         &self.sets[set as usize]

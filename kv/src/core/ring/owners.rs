@@ -8,6 +8,7 @@ pub struct NodeSet([u64; 4]);
 
 impl NodeSet {
     /// Adds a position. False when it was there already.
+    #[inline]
     pub fn insert(&mut self, at: usize) -> bool {
         let fresh = !self.contains(at);
         self.0[at / 64] |= 1 << (at % 64);
@@ -15,16 +16,19 @@ impl NodeSet {
     }
 
     /// Takes a position out.
+    #[inline]
     pub fn remove(&mut self, at: usize) {
         self.0[at / 64] &= !(1 << (at % 64));
     }
 
     /// Whether the position is in the set.
+    #[inline]
     pub fn contains(self, at: usize) -> bool {
         self.0[at / 64] & (1 << (at % 64)) != 0
     }
 
     /// How many positions are in the set.
+    #[inline]
     pub fn len(self) -> usize {
         let [first, rest @ ..] = self.0;
         // Nearly always there are no more than 64 positions.
@@ -33,13 +37,21 @@ impl NodeSet {
     }
 
     /// Whether the set has no position.
+    #[inline]
     pub fn is_empty(self) -> bool {
         self.0 == [0; 4]
     }
 
     /// What both sets have.
+    #[inline]
     pub fn and(self, other: Self) -> Self {
         Self(std::array::from_fn(|word| self.0[word] & other.0[word]))
+    }
+
+    /// What this set has and the other one lacks.
+    #[inline]
+    pub fn without(self, other: Self) -> Self {
+        Self(std::array::from_fn(|word| self.0[word] & !other.0[word]))
     }
 }
 
@@ -81,8 +93,14 @@ impl Owners {
     }
 
     /// The position of `node` among the owners.
+    #[inline]
     pub fn position(&self, node: NodeId) -> Option<usize> {
         self.all.iter().position(|owner| *owner == node)
+    }
+
+    /// The positions of some of the owners.
+    pub fn positions(&self, is_meant: impl Fn(&NodeId) -> bool) -> NodeSet {
+        (0..self.all.len()).filter(|at| is_meant(&self.all[*at])).collect()
     }
 
     /// Whether `node` is the only owner, and stays it.
@@ -114,6 +132,7 @@ mod tests {
         let set: NodeSet = [3, 70, 200].into_iter().collect();
         assert_eq!((set.len(), set.is_empty()), (3, false));
         assert_eq!(set.and([70, 71].into_iter().collect()).len(), 1);
+        assert_eq!(set.without([70, 71].into_iter().collect()), [3, 200].into_iter().collect());
         assert!(NodeSet::default().is_empty());
     }
 }

@@ -9,14 +9,17 @@ use crate::core::types::Slot;
 /// Ring positions of a cluster. Models use fewer.
 pub const RING_SIZE: u16 = 16_384;
 
-const CRC16: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
+static CRC16: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
 
 /// The slot of `key` on a ring of `size` positions.
 pub fn slot_of(key: &(impl AsRef<[u8]> + ?Sized), size: u16) -> Slot {
-    Slot(CRC16.checksum(hashed_part(key.as_ref())) % size)
+    let hash = CRC16.checksum(hashed_part(key.as_ref()));
+    // A division takes longer than the hash of a short key.
+    Slot(if size.is_power_of_two() { hash & (size - 1) } else { hash % size })
 }
 
 /// What is between the first `{` and the first `}` after it, if that is anything; else the key.
+#[inline]
 fn hashed_part(key: &[u8]) -> &[u8] {
     // Keys are short: a plain loop over the bytes beats a searcher that has to be set up.
     let find = |bytes: &[u8], wanted: u8| bytes.iter().position(|byte| *byte == wanted);

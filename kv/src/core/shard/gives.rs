@@ -33,10 +33,9 @@ pub(super) struct Give {
 impl Gives {
     /// What a ring asks of a shard that holds this.
     pub(super) fn of(ring: &Ring, config: &ShardConfig, store: &Store) -> Self {
-        let ours = (config.shard..ring.size()).step_by(usize::from(config.shards)).map(Slot);
-        let is_lost =
-            |slot: &Slot| !ring.owners(*slot).is_new(config.node) && store.count(*slot) > 0;
-        let slots = ours.filter(is_lost).map(|slot| (slot, Give::default())).collect();
+        let is_lost = |slot: &Slot| !ring.owners(*slot).is_new(config.node);
+        let slots =
+            store.slots_that(is_lost).into_iter().map(|slot| (slot, Give::default())).collect();
         Self { slots, offered: BTreeMap::new(), drops: BTreeSet::new() }
     }
 

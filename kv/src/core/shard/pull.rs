@@ -9,10 +9,8 @@
 //! (`collect.rs`). So it takes over the owners' horizon, forgets what it has up to that, and begins to pull the slot
 //! again: the old owners have whatever of it still counts.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::{
-    pulls::{Clears, Pull, SILENT_ROUNDS},
+    pulls::{Clears, Pull, SILENT_ROUNDS, by_owners, place_of},
     state::Shard,
 };
 use crate::core::{
@@ -32,7 +30,7 @@ impl Shard {
         self.pulls.rounds = self.pulls.rounds.wrapping_add(1);
         if self.pulls.rounds.is_multiple_of(SILENT_ROUNDS) {
             // Some of the answers may be lost.
-            self.pulls.slots.values_mut().for_each(|pull| pull.asked = NodeSet::default());
+            self.pulls.slots.iter_mut().for_each(|(_, pull)| pull.asked = NodeSet::default());
         }
         self.pull_from(usize::MAX, |rounds| rounds.is_none_or(|n| n % SILENT_ROUNDS == 0), env);
     }
@@ -54,32 +52,37 @@ impl Shard {
         let rounds = |node: &NodeId| self.pulls.asked.get(node).copied();
         let members = self.ring.members().iter();
         let others = members.filter(|(id, it)| it.state.is_old() && **id != self.config.node);
-        let due: BTreeSet<NodeId> =
-            others.map(|(id, _)| *id).filter(|id| is_due(rounds(id))).collect();
-        if due.is_empty() {
+        let due = others.map(|(id, _)| *id).filter(|id| is_due(rounds(id)));
+        let mut lacks: Vec<(NodeId, Vec<Lack>)> = due.map(|id| (id, Vec::new())).collect();
+        if lacks.is_empty() {
             return;
         }
-        let asked = self.pulls.asked.iter();
-        let silent: BTreeSet<NodeId> =
-            asked.filter(|(_, rounds)| **rounds >= SILENT_ROUNDS).map(|(node, _)| *node).collect();
-        let mut lacks: BTreeMap<NodeId, Vec<Lack>> = BTreeMap::new();
         let mut slots = std::mem::take(&mut self.pulls.slots);
+        let mut due_and_silent = by_owners(&self.ring, |owners| {
+            let due = owners.positions(|id| *id != self.config.node && is_due(rounds(id)));
+            (due.and(owners.old()), owners.positions(|id| rounds(id) >= Some(SILENT_ROUNDS)))
+        });
         let open = slots.iter_mut().filter(|(_, pull)| pull.clears.is_none());
         for (slot, pull) in open.take(self.config.bounds.slots_pulled) {
+            let (due, silent) = due_and_silent(*slot);
+            let due = due.without(pull.asked).without(pull.done);
+            if due.is_empty() {
+                continue;
+            }
             let (slot, owners) = (*slot, self.ring.owners(*slot));
-            let sources = pull.sources(slot, owners, &silent, sources_at_once);
-            for node in owners.members(sources).filter(|node| due.contains(node)) {
-                let is_asked = owners.position(node).is_none_or(|at| !pull.asked.insert(at));
-                if is_asked {
-                    continue;
-                }
-                let (after, digest) = (pull.after.get(&node).cloned(), self.store.digest(slot));
-                let lack = Lack { slot, after, digest, begun: self.attempt(pull) };
-                lacks.entry(node).or_default().push(lack);
+            let sources = pull.sources(slot, owners, silent, sources_at_once).and(due);
+            for (at, node) in
+                owners.all().iter().enumerate().filter(|(at, _)| sources.contains(*at))
+            {
+                pull.asked.insert(at);
+                let (after, digest) = (pull.after.get(node).cloned(), self.store.digest(slot));
+                let of = lacks.partition_point(|(other, _)| other < node);
+                lacks[of].1.push(Lack { slot, after, digest, begun: self.attempt(pull) });
             }
         }
+        drop(due_and_silent);
         self.pulls.slots = slots;
-        for (node, lacks) in lacks {
+        for (node, lacks) in lacks.into_iter().filter(|(_, lacks)| !lacks.is_empty()) {
             match self.pulls.asked.get(&node) {
                 Some(_) => env.note(Note::PullHedged),
                 None => drop(self.pulls.asked.insert(node, 0)),
@@ -102,7 +105,7 @@ impl Shard {
         lacks: Vec<Lack>,
         env: &mut impl Env,
     ) {
-        let (mut parts, mut room) = (Vec::new(), self.room(self.config.page));
+        let (mut parts, mut room) = (Vec::with_capacity(lacks.len()), self.room(self.config.page));
         for Lack { slot, after, digest, begun } in lacks {
             let is_ours = slot.0 < self.ring.size() && {
                 let owners = self.ring.owners(slot);
@@ -194,24 +197,19 @@ impl Shard {
     pub(super) fn pulled(
         &mut self,
         from: NodeId,
-        (shard, shards): (u16, u16),
+        of: (u16, u16),
         parts: Vec<Part>,
         env: &mut impl Env,
     ) {
-        self.pulls.asked.remove(&from);
-        for (slot, pull) in &mut self.pulls.slots {
-            // Its other shards answer for themselves.
-            if shards > 0
-                && slot.0 % shards == shard
-                && let Some(at) = self.ring.owners(*slot).position(from)
-            {
-                pull.asked.remove(at);
-            }
-        }
+        self.pulls.answered(&self.ring, from, of);
         let (before, clearing, mut goes_on) = (self.pulls.len(), self.pulls.clearing, false);
+        let (mut slots, mut last) = (std::mem::take(&mut self.pulls.slots), 0);
+        let mut is_over = vec![false; slots.len()];
         for Part { slot, after, records, is_last, horizon, begun } in parts {
-            let mut slots = std::mem::take(&mut self.pulls.slots);
-            if let Some(pull) = slots.get_mut(&slot)
+            let Some(place) = place_of(slot, &slots, last) else { continue };
+            last = place;
+            let (_, pull) = &mut slots[place];
+            if !is_over[place]
                 && (self.attempt(pull), pull.after.get(&from)) == (begun, after.as_ref())
                 && self.takes_over(slot, pull, horizon, env)
             {
@@ -231,12 +229,12 @@ impl Shard {
                     pull.done.insert(at);
                     pull.after.remove(&from);
                 }
-                if pull.is_done(owners) {
-                    slots.remove(&slot);
-                }
+                is_over[place] = pull.is_done(owners);
             }
-            self.pulls.slots = slots;
         }
+        let mut is_over = is_over.into_iter();
+        slots.retain(|_| is_over.next() == Some(false));
+        self.pulls.slots = slots;
         self.pulls.go_on(&self.ring, &self.config);
         if self.pulls.len() < before {
             env.note(Note::SlotsPulled);

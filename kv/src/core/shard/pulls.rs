@@ -1,9 +1,6 @@
 //! What a shard has still to pull.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use super::config::ShardConfig;
 use crate::core::{
@@ -18,8 +15,8 @@ pub const SILENT_ROUNDS: u32 = 8;
 /// What is still to be pulled.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Pulls {
-    /// The slots whose turn it is.
-    pub(super) slots: BTreeMap<Slot, Pull>,
+    /// The slots whose turn it is, ascending.
+    pub(super) slots: Vec<(Slot, Pull)>,
     /// How many come after them.
     later: usize,
     /// From where on those are looked for.
@@ -70,10 +67,24 @@ impl Pulls {
     pub(super) fn go_on(&mut self, ring: &Ring, config: &ShardConfig) {
         let open = self.slots.len() - self.clearing;
         let room = config.bounds.slots_pulled.saturating_sub(open).min(self.later);
-        for (slot, pull) in wanted(ring, config, self.next).take(room) {
+        for (slot, done) in wanted(ring, config, self.next).take(room) {
             self.next = slot.0.saturating_add(config.shards);
             self.later -= 1;
-            self.slots.insert(slot, pull);
+            self.slots.push((slot, Pull { done, ..Pull::default() }));
+        }
+    }
+
+    /// A shard of an old owner answered, and may be asked again. The owner's other shards answer for themselves.
+    pub(super) fn answered(&mut self, ring: &Ring, from: NodeId, (shard, shards): (u16, u16)) {
+        self.asked.remove(&from);
+        let mut position = by_owners(ring, |owners| owners.position(from));
+        for (slot, pull) in &mut self.slots {
+            if let Some(at) = position(*slot)
+                && pull.asked.contains(at)
+                && slot.0.checked_rem(shards) == Some(shard)
+            {
+                pull.asked.remove(at);
+            }
         }
     }
 
@@ -83,7 +94,8 @@ impl Pulls {
 
     /// Whether a slot is still to be pulled, or is being pulled.
     pub(super) fn awaits(&self, slot: Slot, owners: &Owners, node: NodeId) -> bool {
-        self.slots.contains_key(&slot) || (slot.0 >= self.next && Pull::of(owners, node).is_some())
+        place_of(slot, &self.slots, 0).is_some()
+            || (slot.0 >= self.next && Pull::of(owners, node).is_some())
     }
 
     pub(super) fn len(&self) -> usize {
@@ -91,19 +103,30 @@ impl Pulls {
     }
 }
 
-/// The slots of a shard that it has to pull, from some slot of its own on.
-fn wanted(ring: &Ring, config: &ShardConfig, from: u16) -> impl Iterator<Item = (Slot, Pull)> {
-    // Between two tokens all slots have the same owners.
-    let mut last: Option<(&Arc<Owners>, Option<Pull>)> = None;
-    let slots = (from..ring.size()).step_by(usize::from(config.shards)).map(Slot);
-    slots.filter_map(move |slot| {
+/// Where a slot is among ascending ones. Answers name slots in order, so it is likely to be at `guess`, or soon after it.
+pub(super) fn place_of(slot: Slot, slots: &[(Slot, Pull)], guess: usize) -> Option<usize> {
+    const NEAR: usize = 8;
+    let near = (guess..slots.len()).take(NEAR).find(|at| slots[*at].0 == slot);
+    near.or_else(|| slots.binary_search_by_key(&slot, |(slot, _)| *slot).ok())
+}
+
+/// A function of a slot's owners that remembers its last result: between two tokens all slots have the same owners.
+pub(super) fn by_owners<T: Copy>(ring: &Ring, of: impl Fn(&Owners) -> T) -> impl FnMut(Slot) -> T {
+    let mut last: Option<(&Arc<Owners>, T)> = None;
+    move |slot| {
         let owners = ring.owners(slot);
-        let pull = match &last {
-            Some((same, pull)) if Arc::ptr_eq(same, owners) => pull.clone(),
-            _ => last.insert((owners, Pull::of(owners, config.node))).1.clone(),
-        };
-        pull.map(|pull| (slot, pull))
-    })
+        match last {
+            Some((same, result)) if Arc::ptr_eq(same, owners) => result,
+            _ => last.insert((owners, of(owners))).1,
+        }
+    }
+}
+
+/// The slots that a shard has to pull, from some slot of its own on, each with the owners that it need not ask.
+fn wanted(ring: &Ring, config: &ShardConfig, from: u16) -> impl Iterator<Item = (Slot, NodeSet)> {
+    let mut done = by_owners(ring, |owners| Pull::of(owners, config.node).map(|pull| pull.done));
+    let slots = (from..ring.size()).step_by(usize::from(config.shards)).map(Slot);
+    slots.filter_map(move |slot| Some((slot, done(slot)?)))
 }
 
 impl Pull {
@@ -128,7 +151,7 @@ impl Pull {
         &self,
         slot: Slot,
         owners: &Owners,
-        silent: &BTreeSet<NodeId>,
+        silent: NodeSet,
         most: usize,
     ) -> NodeSet {
         let missing = (owners.needed() - self.done.and(owners.old()).len()).min(most);
@@ -139,7 +162,7 @@ impl Pull {
         if silent.is_empty() {
             return candidates().take(missing).collect();
         }
-        let answers = |at: &usize| !silent.contains(&owners.all()[*at]);
+        let answers = |at: &usize| !silent.contains(*at);
         let sources: NodeSet = candidates().filter(answers).take(missing).collect();
         // Whoever is silent may still answer: it is asked beside those that replace it.
         if sources.len() < missing { candidates().collect() } else { sources }

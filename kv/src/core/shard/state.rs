@@ -346,14 +346,22 @@ impl Shard {
     /// Panics when something that must always hold does not. Looks at the key that a step was
     /// about, or at everything.
     pub fn check_invariants(&self, touched: Option<&Key>) {
-        self.check_requests();
         match touched {
-            Some(key) => self.store.check_slot(self.ring.slot_of(key.as_bytes())),
-            None => self.store.check(),
+            Some(key) => drop(self.checked_version(self.ring.slot_of(key), key)),
+            None => {
+                self.check_requests();
+                self.store.check();
+            }
         }
-        if let Some(version) = touched.and_then(|key| self.version(key.as_bytes())) {
-            assert!(self.clock.has_seen(version.timestamp), "the clock is behind a stored version");
-        }
+    }
+
+    /// The version of a key in its slot, after a check of the invariants that a step about this key can break.
+    pub fn checked_version(&self, slot: Slot, key: &Key) -> Option<Version> {
+        self.check_requests();
+        self.store.check_slot(slot);
+        let version = self.store.version_in(slot, key.as_bytes())?;
+        assert!(self.clock.has_seen(version.timestamp), "the clock is behind a stored version");
+        Some(version)
     }
 
     /// Panics when something is wrong with what is under way.

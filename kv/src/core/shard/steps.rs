@@ -41,6 +41,7 @@ impl Shard {
     }
 
     /// Some inputs come, one after the other. That changes nothing but how soon they are done.
+    #[inline]
     pub fn expect(&self, inputs: &[Input]) {
         let key = |input| match input {
             &Input::Request(_, slot, ref request) => Some((slot, request.key().as_bytes())),

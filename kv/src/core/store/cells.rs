@@ -111,6 +111,7 @@ impl Cells {
     }
 
     /// What a cell holds.
+    #[inline]
     pub(super) fn get(&self, place: Place) -> Cell<'_> {
         Cell::decode(self.bytes(place))
     }
@@ -121,6 +122,7 @@ impl Cells {
         lines.fold(0, |all, byte| all ^ u32::from(*byte))
     }
 
+    #[inline]
     fn bytes(&self, place: Place) -> &[u8] {
         if place.size() == LARGE {
             return &self.rows[LARGE].chunks[place.number()];
@@ -133,6 +135,7 @@ impl Cells {
     }
 
     /// What a cell holds, if it is the record of this key.
+    #[inline]
     pub(super) fn of_key(&self, place: Place, key: &[u8]) -> Option<Cell<'_>> {
         Some(self.get(place)).filter(|cell| cell.key == key)
     }

@@ -54,7 +54,8 @@ struct Version {
 /// A sector that was written since the last sync.
 #[derive(Clone, Debug)]
 struct Pending {
-    /// What it was after each write: the system may send any of them to the platter at any time.
+    /// What it was after each write: the system may send any of them to the platter at any time. What the last write
+    /// made of it is in the cache, and is copied only when the next write comes, or the power fails.
     versions: Vec<Version>,
     fate: Fate,
 }
@@ -157,31 +158,38 @@ impl Content {
     /// Writes at a place, which may be beyond the end. The gap needs no write: it is of zeros anyway.
     pub(super) fn write(&mut self, at: usize, bytes: &[u8], fault: Option<WriteFault>) {
         let end = at + bytes.len();
+        for index in at / self.sector_bytes..end.div_ceil(self.sector_bytes) {
+            self.touch(index, fault);
+        }
         for image in self.images() {
             let length = image.cache.len().max(end);
             image.cache.resize(length, 0);
             image.cache[at..end].copy_from_slice(bytes);
         }
-        for index in at / self.sector_bytes..end.div_ceil(self.sector_bytes) {
-            self.touch(index, fault);
-        }
     }
 
+    /// A sector is about to be written.
     fn touch(&mut self, index: usize, fault: Option<WriteFault>) {
-        let version = Version {
-            real: sector(&self.real.cache, index, self.sector_bytes),
-            ideal: self.ideal.as_ref().map(|ideal| sector(&ideal.cache, index, self.sector_bytes)),
-        };
+        self.keep_version(index);
         let fresh = Pending { versions: Vec::new(), fate: Fate::Written };
         let pending = self.pending.entry(index).or_insert(fresh);
         pending.fate = match (fault, pending.fate) {
             (Some(fault), _) | (None, Fate::Strays(fault)) => Fate::Strays(fault),
             (None, Fate::Written | Fate::Dropped) => Fate::Written,
         };
+    }
+
+    /// Copies what the last write made of a sector, if the system still means to write that.
+    fn keep_version(&mut self, index: usize) {
+        let pending = self.pending.get_mut(&index);
+        let Some(pending) = pending.filter(|pending| pending.fate != Fate::Dropped) else { return };
         if pending.versions.len() == MOST_VERSIONS {
             pending.versions.remove(0);
         }
-        pending.versions.push(version);
+        pending.versions.push(Version {
+            real: sector(&self.real.cache, index, self.sector_bytes),
+            ideal: self.ideal.as_ref().map(|ideal| sector(&ideal.cache, index, self.sector_bytes)),
+        });
     }
 
     /// Makes all of it safe, or says so: the sectors that strayed are not.
@@ -259,6 +267,9 @@ impl Content {
 
     /// The machine loses power: the platter is all there is, with what arrived on it before.
     pub(super) fn power_off(&mut self, random: &mut Random) -> Loss {
+        for index in self.dirty().collect::<Vec<_>>() {
+            self.keep_version(index);
+        }
         let length = self.surviving_length(random);
         self.grow_platters(length);
         let share = SHARES[random.random_range(0..SHARES.len())];

@@ -59,6 +59,7 @@ impl<S: Judged> Run<'_, S> {
             outcome: Outcome::Unknown("not answered yet"),
         });
         self.waiting.push(place);
+        self.answered.push(false);
         self.starts.push(self.world.hosts.get(node).map_or(0, |host| host.starts));
         match ask {
             Some(ask) => {
@@ -78,7 +79,7 @@ impl<S: Judged> Run<'_, S> {
                 self.world.record(&Event::Answered(place, &reply));
             }
             let done = &self.history[place];
-            if !self.answered.insert(place) && S::ANSWERS_ONCE {
+            if std::mem::replace(&mut self.answered[place], true) && S::ANSWERS_ONCE {
                 let what = format!("operation {place} was answered twice");
                 self.world.look(|_, _| Err(Violation::new(INVARIANT, what)));
             }
@@ -110,7 +111,7 @@ impl<S: Judged> Run<'_, S> {
             let host = self.world.hosts.get(done.node);
             matches!(done.outcome, Outcome::Unknown(NO_ANSWER))
                 && done.client != AUDITOR
-                && !self.answered.contains(place)
+                && !self.answered[*place]
                 && host.is_some_and(|of| of.node.is_some() && of.starts == self.starts[*place])
         };
         let (place, done) = self.history.iter().enumerate().find(is_it)?;
@@ -136,7 +137,9 @@ impl<S: Judged> Run<'_, S> {
             Outcome::Unknown(TIMEOUT) => (done.action.name(), TIMEOUT),
             Outcome::Failed(why) | Outcome::Unknown(why) => ("", why),
         };
-        match self.ended.iter_mut().find(|(of, _)| *of == ended) {
+        // By their addresses: the tally adds up the counts of equal names.
+        let is_it = |of: &(&str, &str)| std::ptr::eq(of.0, ended.0) && std::ptr::eq(of.1, ended.1);
+        match self.ended.iter_mut().find(|(of, _)| is_it(of)) {
             Some((_, count)) => *count += 1,
             None => self.ended.push((ended, 1)),
         }

@@ -5,10 +5,7 @@ pub mod clients;
 mod faults;
 mod script;
 
-use std::{
-    collections::{BTreeSet, VecDeque},
-    time::Duration,
-};
+use std::{collections::VecDeque, time::Duration};
 
 use derive_where::derive_where;
 
@@ -101,8 +98,8 @@ pub struct Run<'a, S: Judged> {
     all_crashed: Vec<(usize, Vec<u32>)>,
     /// Whom each client asks next, whatever the scenario says: a node that stands still.
     diverted: Vec<Option<u32>>,
-    /// Operations that a node has answered, in time or not.
-    answered: BTreeSet<usize>,
+    /// Whether a node has answered each operation, in time or not.
+    answered: Vec<bool>,
     /// Flapping partitions that are off at the moment.
     flapped_off: Vec<bool>,
     /// Those that were off at any time.
@@ -136,14 +133,14 @@ impl<'a, S: Judged> Run<'a, S> {
             clients,
             audit: VecDeque::new(),
             audit_since: 0,
-            history: Vec::new(),
+            history: Vec::with_capacity(scenario.operations.len()),
             ended: Vec::new(),
             starts: Vec::new(),
             waiting: Vec::new(),
             active_faults: vec![false; scenario.faults.len()],
             all_crashed: Vec::new(),
             diverted: vec![None; count],
-            answered: BTreeSet::new(),
+            answered: Vec::new(),
             flapped_off: vec![false; scenario.faults.len()],
             flapped: vec![false; scenario.faults.len()],
             moment: 0,
@@ -179,16 +176,25 @@ impl<'a, S: Judged> Run<'a, S> {
                 Some(Turn::Wake(wake)) => self.woken(wake),
                 Some(Turn::Moved) | None => {}
             }
-            self.take_answers();
-            for (node, ending) in std::mem::take(&mut self.world.ended) {
-                self.ended(node, ending);
+            if !self.world.answers.is_empty() {
+                self.take_answers();
             }
-            for (node, readable) in std::mem::take(&mut self.world.damaged) {
-                self.damaged(node, readable);
+            if !self.world.ended.is_empty() || !self.world.damaged.is_empty() {
+                self.take_ends();
             }
-            if let Some(violation) = self.world.violated.take() {
-                self.fail(violation);
+            if let Some(violation) = &self.world.violated {
+                self.fail(violation.clone());
             }
+        }
+    }
+
+    /// Processes ended by themselves, or found their journals damaged.
+    fn take_ends(&mut self) {
+        for (node, ending) in std::mem::take(&mut self.world.ended) {
+            self.ended(node, ending);
+        }
+        for (node, readable) in std::mem::take(&mut self.world.damaged) {
+            self.damaged(node, readable);
         }
     }
 

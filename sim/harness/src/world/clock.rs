@@ -54,6 +54,7 @@ impl NodeClock {
     }
 
     /// What the wall clock shows at a moment of true time, in microseconds since the Unix epoch.
+    #[inline]
     pub fn wall_us(&self, at: u64) -> u64 {
         let shown = signed(START_US + self.drifted(at)) + self.spec.offset_us + self.jumped_us;
         let shown = shown.max(1).unsigned_abs();
@@ -65,10 +66,12 @@ impl NodeClock {
     }
 
     /// What the monotonic clock shows, in microseconds since the node started.
+    #[inline]
     pub fn uptime_us(&self, at: u64) -> u64 {
         self.drifted(at) - self.booted
     }
 
+    #[inline]
     fn drifted(&self, at: u64) -> u64 {
         (signed(at) + signed(at) * self.spec.drift_ppm / 1_000_000).max(0).unsigned_abs()
     }

@@ -8,12 +8,9 @@ use crate::{
     log::{Event, Log},
     panics::panic_text,
     random::Random,
-    scenario::{
-        Setup as _,
-        script::{ScriptStep, Unfit},
-    },
+    scenario::Setup as _,
     system::{Effects, Input, ScenarioOf, System},
-    tally::{Sometimes, Tally, Topic},
+    tally::{Frequent, Sometimes, Tally, Topic},
     trace::{Given, RecordedStep},
     violation::Violation,
     watch::{Scene, Watch as _, Watched},
@@ -62,6 +59,7 @@ pub struct World<S: Watched> {
     /// What was counted.
     pub tally: Tally,
     counted: [u64; Counted::VARIANTS.len()],
+    notes: Frequent,
     sent: u64,
     /// Empty: only the room of what a step did before is kept.
     spare: Option<Box<Effects<S>>>,
@@ -104,6 +102,7 @@ impl<S: Watched> World<S> {
             log,
             tally: Tally::default(),
             counted: [0; Counted::VARIANTS.len()],
+            notes: Frequent::default(),
             sent: 0,
             spare: None,
             answers: Vec::new(),
@@ -127,7 +126,7 @@ impl<S: Watched> World<S> {
     }
 
     /// When the next thing happens.
-    pub(crate) fn next_at(&self) -> Option<u64> {
+    pub(crate) fn next_at(&mut self) -> Option<u64> {
         self.queue.next_at()
     }
 
@@ -168,7 +167,7 @@ impl<S: Watched> World<S> {
     }
 
     /// Lets something happen at once, but not now.
-    fn later(&mut self, due: Due<S>) {
+    pub(super) fn later(&mut self, due: Due<S>) {
         self.queue.push(self.at + 1, due);
     }
 
@@ -272,10 +271,11 @@ impl<S: Watched> World<S> {
     }
 
     /// Lets a node take a step, and takes its effects. Without an input, it looks at its clocks.
-    pub(super) fn step(&mut self, id: u32, input: Option<Input<S>>) {
+    pub(super) fn step(&mut self, id: u32, mut input: Option<Input<S>>) {
         let at = self.at;
         let looks = self.looks(id);
-        let given = self.trace.is_some().then(|| input.clone()).flatten();
+        let given =
+            self.trace.as_ref().and(input.as_ref()).map(|it| Box::new(Given::Input(it.clone())));
         let Some(host) = self.host(id) else { return };
         let Some(node) = &mut host.node else { return };
         let entries_before = host.io.0.borrow().journal.len();
@@ -290,7 +290,7 @@ impl<S: Watched> World<S> {
                 S::look(node);
             }
             is_at(at);
-            if let Some(input) = input {
+            if let Some(input) = input.take() {
                 S::step(node, input, io);
             }
         }));
@@ -300,7 +300,7 @@ impl<S: Watched> World<S> {
             return;
         }
         self.look(|watch, scene| watch.stepped(scene, id, entries_before));
-        self.take_effects(id, entries_before, given.map(Given::Input));
+        self.take_effects(id, entries_before, given);
     }
 
     /// What is asked of a node now has the time of now, and not that of its last step.
@@ -328,19 +328,25 @@ impl<S: Watched> World<S> {
         (1..=looks).map(move |look| before + look * every)
     }
 
-    pub(super) fn take_effects(&mut self, id: u32, entries_before: usize, given: Option<Given<S>>) {
+    pub(super) fn take_effects(
+        &mut self,
+        id: u32,
+        entries_before: usize,
+        given: Option<Box<Given<S>>>,
+    ) {
         let Some(host) = self.hosts.get_mut(id) else { return };
         let starts = host.starts;
         let spare = self.spare.take().unwrap_or_default();
         let mut effects = std::mem::replace(&mut host.io.0.borrow_mut().effects, spare);
         if let Some(given) = given {
-            self.trace_step(id, given, &effects, entries_before);
+            self.trace_step(id, *given, &effects, entries_before);
         }
         let begins_sync = self.begins_sync(id);
-        for note in effects.notes.drain(..) {
-            self.tally.add(Topic::Note, note);
+        for note in &effects.notes {
+            self.notes.add(note);
             self.record(&Event::Noted(id, note));
         }
+        effects.notes.clear();
         for (timer, after_us) in effects.timers.drain(..) {
             if let Some(waiting) = &mut self.waiting {
                 waiting.timer(id, timer);
@@ -361,7 +367,9 @@ impl<S: Watched> World<S> {
         for (to, message) in effects.messages.drain(..) {
             self.send(id, to, message);
         }
-        self.answers.append(&mut effects.replies);
+        if !effects.replies.is_empty() {
+            self.answers.append(&mut effects.replies);
+        }
         self.spare = Some(effects);
         if begins_sync && self.waiting.is_some() {
             self.act(Due::Synced { node: id, starts });
@@ -398,7 +406,7 @@ impl<S: Watched> World<S> {
         trace.push(RecordedStep { node, now_us, uptime_us, given, effects });
     }
 
-    fn send(&mut self, from: u32, to: u32, message: S::Message) {
+    pub(super) fn send(&mut self, from: u32, to: u32, message: S::Message) {
         self.sent += 1;
         if let Some(meter) = &mut self.meter {
             meter(self.at, &message);
@@ -445,53 +453,9 @@ impl<S: Watched> World<S> {
 
     /// Puts the frequent counts into the tally.
     pub(crate) fn close(&mut self) {
+        self.notes.move_to(Topic::Note, &mut self.tally);
         for what in Counted::VARIANTS {
             self.tally.add_many(Topic::Message, what.name(), self.counted[*what as usize]);
-        }
-    }
-
-    /// From now on messages and timers wait for the script.
-    pub(crate) fn begin_script(&mut self) {
-        self.waiting = Some(Waiting::default());
-    }
-
-    /// Takes a step of the script that is about messages or timers. Fails when it does not fit.
-    pub(crate) fn script_step(&mut self, step: &ScriptStep) -> Result<(), Unfit> {
-        let waiting = self.waiting.as_mut().ok_or(Unfit::Over)?;
-        match step {
-            ScriptStep::Ask(_) | ScriptStep::Crash(_) => {}
-            ScriptStep::Deliver(wire) => {
-                let (id, from, to, message) = waiting.take(wire)?;
-                self.act(Due::Arrive { to, from, id, message });
-            }
-            ScriptStep::Double(wire) => {
-                let (id, from, to, message) = waiting.take(wire)?;
-                waiting.message(id, from, to, message.clone());
-                self.act(Due::Arrive { to, from, id, message });
-            }
-            ScriptStep::Lose(wire) => {
-                let (id, _, to, _) = waiting.take(wire)?;
-                self.record(&Event::LostByScript(id, to));
-            }
-            ScriptStep::Fire(node, timer) => {
-                let (node, timer) = (*node, waiting.take_timer(*node, timer)?);
-                let starts = self.hosts.get(node).map_or(0, |host| host.starts);
-                self.act(Due::Timer { node, starts, timer });
-            }
-        }
-        Ok(())
-    }
-
-    /// What still waits goes its usual way from now on.
-    pub(crate) fn end_script(&mut self) {
-        let Some(waiting) = self.waiting.take() else { return };
-        let (messages, timers) = waiting.into_all();
-        for (_, from, to, message) in messages {
-            self.send(from, to, message);
-        }
-        for (node, timer) in timers {
-            let starts = self.hosts.get(node).map_or(0, |host| host.starts);
-            self.later(Due::Timer { node, starts, timer });
         }
     }
 }

@@ -10,7 +10,9 @@ mod own;
 mod power;
 mod queue;
 mod schedule;
+mod script;
 mod waiting;
+mod wheel;
 
 pub(crate) use self::own::Ending;
 pub use self::{

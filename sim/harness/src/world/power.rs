@@ -62,7 +62,7 @@ impl<S: Watched> World<S> {
             self.tally.sometimes(Sometimes::Restarted);
         }
         self.look(|watch, scene| watch.started(scene, id));
-        self.take_effects(id, entries_before, Some(Given::Start));
+        self.take_effects(id, entries_before, Some(Box::new(Given::Start)));
     }
 
     /// A node stops at once: what was not durable is lost, or may be, where it has a journal of its own.

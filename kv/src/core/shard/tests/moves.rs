@@ -331,7 +331,7 @@ fn a_pull_after_a_restart_is_told_from_the_one_before() {
     let shard = &change.world.shards[&NodeId(4)];
     let mut next = shard.clone();
     next.incarnation = Incarnation(shard.incarnation.0 + 1);
-    let attempt = |shard: &Shard| shard.attempt(shard.pulls.slots.values().next().unwrap());
+    let attempt = |shard: &Shard| shard.attempt(&shard.pulls.slots[0].1);
     assert_ne!(attempt(shard), attempt(&next));
 }
 
