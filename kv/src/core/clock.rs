@@ -101,12 +101,20 @@ pub struct ClockGuard {
     offsets: BTreeMap<NodeId, i64>,
     /// When each was measured, by our monotonic clock.
     measured: BTreeMap<NodeId, Micros>,
+    /// No offset was measured before this time.
+    oldest: Micros,
 }
 
 impl ClockGuard {
     /// A guard that has measured nothing yet. A `max_drift` of zero turns it off.
     pub fn new(max_drift: Micros) -> Self {
-        Self { max_drift, base: None, offsets: BTreeMap::new(), measured: BTreeMap::new() }
+        Self {
+            max_drift,
+            base: None,
+            offsets: BTreeMap::new(),
+            measured: BTreeMap::new(),
+            oldest: Micros(0),
+        }
     }
 
     /// Whether this guard measures at all.
@@ -151,6 +159,9 @@ impl ClockGuard {
     /// and together with an old measurement the own clock would seem right.
     pub fn forget_old(&mut self, peers: usize, uptime: Micros) {
         let is_old = |at: &Micros| uptime.0.saturating_sub(at.0) > Self::OLD.0;
+        if !is_old(&self.oldest) {
+            return;
+        }
         let old = self.measured.iter().filter(|(_, at)| is_old(at)).map(|(node, _)| *node);
         for node in old.collect::<Vec<_>>() {
             let Some(offset) = self.offsets.remove(&node) else { continue };
@@ -159,6 +170,8 @@ impl ClockGuard {
                 return;
             }
         }
+        self.oldest =
+            self.measured.values().copied().filter(|at| !is_old(at)).min().unwrap_or(uptime);
     }
 
     /// In a large ring each clock is asked for every 17 seconds.
@@ -477,5 +490,18 @@ mod tests {
         watch.pass(98_000_000);
         guard.forget_old(2, Micros(watch.uptime));
         assert!(guard.has_measured(2), "what is old is better than nothing");
+    }
+
+    #[test]
+    fn measurements_are_forgotten_one_after_the_other_as_they_get_old() {
+        let mut guard = ClockGuard::new(Micros(80_000));
+        let mut watch = Watch { wall: 1_000_000, uptime: 1_000_000, floors: Vec::new() };
+        for peer in 2..10 {
+            guard.measured(NodeId(peer), Micros(watch.uptime), watch.now(), &watch);
+            guard.forget_old(2, Micros(watch.uptime));
+            let young = (2..=peer).filter(|other| peer - other <= 2).map(NodeId);
+            assert!(guard.offsets().keys().copied().eq(young), "{:?}", guard.offsets());
+            watch.pass(ClockGuard::OLD.0 / 2);
+        }
     }
 }

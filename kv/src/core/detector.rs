@@ -394,8 +394,7 @@ impl Detector {
         }
         // If no majority seems up, this node may be the one that is cut off. Then the silence of the others does not count.
         let decides = |node: &&NodeId| self.ring.members()[*node].state.is_old();
-        let deciders = self.ring.members().keys().filter(decides).count();
-        if 2 * down.iter().filter(decides).count() >= deciders {
+        if 2 * down.iter().filter(decides).count() >= self.ring.old_members() {
             self.down_since.values_mut().for_each(|since| *since = now);
         }
         down

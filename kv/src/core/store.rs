@@ -117,6 +117,7 @@ impl Store {
         self.find(slot, key).map(|cell| cell.version)
     }
 
+    #[inline]
     fn find(&self, slot: Slot, key: &[u8]) -> Option<Cell<'_>> {
         let leaf = self.slot(slot)?.leaves.of(key);
         leaf.find(self.mark(key), |place| self.cells.of_key(place, key)).map(|(_, cell)| cell)
@@ -428,11 +429,9 @@ impl Store {
             let cell = self.cells.get(place);
             let key = cell.key;
             assert_eq!(slot_of(key, self.size), slot, "{key:?} is in a foreign slot");
-            let key_hash = xxh3_64(key);
-            let has_key = |at| (at == place || self.cells.get(at).key == key).then_some(at);
-            let found = state.leaves.of(key).find(self.mark_of(key_hash), has_key);
-            assert_eq!(found.map(|(_, at)| at), Some(place), "{key:?} is not found by its key");
-            digest ^= mixed(key_hash, cell.version);
+            let found = self.find(slot, key).map(|found| found.version);
+            assert_eq!(found, Some(cell.version), "{key:?} is not found by its key");
+            digest ^= mixed(xxh3_64(cell.key), cell.version);
             dead += u32::from(!cell.is_live());
         }
         assert_eq!(digest, state.digest, "the digest of {slot}");

@@ -5,7 +5,9 @@
 //! pairs no other run had (Good, "The Population Frequencies of Species and the Estimation of Population Parameters",
 //! 1953, after Turing): each run could have been the last one, and that often it would have shown something new.
 
-use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
+use std::collections::{BTreeMap, BTreeSet, hash_map::Entry};
+
+use rustc_hash::FxHashMap;
 
 use crate::tally::Tally;
 
@@ -15,7 +17,7 @@ pub struct Novelty {
     /// The places of names in pairs.
     names: BTreeMap<String, u32>,
     /// Who showed a pair first, and whether it was the only one.
-    pairs: BTreeMap<(u32, u32), (u64, bool)>,
+    pairs: FxHashMap<(u32, u32), (u64, bool)>,
     runs: u64,
 }
 

@@ -117,7 +117,10 @@ fn layout(members: &BTreeMap<NodeId, Member>, size: u16) -> Result<Layout, RingE
 /// The layout with one more member, which has at most `room` tokens and at least one.
 fn with_joiner(layout: &Layout, replication: usize, room: usize) -> Layout {
     let mut best: Option<(f64, Layout)> = None;
-    for (tokens, evenness) in TRIES {
+    // Without room for more tokens, the later tries would repeat the earlier ones.
+    for (tokens, evenness) in
+        TRIES.into_iter().filter(|(tokens, _)| *tokens == TOKENS || room > TOKENS)
+    {
         let tried = try_joiner(layout, replication, tokens.min(room), evenness);
         let shares = tried.shares(replication.min(tried.members()));
         let mean = shares.iter().sum::<usize>() as f64 / shares.len() as f64;

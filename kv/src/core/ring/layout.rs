@@ -70,14 +70,14 @@ impl Layout {
 
     /// The token before that at `index`, going round.
     pub fn before(&self, index: usize) -> usize {
-        (index + self.tokens.len() - 1) % self.tokens.len()
+        index.checked_sub(1).unwrap_or(self.tokens.len() - 1)
     }
 
     /// How many slots belong to the token at `index` first: those after the token before it.
     pub fn gap(&self, index: usize) -> usize {
         let from = self.tokens[self.before(index)].at;
-        let gap = (self.tokens[index].at + self.size - from) % self.size;
-        if gap == 0 { self.size } else { gap }
+        let to = self.tokens[index].at;
+        if to > from { to - from } else { to + self.size - from }
     }
 
     /// The free slot nearest to the one `steps` after `from`, and after `from` by less than `within`;
@@ -119,7 +119,7 @@ impl Layout {
     /// fewer members.
     pub fn losers(&self, depth: usize, joiner: usize) -> Vec<Option<usize>> {
         let count = self.tokens.len();
-        let member = |index: usize| self.tokens[index % count].member;
+        let member = |index: usize| self.tokens[index.checked_sub(count).unwrap_or(index)].member;
         // A window from each token to the last of its owners: its end never goes back.
         let mut inside = vec![0u32; self.members];
         let (mut distinct, mut end) = (0, 0);

@@ -155,6 +155,8 @@ pub struct Ring {
     /// Distinct owner sets, and which of them each slot has. Derived, so not part of equality.
     sets: Vec<Arc<Owners>>,
     table: Vec<u32>,
+    /// How many members are not joining.
+    old_members: usize,
 }
 
 /// What of a ring is not derived.
@@ -214,7 +216,8 @@ impl TryFrom<RingValue> for Ring {
         let (sets, table) = value.derive();
         let mut hasher = Xxh3::new();
         value.hash(&mut hasher);
-        Ok(Self { value, fingerprint: hasher.finish(), sets, table })
+        let old_members = value.members.values().filter(|member| member.state.is_old()).count();
+        Ok(Self { value, fingerprint: hasher.finish(), sets, table, old_members })
     }
 }
 
@@ -327,6 +330,11 @@ impl Ring {
     /// The members by id.
     pub fn members(&self) -> &BTreeMap<NodeId, Member> {
         &self.value.members
+    }
+
+    /// How many members are in the old owner sets: all but those that join.
+    pub fn old_members(&self) -> usize {
+        self.old_members
     }
 
     /// Whether a member joins or leaves.

@@ -5,7 +5,6 @@ use crate::core::{
     clock::ClockGuard,
     env::Env,
     message::ShardBody,
-    ring::{Member, MemberState},
     time::{Micros, Timestamp},
     types::NodeId,
 };
@@ -13,10 +12,8 @@ use crate::core::{
 impl Shard {
     /// How many other members there are. One that is still joining may not be there yet.
     pub(super) fn peers(&self) -> usize {
-        let is_peer = |(node, member): &(&NodeId, &Member)| {
-            **node != self.config.node && member.state != MemberState::Joining
-        };
-        self.ring.members().iter().filter(is_peer).count()
+        let own = self.ring.members().get(&self.config.node);
+        self.ring.old_members() - usize::from(own.is_some_and(|member| member.state.is_old()))
     }
 
     /// What was measured of the peers' clocks.

@@ -37,7 +37,7 @@ impl Shard {
     fn shares_all(&self, peer: NodeId) -> bool {
         let members = self.ring.members();
         let is_old = |node| members.get(node).is_some_and(|member| member.state.is_old());
-        members.values().filter(|member| member.state.is_old()).count() <= self.ring.replication()
+        self.ring.old_members() <= self.ring.replication()
             && [self.config.node, peer].iter().all(is_old)
     }
 

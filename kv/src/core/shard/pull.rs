@@ -105,7 +105,8 @@ impl Shard {
         lacks: Vec<Lack>,
         env: &mut impl Env,
     ) {
-        let (mut parts, mut room) = (Vec::with_capacity(lacks.len()), self.room(self.config.page));
+        let mut parts = Vec::with_capacity(lacks.len().min(self.config.bounds.slots_pulled));
+        let mut room = self.room(self.config.page);
         for Lack { slot, after, digest, begun } in lacks {
             let is_ours = slot.0 < self.ring.size() && {
                 let owners = self.ring.owners(slot);

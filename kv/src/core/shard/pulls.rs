@@ -141,12 +141,14 @@ impl Pull {
         (!pull.is_done(owners)).then_some(pull)
     }
 
+    #[inline]
     pub(super) fn is_done(&self, owners: &Owners) -> bool {
         self.done.and(owners.old()).len() >= owners.needed()
     }
 
     /// The old owners to ask next, as positions among the owners: as many as are missing, but no more than so many, those
     /// that answer first.
+    #[inline]
     pub(super) fn sources(
         &self,
         slot: Slot,
