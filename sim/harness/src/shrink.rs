@@ -94,6 +94,8 @@ struct Shrinking<'a, S: Judged, R, P> {
     best: Shrunk<ScenarioOf<S>>,
     until: Instant,
     jobs: usize,
+    /// With how many seeds a scenario is tried at most, for now.
+    most_seeds: u64,
 }
 
 /// Shrinks a scenario that fails: `run` runs one, and keeps what it tells if it is told to. `progress` sees each
@@ -117,6 +119,7 @@ where
         best,
         until,
         jobs: budget.jobs.max(1),
+        most_seeds: u64::MAX,
     };
     if scenario.script.is_empty() && scenario.network.schedule.is_none() {
         let mut spread = scenario.clone();
@@ -158,47 +161,54 @@ where
     R: Fn(&ScenarioOf<S>, bool) -> Verdict<S> + Sync,
     P: Fn(&Shrunk<ScenarioOf<S>>) + Sync,
 {
-    /// Until nothing gets smaller.
+    /// Until nothing gets smaller. Large cuts of all kinds come before small ones of any kind: they take few runs, and
+    /// make all later runs shorter.
     fn go_on(&mut self) {
+        for (pieces, seeds) in [(8, 1), (16, 3)] {
+            self.most_seeds = seeds;
+            self.cut(pieces);
+            self.simplify();
+        }
+        self.most_seeds = u64::MAX;
         loop {
             let before = self.best.scenario.clone();
-            // Short runs of few nodes are sooner over.
-            self.shorten();
+            self.cut(usize::MAX);
             self.simplify();
-            self.take_away(&Parts {
-                count: |s| s.changes.len(),
-                take: |s, some| drop(s.changes.drain(some)),
-            });
-            self.take_away(&Parts {
-                count: |s| s.faults.len(),
-                take: |s, some| drop(s.faults.drain(some)),
-            });
-            // A script names operations by their places.
-            if before.script.is_empty() {
-                self.take_away(&Parts {
-                    count: |s| s.operations.len(),
-                    take: |s, some| drop(s.operations.drain(some)),
-                });
-            }
-            self.settle_messages();
-            if self.is_over() {
-                return;
-            }
-            if before == self.best.scenario {
-                self.best.is_done = true;
+            self.best.is_done = !self.is_over() && before == self.best.scenario;
+            if self.best.is_done || self.is_over() {
                 return;
             }
         }
+    }
+
+    /// Takes away parts of all kinds, with each list cut into about so many pieces at most.
+    fn cut(&mut self, pieces: usize) {
+        // A script names operations by their places.
+        if self.best.scenario.script.is_empty() {
+            let operations = Parts {
+                count: |s| s.operations.len(),
+                take: |s, some| drop(s.operations.drain(some)),
+            };
+            self.take_away(&operations, pieces);
+        }
+        self.shorten();
+        let changes =
+            Parts { count: |s| s.changes.len(), take: |s, some| drop(s.changes.drain(some)) };
+        self.take_away(&changes, pieces);
+        let faults =
+            Parts { count: |s| s.faults.len(), take: |s, some| drop(s.faults.drain(some)) };
+        self.take_away(&faults, pieces);
+        self.settle_messages(pieces);
     }
 
     fn is_over(&self) -> bool {
         Instant::now() >= self.until
     }
 
-    /// Takes away what is not needed: first all, then halves, and so on to single ones.
-    fn take_away(&mut self, parts: &Parts<S::Setup, S::Action, S::Wish>) {
+    /// Takes away what is not needed: first all, then halves, and so on, until what is left has too many pieces.
+    fn take_away(&mut self, parts: &Parts<S::Setup, S::Action, S::Wish>, pieces: usize) {
         let mut size = (parts.count)(&self.best.scenario);
-        while size > 0 && !self.is_over() {
+        while size > 0 && size >= (parts.count)(&self.best.scenario) / pieces && !self.is_over() {
             // From the end: what is late rests on what is early.
             let mut end = (parts.count)(&self.best.scenario);
             while end > 0 && !self.is_over() {
@@ -220,7 +230,7 @@ where
     }
 
     /// The network's choices: first those that are nothing special, then one by one.
-    fn settle_messages(&mut self) {
+    fn settle_messages(&mut self, pieces: usize) {
         if self.best.scenario.network.schedule.is_none() {
             return;
         }
@@ -229,15 +239,18 @@ where
             schedule.retain(|sent| !matches!(sent.fate, Fate::Arrives(_)));
         });
         self.first_of(vec![special]);
-        self.take_away(&Parts {
-            count: |s| s.network.schedule.as_ref().map_or(0, Vec::len),
-            take: |s, some| {
-                s.network
-                    .schedule
-                    .iter_mut()
-                    .for_each(|schedule| drop(schedule.drain(some.clone())));
+        self.take_away(
+            &Parts {
+                count: |s| s.network.schedule.as_ref().map_or(0, Vec::len),
+                take: |s, some| {
+                    s.network
+                        .schedule
+                        .iter_mut()
+                        .for_each(|schedule| drop(schedule.drain(some.clone())));
+                },
             },
-        });
+            pieces,
+        );
     }
 
     /// Heals sooner: what clients did not begin by then is left out.
@@ -254,13 +267,13 @@ where
         }
     }
 
-    /// Makes what is left simpler.
+    /// Makes what is left simpler, in one pass: what was in vain is not tried again after each success.
     fn simplify(&mut self) {
+        let mut in_vain = 0;
         while !self.is_over() {
-            let simpler = simpler::<S>(&self.best.scenario);
-            if self.first_of(simpler).is_none() {
-                return;
-            }
+            let simpler = simpler::<S>(&self.best.scenario).into_iter().skip(in_vain);
+            let Some(place) = self.first_of(simpler.collect()) else { return };
+            in_vain += place;
         }
     }
 
@@ -312,7 +325,7 @@ where
         if scenario.check().is_err() || !S::is_fair(scenario) {
             return None;
         }
-        (0..tries(scenario)).find_map(|more| {
+        (0..tries(scenario).min(self.most_seeds)).find_map(|more| {
             if self.is_over() {
                 return None;
             }
