@@ -9,30 +9,7 @@ use harness::{
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 
-use crate::{
-    run::run_caught,
-    scenario::Scenario,
-    shrink,
-    store::Store,
-    swarm::{self, Fixed},
-    world::World,
-};
-
-/// The clusters of a hunt have at most so many nodes at first.
-const MOST_NODES: u32 = 3;
-/// And their rings so many slots.
-const MOST_SLOTS: u16 = 256;
-
-/// The first scenario from a seed on that has a small cluster. Most mistakes show in small ones too, and twice as soon: a
-/// run costs a fraction. Sweeps see to the others.
-fn small(seed: u64) -> Scenario {
-    let mut seeds = (0..).map(|later| swarm::scenario(seed.wrapping_add(later), &Fixed::default()));
-    let is_small = |scenario: &Scenario| {
-        let cluster = &scenario.cluster;
-        cluster.nodes <= MOST_NODES && cluster.slots <= MOST_SLOTS
-    };
-    seeds.find(is_small).expect("one of a few seeds has a small cluster")
-}
+use crate::{run::run_caught, shrink, store::Store, swarm::focus, world::World};
 
 /// Hunts, and shrinks the first scenario that fails. Whether nothing does.
 ///
@@ -43,7 +20,7 @@ pub fn command(what: Hunt, budget: Budget, json: bool) -> Result<bool> {
     let bar = if json { ProgressBar::hidden() } else { ProgressBar::new(what.runs) };
     let style = "{elapsed_precise} {wide_bar} {pos}/{len} runs, {msg}";
     bar.set_style(ProgressStyle::with_template(style).context("the progress bar's template")?);
-    let hunted = hunt::<Store>(what, small, run_caught, |runs, seen| {
+    let hunted = hunt::<Store>(what, focus::scenario, run_caught, |runs, seen| {
         bar.set_position(runs);
         bar.set_message(format!("{seen} things seen"));
     });

@@ -31,6 +31,9 @@ pub struct JournalSpec {
     /// So many syncs fail at most.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub sync_fails: u32,
+    /// One in so many syncs fails, as long as any may. By default one in 200.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sync_fails_one_in: Option<u32>,
     /// So many starts are cut off by a loss of power at most.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub cut_starts: u32,
@@ -47,8 +50,14 @@ impl JournalSpec {
         Disks {
             sector_bytes: self.sector_bytes as usize,
             sync_fails: self.sync_fails,
+            sync_fails_one_in: self.sync_fails_one_in.unwrap_or(200),
             cut_starts: self.cut_starts,
         }
+    }
+
+    /// How many syncs fail at most, and one in how many does.
+    pub fn failing_syncs(&self) -> (u32, u32) {
+        (self.sync_fails, self.disks().sync_fails_one_in)
     }
 
     /// The same, as a journal has it.
@@ -65,6 +74,7 @@ impl JournalSpec {
         // One for its head, and two for batches: with one alone, cleaning takes as much as it frees.
         within("cluster.journal.segment_pages", self.segment_pages, 3..=1_024)?;
         within("cluster.journal.sector_bytes", self.sector_bytes, 8..=4_096)?;
+        within("cluster.journal.sync_fails_one_in", self.disks().sync_fails_one_in, 1..=1_000_000)?;
         match self.sector_bytes.is_power_of_two() {
             true => Ok(()),
             false => no_sense("cluster.journal.sector_bytes must be a power of two"),

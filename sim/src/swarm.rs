@@ -4,6 +4,7 @@
 //! Source: Groce et al., "Swarm Testing" (2012).
 
 mod fair;
+pub mod focus;
 mod load;
 
 use harness::{
@@ -41,17 +42,27 @@ pub struct Fixed {
     pub operations: Option<usize>,
     /// The level of every operation of a client.
     pub level: Option<Level>,
+    /// Whether each scenario has a [`focus`]. That decides all of the above.
+    pub is_focused: bool,
 }
 
 impl Fixed {
     /// Whether the swarm is free to choose all sizes, so that it meets every gate of its levels.
     pub fn leaves_sizes(&self) -> bool {
-        self.nodes.is_none() && self.replication.is_none() && self.operations.is_none()
+        !self.is_focused
+            && self.nodes.is_none()
+            && self.replication.is_none()
+            && self.operations.is_none()
     }
 }
 
 /// Makes the scenario of a seed.
 pub fn scenario(seed: u64, fixed: &Fixed) -> Scenario {
+    if fixed.is_focused { focus::scenario(seed) } else { mixed(seed, fixed) }
+}
+
+/// A scenario that may have something of everything.
+fn mixed(seed: u64, fixed: &Fixed) -> Scenario {
     let mut sizes = Random::new(seed, "sizes");
     let mut cluster = cluster(seed, fixed, &mut sizes);
     // Dense seeds, where operations overlap all the time, and sparse ones, where faults outlast them.
@@ -92,7 +103,7 @@ pub fn scenario(seed: u64, fixed: &Fixed) -> Scenario {
         &mut workload,
     );
     let mut slots = Random::new(seed, "one slot");
-    if load::gather(&mut operations, &mut slots) {
+    if load::gather(&mut operations, 0.15, &mut slots) {
         cluster.config.page = pick(&[1, 1, 2], &mut slots);
     }
     let mut sizes = Random::new(seed, "large values");
@@ -330,17 +341,7 @@ fn cluster(seed: u64, fixed: &Fixed, random: &mut Random) -> Cluster {
         ..NodeConfig::default()
     };
     let sync_us = pick(&[(50, 500), (50, 500), (1_000, 20_000), (20_000, 200_000)], random);
-    // All clocks within an eighth of the bound; jumps beyond it are faults of one node.
-    let eighth = i64::try_from(config.max_clock_drift.0 / 8).expect("small");
-    let spread = if random.random_bool(0.5) { eighth * 3 / 4 } else { 0 };
-    let tick_us = pick(&[1, 1_000, 10_000], random);
-    let clocks = (0..nodes)
-        .map(|_| ClockSpec {
-            offset_us: random.random_range(-spread..=spread),
-            drift_ppm: random.random_range(-200..=200),
-            tick_us,
-        })
-        .collect();
+    let clocks = clocks(nodes, &config, 0.5, random);
     // A ring of thousands of slots costs most of the time where it changes, and shows little that a small one does not.
     let slots = pick(&[32, 32, 256, 256, 256, 256, 4_096, RING_SIZE], random);
     let slots = if nodes > 16 { slots.max(256) } else { slots };
@@ -352,6 +353,20 @@ fn cluster(seed: u64, fixed: &Fixed, random: &mut Random) -> Cluster {
     let world = World::default();
     let shards = shards(&mut Random::new(seed, "shards"));
     Cluster { world, nodes, replication, slots, opened, config, shards, sync_us, clocks, journal }
+}
+
+/// Clocks that differ in a share of the seeds, all within an eighth of the bound. Jumps beyond it are faults of one node.
+fn clocks(nodes: u32, config: &NodeConfig, share: f64, random: &mut Random) -> Vec<ClockSpec> {
+    let eighth = i64::try_from(config.max_clock_drift.0 / 8).expect("small");
+    let spread = if random.random_bool(share) { eighth * 3 / 4 } else { 0 };
+    let tick_us = pick(&[1, 1_000, 10_000], random);
+    (0..nodes)
+        .map(|_| ClockSpec {
+            offset_us: random.random_range(-spread..=spread),
+            drift_ppm: random.random_range(-200..=200),
+            tick_us,
+        })
+        .collect()
 }
 
 /// In some seeds tombstones are collected while clients still use their keys, and sooner than a request takes: that may
@@ -416,6 +431,7 @@ fn journal(nodes: u32, random: &mut Random) -> Option<JournalSpec> {
         segment_pages: if nodes > 16 { 24 } else { segment_pages },
         sector_bytes: pick(&[512, 4_096, 4_096], random),
         sync_fails: pick(&[0, 0, 1, 3], random),
+        sync_fails_one_in: None,
         cut_starts: pick(&[0, 1, 3], random),
     })
 }

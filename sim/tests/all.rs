@@ -5,6 +5,7 @@ use std::{fs, path::Path};
 mod bytes;
 mod checks;
 mod determinism;
+mod focus;
 mod full;
 mod journal;
 mod journals;

@@ -8,8 +8,13 @@ use harness::{
 use sim::{journal::JournalSpec, run::run, scenario::Scenario, store::Verdict, swarm};
 
 /// The smallest segments that there may be, on disks that do not fail.
-const SPEC: JournalSpec =
-    JournalSpec { segment_pages: 3, sector_bytes: 512, sync_fails: 0, cut_starts: 0 };
+const SPEC: JournalSpec = JournalSpec {
+    segment_pages: 3,
+    sector_bytes: 512,
+    sync_fails: 0,
+    sync_fails_one_in: None,
+    cut_starts: 0,
+};
 
 fn count(verdict: &Verdict, what: Sometimes) -> u64 {
     verdict.tally.count(Topic::Event, what.into())
@@ -103,4 +108,7 @@ fn a_scenario_without_disks_is_one_whose_journals_are_lists() {
     let wrong = text.replace("segment_pages: 3", "segment_pages: 2");
     let why = Scenario::parse(&wrong).unwrap_err().to_string();
     assert_eq!(why, "cluster.journal.segment_pages is 2, and must be from 3 to 1024");
+    let never = with_journals(1, JournalSpec { sync_fails_one_in: Some(0), ..SPEC }).text();
+    let why = Scenario::parse(&never).unwrap_err().to_string();
+    assert!(why.contains("sync_fails_one_in is 0, and must be from 1 to"), "{why}");
 }

@@ -262,6 +262,24 @@ const SIMULATIONS: &[Entry] = &[
         FEWER,
     ),
     entry("cargo sim --world full", &["cargo sim --world full --seeds 20"], How::Ends(0), FEWER),
+    entry(
+        "cargo sim --seeds 5000 --focused",
+        &["cargo sim --seeds 20 --focused"],
+        How::Ends(0),
+        FEWER,
+    ),
+    entry(
+        "cargo sim bugs --check",
+        &["cargo sim bugs --check --help"],
+        How::Ends(0),
+        "its help: it is a step of cargo verify",
+    ),
+    entry(
+        "cargo sim bugs --hunts 5 --only 09,26,32,38,67,81,88,canary-versions",
+        &["cargo sim bugs --help"],
+        How::Ends(0),
+        "its help: it builds the store anew",
+    ),
     entry("cargo sim --seeds 5000 --fresh", &["cargo sim --seeds 20 --fresh"], How::Ends(0), FEWER),
     entry(
         "cargo sim --world full --seeds 2000",
@@ -290,7 +308,7 @@ const SIMULATIONS: &[Entry] = &[
         "its help: it builds the store anew for each bug, which takes an hour",
     ),
     entry(
-        "cargo sim bugs --hunts 11 --only 15,23,30,39,62",
+        "cargo sim bugs --hunts 5 --only 06,15,23,30,39,62,68,85,91",
         &["cargo sim bugs --help"],
         How::Ends(0),
         "its help: it builds the store anew for each bug",

@@ -46,7 +46,7 @@ pub struct Hunted<S> {
     pub failed: Option<(S, u64, Violation)>,
     /// What was seen, and what others are bred from.
     pub kept: Kept<S>,
-    /// CPU time of the runs.
+    /// CPU time of making, running and judging the scenarios.
     pub cpu: Duration,
 }
 
@@ -111,6 +111,7 @@ where
     ScenarioOf<S>: Sync + Send,
 {
     let mut random = Random::new(what.seed, "hunt");
+    let before = thread_cpu();
     let mut hunted = Hunted { runs: 0, failed: None, kept: Kept::default(), cpu: Duration::ZERO };
     while hunted.runs < what.runs && hunted.failed.is_none() {
         let left = usize::try_from(what.runs - hunted.runs).unwrap_or(BATCH);
@@ -125,16 +126,17 @@ where
             .collect();
         let came = run_all::<S>(&some, what.jobs, &run);
         for (scenario, came) in some.into_iter().zip(came) {
+            hunted.cpu += came.cpu;
             if hunted.failed.is_some() {
-                break;
+                continue;
             }
             hunted.runs += 1;
-            hunted.cpu += came.cpu;
             hunted.kept.add(&scenario, &came.tally, came.events);
             hunted.failed = came.violation.map(|violation| (scenario, hunted.runs, violation));
         }
         progress(hunted.runs, hunted.kept.len());
     }
+    hunted.cpu += thread_cpu().saturating_sub(before);
     hunted
 }
 
@@ -146,7 +148,7 @@ struct Came {
     cpu: Duration,
 }
 
-/// Runs scenarios, several at a time, each on a fresh thread.
+/// Runs scenarios, several at a time, each on a fresh thread. None begins once one has failed.
 fn run_all<S: Judged>(
     all: &[ScenarioOf<S>],
     jobs: usize,
@@ -167,7 +169,11 @@ where
             let place = next.fetch_add(1, Ordering::Relaxed);
             let Some(scenario) = all.get(place) else { return done };
             let came = std::thread::scope(|scope| scope.spawn(|| one(scenario)).join());
-            done.push((place, came.expect("a run's panic is a violation")));
+            let came = came.expect("a run's panic is a violation");
+            if came.violation.is_some() {
+                next.fetch_max(all.len(), Ordering::Relaxed);
+            }
+            done.push((place, came));
         }
     };
     let mut came = std::thread::scope(|scope| {

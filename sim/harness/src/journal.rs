@@ -75,6 +75,8 @@ pub struct Disks {
     pub sector_bytes: usize,
     /// So many syncs fail at most, before the faults are healed. The process ends, and another one starts.
     pub sync_fails: u32,
+    /// One in so many syncs fails, as long as any may. At least 1.
+    pub sync_fails_one_in: u32,
     /// So many starts are interrupted at most, before the faults are healed: the power fails in the middle.
     pub cut_starts: u32,
 }

@@ -11,6 +11,8 @@ pub struct Disk {
     pub is_full: bool,
     /// So many syncs will fail.
     pub failures: u32,
+    /// One sync in so many fails, as long as any will.
+    pub fails_one_in: u32,
     /// It was full, or a sync failed: a process may have ended for that.
     pub had_faults: bool,
 }

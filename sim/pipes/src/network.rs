@@ -29,9 +29,6 @@ use crate::{
 /// The machine of whoever runs in no process: clients.
 pub const OUTSIDE: Machine = IpAddr::V4(Ipv4Addr::new(10, 255, 0, 1));
 
-/// One sync of so many fails, where some are to.
-const SYNCS_TO_A_FAILURE: u32 = 200;
-
 /// A machine that hears nothing for so long of what it sent gives the connection up.
 const UNCONFIRMED: Duration = Duration::from_secs(5);
 
@@ -244,7 +241,7 @@ pub fn sync_fails() -> bool {
     let here = network.here();
     let mut inner = network.inner();
     let disk = inner.disks.entry(here).or_default();
-    let fails = disk.failures > 0 && thread_rng().gen_range(0..SYNCS_TO_A_FAILURE) == 0;
+    let fails = disk.failures > 0 && thread_rng().gen_range(0..disk.fails_one_in.max(1)) == 0;
     if fails {
         disk.failures -= 1;
         disk.had_faults = true;

@@ -4,6 +4,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::text;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::{
@@ -15,25 +16,64 @@ use crate::{
 /// Each sweep has seeds of its own: those of the others are far away.
 const APART: u64 = 1_000_000;
 
-/// CPU seconds until each run found the bug, or all was run.
+/// A focused scenario is several times shorter than a plain one: so many take about as long as all plain seeds.
+const MOST_FOCUSED: u64 = 6 * MOST_SEEDS;
+
+/// The searches of one kind for a bug.
+#[derive(Default, Serialize)]
+struct Searches {
+    /// CPU seconds until each one found the bug, or gave up.
+    seconds: Vec<f64>,
+    /// How many found it.
+    found: usize,
+}
+
+impl Searches {
+    /// One more search, for something that the bug may break.
+    fn add(&mut self, mut sim: Command, args: &[&str], may_fail: &[String]) -> Result<()> {
+        let said = engine::json(sim.args(args).arg("--json"))?;
+        let failed = said["failed"].get(0).unwrap_or(&said["failed"]);
+        if let Some(property) = failed["property"].as_str() {
+            let may = may_fail.iter().any(|may| may == property);
+            ensure!(may, "{property} fails with {}: that is not the bug", args.join(" "));
+            self.found += 1;
+        }
+        self.seconds.push(said["cpu_seconds"].as_f64().context("CPU seconds are a number")?);
+        Ok(())
+    }
+
+    fn words(&self) -> String {
+        match self.seconds.len() - self.found {
+            0 => format!("{:.2} s", median(&self.seconds)),
+            missed => format!("{:.2} s ({missed} gave up)", median(&self.seconds)),
+        }
+    }
+}
+
+/// What it takes to find a bug.
+#[derive(Default, Serialize)]
 struct Needed {
     id: String,
-    plain: Vec<f64>,
-    hunt: Vec<f64>,
+    plain: Searches,
+    /// Seeds of the scenarios that hunts begin with: what hunts gain beyond these, they gain by breeding.
+    focused: Searches,
+    hunt: Searches,
 }
 
 impl Needed {
-    /// How many times as long plain seeds need, by the medians.
+    /// How many times as long plain seeds need, by the medians. Zero where most hunts gave up.
     fn ratio(&self) -> f64 {
-        median(&self.plain) / median(&self.hunt).max(f64::MIN_POSITIVE)
+        if 2 * self.hunt.found < self.hunt.seconds.len() {
+            return 0.0;
+        }
+        median(&self.plain.seconds) / median(&self.hunt.seconds).max(f64::MIN_POSITIVE)
     }
 
     fn line(&self) -> String {
-        let (plain, hunt) = (median(&self.plain), median(&self.hunt));
+        let [plain, focused, hunt] = [&self.plain, &self.focused, &self.hunt].map(Searches::words);
+        let (id, ratio) = (&self.id, self.ratio());
         format!(
-            "{}: plain seeds {plain:.1} s of CPU, hunts {hunt:.1} s: {:.2} times sooner",
-            self.id,
-            self.ratio()
+            "{id}: plain seeds {plain}, focused seeds {focused}, hunts {hunt}: {ratio:.2} times sooner"
         )
     }
 }
@@ -45,8 +85,7 @@ fn median(all: &[f64]) -> f64 {
     all.get(all.len().saturating_sub(1) / 2).copied().unwrap_or(0.0)
 }
 
-/// Lets both look for each bug, so many times. A bug that neither the one nor the other found counts with all that was
-/// run.
+/// Lets each search look for each bug, so many times. A search that does not find it counts with all that it ran.
 pub fn compare(
     nursery: &Nursery<'_>,
     bugs: &[Bug],
@@ -63,14 +102,23 @@ pub fn compare(
         let planted = nursery.plant(&bug.id, patch)?;
         let told = |stage: &str| doing(format!("{}: {stage}", bug.id));
         let sim = engine::build(planted, &["sim"], &told)?.join("sim");
-        let mut needed = Needed { id: bug.id.clone(), plain: Vec::new(), hunt: Vec::new() };
+        let mut needed = Needed { id: bug.id.clone(), ..Needed::default() };
         for time in 0..u64::from(times) {
             told(&format!("{} of {times}", time + 1));
             let from = ((time + 1) * APART).to_string();
-            let sweep = ["--stop-at-first", "--seeds", &MOST_SEEDS.to_string(), "--from", &from];
-            needed.plain.push(cpu_seconds(planted.program(&sim), &sweep, &bug.may_fail)?);
-            let hunt = ["hunt", "--runs", &MOST_SEEDS.to_string(), "--seed", &from];
-            needed.hunt.push(cpu_seconds(planted.program(&sim), &hunt, &bug.may_fail)?);
+            let (seeds, runs) = (MOST_SEEDS.to_string(), MOST_FOCUSED.to_string());
+            let plain = ["--stop-at-first", "--seeds", &seeds, "--from", &from];
+            let focused = ["--focused", "--stop-at-first", "--seeds", &runs, "--from", &from];
+            let hunt = ["hunt", "--runs", &runs, "--seed", &from];
+            for (searches, args) in [
+                (&mut needed.plain, &plain[..]),
+                (&mut needed.focused, &focused),
+                (&mut needed.hunt, &hunt),
+            ] {
+                searches
+                    .add(planted.program(&sim), args, &bug.may_fail)
+                    .with_context(|| bug.id.clone())?;
+            }
         }
         if !as_json {
             text::tell(&needed.line());
@@ -81,27 +129,16 @@ pub fn compare(
     let middle = median(&all.iter().map(Needed::ratio).collect::<Vec<_>>());
     if as_json {
         let each = all.iter().map(|needed| {
-            json!({
-                "id": needed.id, "plain": needed.plain, "hunt": needed.hunt, "ratio": needed.ratio(),
-            })
+            let mut of_bug = json!(needed);
+            of_bug["ratio"] = json!(needed.ratio());
+            of_bug
         });
         let each: Vec<Value> = each.collect();
         return Ok(text::print(&format!("{:#}", json!({ "bugs": each, "ratio": middle })))?);
     }
-    Ok(text::print(&format!("hunts find them {middle:.2} times sooner, in the median"))?)
-}
-
-/// How long a search takes until it finds something that the bug may break.
-fn cpu_seconds(mut sim: Command, args: &[&str], may_fail: &[String]) -> Result<f64> {
-    let said = engine::json(sim.args(args).arg("--json"))?;
-    let failed = said["failed"].get(0).unwrap_or(&said["failed"]);
-    if let Some(property) = failed["property"].as_str() {
-        ensure!(
-            may_fail.iter().any(|may| may == property),
-            "{property} fails: that is not the bug"
-        );
-    }
-    said["cpu_seconds"].as_f64().context("CPU seconds are a number")
+    Ok(text::print(&format!(
+        "hunts find them {middle:.2} times sooner in CPU time, in the median"
+    ))?)
 }
 
 #[cfg(test)]
@@ -109,9 +146,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn medians_are_compared() {
-        let needed = Needed { id: "a".into(), plain: vec![9.0, 1.0, 6.0], hunt: vec![2.0, 3.0] };
-        assert_eq!(needed.line(), "a: plain seeds 6.0 s of CPU, hunts 2.0 s: 3.00 times sooner");
+    fn medians_are_compared_and_hunts_that_give_up_are_not_sooner() {
+        let of = |seconds: &[f64], found| Searches { seconds: seconds.to_vec(), found };
+        let (plain, focused, hunt) = (of(&[9.0, 1.0, 6.0], 2), of(&[4.0], 1), of(&[2.0, 3.0], 2));
+        let mut needed = Needed { id: "a".into(), plain, focused, hunt };
+        let line = "a: plain seeds 6.00 s (1 gave up), focused seeds 4.00 s, hunts 2.00 s: 3.00 times sooner";
+        assert_eq!(needed.line(), line);
+        needed.hunt.found = 0;
+        assert!(needed.line().ends_with("(2 gave up): 0.00 times sooner"));
         assert!(median(&[]).abs() < f64::EPSILON);
     }
 }

@@ -87,6 +87,39 @@ pub fn command(only: &[String], hunts: Option<u32>, anew: bool, json: bool) -> R
     Ok(report::verdict(&fates, are_all).0)
 }
 
+/// Whether the tree compiles with each of these bugs, or of all. A patch may still apply after the code that it calls has
+/// changed.
+///
+/// # Errors
+///
+/// A patch does not apply, or a file cannot be written.
+pub fn check(only: &[String]) -> Result<bool> {
+    let root = root()?;
+    let bugs = chosen(patch::read(&root.join("sim/bugs"))?, only)?;
+    let tree = root.join("target/bugs/checked");
+    let compiles = |what: &str| {
+        text::tell(&format!("checking {what}"));
+        tree::check(&root, &tree).inspect_err(|why| text::tell(&format!("{why:#}"))).is_ok()
+    };
+    let combined = combine::Combined::of(&root, &bugs)?;
+    tree::lay(&root, &tree, &combined.files)?;
+    let mut all_compile =
+        compiles(&format!("the bugs that share a tree ({})", combined.numbers.len()));
+    for bug in bugs.iter().filter(|bug| !combined.numbers.contains_key(&bug.id)) {
+        if let Kind::Patch(patch, _) = &bug.kind {
+            patch::apply(&root, &tree, patch)?;
+            all_compile &= compiles(&bug.id);
+        }
+    }
+    text::print(match all_compile {
+        true => "verdict: all patches compile",
+        false => {
+            "verdict: a patch does not compile; find the line of the error in sim/bugs, and mend it there"
+        }
+    })?;
+    Ok(all_compile)
+}
+
 /// The bugs that are named, by their numbers or names; all, where none is.
 fn chosen(mut bugs: Vec<Bug>, only: &[String]) -> Result<Vec<Bug>> {
     let number = |id: &str| id.split('-').next()?.parse::<u32>().ok();

@@ -140,6 +140,27 @@ impl Planted<'_> {
 /// A cargo that builds in the tree, apart from the reader's own builds, and where its programs are.
 pub fn cargo(tree: &Path, what: &str, flags: &str, folder: &str) -> (Command, PathBuf) {
     let target = tree.join("..").join(folder);
+    let mut command = cargo_into(tree, what, flags, &target);
+    if flags == MADSIM {
+        command.args(SOONER.iter().flat_map(|setting| ["--config", setting]));
+    }
+    (command, target.join("release"))
+}
+
+/// Checks that the store and the simulation of a tree compile. Their dependencies are those of `cargo sim`, which need not be
+/// checked again; the tree's own packages have other settings, and so other files.
+///
+/// # Errors
+///
+/// They do not.
+pub fn check(root: &Path, tree: &Path) -> Result<()> {
+    let flags = "target.'cfg(all())'.rustflags=['--cfg','madsim']";
+    let mut command = cargo_into(tree, "check", flags, &root.join("target/sim"));
+    let checked = command.args(["--quiet", "-p", "sim", "--lib"]).output();
+    succeeds(checked.context("cargo cannot be run")?).map(drop)
+}
+
+fn cargo_into(tree: &Path, what: &str, flags: &str, target: &Path) -> Command {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.current_dir(tree).env_remove("RUSTFLAGS").stdin(Stdio::null());
@@ -149,13 +170,8 @@ pub fn cargo(tree: &Path, what: &str, flags: &str, folder: &str) -> (Command, Pa
     command.env("CARGO_INCREMENTAL", "1");
     command.args([what, "--release", "--config", flags]);
     command.args(UNITS.iter().flat_map(|units| ["--config", units]));
-    if flags == MADSIM {
-        for setting in SOONER {
-            command.args(["--config", setting]);
-        }
-    }
-    command.arg("--target-dir").arg(&target);
-    (command, target.join("release"))
+    command.arg("--target-dir").arg(target);
+    command
 }
 
 /// What a build said, if it was one.

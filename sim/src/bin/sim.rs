@@ -99,6 +99,9 @@ struct FixedArgs {
     /// default each seed mixes some.
     #[arg(long)]
     level: Option<Level>,
+    /// Small scenarios, each of which stresses one or two mechanisms of the store. Hunts begin with these.
+    #[arg(long, conflicts_with_all = ["nodes", "replication", "ops", "level"])]
+    focused: bool,
 }
 
 impl FixedArgs {
@@ -108,6 +111,7 @@ impl FixedArgs {
             replication: self.replication.map(usize::from),
             operations: self.ops.map(|ops| ops as usize),
             level: self.level,
+            is_focused: self.focused,
         }
     }
 
@@ -119,7 +123,8 @@ impl FixedArgs {
         let number = |name: &str, value: Option<u32>| flag(name, value.map(|n| n.to_string()));
         let replication = number("replication", self.replication.map(u32::from));
         let level = flag("level", self.level.map(|level| level.to_string()));
-        number("nodes", self.nodes) + &replication + &number("ops", self.ops) + &level
+        let focused = if self.focused { " --focused" } else { "" };
+        number("nodes", self.nodes) + &replication + &number("ops", self.ops) + &level + focused
     }
 }
 
@@ -131,7 +136,7 @@ struct WhichArgs {
     #[arg(long, allow_negative_numbers = true)]
     seed: Option<u64>,
     /// A scenario file.
-    #[arg(conflicts_with_all = ["nodes", "replication", "ops", "level"])]
+    #[arg(conflicts_with_all = ["nodes", "replication", "ops", "level", "focused"])]
     file: Option<PathBuf>,
     #[command(flatten)]
     world: WorldArgs,
@@ -195,7 +200,7 @@ enum Command {
         #[arg(long, default_value_t = 0)]
         seed: u64,
         /// How many scenarios to run.
-        #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(1..))]
+        #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
         runs: u64,
         /// How many to run at a time. By default, as many as there are cores.
         #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
@@ -212,6 +217,9 @@ enum Command {
         /// Instead, compare hunts with plain seeds on these bugs, this many times each.
         #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
         hunts: Option<u32>,
+        /// Only check that the tree compiles with each bug.
+        #[arg(long, conflicts_with_all = ["hunts", "anew", "json"])]
+        check: bool,
         /// Look again for what was found in this very tree before.
         #[arg(long)]
         anew: bool,
@@ -257,7 +265,8 @@ fn main() -> ExitCode {
             let jobs = jobs_or_cores(jobs);
             hunt::command(Hunt { seed, runs, jobs }, Budget { time: SHRINK_FOR, jobs }, json)
         }
-        Some(Command::Bugs { only, hunts, anew, json }) => {
+        Some(Command::Bugs { only, check: true, .. }) => planted::check(&only),
+        Some(Command::Bugs { only, hunts, anew, json, check: false }) => {
             planted::command(&only, hunts, anew, json)
         }
         Some(Command::Cost { json }) => cost::command(json),

@@ -255,8 +255,8 @@ impl Cluster {
         let process = Process::new(settings);
         self.with(|processes| processes.insert(node, process));
         self.set_sync_time(node, 0);
-        let failures = self.setup.journal.map_or(0, |journal| journal.sync_fails);
-        self.network.change_disk(machine(node), |disk| disk.failures = failures);
+        let failures = self.setup.journal.map_or((0, 1), |journal| journal.failing_syncs());
+        self.network.change_disk(machine(node), |it| (it.failures, it.fails_one_in) = failures);
         self.start(node);
     }
 

@@ -78,8 +78,13 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 const PATIENCE: u32 = 3;
 
 /// The journals of a run that has no wishes.
-const USUAL_JOURNAL: JournalSpec =
-    JournalSpec { segment_pages: 64, sector_bytes: 512, sync_fails: 0, cut_starts: 0 };
+const USUAL_JOURNAL: JournalSpec = JournalSpec {
+    segment_pages: 64,
+    sector_bytes: 512,
+    sync_fails: 0,
+    sync_fails_one_in: None,
+    cut_starts: 0,
+};
 
 /// Leaves out of a scenario what whole servers have no part for yet: nodes that hear of no ring or stay cut off, and some
 /// changes of the ring.

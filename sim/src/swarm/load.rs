@@ -17,7 +17,7 @@ use crate::scenario::{Action, Cluster, Operation};
 /// Of some keys in each seed, and of nearly all in some.
 const TAG: &str = "{tag}";
 /// Keys of seeds that have many.
-const MANY_KEYS: [&str; 24] = [
+pub(super) const MANY_KEYS: [&str; 24] = [
     "k0", "k1", "k2", "k3", "k4", "k5", "k6", "k7", "k8", "k9", "l0", "l1", "l2", "l3", "l4", "l5",
     "l6", "l7", "l8", "l9", "m0", "m1", "m2", "m3",
 ];
@@ -116,7 +116,7 @@ pub(super) fn make_linearizable(operations: &mut [Operation], random: &mut Rando
     }
 }
 
-fn action(
+pub(super) fn action(
     number: usize,
     keys: &[&str],
     levels: &[Level],
@@ -186,9 +186,9 @@ pub(super) fn list(operations: &mut [Operation], random: &mut Random) {
     }
 }
 
-/// In some seeds, gives all keys one hash tag, so that one slot has them, and is sent in pages. Whether it did.
-pub(super) fn gather(operations: &mut [Operation], random: &mut Random) -> bool {
-    let is_gathered = random.random_bool(0.15);
+/// In a share of the seeds, gives all keys one hash tag, so that one slot has them, and is sent in pages. Whether it did.
+pub(super) fn gather(operations: &mut [Operation], share: f64, random: &mut Random) -> bool {
+    let is_gathered = random.random_bool(share);
     if is_gathered {
         let most = Limits::default().key;
         for operation in operations {

@@ -163,6 +163,8 @@ fn steps() -> Vec<Check> {
             &[&["test", "--quiet", "--no-fail-fast", "--release"], &MADSIM, &["-p", "model"]],
         ),
         harness("sweep", None, &[&["sim", "--seeds", "1000"]]),
+        harness("hunt", None, &[&["sim", "hunt", "--runs", "4000"]]),
+        harness("patches", None, &[&["sim", "bugs", "--check"]]),
         harness("servers", None, &[&["sim", "--world", "full", "--seeds", "400"]]),
         store("processes", None, &[&["test", "--quiet", "--no-fail-fast", "--test", "*"]]),
     ]

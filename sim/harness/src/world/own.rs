@@ -8,8 +8,6 @@ use crate::{
     world::disk::Journal,
 };
 
-/// One in so many syncs fails, as long as any may.
-const SYNCS_TO_A_FAILURE: u32 = 200;
 /// One in so many starts is cut off, as long as any may be.
 const STARTS_TO_A_CUT: u32 = 4;
 /// A start that is cut off has made fewer changes of the disk than so many.
@@ -147,7 +145,9 @@ impl DiskFaults {
 
     /// Lets the next sync of a disk fail, now and then.
     pub(crate) fn before_sync(&mut self, disk: &Disk) {
-        if self.disks.sync_fails > 0 && self.random.random_range(0..SYNCS_TO_A_FAILURE) == 0 {
+        if self.disks.sync_fails > 0
+            && self.random.random_range(0..self.disks.sync_fails_one_in) == 0
+        {
             self.disks.sync_fails -= 1;
             disk.fail_next_sync(&mut self.random);
         }
@@ -244,7 +244,7 @@ mod tests {
 
     #[test]
     fn a_start_goes_up_to_the_last_entry_of_the_last_write_that_it_found() {
-        let disks = Disks { sector_bytes: 512, sync_fails: 0, cut_starts: 0 };
+        let disks = Disks { sector_bytes: 512, sync_fails: 0, sync_fails_one_in: 1, cut_starts: 0 };
         for (found, wanted) in [(0, 0), (1, 2), (2, 2), (3, 3), (4, 3), (5, 4)] {
             let (mut own, mut list, mut tally) =
                 (Own::new(&disks), Journal::default(), Tally::default());
@@ -269,7 +269,7 @@ mod tests {
 
     #[test]
     fn a_disk_is_full_for_as_long_as_any_fault_keeps_it_so() {
-        let disks = Disks { sector_bytes: 512, sync_fails: 0, cut_starts: 0 };
+        let disks = Disks { sector_bytes: 512, sync_fails: 0, sync_fails_one_in: 1, cut_starts: 0 };
         let mut own: Own<char> = Own::new(&disks);
         own.fill(true);
         assert!(own.disk.create("first").is_ok(), "a disk on which nothing is yet is not filled");

@@ -1,0 +1,97 @@
+//! Focused scenarios, and the hunts that begin with them.
+
+use std::{collections::BTreeSet, sync::Mutex};
+
+use harness::{
+    hunt::{Hunt, hunt},
+    tally::{Tally, Topic},
+    violation::Violation,
+};
+use sim::{
+    run::run,
+    scenario::Scenario,
+    store::Store,
+    swarm::focus::{self, Focus},
+};
+use strum::VariantArray as _;
+
+/// What shows that the mechanism of a focus had work.
+fn signs(focus: Focus) -> [(Topic, &'static str); 2] {
+    use Topic::{Event, Note};
+    match focus {
+        Focus::RingChanges => [(Note, "SlotsPulled"), (Note, "SlotDropped")],
+        Focus::Fence => [(Note, "Fenced"), (Event, "asked a coordinator that is rings behind")],
+        Focus::Writes => [(Note, "WriteReissued"), (Event, "linearizable key contended")],
+        Focus::Reads => [(Note, "ReadRepaired"), (Event, "a key was listed")],
+        Focus::Repair => [(Note, "RecordSynced"), (Note, "HintTaken")],
+        Focus::Tombstones => [(Note, "TombstonesCollected"), (Note, "TombstoneLacked")],
+        Focus::Restarts => [(Event, "restarted from journal"), (Topic::Operation, "node crashed")],
+        Focus::Journals => [(Event, "a sync failed"), (Event, "a journal was cleaned")],
+        Focus::Detector => [(Note, "SeemsDown"), (Note, "TakenForDead")],
+        Focus::Time => [(Note, "ClockJumped"), (Note, "RefusedAfterPause")],
+    }
+}
+
+#[test]
+fn each_focus_holds_and_gives_its_mechanism_work() {
+    for focus in Focus::VARIANTS.iter().copied() {
+        let mut tally = Tally::default();
+        for seed in (0..).filter(|seed| focus::of(*seed) == [focus]).take(40) {
+            let verdict = run(&focus::scenario(seed), false);
+            assert!(verdict.violation.is_none(), "seed {seed}: {:?}", verdict.violation);
+            tally.merge(&verdict.tally);
+        }
+        for (topic, name) in signs(focus) {
+            assert!(tally.count(topic, name) > 0, "{focus:?} never shows {name:?}");
+        }
+    }
+}
+
+#[test]
+fn each_focus_meets_each_other_one() {
+    let chosen: BTreeSet<Vec<Focus>> = (0..5_000).map(focus::of).collect();
+    let count = Focus::VARIANTS.len();
+    assert_eq!(chosen.len(), count * (count + 1) / 2);
+}
+
+#[test]
+fn a_focused_scenario_is_read_as_it_was_written() {
+    for scenario in (0..300).map(focus::scenario) {
+        assert_eq!(Scenario::parse(&scenario.text()).unwrap(), scenario);
+    }
+}
+
+#[test]
+fn a_hunt_runs_the_same_scenarios_on_any_number_of_cores() {
+    let logs = |seed, jobs| {
+        let hashes = Mutex::new(BTreeSet::new());
+        let noted = |scenario: &Scenario, keep_text| {
+            let verdict = run(scenario, keep_text);
+            hashes.lock().unwrap().insert(verdict.hash);
+            verdict
+        };
+        hunt::<Store>(Hunt { seed, runs: 100, jobs }, focus::scenario, noted, |_, _| {});
+        hashes.into_inner().unwrap()
+    };
+    assert_eq!(logs(1, 1), logs(1, 3));
+    assert_ne!(logs(1, 1), logs(2, 1));
+}
+
+#[test]
+fn a_hunt_ends_with_the_same_failure_on_any_number_of_cores() {
+    let fails_alone = |scenario: &Scenario, keep_text| {
+        let mut verdict = run(scenario, keep_text);
+        if scenario.cluster.nodes == 1 {
+            verdict.violation = Some(Violation::new("P0", "a node is alone".to_string()));
+        }
+        verdict
+    };
+    let first = |jobs| {
+        let what = Hunt { seed: 1, runs: 1_000, jobs };
+        let hunted = hunt::<Store>(what, focus::scenario, fails_alone, |_, _| {});
+        let (scenario, number, _) = hunted.failed.expect("some clusters have one node");
+        assert_eq!(number, hunted.runs);
+        (scenario, number)
+    };
+    assert_eq!(first(1), first(8));
+}
