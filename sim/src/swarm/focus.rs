@@ -356,7 +356,13 @@ impl Draft {
         if random.random_bool(0.3) {
             all.extend(faults(cluster.nodes, nodes, load_ms, random).pop());
         }
-        let network = Network::of(link);
+        // A link goes on holding messages back after healing. With so many late ones, no request is sure to be in time.
+        let (usual, storm) = (
+            Link { reorder: 0, ..link },
+            FaultKind::Storm { loss: 0, duplicate: 0, reorder: link.reorder },
+        );
+        all.extend((link.reorder > 0).then_some(Fault { at_ms: 0, for_ms: load_ms, kind: storm }));
+        let network = Network::of(usual);
         let timeout = Micros(needed_us(&cluster, &network)).max(Micros::from_millis(150));
         (cluster.config.request_timeout, cluster.config.pause_after) = (timeout, timeout);
         let ends = all.iter().map(|fault| fault.at_ms + fault.for_ms);

@@ -117,6 +117,7 @@ impl<S: Judged> Run<'_, S> {
     /// The auditor asks what the operators want asked.
     fn begin_serving(&mut self, phase: Phase, name: &'static str, audit: Vec<(u32, S::Action)>) {
         self.enter(phase, name);
+        self.world.network.begin_audit();
         self.audit_since = self.world.at();
         self.audit.extend(audit);
         self.go_on_serving();

@@ -92,6 +92,8 @@ pub struct SimNetwork {
     storm: (u32, u32, u32),
     /// From now on nothing is lost.
     is_healed: bool,
+    /// Whether requests have to succeed now.
+    is_audited: bool,
     random: Random,
     schedule: Schedule,
 }
@@ -103,7 +105,18 @@ impl SimNetwork {
         let (cuts, islands, slow) = (BTreeMap::new(), Vec::new(), BTreeMap::new());
         let schedule = Schedule::new(spec.schedule.as_deref());
         let (usual, storm, is_healed) = (spec.usual, (0, 0, 0), false);
-        Self { usual, links, cuts, islands, slow, storm, is_healed, random, schedule }
+        Self {
+            usual,
+            links,
+            cuts,
+            islands,
+            slow,
+            storm,
+            is_healed,
+            is_audited: false,
+            random,
+            schedule,
+        }
     }
 
     /// Remembers what becomes of each message.
@@ -120,6 +133,10 @@ impl SimNetwork {
     pub fn cut(&mut self, from: u32, to: u32, on: bool) {
         let cuts = self.cuts.entry((from, to)).or_default();
         *cuts = if on { *cuts + 1 } else { cuts.saturating_sub(1) };
+        // Each message looks here.
+        if *cuts == 0 {
+            self.cuts.remove(&(from, to));
+        }
     }
 
     /// Cuts nodes off from all others, those that join later too, or no longer.
@@ -156,11 +173,16 @@ impl SimNetwork {
         self.is_healed = true;
     }
 
+    /// From now on requests have to succeed. A schedule may still have the delays of a fault that was taken away, or that
+    /// ended later: these do not count any more.
+    pub(crate) fn begin_audit(&mut self) {
+        self.is_audited = true;
+    }
+
     /// Decides what becomes of a message.
     pub fn fate(&mut self, from: u32, to: u32) -> Fate {
         let parts = |island: &Vec<u32>| island.contains(&from) != island.contains(&to);
-        let is_cut = self.cuts.get(&(from, to)).is_some_and(|cuts| *cuts > 0)
-            || self.islands.iter().any(parts);
+        let is_cut = self.cuts.contains_key(&(from, to)) || self.islands.iter().any(parts);
         let link = self.links.get(&(from, to)).copied().unwrap_or(self.usual);
         let slow = |node| self.slow.get(&node).copied().unwrap_or(0);
         let (extra, least) = (slow(from) + slow(to), link.latency_us.0);
@@ -168,7 +190,18 @@ impl SimNetwork {
         let fate = self.schedule.next((from, to), is_cut, || by_chance(link, storm, extra, random));
         // A run from which something was taken away heals sooner than the one in which the message was lost.
         let fate = fate.filter(|fate| !(self.is_healed && *fate == Fate::Lost));
+        let fate = fate.filter(|fate| !self.is_audited || needs_no_fault(*fate, link));
         fate.unwrap_or(Fate::Arrives(extra + least))
+    }
+}
+
+/// Whether [`by_chance`] can delay a message like this on a link without faults.
+fn needs_no_fault(fate: Fate, link: Link) -> bool {
+    let (_, most) = link.latency_us;
+    match fate {
+        Fate::Arrives(after) | Fate::Twice(after, _) => after <= most,
+        Fate::HeldBack(after) => link.reorder > 0 && after <= 11 * most,
+        Fate::Lost | Fate::Cut | Fate::Waits => true,
     }
 }
 
@@ -200,6 +233,19 @@ mod tests {
     fn network(loss: u32) -> SimNetwork {
         let usual = Link { latency_us: (10, 20), loss, duplicate: 0, reorder: 0 };
         SimNetwork::new(&Network::of(usual), Random::new(1, "network"))
+    }
+
+    /// Found by shrinking: one failure of the audit became another one, whose cause was the delay of a slow node.
+    #[test]
+    fn the_delays_of_a_fault_do_not_last_into_the_audit() {
+        let usual = Link { latency_us: (10, 20), loss: 0, duplicate: 0, reorder: 0 };
+        let fates = [Fate::Arrives(900), Fate::Arrives(900), Fate::HeldBack(90), Fate::Arrives(20)];
+        let sent = (0..).zip(fates).map(|(after, fate)| Sent { from: 1, to: 2, after, fate });
+        let spec = Network { schedule: Some(sent.collect()), ..Network::of(usual) };
+        let mut network = SimNetwork::new(&spec, Random::new(1, "network"));
+        assert_eq!(network.fate(1, 2), Fate::Arrives(900));
+        network.begin_audit();
+        assert_eq!([(); 3].map(|()| network.fate(1, 2)), [10, 10, 20].map(Fate::Arrives));
     }
 
     #[test]
