@@ -14,10 +14,11 @@ use kv::core::{
 
 use crate::{
     check::p10::copies,
+    entries::{had, had_it},
     rings::Rings,
     scenario::Action,
     shown::shown,
-    store::{Answer, Done, Store, had, had_it, inspect},
+    store::{Answer, Done, Store, inspect},
 };
 
 /// Whether an owner forgot a tombstone of a key that is no older than this version.

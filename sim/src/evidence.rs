@@ -20,8 +20,9 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::{
     check::p10::AllCrashed,
+    entries::OnDisk,
     scenario::Action,
-    store::{Answer, Done, OnDisk, Outcome, Store, inspect, records, version, written_at},
+    store::{Answer, Done, Outcome, Store, inspect, records, version, written_at},
 };
 
 /// What the properties look at.

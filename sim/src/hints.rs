@@ -19,9 +19,10 @@ use kv::{
 };
 
 use crate::{
+    entries::had,
     rings::Rings,
     shown::shown,
-    store::{SimPorts, Store, had, inspect},
+    store::{SimPorts, Store, inspect},
 };
 
 /// The hints of one node: for whom, and of which key.

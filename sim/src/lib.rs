@@ -18,6 +18,7 @@ pub mod bytes;
 pub mod check;
 pub mod cost;
 pub mod disk;
+pub mod entries;
 pub mod evidence;
 pub mod files;
 pub mod full;

@@ -66,6 +66,8 @@ pub struct Running {
     pub touched: Option<Key>,
     /// The version that it holds of that key.
     pub holds: Option<Version>,
+    /// The peer whose clock it measured in its last step, and how many microseconds ahead it found it.
+    pub measured: Option<(NodeId, i64)>,
 }
 
 /// What a client was told that has its answer.
@@ -121,7 +123,14 @@ impl System for Store {
         let config = setup.config(id.0, recovered.next_incarnation().0);
         let node = Node::start(id, &config, ring, recovered, ports);
         let batch = node.batch();
-        Running { node, batch, outbox: Outbox::default(), touched: None, holds: None }
+        Running {
+            node,
+            batch,
+            outbox: Outbox::default(),
+            touched: None,
+            holds: None,
+            measured: None,
+        }
     }
 
     fn open_journal(
@@ -147,8 +156,9 @@ impl System for Store {
     }
 
     fn step(running: &mut Running, input: Input<Self>, io: &Io<Self>) {
-        let Running { node, batch, outbox, touched, holds } = running;
+        let Running { node, batch, outbox, touched, holds, measured } = running;
         let before = io.appended();
+        let timed = tells_the_time(&input).map(|peer| (peer, offset(node, peer)));
         *touched = key_of(&input);
         let moved = shards_of(&input, node.shards());
         match input {
@@ -175,6 +185,9 @@ impl System for Store {
             Input::Change(change) => node.change(change),
         }
         node.flush(outbox);
+        *measured = timed.and_then(|(peer, before)| {
+            offset(node, peer).filter(|now| Some(*now) != before).map(|now| (peer, now))
+        });
         match touched {
             Some(key) => {
                 let (slot, shard) = node.locate(key);
@@ -189,7 +202,7 @@ impl System for Store {
     }
 
     fn look(running: &mut Running) {
-        running.touched = None;
+        (running.touched, running.measured) = (None, None);
         running.node.look();
         running.node.give_up_if_stuck();
     }
@@ -323,6 +336,17 @@ fn key_of(input: &Input<Store>) -> Option<Key> {
     }
 }
 
+/// The peer that tells its time with an input, if one does.
+fn tells_the_time(input: &Input<Store>) -> Option<NodeId> {
+    let Input::Message(from, Message { body, .. }) = input else { return None };
+    matches!(body, Body::Shard(ShardBody::ProbeReply { .. })).then_some(NodeId(*from))
+}
+
+/// How far ahead a node takes a peer's clock to be. All its shards hear the same.
+fn offset(node: &mut Node<SimPorts>, peer: NodeId) -> Option<i64> {
+    node.shard(0).clocks().offsets().get(&peer).copied()
+}
+
 /// Where a list of keys begins that begins with this one.
 fn slot_and_place(node: &Node<SimPorts>, key: &Key) -> (Slot, u32) {
     (node.ring().slot_of(key.as_str()), place_of(key.as_bytes()))
@@ -335,6 +359,7 @@ fn shards_of(input: &Input<Store>, all: usize) -> Range<usize> {
         Input::Timer(Alarm::Shard(shard, _)) => one(*shard),
         Input::Message(_, Message { body, .. }) => match body {
             Body::Shard(ShardBody::KeyAnswer(answer)) => one(answer.op().shard),
+            Body::Shard(ShardBody::SlotsAnswer { shard, .. }) => one(*shard),
             Body::Gossip(_) => 0..0,
             Body::Shard(_) | Body::KeyRequest(_) | Body::Topology(_) => 0..all,
         },
@@ -434,64 +459,4 @@ pub fn records(hosts: &Hosts<Store>, id: NodeId) -> BTreeMap<Key, Record> {
         shards.flat_map(|shard| node.inspect(shard, |shard| shard.records())).collect()
     };
     inspect(hosts, id, all).unwrap_or_default()
-}
-
-/// The newest record of each key, by versions alone: what a journal says without the store's help.
-pub fn newest(entries: &[Entry]) -> BTreeMap<Key, Record> {
-    let mut newest: BTreeMap<Key, Record> = BTreeMap::new();
-    for entry in entries {
-        match entry {
-            Entry::Dropped(_, keys) | Entry::Collected(_, _, keys) => {
-                keys.iter().for_each(|key| drop(newest.remove(key)));
-            }
-            Entry::Record(key, record) => {
-                // What is appended once more may have become a tombstone.
-                let rank = |record: &Record| (record.version, record.value.is_none());
-                if newest.get(key).is_none_or(|held| rank(held) < rank(record)) {
-                    newest.insert(key.clone(), record.clone());
-                }
-            }
-            Entry::Opened(_)
-            | Entry::Member(_)
-            | Entry::ClockFloor(_)
-            | Entry::Ring(_)
-            | Entry::Acceptor(..)
-            | Entry::Hint(..)
-            | Entry::HintsOver(..) => {}
-        }
-    }
-    newest
-}
-
-/// The version of each key that is on a disk.
-pub type OnDisk = BTreeMap<Key, Version>;
-
-/// Whether a node's journal had this version of a key, or a newer one, for certain; or it refuses what is so old.
-pub fn had(hosts: &Hosts<Store>, id: NodeId, key: &Key, ring: &Ring, version: Version) -> bool {
-    let slot = ring.slot_of(key.as_str());
-    had_it(hosts, id, key, version)
-        || has_entry(hosts, id, |entry| match entry {
-            Entry::Collected(of, horizon, _) => *of == slot && *horizon >= version.timestamp,
-            _ => false,
-        })
-}
-
-/// Whether a node's journal had this version of a key, or a newer one, for certain.
-pub fn had_it(hosts: &Hosts<Store>, id: NodeId, key: &Key, version: Version) -> bool {
-    has_entry(hosts, id, |entry| match entry {
-        Entry::Record(of, record) => record.version >= version && of == key,
-        Entry::Collected(..)
-        | Entry::Opened(_)
-        | Entry::ClockFloor(_)
-        | Entry::Dropped(..)
-        | Entry::Ring(_)
-        | Entry::Member(_)
-        | Entry::Acceptor(..)
-        | Entry::Hint(..)
-        | Entry::HintsOver(..) => false,
-    })
-}
-
-fn has_entry(hosts: &Hosts<Store>, id: NodeId, is_it: impl Fn(&Entry) -> bool) -> bool {
-    hosts.durable_entries(id.0).is_some_and(|entries| entries.iter().rev().any(is_it))
 }

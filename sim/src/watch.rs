@@ -8,7 +8,7 @@ use harness::{
     log::Happened,
     violation::Violation,
     watch::{Scene, Watch, Watched},
-    world::{INVARIANT, host::Hosts},
+    world::{INVARIANT, clock::ClockSpec, host::Hosts},
 };
 use kv::core::{
     env::Entry,
@@ -25,12 +25,13 @@ use crate::{
         p11::{COLLECTED, Collected, is_old_owner},
         p17::Deadlines,
     },
+    entries::{had, newest},
     gates::Sometimes,
     hints::Hints,
     rings::Rings,
     scenario::Cluster,
     shown::{relative_ms, shown, true_time},
-    store::{Answer, Done, Store, had, inspect, newest, records},
+    store::{Answer, Done, Store, inspect, records},
     words,
 };
 
@@ -139,6 +140,9 @@ impl Watch<Store> for StoreWatch {
         let Some(running) = hosts.node(node) else { return Ok(()) };
         if self.opened.contains_key(&id) && hosts.says_something(node) {
             self.check_start_is_safe(hosts, id)?;
+        }
+        if let Some((peer, ahead_us)) = running.measured {
+            check_offset(scene, id, peer, ahead_us)?;
         }
         let touched = running.touched.as_ref().map(|key| (key, running.holds));
         if entries.is_empty() {
@@ -273,6 +277,34 @@ fn check_version(
         return Err(Violation::new("P14", what).about(key.as_str()));
     }
     Ok(())
+}
+
+/// P14 rests on this: a measured offset is off by half a round trip at most, and no round trip counts that is longer than a
+/// quarter of the drift bound. Nothing is checked where one of the two clocks has just jumped.
+fn check_offset(
+    scene: &Scene<'_, Store>,
+    id: NodeId,
+    peer: NodeId,
+    ahead_us: i64,
+) -> Result<(), Violation> {
+    let round_trip_us = scene.setup.config.max_clock_drift.0 / 4;
+    let before_us = scene.at_us.saturating_sub(2 * round_trip_us);
+    let wall_us = |node: NodeId| scene.hosts.wall_us(node.0, before_us);
+    let Some((ours, theirs)) = wall_us(id).zip(wall_us(peer)) else { return Ok(()) };
+    let true_us = theirs.wrapping_sub(ours).cast_signed();
+    // Both clocks are coarse, and drifted meanwhile.
+    let blur = |clock: &ClockSpec| {
+        clock.tick_us + clock.drift_ppm.unsigned_abs() * 2 * round_trip_us / 1_000_000
+    };
+    let blur_us = 4 * scene.setup.clocks.iter().map(blur).max().unwrap_or(1);
+    if ahead_us.abs_diff(true_us) <= round_trip_us / 2 + blur_us {
+        return Ok(());
+    }
+    let (measured, truth) = (ahead_us / 1_000, true_us / 1_000);
+    let what = format!(
+        "{id} measures {peer}'s clock at {measured:+} ms from its own, but it is at {truth:+} ms"
+    );
+    Err(Violation::new("P14", what))
 }
 
 /// What an owner forgets for good was deleted, or its deadline was there.

@@ -36,6 +36,7 @@ impl<P: Ports> Node<P> {
     }
 
     /// Sends all that is in an outbox. No lock of a machine may be held.
+    #[inline]
     pub fn flush(&self, outbox: &mut Outbox) {
         self.tell(outbox);
         if !outbox.is_empty() {

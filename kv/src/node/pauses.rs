@@ -39,6 +39,7 @@ impl<P: Ports> Node<P> {
     }
 
     /// The clocks. A pause is noticed before whoever reads them goes on.
+    #[inline]
     pub(super) fn times(&self) -> Times {
         let read = || (self.ports.now(), self.ports.uptime());
         let mut noticed = None;

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     core::{
-        message::{Message, ShardBody, TopologyBody},
+        message::{Message, TopologyBody},
         types::{Epoch, NodeId},
     },
     node::{Batch, Outbox, Ports as _, delivery::Peer, queue::Queue},
@@ -115,8 +115,8 @@ fn ask_time(server: &Server, peer: NodeId) {
     if !ring.members().contains_key(&peer) {
         return;
     }
-    let (epoch, sent) = (ring.epoch(), node.ports().uptime());
-    let body = ShardBody::Probe { shard: 0, sent }.into();
+    let (epoch, uptime) = (ring.epoch(), node.ports().uptime());
+    let body = node.inspect(0, |shard| shard.probe_at(uptime)).into();
     let mut outbox = Outbox::default();
     outbox.messages.push((peer, Message { epoch, body }));
     node.flush(&mut outbox);

@@ -15,10 +15,11 @@ use kv::core::{
 
 use super::{p10::copies, property::Property, reads::by_key};
 use crate::{
+    entries::OnDisk,
     evidence::Evidence,
     gates::Sometimes,
     shown::shown,
-    store::{Done, OnDisk, version, written_at},
+    store::{Done, version, written_at},
 };
 
 /// Looks at what the owners hold in the end.

@@ -15,8 +15,9 @@ use kv::core::{
 
 use super::{property::Property, reads::by_key};
 use crate::{
+    entries::OnDisk,
     shown::shown,
-    store::{Done, OnDisk, written_at},
+    store::{Done, written_at},
 };
 
 /// All nodes crashed at once.

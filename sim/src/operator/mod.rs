@@ -24,10 +24,11 @@ use kv::core::{
 use kv::node::recover::Recovered;
 
 use crate::{
+    entries::{OnDisk, newest},
     evidence,
     gates::Sometimes,
     scenario::{Action, ChangeKind, Cluster, Scenario},
-    store::{Done, OnDisk, Store, inspect, newest},
+    store::{Done, Store, inspect},
 };
 
 /// How often the operators look, in microseconds.

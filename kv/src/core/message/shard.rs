@@ -42,7 +42,7 @@ pub enum ShardBody {
     Probe {
         /// The asking shard.
         shard: u16,
-        /// The asker's monotonic clock.
+        /// The asker's monotonic clock, counted from an origin that differs between its incarnations.
         sent: Micros,
     },
     /// The answer to a probe.

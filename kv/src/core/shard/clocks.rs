@@ -56,12 +56,23 @@ impl Shard {
         let me = self.config.node;
         let peers: Vec<NodeId> =
             self.ring.members().keys().copied().filter(|node| *node != me).collect();
-        let shard = self.config.shard;
         for turn in 0..AT_ONCE.min(peers.len()) {
             let peer = peers[(self.probe_round + turn) % peers.len()];
-            self.send(peer, ShardBody::Probe { shard, sent: env.uptime() }, env);
+            self.send(peer, self.probe_at(env.uptime()), env);
         }
         self.probe_round = self.probe_round.wrapping_add(AT_ONCE);
+    }
+
+    /// What asks a peer for the time, at this time of the monotonic clock.
+    pub fn probe_at(&self, uptime: Micros) -> ShardBody {
+        let sent = Micros(uptime.0.wrapping_add(self.origin()));
+        ShardBody::Probe { shard: self.config.shard, sent }
+    }
+
+    /// From where this incarnation counts the times of its probes. The monotonic clock begins at zero with each start, so a
+    /// late answer to an earlier incarnation would pass for a quick one. Their origins are nearly nine years apart.
+    fn origin(&self) -> u64 {
+        u64::from(self.incarnation.0.saturating_sub(1)) << 48
     }
 
     pub(super) fn probed(
@@ -71,6 +82,7 @@ impl Shard {
         now: Timestamp,
         env: &mut impl Env,
     ) {
+        let sent = Micros(sent.0.wrapping_sub(self.origin()));
         // An answer to what was asked before a restart says nothing, nor does one that is no member any more.
         let Some(round_trip) = env.uptime().0.checked_sub(sent.0) else { return };
         if !self.ring.members().contains_key(&peer) {

@@ -93,12 +93,14 @@ impl Hints {
 
     /// Panics when something that must always hold does not.
     pub(super) fn check(&self, me: NodeId) {
-        let count: usize = self.waiting.values().map(BTreeMap::len).sum();
+        let (mut count, mut held) = (0, 0);
+        for (owner, hints) in &self.waiting {
+            assert_ne!(*owner, me, "a hint for this node itself");
+            count += hints.len();
+            held += hints.iter().map(|(key, hint)| bytes(key, hint)).sum::<usize>();
+        }
         assert_eq!(self.count, count, "hints that were not counted");
-        let all = self.waiting.values().flatten();
-        let held: usize = all.map(|(key, hint)| bytes(key, hint)).sum();
         assert_eq!(self.bytes, held, "bytes of hints that were not counted");
-        assert!(!self.waiting.contains_key(&me), "a hint for this node itself");
         assert!(self.is_armed || self.is_empty(), "hints that nothing will send");
     }
 }

@@ -70,3 +70,21 @@ fn peers_that_do_not_answer_are_asked_in_haste_only_a_few_times() {
     world.hear_the_time();
     assert_eq!(waits(&mut world, 2), [100_000, 100_000]);
 }
+
+/// Found by focused seeds: the node took its own clock for wrong, and refused writes.
+#[test]
+fn the_time_that_an_earlier_incarnation_asked_for_is_not_measured() {
+    let mut world = World::new(3, 3);
+    world.judging(0);
+    let earlier = world.shards[&NodeId(1)].clone();
+    let later = Shard::new(earlier.clone().config, ring(3, 3), Timestamp(0), Incarnation(2));
+    world.shards.insert(NodeId(1), later.clone());
+    for (asker, measured) in [(earlier, 0), (later, 1)] {
+        let ShardBody::Probe { shard, sent } = asker.probe_at(world.effects.uptime()) else {
+            panic!("it is a probe")
+        };
+        let body = ShardBody::ProbeReply { shard, sent, now: world.effects.now() };
+        world.step(1, Input::Message(NodeId(2), Message { epoch: asker.epoch(), body }));
+        assert_eq!(world.shards[&NodeId(1)].clocks().offsets().len(), measured);
+    }
+}
