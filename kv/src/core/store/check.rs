@@ -1,0 +1,37 @@
+//! The invariants of a store.
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{Store, cells::Cell, mixed};
+use crate::core::{ring::slot_of, types::Slot};
+
+impl Store {
+    /// Panics unless the digest of a slot is that of its records, and each is found by its key.
+    pub fn check_slot(&self, slot: Slot) {
+        let Some(state) = self.slot(slot) else { return };
+        let (mut digest, mut dead) = (0, 0);
+        for place in state.leaves.behind(None).flat_map(|leaf| leaf.places()) {
+            let cell = self.cells.get(place);
+            let key = cell.key;
+            assert_eq!(slot_of(key, self.size), slot, "{key:?} is in a foreign slot");
+            let found = self.find(slot, key).map(|found| found.version);
+            assert_eq!(found, Some(cell.version), "{key:?} is not found by its key");
+            digest ^= mixed(xxh3_64(cell.key), cell.version);
+            dead += u32::from(!cell.is_live());
+        }
+        assert_eq!(digest, state.digest, "the digest of {slot}");
+        assert_eq!(dead, state.tombstones, "tombstones of {slot}");
+    }
+
+    /// Panics unless every slot is in order and no record is in two.
+    pub fn check(&self) {
+        self.slots.iter().for_each(|state| self.check_slot(state.slot));
+        let held: usize = self.slots.iter().map(|state| state.leaves.len()).sum();
+        assert_eq!(held, self.len(), "records that are in no slot");
+        assert_eq!(self.groups, self.groups_of(|_| true), "the digests of the groups");
+        let live = self.all().filter(Cell::is_live).count();
+        assert_eq!(live, self.live, "live records");
+        let mortal = self.all().filter(|cell| cell.deadline.is_some()).count();
+        assert_eq!(mortal, self.mortal, "values with a deadline");
+    }
+}
