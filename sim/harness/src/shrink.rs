@@ -22,7 +22,10 @@ use crate::{
     sweep::caught,
     system::{DoneOf, ScenarioOf, System},
     violation::Violation,
-    world::{INVARIANT, network::Fate},
+    world::{
+        INVARIANT,
+        network::{Fate, Sent},
+    },
 };
 
 /// So many words tell one violated invariant from another.
@@ -141,6 +144,7 @@ where
         shrinking.first_of(vec![scheduled]);
     }
     shrinking.go_on();
+    shrinking.merge_clients();
     Some(shrinking.best)
 }
 
@@ -167,13 +171,16 @@ where
         for (pieces, seeds) in [(8, 1), (16, 3)] {
             self.most_seeds = seeds;
             self.cut(pieces);
-            self.simplify();
         }
+        self.simplify();
         self.most_seeds = u64::MAX;
         loop {
             let before = self.best.scenario.clone();
             self.cut(usize::MAX);
             self.simplify();
+            if before == self.best.scenario {
+                self.first_of(renumbered(&before));
+            }
             self.best.is_done = !self.is_over() && before == self.best.scenario;
             if self.best.is_done || self.is_over() {
                 return;
@@ -199,6 +206,21 @@ where
             Parts { count: |s| s.faults.len(), take: |s, some| drop(s.faults.drain(some)) };
         self.take_away(&faults, pieces);
         self.settle_messages(pieces);
+    }
+
+    /// One client does as much as it can. That comes last: its operations wait for each other, and then each is needed to
+    /// delay the next.
+    fn merge_clients(&mut self) {
+        if !has_few_operations(&self.best.scenario) {
+            return;
+        }
+        for place in 0..self.best.scenario.operations.len() {
+            let mut merged = self.best.scenario.clone();
+            merged.operations[place].client = 0;
+            let mut at_once = merged.clone();
+            at_once.operations[place].after_us = 0;
+            self.first_of(vec![at_once, merged]);
+        }
     }
 
     fn is_over(&self) -> bool {
@@ -353,6 +375,39 @@ fn is_same(first: &Violation, other: &Violation) -> bool {
     }
 }
 
+/// Whether its operations can be looked at one by one.
+fn has_few_operations<C, A, W>(scenario: &Scenario<C, A, W>) -> bool {
+    scenario.operations.len() <= 20 && scenario.script.is_empty()
+}
+
+/// A small scenario without one of its operations, in all the ways in which its schedule may have to follow. A message is
+/// known by its number on its link, and the operation may have sent one or two before it.
+fn renumbered<C: Clone, A: Clone, W: Clone>(
+    scenario: &Scenario<C, A, W>,
+) -> Vec<Scenario<C, A, W>> {
+    let is_small = has_few_operations(scenario);
+    let schedule = scenario.network.schedule.as_ref().filter(|few| is_small && few.len() <= 5);
+    let Some(schedule) = schedule else { return Vec::new() };
+    let mut schedules = vec![Vec::new()];
+    for sent in schedule {
+        let numbers = (sent.after.saturating_sub(2)..=sent.after).rev();
+        let longer = |after| {
+            schedules.iter().map(move |before| [&before[..], &[Sent { after, ..*sent }]].concat())
+        };
+        schedules = numbers.flat_map(longer).collect();
+    }
+    let mut all = Vec::new();
+    for schedule in schedules {
+        for place in 0..scenario.operations.len() {
+            let mut smaller = scenario.clone();
+            smaller.operations.remove(place);
+            smaller.network.schedule = Some(schedule.clone());
+            all.push(smaller);
+        }
+    }
+    all
+}
+
 /// Scenarios that are simpler than this one, those that are simpler by far first.
 fn simpler<S: Simpler>(scenario: &ScenarioOf<S>) -> Vec<ScenarioOf<S>> {
     let mut all = Vec::new();
@@ -384,10 +439,9 @@ fn simpler<S: Simpler>(scenario: &ScenarioOf<S>) -> Vec<ScenarioOf<S>> {
         with(&|s| s.changes[place].at_ms /= 2);
     }
     // One by one only where few are left.
-    if scenario.operations.len() <= 20 && scenario.script.is_empty() {
+    if has_few_operations(scenario) {
         for place in 0..scenario.operations.len() {
             with(&|s| s.operations[place].node = 1);
-            with(&|s| s.operations[place].client = 0);
             with(&|s| s.operations[place].after_us = 0);
             with(&|s| s.operations[place].after_us /= 2);
         }
