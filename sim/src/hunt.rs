@@ -5,6 +5,7 @@ use harness::{
     hunt::{Hunt, hunt},
     shrink::Budget,
     text,
+    violation::Violation,
 };
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
@@ -35,7 +36,8 @@ pub fn command(what: Hunt, budget: Budget, json: bool) -> Result<bool> {
                 "things": hunted.kept.len(),
                 "cpu_seconds": cpu_s,
                 "failed": failed.map(|(_, run, violation)| {
-                    json!({ "run": run, "property": violation.property, "what": violation.what })
+                    let Violation { property, also, what, .. } = violation;
+                    json!({ "run": run, "property": property, "also": also, "what": what })
                 }),
             })
         ))?;

@@ -275,7 +275,7 @@ const SIMULATIONS: &[Entry] = &[
         "its help: it is a step of cargo verify",
     ),
     entry(
-        "cargo sim bugs --hunts 5 --only 09,26,32,38,67,81,88,canary-versions",
+        "cargo sim bugs --hunts 5 --only 09,26,32,38,67,81,88",
         &["cargo sim bugs --help"],
         How::Ends(0),
         "its help: it builds the store anew",

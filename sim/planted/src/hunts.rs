@@ -34,7 +34,9 @@ impl Searches {
         let said = engine::json(sim.args(args).arg("--json"))?;
         let failed = said["failed"].get(0).unwrap_or(&said["failed"]);
         if let Some(property) = failed["property"].as_str() {
-            let may = may_fail.iter().any(|may| may == property);
+            // A run may violate several.
+            let also = || failed["also"].as_array().into_iter().flatten();
+            let may = may_fail.iter().any(|may| may == property || also().any(|it| it == may));
             ensure!(may, "{property} fails with {}: that is not the bug", args.join(" "));
             self.found += 1;
         }
