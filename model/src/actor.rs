@@ -307,7 +307,7 @@ impl Node {
                 state.topology.handle(TopologyInput::Synced(0, epoch), step);
             });
         }
-        state.shard.check_invariants(None);
+        state.shard.check_invariants();
     }
 
     fn step(&self, state: &mut State, event: Event, out: &mut Out<Self>) {

@@ -372,7 +372,7 @@ fn shards_of(input: &Input<Store>, all: usize) -> Range<usize> {
 }
 
 fn check_all(node: &Node<SimPorts>) {
-    (0..node.shards()).for_each(|shard| node.inspect(shard, |s| s.check_invariants(None)));
+    (0..node.shards()).for_each(|shard| node.inspect(shard, |s| s.check_invariants()));
 }
 
 /// Whether a read at SESSION found what its client is sure not to be behind of, as a connection of the

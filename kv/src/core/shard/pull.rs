@@ -10,7 +10,7 @@
 //! again: the old owners have whatever of it still counts.
 
 use super::{
-    pulls::{Clears, Pull, SILENT_ROUNDS, by_owners, place_of},
+    pulls::{Clears, Pull, SILENT_ROUNDS, by_owners, index_of},
     state::Shard,
 };
 use crate::core::{
@@ -207,7 +207,7 @@ impl Shard {
         let (mut slots, mut last) = (std::mem::take(&mut self.pulls.slots), 0);
         let mut is_over = vec![false; slots.len()];
         for Part { slot, after, records, is_last, horizon, begun } in parts {
-            let Some(place) = place_of(slot, &slots, last) else { continue };
+            let Some(place) = index_of(slot, &slots, last) else { continue };
             last = place;
             let (_, pull) = &mut slots[place];
             if !is_over[place]

@@ -94,7 +94,7 @@ impl Pulls {
 
     /// Whether a slot is still to be pulled, or is being pulled.
     pub(super) fn awaits(&self, slot: Slot, owners: &Owners, node: NodeId) -> bool {
-        place_of(slot, &self.slots, 0).is_some()
+        index_of(slot, &self.slots, 0).is_some()
             || (slot.0 >= self.next && Pull::of(owners, node).is_some())
     }
 
@@ -104,7 +104,7 @@ impl Pulls {
 }
 
 /// Where a slot is among ascending ones. Answers name slots in order, so it is likely to be at `guess`, or soon after it.
-pub(super) fn place_of(slot: Slot, slots: &[(Slot, Pull)], guess: usize) -> Option<usize> {
+pub(super) fn index_of(slot: Slot, slots: &[(Slot, Pull)], guess: usize) -> Option<usize> {
     const NEAR: usize = 8;
     let near = (guess..slots.len()).take(NEAR).find(|at| slots[*at].0 == slot);
     near.or_else(|| slots.binary_search_by_key(&slot, |(slot, _)| *slot).ok())

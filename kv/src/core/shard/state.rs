@@ -343,16 +343,10 @@ impl Shard {
         self.pending.len()
     }
 
-    /// Panics when something that must always hold does not. Looks at the key that a step was
-    /// about, or at everything.
-    pub fn check_invariants(&self, touched: Option<&Key>) {
-        match touched {
-            Some(key) => drop(self.checked_version(self.ring.slot_of(key), key)),
-            None => {
-                self.check_requests();
-                self.store.check();
-            }
-        }
+    /// Panics when something that must always hold does not. Looks at everything.
+    pub fn check_invariants(&self) {
+        self.check_requests();
+        self.store.check();
     }
 
     /// The version of a key in its slot, after a check of the invariants that a step about this key can break.

@@ -157,7 +157,7 @@ impl World {
         let node = NodeId(node);
         let shard = self.shards.get_mut(&node).unwrap();
         shard.handle(input, &mut self.effects);
-        shard.check_invariants(None);
+        shard.check_invariants();
         for (to, message) in std::mem::take(&mut self.effects.sent) {
             self.waiting.push((node, to, message));
         }
