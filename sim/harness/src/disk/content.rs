@@ -162,9 +162,11 @@ impl Content {
             self.touch(index, fault);
         }
         for image in self.images() {
-            let length = image.cache.len().max(end);
+            let length = image.cache.len().max(at);
             image.cache.resize(length, 0);
-            image.cache[at..end].copy_from_slice(bytes);
+            let (over, beyond) = bytes.split_at(length.min(end) - at);
+            image.cache[at..at + over.len()].copy_from_slice(over);
+            image.cache.extend_from_slice(beyond);
         }
     }
 

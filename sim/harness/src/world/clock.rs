@@ -73,10 +73,14 @@ impl NodeClock {
 
     #[inline]
     fn drifted(&self, at: u64) -> u64 {
-        (signed(at) + signed(at) * self.spec.drift_ppm / 1_000_000).max(0).unsigned_abs()
+        match self.spec.drift_ppm {
+            0 => at,
+            ppm => at.saturating_add_signed(signed(at) * ppm / 1_000_000),
+        }
     }
 }
 
+#[inline]
 fn signed(us: u64) -> i64 {
     i64::try_from(us).expect("a run is shorter than the age of the universe")
 }

@@ -60,6 +60,7 @@ pub struct World<S: Watched> {
     pub tally: Tally,
     counted: [u64; Counted::VARIANTS.len()],
     notes: Frequent,
+    events: Frequent,
     sent: u64,
     /// Empty: only the room of what a step did before is kept.
     spare: Option<Box<Effects<S>>>,
@@ -103,6 +104,7 @@ impl<S: Watched> World<S> {
             tally: Tally::default(),
             counted: [0; Counted::VARIANTS.len()],
             notes: Frequent::default(),
+            events: Frequent::default(),
             sent: 0,
             spare: None,
             answers: Vec::new(),
@@ -132,15 +134,15 @@ impl<S: Watched> World<S> {
 
     /// Lets the next thing happen.
     pub(crate) fn turn(&mut self) -> Option<Turn> {
-        let (at, due) = self.queue.pop()?;
+        let (at, due) = self.queue.peek()?;
         self.at = at;
-        Some(match due {
-            Due::Wake(wake) => Turn::Wake(wake),
-            due => {
-                self.act(due);
-                Turn::Moved
-            }
-        })
+        if let Due::Wake(wake) = *due {
+            self.queue.take();
+            return Some(Turn::Wake(wake));
+        }
+        let due = self.queue.take();
+        self.act(due);
+        Some(Turn::Moved)
     }
 
     /// Nothing goes wrong any more with the network and the disks.
@@ -356,7 +358,7 @@ impl<S: Watched> World<S> {
         }
         if begins_sync {
             if effects.messages.is_empty() && effects.replies.is_empty() {
-                self.tally.sometimes(Sometimes::Waited);
+                self.events.add(Sometimes::Waited.into());
             }
             let (least, most) = self.setup.sync_us();
             let takes = self.disks.random_range(least..=most) + self.slower_us(id);
@@ -454,6 +456,7 @@ impl<S: Watched> World<S> {
     /// Puts the frequent counts into the tally.
     pub(crate) fn close(&mut self) {
         self.notes.move_to(Topic::Note, &mut self.tally);
+        self.events.move_to(Topic::Event, &mut self.tally);
         for what in Counted::VARIANTS {
             self.tally.add_many(Topic::Message, what.name(), self.counted[*what as usize]);
         }

@@ -187,6 +187,9 @@ impl SimNetwork {
         let slow = |node| self.slow.get(&node).copied().unwrap_or(0);
         let (extra, least) = (slow(from) + slow(to), link.latency_us.0);
         let (storm, random) = (self.storm, &mut self.random);
+        if self.schedule.is_unused() {
+            return if is_cut { Fate::Cut } else { by_chance(link, storm, extra, random) };
+        }
         let fate = self.schedule.next((from, to), is_cut, || by_chance(link, storm, extra, random));
         // A run from which something was taken away heals sooner than the one in which the message was lost.
         let fate = fate.filter(|fate| !(self.is_healed && *fate == Fate::Lost));

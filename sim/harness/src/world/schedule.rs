@@ -77,6 +77,11 @@ impl Schedule {
         Self { decided, ..Self::default() }
     }
 
+    /// Whether nothing is decided, and nothing is to be remembered.
+    pub(super) fn is_unused(&self) -> bool {
+        self.decided.is_none() && self.known.is_none()
+    }
+
     /// The next message of a link. None: it is not on the schedule.
     pub(super) fn next(
         &mut self,
@@ -84,9 +89,6 @@ impl Schedule {
         is_cut: bool,
         chance: impl FnOnce() -> Fate,
     ) -> Option<Fate> {
-        if self.decided.is_none() && self.known.is_none() {
-            return Some(if is_cut { Fate::Cut } else { chance() });
-        }
         let count = self.counts.entry((from, to)).or_default();
         let after = *count;
         *count += 1;

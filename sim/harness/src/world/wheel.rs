@@ -1,4 +1,4 @@
-//! A priority queue for times: a timing wheel, with one heap for the present tick and one for the far future.
+//! A priority queue for times: a timing wheel, with a sorted list for the present tick and a heap for the far future.
 //!
 //! Most of what a simulation queues comes within seconds. It lies unsorted in the bucket of its tick, and is sorted only
 //! among the few items of that tick.
@@ -28,8 +28,8 @@ pub(crate) struct Wheel<T> {
     order: u64,
     /// The tick that the wheel is at.
     tick: u64,
-    /// All items up to the end of that tick.
-    near: BinaryHeap<Reverse<Rank>>,
+    /// All items up to the end of that tick. The next one is the last.
+    near: Vec<Rank>,
     /// For each bucket: whether it has items, and the place of the last one.
     filled: [u64; BUCKETS / 64],
     last: Vec<u32>,
@@ -45,7 +45,7 @@ impl<T> Default for Wheel<T> {
             items: Slab::new(),
             order: 0,
             tick: 0,
-            near: BinaryHeap::new(),
+            near: Vec::new(),
             filled: [0; BUCKETS / 64],
             last: vec![0; BUCKETS],
             links: Vec::new(),
@@ -59,14 +59,17 @@ impl<T> Wheel<T> {
     #[inline]
     pub(crate) fn push(&mut self, at: u64, item: T) {
         let place = u32::try_from(self.items.insert(item)).expect("the items fit into memory");
-        self.order += 1;
-        self.file(Rank { at, order: self.order, place });
+        self.file(at, place);
     }
 
-    fn file(&mut self, rank: Rank) {
-        let tick = rank.at / TICK_US;
+    #[inline(never)]
+    fn file(&mut self, at: u64, place: u32) {
+        self.order += 1;
+        let rank = Rank { at, order: self.order, place };
+        let tick = at / TICK_US;
         if tick <= self.tick {
-            return self.near.push(Reverse(rank));
+            let later = self.near.partition_point(|other| other.at > at);
+            return self.near.insert(later, rank);
         }
         if tick - self.tick >= BUCKETS as u64 {
             return self.far.push(Reverse(rank));
@@ -91,14 +94,20 @@ impl<T> Wheel<T> {
         if self.near.is_empty() {
             self.turn();
         }
-        self.near.peek().map(|Reverse(rank)| rank.at)
+        self.near.last().map(|rank| rank.at)
     }
 
-    /// Takes out the next item, with its time.
+    /// The next item, with its time.
     #[inline]
-    pub(crate) fn pop(&mut self) -> Option<(u64, T)> {
+    pub(crate) fn peek(&mut self) -> Option<(u64, &T)> {
         self.next_at()?;
-        self.near.pop().map(|Reverse(rank)| (rank.at, self.items.remove(rank.place as usize)))
+        self.near.last().map(|rank| (rank.at, &self.items[rank.place as usize]))
+    }
+
+    /// Takes out the item that [`Self::peek`] showed. Items are large: in an `Option`, with its time, each would be copied twice more.
+    #[inline]
+    pub(crate) fn take(&mut self) -> T {
+        self.items.remove(self.near.pop().expect("an item was shown").place as usize)
     }
 
     /// Goes on to the next tick that has items.
@@ -111,12 +120,13 @@ impl<T> Wheel<T> {
         self.filled[bucket / 64] &= !(1 << (bucket % 64));
         while let Some(place) = next {
             let (rank, before) = self.links[place as usize];
-            self.near.push(Reverse(rank));
+            self.near.push(rank);
             next = before;
         }
         while self.far.peek().is_some_and(|Reverse(rank)| rank.at / TICK_US == tick) {
-            self.near.extend(self.far.pop());
+            self.near.extend(self.far.pop().map(|Reverse(rank)| rank));
         }
+        self.near.sort_unstable_by_key(|rank| Reverse(*rank));
     }
 
     /// The next tick whose bucket has items.
@@ -144,6 +154,10 @@ mod tests {
     use super::*;
     use crate::{random::Random, swarm::pick};
 
+    fn pop<T>(wheel: &mut Wheel<T>) -> Option<(u64, T)> {
+        Some((wheel.peek()?.0, wheel.take()))
+    }
+
     #[test]
     fn items_come_in_the_order_of_a_sorted_set() {
         const TURN_US: u64 = TICK_US * BUCKETS as u64;
@@ -160,7 +174,7 @@ mod tests {
                     sorted.insert((at, number));
                 } else {
                     let next = sorted.pop_first();
-                    assert_eq!(wheel.pop(), next, "seed {seed}");
+                    assert_eq!(pop(&mut wheel), next, "seed {seed}");
                     now = next.map_or(now, |(at, _)| at);
                 }
                 // A look turns the wheel, and what is queued then may be before its tick.
@@ -168,7 +182,7 @@ mod tests {
                     assert_eq!(wheel.next_at(), sorted.first().map(|(at, _)| *at), "seed {seed}");
                 }
             }
-            assert!(std::iter::from_fn(|| wheel.pop()).eq(sorted), "seed {seed}");
+            assert!(std::iter::from_fn(|| pop(&mut wheel)).eq(sorted), "seed {seed}");
         }
     }
 }
