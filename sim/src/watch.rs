@@ -56,7 +56,7 @@ pub struct StoreWatch {
     /// The rings that some node has for certain.
     pub rings: Rings,
     /// The newest version of each key that each node's store held.
-    seen: BTreeMap<NodeId, FxHashMap<Key, Version>>,
+    seen: FxHashMap<NodeId, FxHashMap<Key, Version>>,
     /// Each crash of all nodes, and what they had when they started again.
     pub all_crashed: Vec<AllCrashed>,
     /// The tombstones that were collected for certain.
@@ -71,16 +71,16 @@ pub struct StoreWatch {
     deadlines: Deadlines,
     /// How much of its journal has to be safe before a node may say anything: which start of it this is. Those that
     /// have said something are not here.
-    opened: BTreeMap<NodeId, usize>,
+    opened: FxHashMap<NodeId, usize>,
 }
 
 impl Watch<Store> for StoreWatch {
     fn new(setup: &Cluster, first: &Arc<Ring>) -> (Self, Option<Violation>) {
         let (rings, violation) = Rings::new(first);
-        let (seen, all_crashed) = (BTreeMap::new(), Vec::new());
+        let (seen, all_crashed) = (FxHashMap::default(), Vec::new());
         let (collected, hints) = (Collected::default(), Hints::new(setup.config.hint_for));
         let (collecting, answers) = (BTreeMap::new(), Answers::default());
-        let (deadlines, opened) = (Deadlines::default(), BTreeMap::new());
+        let (deadlines, opened) = (Deadlines::default(), FxHashMap::default());
         let watch = Self {
             rings,
             seen,
@@ -154,7 +154,9 @@ impl Watch<Store> for StoreWatch {
             match entry {
                 Entry::Dropped(_, keys) => dropped.extend(keys),
                 Entry::Collected(_, _, keys) => collected.extend(keys),
-                Entry::Record(key, _) if running.touched.as_ref() == Some(key) => {}
+                Entry::Record(key, _) if running.touched.as_ref() == Some(key) => {
+                    self.check_owns(hosts, id, key)?;
+                }
                 Entry::Record(key, _) => changed.push(key),
                 Entry::Opened(_)
                 | Entry::Ring(_)
@@ -348,6 +350,22 @@ impl StoreWatch {
             (_, None) => {}
         }
         self.collected.check((scene.hosts, self.rings.last()), id, key, holds)
+    }
+
+    /// A node stores a write only in a slot that it owns. Nobody would read it elsewhere, and its acknowledgement would count.
+    fn check_owns(&self, hosts: &Hosts<Store>, id: NodeId, key: &Key) -> Result<(), Violation> {
+        let owns = |ring: &Ring| ring.owners(ring.slot_of(key.as_str())).position(id).is_some();
+        if owns(self.rings.last()) {
+            return Ok(());
+        }
+        let epoch = inspect(hosts, id, |node| node.inspect_key(key, |shard| shard.epoch()));
+        match epoch.and_then(|epoch| self.rings.at(epoch)).filter(|ring| !owns(ring)) {
+            None => Ok(()),
+            Some(ring) => {
+                let what = format!("{id} stores a write, but is no owner at {}", ring.epoch());
+                Err(Violation::new(INVARIANT, what).about(key.as_str()))
+            }
+        }
     }
 
     /// A node that spoke and forgot that it had started would use the same numbers again for other things.
