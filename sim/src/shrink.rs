@@ -1,6 +1,7 @@
 //! `cargo sim shrink`: a scenario that fails, as small as it can be.
 
 use std::{
+    hash::BuildHasher as _,
     path::{Path, PathBuf},
     process::Command,
     time::Duration,
@@ -13,6 +14,7 @@ use harness::{
     text::{self, count},
 };
 use indicatif::{ProgressBar, ProgressStyle};
+use rustc_hash::FxBuildHasher;
 
 use crate::{files, scenario::Scenario, store::Store, world::World};
 
@@ -31,7 +33,7 @@ pub fn command(
     save: Option<PathBuf>,
     json: bool,
 ) -> Result<bool> {
-    let save = save.map_or_else(|| usual_file(scenario.seed), Ok)?;
+    let save = save.map_or_else(|| usual_file(scenario), Ok)?;
     let bar = if json { ProgressBar::hidden() } else { ProgressBar::new_spinner() };
     let style = ProgressStyle::with_template("{elapsed_precise} {spinner} shrinking: {wide_msg}");
     bar.set_style(style.context("the progress bar's template")?);
@@ -114,14 +116,20 @@ fn told(world: World, scenario: &Scenario, shrunk: &Shrunk<Scenario>, save: &Pat
     )
 }
 
-/// A file of its own for each seed, in the workspace's folder for what is built.
-fn usual_file(seed: u64) -> Result<PathBuf> {
+/// A seed has many scenarios: plain and focused ones, and others with each flag of a sweep.
+fn file_name(scenario: &Scenario) -> String {
+    let digest = FxBuildHasher.hash_one(scenario.text()) >> 40;
+    format!("seed-{}-{digest:06x}.ron", scenario.seed)
+}
+
+/// A file of its own for each scenario, in the workspace's folder for what is built.
+fn usual_file(scenario: &Scenario) -> Result<PathBuf> {
     let package = package();
     let root = package.parent().context("the package is in a workspace")?;
     let folder = root.join("target/shrunk");
     std::fs::create_dir_all(&folder)
         .with_context(|| format!("{} cannot be made", folder.display()))?;
-    let path = folder.join(format!("seed-{seed}.ron"));
+    let path = folder.join(file_name(scenario));
     // Short, where the reader is in the workspace.
     let here = std::env::current_dir().ok();
     let short = here.and_then(|here| path.strip_prefix(here).map(Path::to_path_buf).ok());
@@ -137,4 +145,16 @@ fn size(scenario: &Scenario) -> String {
         count(scenario.cluster.nodes as usize, "node"),
     ];
     parts.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::swarm::{self, Fixed, focus};
+
+    #[test]
+    fn the_plain_and_the_focused_scenario_of_a_seed_do_not_share_a_file() {
+        let plain = swarm::scenario(7, &Fixed::default());
+        assert_ne!(file_name(&plain), file_name(&focus::scenario(7)));
+    }
 }
