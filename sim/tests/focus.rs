@@ -25,6 +25,7 @@ fn signs(focus: Focus) -> [(Topic, &'static str); 2] {
         Focus::Reads => [(Note, "ReadRepaired"), (Event, "a key was listed")],
         Focus::Repair => [(Note, "RecordSynced"), (Note, "HintTaken")],
         Focus::Tombstones => [(Note, "TombstonesCollected"), (Note, "TombstoneLacked")],
+        Focus::Horizon => [(Note, "TooLate"), (Note, "RecordSynced")],
         Focus::Restarts => [(Event, "restarted from journal"), (Topic::Operation, "node crashed")],
         Focus::Journals => [(Event, "a sync failed"), (Event, "a journal was cleaned")],
         Focus::Detector => [(Note, "SeemsDown"), (Note, "TakenForDead")],

@@ -46,6 +46,8 @@ pub enum Focus {
     Repair,
     /// Deletes, and the collection of their tombstones.
     Tombstones,
+    /// Repair below the horizon: a replica lacks a record that is older than the tombstones that it has collected.
+    Horizon,
     /// Nodes that start again while messages of their earlier lives are under way.
     Restarts,
     /// Journals on disks that fail.
@@ -147,6 +149,7 @@ impl Draft {
             Focus::Reads => self.reads(random),
             Focus::Repair => self.repair(random),
             Focus::Tombstones => self.tombstones(random),
+            Focus::Horizon => self.horizon(random),
             Focus::Restarts => self.restarts(random),
             Focus::Journals => self.journals(random),
             Focus::Detector => self.detector(random),
@@ -195,7 +198,18 @@ impl Draft {
         let levels = pick(&[Level::Quorum, Level::Quorum, Level::Linearizable], random);
         let levels = vec![levels, pick(&[levels, Level::One, Level::All], random)];
         let count = random.random_range(3..=10);
-        self.add(&Clients { count, operations: 80, keys: 1, levels, kinds: (6, 1, 1) }, random);
+        let clients = Clients { count, operations: 80, keys: 1, levels, kinds: (6, 1, 1) };
+        // A coordinator that is no owner learns of other writes only from the answers to its own.
+        if self.changes.is_empty() {
+            self.cluster.replication = pick(&[1, 2, 3], random);
+        }
+        // The writes of one coordinator race each other, too.
+        let (busy, share) = (self.node(random), pick(&[0.0, 0.7, 0.7], random));
+        for operation in self.add(&clients, random) {
+            if random.random_bool(share) {
+                operation.node = busy;
+            }
+        }
     }
 
     fn reads(&mut self, random: &mut Random) {
@@ -230,6 +244,17 @@ impl Draft {
         self.cut_off(self.load_ms, random);
         let levels = vec![Level::One, Level::Quorum];
         self.add(&Clients { count: 4, operations: 30, keys: 8, levels, kinds: (2, 3, 1) }, random);
+    }
+
+    /// One slot has all keys, few are written twice, and tombstones go as soon as they may.
+    fn horizon(&mut self, random: &mut Random) {
+        let config = &mut self.cluster.config;
+        (config.max_hints, config.gc_grace) = (0, Micros::from_millis(pick(&[10, 50], random)));
+        config.sync_every = Micros::from_millis(pick(&[100, 200], random));
+        self.lag(random);
+        let levels = vec![Level::One, pick(&[Level::One, Level::Quorum], random)];
+        let clients = Clients { count: 4, operations: 30, keys: 24, levels, kinds: (1, 1, 0) };
+        load::gather(self.add(&clients, random), 1.0, random);
     }
 
     fn restarts(&mut self, random: &mut Random) {
@@ -315,9 +340,12 @@ impl Draft {
         (self.link.loss, self.link.reorder) = pick(&[(300, 0), (0, 400), (150, 200)], random);
     }
 
-    /// A fault that begins under load, and lasts for up to so long.
+    /// A fault that begins under load, and lasts for up to so long. Where the ring changes, half of them begin with a change.
     fn fault(&mut self, kind: FaultKind, most_ms: u64, random: &mut Random) {
-        let at_ms = random.random_range(0..self.load_ms);
+        let at_ms = match self.changes.first() {
+            Some(change) if random.random_bool(0.5) => change.at_ms + random.random_range(0..100),
+            _ => random.random_range(0..self.load_ms),
+        };
         self.faults.push(Fault { at_ms, for_ms: random.random_range(most_ms / 4..=most_ms), kind });
     }
 
