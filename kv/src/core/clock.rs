@@ -359,6 +359,31 @@ mod tests {
         assert!(*watch.floors.last().unwrap() > floor);
     }
 
+    #[test]
+    fn a_logical_part_that_is_full_carries_into_the_next_microsecond() {
+        let mut watch = Watch { wall: 1_000, ..Watch::default() };
+        let mut clock = HybridClock::recovered(Timestamp(0));
+        clock.observe(Timestamp(Timestamp::from_micros(1_000).0 + 1_022), &mut watch);
+        let mut issued = vec![clock.issue(&mut watch), clock.issue(&mut watch)];
+        // The wall clock comes to the microsecond that is in use already.
+        watch.pass(1);
+        issued.push(clock.issue(&mut watch));
+        let shown: Vec<String> = issued.iter().map(Timestamp::to_string).collect();
+        assert_eq!(shown, ["1000.1023", "1001.0", "1001.1"]);
+    }
+
+    #[test]
+    fn a_logical_part_that_carries_up_to_the_floor_moves_the_floor() {
+        let mut watch = Watch { wall: 1_000, ..Watch::default() };
+        let mut clock = HybridClock::recovered(Timestamp(0));
+        clock.issue(&mut watch);
+        let floor = watch.floors[0];
+        clock.observe(Timestamp(floor.0 - 1), &mut watch);
+        assert_eq!(watch.floors, [floor]);
+        assert_eq!(clock.issue_next(&mut watch), floor);
+        assert_eq!(watch.floors, [floor, floor.plus(HybridClock::FLOOR_STEP)]);
+    }
+
     const DRIFT: Micros = Micros(800_000);
 
     /// A guard that measured these clocks, in microseconds ahead of its own.

@@ -484,4 +484,22 @@ mod tests {
         assert!(first.next() < second);
         assert_eq!(second.sequence - first.sequence, 1 << 44);
     }
+
+    /// A shard sweeps its operations by their order, so a counter that began anew would leave some waiting for ever.
+    #[test]
+    fn operations_beyond_those_of_an_incarnation_go_on_with_the_numbers_of_the_next() {
+        let first = OpId::first_of(7, Incarnation(1));
+        let last = OpId { sequence: first.sequence + ((1 << 44) - 1), ..first };
+        assert_eq!(last.next(), OpId::first_of(7, Incarnation(2)));
+        assert!(last < last.next());
+    }
+
+    /// No answer is under way for a million restarts.
+    #[test]
+    fn numbers_of_operations_come_again_only_after_a_million_incarnations() {
+        let first = |incarnation| OpId::first_of(0, Incarnation(incarnation)).sequence;
+        let around = [(1 << 20) - 1, 1 << 20, (1 << 20) + 1];
+        assert_eq!(around.map(first), [u64::MAX << 44, 0, 1 << 44]);
+        assert_eq!(first(u32::MAX), u64::MAX << 44);
+    }
 }

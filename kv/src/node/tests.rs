@@ -363,6 +363,21 @@ fn a_journal_gives_back_what_it_holds_to_any_number_of_shards() {
     assert!(matches!(again.entries.borrow()[0], Entry::Opened(Incarnation(2))));
 }
 
+/// Operations, probes, pulls and eras each keep some bits of the incarnation: these are the last that fit.
+#[test]
+fn a_node_starts_and_writes_where_the_bits_of_its_incarnation_run_out() {
+    let ring = node(&Slow::default(), 1, 1).ring();
+    for before in [1 << 16, (1 << 20) - 1, (1 << 24) - 1, u32::MAX - 1] {
+        let world = Slow { durable: Cell::new(u64::MAX), ..Slow::default() };
+        let recovered = Recovered::replay([Entry::Opened(Incarnation(before))]);
+        let node = Node::start(NodeId(1), &NodeConfig::default(), ring.clone(), recovered, &world);
+        put(&node, 1, "k");
+        let entries = world.entries.borrow();
+        assert_eq!(entries[0], Entry::Opened(Incarnation(before + 1)));
+        assert!(entries.iter().any(|entry| matches!(entry, Entry::Record(..))), "after {before}");
+    }
+}
+
 #[test]
 fn a_comparison_of_a_peer_with_another_number_of_shards_reaches_each_shard_that_it_concerns() {
     let world = Slow { durable: Cell::new(u64::MAX), ..Slow::default() };

@@ -1,5 +1,6 @@
 //! Topologies by hand: every message is delivered, or not, by the test.
 
+mod ballots;
 mod joins;
 mod pauses;
 
