@@ -1,9 +1,12 @@
 //! Comparisons: how they go on, end, are given up, and what they tell of how far a node is behind.
 
+use proptest::prelude::*;
+
 use super::*;
 use crate::core::{
     message::{Compared, Lack, Offer, Range},
     shard::{passes::may_share, sync::MOST_MESSAGES},
+    store::GROUP_SLOTS,
 };
 
 fn record(time: u64, node: u32) -> Record {
@@ -523,4 +526,89 @@ fn a_comparison_goes_on_when_a_tombstone_of_another_slot_is_collected() {
         lacking = lacks(&world);
     }
     panic!("{lacking} are still lacking");
+}
+
+impl World {
+    /// Whether n1 and n2 both own a slot.
+    fn both_own(&self, slot: Slot) -> bool {
+        let owners = self.shards[&NodeId(1)].ring.owners(slot);
+        owners.is_old(NodeId(1)) && owners.is_old(NodeId(2))
+    }
+
+    /// What n2 answers to n1 at once. All else that waits goes on waiting.
+    fn answer_to(&mut self, request: SlotsRequest) -> Option<SlotsAnswer> {
+        let (epoch, before) = (self.shards[&NodeId(2)].ring.epoch(), self.waiting.len());
+        let body = ShardBody::SlotsRequest { shard: 0, request };
+        self.step(2, Input::Message(NodeId(1), Message { epoch, body }));
+        let sent = self.waiting.split_off(before);
+        let (_, to, message) = sent.first()?;
+        let Body::Shard(ShardBody::SlotsAnswer { shard: 0, answer }) = &message.body else {
+            panic!("{message:?}");
+        };
+        assert_eq!((sent.len(), *to, message.epoch), (1, NodeId(1), epoch));
+        Some(answer.clone())
+    }
+
+    /// n1 gets a record that n2 lacks, and asks it for its digest and about its groups: whether each is answered. An
+    /// answer has to show the difference.
+    fn answers_a_peer_that_differs(&mut self, time: u64) -> [bool; 2] {
+        let mut keys = (0..).map(|number| format!("new{number}"));
+        let key = keys.find(|key| self.both_own(slot_of(key, RING_SIZE))).unwrap();
+        self.give(1, &key, &record(time, 1));
+        let [ours, theirs] = [1, 2].map(|node| BTreeSet::from_iter(self.digests(node)));
+        let slots = ours.symmetric_difference(&theirs).filter(|(slot, _)| self.both_own(*slot));
+        let differ: BTreeSet<u16> = slots.map(|(slot, _)| slot.0 / GROUP_SLOTS).collect();
+        let groups = self.shards[&NodeId(1)].groups_shared(NodeId(2), (0, 1)).to_vec();
+        let whole = groups.iter().fold(0, |all, group| all ^ group);
+        let requests = [
+            SlotsRequest::Compare { shards: 1, pass: 7 },
+            SlotsRequest::Groups { shards: 1, pass: 7, part: 0, parts: 1, groups },
+        ];
+        let [digest, groups] = requests.map(|request| self.answer_to(request));
+        if let Some(answer) = &digest {
+            let SlotsAnswer::Digest { pass: 7, digest, .. } = answer else { panic!("{answer:?}") };
+            assert_ne!(*digest, whole);
+        }
+        if let Some(answer) = &groups {
+            let SlotsAnswer::Differ { pass: 7, groups, .. } = answer else { panic!("{answer:?}") };
+            assert_eq!(groups.iter().copied().map(u16::from).collect::<BTreeSet<_>>(), differ);
+        }
+        [digest.is_some(), groups.is_some()]
+    }
+}
+
+proptest! {
+    #![proptest_config(crate::core::properties::usual())]
+
+    #[test]
+    fn a_replica_that_differs_answers_a_comparison_unless_it_is_catching_up(
+        (nodes, replication) in prop::sample::select(vec![(2, 2), (3, 3), (4, 3)]),
+        held in prop::collection::vec((1u32..=2, 0u32..60, 1u64..4), 0..60),
+        rounds in 0..10,
+        has_paused in prop::bool::weighted(0.2),
+    ) {
+        let mut world = World::new(nodes, replication);
+        world.wait(10_000_000);
+        for (node, number, time) in held {
+            let key = format!("{{tag{}}}{number}", number % 5);
+            let owners = world.shards[&NodeId(node)].ring.owners(slot_of(&key, RING_SIZE));
+            if owners.is_old(NodeId(node)) {
+                world.give(node, &key, &record(time, node));
+            }
+        }
+        // The questions come at any moment of a pass of its own.
+        world.tick(2);
+        for _ in 0..rounds {
+            world.deliver_round();
+        }
+        if has_paused {
+            world.effects.now += 8_000_000;
+        }
+        let is_catching_up = has_paused || world.shards[&NodeId(2)].sync.fills();
+        prop_assert_eq!(world.answers_a_peer_that_differs(1), [!is_catching_up; 2]);
+        // The silence ends.
+        world.wait(0);
+        world.deliver_all();
+        prop_assert_eq!(world.answers_a_peer_that_differs(2), [true; 2]);
+    }
 }
