@@ -7,6 +7,7 @@ use std::{
 };
 
 use kv::{
+    core::time::Micros,
     node::config::NodeConfig,
     resp::reply::{self, Dialect},
     server::Alone,
@@ -181,7 +182,10 @@ pub fn session(data: &[u8]) {
 
 /// Sends the bytes in pieces of these lengths, and reads all that is answered.
 async fn answers(sent: &[u8], pieces: &[usize]) -> Vec<u8> {
-    let node = Alone::start(NodeConfig::default()).expect("a node alone can start");
+    // A node that stood still closes its connections, and a busy machine lets any process stand still.
+    let never = Micros::from_millis(3_600_000);
+    let config = NodeConfig { request_timeout: never, pause_after: never, ..NodeConfig::default() };
+    let node = Alone::start(config).expect("a node alone can start");
     let (mut reader, mut writer) = tokio::io::split(node.connect());
     let mut found = Vec::new();
     let write = async {
