@@ -20,6 +20,7 @@ pub mod cost;
 pub mod disk;
 pub mod entries;
 pub mod evidence;
+pub mod failed;
 pub mod files;
 pub mod full;
 pub mod fuzz;

@@ -3,7 +3,6 @@
 use std::{
     hash::BuildHasher as _,
     path::{Path, PathBuf},
-    process::Command,
     time::Duration,
 };
 
@@ -16,7 +15,7 @@ use harness::{
 use indicatif::{ProgressBar, ProgressStyle};
 use rustc_hash::FxBuildHasher;
 
-use crate::{files, scenario::Scenario, store::Store, world::World};
+use crate::{failed, files, scenario::Scenario, store::Store, world::World};
 
 /// How often the clock beside the progress moves.
 const TICK: Duration = Duration::from_millis(200);
@@ -33,12 +32,12 @@ pub fn command(
     save: Option<PathBuf>,
     json: bool,
 ) -> Result<bool> {
-    let save = save.map_or_else(|| usual_file(scenario), Ok)?;
+    let save = save.map_or_else(|| failed::file(&file_name(scenario)), Ok)?;
     let bar = if json { ProgressBar::hidden() } else { ProgressBar::new_spinner() };
     let style = ProgressStyle::with_template("{elapsed_precise} {spinner} shrinking: {wide_msg}");
     bar.set_style(style.context("the progress bar's template")?);
     bar.enable_steady_tick(TICK);
-    let commit = commit();
+    let commit = failed::commit().map(|commit| format!("// at {commit}\n")).unwrap_or_default();
     let shrunk = shrink::<Store>(
         scenario,
         budget,
@@ -82,28 +81,6 @@ fn file(shrunk: &Shrunk<Scenario>, commit: &str) -> String {
     format!("// {violation}\n{commit}{}\n", shrunk.scenario.text())
 }
 
-/// The folder of a package of this workspace. Cargo names the one that it runs: the workspace may have been copied or moved
-/// since this was built.
-fn package() -> PathBuf {
-    let run = std::env::var_os("CARGO_MANIFEST_DIR");
-    run.map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from)
-}
-
-/// The commit of the code that runs, as a comment. Nothing, where there is no git.
-fn commit() -> String {
-    let git = |arguments: &[&str]| {
-        Command::new("git").arg("-C").arg(package()).args(arguments).output().ok()
-    };
-    let last = git(&["log", "-1", "--format=%h of %cs"]).filter(|said| said.status.success());
-    let last = last.and_then(|said| String::from_utf8(said.stdout).ok()).unwrap_or_default();
-    let is_changed = git(&["diff", "--quiet", "HEAD"]).is_some_and(|said| !said.status.success());
-    match (last.trim(), is_changed) {
-        ("", _) => String::new(),
-        (last, false) => format!("// at commit {last}\n"),
-        (last, true) => format!("// at commit {last}, and what was changed since\n"),
-    }
-}
-
 fn told(world: World, scenario: &Scenario, shrunk: &Shrunk<Scenario>, save: &Path) -> String {
     format!(
         "shrunk from {}\n  to {}, in {}: {}\n  cargo sim replay{} {}",
@@ -120,20 +97,6 @@ fn told(world: World, scenario: &Scenario, shrunk: &Shrunk<Scenario>, save: &Pat
 fn file_name(scenario: &Scenario) -> String {
     let digest = FxBuildHasher.hash_one(scenario.text()) >> 40;
     format!("seed-{}-{digest:06x}.ron", scenario.seed)
-}
-
-/// A file of its own for each scenario, in the workspace's folder for what is built.
-fn usual_file(scenario: &Scenario) -> Result<PathBuf> {
-    let package = package();
-    let root = package.parent().context("the package is in a workspace")?;
-    let folder = root.join("target/shrunk");
-    std::fs::create_dir_all(&folder)
-        .with_context(|| format!("{} cannot be made", folder.display()))?;
-    let path = folder.join(file_name(scenario));
-    // Short, where the reader is in the workspace.
-    let here = std::env::current_dir().ok();
-    let short = here.and_then(|here| path.strip_prefix(here).map(Path::to_path_buf).ok());
-    Ok(short.unwrap_or(path))
 }
 
 /// How large a scenario is, in words.

@@ -20,7 +20,7 @@ use harness::{
 use indicatif::{ProgressBar, ProgressStyle};
 use kv::core::quorum::Level;
 use sim::{
-    bench, cost, files, hunt,
+    bench, cost, failed, files, hunt,
     scenario::Scenario,
     shrink,
     store::Store,
@@ -354,18 +354,21 @@ fn sweep_seeds(args: &SweepArgs) -> Result<bool> {
 /// Shrinks the scenario of the first seed that failed, and says how to replay them.
 fn tell_failed(args: &SweepArgs, all: &[Failed]) -> Result<()> {
     let world = args.world.world.unwrap_or_default();
+    let flags = args.fixed.flags() + world.flag();
     if let Some(first) = all.first() {
+        let list = failed::file("failed-seeds.tsv")?;
+        failed::keep(&list, all, &flags, SystemTime::now())?;
+        text::tell(&format!("the seeds that failed were added to {}", list.display()));
         let budget = Budget { time: SHRINK_FOR, jobs: jobs_or_cores(args.jobs) };
         let scenario = world.fit(swarm::scenario(first.seed, &args.fixed.fixed()));
         shrink::command(world, &scenario, budget, None, false)?;
     }
-    for (place, failed) in all.iter().take(20).enumerate() {
+    for (place, Failed { seed, violation }) in all.iter().take(20).enumerate() {
         // The story of the first one says what was violated.
         if place > 0 {
-            text::print(&failed.violation.to_string())?;
+            text::print(&violation.to_string())?;
         }
-        let flags = args.fixed.flags() + world.flag();
-        text::print(&format!("  cargo sim replay --seed {}{flags}", failed.seed))?;
+        text::print(&format!("  {}", failed::replay(*seed, &flags)))?;
     }
     Ok(())
 }

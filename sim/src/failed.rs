@@ -1,0 +1,96 @@
+//! The seeds that failed, kept with the date and the commit: a seed means something else in other code.
+
+use std::{
+    fs::OpenOptions,
+    io::Write as _,
+    path::{Path, PathBuf},
+    process::Command,
+    time::SystemTime,
+};
+
+use anyhow::{Context as _, Result};
+use harness::sweep::Failed;
+
+/// The folder of a package of this workspace. Cargo names the one that it runs: the workspace may have been copied or moved
+/// since this was built.
+fn package() -> PathBuf {
+    let run = std::env::var_os("CARGO_MANIFEST_DIR");
+    run.map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from)
+}
+
+/// The commit of the code that runs, in words. None: there is no git.
+pub(crate) fn commit() -> Option<String> {
+    let git = |arguments: &[&str]| {
+        Command::new("git").arg("-C").arg(package()).args(arguments).output().ok()
+    };
+    let last = git(&["log", "-1", "--format=%h of %cs"]).filter(|said| said.status.success())?;
+    let last = String::from_utf8(last.stdout).ok()?;
+    let is_changed = git(&["diff", "--quiet", "HEAD"]).is_some_and(|said| !said.status.success());
+    let since = if is_changed { ", and what was changed since" } else { "" };
+    Some(format!("commit {}{since}", last.trim()))
+}
+
+/// A file in the folder for failures, which is in the workspace's folder for what is built.
+///
+/// # Errors
+///
+/// The folder cannot be made.
+pub fn file(name: &str) -> Result<PathBuf> {
+    let package = package();
+    let root = package.parent().context("the package is in a workspace")?;
+    let folder = root.join("target/shrunk");
+    std::fs::create_dir_all(&folder)
+        .with_context(|| format!("{} cannot be made", folder.display()))?;
+    let path = folder.join(name);
+    // Short, where the reader is in the workspace.
+    let here = std::env::current_dir().ok();
+    let short = here.and_then(|here| path.strip_prefix(here).map(Path::to_path_buf).ok());
+    Ok(short.unwrap_or(path))
+}
+
+/// The command that replays a seed of a sweep with these flags.
+pub fn replay(seed: u64, flags: &str) -> String {
+    format!("cargo sim replay --seed {seed}{flags}")
+}
+
+/// Appends a line for each seed to a list: the time, the commit, the property and the command, with tabs between them.
+///
+/// # Errors
+///
+/// The list cannot be written.
+pub fn keep(list: &Path, all: &[Failed], flags: &str, now: SystemTime) -> Result<()> {
+    let now = humantime::format_rfc3339_seconds(now);
+    let commit = commit().unwrap_or_else(|| "no commit".into());
+    let line = |Failed { seed, violation }: &Failed| {
+        format!("{now}\t{commit}\t{}\t{}\n", violation.property, replay(*seed, flags))
+    };
+    let lines: String = all.iter().map(line).collect();
+    let file = OpenOptions::new().create(true).append(true).open(list);
+    let written = file.and_then(|mut file| file.write_all(lines.as_bytes()));
+    written.with_context(|| format!("{} cannot be written", list.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use harness::violation::Violation;
+
+    use super::*;
+
+    #[test]
+    fn the_failures_of_all_sweeps_are_kept() {
+        let folder = tempfile::tempdir().unwrap();
+        let list = folder.path().join("list");
+        let failed = |seed| Failed { seed, violation: Violation::new("P3", String::new()) };
+        let day = |day: u64| SystemTime::UNIX_EPOCH + Duration::from_secs(day * 86_400);
+        keep(&list, &[failed(7), failed(8)], "", day(0)).unwrap();
+        keep(&list, &[failed(9)], " --focused", day(1)).unwrap();
+        let text = std::fs::read_to_string(list).unwrap();
+        let lines: Vec<Vec<&str>> = text.lines().map(|line| line.split('\t').collect()).collect();
+        let [_, _, last] = &lines[..] else { panic!("{text}") };
+        assert_eq!(last[0], "1970-01-02T00:00:00Z");
+        assert!(last[1].contains("commit"), "{text}");
+        assert_eq!(last[2..], ["P3", "cargo sim replay --seed 9 --focused"]);
+    }
+}
