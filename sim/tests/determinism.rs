@@ -3,6 +3,7 @@
 
 use std::{fs, process::Command, thread};
 
+use harness::log::first_difference;
 use sim::{
     run::run,
     swarm::{self, Fixed},
@@ -12,6 +13,13 @@ const SEEDS: u64 = 50;
 
 fn log(seed: u64) -> String {
     run(&swarm::scenario(seed, &Fixed::default()), true).text.unwrap()
+}
+
+/// Fails with the first event that differs.
+pub fn same(one: &str, other: &str, what: &str) {
+    if let Some(difference) = first_difference(one, other) {
+        panic!("{what}: {difference}");
+    }
 }
 
 #[test]
@@ -26,11 +34,11 @@ fn fifty_seeds_give_the_same_log_in_one_process_and_in_another() {
     for seed in 0..SEEDS {
         let first = log(seed);
         assert!(first.lines().count() > 20, "the log of seed {seed} is nearly empty");
-        assert!(first == log(seed), "seed {seed}, a second time on one thread");
+        same(&first, &log(seed), &format!("seed {seed}, a second time on one thread"));
         let fresh = thread::spawn(move || log(seed)).join().unwrap();
-        assert!(first == fresh, "seed {seed}, on a fresh thread");
+        same(&first, &fresh, &format!("seed {seed}, on a fresh thread"));
         let other = fs::read_to_string(folder.path().join(format!("seed-{seed}.log"))).unwrap();
-        assert!(first == other, "seed {seed}, within a sweep of another process");
+        same(&first, &other, &format!("seed {seed}, within a sweep of another process"));
     }
 }
 
@@ -56,5 +64,5 @@ fn a_replay_writes_the_log_that_a_sweep_writes() {
         .output()
         .unwrap();
     assert!(replayed.status.success(), "{}", String::from_utf8_lossy(&replayed.stdout));
-    assert_eq!(fs::read_to_string(&path).unwrap(), log(7));
+    same(&fs::read_to_string(&path).unwrap(), &log(7), "seed 7, in a replay");
 }

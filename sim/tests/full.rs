@@ -16,6 +16,8 @@ use sim::{
     world::World,
 };
 
+use crate::determinism::same;
+
 const SEEDS: u64 = 20;
 
 fn log(seed: u64) -> String {
@@ -28,15 +30,6 @@ fn sim(args: &[&str]) -> String {
     let out = String::from_utf8_lossy(&done.stdout).into_owned();
     assert!(done.status.success(), "{out}{}", String::from_utf8_lossy(&done.stderr));
     out
-}
-
-/// Fails with the first line that differs.
-fn same(one: &str, other: &str, what: &str) {
-    let mut lines = one.lines().zip(other.lines());
-    if let Some((one, other)) = lines.find(|(one, other)| one != other) {
-        panic!("{what}:\n{one}\n{other}");
-    }
-    assert!(one == other, "{what}: one of the logs is longer");
 }
 
 #[test]

@@ -148,6 +148,26 @@ impl<S: System> Happened<S> {
     }
 }
 
+/// Where the logs of two runs part: the number of the first event that differs, the event before it, and both versions. None:
+/// they are the same, byte for byte.
+pub fn first_difference(one: &str, other: &str) -> Option<String> {
+    let (mut one, mut other) = (one.split_inclusive('\n'), other.split_inclusive('\n'));
+    let (mut number, mut before) = (1, "(the start)");
+    loop {
+        match (one.next(), other.next()) {
+            (None, None) => return None,
+            (Some(line), Some(same)) if line == same => (number, before) = (number + 1, line),
+            (one, other) => {
+                let [before, one, other] =
+                    [Some(before), one, other].map(|line| line.map_or("(the end)", str::trim));
+                return Some(format!(
+                    "event {number} differs, after\n  {before}\none run has\n  {one}\nand the other\n  {other}"
+                ));
+            }
+        }
+    }
+}
+
 /// What happened, and when, in microseconds of the run.
 pub type Told<S> = Vec<(u64, Happened<S>)>;
 
@@ -207,5 +227,18 @@ impl<S: System> Log<S> {
     /// The log's text, and what a story tells, if they were kept.
     pub fn into_text(self) -> (Option<String>, Told<S>) {
         (self.text, self.told)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_event_that_differs_is_named() {
+        assert_eq!(first_difference("a\nb\n", "a\nb\n"), None);
+        let told = "event 2 differs, after\n  a\none run has\n  b\nand the other\n  c";
+        assert_eq!(first_difference("a\nb\nd\n", "a\nc\ne\n").unwrap(), told);
+        assert!(first_difference("a\nb\n", "a\n").unwrap().ends_with("(the end)"));
     }
 }
