@@ -1,7 +1,10 @@
 //! From a path through a model to a scenario: the simulation delivers in exactly that order.
 
 use harness::{
-    scenario::script::{ScriptStep, Wire},
+    scenario::{
+        script::{ScriptStep, Wire},
+        version::FileVersion,
+    },
     system::System as _,
     world::{
         clock::ClockSpec,
@@ -95,6 +98,7 @@ pub fn scenario<'a>(
     });
     let script = script.collect();
     Some(Scenario {
+        version: FileVersion,
         seed: 0,
         cluster: nodes(setup),
         network: Network::of(Link { latency_us: (500, 500), loss: 0, duplicate: 0, reorder: 0 }),

@@ -6,6 +6,7 @@ use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
 use anyhow::{Result, anyhow};
 use comfy_table::{CellAlignment, Table, presets::UTF8_BORDERS_ONLY};
 use harness::{
+    scenario::version::FileVersion,
     sweep::thread_cpu,
     text,
     world::network::{Link, Network},
@@ -95,6 +96,7 @@ fn writes(nodes: u32) -> Vec<Operation> {
 pub fn idle(nodes: u32) -> Scenario {
     let usual = Link { latency_us: (200, 1_000), loss: 0, duplicate: 0, reorder: 0 };
     Scenario {
+        version: FileVersion,
         seed: u64::from(nodes),
         cluster: Cluster {
             world: World::default(),

@@ -126,6 +126,7 @@ impl Setup for Cluster {
 
     fn check(&self, changes: usize) -> Sense {
         within("cluster.replication", self.replication, 1..=100)?;
+        within("cluster.opened", self.opened, 0..=u32::MAX / 2)?;
         // Each member needs a slot for a token.
         let members = self.nodes.saturating_add(u32::try_from(changes).unwrap_or(u32::MAX));
         let slots = members.max(16)..=u32::from(RING_SIZE);

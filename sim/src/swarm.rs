@@ -10,9 +10,10 @@ mod load;
 use harness::{
     fault::{Fault, FaultKind},
     random::Random,
+    scenario::version::FileVersion,
     swarm::{
-        crash_of_all, cut_off, faults, full_disk, network, pick, restarts, rot, slow_disk, stall,
-        subset,
+        crash_of_all, crash_point_and_long_tail, cut_off, faults, full_disk, network, pick,
+        restarts, rot, slow_disk, stall, subset,
     },
     world::{
         clock::ClockSpec,
@@ -138,6 +139,7 @@ fn mixed(seed: u64, fixed: &Fixed) -> Scenario {
     faults.extend(cut_off_leavers(&changes, &mut Random::new(seed, "leavers that are cut off")));
     faults.extend(restarts(cluster.nodes, load_ms, &mut Random::new(seed, "restarts")));
     faults.extend(disk_faults(&cluster, &changes, load_ms));
+    faults.extend(crash_point_and_long_tail(most, load_ms, &mut Random::new(seed, "crash point")));
     // The only member of a ring has nobody to tell it the time.
     if members_at_least(&cluster, &changes, true) < 2 {
         faults.retain(|fault| !matches!(fault.kind, FaultKind::ClockJump(..)));
@@ -147,6 +149,7 @@ fn mixed(seed: u64, fixed: &Fixed) -> Scenario {
     let most = spare(&cluster, &changes, &faults);
     let cut_off = cut_off(cluster.nodes, most, &mut Random::new(seed, "cut off"));
     Scenario {
+        version: FileVersion,
         seed,
         cluster,
         network,
@@ -193,6 +196,7 @@ pub fn standard(seed: u64) -> Scenario {
     let usual = Link { latency_us: (500, 5_000), loss: 10, duplicate: 10, reorder: 10 };
     let faults = faults(5, 5, load_ms, &mut Random::new(seed, "faults"));
     Scenario {
+        version: FileVersion,
         seed,
         cluster,
         network: Network::of(usual),

@@ -4,6 +4,7 @@ use std::{fs, path::Path};
 
 mod bytes;
 mod checks;
+mod corners;
 mod determinism;
 mod focus;
 mod full;

@@ -22,6 +22,16 @@ fn a_scenario_survives_its_text() {
 }
 
 #[test]
+fn a_file_of_another_version_is_refused_by_its_version() {
+    let scenario = swarm::scenario(3, &Fixed::default());
+    let text = scenario.text();
+    let other = text.replacen("version: 1,", "version: 2, unheard_of: true,", 1);
+    let why = Scenario::parse(&other).unwrap_err().to_string();
+    assert!(why.starts_with("line 2, ") && why.contains("has version 2"), "{why}");
+    assert_eq!(Scenario::parse(&text.replacen("version: 1,", "", 1)).unwrap(), scenario);
+}
+
+#[test]
 fn a_scenario_from_a_file_runs_as_from_its_seed() {
     let scenario = swarm::scenario(3, &Fixed::default());
     let read = Scenario::parse(&scenario.text()).unwrap();
@@ -37,13 +47,13 @@ fn a_bad_text_is_rejected_with_line_and_column() {
         assert!(text != good, "{from:?} is in the text");
         Scenario::parse(&text).unwrap_err().to_string()
     };
-    assert_eq!(wrong("seed: 0,", "seed: x,"), "line 2, column 11: Expected integer");
+    assert_eq!(wrong("seed: 0,", "seed: x,"), "line 3, column 11: Expected integer");
     let unknown = wrong("seed: 0,", "sede: 0,");
-    assert!(unknown.starts_with("line 2, column 9: ") && unknown.contains("sede"), "{unknown}");
+    assert!(unknown.starts_with("line 3, column 9: ") && unknown.contains("sede"), "{unknown}");
     let cut = Scenario::parse(&good[..good.len() / 2]).unwrap_err().to_string();
     assert!(cut.starts_with("line "), "{cut}");
     let nodes = wrong("nodes: 4", "nodes: 0");
-    assert_eq!(nodes, "line 4, column 16: cluster.nodes is 0, and must be from 1 to 100");
+    assert_eq!(nodes, "line 5, column 16: cluster.nodes is 0, and must be from 1 to 100");
     assert!(wrong("probe_every", "probe_evry").contains("probe_evry"));
 }
 
@@ -71,6 +81,7 @@ fn numbers_of_no_sense_are_refused_by_name() {
     assert_eq!(text, "a link's latency_us: (2, 1) is no range of microseconds up to 3600000000");
     let text = refused(&|bad| bad.operations[0].after_us = u64::MAX);
     assert!(text.starts_with("an operation's after_us is 18446744073709551615"), "{text}");
+    assert!(refused(&|bad| bad.cluster.opened = u32::MAX).starts_with("cluster.opened is"));
     let text = refused(&|bad| bad.converge_within_ms = 0);
     assert_eq!(text, "converge_within_ms is 0, and must be from 1000 to 3600000");
     // It took all memory.

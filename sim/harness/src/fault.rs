@@ -8,7 +8,7 @@ use strum::{EnumDiscriminants, IntoStaticStr, VariantArray};
 
 use crate::{
     scenario::sense::{MAX_MS, MAX_US, Sense, thousandths, within},
-    text::{TIED, length, nodes},
+    text::{TIED, count, length, nodes},
 };
 
 /// Something that goes wrong for a while.
@@ -37,6 +37,16 @@ pub enum FaultKind {
     /// All nodes that run stop at once and start again at the end: what was not durable is lost.
     #[strum_discriminants(strum(serialize = "crash of all"))]
     CrashAll,
+    /// This node loses power in the middle of a step, and soon starts again. Steps without effects do not count.
+    #[strum_discriminants(strum(serialize = "crash within a step"))]
+    CrashPoint {
+        /// The node.
+        node: u32,
+        /// How many steps it completes first.
+        steps: u32,
+        /// How many messages and answers of the next step still leave it.
+        outputs: u32,
+    },
     /// This node's process ends in order, its disk is damaged, and it starts again at the end.
     #[strum_discriminants(strum(serialize = "rot"))]
     Rot(u32),
@@ -74,6 +84,9 @@ pub enum FaultKind {
         /// Reordered.
         reorder: u32,
     },
+    /// Latencies have a long tail: one of x messages takes more than x times as long as usual, up to a few seconds.
+    #[strum_discriminants(strum(serialize = "long tail"))]
+    LongTail,
     /// This node's wall clock jumps by so many microseconds, and back at the end.
     #[strum_discriminants(strum(serialize = "clock jump"))]
     ClockJump(u32, i64),
@@ -99,14 +112,15 @@ impl FaultKind {
             | FaultKind::Partition(nodes)
             | FaultKind::Flapping(nodes, _) => nodes.clone(),
             FaultKind::OneWay(from, to) => from.iter().chain(to).copied().collect(),
-            FaultKind::Rot(node)
+            FaultKind::CrashPoint { node, .. }
+            | FaultKind::Rot(node)
             | FaultKind::FullDisk(node)
             | FaultKind::SlowDisk(node, _)
             | FaultKind::Pause(node)
             | FaultKind::Stall(node)
             | FaultKind::Slow(node, _)
             | FaultKind::ClockJump(node, _) => vec![*node],
-            FaultKind::CrashAll | FaultKind::Storm { .. } => Vec::new(),
+            FaultKind::CrashAll | FaultKind::Storm { .. } | FaultKind::LongTail => Vec::new(),
         }
     }
 
@@ -116,6 +130,8 @@ impl FaultKind {
             FaultName::Partition | FaultName::OneWay | FaultName::Flapping => true,
             FaultName::Crash
             | FaultName::CrashAll
+            | FaultName::CrashPoint
+            | FaultName::LongTail
             | FaultName::Rot
             | FaultName::FullDisk
             | FaultName::SlowDisk
@@ -142,6 +158,8 @@ impl FaultKind {
             }
             FaultKind::Crash(_)
             | FaultKind::CrashAll
+            | FaultKind::CrashPoint { .. }
+            | FaultKind::LongTail
             | FaultKind::Rot(_)
             | FaultKind::FullDisk(_)
             | FaultKind::Pause(_)
@@ -156,6 +174,11 @@ impl FaultKind {
         match self {
             FaultKind::Crash(of) => format!("{} crash, and lose what is not durable", nodes(of)),
             FaultKind::CrashAll => "all nodes crash, and lose what is not durable".into(),
+            FaultKind::CrashPoint { node, steps, outputs } => {
+                let (steps, outputs) = (count(*steps, "more step"), count(*outputs, "output"));
+                format!("n{node} will crash after {steps}, and {outputs} of the next one")
+            }
+            FaultKind::LongTail => "some messages take much longer than usual".into(),
             FaultKind::Rot(node) => format!("n{node} ends, and its disk is damaged"),
             FaultKind::FullDisk(node) => format!("n{node}'s disk is full"),
             FaultKind::SlowDisk(node, by_us) => {
@@ -197,6 +220,8 @@ impl FaultKind {
         match self {
             FaultKind::Crash(of) => format!("{} may start again", nodes(of)),
             FaultKind::CrashAll => "all nodes may start again".into(),
+            FaultKind::CrashPoint { node, .. } => format!("n{node} is no longer about to crash"),
+            FaultKind::LongTail => "new messages take as long as usual".into(),
             FaultKind::Rot(node) => format!("n{node} may start again"),
             FaultKind::FullDisk(node) => format!("n{node}'s disk has room again"),
             FaultKind::SlowDisk(node, _) => format!("n{node}'s disk is no longer slow"),

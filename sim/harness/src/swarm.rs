@@ -10,7 +10,7 @@ use strum::VariantArray as _;
 use crate::{
     fault::{Fault, FaultKind, FaultName},
     random::Random,
-    scenario::{Operation, Plain, Scenario},
+    scenario::{Operation, Plain, Scenario, version::FileVersion},
     world::network::{Link, Network},
 };
 
@@ -86,6 +86,8 @@ pub fn faults(first: u32, nodes: u32, load_ms: u64, random: &mut Random) -> Vec<
         let is_drawn_apart = match name {
             FaultName::Stall
             | FaultName::CrashAll
+            | FaultName::CrashPoint
+            | FaultName::LongTail
             | FaultName::Rot
             | FaultName::FullDisk
             | FaultName::SlowDisk => true,
@@ -122,6 +124,11 @@ fn fault(name: FaultName, nodes: u32, wrong_clock: u32, random: &mut Random) -> 
     match name {
         FaultName::Crash => FaultKind::Crash(side(0.25)),
         FaultName::CrashAll => FaultKind::CrashAll,
+        FaultName::CrashPoint => {
+            let (steps, outputs) = (random.random_range(0..20), random.random_range(0..3));
+            FaultKind::CrashPoint { node, steps, outputs }
+        }
+        FaultName::LongTail => FaultKind::LongTail,
         FaultName::Rot => FaultKind::Rot(node),
         FaultName::FullDisk => FaultKind::FullDisk(node),
         FaultName::SlowDisk => FaultKind::SlowDisk(node, random.random_range(SLOWER_US)),
@@ -170,7 +177,9 @@ pub fn scenario<A: Clone, W>(
     let mut faults = faults(1, nodes, load_ms, &mut Random::new(seed, "faults"));
     faults.retain(|fault| !matches!(fault.kind, FaultKind::ClockJump(..)));
     faults.extend(crash_of_all(load_ms, &mut Random::new(seed, "crash of all")));
+    faults.extend(crash_point_and_long_tail(nodes, load_ms, &mut Random::new(seed, "crash point")));
     Scenario {
+        version: FileVersion,
         seed,
         cluster: Plain { nodes, sync_us: (100, 10_000), clocks: Vec::new() },
         operations: operations.collect(),
@@ -257,6 +266,12 @@ pub fn slow_disk(nodes: u32, load_ms: u64, random: &mut Random) -> Option<Fault>
     for_a_while(0.25, load_ms, random, |random| {
         FaultKind::SlowDisk(random.random_range(1..=nodes), random.random_range(SLOWER_US))
     })
+}
+
+/// In some seeds one of these nodes crashes in the middle of a step, and in some, latencies have a long tail for a while.
+pub fn crash_point_and_long_tail(nodes: u32, load_ms: u64, random: &mut Random) -> Vec<Fault> {
+    let draw = |name| for_a_while(0.15, load_ms, random, |random| fault(name, nodes, 1, random));
+    [FaultName::CrashPoint, FaultName::LongTail].into_iter().filter_map(draw).collect()
 }
 
 /// In a share of the seeds, a fault that lasts up to half of the load.

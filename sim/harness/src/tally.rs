@@ -32,6 +32,12 @@ pub enum Sometimes {
     /// A crash lost entries.
     #[strum(serialize = "crash lost entries")]
     CrashLost,
+    /// A node crashed before all messages and answers of a step had left it.
+    #[strum(serialize = "a crash cut a step short")]
+    StepCutShort,
+    /// A node crashed as soon as they had.
+    #[strum(serialize = "a crash came right after a step")]
+    CrashAfterStep,
     /// A node started on what its journal kept.
     #[strum(serialize = "restarted from journal")]
     Restarted,

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
+    io,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -35,6 +36,10 @@ pub const P15: &str = "P15";
 const REST: Duration = Duration::from_millis(20);
 /// So many operations a client sends before it waits for the first answer, at most.
 const MOST_AT_ONCE: usize = 6;
+/// More keys than a connection may have under way.
+const MANY_KEYS: usize = 600;
+/// So many echoes of so many bytes are more than a stream holds.
+const FLOOD: (usize, usize) = (100, 1_000);
 /// Errors after which nothing has happened.
 const NOTHING_HAPPENED: [&str; 6] = ["BUSY", "CLOCK", "LOADING", "PAUSED", "STALE", "UNAVAILABLE"];
 
@@ -51,8 +56,36 @@ enum Expected {
     Operation(usize, Action, u8),
     /// The answer to a command about several keys: an operation for each.
     Several(Vec<(usize, Action)>, u8),
+    /// No value for each of [`MANY_KEYS`] keys that nobody writes, in this version of the protocol.
+    Absent(u8),
     /// The answer to something else.
     Other,
+}
+
+/// How a client sends its commands, and reads the answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Manner {
+    Usual,
+    /// It rests before it reads.
+    Slow,
+    ByteByByte,
+    /// It closes its sending half after the commands.
+    HalfClosed,
+    /// It asks for more than its stream holds, and rests before it reads.
+    Flooding,
+}
+
+impl Manner {
+    /// The costly ones are rare.
+    fn draw() -> Self {
+        match thread_rng().gen_range(0..1_000) {
+            0..100 => Self::Slow,
+            100..120 => Self::ByteByByte,
+            120..140 => Self::HalfClosed,
+            140..142 => Self::Flooding,
+            _ => Self::Usual,
+        }
+    }
 }
 
 /// A connection to a server.
@@ -187,6 +220,14 @@ impl Connection {
         }
     }
 
+    /// Adds a read of so many keys that the server has to send its requests in waves.
+    fn add_many_keys(&mut self) {
+        let keys: Vec<String> = (0..MANY_KEYS).map(|number| format!("absent {number}")).collect();
+        let parts: Vec<&str> =
+            ["MGET"].into_iter().chain(keys.iter().map(String::as_str)).collect();
+        self.say(&parts, Expected::Absent(self.version));
+    }
+
     /// Asks something else: the answer.
     pub async fn ask(&mut self, parts: &[&str]) -> Option<Reply> {
         self.say(parts, Expected::Other);
@@ -195,8 +236,20 @@ impl Connection {
 
     /// Sends what was added, and waits for all answers. False: the connection is of no use any more.
     pub async fn go(&mut self) -> bool {
-        let ended = match timeout(self.patience, self.exchange()).await {
-            Ok(Ok(())) => return true,
+        self.go_in(Manner::Usual).await
+    }
+
+    async fn go_in(&mut self, manner: Manner) -> bool {
+        let ended = match timeout(self.patience, self.exchange(manner)).await {
+            Ok(Ok(())) => {
+                match manner {
+                    Manner::Usual | Manner::Slow => {}
+                    Manner::ByteByByte => self.notes.sometimes(Sometimes::ByteByByte),
+                    Manner::HalfClosed => self.notes.sometimes(Sometimes::HalfClosed),
+                    Manner::Flooding => self.notes.sometimes(Sometimes::StreamFilled),
+                }
+                return manner != Manner::HalfClosed;
+            }
             Ok(Err(why)) => why,
             Err(_) => "no answer in time".into(),
         };
@@ -213,13 +266,29 @@ impl Connection {
         false
     }
 
-    async fn exchange(&mut self) -> Result<(), String> {
-        let out = std::mem::take(&mut self.out);
-        self.stream.write_all(&out).await.map_err(|why| why.to_string())?;
-        if thread_rng().gen_bool(0.1) {
-            // A reader that is slow.
-            sleep(REST).await;
+    async fn send(&mut self, manner: Manner) -> io::Result<()> {
+        if manner == Manner::Flooding {
+            let (count, bytes) = FLOOD;
+            for mark in (0..count).map(|number| format!("{number:bytes$}")) {
+                self.say(&["ECHO", &mark], Expected::Echo(mark.clone()));
+            }
         }
+        // A stream hands its reader no more at a time than was written at a time.
+        let at_a_time = if manner == Manner::ByteByByte { 1 } else { usize::MAX };
+        for piece in std::mem::take(&mut self.out).chunks(at_a_time) {
+            self.stream.write_all(piece).await?;
+        }
+        match manner {
+            Manner::Usual | Manner::ByteByByte => {}
+            Manner::Slow => sleep(REST).await,
+            Manner::Flooding => sleep(self.patience / 2).await,
+            Manner::HalfClosed => self.stream.shutdown().await?,
+        }
+        Ok(())
+    }
+
+    async fn exchange(&mut self, manner: Manner) -> Result<(), String> {
+        self.send(manner).await.map_err(|why| why.to_string())?;
         while !self.expected.is_empty() {
             while let Some(reply) = reply::take(&mut self.input)? {
                 self.answered(reply);
@@ -258,7 +327,16 @@ impl Connection {
                 let version = Reply::Number(i64::from(*version));
                 many.contains(&Reply::Value("proto".into())) && many.contains(&version)
             }
-            (Some(Expected::Set | Expected::Echo(_) | Expected::Hello(_)) | None, _) => false,
+            (Some(Expected::Absent(version)), Reply::Many(many)) => {
+                self.notes.sometimes(Sometimes::Waves);
+                many.len() == MANY_KEYS && many.iter().all(|of| *of == Reply::Nothing(*version))
+            }
+            (Some(Expected::Absent(_)), Reply::Error(why)) => !why.starts_with("ERR"),
+            (
+                Some(Expected::Set | Expected::Echo(_) | Expected::Hello(_) | Expected::Absent(_))
+                | None,
+                _,
+            ) => false,
         };
         if !is_right {
             let what = format!("n{} answers {reply:?} where {expected:?} is due", self.node);
@@ -399,7 +477,10 @@ pub async fn run(
             all.push(next.action);
         }
         add_all(open, &all);
-        if !open.go().await {
+        if thread_rng().gen_ratio(1, 1_000) {
+            open.add_many_keys();
+        }
+        if !open.go_in(Manner::draw()).await {
             connection = None;
         }
     }

@@ -73,7 +73,7 @@ impl Faults<'_> {
                 let task = spawn(self.cluster.clone().damage(*node, lasts));
                 self.damaged.lock().expect("nobody panics while it is held").push(task);
             }
-            FaultKind::Rot(_) => {}
+            FaultKind::Rot(_) | FaultKind::CrashPoint { .. } | FaultKind::LongTail => {}
         }
         if begins {
             self.notes.count(Topic::Fault, fault.kind.name());

@@ -7,6 +7,8 @@ use harness::{
 use kv::core::quorum::Level;
 use strum::{IntoStaticStr, VariantArray};
 
+use super::fit::NOT_OF_SERVERS;
+
 /// What should happen now and then in runs of whole servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, IntoStaticStr)]
 pub enum Sometimes {
@@ -16,6 +18,18 @@ pub enum Sometimes {
     /// The protocol changed between two commands that were sent together.
     #[strum(serialize = "HELLO among other commands")]
     Hello,
+    /// The server read its commands one byte at a time.
+    #[strum(serialize = "a client sent one byte at a time")]
+    ByteByByte,
+    /// A client closed its sending half after its commands, and got all answers.
+    #[strum(serialize = "a client that had closed its half was answered")]
+    HalfClosed,
+    /// A client read nothing until more answers waited than its stream holds, and then got all of them.
+    #[strum(serialize = "answers filled the stream of a client")]
+    StreamFilled,
+    /// A command was about more keys than a connection may have under way, and was answered for each.
+    #[strum(serialize = "an MGET took several waves")]
+    Waves,
     /// An operator gave up a change.
     #[strum(serialize = "a change was given up")]
     Cancelled,
@@ -65,7 +79,7 @@ pub enum Sometimes {
 
 /// What a sweep must have seen. Where clients use one level only, what happens at others only is left out.
 pub fn gates(only: Option<Level>) -> Vec<Gate> {
-    let faults = FaultName::VARIANTS.iter();
+    let faults = FaultName::VARIANTS.iter().filter(|of| !NOT_OF_SERVERS.contains(of));
     let mut gates: Vec<Gate> = faults.map(|of| Gate::new(Topic::Fault, of.name())).collect();
     for level in Level::EVERY.iter().filter(|level| only.is_none_or(|only| only == **level)) {
         let of = |kind| Gate::new(Topic::Operation, format!("{kind} {level} ok"));

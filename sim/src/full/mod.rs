@@ -7,6 +7,7 @@
 mod client;
 mod cluster;
 mod faults;
+mod fit;
 mod folder;
 mod gates;
 mod lines;
@@ -37,8 +38,6 @@ use kv::{
     core::{
         quorum::Level,
         record::{Record, Version},
-        ring::RING_SIZE,
-        shard::Bounds,
         types::{Key, Value},
     },
     node::config::NodeConfig,
@@ -51,7 +50,6 @@ use madsim::{
 };
 use pipes::{Link, Network};
 
-pub use self::gates::gates;
 use self::{
     client::Connection,
     cluster::Cluster,
@@ -61,10 +59,10 @@ use self::{
     operator::Operator,
     versions::{Nothing, Time, Versions},
 };
+pub use self::{fit::fit, gates::gates};
 use crate::{
     check::{p0, p1, p3, p4, p6, p7, p8, p9, p13, p14, p18},
-    journal::JournalSpec,
-    scenario::{Action, ChangeKind, ChangeName, Operation, Scenario},
+    scenario::{Action, ChangeKind, Operation, Scenario},
     store::{Done, Happened, Verdict},
 };
 
@@ -76,47 +74,6 @@ const WRITTEN: &str = "written in the end";
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// A client that hears nothing for this many request timeouts gives its connection up.
 const PATIENCE: u32 = 3;
-
-/// The journals of a run that has no wishes.
-const USUAL_JOURNAL: JournalSpec = JournalSpec {
-    segment_pages: 64,
-    sector_bytes: 512,
-    sync_fails: 0,
-    sync_fails_one_in: None,
-    cut_starts: 0,
-};
-
-/// Leaves out of a scenario what whole servers have no part for yet: nodes that hear of no ring or stay cut off, and some
-/// changes of the ring.
-pub fn fit(scenario: Scenario) -> Scenario {
-    let Scenario { mut changes, mut cluster, .. } = scenario;
-    // To fill a large file takes longer than much of a run.
-    cluster.journal.get_or_insert(USUAL_JOURNAL);
-    // Their rings have all slots. A few at a time would take minutes.
-    cluster.slots = RING_SIZE;
-    let usual = Bounds::default();
-    cluster.config.bounds = Bounds {
-        slots_offered: usual.slots_offered,
-        slots_pulled: usual.slots_pulled,
-        ..cluster.config.bounds
-    };
-    changes.retain(|change| match ChangeName::from(change.kind) {
-        ChangeName::Join
-        | ChangeName::Leave
-        | ChangeName::Kill
-        | ChangeName::Replace
-        | ChangeName::Cancel
-        | ChangeName::Accuse => true,
-        ChangeName::KillJoiner | ChangeName::Client => false,
-    });
-    // Each key keeps a majority of its owners, and the cluster one of its members, whoever these few are.
-    let (owners, few) = (cluster.replication.min(cluster.nodes as usize), scenario.cut_off.len());
-    let cut_off = match changes.is_empty() && few <= owners.saturating_sub(1) / 2 {
-        true => scenario.cut_off,
-        false => Vec::new(),
-    };
-    Scenario { cluster, changes, stale: None, cut_off, ..scenario }
-}
 
 /// Runs a scenario with whole servers, in a thread of its own: the standard library's hash maps take their order from
 /// the first one of a thread. A panic is a violated invariant. `keep_text`: keep the log's text, and what a story tells.

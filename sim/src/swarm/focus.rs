@@ -10,7 +10,8 @@
 use harness::{
     fault::{Fault, FaultKind},
     random::Random,
-    swarm::{faults, pick, subset},
+    scenario::version::FileVersion,
+    swarm::{crash_point_and_long_tail, faults, pick, subset},
     world::network::{Link, Network},
 };
 use kv::{
@@ -384,6 +385,7 @@ impl Draft {
         if random.random_bool(0.3) {
             all.extend(faults(cluster.nodes, nodes, load_ms, random).pop());
         }
+        all.extend(crash_point_and_long_tail(nodes, load_ms, random));
         // A link goes on holding messages back after healing. With so many late ones, no request is sure to be in time.
         let (usual, storm) = (
             Link { reorder: 0, ..link },
@@ -395,6 +397,7 @@ impl Draft {
         (cluster.config.request_timeout, cluster.config.pause_after) = (timeout, timeout);
         let ends = all.iter().map(|fault| fault.at_ms + fault.for_ms);
         Scenario {
+            version: FileVersion,
             seed: cluster.config.seed,
             heal_at_ms: ends.fold(load_ms, u64::max) + 100,
             converge_within_ms: 120_000,

@@ -8,7 +8,7 @@ use crate::{
     operator::Operator as _,
     property::Judged,
     tally::Topic,
-    world::{Ending, Wake},
+    world::{Ending, Wake, host::CrashPoint},
 };
 
 impl<S: Judged> Run<'_, S> {
@@ -64,6 +64,10 @@ impl<S: Judged> Run<'_, S> {
                 let nodes = self.all_crashed.iter().find(|all| of(all)).map(|(_, all)| all.clone());
                 self.crash_or_restart(&nodes.unwrap_or_default(), on);
             }
+            &FaultKind::CrashPoint { node, steps, outputs } => {
+                self.world.set_crash_point(node, on.then_some(CrashPoint { steps, outputs }));
+            }
+            FaultKind::LongTail => self.world.network.lengthen_tail(on),
             FaultKind::Rot(node) => match on {
                 true => {
                     let is_closed = self.world.close_own(*node);

@@ -3,6 +3,7 @@
 pub mod place;
 pub mod script;
 pub mod sense;
+pub mod version;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use self::{
     script::ScriptStep,
     sense::{MAX_MS, MAX_US, NoSense, Sense, no_sense, no_sense_of, range_us, thousandths, within},
+    version::FileVersion,
 };
 use crate::{
     fault::Fault,
@@ -39,6 +41,9 @@ const MOST_NODES: u32 = 100;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario<C, A, W> {
+    /// The version of the file's format.
+    #[serde(default)]
+    pub version: FileVersion,
     /// Decides what the lists below leave open: which message is lost, how long each takes.
     pub seed: u64,
     /// The cluster: its nodes and their settings.
@@ -233,7 +238,11 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
     }
 
     /// Whether what it names exists, and its numbers are of a size that a run can have.
-    pub(crate) fn check(&self) -> Sense {
+    ///
+    /// # Errors
+    ///
+    /// What makes no sense, in a sentence.
+    pub fn check(&self) -> Sense {
         let nodes = self.cluster.nodes();
         within("cluster.nodes", nodes, 1..=MOST_NODES)?;
         self.cluster.check(self.changes.len())?;

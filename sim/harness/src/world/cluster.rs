@@ -1,6 +1,9 @@
 //! The simulated cluster: unchanged nodes, plugged into a world that one queue of events moves on.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::{
+    collections::BTreeMap,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
 
 use strum::VariantArray as _;
 
@@ -16,7 +19,7 @@ use crate::{
     watch::{Scene, Watch as _, Watched},
     world::{
         clock::NodeClock,
-        host::{Host, Hosts},
+        host::{CrashPoint, Host, Hosts},
         network::{Counted, Fate, SimNetwork},
         own::{DiskFaults, Ending, Own},
         queue::{Due, Queue, Wake},
@@ -52,6 +55,8 @@ pub struct World<S: Watched> {
     pub(super) disk_faults: Option<DiskFaults>,
     /// Processes that ended by themselves: they are to be stopped, and others start later.
     pub(crate) ended: Vec<(u32, Ending)>,
+    /// Where nodes will lose power.
+    pub(super) crash_points: BTreeMap<u32, CrashPoint>,
     /// Nodes that found that their journals are damaged, and what can be read.
     pub(crate) damaged: Vec<(u32, Vec<S::Entry>)>,
     /// The event log.
@@ -99,6 +104,7 @@ impl<S: Watched> World<S> {
             disks: Random::new(scenario.seed, "disks"),
             disk_faults: setup.disks().map(|disks| DiskFaults::new(scenario.seed, disks)),
             ended: Vec::new(),
+            crash_points: BTreeMap::new(),
             damaged: Vec::new(),
             log,
             tally: Tally::default(),
@@ -344,6 +350,9 @@ impl<S: Watched> World<S> {
             self.trace_step(id, *given, &effects, entries_before);
         }
         let begins_sync = self.begins_sync(id);
+        if !self.crash_points.is_empty() {
+            self.pass_crash_point(id, &mut effects, begins_sync);
+        }
         for note in &effects.notes {
             self.notes.add(note);
             self.record(&Event::Noted(id, note));

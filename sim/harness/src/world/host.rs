@@ -8,6 +8,15 @@ use crate::{
     world::{clock::NodeClock, own::Own, queue::Due},
 };
 
+/// Where in its steps a node will lose power.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CrashPoint {
+    /// How many steps with effects it completes first.
+    pub(crate) steps: u32,
+    /// How many messages and answers of the next one still leave it.
+    pub(crate) outputs: u32,
+}
+
 /// A machine on which a node may run.
 pub(crate) struct Host<S: System> {
     pub(crate) clock: NodeClock,
@@ -100,6 +109,11 @@ impl<S: System> Hosts<S> {
             let effects = &host.io.0.borrow().effects;
             !effects.messages.is_empty() || !effects.replies.is_empty()
         })
+    }
+
+    /// The messages that leave a node by its last step, each with its receiver.
+    pub fn messages(&self, node: u32) -> Option<Ref<'_, [(u32, S::Message)]>> {
+        Some(Ref::map(self.get(node)?.io.0.borrow(), |shared| &shared.effects.messages[..]))
     }
 
     /// What a node's journal has for certain.

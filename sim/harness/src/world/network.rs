@@ -11,6 +11,11 @@ use super::schedule::Schedule;
 pub use super::schedule::{Fate, Sent};
 use crate::random::Random;
 
+/// A long tail makes a message take up to so many times as long.
+const LONGEST_TAIL: u64 = 1_024;
+/// It adds at most so many microseconds.
+const LONGEST_TAIL_US: u64 = 5_000_000;
+
 /// The network without faults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -90,6 +95,8 @@ pub struct SimNetwork {
     /// How much longer messages of a node take.
     slow: BTreeMap<u32, u64>,
     storm: (u32, u32, u32),
+    /// How many faults give latencies a long tail.
+    long_tails: u32,
     /// From now on nothing is lost.
     is_healed: bool,
     /// Whether requests have to succeed now.
@@ -112,6 +119,7 @@ impl SimNetwork {
             islands,
             slow,
             storm,
+            long_tails: 0,
             is_healed,
             is_audited: false,
             random,
@@ -161,6 +169,11 @@ impl SimNetwork {
         self.storm = (add(l, loss), add(d, duplicate), add(r, reorder));
     }
 
+    /// One fault more, or less, gives latencies a long tail.
+    pub fn lengthen_tail(&mut self, on: bool) {
+        self.long_tails = if on { self.long_tails + 1 } else { self.long_tails.saturating_sub(1) };
+    }
+
     /// Ends all faults. Links stay as they are without faults, but lose nothing any more: convergence
     /// is promised once messages arrive.
     pub fn heal(&mut self) {
@@ -168,6 +181,7 @@ impl SimNetwork {
         self.islands.clear();
         self.slow.clear();
         self.storm = (0, 0, 0);
+        self.long_tails = 0;
         self.usual.loss = 0;
         self.links.values_mut().for_each(|link| link.loss = 0);
         self.is_healed = true;
@@ -186,11 +200,15 @@ impl SimNetwork {
         let link = self.links.get(&(from, to)).copied().unwrap_or(self.usual);
         let slow = |node| self.slow.get(&node).copied().unwrap_or(0);
         let (extra, least) = (slow(from) + slow(to), link.latency_us.0);
-        let (storm, random) = (self.storm, &mut self.random);
+        let (storm, has_tail, random) = (self.storm, self.long_tails > 0, &mut self.random);
+        let mut draw = || {
+            let tail = if has_tail { tail_us(link, random) } else { 0 };
+            by_chance(link, storm, extra + tail, random)
+        };
         if self.schedule.is_unused() {
-            return if is_cut { Fate::Cut } else { by_chance(link, storm, extra, random) };
+            return if is_cut { Fate::Cut } else { draw() };
         }
-        let fate = self.schedule.next((from, to), is_cut, || by_chance(link, storm, extra, random));
+        let fate = self.schedule.next((from, to), is_cut, draw);
         // A run from which something was taken away heals sooner than the one in which the message was lost.
         let fate = fate.filter(|fate| !(self.is_healed && *fate == Fate::Lost));
         let fate = fate.filter(|fate| !self.is_audited || needs_no_fault(*fate, link));
@@ -206,6 +224,12 @@ fn needs_no_fault(fate: Fate, link: Link) -> bool {
         Fate::HeldBack(after) => link.reorder > 0 && after <= 11 * most,
         Fate::Lost | Fate::Cut | Fate::Waits => true,
     }
+}
+
+/// What a long tail adds to the latency of a message: a Pareto distribution of shape 1.
+fn tail_us(link: Link, random: &mut Random) -> u64 {
+    let times = LONGEST_TAIL / random.random_range(1..=LONGEST_TAIL);
+    ((times - 1) * link.latency_us.1).min(LONGEST_TAIL_US)
 }
 
 /// One message over a link, in a storm, that takes so much longer.
@@ -282,6 +306,22 @@ mod tests {
         assert!(matches!(network.fate(2, 1), Fate::Arrives(1_010..=1_020)));
         network.slow_down(1, -1_000);
         assert!(matches!(network.fate(1, 2), Fate::Arrives(10..=20)));
+    }
+
+    #[test]
+    fn with_a_long_tail_a_tenth_of_the_messages_take_ten_times_as_long() {
+        let mut network = network(0);
+        let later_than = |network: &mut SimNetwork, us| {
+            let fates = (0..10_000).map(|_| network.fate(1, 2));
+            fates.filter(|fate| matches!(fate, Fate::Arrives(after) if *after > us)).count()
+        };
+        network.lengthen_tail(true);
+        network.lengthen_tail(true);
+        network.lengthen_tail(false);
+        assert!((800..1_100).contains(&later_than(&mut network, 200)));
+        assert!((60..140).contains(&later_than(&mut network, 2_000)));
+        network.heal();
+        assert_eq!(later_than(&mut network, 20), 0);
     }
 
     #[test]

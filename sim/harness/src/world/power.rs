@@ -7,7 +7,12 @@ use crate::{
     tally::Sometimes,
     trace::Given,
     watch::{Watch as _, Watched},
-    world::{clock::NodeClock, cluster::World, host::Host, own::Ending},
+    world::{
+        clock::NodeClock,
+        cluster::World,
+        host::{CrashPoint, Host},
+        own::Ending,
+    },
 };
 
 impl<S: Watched> World<S> {
@@ -68,6 +73,7 @@ impl<S: Watched> World<S> {
     /// A node stops at once: what was not durable is lost, or may be, where it has a journal of its own.
     pub(crate) fn crash(&mut self, id: u32, ending: Ending) {
         self.stop_own(id, ending);
+        self.crash_points.remove(&id);
         let Some(host) = self.host(id) else { return };
         host.down += 1;
         host.backlog.clear();
@@ -87,6 +93,39 @@ impl<S: Watched> World<S> {
         self.trace_step(id, Given::Crash, &Effects::default(), kept);
         if lost > 0 {
             self.tally.sometimes(Sometimes::CrashLost);
+        }
+    }
+
+    /// A node is to lose power within one of its next steps, or no longer. It need not have started yet.
+    pub(crate) fn set_crash_point(&mut self, id: u32, point: Option<CrashPoint>) {
+        match point {
+            Some(point) => self.crash_points.insert(id, point),
+            None => self.crash_points.remove(&id),
+        };
+    }
+
+    /// A node took a step. If its crash point is in that step, what would leave after it never does.
+    #[cold]
+    pub(super) fn pass_crash_point(&mut self, id: u32, effects: &mut Effects<S>, syncs: bool) {
+        let Some(point) = self.crash_points.get_mut(&id) else { return };
+        let outputs = effects.messages.len() + effects.replies.len();
+        if outputs == 0 && !syncs {
+            return;
+        }
+        if point.steps > 0 {
+            point.steps -= 1;
+            return;
+        }
+        // After a pause a node takes several steps before the run can stop it: nothing of the others leaves.
+        let leave = std::mem::take(&mut point.outputs) as usize;
+        effects.replies.truncate(leave.saturating_sub(effects.messages.len()));
+        effects.messages.truncate(leave);
+        if self.ended.iter().all(|(of, _)| *of != id) {
+            self.ended.push((id, Ending::Power));
+            self.tally.sometimes(match leave < outputs {
+                true => Sometimes::StepCutShort,
+                false => Sometimes::CrashAfterStep,
+            });
         }
     }
 

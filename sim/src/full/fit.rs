@@ -1,0 +1,54 @@
+//! From a scenario of nodes to one of whole servers.
+
+use harness::fault::FaultName;
+use kv::core::{ring::RING_SIZE, shard::Bounds};
+
+use crate::{
+    journal::JournalSpec,
+    scenario::{ChangeName, Scenario},
+};
+
+/// The journals of a run that has no wishes.
+const USUAL_JOURNAL: JournalSpec = JournalSpec {
+    segment_pages: 64,
+    sector_bytes: 512,
+    sync_fails: 0,
+    sync_fails_one_in: None,
+    cut_starts: 0,
+};
+
+/// Faults of single steps and of single messages. Servers have tasks and streams instead.
+pub const NOT_OF_SERVERS: [FaultName; 2] = [FaultName::CrashPoint, FaultName::LongTail];
+
+/// Leaves out of a scenario what whole servers have no part for: nodes that hear of no ring or stay cut off, and some faults and
+/// changes of the ring.
+pub fn fit(scenario: Scenario) -> Scenario {
+    let Scenario { mut changes, mut cluster, mut faults, .. } = scenario;
+    // To fill a large file takes longer than much of a run.
+    cluster.journal.get_or_insert(USUAL_JOURNAL);
+    // Their rings have all slots. A few at a time would take minutes.
+    cluster.slots = RING_SIZE;
+    let usual = Bounds::default();
+    cluster.config.bounds = Bounds {
+        slots_offered: usual.slots_offered,
+        slots_pulled: usual.slots_pulled,
+        ..cluster.config.bounds
+    };
+    faults.retain(|fault| !NOT_OF_SERVERS.contains(&FaultName::from(&fault.kind)));
+    changes.retain(|change| match ChangeName::from(change.kind) {
+        ChangeName::Join
+        | ChangeName::Leave
+        | ChangeName::Kill
+        | ChangeName::Replace
+        | ChangeName::Cancel
+        | ChangeName::Accuse => true,
+        ChangeName::KillJoiner | ChangeName::Client => false,
+    });
+    // Each key keeps a majority of its owners, and the cluster one of its members, whoever these few are.
+    let (owners, few) = (cluster.replication.min(cluster.nodes as usize), scenario.cut_off.len());
+    let cut_off = match changes.is_empty() && few <= owners.saturating_sub(1) / 2 {
+        true => scenario.cut_off,
+        false => Vec::new(),
+    };
+    Scenario { cluster, changes, faults, stale: None, cut_off, ..scenario }
+}

@@ -1,0 +1,139 @@
+//! Situations that seeds seldom or never reach, each set up on purpose.
+
+use harness::{
+    fault::{Fault, FaultKind},
+    story::story,
+    tally::{Sometimes, Topic},
+    world::network::{Link, Network},
+};
+use kv::core::quorum::Level;
+use sim::{
+    run::run,
+    scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario},
+    store::{Store, Verdict},
+    swarm::{self, Fixed},
+};
+
+/// So many nodes with R = 3 and the settings and clients of a seed, on a quick network. Nothing goes wrong.
+fn quiet(seed: u64, nodes: u32, operations: usize) -> Scenario {
+    let (replication, operations) = (Some(3), Some(operations));
+    let fixed = Fixed { nodes: Some(nodes), replication, operations, ..Fixed::default() };
+    let mut scenario = swarm::scenario(seed, &fixed);
+    scenario.cluster.slots = 256;
+    scenario
+        .operations
+        .iter_mut()
+        .for_each(|operation| operation.node = 1 + operation.node % nodes);
+    let link = Link { latency_us: (50, 200), loss: 0, duplicate: 0, reorder: 0 };
+    let (faults, changes, cut_off) = Default::default();
+    Scenario { network: Network::of(link), faults, changes, stale: None, cut_off, ..scenario }
+}
+
+fn holds(scenario: &Scenario) -> Verdict {
+    let verdict = run(scenario, false);
+    if verdict.violation.is_some() {
+        panic!("{}\n{}", story::<Store>(scenario, &run(scenario, true), 100), scenario.text());
+    }
+    verdict
+}
+
+fn happened(verdict: &Verdict, what: Sometimes) -> bool {
+    verdict.tally.count(Topic::Event, what.into()) > 0
+}
+
+/// Lets a node crash at each point of each step that it takes under load, one run for each. How many points there are.
+fn crash_everywhere(base: &Scenario, node: u32, at_ms: u64) -> usize {
+    let (mut steps, mut outputs) = (0, 0);
+    let mut scenario = base.clone();
+    let mut points = 0;
+    loop {
+        let kind = FaultKind::CrashPoint { node, steps, outputs };
+        scenario.faults = vec![Fault { at_ms, for_ms: base.heal_at_ms, kind }];
+        let verdict = holds(&scenario);
+        if happened(&verdict, Sometimes::StepCutShort) {
+            outputs += 1;
+        } else if happened(&verdict, Sometimes::CrashAfterStep) {
+            (steps, outputs) = (steps + 1, 0);
+        } else {
+            return points;
+        }
+        points += 1;
+    }
+}
+
+#[test]
+fn each_node_may_crash_at_each_point_of_a_put_a_delete_and_a_join() {
+    const BEGIN_MS: u64 = 100;
+    let mut base = quiet(0, 3, 1);
+    let config = &mut base.cluster.config;
+    (config.shards, config.page) = (1, 256);
+    (base.cluster.slots, base.cluster.sync_us, base.heal_at_ms) = (32, (50, 500), 400);
+    base.cluster.shards.clear();
+    assert!(base.cluster.journal.is_some(), "the crashes should tear what was written");
+    let asked = |(node, action)| Operation { client: 0, after_us: 1_000, node, action };
+    let actions = [
+        (1, Action::Put("a".into(), "1".into(), Level::Quorum)),
+        (2, Action::Put("b".into(), "2".into(), Level::Linearizable)),
+        (3, Action::Delete("a".into(), Level::Quorum)),
+        (1, Action::Get("a".into(), Level::Quorum)),
+        (3, Action::Get("b".into(), Level::Linearizable)),
+    ];
+    base.operations = actions.map(asked).into();
+    base.operations[0].after_us = (BEGIN_MS + 1) * 1_000;
+    base.changes = vec![ChangeAsked { at_ms: BEGIN_MS + 4, kind: ChangeKind::Join }];
+    let calm = holds(&base);
+    assert!(calm.history.iter().all(|done| done.outcome.answer().is_some()));
+    assert_eq!(calm.tally.count(Topic::Event, "final ring"), 1);
+    for node in 1..=4 {
+        let points = crash_everywhere(&base, node, BEGIN_MS);
+        println!("n{node}: {points} crash points");
+        assert!(points > 30, "n{node} has only {points} crash points");
+    }
+}
+
+#[test]
+fn a_cluster_grows_by_joins_until_each_member_has_more_than_twenty_peers() {
+    for seed in 0..5 {
+        let mut scenario = quiet(seed, 3, 200);
+        // Each member needs room for its tokens.
+        scenario.cluster.slots = 1_024;
+        let every_ms = scenario.heal_at_ms / 20;
+        let join = |turn| ChangeAsked { at_ms: turn * every_ms, kind: ChangeKind::Join };
+        scenario.changes = (0..20).map(join).collect();
+        let joined = holds(&scenario).tally.count(Topic::Event, "a process joined");
+        assert!(joined >= 20, "seed {seed}: only {joined} joined");
+    }
+}
+
+#[test]
+fn two_owners_of_a_key_are_replaced_at_once_while_messages_are_lost() {
+    use ChangeKind::{Join, Leave};
+    let mut released = 0;
+    for seed in 0..50 {
+        let mut scenario = quiet(seed, 5, 200);
+        scenario.network.usual.loss = 300;
+        let asked = |kind| ChangeAsked { at_ms: scenario.heal_at_ms / 4, kind };
+        scenario.changes = [Join, Join, Leave(1), Leave(2)].map(asked).into();
+        released += holds(&scenario).tally.count(Topic::Event, "a member was released");
+    }
+    assert!(released > 50, "only {released} of 100 members left");
+}
+
+#[test]
+fn a_node_restarts_many_times_while_nobody_hears_it() {
+    let mut restarts = 0;
+    for seed in 0..50 {
+        let mut scenario = quiet(seed, 3, 200);
+        let for_ms = scenario.heal_at_ms / 2;
+        let crash = |turn: u64| Fault {
+            at_ms: 100 + turn * for_ms / 40,
+            for_ms: 1,
+            kind: FaultKind::Crash(vec![1]),
+        };
+        scenario.faults = (0..40).map(crash).collect();
+        let unheard = FaultKind::OneWay(vec![1], vec![2, 3]);
+        scenario.faults.push(Fault { at_ms: 100, for_ms, kind: unheard });
+        restarts += holds(&scenario).tally.count(Topic::Event, Sometimes::Restarted.into());
+    }
+    assert!(restarts > 1_000, "only {restarts} of 2000 starts found something in the journal");
+}
