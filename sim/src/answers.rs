@@ -1,15 +1,23 @@
-//! What a majority has when a client is answered, and when a change of the ring is over. A history shows that something
-//! was wrong only once somebody reads at the right time from the right owners; here it is seen at once.
+//! What a majority has when a client is answered, and when a member or all of them are done with a change of the ring. A
+//! history shows that something was wrong only once somebody reads at the right time from the right owners; here it is seen
+//! at once.
 
 use crate::texts::AsText as _;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cmp::Ordering,
+    collections::{BTreeMap, BTreeSet},
+};
 
-use harness::{violation::Violation, world::host::Hosts};
+use harness::{
+    violation::Violation,
+    world::{INVARIANT, host::Hosts},
+};
 use kv::core::{
+    message::{Body, Message, TopologyBody},
     quorum::Level,
     record::{Record, Version},
     ring::{MemberState, Ring},
-    types::{Key, NodeId},
+    types::{Epoch, Key, NodeId},
 };
 
 use crate::{
@@ -34,6 +42,17 @@ pub struct Answers {
     told: BTreeMap<Key, (Version, bool)>,
     /// Who was evicted, or lost its disk.
     gone: BTreeSet<NodeId>,
+    /// The change that is under way.
+    change: Option<Change>,
+}
+
+/// A joint ring.
+struct Change {
+    epoch: Epoch,
+    /// What clients were told of before any node had that ring.
+    told: BTreeMap<Key, (Version, bool)>,
+    /// The members that have reported their part of it as done.
+    reported: BTreeSet<NodeId>,
 }
 
 impl Answers {
@@ -101,6 +120,53 @@ impl Answers {
         Ok(())
     }
 
+    /// A node took a step. If it reports its part of the newest ring as done, all its shards are at that ring, with nothing
+    /// left to pull. And of each slot that it gains it has all that clients were told of before, unless a disk was lost.
+    ///
+    /// # Errors
+    ///
+    /// It reports too soon.
+    pub fn check_report(
+        &mut self,
+        hosts: &Hosts<Store>,
+        ring: &Ring,
+        is_forgotten: IsForgotten<'_>,
+        id: NodeId,
+    ) -> Result<(), Violation> {
+        let Some(Change { epoch, told, reported }) = &mut self.change else { return Ok(()) };
+        let is_report = |(_, message): &(u32, Message)| {
+            message.epoch == *epoch && matches!(message.body, Body::Topology(TopologyBody::Synced))
+        };
+        let reports = hosts.messages(id.0).is_some_and(|all| all.iter().any(is_report));
+        if !reports || !reported.insert(id) {
+            return Ok(());
+        }
+        let too_soon = |why: &str| format!("{id} reports its part of {epoch} as done, but {why}");
+        match inspect(hosts, id, |node| (node.oldest_epoch().cmp(epoch), node.moving().0)) {
+            Some((Ordering::Less, _)) => {
+                return Err(Violation::new(INVARIANT, too_soon("a shard has an older ring")));
+            }
+            Some((Ordering::Equal, 1..)) => {
+                return Err(Violation::new(INVARIANT, too_soon("it still has slots to pull")));
+            }
+            Some((Ordering::Equal | Ordering::Greater, _)) | None => {}
+        }
+        if !self.gone.is_empty() || hosts.nodes().any(|node| hosts.is_rotten(node)) {
+            return Ok(());
+        }
+        for (key, (version, lasts)) in told {
+            let owners = ring.owners(ring.slot_of(key.as_str()));
+            let is_in = |set| owners.members(set).any(|owner| owner == id);
+            let gains = is_in(owners.new_set()) && !is_in(owners.old());
+            let told = (*version, *lasts && !is_forgotten(key, *version));
+            if gains && !has_of(hosts, id, key, ring, told) {
+                let why = format!("it lacks {}, which clients were told of", shown(*version));
+                return Err(Violation::new("P10", too_soon(&why)).about(key.as_str()));
+            }
+        }
+        Ok(())
+    }
+
     /// A node has lost its disk.
     pub fn lost(&mut self, node: NodeId) {
         self.gone.insert(node);
@@ -120,6 +186,11 @@ impl Answers {
     ) -> Result<(), Violation> {
         let evicted = ring.members().iter().filter(|(_, of)| of.state == MemberState::Evicted);
         self.gone.extend(evicted.map(|(node, _)| *node));
+        self.change = ring.is_joint().then(|| Change {
+            epoch: ring.epoch(),
+            told: self.told.clone(),
+            reported: BTreeSet::new(),
+        });
         if ring.is_joint() {
             return Ok(());
         }

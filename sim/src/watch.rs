@@ -138,8 +138,8 @@ impl Watch<Store> for StoreWatch {
         let hosts = scene.hosts;
         let Some(entries) = hosts.entries(node, from) else { return Ok(()) };
         let Some(running) = hosts.node(node) else { return Ok(()) };
-        if self.opened.contains_key(&id) && hosts.says_something(node) {
-            self.check_start_is_safe(hosts, id)?;
+        if hosts.says_something(node) {
+            self.check_said(hosts, id)?;
         }
         if let Some((peer, ahead_us)) = running.measured {
             check_offset(scene, id, peer, ahead_us)?;
@@ -366,6 +366,15 @@ impl StoreWatch {
                 Err(Violation::new(INVARIANT, what).about(key.as_str()))
             }
         }
+    }
+
+    /// Messages or answers leave a node.
+    fn check_said(&mut self, hosts: &Hosts<Store>, id: NodeId) -> Result<(), Violation> {
+        if self.opened.contains_key(&id) {
+            self.check_start_is_safe(hosts, id)?;
+        }
+        let is_forgotten = is_forgotten(&self.collected, &self.collecting);
+        self.answers.check_report(hosts, self.rings.last(), &is_forgotten, id)
     }
 
     /// A node that spoke and forgot that it had started would use the same numbers again for other things.
