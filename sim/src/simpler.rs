@@ -1,5 +1,7 @@
 //! Scenarios of the store that are simpler than others, and what keeps those that are bred sound.
 
+use std::collections::BTreeSet;
+
 use harness::{breed::Bred, shrink::Simpler};
 use kv::{
     core::{ring::RING_SIZE, time::Micros},
@@ -7,10 +9,12 @@ use kv::{
 };
 
 use crate::{
-    scenario::{Action, Cluster, Scenario},
+    scenario::{Action, Cluster, Operation, Scenario},
     store::Store,
     swarm,
 };
+
+const SHORT_KEYS: [&str; 3] = ["a", "b", "c"];
 
 impl Bred for Store {
     fn make_unique(action: &mut Action, number: usize) {
@@ -63,5 +67,39 @@ impl Simpler for Store {
         with(&|c| c.config.bounds = usual.bounds);
         with(&|c| c.config.sync_every = usual.sync_every);
         all
+    }
+
+    fn simpler_operations(all: &[Operation]) -> Vec<Vec<Operation>> {
+        let with = |change: &dyn Fn(&mut Action)| {
+            let mut simpler = all.to_vec();
+            simpler.iter_mut().for_each(|operation| change(&mut operation.action));
+            simpler
+        };
+        let mut simpler = vec![with(&shorten_value), with(&drop_deadline)];
+        let keys: BTreeSet<&str> = all.iter().map(|operation| operation.action.key()).collect();
+        // Keys differ in their owners, so several short ones are tried.
+        for long in keys.iter().filter(|key| key.len() > 1) {
+            for short in SHORT_KEYS.into_iter().filter(|short| !keys.contains(short)) {
+                simpler.push(with(&|action| {
+                    if action.key() == *long {
+                        *action.key_mut() = short.into();
+                    }
+                }));
+            }
+        }
+        simpler
+    }
+}
+
+/// Long values are padded with dots.
+fn shorten_value(action: &mut Action) {
+    if let Some(value) = action.value_mut() {
+        value.truncate(value.trim_end_matches('.').len());
+    }
+}
+
+fn drop_deadline(action: &mut Action) {
+    if let Action::PutFor(key, value, _, level) = action {
+        *action = Action::Put(std::mem::take(key), std::mem::take(value), *level);
     }
 }

@@ -5,14 +5,19 @@ use std::{sync::OnceLock, time::Duration};
 use harness::{
     random::Random,
     shrink::{Budget, Simpler, shrink},
+    story::story,
+    tally::Topic,
     violation::Violation,
 };
+use kv::core::quorum::Level;
 use sim::{
     run::run_caught,
-    scenario::Scenario,
+    scenario::{Action, Scenario},
     store::{Store, Verdict},
     swarm,
 };
+
+const PLENTY: Budget = Budget { time: Duration::from_secs(3_600), jobs: 1 };
 
 /// A part of a list, in its order.
 fn part<T>(list: &mut Vec<T>, random: &mut Random) {
@@ -60,12 +65,52 @@ fn operations_that_have_no_part_in_a_failure_go_within_the_first_runs() {
         let violation = fails.then(|| Violation::new("P0", "it was written".to_string()));
         Verdict { violation, ..Verdict::default() }
     };
-    let (budget, runs) = (Budget { time: Duration::from_secs(3_600), jobs: 1 }, OnceLock::new());
-    let small = shrink::<Store>(&large, budget, run, |best| {
+    let runs = OnceLock::new();
+    let small = shrink::<Store>(&large, PLENTY, run, |best| {
         if best.scenario.operations.len() == 1 {
             runs.get_or_init(|| best.runs);
         }
     });
     assert!(small.is_some_and(|small| small.is_done && small.scenario.faults.is_empty()));
     assert!(runs.get().is_some_and(|runs| *runs < 50), "{runs:?} runs");
+}
+
+#[test]
+fn keys_and_values_become_short_and_deadlines_go() {
+    let mut scenario = swarm::scenario(0, &swarm::Fixed::default());
+    let (key, value) = ("{tag}a long key".to_string(), format!("culprit{}", ".".repeat(99)));
+    scenario.operations[0].action = Action::PutFor(key, value, 7, Level::Quorum);
+    let run = |scenario: &Scenario, _| {
+        let mut values = scenario.operations.iter().filter_map(|it| it.action.written().flatten());
+        let fails = values.any(|value| value.starts_with("culprit"));
+        let violation = fails.then(|| Violation::new("P0", "it was written".to_string()));
+        Verdict { violation, ..Verdict::default() }
+    };
+    let small = shrink::<Store>(&scenario, PLENTY, run, |_| {}).unwrap().scenario;
+    let actions: Vec<Action> = small.operations.into_iter().map(|it| it.action).collect();
+    assert_eq!(actions, [Action::Put("a".into(), "culprit".into(), Level::Quorum)]);
+}
+
+/// Real runs, held to two things that the store does not promise. The snapshots change when its protocol does.
+#[test]
+fn the_story_of_a_shrunk_run_fits_a_screen() {
+    for (name, event) in
+        [("stale_read", "stale read at one"), ("lost_update", "lost update between coordinators")]
+    {
+        let run = |scenario: &Scenario, keep_text| {
+            let mut verdict = run_caught(scenario, keep_text);
+            if verdict.tally.count(Topic::Event, event) > 0 {
+                let key = scenario.operations[0].action.key();
+                verdict.violation =
+                    Some(Violation::new("not promised", event.to_string()).about(key));
+            }
+            verdict
+        };
+        let mut all = (0..1_000).map(swarm::focus::scenario);
+        let large = all.find(|it| it.changes.is_empty() && run(it, false).violation.is_some());
+        let small = shrink::<Store>(&large.unwrap(), PLENTY, run, |_| {}).unwrap();
+        let told = story::<Store>(&small.scenario, &run(&small.scenario, true), 100);
+        assert!(small.is_done && told.lines().count() <= 50, "{told}");
+        insta::assert_snapshot!(name, told);
+    }
 }

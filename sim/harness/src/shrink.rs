@@ -67,6 +67,12 @@ pub trait Simpler: System {
         let _ = (setup, named);
         Vec::new()
     }
+
+    /// The same operations with simpler keys or values. Each list has to be simpler by some measure, or shrinking has no end.
+    fn simpler_operations(all: &[Operation<Self::Action>]) -> Vec<Vec<Operation<Self::Action>>> {
+        let _ = all;
+        Vec::new()
+    }
 }
 
 /// Parts of a scenario, as a list of which some can be taken away.
@@ -440,6 +446,9 @@ fn simpler<S: Simpler>(scenario: &ScenarioOf<S>) -> Vec<ScenarioOf<S>> {
     }
     // One by one only where few are left.
     if has_few_operations(scenario) {
+        for operations in S::simpler_operations(&scenario.operations) {
+            with(&|s| s.operations.clone_from(&operations));
+        }
         for place in 0..scenario.operations.len() {
             with(&|s| s.operations[place].node = 1);
             with(&|s| s.operations[place].after_us = 0);
