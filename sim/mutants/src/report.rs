@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// So many per cent at least are to be noticed by some judge: the score may not fall.
-pub const LEAST_CAUGHT: f64 = 94.0;
+pub const LEAST_CAUGHT: f64 = 95.0;
 
 /// A mutant, and what each judge said to it.
 #[derive(Clone)]
