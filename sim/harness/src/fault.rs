@@ -44,7 +44,7 @@ pub enum FaultKind {
         node: u32,
         /// How many steps it completes first.
         steps: u32,
-        /// How many messages and answers of the next step still leave it.
+        /// How many outputs of the next step still leave it: first its answers, then its messages.
         outputs: u32,
     },
     /// This node's process ends in order, its disk is damaged, and it starts again at the end.

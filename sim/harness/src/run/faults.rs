@@ -64,9 +64,11 @@ impl<S: Judged> Run<'_, S> {
                 let nodes = self.all_crashed.iter().find(|all| of(all)).map(|(_, all)| all.clone());
                 self.crash_or_restart(&nodes.unwrap_or_default(), on);
             }
-            &FaultKind::CrashPoint { node, steps, outputs } => {
-                self.world.set_crash_point(node, on.then_some(CrashPoint { steps, outputs }));
+            &FaultKind::CrashPoint { node, steps, outputs } if on => {
+                let point = CrashPoint { node, steps: Some(steps), outputs };
+                self.world.crash_points.insert(place, point);
             }
+            FaultKind::CrashPoint { .. } => _ = self.world.crash_points.remove(&place),
             FaultKind::LongTail => self.world.network.lengthen_tail(on),
             FaultKind::Rot(node) => match on {
                 true => {

@@ -209,9 +209,7 @@ impl<'a, S: Narrated> Teller<'a, S> {
     fn strikes(&self, kind: &FaultKind) -> bool {
         match kind {
             FaultKind::Crash(nodes) => nodes.iter().any(|node| self.started.contains(node)),
-            FaultKind::Rot(node) | FaultKind::Pause(node) | FaultKind::CrashPoint { node, .. } => {
-                self.started.contains(node)
-            }
+            FaultKind::Rot(node) | FaultKind::Pause(node) => self.started.contains(node),
             _ => true,
         }
     }

@@ -55,8 +55,8 @@ pub struct World<S: Watched> {
     pub(super) disk_faults: Option<DiskFaults>,
     /// Processes that ended by themselves: they are to be stopped, and others start later.
     pub(crate) ended: Vec<(u32, Ending)>,
-    /// Where nodes will lose power.
-    pub(super) crash_points: BTreeMap<u32, CrashPoint>,
+    /// Where nodes will lose power, by the places of these faults in the scenario.
+    pub(crate) crash_points: BTreeMap<usize, CrashPoint>,
     /// Nodes that found that their journals are damaged, and what can be read.
     pub(crate) damaged: Vec<(u32, Vec<S::Entry>)>,
     /// The event log.
@@ -350,9 +350,9 @@ impl<S: Watched> World<S> {
             self.trace_step(id, *given, &effects, entries_before);
         }
         let begins_sync = self.begins_sync(id);
-        if !self.crash_points.is_empty() {
-            self.pass_crash_point(id, &mut effects, begins_sync);
-        }
+        let crashes =
+            !self.crash_points.is_empty() && self.pass_crash_point(id, &mut effects, begins_sync);
+        let begins_sync = begins_sync && !crashes;
         for note in &effects.notes {
             self.notes.add(note);
             self.record(&Event::Noted(id, note));

@@ -8,13 +8,23 @@ use crate::{
     world::{clock::NodeClock, own::Own, queue::Due},
 };
 
-/// Where in its steps a node will lose power.
+/// Where in its steps a node will lose power. It need not have started yet.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CrashPoint {
-    /// How many steps with effects it completes first.
-    pub(crate) steps: u32,
-    /// How many messages and answers of the next one still leave it.
+    pub(crate) node: u32,
+    /// How many steps with effects it completes first. None: the point has been reached.
+    pub(crate) steps: Option<u32>,
+    /// How many answers and messages of the next one still leave it.
     pub(crate) outputs: u32,
+}
+
+impl CrashPoint {
+    /// The node takes a step with effects: how many of its outputs leave, if it crashes in that step.
+    pub(crate) fn pass(&mut self) -> Option<usize> {
+        self.steps = self.steps.and_then(|steps| steps.checked_sub(1));
+        // After a pause a node takes several steps before the run can stop it: nothing of the later ones leaves.
+        self.steps.is_none().then(|| std::mem::take(&mut self.outputs) as usize)
+    }
 }
 
 /// A machine on which a node may run.

@@ -73,7 +73,7 @@ impl<S: Watched> World<S> {
     /// A node stops at once: what was not durable is lost, or may be, where it has a journal of its own.
     pub(crate) fn crash(&mut self, id: u32, ending: Ending) {
         self.stop_own(id, ending);
-        self.crash_points.remove(&id);
+        self.crash_points.retain(|_, point| point.node != id || point.steps.is_some());
         let Some(host) = self.host(id) else { return };
         host.down += 1;
         host.backlog.clear();
@@ -96,30 +96,23 @@ impl<S: Watched> World<S> {
         }
     }
 
-    /// A node is to lose power within one of its next steps, or no longer. It need not have started yet.
-    pub(crate) fn set_crash_point(&mut self, id: u32, point: Option<CrashPoint>) {
-        match point {
-            Some(point) => self.crash_points.insert(id, point),
-            None => self.crash_points.remove(&id),
-        };
-    }
-
-    /// A node took a step. If its crash point is in that step, what would leave after it never does.
+    /// A node took a step. If a crash point of it is in that step, what would leave after that point never does. Whether it is.
     #[cold]
-    pub(super) fn pass_crash_point(&mut self, id: u32, effects: &mut Effects<S>, syncs: bool) {
-        let Some(point) = self.crash_points.get_mut(&id) else { return };
+    pub(super) fn pass_crash_point(
+        &mut self,
+        id: u32,
+        effects: &mut Effects<S>,
+        syncs: bool,
+    ) -> bool {
         let outputs = effects.messages.len() + effects.replies.len();
         if outputs == 0 && !syncs {
-            return;
+            return false;
         }
-        if point.steps > 0 {
-            point.steps -= 1;
-            return;
-        }
-        // After a pause a node takes several steps before the run can stop it: nothing of the others leaves.
-        let leave = std::mem::take(&mut point.outputs) as usize;
-        effects.replies.truncate(leave.saturating_sub(effects.messages.len()));
-        effects.messages.truncate(leave);
+        let points = self.crash_points.values_mut().filter(|point| point.node == id);
+        let Some(leave) = points.filter_map(CrashPoint::pass).min() else { return false };
+        // Answers leave first: a client knows of something that no peer hears of.
+        effects.messages.truncate(leave.saturating_sub(effects.replies.len()));
+        effects.replies.truncate(leave);
         if self.ended.iter().all(|(of, _)| *of != id) {
             self.ended.push((id, Ending::Power));
             self.tally.sometimes(match leave < outputs {
@@ -127,6 +120,7 @@ impl<S: Watched> World<S> {
                 false => Sometimes::CrashAfterStep,
             });
         }
+        true
     }
 
     /// One fault less keeps a node down.
