@@ -121,7 +121,8 @@ impl Answers {
     }
 
     /// A node took a step. If it reports its part of the newest ring as done, all its shards are at that ring, with nothing
-    /// left to pull. And of each slot that it gains it has all that clients were told of before, unless a disk was lost.
+    /// left to pull. And of each slot that it had to pull it has all that clients were told of before, unless an
+    /// old owner or a copy is lost. Whether there was any such key.
     ///
     /// # Errors
     ///
@@ -132,14 +133,14 @@ impl Answers {
         ring: &Ring,
         is_forgotten: IsForgotten<'_>,
         id: NodeId,
-    ) -> Result<(), Violation> {
-        let Some(Change { epoch, told, reported }) = &mut self.change else { return Ok(()) };
+    ) -> Result<bool, Violation> {
+        let Some(Change { epoch, told, reported }) = &mut self.change else { return Ok(false) };
         let is_report = |(_, message): &(u32, Message)| {
             message.epoch == *epoch && matches!(message.body, Body::Topology(TopologyBody::Synced))
         };
         let reports = hosts.messages(id.0).is_some_and(|all| all.iter().any(is_report));
         if !reports || !reported.insert(id) {
-            return Ok(());
+            return Ok(false);
         }
         let too_soon = |why: &str| format!("{id} reports its part of {epoch} as done, but {why}");
         match inspect(hosts, id, |node| (node.oldest_epoch().cmp(epoch), node.moving().0)) {
@@ -151,20 +152,26 @@ impl Answers {
             }
             Some((Ordering::Equal | Ordering::Greater, _)) | None => {}
         }
-        if !self.gone.is_empty() || hosts.nodes().any(|node| hosts.is_rotten(node)) {
-            return Ok(());
-        }
+        let is_lost = |node: &NodeId| self.gone.contains(node) || hosts.is_rotten(node.0);
+        let lost: Vec<NodeId> = hosts.nodes().map(NodeId).filter(is_lost).collect();
+        let mut has_looked = false;
         for (key, (version, lasts)) in told {
             let owners = ring.owners(ring.slot_of(key.as_str()));
-            let is_in = |set| owners.members(set).any(|owner| owner == id);
-            let gains = is_in(owners.new_set()) && !is_in(owners.old());
+            let (old, new) = (owners.old(), owners.new_set());
+            let is_in = |set, node| owners.members(set).any(|owner| owner == node);
+            let pulls = is_in(new, id) && (!is_in(old, id) || new.len() < old.len());
             let told = (*version, *lasts && !is_forgotten(key, *version));
-            if gains && !has_of(hosts, id, key, ring, told) {
+            let has = |node| has_of(hosts, node, key, ring, told);
+            if !pulls || lost.iter().any(|node| is_in(old, *node) || has(*node)) {
+                continue;
+            }
+            if !has(id) {
                 let why = format!("it lacks {}, which clients were told of", shown(*version));
                 return Err(Violation::new("P10", too_soon(&why)).about(key.as_str()));
             }
+            has_looked = true;
         }
-        Ok(())
+        Ok(has_looked)
     }
 
     /// A node has lost its disk.

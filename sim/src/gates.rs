@@ -19,6 +19,9 @@ pub enum Sometimes {
     /// A process became a member, and started.
     #[strum(serialize = "a process joined")]
     Joined,
+    /// A member reported its part of a change as done, and had what clients had been told of its new slots.
+    #[strum(serialize = "a member that had pulled was checked")]
+    ReportChecked,
     /// The others can do without a node that left.
     #[strum(serialize = "a member was released")]
     Released,
@@ -157,6 +160,7 @@ impl Sometimes {
             Self::LostUpdate => BY_CLOCK,
             Self::SessionOverflowed => SESSION,
             Self::Listed | Self::NotListed => At(&[Level::Quorum]),
+            Self::ReportChecked => At(&[Level::Quorum, Level::All, Level::Linearizable]),
             Self::Contended | Self::UnknownLinearizable => LINEARIZABLE,
             Self::LostWithDisks => Never("it takes deaths at just the wrong time"),
             Self::BroughtTooLate => Never(

@@ -139,7 +139,7 @@ impl Watch<Store> for StoreWatch {
         let Some(entries) = hosts.entries(node, from) else { return Ok(()) };
         let Some(running) = hosts.node(node) else { return Ok(()) };
         if hosts.says_something(node) {
-            self.check_said(hosts, id)?;
+            self.check_said(scene, id)?;
         }
         if let Some((peer, ahead_us)) = running.measured {
             check_offset(scene, id, peer, ahead_us)?;
@@ -369,12 +369,16 @@ impl StoreWatch {
     }
 
     /// Messages or answers leave a node.
-    fn check_said(&mut self, hosts: &Hosts<Store>, id: NodeId) -> Result<(), Violation> {
+    fn check_said(&mut self, scene: &mut Scene<'_, Store>, id: NodeId) -> Result<(), Violation> {
+        let hosts = scene.hosts;
         if self.opened.contains_key(&id) {
             self.check_start_is_safe(hosts, id)?;
         }
         let is_forgotten = is_forgotten(&self.collected, &self.collecting);
-        self.answers.check_report(hosts, self.rings.last(), &is_forgotten, id)
+        if self.answers.check_report(hosts, self.rings.last(), &is_forgotten, id)? {
+            scene.tally.sometimes(Sometimes::ReportChecked);
+        }
+        Ok(())
     }
 
     /// A node that spoke and forgot that it had started would use the same numbers again for other things.
