@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    io,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -20,11 +19,12 @@ use madsim::{
     time::{sleep, timeout},
 };
 use pipes::TcpStream;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::AsyncReadExt as _;
 
 use super::{
     cluster::Cluster,
     gates::Sometimes,
+    manner::Manner,
     notes::Notes,
     reply::{self, Reply},
 };
@@ -38,8 +38,6 @@ const REST: Duration = Duration::from_millis(20);
 const MOST_AT_ONCE: usize = 6;
 /// More keys than a connection may have under way.
 const MANY_KEYS: usize = 600;
-/// So many echoes of so many bytes are more than a stream holds.
-const FLOOD: (usize, usize) = (100, 1_000);
 /// Errors after which nothing has happened.
 const NOTHING_HAPPENED: [&str; 6] = ["BUSY", "CLOCK", "LOADING", "PAUSED", "STALE", "UNAVAILABLE"];
 
@@ -60,32 +58,6 @@ enum Expected {
     Absent(u8),
     /// The answer to something else.
     Other,
-}
-
-/// How a client sends its commands, and reads the answers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Manner {
-    Usual,
-    /// It rests before it reads.
-    Slow,
-    ByteByByte,
-    /// It closes its sending half after the commands.
-    HalfClosed,
-    /// It asks for more than its stream holds, and rests before it reads.
-    Flooding,
-}
-
-impl Manner {
-    /// The costly ones are rare.
-    fn draw() -> Self {
-        match thread_rng().gen_range(0..1_000) {
-            0..100 => Self::Slow,
-            100..120 => Self::ByteByByte,
-            120..140 => Self::HalfClosed,
-            140..142 => Self::Flooding,
-            _ => Self::Usual,
-        }
-    }
 }
 
 /// A connection to a server.
@@ -239,16 +211,15 @@ impl Connection {
         self.go_in(Manner::Usual).await
     }
 
-    async fn go_in(&mut self, manner: Manner) -> bool {
-        let ended = match timeout(self.patience, self.exchange(manner)).await {
+    /// The same in some manner. True: all was answered. The connection is of no use after [`Manner::HalfClosed`].
+    pub async fn go_in(&mut self, manner: Manner) -> bool {
+        for mark in manner.echoes() {
+            self.say(&["ECHO", &mark], Expected::Echo(mark.clone()));
+        }
+        let ended = match timeout(manner.patience(self.patience), self.exchange(manner)).await {
             Ok(Ok(())) => {
-                match manner {
-                    Manner::Usual | Manner::Slow => {}
-                    Manner::ByteByByte => self.notes.sometimes(Sometimes::ByteByByte),
-                    Manner::HalfClosed => self.notes.sometimes(Sometimes::HalfClosed),
-                    Manner::Flooding => self.notes.sometimes(Sometimes::StreamFilled),
-                }
-                return manner != Manner::HalfClosed;
+                manner.sign().into_iter().for_each(|sign| self.notes.sometimes(sign));
+                return true;
             }
             Ok(Err(why)) => why,
             Err(_) => "no answer in time".into(),
@@ -266,29 +237,9 @@ impl Connection {
         false
     }
 
-    async fn send(&mut self, manner: Manner) -> io::Result<()> {
-        if manner == Manner::Flooding {
-            let (count, bytes) = FLOOD;
-            for mark in (0..count).map(|number| format!("{number:bytes$}")) {
-                self.say(&["ECHO", &mark], Expected::Echo(mark.clone()));
-            }
-        }
-        // A stream hands its reader no more at a time than was written at a time.
-        let at_a_time = if manner == Manner::ByteByByte { 1 } else { usize::MAX };
-        for piece in std::mem::take(&mut self.out).chunks(at_a_time) {
-            self.stream.write_all(piece).await?;
-        }
-        match manner {
-            Manner::Usual | Manner::ByteByByte => {}
-            Manner::Slow => sleep(REST).await,
-            Manner::Flooding => sleep(self.patience / 2).await,
-            Manner::HalfClosed => self.stream.shutdown().await?,
-        }
-        Ok(())
-    }
-
     async fn exchange(&mut self, manner: Manner) -> Result<(), String> {
-        self.send(manner).await.map_err(|why| why.to_string())?;
+        let out = std::mem::take(&mut self.out);
+        manner.send(&mut self.stream, &out, self.patience).await.map_err(|why| why.to_string())?;
         while !self.expected.is_empty() {
             while let Some(reply) = reply::take(&mut self.input)? {
                 self.answered(reply);
@@ -331,7 +282,9 @@ impl Connection {
                 self.notes.sometimes(Sometimes::Waves);
                 many.len() == MANY_KEYS && many.iter().all(|of| *of == Reply::Nothing(*version))
             }
-            (Some(Expected::Absent(_)), Reply::Error(why)) => !why.starts_with("ERR"),
+            (Some(Expected::Absent(_)), Reply::Error(why)) => {
+                NOTHING_HAPPENED.iter().chain(&["TIMEOUT"]).any(|word| why.starts_with(word))
+            }
             (
                 Some(Expected::Set | Expected::Echo(_) | Expected::Hello(_) | Expected::Absent(_))
                 | None,
@@ -480,7 +433,8 @@ pub async fn run(
         if thread_rng().gen_ratio(1, 1_000) {
             open.add_many_keys();
         }
-        if !open.go_in(Manner::draw()).await {
+        let manner = Manner::draw();
+        if !open.go_in(manner).await || manner == Manner::HalfClosed {
             connection = None;
         }
     }

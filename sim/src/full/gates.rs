@@ -24,9 +24,9 @@ pub enum Sometimes {
     /// A client closed its sending half after its commands, and got all answers.
     #[strum(serialize = "a client that had closed its half was answered")]
     HalfClosed,
-    /// A client read nothing until more answers waited than its stream holds, and then got all of them.
-    #[strum(serialize = "answers filled the stream of a client")]
-    StreamFilled,
+    /// A client asked for more than its stream holds before it read anything, and got all answers.
+    #[strum(serialize = "a flood of commands was answered")]
+    Flooded,
     /// A command was about more keys than a connection may have under way, and was answered for each.
     #[strum(serialize = "an MGET took several waves")]
     Waves,

@@ -12,6 +12,7 @@ mod folder;
 mod gates;
 mod lines;
 mod lists;
+mod manner;
 mod notes;
 mod operator;
 mod order;
@@ -49,12 +50,14 @@ use madsim::{
     time::{Instant, sleep, sleep_until},
 };
 use pipes::{Link, Network};
+use strum::VariantArray as _;
 
 use self::{
     client::Connection,
     cluster::Cluster,
     faults::Faults,
     gates::Sometimes,
+    manner::Manner,
     notes::{ANSWERED, Notes},
     operator::Operator,
     versions::{Nothing, Time, Versions},
@@ -213,6 +216,7 @@ impl Run<'_> {
         for node in self.cluster.nodes() {
             self.until("answer at QUORUM", || self.audit(node)).await?;
         }
+        self.until("answer clients of all manners", || self.what_is_not_answered()).await?;
         self.check_lists().await?;
         Ok(Converged { took_us, audit })
     }
@@ -374,6 +378,24 @@ impl Run<'_> {
             let outcome = told.history.first().map(|done| done.outcome.clone());
             if outcome != Some(Outcome::Unknown(ANSWERED)) {
                 return Some(format!("n{node} does not write: {outcome:?}"));
+            }
+        }
+        None
+    }
+
+    /// A manner of clients whose commands are not all answered, if there is one. Under load, nobody can tell such a failure from
+    /// a fault.
+    async fn what_is_not_answered(&self) -> Option<String> {
+        let server = self.cluster.nodes().into_iter().find_map(|node| self.cluster.server(node))?;
+        for manner in Manner::VARIANTS {
+            let (apart, mut is_answered) = (Arc::new(Notes::new(false)), false);
+            if let Some(mut open) = Connection::open(server.clone(), &apart, self.patience).await {
+                open.add(&Action::Get(WRITTEN.into(), Level::Quorum));
+                is_answered = open.go_in(*manner).await;
+            }
+            apart.take().violation.into_iter().for_each(|violation| self.notes.violated(violation));
+            if !is_answered {
+                return Some(format!("n{} does not answer one that is {manner:?}", server.1));
             }
         }
         None
