@@ -152,6 +152,8 @@ impl Life {
             }
         };
         let stopped = async move { drop(stop.wait_for(|stop| *stop).await) };
+        // The runtime drops the tasks of the last process a moment after its end, and only then its files are closed.
+        sleep(Duration::from_millis(1)).await;
         let ended = serve(self.settings.clone(), stopped, ready).await;
         self.judge(ended);
         end_process();
@@ -340,7 +342,7 @@ impl Cluster {
 
     /// Who asks for a place, and was told of nobody but those who are gone, is started anew with those who are there. Who
     /// ended before it had one is started again.
-    pub async fn help_joiners(&self) {
+    pub fn help_joiners(&self) {
         let peer = |node: &u32| format!("{}:{PEER_PORT}", machine(*node));
         let stranded = self.with(|processes| {
             let there: Vec<String> = processes.keys().map(peer).collect();
@@ -366,10 +368,6 @@ impl Cluster {
             stranded
         });
         stranded.iter().for_each(|node| self.kill(*node));
-        if !stranded.is_empty() {
-            // The files of a process that was killed may still be open.
-            sleep(LOOK_EVERY).await;
-        }
         stranded.into_iter().for_each(|node| self.start(node));
     }
 
@@ -421,7 +419,7 @@ impl Cluster {
         let Some(lost) = lost else { return };
         self.notes.say(format!("n{node} is lost for good"));
         if is_replaced {
-            // The files of a process that was killed may still be open: it gets another folder.
+            // Its new disk is another folder.
             let data = lost.settings.data.map(|data| data.with_extension("again"));
             let settings = Settings { data, ..lost.settings };
             let process = Process::new(settings);

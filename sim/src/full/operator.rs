@@ -106,7 +106,7 @@ impl Operator {
         loop {
             sleep(LOOK_EVERY).await;
             self.cluster.start_again();
-            self.cluster.help_joiners().await;
+            self.cluster.help_joiners();
             if self.cancels.swap(false, Ordering::Relaxed) {
                 self.cancel().await;
             }
