@@ -561,6 +561,29 @@ mod tests {
     }
 
     #[test]
+    fn deleted_keys_and_values_past_their_deadlines_are_not_listed() {
+        let mut store = Store::new(1, SIZE);
+        let until = |ms: u64| {
+            let value = Value::trusted("v").until(ms.try_into().ok());
+            Record { value: Some(value), ..record(1, 1, None) }
+        };
+        put(&mut store, "{a}deleted", &record(1, 1, None));
+        put(&mut store, "{a}expired", &until(1));
+        put(&mut store, "{a}later", &until(9));
+        put(&mut store, "{a}plain", &record(1, 1, Some("v")));
+        let (keys, _) = store.live_keys(slot_of("a", SIZE), None, 9, Timestamp::from_micros(5_000));
+        assert_eq!(keys, ["{a}later", "{a}plain"].map(Key::trusted));
+    }
+
+    /// The table takes the bucket from the low bits of a hash. Slots that share them are searched one by one.
+    #[test]
+    fn no_two_slots_share_a_bucket_of_a_table_that_has_room_for_all() {
+        let size = crate::core::ring::RING_SIZE;
+        let buckets = (0..size).map(|slot| slot_hash(Slot(slot)) % u64::from(size));
+        assert_eq!(buckets.collect::<std::collections::BTreeSet<_>>().len(), usize::from(size));
+    }
+
+    #[test]
     fn empty_keys_and_values_are_stored_like_others() {
         let mut store = Store::new(1, SIZE);
         assert!(put(&mut store, "", &record(1, 1, Some(""))));

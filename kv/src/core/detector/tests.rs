@@ -530,3 +530,41 @@ fn who_comes_back_as_an_earlier_life_is_heard() {
     assert_eq!([1, 2].map(|by| cluster.health(3, by)), [Health::Alive; 2]);
     assert!(cluster.delivered.len() < 5 * usual, "{} and {usual}", cluster.delivered.len());
 }
+
+/// Either half could be the one that is cut off.
+#[test]
+fn exactly_half_of_the_members_call_nobody_gone() {
+    let mut cluster = Cluster::new(4);
+    cluster.pass(Micros(10_000), &[1, 2, 3, 4]);
+    cluster.pass(LONG, &[1, 2]);
+    assert_eq!([3, 4].map(|of| cluster.health(of, 1)), [Health::Down; 2]);
+    assert!(cluster.gone.iter().all(BTreeSet::is_empty), "{:?}", cluster.gone);
+}
+
+#[test]
+fn only_a_few_members_are_greeted_in_a_period() {
+    let mut cluster = Cluster::new(9);
+    for _ in 0..TICKS {
+        cluster.world.now += PERIOD.0 / TICKS;
+        cluster.step(1, DetectorInput::Timer);
+    }
+    assert_eq!(cluster.world.sent.len(), GREETED);
+}
+
+#[test]
+fn a_timer_that_is_late_by_less_than_a_period_is_no_pause() {
+    for (late, pauses) in [(PERIOD.0 - 1, 0), (PERIOD.0, 1)] {
+        let mut cluster = Cluster::new(2);
+        cluster.pass(Micros(10_000), &[1, 2]);
+        cluster.world.now += PERIOD.0 / TICKS + late;
+        cluster.step(1, DetectorInput::Timer);
+        assert_eq!(cluster.count(Note::OwnPauseNoticed), pauses, "{late} us late");
+    }
+}
+
+/// Their way is twice as long, and they have to be back before the period ends.
+#[test]
+fn probes_through_other_members_have_more_time_than_the_direct_one() {
+    let config = swim_config(PERIOD, &ring(3));
+    assert!(config.probe_period - config.probe_rtt > config.probe_rtt);
+}

@@ -238,4 +238,20 @@ mod tests {
             assert_eq!(layout.shares(2), vec![usize::from(size); 2]);
         }
     }
+
+    #[test]
+    fn a_token_whose_slot_is_taken_goes_to_the_nearest_free_one() {
+        let mut layout = Layout::new(32);
+        assert!((10..=14).all(|slot| layout.take(Slot(slot))));
+        let found = [10, 11, 13, 14].map(|wish| layout.free_near(0, wish, 32));
+        assert_eq!(found, [9, 9, 15, 15].map(Some));
+    }
+
+    #[test]
+    fn a_joiner_displaces_nobody_while_there_are_fewer_members_than_replicas() {
+        let mut layout = layout(&members(initial(2, 8), MemberState::Active), 8).unwrap();
+        let joiner = layout.add_member();
+        assert!(layout.losers(2, joiner).iter().all(Option::is_some));
+        assert!(layout.losers(3, joiner).iter().all(Option::is_none));
+    }
 }

@@ -684,6 +684,16 @@ mod tests {
     }
 
     #[test]
+    fn with_fewer_members_than_replicas_a_leave_goes_on_unless_nobody_else_stays() {
+        let after = |ring: &Ring, change| ring.after(&[change].into(), false).unwrap();
+        let leaver = |ring: &Ring| ring.members()[&NodeId(1)].state;
+        let leaving = after(&ring(3, 5), Change::Leave(NodeId(1)));
+        let one_stays = after(&leaving, Change::Evict(NodeId(2)));
+        assert_eq!(leaver(&one_stays), MemberState::Leaving);
+        assert_eq!(leaver(&after(&one_stays, Change::Evict(NodeId(3)))), MemberState::Active);
+    }
+
+    #[test]
     fn a_ring_survives_its_encoding_and_a_bad_one_does_not() {
         let ring = ring(3, 2);
         let bytes = postcard::to_stdvec(&ring).unwrap();

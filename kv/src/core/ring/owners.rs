@@ -135,4 +135,21 @@ mod tests {
         assert_eq!(set.without([70, 71].into_iter().collect()), [3, 200].into_iter().collect());
         assert!(NodeSet::default().is_empty());
     }
+
+    #[test]
+    fn any_position_is_removed_and_no_other_with_it() {
+        for at in 0..256 {
+            let mut set: NodeSet = (0..256).collect();
+            set.remove(at);
+            assert_eq!(set, (0..256).filter(|other| *other != at).collect(), "{at}");
+        }
+    }
+
+    #[test]
+    fn positions_are_counted_wherever_they_are() {
+        for step in 1..256 {
+            let positions = (0..256).step_by(step);
+            assert_eq!(positions.clone().collect::<NodeSet>().len(), positions.len(), "{step}");
+        }
+    }
 }

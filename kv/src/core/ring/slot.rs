@@ -59,4 +59,13 @@ mod tests {
         assert_ne!(slot("foo{}{bar}"), slot("bar"));
         assert_ne!(slot("foo{bar"), slot("bar"));
     }
+
+    #[test]
+    fn keys_reach_every_slot_of_a_ring_of_any_size() {
+        for size in [1, 3, 8, 12, 100] {
+            let slots = (0..5_000).map(|key| slot_of(&format!("key{key}"), size).0);
+            let slots: std::collections::BTreeSet<u16> = slots.collect();
+            assert!(slots.into_iter().eq(0..size), "{size} slots");
+        }
+    }
 }

@@ -412,6 +412,16 @@ mod tests {
         );
     }
 
+    /// A place has no bits for a higher number.
+    #[test]
+    fn a_record_takes_a_larger_cell_when_its_own_size_has_no_numbers_left() {
+        let mut cells = Cells::default();
+        let places: Vec<Place> =
+            (0..=MOST_OF_A_SIZE).map(|_| cells.add(b"k", &record(1))).collect();
+        assert!(places.iter().all(|place| place.number() < MOST_OF_A_SIZE));
+        assert_eq!(cells.get(places[MOST_OF_A_SIZE]).record(), record(1));
+    }
+
     #[test]
     fn a_large_record_is_replaced_where_it_is() {
         let mut cells = Cells::default();

@@ -484,3 +484,60 @@ fn of_two_addresses_for_clients_the_one_that_is_said_last_counts() {
     let ring = world.nodes[1].ring();
     assert_eq!((ring.after(&both, false), ring.is_due(&both, false)), (None, false));
 }
+
+#[test]
+fn a_leaving_member_does_not_count_as_a_replacement() {
+    for (members, is_evicted) in [(4, false), (5, true)] {
+        let joint = after(&ring(members, 3), &[Change::Leave(NodeId(4))]);
+        let mut topology = World::new(1, &joint).nodes.remove(0);
+        topology.gone = [NodeId(3)].into();
+        let evictions = topology.evictions();
+        assert_eq!(evictions.contains(&Change::Evict(NodeId(3))), is_evicted, "of {members}");
+    }
+}
+
+#[test]
+fn a_member_is_not_evicted_twice() {
+    let joint = after(&ring(5, 3), &[Change::Evict(NodeId(3))]);
+    let mut topology = World::new(1, &joint).nodes.remove(0);
+    topology.gone = [NodeId(3)].into();
+    assert!(topology.evictions().is_empty());
+}
+
+#[test]
+fn a_node_that_left_asks_every_member_once_before_it_asks_any_again() {
+    let joint = after(&ring(10, 1), &[Change::Leave(NodeId(10))]);
+    let last = Arc::new(joint.after(&BTreeSet::new(), true).unwrap());
+    let mut world = World::new(10, &joint);
+    world.step(10, TopologyInput::Install(last));
+    world.waiting.clear();
+    (0..3).for_each(|_| world.fire(10, TopologyTimer::Report));
+    let mut asked: Vec<u32> = world.waiting.iter().map(|(_, to, _)| to.0).collect();
+    asked.sort_unstable();
+    assert_eq!(asked, Vec::from_iter(1..=9));
+}
+
+#[test]
+fn a_proposer_sends_nothing_to_itself() {
+    let mut world = World::new(3, &ring(3, 2));
+    world.step(1, TopologyInput::Change(Change::Leave(NodeId(3))));
+    while let Some(&(from, to, _)) = world.waiting.first() {
+        assert_ne!(from, to);
+        world.deliver(from.0, to.0);
+    }
+    assert_eq!(world.epoch(3), 2);
+}
+
+#[test]
+fn the_timer_of_an_earlier_proposal_does_not_cut_the_next_one_short() {
+    let mut world = World::new(3, &ring(3, 2));
+    let moves_to = |address: &str| TopologyInput::Change(Change::Client(NodeId(1), address.into()));
+    world.step(1, moves_to("node1:8"));
+    world.settle(&[1, 2, 3]);
+    world.step(1, moves_to("node1:9"));
+    assert!(!std::mem::take(&mut world.waiting).is_empty(), "it proposes at once");
+    world.fire(1, TopologyTimer::Propose);
+    assert!(world.waiting.is_empty(), "the answers may be on their way");
+    world.fire(1, TopologyTimer::Propose);
+    assert!(!world.waiting.is_empty());
+}

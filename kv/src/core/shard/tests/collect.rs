@@ -611,3 +611,31 @@ fn what_comes_to_a_new_owner_while_it_asks_may_have_been_deleted_too() {
     world.pull();
     assert_eq!((world.shards[&NodeId(4)].moving().0, world.held(4)), (0, None));
 }
+
+#[test]
+fn only_the_first_owner_of_a_slot_asks_about_its_tombstones() {
+    let mut world = deleted();
+    (1..=3).for_each(|node| world.step(node, Input::Timer(ShardTimer::Collect)));
+    let askers: BTreeSet<u32> = world.waiting.iter().map(|(from, ..)| from.0).collect();
+    assert_eq!(askers, [world.owners()[0]].into());
+}
+
+#[test]
+fn a_round_collects_a_quarter_of_the_pages_that_a_round_may_have() {
+    let mut world = World::new(1, 1);
+    let shard = world.shards.get_mut(&NodeId(1)).unwrap();
+    (shard.config.bounds.pages, shard.config.page) = (12, 5);
+    (0..40).for_each(|n| shard.restore(&Key::trusted(&format!("{{k}}{n}")), &old(0, None)));
+    world.wait(LONG);
+    world.collect();
+    assert_eq!(world.shards[&NodeId(1)].records().len(), 40 - 3 * 5);
+}
+
+#[test]
+fn a_shard_that_may_not_collect_looks_again_no_sooner_than_an_idle_one() {
+    let [idle, joint] = [World::new(2, 2), World::joined_by_a_second()].map(|mut world| {
+        world.step(1, Input::Timer(ShardTimer::Collect));
+        world.effects.timers.pop()
+    });
+    assert_eq!(joint, idle);
+}

@@ -131,3 +131,14 @@ fn an_owner_that_shows_a_value_says_that_it_lacks_the_tombstone() {
     assert_eq!(lacks(OVER - 1), 1);
     assert_eq!(lacks(OVER), 0, "it is over here too, though still a value");
 }
+
+#[test]
+fn a_shard_that_restarts_with_values_that_have_deadlines_looks_for_them_unasked() {
+    let mut world = World::new(1, 1);
+    world.put_for_a_while(1);
+    let record = world.shards[&NodeId(1)].record("k").unwrap();
+    let (mut restarted, mut effects) = (shard_of(1, 1, &ring(1, 1)), Effects::default());
+    restarted.restore(&Key::trusted("k"), &record);
+    restarted.start(&mut effects);
+    assert!(effects.timers.iter().any(|(timer, _)| *timer == ShardTimer::Expire));
+}

@@ -239,3 +239,54 @@ fn who_leaves_gets_rid_of_all_its_hints_at_once() {
     world.deliver_all();
     assert_eq!(hints(&world, 1).0, 0);
 }
+
+#[test]
+fn an_owner_keeps_no_second_copy_of_a_record_for_its_hints() {
+    let mut world = world(3, 8);
+    world.put(1, "v", Level::One);
+    world.step(1, Input::Timer(ShardTimer::Timeout));
+    assert_eq!((hints(&world, 1), world.shards[&NodeId(1)].hint_bytes()), ((2, 0), 0));
+}
+
+/// Three of these fit into what answered puts may hold, and four do not.
+fn large_value() -> String {
+    "v".repeat(9 << 20)
+}
+
+#[test]
+fn answered_puts_become_hints_at_once_if_they_hold_too_many_bytes() {
+    let (mut world, value) = (world(3, 8), large_value());
+    world.shards.get_mut(&NodeId(1)).unwrap().config.max_in_flight = 100;
+    let awaited = [(); 6].map(|()| {
+        world.put(1, &value, Level::One);
+        world.waiting.clear();
+        hints(&world, 1).1
+    });
+    assert_eq!(awaited, [1, 2, 3, 3, 3, 3]);
+}
+
+#[test]
+fn puts_that_are_no_longer_awaited_leave_their_room_to_later_ones() {
+    let ends: [fn(&mut World); 2] =
+        [World::deliver_all, |world| world.step(1, Input::Timer(ShardTimer::Timeout))];
+    for end in ends {
+        let (mut world, value) = (world(3, 8), large_value());
+        for _ in 0..2 {
+            world.put(1, &value, Level::One);
+            end(&mut world);
+            assert_eq!(hints(&world, 1).1, 0);
+        }
+        (0..2).for_each(|_| world.put(1, "v", Level::One));
+        assert_eq!(hints(&world, 1).1, 2);
+    }
+}
+
+#[test]
+fn records_that_only_hints_hold_count_as_memory_until_owners_have_them() {
+    let (outsider, mut world) = unheard(4, |_| true);
+    let bytes = |world: &World| world.shards[&NodeId(outsider)].hint_bytes();
+    assert_eq!(bytes(&world), 3 * ("k".len() + "v".len()));
+    world.step(outsider, Input::Timer(ShardTimer::Hint));
+    world.deliver_all();
+    assert_eq!(bytes(&world), 0);
+}

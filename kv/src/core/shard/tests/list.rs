@@ -197,3 +197,11 @@ fn an_owner_whose_clock_may_be_off_does_not_say_what_is_over() {
     let [Reply::Listed(keys, None)] = &replies[..] else { panic!("{replies:?}") };
     assert_eq!(keys, &[Key::trusted("k")]);
 }
+
+#[test]
+fn owners_that_are_far_away_are_asked_for_keys_at_every_other_turn() {
+    let mut world = World::new(3, 3);
+    world.shards.get_mut(&NodeId(1)).unwrap().config.hedge_after = TIMEOUT;
+    world.step(1, Input::List(RequestId(3), slot_of("{k}", RING_SIZE), 0));
+    assert_eq!(world.asks_again(1)[..6], [2, 2, 0, 2, 0, 2]);
+}

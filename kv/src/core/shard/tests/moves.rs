@@ -371,3 +371,58 @@ fn a_slot_is_asked_for_once_though_other_shards_of_its_owner_answer_first() {
     assert!(!next.is_empty(), "the next slots have their turn");
     assert!(next.keys().all(|slot| !asked.contains_key(slot)));
 }
+
+#[test]
+fn an_owner_that_still_pulls_a_slot_is_offered_it_again_in_the_next_round() {
+    let Change { mut world, .. } = Change::begun(None);
+    for round in 0..2 {
+        let offered = world.deliver(|from, to, name| (from, to, name) == (3, 4, "offer"));
+        assert_eq!(offered, 1, "round {round}");
+        world.deliver(|from, to, name| (from, to, name) == (4, 3, "wanted"));
+        world.step(3, Input::Timer(ShardTimer::Pull));
+    }
+}
+
+#[test]
+fn records_that_are_handed_over_are_counted() {
+    let mut change = Change::begun(Some("{tag}only"));
+    change.rounds(u64::MAX, true);
+    assert!(change.world.effects.notes.contains(&Note::RecordHandedOver));
+}
+
+#[test]
+fn leftovers_of_several_slots_are_cleared_in_turn_even_at_one_record_a_round() {
+    let Change { mut world, .. } = Change::begun(None);
+    let asked: BTreeSet<Slot> = world.pulled().into_keys().map(|(_, slot)| slot).collect();
+    let tags = (0..).map(|tag| format!("{{{tag}}}"));
+    for tag in tags.filter(|tag| asked.contains(&slot_of(tag, RING_SIZE))).take(2) {
+        (0..3).for_each(|number| world.hold(4, &format!("{tag}{number}")));
+        for node in 1..=3 {
+            let owner = world.shards.get_mut(&NodeId(node)).unwrap();
+            owner.restore_horizon(slot_of(&tag, RING_SIZE), Timestamp(5));
+        }
+    }
+    let config = &mut world.shards.get_mut(&NodeId(4)).unwrap().config;
+    (config.page, config.bounds.pages) = (1, 1);
+    for _ in 0..6 {
+        world.deliver_all();
+        world.step(4, Input::Timer(ShardTimer::Pull));
+    }
+    let cleared = world.effects.entries.iter().filter_map(|entry| match entry {
+        Entry::Collected(_, _, keys) => Some(keys.len()),
+        _ => None,
+    });
+    assert_eq!(
+        cleared.collect::<Vec<_>>(),
+        [1; 6],
+        "a slot that waits adds nothing to the journal"
+    );
+}
+
+#[test]
+fn the_next_page_is_offered_as_soon_as_one_is_confirmed() {
+    let last = key(KEYS);
+    let Change { mut world, .. } = Change::begun(Some(&last));
+    world.deliver_all();
+    assert!(world.shards[&NodeId(1)].version(&last).is_some(), "no timer has to fire");
+}

@@ -118,3 +118,16 @@ fn who_takes_over_meanwhile_that_deletes_were_forgotten_reads_once_more() {
     assert_eq!(world.replies().iter().map(value_of).collect::<Vec<_>>(), [Some("v")]);
     assert_eq!(world.held(2).as_deref(), Some("v"));
 }
+
+#[test]
+fn silent_owners_are_asked_once_at_once_and_again_when_the_largest_answer_could_have_come() {
+    let requests: [fn(&mut World); 2] =
+        [|world| world.get(1, Level::Quorum), |world| world.put(1, "v", Level::Linearizable)];
+    for request in requests {
+        let mut world = World::new(3, 3);
+        // A value may have 200 bytes, and a link takes ten in a microsecond: that is ten turns.
+        world.shards.get_mut(&NodeId(1)).unwrap().config.hedge_after = Micros(2);
+        request(&mut world);
+        assert_eq!(world.asks_again(1), [2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 2, 0, 2, 0, 0]);
+    }
+}

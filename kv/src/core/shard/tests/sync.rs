@@ -5,7 +5,10 @@ use proptest::prelude::*;
 use super::*;
 use crate::core::{
     message::{Compared, Lack, Offer, Range},
-    shard::{passes::may_share, sync::MOST_MESSAGES},
+    shard::{
+        passes::{IDLE_EXCHANGES, may_share},
+        sync::MOST_MESSAGES,
+    },
     store::GROUP_SLOTS,
 };
 
@@ -321,6 +324,19 @@ fn so_many_messages_with_records_are_sent_at_a_time() {
 }
 
 #[test]
+fn records_within_the_default_limits_fill_a_message_by_their_number_and_not_by_their_bytes() {
+    let mut world = World::new(2, 2);
+    let shard = world.shards.get_mut(&NodeId(1)).unwrap();
+    let value = Some(Value::trusted(&"v".repeat(shard.ring.limits().value)));
+    let (largest, most) = (Record { value, ..record(1, 1) }, shard.config.bounds.records_sent);
+    let keys: Vec<Key> = (0..most).map(|n| Key::trusted(&format!("{{k}}{n}"))).collect();
+    keys.iter().for_each(|key| shard.restore(key, &largest));
+    let mut bytes_left = shard.bytes_at_once();
+    shard.send_records(NodeId(2), (slot_of_k(), &keys), &mut bytes_left, &mut world.effects);
+    assert_eq!(world.effects.sent.len(), 1);
+}
+
+#[test]
 fn however_many_slots_an_answer_is_about_so_many_bytes_follow_it() {
     let mut world = World::new(2, 2);
     let keys: Vec<Key> = (0..3).map(|n| Key::trusted(&format!("{{k}}{n}"))).collect();
@@ -575,6 +591,183 @@ impl World {
         }
         [digest.is_some(), groups.is_some()]
     }
+}
+
+/// Two owners that hold the same old records of one slot.
+fn two_that_agree(keys: usize) -> World {
+    let mut world = World::new(2, 2);
+    world.wait(10_000_000);
+    for number in 0..keys {
+        (1..=2).for_each(|node| world.give(node, &format!("{{tag}}{number}"), &record(1, 1)));
+    }
+    world
+}
+
+impl World {
+    /// n2 compares to the end, and finds that it lacks nothing.
+    fn finds_nothing(&mut self) {
+        self.tick(2);
+        self.deliver_all();
+        assert!(self.behind(2).is_nothing());
+    }
+
+    /// n1 gets a record of the large slot whose write may still be under way.
+    fn is_being_written(&mut self) {
+        self.give(1, "{tag}young", &record(self.effects.now().micros(), 1));
+    }
+
+    /// Delivers one message of each of these names, in this order.
+    fn deliver_each(&mut self, names: &[&str]) {
+        for name in names {
+            assert_eq!(self.deliver(|_, _, said| said == *name), 1, "{name}");
+        }
+    }
+
+    /// n2 asks at a tick and hears nothing: after how many more ticks it gives n1 up.
+    fn ticks_until_given_up(&mut self) -> usize {
+        let mut ticks = 0..100;
+        let given_up = ticks.find(|_| {
+            self.tick(2);
+            self.waiting.clear();
+            self.to_compare(2) == [1]
+        });
+        given_up.expect("a silent peer is given up")
+    }
+}
+
+/// The messages by which a pass learns which slots differ.
+const LISTING: [&str; 4] = ["compare", "digest", "groups", "differ"];
+
+#[test]
+fn a_pass_that_finds_nothing_old_has_a_fixed_number_of_exchanges_in_a_tick() {
+    let mut world = two_that_agree(600);
+    world.finds_nothing();
+    world.is_being_written();
+    world.tick(2);
+    world.deliver_each(&LISTING);
+    let mut exchanges = 0;
+    while !world.waiting.is_empty() {
+        world.deliver_each(&["versions", "newer"]);
+        exchanges += 1;
+    }
+    assert_eq!(exchanges, IDLE_EXCHANGES);
+}
+
+#[test]
+fn a_peer_has_as_long_to_answer_in_the_middle_of_a_pass_as_at_its_start() {
+    let [mut at_start, mut midway] = [(); 2].map(|()| two_that_agree(600));
+    at_start.finds_nothing();
+    midway.finds_nothing();
+    midway.is_being_written();
+    // The pass uses up its exchanges and waits for the tick, which is no silence of the peer.
+    midway.tick(2);
+    midway.deliver_all();
+    assert_eq!(midway.ticks_until_given_up(), at_start.ticks_until_given_up());
+}
+
+#[test]
+fn a_question_that_was_lost_is_asked_again_at_the_next_tick() {
+    let mut world = World::new(2, 2);
+    world.tick(2);
+    world.waiting.clear();
+    world.finds_nothing();
+}
+
+#[test]
+fn a_shard_compares_with_a_bounded_number_of_peers_at_a_time() {
+    let mut world = World::new(5, 5);
+    world.shards.get_mut(&NodeId(1)).unwrap().config.bounds.passes = 2;
+    (0..4).for_each(|_| world.tick(1));
+    let asked: BTreeSet<NodeId> = world.waiting.iter().map(|(_, to, _)| *to).collect();
+    assert_eq!(asked.len(), 2);
+}
+
+#[test]
+fn half_a_pass_does_not_show_that_nothing_is_lacking() {
+    let mut world = two_that_agree(100);
+    world.is_being_written();
+    world.tick(2);
+    world.deliver_each(&LISTING);
+    world.deliver_each(&["versions", "newer"]);
+    assert_eq!(world.to_compare(2), [1]);
+}
+
+#[test]
+fn a_node_knows_that_it_is_behind_as_soon_as_one_old_record_was_lacking() {
+    let mut world = two_that_agree(100);
+    world.finds_nothing();
+    world.give(1, "{tag}", &record(1, 1));
+    world.tick(2);
+    world.deliver_each(&LISTING);
+    world.deliver_each(&["versions", "newer"]);
+    assert_eq!(world.to_compare(2), [1]);
+}
+
+#[test]
+fn a_pass_proves_nothing_if_tombstones_were_collected_in_a_slot_that_it_had_to_compare() {
+    for (collected_in, to_compare) in [("{tag}", vec![1]), ("elsewhere", vec![])] {
+        let mut world = two_that_agree(0);
+        world.is_being_written();
+        world.tick(2);
+        world.deliver_each(&LISTING);
+        let (shard, slot) =
+            (world.shards.get_mut(&NodeId(2)).unwrap(), slot_of(collected_in, RING_SIZE));
+        shard.forget_up_to(slot, Timestamp(1), Vec::new(), &mut world.effects);
+        world.deliver_each(&["versions", "newer"]);
+        assert_eq!(world.to_compare(2), to_compare, "{collected_in}");
+    }
+}
+
+#[test]
+fn a_pass_does_not_wait_for_a_slot_that_it_left_out() {
+    let mut world = World::new(2, 2);
+    world.shards.get_mut(&NodeId(2)).unwrap().config.bounds.ranges_compared = 1;
+    ["a", "b"].into_iter().for_each(|key| world.give(1, key, &record(9, 1)));
+    world.tick(2);
+    world.deliver_each(&LISTING);
+    let first = slot_of("a", RING_SIZE).min(slot_of("b", RING_SIZE));
+    let shard = world.shards.get_mut(&NodeId(2)).unwrap();
+    shard.forget_up_to(first, Timestamp(1), Vec::new(), &mut world.effects);
+    world.deliver_all();
+    assert_eq!(world.digests(1), world.digests(2), "no tick is needed");
+}
+
+#[test]
+fn a_full_answer_says_how_far_it_got_and_asks_for_nothing_beyond_that() {
+    let mut world = World::new(2, 2);
+    (10..30).for_each(|number| world.give(2, &format!("{{tag}}{number}"), &record(1, 2)));
+    let [early, late] = ["{tag}10x", "{tag}29x"].map(Key::trusted);
+    let versions = [early.clone(), late].map(|key| (key, record(1, 1).version)).to_vec();
+    let range = Range { slot: slot_of("tag", RING_SIZE), after: None, upto: None, versions };
+    let answer = world.answer_to(SlotsRequest::Versions { pass: 1, ranges: vec![range] });
+    let Some(SlotsAnswer::Newer { parts, .. }) = &answer else { panic!("{answer:?}") };
+    let [Compared { upto, is_last: false, records, want, .. }] = &parts[..] else {
+        panic!("{parts:?}")
+    };
+    assert_eq!(upto.as_ref(), Some(&records.last().unwrap().0));
+    assert_eq!(*want, [early]);
+}
+
+#[test]
+fn a_shard_of_a_peer_is_told_only_of_the_slots_that_it_has() {
+    let mut world = World::new(2, 2);
+    (0..20).for_each(|number| world.give(2, &format!("key{number}"), &record(1, 2)));
+    let request =
+        SlotsRequest::Groups { shards: 2, pass: 1, part: 0, parts: 1, groups: Vec::new() };
+    let answer = world.answer_to(request);
+    let Some(SlotsAnswer::Differ { slots, .. }) = &answer else { panic!("{answer:?}") };
+    let held = world.digests(2).into_iter().map(|(slot, _)| slot);
+    let (even, odd): (BTreeSet<Slot>, BTreeSet<Slot>) = held.partition(|slot| slot.0 % 2 == 0);
+    assert!(!even.is_empty() && !odd.is_empty());
+    assert_eq!(slots.iter().map(|(slot, ..)| *slot).collect::<BTreeSet<_>>(), even);
+}
+
+#[test]
+fn the_time_that_a_node_took_to_start_is_no_pause() {
+    let mut world = World::new(2, 2);
+    world.effects.now = 8_000_000;
+    world.shards.get_mut(&NodeId(2)).unwrap().start(&mut world.effects);
+    assert!(world.answer_to(SlotsRequest::Compare { shards: 1, pass: 1 }).is_some());
 }
 
 proptest! {
