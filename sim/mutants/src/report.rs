@@ -102,7 +102,8 @@ impl Matrix {
             "# Mutants\n\nThe core is changed in small ways: `<` becomes `<=`, `&&` becomes `||`, a number the next \
              one, a call is left out. All\nchanges are in one program, and a variable turns one on. Each judge is \
              shown the mutants that it comes by.\n`cargo run --release -p mutants` writes this page anew. What was \
-             noticed before counts for as long as its file stays\nthe same.\n\n",
+             noticed before counts for as long as its file stays\nthe same. Tests were written for mutants of seed 0 that \
+             had survived, so a draw with another `--seed` will score lower.\n\n",
         );
         let (fates, drawn, there) = (self.fates.len(), self.drawn, self.there);
         let hours = self.took().as_secs_f64() / 3_600.0;
