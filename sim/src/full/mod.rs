@@ -387,7 +387,8 @@ impl Run<'_> {
     /// a fault.
     async fn what_is_not_answered(&self) -> Option<String> {
         let server = self.cluster.nodes().into_iter().find_map(|node| self.cluster.server(node))?;
-        for manner in Manner::VARIANTS {
+        // The answer often wins the race against the end of the stream, so one success says little.
+        for manner in Manner::VARIANTS.iter().chain(&[Manner::HalfClosed; 10]) {
             let (apart, mut is_answered) = (Arc::new(Notes::new(false)), false);
             if let Some(mut open) = Connection::open(server.clone(), &apart, self.patience).await {
                 open.add(&Action::Get(WRITTEN.into(), Level::Quorum));
