@@ -70,16 +70,8 @@ impl<S: Judged> Run<'_, S> {
             }
             FaultKind::CrashPoint { .. } => _ = self.world.crash_points.remove(&place),
             FaultKind::LongTail => self.world.network.lengthen_tail(on),
-            FaultKind::Rot(node) => match on {
-                true => {
-                    let is_closed = self.world.close_own(*node);
-                    self.crash(*node, Ending::Process);
-                    if is_closed && self.operator.may_lose(*node) {
-                        self.world.rot(*node);
-                    }
-                }
-                false => self.world.restart(*node),
-            },
+            FaultKind::Rot(node) if on => self.rot(*node),
+            FaultKind::Rot(node) => self.world.restart(*node),
             FaultKind::FullDisk(node) => self.world.fill_disk(*node, on),
             FaultKind::SlowDisk(node, by_us) => self.world.slow_down_disk(*node, *by_us, on),
             FaultKind::Pause(node) => self.world.pause(*node, on),
@@ -110,6 +102,15 @@ impl<S: Judged> Run<'_, S> {
                 self.world.network.storm(by(*loss), by(*duplicate), by(*reorder));
             }
             FaultKind::ClockJump(node, by_us) => self.world.jump(*node, sign * by_us),
+        }
+    }
+
+    /// A process ends in order, and its disk is damaged if the others can do without it.
+    fn rot(&mut self, node: u32) {
+        let is_closed = self.world.close_own(node);
+        self.crash(node, Ending::Process);
+        if is_closed && self.operator.may_lose(node) {
+            self.world.rot(node);
         }
     }
 
