@@ -178,11 +178,12 @@ const ALONE: &[Entry] = &[
         How::Ends(0),
         "the shortest step: that one is run by cargo verify itself",
     ),
+    entry("cargo fuzz list", &[], How::Not, "it needs cargo-fuzz"),
     entry(
-        "cargo fuzz run resp",
+        "cargo fuzz run --sanitizer none resp",
         &[],
         How::Not,
-        "it needs nightly Rust and cargo-fuzz, and has no end; the tests of the corpora run its body",
+        "it needs cargo-fuzz, and has no end; the tests of the corpora run its body",
     ),
 ];
 
@@ -250,6 +251,12 @@ const SIMULATIONS: &[Entry] = &[
         FEWER,
     ),
     entry(
+        "cargo sim --seeds 400 --nodes 3 --replication 3",
+        &["cargo sim --seeds 20 --nodes 3 --replication 3"],
+        How::Ends(0),
+        FEWER,
+    ),
+    entry(
         "cargo sim --seeds 20 --nodes 100 --replication 5",
         &["cargo sim --seeds 1 --nodes 100 --replication 5 --ops 100"],
         How::Ends(0),
@@ -308,7 +315,7 @@ const SIMULATIONS: &[Entry] = &[
         "its help: it builds the store anew for each bug, which takes an hour",
     ),
     entry(
-        "cargo sim bugs --hunts 5 --only 06,15,23,30,39,62,68,85,91",
+        "cargo sim bugs --hunts 5 --only 06,15,27,30,62,91,96",
         &["cargo sim bugs --help"],
         How::Ends(0),
         "its help: it builds the store anew for each bug",
