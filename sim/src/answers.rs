@@ -135,11 +135,10 @@ impl Answers {
         id: NodeId,
     ) -> Result<bool, Violation> {
         let Some(Change { epoch, told, reported }) = &mut self.change else { return Ok(false) };
-        let is_report = |(_, message): &(u32, Message)| {
+        let is_report = |message: &Message| {
             message.epoch == *epoch && matches!(message.body, Body::Topology(TopologyBody::Synced))
         };
-        let reports = hosts.messages(id.0).is_some_and(|all| all.iter().any(is_report));
-        if !reports || !reported.insert(id) {
+        if !hosts.sends(id.0, is_report) || !reported.insert(id) {
             return Ok(false);
         }
         let too_soon = |why: &str| format!("{id} reports its part of {epoch} as done, but {why}");

@@ -121,9 +121,11 @@ impl<S: System> Hosts<S> {
         })
     }
 
-    /// The messages that leave a node by its last step, each with its receiver.
-    pub fn messages(&self, node: u32) -> Option<Ref<'_, [(u32, S::Message)]>> {
-        Some(Ref::map(self.get(node)?.io.0.borrow(), |shared| &shared.effects.messages[..]))
+    /// Whether such a message leaves a node by its last step.
+    pub fn sends(&self, node: u32, is_it: impl Fn(&S::Message) -> bool) -> bool {
+        self.get(node).is_some_and(|host| {
+            host.io.0.borrow().effects.messages.iter().any(|(_, message)| is_it(message))
+        })
     }
 
     /// What a node's journal has for certain.
