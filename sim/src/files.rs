@@ -30,3 +30,18 @@ pub fn read(path: &Path) -> Result<Scenario> {
 pub fn write(path: &Path, text: &str) -> Result<()> {
     fs::write(path, text).with_context(|| format!("{} cannot be written", path.display()))
 }
+
+/// Writes a text so that the file has all of it or what it had before, whenever the process ends.
+///
+/// # Errors
+///
+/// The file cannot be written.
+pub fn replace(path: &Path, text: &str) -> Result<()> {
+    // A device or a link is not to be replaced by a file.
+    if fs::symlink_metadata(path).is_ok_and(|there| !there.is_file()) {
+        return write(path, text);
+    }
+    let new = path.with_added_extension("new");
+    let replaced = fs::write(&new, text).and_then(|()| fs::rename(&new, path));
+    replaced.with_context(|| format!("{} cannot be written", path.display()))
+}

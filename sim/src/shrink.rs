@@ -44,7 +44,7 @@ pub fn command(
         |of, keep| world.run(of, keep),
         |shrunk| {
             // Whenever it is stopped, the best so far is kept.
-            let _ = files::write(&save, &file(shrunk, &commit));
+            let _ = files::replace(&save, &file(shrunk, &commit));
             let (runs, size) = (count(shrunk.runs, "run"), size(&shrunk.scenario));
             bar.set_message(format!("{runs}, {size}; the smallest is in {}", save.display()));
         },
@@ -57,7 +57,7 @@ pub fn command(
         }
         return Ok(true);
     };
-    files::write(&save, &file(&shrunk, &commit))?;
+    files::replace(&save, &file(&shrunk, &commit))?;
     let verdict = world.run(&shrunk.scenario, true);
     if json {
         let mut json = story::json::<Store>(&shrunk.scenario, &verdict);

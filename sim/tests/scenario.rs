@@ -276,3 +276,34 @@ fn odd_changes_of_the_ring_hold_too() {
         }
     }
 }
+
+/// Found by a new user: refusals of the servers passed for violations, and faults were left out without a word.
+#[test]
+fn a_replay_says_what_it_cannot_do_of_a_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("edited.ron");
+    let replay = |world: &str, edit: &dyn Fn(&mut Scenario)| {
+        let fixed = Fixed { nodes: Some(3), operations: Some(1), ..Fixed::default() };
+        let mut scenario = fitting(swarm::scenario(0, &fixed), Vec::new());
+        (scenario.faults, scenario.operations[0].node) = (Vec::new(), 1);
+        scenario.network.links.clear();
+        edit(&mut scenario);
+        std::fs::write(&file, scenario.text()).unwrap();
+        let args = ["replay", "--world", world, file.to_str().unwrap()];
+        let done = Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().unwrap();
+        (done.status.code(), String::from_utf8(done.stderr).unwrap())
+    };
+    for (action, why) in [
+        (Action::PutFor("a".into(), "x".into(), 0, Level::All), "lasts 0 ms"),
+        (Action::Get("k".repeat(51), Level::All), "has 51 characters"),
+    ] {
+        let (code, said) = replay("full", &|it| it.operations[0].action = action.clone());
+        assert!(code == Some(2) && said.contains(why), "{said}");
+    }
+    let long_tail = Fault { at_ms: 0, for_ms: 9, kind: FaultKind::LongTail };
+    let (code, said) = replay("full", &|it| it.faults.push(long_tail.clone()));
+    assert!(code == Some(0) && said.contains("leave out 1 of the faults"), "{said}");
+    let kill = |node| ChangeAsked { at_ms: 100, kind: ChangeKind::Kill(node) };
+    let (_, said) = replay("node", &|it| it.changes = [1, 2, 3].map(kill).into());
+    assert!(said.contains("promises nothing"), "{said}");
+}

@@ -20,7 +20,7 @@ use harness::{
 use indicatif::{ProgressBar, ProgressStyle};
 use kv::core::quorum::Level;
 use sim::{
-    bench, cost, failed, files, hunt,
+    bench, cost, failed, files, full, hunt,
     scenario::Scenario,
     shrink,
     store::Store,
@@ -157,7 +157,20 @@ impl WhichArgs {
             world == World::Node || scenario.script.is_empty(),
             "a script needs --world node: whole servers take no steps one by one"
         );
-        Ok((world, world.fit(scenario)))
+        if world == World::Full {
+            full::check_commands(&scenario)?;
+        }
+        let parts = |of: &Scenario| {
+            of.faults.len() + of.changes.len() + of.cut_off.len() + usize::from(of.stale.is_some())
+        };
+        let (all, fitted) = (parts(&scenario), world.fit(scenario));
+        if self.file.is_some() && parts(&fitted) < all {
+            let count = all - parts(&fitted);
+            text::tell(&format!(
+                "whole servers leave out {count} of the faults and changes of this file"
+            ));
+        }
+        Ok((world, fitted))
     }
 }
 
@@ -406,7 +419,7 @@ fn replay(
     } else {
         text::print(&story::story::<Store>(scenario, &verdict, text::width()))?;
     }
-    if let Some(why) = verdict.violation.as_ref().and_then(|_| swarm::unfair(scenario)) {
+    if let Some(why) = swarm::unfair(scenario) {
         text::tell(&format!("but the store promises nothing in this scenario: {why}"));
     }
     Ok(verdict.violation.is_none())

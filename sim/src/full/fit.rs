@@ -1,11 +1,12 @@
 //! From a scenario of nodes to one of whole servers.
 
-use harness::fault::FaultName;
-use kv::core::{ring::RING_SIZE, shard::Bounds};
+use anyhow::{Result, ensure};
+use harness::{fault::FaultName, scenario::sense::MAX_MS};
+use kv::core::{ring::RING_SIZE, shard::Bounds, types::Limits};
 
 use crate::{
     journal::JournalSpec,
-    scenario::{ChangeName, Scenario},
+    scenario::{Action, ChangeName, Scenario},
 };
 
 /// The journals of a run that has no wishes.
@@ -51,4 +52,39 @@ pub fn fit(scenario: Scenario) -> Scenario {
         false => Vec::new(),
     };
     Scenario { cluster, changes, faults, stale: None, cut_off, ..scenario }
+}
+
+/// Whether servers take all commands of a scenario. One that they rightly refuse would pass for a wrong answer.
+///
+/// # Errors
+///
+/// Which operation or limit it is, and what is allowed.
+pub fn check_commands(scenario: &Scenario) -> Result<()> {
+    let (limits, usual) = (scenario.cluster.config.limits, Limits::default());
+    ensure!(
+        limits.key >= usual.key && limits.value >= usual.value,
+        "whole servers need cluster.config.limits of at least {} for keys and {} for values",
+        usual.key,
+        usual.value
+    );
+    for (place, operation) in scenario.operations.iter().enumerate() {
+        let action = &operation.action;
+        let value = action.written().flatten().unwrap_or_default();
+        for (what, text, most) in
+            [("key", action.key(), limits.key), ("value", value, limits.value)]
+        {
+            let length = text.chars().count();
+            ensure!(
+                length <= most,
+                "the {what} of operation {place} has {length} characters, and cluster.config.limits allows {most}"
+            );
+        }
+        if let Action::PutFor(_, _, ms, _) = action {
+            ensure!(
+                (1..=MAX_MS).contains(ms),
+                "the value of operation {place} lasts {ms} ms, and must last from 1 to {MAX_MS}"
+            );
+        }
+    }
+    Ok(())
 }

@@ -62,7 +62,10 @@ use self::{
     operator::Operator,
     versions::{Nothing, Time, Versions},
 };
-pub use self::{fit::fit, gates::gates};
+pub use self::{
+    fit::{check_commands, fit},
+    gates::gates,
+};
 use crate::{
     check::{p0, p1, p3, p4, p6, p7, p8, p9, p13, p14, p18},
     scenario::{Action, ChangeKind, Operation, Scenario},
