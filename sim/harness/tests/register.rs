@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use example::Node;
 use harness::{
+    fault::FaultKind,
     register::{self, Register},
     run::run,
     scenario::{
@@ -135,10 +136,14 @@ fn a_script_leaves_nothing_to_chance() {
 
 #[test]
 fn what_fails_is_made_small_and_the_same_however_many_attempts_run_at_a_time() {
-    let fails =
-        |seed: &u64| run::<Mistaken>(&register::scenario(*seed, 5), false).violation.is_some();
-    let seed = (0..1_000).find(fails).expect("a thousand seeds are enough");
-    let scenario = register::scenario(seed, 5);
+    let mut all = (0..1_000).map(|seed| {
+        let mut scenario = register::scenario(seed, 5);
+        // A crash point counts steps, so the operations before it stay.
+        scenario.faults.retain(|fault| !matches!(fault.kind, FaultKind::CrashPoint { .. }));
+        scenario
+    });
+    let scenario = all.find(|it| run::<Mistaken>(it, false).violation.is_some());
+    let scenario = scenario.expect("a thousand seeds are enough");
     let shrink = |jobs| {
         let budget = Budget { time: Duration::from_secs(600), jobs };
         shrink::<Mistaken>(&scenario, budget, run, |_| {}).expect("it fails")
