@@ -150,8 +150,11 @@ impl Shard {
                     keys.iter().for_each(|_| env.note(Note::RecordHandedOver));
                     self.send_records(from, (slot, &keys), &mut bytes_left, env);
                 } else if let Some(upto) = upto {
-                    goes_on = true;
-                    give.after.insert(from, upto);
+                    // Else the page was offered before a restart. The answers to our digest would not fit its cursor.
+                    if at.is_some_and(|at| give.differ.contains(at)) {
+                        goes_on = true;
+                        give.after.insert(from, upto);
+                    }
                 } else if let Some(at) = at {
                     goes_on |= give.confirmed.insert(at);
                     give.after.remove(&from);
