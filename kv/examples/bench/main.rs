@@ -11,7 +11,6 @@
 
 #[path = "../common/mod.rs"]
 mod common;
-mod limit;
 mod load;
 mod report;
 mod servers;
@@ -116,7 +115,7 @@ fn tell(line: &str) -> Result<()> {
 fn main() -> Result<()> {
     let options = Options::parse();
     if let Some(port) = options.limit {
-        return limit::serve(port);
+        return common::limit::serve(port, None);
     }
     // A thousand connections, each an open file.
     allow_files(2_000)?;

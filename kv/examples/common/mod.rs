@@ -3,6 +3,8 @@
 // Each trial uses a part of it, and a program that measures real processes has real time.
 #![allow(dead_code, clippy::disallowed_types, clippy::disallowed_methods)]
 
+pub mod limit;
+
 use std::{
     error::Error,
     fs,

@@ -9,11 +9,13 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use crate::common::Result;
+use super::Result;
 
 /// Serves until it is killed. A GET is answered with the value that was written last, whatever its key.
-pub fn serve(port: u16) -> Result<()> {
-    let workers = std::thread::available_parallelism()?.get().saturating_sub(1).max(1);
+/// Without a number of workers it has as many as a node.
+pub fn serve(port: u16, workers: Option<usize>) -> Result<()> {
+    let cores = std::thread::available_parallelism()?.get();
+    let workers = workers.unwrap_or(cores.saturating_sub(1).max(1));
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(workers).enable_all().build()?;
     runtime.block_on(async move {
