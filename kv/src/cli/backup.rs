@@ -313,7 +313,7 @@ impl Backup<'_> {
             for (key, record) in page.records {
                 let slot = slot_of(key.as_bytes(), RING_SIZE);
                 let newest = found.entry((slot, key)).or_insert_with(|| record.clone());
-                if record.wins_over(newest.version) {
+                if record.version > newest.version {
                     *newest = record;
                 }
             }

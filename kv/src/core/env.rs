@@ -9,7 +9,7 @@ use strum::{IntoStaticStr, VariantArray};
 use crate::core::{
     message::Message,
     quorum::Level,
-    record::{Hint, Record, Version},
+    record::{Hint, Record, RecordRef, Version},
     ring::{Acceptor, Ring},
     time::{ClockDoubt, Micros, Timestamp},
     types::{Epoch, Incarnation, Key, NodeId, RequestId, Slot, Value, value_or_none},
@@ -101,11 +101,22 @@ pub enum Entry {
     HintsOver(NodeId, Vec<Key>),
 }
 
+impl From<&RecordRef<'_>> for Entry {
+    fn from(record: &RecordRef<'_>) -> Self {
+        Entry::Record(record.key(), record.record())
+    }
+}
+
 /// The way to stable storage.
 pub trait Journal {
     /// Appends to the node's commit buffer. No effect of this machine, of this or of a later step,
     /// leaves the node before the entry is durable.
     fn persist(&mut self, entry: Entry);
+
+    /// The same for a record whose bytes are borrowed. A world without a journal need not copy them.
+    fn persist_record(&mut self, record: &RecordRef<'_>) {
+        self.persist(Entry::from(record));
+    }
 }
 
 /// What a client asks of a shard.

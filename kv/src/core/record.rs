@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::core::{
-    time::Timestamp,
+    time::{Deadline, Timestamp},
     types::{Key, NodeId, Value, value_or_none},
 };
 
@@ -38,11 +38,6 @@ pub struct Record {
 }
 
 impl Record {
-    /// Whether this record replaces one of version `other`: last write wins.
-    pub fn wins_over(&self, other: Version) -> bool {
-        self.version > other
-    }
-
     /// What it is at a time: a value whose deadline has passed is a tombstone of the same version.
     pub fn at(self, now: Timestamp) -> Self {
         if self.is_gone(now) { Self { value: None, ..self } } else { self }
@@ -74,6 +69,60 @@ impl fmt::Display for Record {
             Some(value) => write!(f, "{value} {}", self.version),
             None => write!(f, "tombstone {}", self.version),
         }
+    }
+}
+
+/// A record with its key, whose bytes are borrowed: from the store, or from a client's command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RecordRef<'a> {
+    /// The key.
+    pub key: &'a [u8],
+    /// The record's age.
+    pub version: Version,
+    /// The value, absent in a tombstone.
+    pub value: Option<&'a [u8]>,
+    /// When the value ends. None: it stays, or there is none.
+    pub deadline: Option<Deadline>,
+}
+
+impl<'a> RecordRef<'a> {
+    /// Borrows a record that is under this key.
+    #[inline]
+    pub fn of(key: &'a [u8], record: &'a Record) -> Self {
+        let value = record.value.as_ref();
+        let (value, deadline) = (value.map(Value::as_bytes), value.and_then(Value::deadline));
+        Self { key, version: record.version, value, deadline }
+    }
+
+    /// Whether this record replaces one of version `other`: last write wins.
+    pub fn wins_over(&self, other: Version) -> bool {
+        self.version > other
+    }
+
+    /// The bytes of the key and the value.
+    pub fn bytes(&self) -> usize {
+        self.key.len() + self.value.map_or(0, <[u8]>::len)
+    }
+
+    /// Whether it is no tombstone.
+    pub fn is_live(&self) -> bool {
+        self.value.is_some()
+    }
+
+    /// Its value at a time: none once its deadline has passed.
+    pub fn value_at(&self, now: Timestamp) -> Option<&'a [u8]> {
+        self.value.filter(|_| !self.deadline.is_some_and(|deadline| deadline.has_passed(now)))
+    }
+
+    /// A copy of the key.
+    pub fn key(&self) -> Key {
+        Key::trusted(self.key)
+    }
+
+    /// A copy of the record.
+    pub fn record(&self) -> Record {
+        let value = self.value.map(|value| Value::trusted(value).until(self.deadline));
+        Record { version: self.version, value }
     }
 }
 

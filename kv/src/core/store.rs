@@ -24,11 +24,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 pub use self::room::Room;
 use self::{
-    cells::{Cell, Cells, Place},
+    cells::{Cells, Place},
     leaf::Leaves,
 };
 use crate::core::{
-    record::{Record, Version},
+    record::{Record, RecordRef, Version},
     ring::slot_of,
     time::Timestamp,
     types::{Key, Slot},
@@ -118,8 +118,9 @@ impl Store {
         self.find(slot, key).map(|cell| cell.version)
     }
 
+    /// The record of a key whose slot is known, where it lies.
     #[inline]
-    fn find(&self, slot: Slot, key: &[u8]) -> Option<Cell<'_>> {
+    pub fn find(&self, slot: Slot, key: &[u8]) -> Option<RecordRef<'_>> {
         let leaf = self.slot(slot)?.leaves.of(key);
         leaf.find(self.mark(key), |place| self.cells.of_key(place, key)).map(|(_, cell)| cell)
     }
@@ -164,6 +165,7 @@ impl Store {
     }
 
     /// What a leaf remembers of a key.
+    #[inline]
     fn mark(&self, key: &[u8]) -> u8 {
         self.mark_of(xxh3_64(key))
     }
@@ -180,7 +182,12 @@ impl Store {
         key: &(impl AsRef<[u8]> + ?Sized),
         record: &Record,
     ) -> bool {
-        let key = key.as_ref();
+        self.merge_ref(slot, &RecordRef::of(key.as_ref(), record))
+    }
+
+    /// The same, of borrowed bytes.
+    pub fn merge_ref(&mut self, slot: Slot, record: &RecordRef<'_>) -> bool {
+        let key = record.key;
         let key_hash = xxh3_64(key);
         let mark = self.mark_of(key_hash);
         let is_it = |state: &SlotState| state.slot == slot;
@@ -201,19 +208,19 @@ impl Store {
             self.live -= usize::from(was_live);
             self.mortal -= usize::from(was_mortal);
             state.tombstones -= u32::from(!was_live);
-            if !self.cells.replace(place, key, record) {
-                leaf.put(at, self.cells.add(key, record));
+            if !self.cells.replace(place, record) {
+                leaf.put(at, self.cells.add(record));
                 freed = Some(place);
             }
         } else {
-            let place = self.cells.add(key, record);
+            let place = self.cells.add(record);
             state.leaves.add(mark, place, |place| self.cells.get(place).key);
         }
         state.tombstones += u32::from(record.value.is_none());
         state.digest ^= change;
         self.groups[group_of(slot)] ^= change;
         self.live += usize::from(record.value.is_some());
-        self.mortal += usize::from(record.value.as_ref().is_some_and(|v| v.deadline().is_some()));
+        self.mortal += usize::from(record.deadline.is_some());
         freed.into_iter().for_each(|place| self.free(place));
         true
     }
@@ -244,9 +251,19 @@ impl Store {
 
     /// Some of the slots that have records, ascending.
     pub fn slots_that(&self, is_meant: impl Fn(&Slot) -> bool) -> Vec<Slot> {
-        let mut slots: Vec<Slot> =
-            self.slots.iter().map(|state| state.slot).filter(is_meant).collect();
-        slots.sort_unstable();
+        // A bit for each slot: that is faster than to sort thousands, and they are looked at in their order.
+        let mut words = vec![0_u64; usize::from(self.size).div_ceil(64)];
+        for Slot(slot) in self.slots.iter().map(|state| state.slot) {
+            words[usize::from(slot / 64)] |= 1 << (slot % 64);
+        }
+        let mut slots = Vec::new();
+        for (at, mut word) in (0..).zip(words) {
+            while word != 0 {
+                slots.push(Slot(64 * at + word.trailing_zeros() as u16));
+                word &= word - 1;
+            }
+        }
+        slots.retain(is_meant);
         slots
     }
 
@@ -300,7 +317,7 @@ impl Store {
         slot: Slot,
         after: Option<&Key>,
         room: &mut Room,
-        of: impl Fn(&Cell<'_>) -> T,
+        of: impl Fn(&RecordRef<'_>) -> T,
     ) -> (Vec<(Key, T)>, bool) {
         let Some(state) = self.slot(slot) else { return (Vec::new(), true) };
         let after = after.map(|key| key.as_bytes());
@@ -309,8 +326,8 @@ impl Store {
             // All of them at a time, as in [`Store::fetch`].
             std::hint::black_box(leaf.places().fold(0, |all, at| all ^ self.cells.touch(at)));
             let cells = leaf.places().map(|place| self.cells.get(place));
-            let is_behind = |cell: &Cell<'_>| after.is_none_or(|after| cell.key > after);
-            let mut cells: Vec<Cell<'_>> = cells.filter(is_behind).collect();
+            let is_behind = |cell: &RecordRef<'_>| after.is_none_or(|after| cell.key > after);
+            let mut cells: Vec<RecordRef<'_>> = cells.filter(is_behind).collect();
             let is_cut = cells.len() > room.records;
             if is_cut {
                 cells.select_nth_unstable_by(room.records, |a, b| a.key.cmp(b.key));
@@ -357,9 +374,7 @@ impl Store {
         now: Timestamp,
     ) -> (Vec<Key>, Option<Key>) {
         let room = &mut Room::for_records(most);
-        let is_there = |cell: &Cell<'_>| {
-            cell.is_live() && !cell.deadline.is_some_and(|deadline| deadline.has_passed(now))
-        };
+        let is_there = |cell: &RecordRef<'_>| cell.value_at(now).is_some();
         let (records, is_last) = self.next(slot, after, room, is_there);
         let upto = records.last().map(|(key, _)| key.clone()).filter(|_| !is_last);
         (records.into_iter().filter(|(_, is_live)| *is_live).map(|(key, _)| key).collect(), upto)
@@ -410,7 +425,7 @@ impl Store {
         true
     }
 
-    fn all(&self) -> impl Iterator<Item = Cell<'_>> {
+    fn all(&self) -> impl Iterator<Item = RecordRef<'_>> {
         self.cells.places().map(|place| self.cells.get(place))
     }
 
@@ -447,7 +462,7 @@ fn mixed(key_hash: u64, version: Version) -> u64 {
 
 impl PartialEq for Store {
     fn eq(&self, other: &Self) -> bool {
-        let same = |cell: Cell<'_>| other.get(cell.key) == Some(cell.record());
+        let same = |cell: RecordRef<'_>| other.get(cell.key) == Some(cell.record());
         self.len() == other.len() && self.all().all(same)
     }
 }

@@ -11,6 +11,7 @@ pub mod delivery;
 mod eras;
 mod gate;
 mod held;
+mod local;
 pub mod locks;
 mod outbox;
 mod page;
@@ -30,6 +31,7 @@ mod tests;
 
 pub use self::{
     eras::{Era, Pause},
+    local::{MOST_LOCAL, Ran},
     outbox::{Batch, Outbox},
     page::{Page, RingMoves},
     ports::{Alarm, Ports, Position},

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::core::{
     env::{Entry, Note, ShardTimer, TopologyTimer},
+    record::RecordRef,
     ring::Ring,
     time::{Micros, Timestamp},
     types::Epoch,
@@ -61,6 +62,10 @@ pub trait Ports {
     fn set_timer(&self, alarm: Alarm, after: Micros);
     /// Appends to the commit buffer. Called under a machine's lock: no I/O.
     fn append(&self, entry: Entry) -> Position;
+    /// The same, for a record whose bytes are borrowed.
+    fn append_record(&self, record: &RecordRef<'_>) -> Position {
+        self.append(Entry::from(record))
+    }
     /// Up to where the journal is durable. When it moves, [`super::Node::durable`] is to be called.
     fn durable(&self) -> Position;
     /// Counts something that seldom happens.

@@ -15,6 +15,7 @@ use crate::core::{
         ShardTimer, Timers, TopologyTimer, Trace,
     },
     message::Message,
+    record::RecordRef,
     ring::Ring,
     time::{Micros, Timestamp},
     types::{Epoch, NodeId, RequestId},
@@ -78,6 +79,10 @@ impl<P: Ports, N> Journal for Step<'_, P, N> {
         if !is_record {
             self.wrote.no_record = self.wrote.highest;
         }
+    }
+
+    fn persist_record(&mut self, record: &RecordRef<'_>) {
+        self.wrote.highest = self.ports.append_record(record);
     }
 }
 

@@ -1,5 +1,7 @@
 //! Nodes by hand: the journal is durable as far as the test says.
 
+mod local;
+
 use std::{
     cell::{Cell, RefCell},
     collections::{BTreeMap, BTreeSet},

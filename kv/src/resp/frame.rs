@@ -2,7 +2,11 @@
 
 use std::ops::Range;
 
-use super::{args::Args, http, inline};
+use super::{
+    args::Args,
+    http, inline,
+    plain::{self, Plain},
+};
 
 /// The most arguments of a command.
 pub const MAX_ARGS: usize = 1_048_576;
@@ -141,6 +145,18 @@ impl Parser {
     /// The memory that it holds, in bytes.
     pub fn held(&self) -> usize {
         self.args.capacity() * size_of::<Range<usize>>() + self.line.capacity()
+    }
+
+    /// The command at the beginning of `buffer`, if it is a plain GET or SET and not too long. What [`Parser::parse`] had
+    /// found of it is forgotten: it may be asked again, about this command or about the next one.
+    #[inline]
+    pub fn plain<'a>(&mut self, buffer: &'a [u8]) -> Option<Plain<'a>> {
+        if matches!(self.state, State::Skips { .. }) {
+            return None;
+        }
+        let plain = plain::parse(buffer).filter(|plain| plain.size <= self.most_bytes)?;
+        (self.at, self.state) = (0, State::Begins);
+        Some(plain)
     }
 
     /// Looks for a command at the beginning of `buffer`. After [`Parsed::Incomplete`] call it again

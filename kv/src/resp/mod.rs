@@ -19,6 +19,7 @@ pub mod glob;
 mod groups;
 pub mod http;
 pub mod inline;
+pub mod plain;
 pub mod refused;
 pub mod reply;
 pub mod scan;

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use super::ports::ServerNode;
 use crate::core::{
+    quorum::Level,
     ring::Ring,
+    shard::Local,
     types::{Key, NodeId},
 };
 
@@ -15,6 +17,8 @@ pub struct Hops {
     ring: Arc<Ring>,
     /// As in most clusters that are small.
     owns_all: bool,
+    /// It is the only owner of some slots.
+    is_alone: bool,
 }
 
 impl Hops {
@@ -22,7 +26,8 @@ impl Hops {
     pub fn of(node: &ServerNode) -> Self {
         let (me, ring) = (node.id(), node.ring());
         let owns_all = ring.owner_sets().all(|owners| owners.position(me).is_some());
-        Self { me, ring, owns_all }
+        let is_alone = ring.owner_sets().any(|owners| owners.are_only(me));
+        Self { me, ring, owns_all, is_alone }
     }
 
     /// Whether the node has a newer ring. That costs no lock.
@@ -38,6 +43,23 @@ impl Hops {
     /// Whether the node is the only owner of a key.
     pub fn is_only_owner(&self, key: &Key) -> bool {
         self.ring.owners(self.ring.slot_of(key.as_bytes())).are_only(self.me)
+    }
+
+    /// Whether any request can be local, where reads are at this level.
+    pub fn may_be_local(&self, reads: Level) -> bool {
+        self.is_alone || reads == Level::One
+    }
+
+    /// A put of this value or, without one, a get: if it needs no other node.
+    #[inline]
+    pub fn local<'a>(
+        &self,
+        key: &'a [u8],
+        value: Option<&'a [u8]>,
+        level: Level,
+    ) -> Option<Local<'a>> {
+        let request = Local { slot: self.ring.slot_of(key), key, value, level };
+        request.is_local_to(self.me, self.ring.owners(request.slot)).then_some(request)
     }
 
     /// Whether a request for this key has to be passed on.

@@ -194,6 +194,16 @@ impl Pipeline {
         first
     }
 
+    /// The sequence number of the next request.
+    pub fn next_sequence(&self) -> u32 {
+        self.next
+    }
+
+    /// The next sequence number is not used.
+    pub fn skip_sequence(&mut self) {
+        self.next = self.next.wrapping_add(1);
+    }
+
     /// When the next command is due.
     pub fn due(&self) -> Option<Instant> {
         self.due.front().map(|(_, due)| *due)
@@ -460,9 +470,7 @@ impl Entry {
                 told.failure.iter().for_each(|failure| reply::error(out, &told.why(failure)));
             }
             Shape::Get => bulk_or_null(out, told.value.as_ref(), dialect),
-            Shape::Look(facet) => {
-                facet.encode(out, told.value.as_ref(), dialect);
-            }
+            Shape::Look(facet) => facet.encode(out, told.value.as_ref(), dialect),
             Shape::Exists | Shape::Del(_) => reply::integer(out, told.found as usize),
             Shape::Written => reply::simple(out, "OK"),
             Shape::Mget | Shape::Scan(_) if told.is_too_much => reply::error(out, TOO_MUCH),

@@ -16,6 +16,7 @@ use super::{
 use crate::{
     core::{
         env::{Entry, Note},
+        record::RecordRef,
         ring::{Member, MemberState, Ring},
         time::{Micros, Seconds, Timestamp},
         types::{Epoch, NodeId},
@@ -81,7 +82,6 @@ pub struct ServerPorts {
     commit: Option<Arc<Commit>>,
     /// Whether effects wait for the journal.
     waits: bool,
-    entries: AtomicU64,
     /// For tests and trials: how far the wall clock that this node goes by is ahead of the machine's.
     clock_offset_ms: i64,
     pauses: Mutex<Pauses>,
@@ -116,7 +116,6 @@ impl ServerPorts {
             delivery: Delivery::new(me, PEER_QUEUE),
             commit: journal.map(|(commit, _)| commit),
             waits,
-            entries: AtomicU64::new(0),
             clock_offset_ms,
             pauses: Mutex::default(),
             notes: std::array::from_fn(|_| AtomicU64::new(0)),
@@ -165,11 +164,15 @@ impl Ports for ServerPorts {
     /// Without a journal what a process acknowledged is in its memory alone, and its peers refuse it when it
     /// starts again.
     fn append(&self, entry: Entry) -> Position {
-        machine::appended(&entry);
-        match &self.commit {
-            Some(commit) => commit.append(&entry),
-            None => Position(self.entries.fetch_add(1, Ordering::Relaxed) + 1),
+        if let Entry::Record(key, record) = &entry {
+            machine::appended(&RecordRef::of(key.as_bytes(), record));
         }
+        self.commit.as_ref().map_or(Position(0), |commit| commit.append(&entry))
+    }
+
+    fn append_record(&self, record: &RecordRef<'_>) -> Position {
+        machine::appended(record);
+        self.commit.as_ref().map_or(Position(0), |commit| commit.append(&Entry::from(record)))
     }
 
     fn durable(&self) -> Position {

@@ -1,13 +1,16 @@
 //! A client's connection: bytes in, requests to the node, answers out in order.
 //!
-//! The short way: what one read of the socket brings is parsed into one batch, the node runs it with one
+//! What one read of the socket brings is parsed into one batch, the node runs it with one
 //! lock per shard, and the answers that are there at once go straight into the output. Only
-//! answers that wait for peers come through the session's queue.
+//! answers that wait for peers come through the session's queue. A GET or SET that needs no other node
+//! takes a shorter path still (`session/local.rs`).
 
 mod awaited;
 mod client;
+mod desk;
 mod exchange;
 mod input;
+mod local;
 mod reads;
 mod waits;
 
@@ -24,13 +27,13 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 
 use self::{
     awaited::Awaited,
+    desk::Desk,
     reads::{FIRST_READ, next_read},
     waits::{answers, bytes_of, linger, silence, until},
 };
 use super::{
     admission::Admission,
     connections::Connection,
-    hops::Hops,
     memory::Share,
     outcomes::Outcomes,
     pipeline::{Access, Pipeline, Shape},
@@ -44,10 +47,7 @@ use crate::{
         quorum::Level,
         types::{Limits, RequestId, Slot},
     },
-    node::{
-        Batch, Era, Outbox,
-        delivery::{Answers, SessionRequest},
-    },
+    node::{Outbox, delivery::SessionRequest},
     resp::{client::Replies, frame::Parser, reply::Dialect},
 };
 
@@ -104,38 +104,6 @@ pub struct Session {
     input_capacity: usize,
     /// What the next read may bring.
     read_size: usize,
-}
-
-/// Where a session's requests are served: its place at a node.
-struct Desk {
-    server: Arc<Server>,
-    /// What the node calls the session.
-    session: u32,
-    answers: Arc<Answers>,
-    batch: Batch,
-    /// In which it was opened.
-    era: Era,
-    /// How long keys and values may be.
-    limits: Limits,
-    hops: Hops,
-}
-
-impl Desk {
-    fn open(server: Arc<Server>) -> Self {
-        // No answer may be lost. There are no more than requests, of which shards take a bounded number.
-        let (session, answers) = server.node.ports().sessions().open(usize::MAX);
-        let era = server.node.era();
-        let mut batch = server.node.batch();
-        batch.set_era(era);
-        let (limits, hops) = (server.node.ring().limits(), Hops::of(&server.node));
-        Self { session, answers, batch, era, limits, hops, server }
-    }
-}
-
-impl Drop for Desk {
-    fn drop(&mut self) {
-        self.server.node.ports().sessions().close(self.session);
-    }
 }
 
 /// Why commands are no longer taken from the input.
@@ -394,10 +362,11 @@ impl Session {
             self.awaited.begin(self.pipeline.left, &self.input);
             // What stopped the commands may be answered already.
             let is_stuck = (self.pipeline.in_flight(), self.pipeline.len()) == waited;
-            if stop != Stop::NeedsAnswers || is_stuck {
+            let is_full = self.output.len() >= MOST_OUTPUT;
+            if stop != Stop::NeedsAnswers || is_stuck && !is_full {
                 break stop;
             }
-            if requests >= MOST_PER_TURN || self.output.len() >= MOST_OUTPUT {
+            if requests >= MOST_PER_TURN || is_full {
                 break Stop::HadItsTurn;
             }
         };
@@ -421,23 +390,28 @@ impl Session {
     fn run(&mut self) {
         while let Some(desk) = self.desk.as_mut().filter(|desk| !desk.batch.is_empty()) {
             desk.server.node.run(&mut desk.batch, &mut self.outbox);
-            let ours = desk.session;
-            std::mem::swap(&mut self.replies, &mut self.outbox.replies);
-            let mut replies = std::mem::take(&mut self.replies);
-            for (id, reply) in replies.drain(..) {
-                let request = SessionRequest::of(id);
-                if request.session == ours {
-                    self.answered(request.sequence, reply);
-                } else {
-                    self.outbox.replies.push((id, reply));
-                }
-            }
-            self.replies = replies;
-            if let Some(desk) = &self.desk {
-                desk.server.node.flush(&mut self.outbox);
-            }
+            self.flush();
         }
         self.pipeline.drain(&mut self.output, self.dialect, MOST_OUTPUT);
+    }
+
+    /// Takes this session's answers out of its outbox, and sends the rest.
+    fn flush(&mut self) {
+        let Some(ours) = self.desk.as_ref().map(|desk| desk.session) else { return };
+        std::mem::swap(&mut self.replies, &mut self.outbox.replies);
+        let mut replies = std::mem::take(&mut self.replies);
+        for (id, reply) in replies.drain(..) {
+            let request = SessionRequest::of(id);
+            if request.session == ours {
+                self.answered(request.sequence, reply);
+            } else {
+                self.outbox.replies.push((id, reply));
+            }
+        }
+        self.replies = replies;
+        if let Some(desk) = &self.desk {
+            desk.server.node.flush(&mut self.outbox);
+        }
     }
 
     fn answered(&mut self, sequence: u32, mut reply: Reply) {
@@ -451,22 +425,24 @@ impl Session {
     }
 
     pub(super) fn send(&mut self, sequence: u32, request: Request, access: Access) {
-        let desk = self.desk.as_mut().expect("requests are refused where no node serves");
         self.pipeline.sent(sequence, request.key(), access);
         if access == Access::Write {
-            let level = self.write_level;
-            self.weakest_write = Some(self.weakest_write.map_or(level, |one| one.weaker(level)));
+            self.note_write();
         }
+        let desk = self.desk.as_mut().expect("requests are refused where no node serves");
+        desk.renew_hops();
         let node = &desk.server.node;
         if let Some(recall) = &mut self.recall {
             recall.sent(sequence, request.key(), node.epoch());
         }
-        if desk.hops.are_old(node) {
-            desk.hops = Hops::of(node);
-        }
         self.outcomes.passed_on += u64::from(desk.hops.is_passed_on(request.key()));
         let id = SessionRequest { session: desk.session, sequence }.id();
         node.request(&mut desk.batch, id, request);
+    }
+
+    fn note_write(&mut self) {
+        let level = self.write_level;
+        self.weakest_write = Some(self.weakest_write.map_or(level, |one| one.weaker(level)));
     }
 
     /// Asks for the keys of a slot.

@@ -42,6 +42,22 @@ fn loom_a_read_never_shows_a_write_that_a_crash_takes_back() {
 }
 
 #[test]
+fn loom_a_local_request_tells_nothing_that_a_crash_takes_back() {
+    let setup = Setup::new(1, 1);
+    explore("gate, a local read behind a local write", move || {
+        let (node, key) = (setup.slow_node(), setup.key(0));
+        let (writer, written) = (node.clone(), key.clone());
+        let writer = thread::spawn(move || {
+            writer.ask_local(1, &written, Some(b"v"));
+            writer.journal_reaches(EVERYTHING);
+        });
+        node.ask_local(2, &key, None);
+        writer.join().unwrap();
+        assert_eq!(node.answered(), [1, 2]);
+    });
+}
+
+#[test]
 fn loom_two_threads_that_drain_the_gate_leave_nothing_behind_and_send_nothing_twice() {
     let setup = Setup::new(1, 1);
     explore("gate, two drain it", move || {

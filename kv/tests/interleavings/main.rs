@@ -35,11 +35,12 @@ use kv::{
         quorum::Level,
         record::{Record, Version},
         ring::Ring,
+        shard::{Done, Local},
         time::{Micros, Timestamp},
         types::{Epoch, Incarnation, Key, NodeId, OpId, RequestId, Value},
     },
     node::{
-        Alarm, Node, Outbox, Ports, Position,
+        Alarm, Node, Outbox, Ports, Position, Ran,
         config::NodeConfig,
         delivery::{Answers, Delivery, SessionRequest, Sessions},
         locks::atomic::{
@@ -197,6 +198,38 @@ impl TestNode {
         let mut batch = self.batch();
         self.request(&mut batch, RequestId(id), request);
         self.run_and_flush(&mut batch);
+    }
+
+    /// Asks as a session does for a put of this value, or for a get: on the short path, and else in a batch.
+    fn ask_local(&self, id: u64, key: &Key, value: Option<&[u8]>) {
+        let (slot, level) = (self.locate(key).0, Level::One);
+        let request = Local { slot, key: key.as_bytes(), value, level };
+        let (mut outbox, mut is_run, mut told) = (Outbox::default(), false, None);
+        self.run_local(
+            (self.era(), &[request]),
+            |_| RequestId(id),
+            &mut outbox,
+            |_, ran| {
+                is_run = true;
+                told = match ran {
+                    Ran::Held => None,
+                    Ran::Done(Done::Written(version)) => Some(Reply::Written(version)),
+                    Ran::Done(Done::Found(found)) => Some(Reply::Found(found.map(|value| {
+                        // A test writes one value.
+                        let version = self.log(|log| log.records.keys().next().copied());
+                        let value = Some(Value::trusted(value));
+                        Record { version: version.expect("it was written"), value }
+                    }))),
+                };
+                true
+            },
+        );
+        // It leaves at once, and is checked like all that does.
+        outbox.replies.extend(told.map(|reply| (RequestId(id), reply)));
+        self.flush(&mut outbox);
+        if !is_run {
+            self.ask(id, value.map_or(get(key, level), |_| put(key, level)));
+        }
     }
 
     fn hear(&self, epoch: u64, body: impl Into<Body>) {

@@ -16,6 +16,7 @@ mod hint;
 mod hints;
 mod list;
 mod lists;
+mod local;
 mod passes;
 mod pull;
 mod pulls;
@@ -33,6 +34,7 @@ pub(crate) use self::passes::may_share;
 pub use self::{
     behind::Behind,
     config::{Bounds, Input, ShardConfig},
+    local::{Done, Local},
     pulls::SILENT_ROUNDS,
     state::Shard,
 };

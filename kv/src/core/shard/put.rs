@@ -21,7 +21,7 @@ use crate::core::{
     quorum::{Level, Tally},
     record::{Record, Version},
     ring::{NodeSet, Owners},
-    time::Timestamp,
+    time::{ClockDoubt, Timestamp},
     types::{Key, NodeId, OpId, RequestId, Slot, Value},
 };
 
@@ -153,16 +153,23 @@ impl Shard {
 
     /// Issues a version for a request, or refuses it.
     fn first_version(&mut self, request: RequestId, env: &mut impl Env) -> Option<Version> {
+        let version = self.issue_version(env);
+        if let Err(doubt) = version {
+            env.note(Note::ClockRefused);
+            env.reply(request, Reply::Failed(Failure::Clock(doubt)));
+        }
+        version.ok()
+    }
+
+    /// A version that is newer than all that this shard has seen, if the clock can be trusted.
+    #[inline]
+    pub(super) fn issue_version(&mut self, env: &mut impl Env) -> Result<Version, ClockDoubt> {
         if self.guard.check_for_jump(env) {
             env.note(Note::ClockJumped);
             self.probe(env);
         }
-        if let Err(doubt) = self.guard.judge(self.peers(), &self.clock, env) {
-            env.note(Note::ClockRefused);
-            env.reply(request, Reply::Failed(Failure::Clock(doubt)));
-            return None;
-        }
-        Some(Version { timestamp: self.clock.issue(env), node: self.config.node })
+        self.guard.judge(self.peers(), &self.clock, env)?;
+        Ok(Version { timestamp: self.clock.issue(env), node: self.config.node })
     }
 
     /// Issues the first version, and begins to write.

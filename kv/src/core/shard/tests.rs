@@ -6,6 +6,7 @@ mod expire;
 mod hints;
 mod linearizable;
 mod list;
+mod local;
 mod moves;
 mod puts;
 mod reads;

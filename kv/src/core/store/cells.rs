@@ -5,9 +5,9 @@
 //! is as large as the records are, whatever came and went, and no step copies more than one cell.
 
 use crate::core::{
-    record::{Record, Version},
+    record::{RecordRef, Version},
     time::{Deadline, Timestamp},
-    types::{Key, NodeId, Value},
+    types::NodeId,
 };
 
 /// Bytes of a line of the processor's cache, and how many lines of a cell are worth a look before it is read.
@@ -112,17 +112,18 @@ impl Cells {
 
     /// What a cell holds.
     #[inline]
-    pub(super) fn get(&self, place: Place) -> Cell<'_> {
-        Cell::decode(self.bytes(place))
+    pub(super) fn get(&self, place: Place) -> RecordRef<'_> {
+        decode(self.bytes(place))
     }
 
     /// Reads the first lines of the processor's cache that a cell has, as one number.
+    #[inline]
     pub(super) fn touch(&self, place: Place) -> u32 {
         let lines = self.bytes(place).iter().step_by(LINE).take(MOST_TOUCHED);
         lines.fold(0, |all, byte| all ^ u32::from(*byte))
     }
 
-    #[inline]
+    #[inline(always)]
     fn bytes(&self, place: Place) -> &[u8] {
         if place.size() == LARGE {
             return &self.rows[LARGE].chunks[place.number()];
@@ -136,14 +137,14 @@ impl Cells {
 
     /// What a cell holds, if it is the record of this key.
     #[inline]
-    pub(super) fn of_key(&self, place: Place, key: &[u8]) -> Option<Cell<'_>> {
+    pub(super) fn of_key(&self, place: Place, key: &[u8]) -> Option<RecordRef<'_>> {
         Some(self.get(place)).filter(|cell| cell.key == key)
     }
 
     /// Adds a record.
-    pub(super) fn add(&mut self, key: &[u8], record: &Record) -> Place {
-        let header = Header::of(key, record);
-        let mut size = size_for(header.length(key, record));
+    pub(super) fn add(&mut self, record: &RecordRef<'_>) -> Place {
+        let header = Header::of(record);
+        let mut size = size_for(header.length(record));
         self.make_rows(size);
         // The others are a little larger.
         while self.rows[size].cells >= MOST_OF_A_SIZE {
@@ -154,7 +155,7 @@ impl Cells {
         row.cells += 1;
         self.cells += 1;
         if size == LARGE {
-            let cell = header.alone(key, record);
+            let cell = header.alone(record);
             self.large += cell.len();
             row.chunks.push(cell);
             return Place::new(size, row.cells - 1);
@@ -168,7 +169,7 @@ impl Cells {
         }
         let chunk = row.chunks.last_mut().expect("there is one with room");
         let end = chunk.len() + bytes;
-        header.append(key, record, chunk);
+        header.append(record, chunk);
         chunk.resize(end, 0);
         Place::new(size, row.cells - 1)
     }
@@ -180,19 +181,19 @@ impl Cells {
     }
 
     /// Puts a record where an older one of its key is, if it takes a cell of the same size.
-    pub(super) fn replace(&mut self, place: Place, key: &[u8], record: &Record) -> bool {
-        let header = Header::of(key, record);
-        if size_for(header.length(key, record)) != place.size() {
+    pub(super) fn replace(&mut self, place: Place, record: &RecordRef<'_>) -> bool {
+        let header = Header::of(record);
+        if size_for(header.length(record)) != place.size() {
             return false;
         }
         if place.size() == LARGE {
-            let cell = header.alone(key, record);
+            let cell = header.alone(record);
             self.large += cell.len();
             let before = std::mem::replace(&mut self.rows[LARGE].chunks[place.number()], cell);
             self.large -= before.len();
             return true;
         }
-        header.write(key, record, self.bytes_mut(place));
+        header.write(record, self.bytes_mut(place));
         true
     }
 
@@ -251,44 +252,17 @@ impl Cells {
     }
 }
 
-/// A record as it lies in a cell. Behind the timestamp come three numbers, each as short as it can be: the node, the
+/// Reads a cell. Behind the timestamp come three numbers, each as short as it can be: the node, the
 /// key's length, and the value's length and one, or zero for a tombstone; and the deadline, where there is one.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Cell<'a> {
-    pub(super) version: Version,
-    pub(super) deadline: Option<Deadline>,
-    pub(super) key: &'a [u8],
-    value: Option<&'a [u8]>,
-}
-
-impl<'a> Cell<'a> {
-    fn decode(bytes: &'a [u8]) -> Self {
-        let (timestamp, mut rest) = bytes.split_first_chunk().expect("a cell has a header");
-        let node = NodeId(number(&mut rest));
-        let (key, value) = (number(&mut rest), number(&mut rest) as usize);
-        let deadline = if key & UNTIL == 0 { None } else { Some(deadline(&mut rest)) };
-        let (key, rest) = rest.split_at((key & !UNTIL) as usize);
-        let version = Version { timestamp: Timestamp(u64::from_le_bytes(*timestamp)), node };
-        Self { version, deadline, key, value: value.checked_sub(1).map(|length| &rest[..length]) }
-    }
-
-    /// Those of the key and the value.
-    pub(super) fn bytes(&self) -> usize {
-        self.key.len() + self.value.map_or(0, <[u8]>::len)
-    }
-
-    pub(super) fn is_live(&self) -> bool {
-        self.value.is_some()
-    }
-
-    pub(super) fn key(&self) -> Key {
-        Key::trusted(self.key)
-    }
-
-    pub(super) fn record(&self) -> Record {
-        let value = self.value.map(|value| Value::trusted(value).until(self.deadline));
-        Record { version: self.version, value }
-    }
+#[inline]
+fn decode(bytes: &[u8]) -> RecordRef<'_> {
+    let (timestamp, mut rest) = bytes.split_first_chunk().expect("a cell has a header");
+    let node = NodeId(number(&mut rest));
+    let (key, value) = (number(&mut rest), number(&mut rest) as usize);
+    let deadline = if key & UNTIL == 0 { None } else { Some(deadline(&mut rest)) };
+    let (key, rest) = rest.split_at((key & !UNTIL) as usize);
+    let version = Version { timestamp: Timestamp(u64::from_le_bytes(*timestamp)), node };
+    RecordRef { key, version, value: value.checked_sub(1).map(|length| &rest[..length]), deadline }
 }
 
 /// What is before the texts of a cell.
@@ -298,14 +272,15 @@ struct Header {
 }
 
 impl Header {
-    fn of(key: &[u8], record: &Record) -> Self {
+    #[inline]
+    fn of(record: &RecordRef<'_>) -> Self {
         let mut header = Self { bytes: [0; 8 + 3 * 5 + DEADLINE], length: 8 };
         header.bytes[..8].copy_from_slice(&record.version.timestamp.0.to_le_bytes());
         let length = |bytes: &[u8]| u32::try_from(bytes.len()).expect("they are short");
         header.push(record.version.node.0);
-        let deadline = record.value.as_ref().and_then(Value::deadline);
+        let RecordRef { key, value, deadline, .. } = *record;
         header.push(length(key) | if deadline.is_some() { UNTIL } else { 0 });
-        header.push(record.value.as_ref().map_or(0, |value| length(value.as_bytes()) + 1));
+        header.push(value.map_or(0, |value| length(value) + 1));
         if let Some(deadline) = deadline {
             let place = header.length..header.length + DEADLINE;
             header.bytes[place].copy_from_slice(&deadline.as_millis().to_le_bytes()[..DEADLINE]);
@@ -325,35 +300,31 @@ impl Header {
         self.length += 1;
     }
 
-    fn length(&self, key: &[u8], record: &Record) -> usize {
-        self.length + key.len() + value_of(record).len()
+    fn length(&self, record: &RecordRef<'_>) -> usize {
+        self.length + record.bytes()
     }
 
     /// A cell that is as long as it has to be.
-    fn alone(&self, key: &[u8], record: &Record) -> Vec<u8> {
-        let mut cell = Vec::with_capacity(self.length(key, record));
-        self.append(key, record, &mut cell);
+    fn alone(&self, record: &RecordRef<'_>) -> Vec<u8> {
+        let mut cell = Vec::with_capacity(self.length(record));
+        self.append(record, &mut cell);
         cell
     }
 
-    fn append(&self, key: &[u8], record: &Record, to: &mut Vec<u8>) {
+    fn append(&self, record: &RecordRef<'_>, to: &mut Vec<u8>) {
         to.extend_from_slice(&self.bytes[..self.length]);
-        to.extend_from_slice(key);
-        to.extend_from_slice(value_of(record));
+        to.extend_from_slice(record.key);
+        to.extend_from_slice(record.value.unwrap_or_default());
     }
 
-    fn write(&self, key: &[u8], record: &Record, cell: &mut [u8]) {
+    fn write(&self, record: &RecordRef<'_>, cell: &mut [u8]) {
         let mut rest = cell;
-        for part in [&self.bytes[..self.length], key, value_of(record)] {
+        for part in [&self.bytes[..self.length], record.key, record.value.unwrap_or_default()] {
             let (here, behind) = rest.split_at_mut(part.len());
             here.copy_from_slice(part);
             rest = behind;
         }
     }
-}
-
-fn value_of(record: &Record) -> &[u8] {
-    record.value.as_ref().map_or(&[], |value| value.as_bytes())
 }
 
 fn deadline(bytes: &mut &[u8]) -> Deadline {
@@ -364,6 +335,7 @@ fn deadline(bytes: &mut &[u8]) -> Deadline {
     Deadline::try_from(u64::from_le_bytes(ms)).expect("one was encoded")
 }
 
+#[inline]
 fn number(bytes: &mut &[u8]) -> u32 {
     let (mut number, mut shift) = (0, 0);
     loop {
@@ -382,6 +354,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::core::{record::Record, types::Value};
 
     fn record(length: usize) -> Record {
         let version = Version { timestamp: Timestamp(1), node: NodeId(1) };
@@ -399,12 +372,12 @@ mod tests {
     #[test]
     fn the_first_chunk_of_a_size_is_only_as_large_as_its_records() {
         let mut cells = Cells::default();
-        let size = cells.add(b"k", &record(200)).size();
+        let size = cells.add(&RecordRef::of(b"k", &record(200))).size();
         assert_eq!(cells.rows.len(), size + 1);
         assert!(cells.rows[size].chunks[0].capacity() < CHUNK / 8);
         let each = 1 << cells_per_chunk(bytes_of(size));
         for _ in 0..each {
-            cells.add(b"k", &record(200));
+            cells.add(&RecordRef::of(b"k", &record(200)));
         }
         assert!(
             cells.rows[size].chunks[1].capacity() >= each * bytes_of(size),
@@ -417,7 +390,7 @@ mod tests {
     fn a_record_takes_a_larger_cell_when_its_own_size_has_no_numbers_left() {
         let mut cells = Cells::default();
         let places: Vec<Place> =
-            (0..=MOST_OF_A_SIZE).map(|_| cells.add(b"k", &record(1))).collect();
+            (0..=MOST_OF_A_SIZE).map(|_| cells.add(&RecordRef::of(b"k", &record(1)))).collect();
         assert!(places.iter().all(|place| place.number() < MOST_OF_A_SIZE));
         assert_eq!(cells.get(places[MOST_OF_A_SIZE]).record(), record(1));
     }
@@ -425,14 +398,14 @@ mod tests {
     #[test]
     fn a_large_record_is_replaced_where_it_is() {
         let mut cells = Cells::default();
-        let place = cells.add(b"k", &record(CHUNK));
-        assert!(cells.replace(place, b"k", &record(CHUNK + 1)));
+        let place = cells.add(&RecordRef::of(b"k", &record(CHUNK)));
+        assert!(cells.replace(place, &RecordRef::of(b"k", &record(CHUNK + 1))));
         assert_eq!(cells.get(place).record(), record(CHUNK + 1));
     }
 
     #[test]
     fn a_length_below_128_takes_one_byte() {
-        let length = |value| Header::of(b"k", &record(value)).length;
+        let length = |value| Header::of(&RecordRef::of(b"k", &record(value))).length;
         assert_eq!([126, 127].map(length), [11, 12], "none has a number of its own: 127 is 128");
     }
 
@@ -463,11 +436,11 @@ mod tests {
                 let record = Record { version, value };
                 let key = number.to_string().into_bytes();
                 if what > 1 || held.is_empty() {
-                    held.push((cells.add(&key, &record), key, record));
+                    held.push((cells.add(&RecordRef::of(&key, &record)), key, record));
                     continue;
                 }
                 let at = which.index(held.len());
-                if what == 1 && cells.replace(held[at].0, &key, &record) {
+                if what == 1 && cells.replace(held[at].0, &RecordRef::of(&key, &record)) {
                     held[at] = (held[at].0, key, record);
                     continue;
                 }
@@ -480,7 +453,7 @@ mod tests {
             prop_assert_eq!(cells.len(), held.len());
             prop_assert_eq!(cells.places().count(), held.len());
             let taken = |(place, key, record): &(Place, Vec<u8>, Record)| match place.size() {
-                LARGE => Header::of(key, record).length(key, record),
+                LARGE => { let record = RecordRef::of(key, record); Header::of(&record).length(&record) },
                 size => bytes_of(size),
             };
             let bytes: usize = held.iter().map(taken).sum();

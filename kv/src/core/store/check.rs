@@ -2,7 +2,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Store, cells::Cell, mixed};
+use super::{Store, mixed};
 use crate::core::{ring::slot_of, types::Slot};
 
 impl Store {
@@ -29,7 +29,7 @@ impl Store {
         let held: usize = self.slots.iter().map(|state| state.leaves.len()).sum();
         assert_eq!(held, self.len(), "records that are in no slot");
         assert_eq!(self.groups, self.groups_of(|_| true), "the digests of the groups");
-        let live = self.all().filter(Cell::is_live).count();
+        let live = self.all().filter(|cell| cell.is_live()).count();
         assert_eq!(live, self.live, "live records");
         let mortal = self.all().filter(|cell| cell.deadline.is_some()).count();
         assert_eq!(mortal, self.mortal, "values with a deadline");

@@ -5,7 +5,7 @@
 
 use super::{Store, cells::Place, slot_hash};
 use crate::core::{
-    record::Record,
+    record::RecordRef,
     ring::slot_of,
     time::{Deadline, Timestamp},
     types::Key,
@@ -38,10 +38,10 @@ impl Store {
         let leaf = state.leaves.of_mut(key);
         let seen = |place| self.cells.of_key(place, key).map(|cell| (place, cell.version));
         let (at, (place, version)) = leaf.find(mark, seen).expect("it was there just now");
-        let tombstone = Record { version, value: None };
-        let is_replaced = self.cells.replace(place, key, &tombstone);
+        let tombstone = RecordRef { key, version, value: None, deadline: None };
+        let is_replaced = self.cells.replace(place, &tombstone);
         if !is_replaced {
-            leaf.put(at, self.cells.add(key, &tombstone));
+            leaf.put(at, self.cells.add(&tombstone));
         }
         state.tombstones += 1;
         self.live -= 1;
@@ -57,6 +57,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::core::record::Record;
     use crate::core::{
         record::Version,
         types::{NodeId, Slot, Value},

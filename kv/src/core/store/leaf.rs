@@ -131,6 +131,7 @@ pub(super) struct Leaves {
 
 impl Leaves {
     /// How many leaves lie before the one that a key belongs to.
+    #[inline]
     fn before(&self, key: &[u8]) -> usize {
         self.more.partition_point(|(from, _)| from.as_bytes() <= key)
     }
@@ -146,6 +147,7 @@ impl Leaves {
     }
 
     /// The leaf that a key belongs to.
+    #[inline]
     pub(super) fn of(&self, key: &[u8]) -> &Leaf {
         match self.before(key) {
             0 => &self.first,

@@ -23,7 +23,7 @@ use tracing::error;
 
 pub use crate::journal::folder::Folder;
 use crate::{
-    core::env::Entry,
+    core::record::RecordRef,
     journal::{format::Pending, log::Settings},
     node::commit::{Commit, Taken, Wait},
 };
@@ -161,8 +161,8 @@ pub fn rest(time: Duration) -> Ready<()> {
     ready(())
 }
 
-/// A node writes something into its journal: nobody looks.
-pub fn appended(_: &Entry) {}
+/// A node writes a record into its journal: nobody looks.
+pub fn appended(_: &RecordRef<'_>) {}
 
 /// What a journal is like.
 pub fn journal() -> Settings {

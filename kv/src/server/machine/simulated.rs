@@ -15,7 +15,10 @@ use tokio::{
 
 pub use super::power::{Folder, lose_power};
 use crate::{
-    core::{env::Entry, record::Record, types::Key},
+    core::{
+        record::{Record, RecordRef},
+        types::Key,
+    },
     journal::{format::Pending, log::Settings},
     node::commit::{Commit, Taken, Wait},
 };
@@ -138,12 +141,10 @@ thread_local! {
     static WRITTEN: RefCell<Vec<Written>> = const { RefCell::new(Vec::new()) };
 }
 
-/// A node writes something into its journal: records are kept for [`written`].
-pub fn appended(entry: &Entry) {
-    if let Entry::Record(key, record) = entry {
-        let written = Written { at: Instant::now(), key: key.clone(), record: record.clone() };
-        WRITTEN.with_borrow_mut(|all| all.push(written));
-    }
+/// A node writes a record into its journal: it is kept for [`written`].
+pub fn appended(record: &RecordRef<'_>) {
+    let written = Written { at: Instant::now(), key: record.key(), record: record.record() };
+    WRITTEN.with_borrow_mut(|all| all.push(written));
 }
 
 /// All records that nodes of this thread wrote into their journals, in order. They are forgotten then.

@@ -14,7 +14,7 @@ use crate::{
         entry::Entry,
         error::{CommandError, TOO_MANY},
         frame::{FrameError, Parsed, TooMuch},
-        reply,
+        plain, reply,
         table::Found,
     },
     server::{
@@ -28,6 +28,8 @@ const USUAL: usize = 128;
 
 /// So many commands that need no request are done in a turn: some of them look at all slots.
 const MOST_AT_ONCE: usize = 256;
+/// As how many of them the local commands count that are done together.
+const LOCAL_WEIGHT: usize = 4;
 
 impl Session {
     /// Room for a read. A connection that once sent much at a time and now sends little gives its memory back: there may be
@@ -71,7 +73,7 @@ impl Session {
         let input = std::mem::take(&mut self.input);
         let mut last = None;
         let stop = loop {
-            if *at_once == MOST_AT_ONCE {
+            if *at_once >= MOST_AT_ONCE {
                 break Stop::HadItsTurn;
             }
             // In this order: a large command that is under way is done also when no other one is taken.
@@ -80,6 +82,10 @@ impl Session {
             }
             if self.ends {
                 break Stop::NeedsInput;
+            }
+            if let Some(at) = self.take_local(&mut parser, &input, used) {
+                (last, *at_once) = (Some((at, [plain::NAME, 0..0])), *at_once + LOCAL_WEIGHT);
+                continue;
             }
             let parsed = match self.found.take() {
                 Some(size) => Ok(Parsed::Command(size)),
@@ -116,16 +122,15 @@ impl Session {
                 Err(error) => self.protocol_error(&error),
             }
         };
-        if let Some((at, [name, second])) = last {
-            let word = |place: Range<usize>| &input[at + place.start..at + place.end];
-            self.note_last(word(name), word(second));
+        if let Some((at, words)) = last {
+            self.note_last(words.map(|place| &input[at + place.start..at + place.end]));
         }
         (self.parser, self.input) = (parser, input);
         stop
     }
 
     /// What operators are told of this connection. A command may have no second word.
-    fn note_last(&self, name: &[u8], second: &[u8]) {
+    fn note_last(&self, [name, second]: [&[u8]; 2]) {
         let second = Some(second).filter(|word| !word.is_empty());
         if let Found::Entry(entry) = Entry::of(name, second.into_iter()) {
             self.connection.did(entry.name);
@@ -157,7 +162,11 @@ impl Session {
     }
 
     /// Does a command, which is in this place of the input. True: no request was sent for it.
-    fn take_one(&mut self, parsed: Result<Command<'_>, CommandError>, place: Range<usize>) -> bool {
+    pub(super) fn take_one(
+        &mut self,
+        parsed: Result<Command<'_>, CommandError>,
+        place: Range<usize>,
+    ) -> bool {
         let (number, before) = (self.pipeline.next_number(), self.pipeline.in_flight());
         self.take(parsed);
         if self.pipeline.next_number() > number {

@@ -1,0 +1,133 @@
+//! GET and SET without options, as client libraries send them. Most commands are these, and they are found here without a list
+//! of arguments and without a copy. Anything else, and anything that is wrong or not complete, is for `frame.rs` to judge.
+
+use std::ops::Range;
+
+/// Where the name of such a command is among its bytes.
+pub const NAME: Range<usize> = 8..11;
+
+/// No argument has a length with more digits.
+const MOST_DIGITS: usize = 7;
+
+/// A plain GET or SET.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Plain<'a> {
+    /// The key. Nobody has checked its length.
+    pub key: &'a [u8],
+    /// The value of a SET. None: it is a GET.
+    pub value: Option<&'a [u8]>,
+    /// The bytes of the whole command.
+    pub size: usize,
+}
+
+/// The command at the beginning of some bytes, if it is plain and complete.
+#[inline]
+pub fn parse(bytes: &[u8]) -> Option<Plain<'_>> {
+    let (head, rest) = bytes.split_first_chunk::<13>()?;
+    let is_set = match head {
+        [
+            b'*',
+            count,
+            b'\r',
+            b'\n',
+            b'$',
+            b'3',
+            b'\r',
+            b'\n',
+            first,
+            b'E' | b'e',
+            b'T' | b't',
+            b'\r',
+            b'\n',
+        ] => match (count, first) {
+            (b'2', b'G' | b'g') => false,
+            (b'3', b'S' | b's') => true,
+            _ => return None,
+        },
+        _ => return None,
+    };
+    let (key, rest) = bulk(rest)?;
+    let (value, rest) = match is_set {
+        true => bulk(rest).map(|(value, rest)| (Some(value), rest))?,
+        false => (None, rest),
+    };
+    Some(Plain { key, value, size: bytes.len() - rest.len() })
+}
+
+/// The bulk string at the beginning of some bytes, and what follows it.
+#[inline]
+fn bulk(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let [b'$', first @ b'0'..=b'9', rest @ ..] = bytes else { return None };
+    let (mut length, mut rest) = (usize::from(first - b'0'), rest);
+    for _ in 1..MOST_DIGITS {
+        let [digit @ b'0'..=b'9', behind @ ..] = rest else { break };
+        (length, rest) = (10 * length + usize::from(digit - b'0'), behind);
+    }
+    let (text, rest) = rest.strip_prefix(b"\r\n")?.split_at_checked(length)?;
+    Some((text, rest.strip_prefix(b"\r\n")?))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*, sample::Index};
+
+    use super::*;
+    use crate::resp::{
+        frame::{Parsed, Parser},
+        reply,
+    };
+
+    fn command() -> impl Strategy<Value = Vec<u8>> {
+        let name = prop::sample::select(&["GET", "get", "SET", "sEt", "DEL", "GETS"][..]);
+        (name, vec(vec(any::<u8>(), 0..120), 0..4)).prop_map(|(name, mut args)| {
+            let mut out = Vec::new();
+            args.insert(0, name.into());
+            reply::command(&mut out, &args);
+            out
+        })
+    }
+
+    /// What the parser of all commands makes of the bytes, if that is a plain command.
+    fn by_the_parser(bytes: &[u8]) -> Option<(Vec<u8>, Option<Vec<u8>>, usize)> {
+        let mut parser = Parser::default();
+        let Ok(Parsed::Command(size)) = parser.parse(bytes) else { return None };
+        let args = parser.args(bytes);
+        match (&args.get(0).to_ascii_uppercase()[..], args.len()) {
+            (b"GET", 2) => Some((args.get(1).to_vec(), None, size)),
+            (b"SET", 3) => Some((args.get(1).to_vec(), Some(args.get(2).to_vec()), size)),
+            _ => None,
+        }
+    }
+
+    fn owned(plain: Plain<'_>) -> (Vec<u8>, Option<Vec<u8>>, usize) {
+        (plain.key.to_vec(), plain.value.map(<[u8]>::to_vec), plain.size)
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(2_000) })]
+
+        #[test]
+        fn what_clients_send_is_found_as_the_parser_finds_it(one in command(), next in command()) {
+            let bytes = [one, next].concat();
+            prop_assert_eq!(parse(&bytes).map(owned), by_the_parser(&bytes));
+            if let Some(plain) = parse(&bytes) {
+                let name = if plain.value.is_some() { b"SET" } else { b"GET" };
+                prop_assert!(bytes[NAME].eq_ignore_ascii_case(name));
+                prop_assert!((0..plain.size).all(|cut| parse(&bytes[..cut]).is_none()));
+            }
+        }
+
+        #[test]
+        fn nothing_is_found_that_the_parser_would_not_find(
+            mut bytes in command(),
+            at: Index,
+            byte in prop::sample::select(&b"0123$*-\r\nGSx"[..]),
+        ) {
+            let at = at.index(bytes.len().min(40));
+            bytes[at] = byte;
+            if let Some(plain) = parse(&bytes) {
+                prop_assert_eq!(Some(owned(plain)), by_the_parser(&bytes));
+            }
+        }
+    }
+}
