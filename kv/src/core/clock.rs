@@ -197,7 +197,12 @@ impl ClockGuard {
         if !self.has_measured(peers) {
             return Err(ClockDoubt::NotCompared);
         }
-        let (ahead_us, most) = (self.ahead_us(), self.most());
+        let most = self.most();
+        // If all clocks are near, so is their median: it need not be found for each write.
+        if self.offsets.values().all(|offset| offset.unsigned_abs() <= most.0) {
+            return Ok(());
+        }
+        let ahead_us = self.ahead_us();
         match ahead_us.unsigned_abs() <= most.0 {
             true => Ok(()),
             false => Err(ClockDoubt::Off { ahead_us, most }),

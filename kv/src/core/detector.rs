@@ -7,6 +7,7 @@
 //! Source: Das, Gupta, Motivala, "SWIM: Scalable Weakly-consistent Infection-style Process Group
 //! Membership Protocol" (2002).
 
+mod doubts;
 mod swim;
 
 use std::{
@@ -19,7 +20,10 @@ use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
-use self::swim::{Effects, Life, addressee_and_updates, suspicion, swim_config};
+use self::{
+    doubts::Doubts,
+    swim::{Effects, Life, addressee_and_updates, suspicion, swim_config},
+};
 use crate::core::{
     env::{Clock, DetectorTimer, Network, Note, Timers, Trace},
     message::{Body, Message},
@@ -112,6 +116,7 @@ pub struct Detector {
     config: DetectorConfig,
     ring: Arc<Ring>,
     swim: Swim,
+    doubts: Doubts,
     due: Due,
     /// Timers that were ever armed.
     armed: u64,
@@ -139,10 +144,13 @@ impl Detector {
         let seed = config.seed ^ u64::from(config.node.0) << 32 ^ u64::from(incarnation.0);
         let random = ChaCha8Rng::seed_from_u64(seed);
         let swim = Foca::new(id, swim_config(config.period, &ring), random, PostcardCodec);
+        let mut doubts = Doubts::default();
+        doubts.adopt(&ring, config.node);
         Self {
             config,
             ring,
             swim,
+            doubts,
             due: BTreeMap::new(),
             armed: 0,
             looked: Micros(0),
@@ -181,12 +189,12 @@ impl Detector {
         self.ring.members().keys().copied().filter(|node| *node != self.config.node)
     }
 
-    fn known(&self, node: NodeId) -> Option<&Member<Life>> {
-        self.swim.iter_membership_state().find(|member| member.id().node == node)
+    fn known(&self, node: NodeId) -> Option<State> {
+        self.doubts.state(node)
     }
 
     fn health_of(&self, node: NodeId) -> Health {
-        match self.known(node).map(Member::state) {
+        match self.known(node) {
             Some(State::Alive) => Health::Alive,
             Some(State::Suspect) => Health::Suspect,
             Some(State::Down) | None => Health::Down,
@@ -226,6 +234,7 @@ impl Detector {
                 // What may change while it runs does, and no more does.
                 let changed = self.swim.set_config(swim_config(self.config.period, ring));
                 debug_assert!(changed.is_ok(), "the periods stay");
+                self.doubts.adopt(ring, self.config.node);
                 self.down_since.retain(|node, _| ring.members().contains_key(node));
                 self.gone.retain(|node| ring.members().contains_key(node));
                 self.cut.retain(|node| ring.members().contains_key(node));
@@ -291,18 +300,8 @@ impl Detector {
 
     /// Whether all members seem alive, as they did at the last look. That is the usual case, and there is nothing to do.
     fn is_all_well(&self) -> bool {
-        let (mut alive, members) = (0, self.ring.members());
-        for member in self.swim.iter_membership_state() {
-            let node = member.id().node;
-            match member.state() {
-                State::Alive => {
-                    alive += usize::from(node != self.config.node && members.contains_key(&node))
-                }
-                State::Suspect => return false,
-                State::Down => {}
-            }
-        }
-        alive + usize::from(members.contains_key(&self.config.node)) == members.len()
+        self.doubts.members().next().is_none()
+            && !self.doubts.has_suspects()
             && [&self.expected, &self.suspect_since, &self.down_since]
                 .iter()
                 .all(|of| of.is_empty())
@@ -311,7 +310,8 @@ impl Detector {
 
     /// Notes since when members are expected that were never heard of.
     fn expect(&mut self, now: Micros) {
-        let others: Vec<NodeId> = self.others().filter(|id| self.known(*id).is_none()).collect();
+        let others: Vec<NodeId> =
+            self.doubts.members().filter(|id| self.known(*id).is_none()).collect();
         self.expected.retain(|node, _| others.contains(node));
         for node in others {
             // One that SWIM forgot, because it has been down for very long, is none that may still come.
@@ -346,7 +346,7 @@ impl Detector {
             return;
         }
         let is_down = |node: &NodeId| self.health_of(*node) == Health::Down;
-        let down: Vec<NodeId> = self.others().filter(is_down).collect();
+        let down: Vec<NodeId> = self.doubts.members().filter(is_down).collect();
         for place in 0..greeted.min(down.len()) {
             let node = down[(turn / ticks * greeted + place) % down.len()];
             let life = Life { node, incarnation: 0, revivals: 0 };
@@ -377,7 +377,7 @@ impl Detector {
     fn tell_silent(&mut self, env: &mut impl DetectorEnv) {
         let is_silent = |node: &NodeId| matches!(self.seems(*node), Health::Suspect | Health::Down);
         let mut silent = self.cut.clone();
-        silent.extend(self.others().filter(is_silent));
+        silent.extend(self.doubts.members().filter(is_silent));
         if silent != self.silent {
             self.silent.clone_from(&silent);
             env.silent(silent);
@@ -387,7 +387,7 @@ impl Detector {
     /// Notes since when members seem down: those that do now.
     fn note_down(&mut self, now: Micros) -> BTreeSet<NodeId> {
         let down: BTreeSet<NodeId> =
-            self.others().filter(|node| self.health_of(*node) == Health::Down).collect();
+            self.doubts.members().filter(|node| self.health_of(*node) == Health::Down).collect();
         self.down_since.retain(|node, _| down.contains(node));
         for node in &down {
             self.down_since.entry(*node).or_insert(now);
@@ -404,7 +404,7 @@ impl Detector {
     fn judge(&mut self, now: Micros, env: &mut impl DetectorEnv) {
         let down = self.note_down(now);
         let Micros(patience) = self.config.evict_after;
-        if patience == 0 {
+        if patience == 0 || self.down_since.is_empty() && self.gone.is_empty() {
             return;
         }
         // One after the other, so that seldom two propose the same at a time.
@@ -435,6 +435,7 @@ impl Detector {
         if act(&mut self.swim, &mut effects).is_err() {
             env.note(Note::GossipRefused);
         }
+        self.doubts.look(self.swim.iter_membership_state(), (&self.ring, self.config.node));
         let now = env.uptime();
         for (timer, after) in effects.timers {
             self.armed += 1;

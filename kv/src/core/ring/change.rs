@@ -12,7 +12,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{Member, MemberState, Owners, Ring, RingError, RingValue, allocate};
+use super::{Member, MemberState, NodeSet, Owners, Ring, RingError, RingValue, allocate};
 use crate::core::types::{Ballot, Epoch, NodeId};
 
 /// A change of the ring that somebody asks for.
@@ -405,7 +405,7 @@ impl Ring {
         let mut reporters = BTreeSet::new();
         for owners in self.owner_sets() {
             reporters.extend(owners.pullers());
-            let lost = owners.members(owners.old()).filter(|node| !owners.is_new(*node));
+            let lost = owners.members(owners.old().without(owners.new_set()));
             let leaves = |node: &NodeId| self.members()[node].state == MemberState::Leaving;
             reporters.extend(lost.filter(leaves));
         }
@@ -429,20 +429,23 @@ impl Owners {
     /// Who has to get what the old owners hold: those that gain the slot, and, where the set shrinks,
     /// those that stay, for a write may have been acknowledged only by those who go.
     pub fn pullers(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.members(self.new).filter(|node| self.pulls(*node))
+        self.members(self.pulling())
+    }
+
+    /// The same, as positions among the owners.
+    fn pulling(&self) -> NodeSet {
+        let shrinks = self.new.len() < self.old.len();
+        if shrinks { self.new } else { self.new.without(self.old) }
     }
 
     /// Whether a node is one of those.
     pub fn pulls(&self, node: NodeId) -> bool {
         // Most changes leave most slots as they are.
-        self.old != self.new
-            && self.position(node).is_some_and(|at| {
-                let shrinks = || self.new.len() < self.old.len();
-                self.new.contains(at) && (!self.old.contains(at) || shrinks())
-            })
+        self.old != self.new && self.position(node).is_some_and(|at| self.pulling().contains(at))
     }
 
     /// From how many of the old owners one has to pull, so that each of their majorities is met.
+    #[inline]
     pub fn needed(&self) -> usize {
         self.old.len() - self.old.len() / 2
     }

@@ -10,6 +10,7 @@ mod owners;
 mod place;
 pub mod plan;
 mod slot;
+mod table;
 
 use std::{
     cmp::Ordering,
@@ -178,7 +179,7 @@ struct RingValue {
 
 impl PartialEq for Ring {
     fn eq(&self, other: &Self) -> bool {
-        self.value == other.value
+        self.fingerprint == other.fingerprint && self.value == other.value
     }
 }
 
@@ -412,83 +413,6 @@ impl RingValue {
         }
         Ok(())
     }
-
-    /// The owner sets of all slots. Owners change only at tokens: between two tokens the slots
-    /// share one set.
-    fn derive(&self) -> (Vec<Arc<Owners>>, Vec<u32>) {
-        let of_member = |(place, (id, member)): (usize, (&NodeId, &Member))| {
-            let (id, state) = (*id, member.state);
-            member.tokens.iter().map(|at| Sitting { at: *at, id, place, state }).collect::<Vec<_>>()
-        };
-        let mut tokens: Vec<Sitting> =
-            self.members.iter().enumerate().flat_map(of_member).collect();
-        tokens.sort_unstable_by_key(|token| token.at);
-        let is_joint = self.members.values().any(|member| member.state != MemberState::Active);
-        let mut sets: Vec<Arc<Owners>> = Vec::new();
-        // By a number that seldom is the same for two sets, the next free one where it is: cheaper
-        // to compare than the sets.
-        let mut known: BTreeMap<u64, u32> = BTreeMap::new();
-        let mut table = vec![0; usize::from(self.size)];
-        let mut from = 0;
-        // The slots after the last token belong to the first: the ring wraps.
-        for turn in 0..=tokens.len() {
-            let owners = self.owners_from(&tokens, turn % tokens.len(), is_joint);
-            let mix = |number: u64, id: &NodeId| number.wrapping_mul(0x9e37_79b9) ^ u64::from(id.0);
-            let mut number = owners.all.iter().fold(0, mix);
-            let set = loop {
-                match known.get(&number) {
-                    Some(set) if *sets[*set as usize] == owners => break *set,
-                    Some(_) => number = number.wrapping_add(1),
-                    None => {
-                        let set = u32::try_from(sets.len()).expect("fewer sets than slots");
-                        sets.push(Arc::new(owners));
-                        known.insert(number, set);
-                        break set;
-                    }
-                }
-            };
-            let upto = tokens.get(turn).map_or(self.size, |token| token.at.0 + 1);
-            table[usize::from(from)..usize::from(upto)].fill(set);
-            from = upto;
-        }
-        (sets, table)
-    }
-
-    /// The first R distinct members clockwise from a token, for the old and for the new set.
-    fn owners_from(&self, tokens: &[Sitting], first: usize, is_joint: bool) -> Owners {
-        let walk = |is: fn(MemberState) -> bool| {
-            let (mut found, mut places) = (Vec::new(), NodeSet::default());
-            for token in tokens[first..].iter().chain(&tokens[..first]) {
-                if found.len() == self.replication {
-                    break;
-                }
-                if is(token.state) && places.insert(token.place) {
-                    found.push(token);
-                }
-            }
-            (found, places)
-        };
-        let (mut all, in_old) = walk(MemberState::is_old);
-        let old: NodeSet = (0..all.len()).collect();
-        let ids = |all: &[&Sitting]| all.iter().map(|token| token.id).collect();
-        if !is_joint {
-            return Owners { all: ids(&all), old, new: old };
-        }
-        let (new, in_new) = walk(MemberState::is_new);
-        all.extend(new.into_iter().filter(|token| !in_old.contains(token.place)));
-        let is_new = |(at, token): (usize, &&Sitting)| in_new.contains(token.place).then_some(at);
-        let new = all.iter().enumerate().filter_map(is_new).collect();
-        Owners { all: ids(&all), old, new }
-    }
-}
-
-/// A token, with the member that sits at it.
-struct Sitting {
-    at: Slot,
-    id: NodeId,
-    /// Which of the members it is, in their order.
-    place: usize,
-    state: MemberState,
 }
 
 #[cfg(test)]

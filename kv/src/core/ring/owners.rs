@@ -7,24 +7,39 @@ use crate::core::types::NodeId;
 pub struct NodeSet([u64; 4]);
 
 impl NodeSet {
+    /// No position.
+    pub const EMPTY: Self = Self([0; 4]);
+
+    /// Just this position. Nearly always it is in the first word, and then the words can stay in registers.
+    #[inline]
+    fn of(at: usize) -> Self {
+        #[cold]
+        fn far(at: usize) -> NodeSet {
+            let mut set = NodeSet::EMPTY;
+            set.0[at / 64] = 1 << (at % 64);
+            set
+        }
+        if at < 64 { Self([1 << at, 0, 0, 0]) } else { far(at) }
+    }
+
     /// Adds a position. False when it was there already.
     #[inline]
     pub fn insert(&mut self, at: usize) -> bool {
-        let fresh = !self.contains(at);
-        self.0[at / 64] |= 1 << (at % 64);
+        let (fresh, new) = (!self.contains(at), Self::of(at));
+        self.0 = std::array::from_fn(|word| self.0[word] | new.0[word]);
         fresh
     }
 
     /// Takes a position out.
     #[inline]
     pub fn remove(&mut self, at: usize) {
-        self.0[at / 64] &= !(1 << (at % 64));
+        *self = self.without(Self::of(at));
     }
 
     /// Whether the position is in the set.
     #[inline]
     pub fn contains(self, at: usize) -> bool {
-        self.0[at / 64] & (1 << (at % 64)) != 0
+        if at < 64 { self.0[0] >> at & 1 == 1 } else { !self.and(Self::of(at)).is_empty() }
     }
 
     /// How many positions are in the set.
@@ -104,6 +119,7 @@ impl Owners {
     }
 
     /// Whether `node` is the only owner, and stays it.
+    #[inline]
     pub fn are_only(&self, node: NodeId) -> bool {
         self.all == [node] && self.old == self.new
     }

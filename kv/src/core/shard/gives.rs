@@ -1,6 +1,10 @@
 //! What a shard has still to hand over.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    hash::{Hash, Hasher},
+    ops::{Deref, DerefMut},
+};
 
 use super::config::ShardConfig;
 use crate::core::{
@@ -20,8 +24,44 @@ pub(super) struct Gives {
     pub(super) drops: BTreeSet<Slot>,
 }
 
+/// How far the handover of a slot is. It takes no room before it has begun: one step adds thousands of slots.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Give(Option<Box<Begun>>);
+
+static NOT_BEGUN: Begun =
+    Begun { confirmed: NodeSet::EMPTY, differ: NodeSet::EMPTY, after: BTreeMap::new() };
+
+impl Deref for Give {
+    type Target = Begun;
+
+    fn deref(&self) -> &Begun {
+        self.0.as_deref().unwrap_or(&NOT_BEGUN)
+    }
+}
+
+impl DerefMut for Give {
+    fn deref_mut(&mut self) -> &mut Begun {
+        self.0.get_or_insert_default()
+    }
+}
+
+impl PartialEq for Give {
+    fn eq(&self, other: &Self) -> bool {
+        **self == **other
+    }
+}
+
+impl Eq for Give {}
+
+impl Hash for Give {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (**self).hash(state);
+    }
+}
+
+/// What the owners of a slot have answered.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Give {
+pub(super) struct Begun {
     /// The owners that have everything, as positions among the owners.
     pub(super) confirmed: NodeSet,
     /// Those of the others that said that they do not hold the same: they are told the versions.

@@ -107,12 +107,10 @@ impl Shard {
     ) {
         let mut parts = Vec::with_capacity(lacks.len().min(self.config.bounds.slots_pulled));
         let mut room = self.room(self.config.page);
+        let me = self.config.node;
+        let mut is_ours = by_owners(&self.ring, |owners| owners.is_old(me) && owners.is_new(from));
         for Lack { slot, after, digest, begun } in lacks {
-            let is_ours = slot.0 < self.ring.size() && {
-                let owners = self.ring.owners(slot);
-                owners.is_old(self.config.node) && owners.is_new(from)
-            };
-            if !is_ours {
+            if slot.0 >= self.ring.size() || !is_ours(slot) {
                 continue;
             }
             let is_same = digest == self.store.digest(slot);
@@ -143,12 +141,11 @@ impl Shard {
         horizon: Timestamp,
         env: &mut impl Env,
     ) -> bool {
-        let is_owner = self.is_old_owner(slot);
         if pull.clears.is_some() {
             return false;
         }
         let is_unfinished = self.graves.unfinished.contains_key(&slot);
-        if is_owner || (horizon <= self.graves.horizon(slot) && !is_unfinished) {
+        if (horizon <= self.graves.horizon(slot) && !is_unfinished) || self.is_old_owner(slot) {
             return true;
         }
         let horizon = horizon.max(self.graves.horizon(slot));

@@ -104,6 +104,7 @@ impl Pulls {
 }
 
 /// Where a slot is among ascending ones. Answers name slots in order, so it is likely to be at `guess`, or soon after it.
+#[inline]
 pub(super) fn index_of(slot: Slot, slots: &[(Slot, Pull)], guess: usize) -> Option<usize> {
     const NEAR: usize = 8;
     let near = (guess..slots.len()).take(NEAR).find(|at| slots[*at].0 == slot);
@@ -159,7 +160,7 @@ impl Pull {
         let missing = (owners.needed() - self.done.and(owners.old()).len()).min(most);
         // The old owners come first. Each slot begins with another one of them.
         let old = owners.old().len();
-        let turn = usize::from(slot.0) % old;
+        let turn = usize::from(slot.0 % old as u16);
         let candidates = || (turn..old).chain(0..turn).filter(|at| !self.done.contains(*at));
         if silent.is_empty() {
             return candidates().take(missing).collect();
