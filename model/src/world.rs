@@ -20,17 +20,17 @@ use kv::{
         record::{Record, Version},
         ring::{RING_SIZE, Ring},
         time::Timestamp,
-        types::{Epoch, Key, NodeId, Value},
+        types::{Epoch, Key, NodeId},
     },
     node::Alarm,
 };
 use stateright::{
     Model, Property,
     actor::{Actor as _, Id, Out},
-    semantics::{LinearizabilityTester, register::Register},
+    semantics::register::Register,
 };
 
-use self::reactions::{Happening, Reactions};
+use self::reactions::{Happening, Reactions, Tester};
 pub use self::{
     envelope::{Envelope, Hashed},
     reactions::NodeState,
@@ -62,19 +62,17 @@ pub struct Client {
     pub waiting: Option<Option<Version>>,
 }
 
-type Tester = LinearizabilityTester<(usize, usize), Register<Option<Value>>>;
-
-/// A state.
+/// A state. It shares with the one before it what the step between them left alone.
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub struct ModelState {
     /// The nodes.
     pub nodes: Vec<Hashed<NodeState>>,
     /// Their timers that are armed.
-    pub timers: Vec<BTreeSet<Alarm>>,
+    pub timers: Arc<Vec<BTreeSet<Alarm>>>,
     /// Messages on their way, in the order of their hashes.
     pub network: Vec<Hashed<Envelope>>,
     /// The clients.
-    pub clients: Vec<Client>,
+    pub clients: Arc<Vec<Client>>,
     /// What may still go wrong.
     pub budget: Budget,
     /// How many comparisons of digests were made at the end.
@@ -279,6 +277,14 @@ impl ClusterModel {
 }
 
 impl ModelState {
+    fn timers_mut(&mut self, at: usize) -> &mut BTreeSet<Alarm> {
+        &mut Arc::make_mut(&mut self.timers)[at]
+    }
+
+    fn clients_mut(&mut self) -> &mut [Client] {
+        Arc::make_mut(&mut self.clients).as_mut_slice()
+    }
+
     fn insert(&mut self, envelope: Hashed<Envelope>) {
         let at = self.network.partition_point(|other| other.fingerprint() < envelope.fingerprint());
         self.network.insert(at, envelope);
@@ -368,9 +374,9 @@ impl Model for ClusterModel {
     fn init_states(&self) -> Vec<ModelState> {
         let mut world = ModelState {
             nodes: Vec::new(),
-            timers: vec![BTreeSet::new(); self.setup.clocks.len()],
+            timers: Arc::new(vec![BTreeSet::new(); self.setup.clocks.len()]),
             network: Vec::new(),
-            clients: vec![Client::default(); self.setup.plans.len()],
+            clients: Arc::new(vec![Client::default(); self.setup.plans.len()]),
             budget: self.setup.budget,
             rounds: 0,
             history: self

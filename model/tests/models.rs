@@ -59,7 +59,7 @@ fn is_replayed(setup: &Setup, path: &ModelPath) -> bool {
     let scenario = Scenario::parse(&written.text()).unwrap_or_else(|why| panic!("{name}: {why}"));
     let verdict = run::run(&scenario, true);
     assert_eq!(verdict.violation, None, "{name}");
-    for (client, modelled) in (0..).zip(&path.last.clients) {
+    for (client, modelled) in (0..).zip(path.last.clients.iter()) {
         let of_client = verdict.history.iter().filter(|done| done.client == client);
         let same = modelled.outcomes.iter().zip(of_client).all(|(one, other)| is_same(one, other));
         assert!(same, "{name}: {modelled:?}, but {:?}\n{:#?}", verdict.history, path.actions);

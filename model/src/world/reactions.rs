@@ -2,8 +2,7 @@
 //! model it has done so before, while other nodes were in other states.
 
 use std::{
-    collections::HashMap,
-    hash::{Hash, Hasher},
+    hash::{DefaultHasher, Hash, Hasher},
     ops::Deref,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -12,9 +11,14 @@ use kv::{
     core::{
         env::{Reply, Request},
         record::{Record, Version},
-        types::RequestId,
+        types::{RequestId, Value},
     },
     node::Alarm,
+};
+use rustc_hash::FxHashMap;
+use stateright::semantics::{
+    ConsistencyTester as _, LinearizabilityTester,
+    register::{Register, RegisterOp, RegisterRet},
 };
 
 use super::{
@@ -110,6 +114,18 @@ pub(super) enum Effect {
     Arms(Alarm),
 }
 
+/// What judges the history of the clients. An operation is named by its client and its number.
+pub(super) type Tester = LinearizabilityTester<(usize, usize), Register<Option<Value>>>;
+
+/// What is added to a history.
+#[derive(Hash)]
+pub(super) enum Told {
+    /// An operation begins.
+    Invoked(RegisterOp<Option<Value>>),
+    /// It ends.
+    Returned(RegisterRet<Option<Value>>),
+}
+
 /// What was found out so far.
 #[derive(Default)]
 pub(super) struct Reactions(Vec<Mutex<Part>>);
@@ -118,9 +134,11 @@ pub(super) struct Reactions(Vec<Mutex<Part>>);
 #[derive(Default)]
 pub(super) struct Part {
     /// By the hashes of a state and of what happens.
-    pub(super) reactions: HashMap<(u64, u64), Arc<Reaction>>,
+    pub(super) reactions: FxHashMap<(u64, u64), Arc<Reaction>>,
     /// By their hashes: equal states are one.
-    states: HashMap<u64, Hashed<NodeState>>,
+    states: FxHashMap<u64, Hashed<NodeState>>,
+    /// By the hashes of a history and of what is added to it: the longer history, and whether it is linearizable.
+    histories: FxHashMap<(u64, u64), (Hashed<Tester>, bool)>,
 }
 
 impl Reactions {
@@ -132,6 +150,29 @@ impl Reactions {
     pub(super) fn part(&self, hash: u64) -> MutexGuard<'_, Part> {
         let place = usize::try_from(hash % PARTS as u64).expect("there are few");
         self.0[place].lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A history with something added, and whether it is linearizable. There are far fewer histories than states.
+    pub(super) fn tell(
+        &self,
+        before: &Hashed<Tester>,
+        op: (usize, usize),
+        told: &Told,
+    ) -> (Hashed<Tester>, bool) {
+        let mut hasher = DefaultHasher::new();
+        (op, told).hash(&mut hasher);
+        let key = (before.fingerprint(), hasher.finish());
+        let judge = || {
+            let mut tester = (**before).clone();
+            match told {
+                Told::Invoked(what) => tester.on_invoke(op, what.clone()),
+                Told::Returned(answer) => tester.on_return(op, answer.clone()),
+            }
+            .expect("a client asks one thing at a time, and is answered once");
+            let is_consistent = tester.is_consistent();
+            (Hashed::new(tester), is_consistent)
+        };
+        self.part(key.0).histories.entry(key).or_insert_with(judge).clone()
     }
 
     /// The same state as others have it.

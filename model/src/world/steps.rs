@@ -13,14 +13,11 @@ use kv::{
     },
     node::Alarm,
 };
-use stateright::semantics::{
-    ConsistencyTester as _,
-    register::{RegisterOp, RegisterRet},
-};
+use stateright::semantics::register::{RegisterOp, RegisterRet};
 
 use super::{
     ClusterModel, Envelope, Hashed, KEY, ModelState, NodeState, Outcome, broken,
-    reactions::{Effect, Happening, Reaction},
+    reactions::{Effect, Happening, Reaction, Told},
 };
 use crate::actor::State;
 
@@ -142,7 +139,9 @@ impl ClusterModel {
                     self.answered(world, at, *request, reply.clone());
                 }
                 Effect::Arms(timer) => {
-                    world.timers[at].insert(*timer);
+                    if !world.timers[at].contains(timer) {
+                        world.timers_mut(at).insert(*timer);
+                    }
                 }
             }
         }
@@ -163,16 +162,14 @@ impl ClusterModel {
             }
             Request::Get { .. } | Request::Put { .. } | Request::Restore { .. } => None,
         };
-        world.clients[client].waiting = Some(needs);
+        world.clients_mut()[client].waiting = Some(needs);
         if let Some((tester, _)) = &mut world.history {
-            let mut told = (**tester).clone();
             let op = match &ask.request {
                 Request::Put { value, .. } => RegisterOp::Write(value.clone()),
                 Request::Get { .. } => RegisterOp::Read,
                 Request::Restore { .. } => unreachable!("no model restores a backup"),
             };
-            told.on_invoke((client, number), op).expect("a client asks one thing at a time");
-            *tester = Hashed::new(told);
+            (*tester, _) = self.reactions.tell(tester, (client, number), &Told::Invoked(op));
         }
         let request = RequestId((client as u64) << 8 | number as u64);
         self.step(world, ask.node, &Happening::Asked(request, &ask.request));
@@ -183,7 +180,9 @@ impl ClusterModel {
         let number = usize::try_from(request.0 & 0xff).expect("few requests");
         // A node that crashed cannot answer: its client has gone on.
         let is_awaited = world.clients[client].outcomes.len() == number;
-        let Some(needs) = world.clients[client].waiting.take_if(|_| is_awaited) else { return };
+        let Some(needs) = world.clients_mut()[client].waiting.take_if(|_| is_awaited) else {
+            return;
+        };
         if let Reply::Written(version) = &reply
             && Some(*version) <= needs
         {
@@ -212,15 +211,14 @@ impl ClusterModel {
                 Reply::Listed(..) | Reply::Failed(_) => None,
             };
             if let Some(answer) = answer {
-                let mut told = (**tester).clone();
-                told.on_return((client, number), answer).expect("it was asked");
-                *agrees = *agrees && told.is_consistent();
-                *tester = Hashed::new(told);
+                let (told, is_consistent) =
+                    self.reactions.tell(tester, (client, number), &Told::Returned(answer));
+                (*tester, *agrees) = (told, *agrees && is_consistent);
             }
         }
         // A step takes a node to one ring at most, and answers come after that.
         let epoch = world.nodes[at].shard.epoch();
-        world.clients[client].outcomes.push(Outcome::Answered { reply, epoch });
+        world.clients_mut()[client].outcomes.push(Outcome::Answered { reply, epoch });
     }
 
     /// Whether a request wrote what was found.
@@ -246,8 +244,8 @@ impl ClusterModel {
 
     pub(super) fn crash(&self, world: &mut ModelState, node: NodeId, happens: &Happening<'_>) {
         let at = node.0 as usize - 1;
-        world.timers[at].clear();
-        for (client, plan) in world.clients.iter_mut().zip(&self.setup.plans) {
+        world.timers_mut(at).clear();
+        for (client, plan) in world.clients_mut().iter_mut().zip(&self.setup.plans) {
             let asked = plan.get(client.outcomes.len()).is_some_and(|ask| ask.node == node);
             if asked && client.waiting.take().is_some() {
                 client.outcomes.push(Outcome::Unknown);
@@ -269,7 +267,7 @@ impl ClusterModel {
             if turn > 0 && timer == Alarm::Topology(TopologyTimer::Propose) && proposes {
                 break;
             }
-            world.timers[node.0 as usize - 1].remove(&timer);
+            world.timers_mut(node.0 as usize - 1).remove(&timer);
             self.step(world, node, &Happening::Fires(timer));
         }
     }
