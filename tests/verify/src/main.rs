@@ -55,8 +55,12 @@ struct Check {
 enum Lane {
     /// What people run: the store and its tests. They have deadlines.
     Store,
-    /// What computes: the simulation, the models and loom. It gives way to the other lane.
+    /// The tests of real processes, which mostly wait. They begin when the store's lane is done, and all run at once.
+    Processes,
+    /// The simulation and the models, which compute. They give way to the lanes above.
     Harness,
+    /// loom has one thread, and no other step waits for it. It gives way to all, and so uses a core that would be idle.
+    Loom,
 }
 
 /// How a step went.
@@ -107,6 +111,16 @@ fn harness(name: &'static str, env: Env, args: &[&[&'static str]]) -> Check {
     Check { name, lane: Lane::Harness, env, args: args.concat(), says: "" }
 }
 
+fn loom(name: &'static str, args: &[&[&'static str]]) -> Check {
+    Check { lane: Lane::Loom, ..harness(name, None, args) }
+}
+
+/// The programs of tests whose names match.
+fn processes(names: &'static str) -> Check {
+    let args = ["test", "--quiet", "--no-fail-fast", "--test", names];
+    Check { lane: Lane::Processes, ..store("processes", None, &[&args]) }
+}
+
 /// Where packages are built as people run them, no step names any: the workspace's default members are meant. What these
 /// rest on then has the same features for all steps, and is built once.
 fn steps() -> Vec<Check> {
@@ -130,9 +144,8 @@ fn steps() -> Vec<Check> {
                 &["-p", "sim", "-p", "pipes", "-p", "model", "--all-targets", "--", lints],
             ],
         ),
-        harness(
+        loom(
             "clippy-loom",
-            None,
             &[&["clippy", "--quiet", "--release"], &LOOM, &INTERLEAVINGS, &["--", lints]],
         ),
         store("doc", doc, &[&["doc", "--quiet", "--no-deps"]]),
@@ -147,7 +160,7 @@ fn steps() -> Vec<Check> {
         ),
         store("unit", None, &[&["test", "--quiet", "--no-fail-fast", "--lib", "--bins"]]),
         store("doctest", None, &[&["test", "--quiet", "--no-fail-fast", "--doc"]]),
-        Check { says: " interleavings in ", ..harness("loom", None, &[&["loom"]]) },
+        Check { says: " interleavings in ", ..loom("loom", &[&["loom"]]) },
         harness(
             "simulation",
             None,
@@ -166,7 +179,8 @@ fn steps() -> Vec<Check> {
         harness("hunt", None, &[&["sim", "hunt", "--runs", "4000"]]),
         harness("patches", None, &[&["sim", "bugs", "--check"]]),
         harness("servers", None, &[&["sim", "--world", "full", "--seeds", "400"]]),
-        store("processes", None, &[&["test", "--quiet", "--no-fail-fast", "--test", "*"]]),
+        processes("[0-9A-Z_a-m]*"),
+        processes("[n-z]*"),
     ]
 }
 
@@ -271,20 +285,20 @@ fn main() -> ExitCode {
 
 /// Runs the lanes beside each other. What came of the steps, in their order.
 fn run_all(steps: &[Check], started: Instant) -> Vec<(&Check, Outcome)> {
-    let run = |lane| {
-        let of_lane = (1..).zip(steps).filter(move |(_, step)| step.lane == lane);
-        let run =
-            |(place, step): (usize, _)| (place, step, run_one(place, steps.len(), step, started));
-        of_lane.map(run).collect::<Vec<_>>()
-    };
+    let of = |lane| (1..).zip(steps).filter(move |(_, step)| step.lane == lane);
+    let run = |(place, step): (usize, _)| (place, step, run_one(place, steps.len(), step, started));
     let mut results = thread::scope(|scope| {
-        let harness = scope.spawn(|| {
-            // Where a system has this for whole processes only, both lanes are as nice.
-            let _ = rustix::process::nice(10);
-            run(Lane::Harness)
-        });
-        let mut results = run(Lane::Store);
-        results.extend(harness.join().expect("no step panics"));
+        let giving_way = |(lane, niceness)| {
+            scope.spawn(move || {
+                // Where a system has this for whole processes only, all lanes are as nice.
+                let _ = rustix::process::nice(niceness);
+                of(lane).map(run).collect::<Vec<_>>()
+            })
+        };
+        let mut lanes = Vec::from([(Lane::Harness, 10), (Lane::Loom, 19)].map(giving_way));
+        let mut results: Vec<_> = of(Lane::Store).map(run).collect();
+        lanes.extend(of(Lane::Processes).map(|step| scope.spawn(move || vec![run(step)])));
+        results.extend(lanes.into_iter().flat_map(|lane| lane.join().expect("no step panics")));
         results
     });
     results.sort_by_key(|(place, ..)| *place);
