@@ -1,5 +1,6 @@
 //! A cluster under redis-benchmark while a fourth node joins and the first one leaves: rates and p99 before,
-//! during and after, and whether any write that was answered with OK is missing in the end.
+//! during and after, and whether any write that was answered with OK is missing in the end. Each trial also lets a node join
+//! a cluster that has no clients, for the time that this takes.
 //!
 //! `cargo run --release -p kv --example live_change`. Needs redis-benchmark. Rates are medians of short
 //! runs: on a machine that others use too, only their ratios mean something.
@@ -10,12 +11,12 @@
 mod common;
 
 use std::{
-    collections::BTreeMap,
     io::{self, Write as _},
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
-    time::Instant,
+    thread,
+    time::{Duration, Instant},
 };
 
 use clap::Parser;
@@ -32,8 +33,11 @@ struct Options {
     /// Runs before and after the changes.
     #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u16).range(1..))]
     runs: u16,
+    /// How often all of it is done, each time with new clusters.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
+    trials: u16,
     /// Where clients of the first of four nodes connect; the others follow. Peers use ports 10000 above.
-    #[arg(long, default_value_t = 27_500)]
+    #[arg(long, default_value_t = 17_500)]
     port: u16,
 }
 
@@ -45,7 +49,9 @@ struct Process(Child);
 impl Drop for Process {
     fn drop(&mut self) {
         // `orrery dev` ends its nodes when it is asked to.
-        let _ = Command::new("kill").arg(self.0.id().to_string()).status();
+        if matches!(self.0.try_wait(), Ok(None)) {
+            let _ = Command::new("kill").arg(self.0.id().to_string()).status();
+        }
         let _ = self.0.wait();
     }
 }
@@ -171,110 +177,184 @@ fn filled(port: u16, keys: u64) -> Result<u64> {
     Ok(found)
 }
 
-fn start(binary: &PathBuf, args: &[String]) -> Result<Process> {
+fn start(binary: &Path, args: &[String]) -> Result<Process> {
     let mut command = Command::new(binary);
     command.args(args).env("ORRERY_LOG", "error").stdin(Stdio::null()).stdout(Stdio::null());
     Ok(Process(command.spawn()?))
 }
 
+/// What is the same in all trials.
+struct Setup {
+    options: Options,
+    binary: PathBuf,
+}
+
+/// Of the runs of SET and of GET in a phase: the rate and the p99 of each.
+type Phase = [Vec<(f64, f64)>; 2];
+
+const PHASES: [&str; 4] = ["before", "while n4 joins", "while n1 leaves", "after"];
+
+/// What a trial measured.
+#[derive(Default)]
+struct Trial {
+    phases: [Phase; 4],
+    /// Seconds from the start of the fourth process to the final ring: without clients, and with them.
+    idle_join: f64,
+    join: f64,
+    leave: f64,
+}
+
+impl Setup {
+    fn port(&self, node: u16) -> u16 {
+        self.options.port + node - 1
+    }
+
+    /// Three nodes that have the records.
+    fn cluster(&self) -> Result<Process> {
+        let first = self.port(1).to_string();
+        let args = words(&["dev", "--nodes", "3", "--port", &first, "--in-memory"]);
+        let mut cluster = start(&self.binary, &args)?;
+        let mut has_ended = || !matches!(cluster.0.try_wait(), Ok(None));
+        common::until("n3 listens", || has_ended() || Client::connect(self.port(3)).is_ok())?;
+        if has_ended() {
+            return Err(
+                "the cluster did not start; if a port is taken, choose others with --port".into()
+            );
+        }
+        for node in 1..=3 {
+            common::until_it_serves(&format!("n{node}"), self.port(node))?;
+        }
+        again(|| fill(self.port(2), self.options.keys))?;
+        Ok(cluster)
+    }
+
+    fn fourth(&self) -> Result<Process> {
+        let at = |port: u16| format!("127.0.0.1:{port}");
+        let (client, peer) = (at(self.port(4)), at(self.port(4) + 10_000));
+        let args = ["serve", "--in-memory", "--client", &client, "--peer", &peer, "--join"];
+        start(&self.binary, &[words(&args), vec![at(self.port(1) + 10_000)]].concat())
+    }
+
+    /// Waits for a final ring of this epoch or a later one: the seconds since `begun`.
+    fn wait_for(&self, epoch: u64, begun: Instant) -> Result<f64> {
+        let is_over = || ring(self.port(2)).is_ok_and(|(now, joint, _)| now >= epoch && !joint);
+        common::until(&format!("there is ring {epoch}"), is_over)?;
+        Ok(begun.elapsed().as_secs_f64())
+    }
+
+    /// One run of SET, and one of GET.
+    fn measure(&self, phase: &mut Phase) -> Result<()> {
+        for (test, runs) in ["set", "get"].into_iter().zip(phase) {
+            match benchmark(self.port(2), test, self.options.operations)? {
+                Ok(run) => runs.push(run),
+                Err(why) => tell(&format!("a run of redis-benchmark gave up: {why}"))?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Measures until there is a final ring of this epoch: the seconds since `begun`.
+    fn measure_until(&self, epoch: u64, begun: Instant, phase: &mut Phase) -> Result<f64> {
+        thread::scope(|scope| {
+            let waits = scope.spawn(|| self.wait_for(epoch, begun));
+            while !waits.is_finished() {
+                self.measure(phase)?;
+            }
+            waits.join().map_err(|_| "a thread panicked")?
+        })
+    }
+
+    /// Measures all phases. Returns the fourth node.
+    fn change(&self, trial: &mut Trial) -> Result<Process> {
+        let [before, joins, leaves, after] = &mut trial.phases;
+        (0..self.options.runs).try_for_each(|_| self.measure(before))?;
+        let (begun, fourth) = (Instant::now(), self.fourth()?);
+        trial.join = self.measure_until(3, begun, joins)?;
+        let begun = Instant::now();
+        Client::connect(self.port(2))?.ask(&["RING", "LEAVE", "n1"])?;
+        trial.leave = self.measure_until(5, begun, leaves)?;
+        (0..self.options.runs).try_for_each(|_| self.measure(after))?;
+        Ok(fourth)
+    }
+
+    fn idle_join(&self) -> Result<f64> {
+        let _cluster = self.cluster()?;
+        // The third owner of each record has it by then.
+        thread::sleep(Duration::from_millis(100));
+        let (begun, _fourth) = (Instant::now(), self.fourth()?);
+        self.wait_for(3, begun)
+    }
+
+    fn trial(&self) -> Result<Trial> {
+        let mut trial = Trial { idle_join: self.idle_join()?, ..Trial::default() };
+        let _cluster = self.cluster()?;
+        let (stop, ok, ports) =
+            (AtomicBool::new(false), AtomicU64::new(0), [2, 3].map(|n| self.port(n)));
+        let (kept, _fourth) = thread::scope(|scope| -> Result<_> {
+            let (stop, ok) = (&stop, &ok);
+            let spawn = |writer| scope.spawn(move || write(writer, ports, stop, ok));
+            let writers: Vec<_> = (0..WRITERS).map(spawn).collect();
+            let fourth = self.change(&mut trial);
+            stop.store(true, Ordering::Relaxed);
+            let kept =
+                writers.into_iter().map(|w| w.join().map_err(|_| "a writer panicked".into()));
+            Ok((kept.collect::<Result<Vec<_>>>()?, fourth?))
+        })?;
+        let mut lost = 0;
+        for (writer, (kept, _)) in (0..).zip(&kept) {
+            for node in 2..=4 {
+                lost += again(|| missing(self.port(node), writer, kept))?;
+            }
+        }
+        let (keys, ok) = (self.options.keys, ok.into_inner());
+        let found = again(|| filled(self.port(4), keys))?;
+        let (_, _, members) = again(|| ring(self.port(4)))?;
+        let other: u64 = kept.iter().map(|(_, other)| other).sum();
+        tell(&format!(
+            "members {}; n4 finds {found} of {keys} records; {ok} further writes got OK and {other} did not; {lost} are missing",
+            members.join(", ")
+        ))?;
+        match lost == 0 && found == keys {
+            true => Ok(trial),
+            false => Err("writes are lost".into()),
+        }
+    }
+}
+
+/// The medians of a phase, and of its ratios to the first one.
+fn line(trials: &[Trial], phase: usize) -> String {
+    let mut line = format!("{:<15}", PHASES[phase]);
+    for (test, name) in ["SET", "GET"].into_iter().enumerate() {
+        let both = |figure: fn(&(f64, f64)) -> f64| {
+            let of = |trial: &Trial, at: usize| {
+                median(trial.phases[at][test].iter().map(figure).collect())
+            };
+            let ratios = trials.iter().map(|trial| of(trial, phase) / of(trial, 0));
+            (
+                median(trials.iter().map(|trial| of(trial, phase)).collect()),
+                median(ratios.collect()),
+            )
+        };
+        let (rate, p99) = (both(|run| run.0), both(|run| run.1));
+        line += &format!(
+            "  {name} {:>7.0}/s ({:.2}), p99 {:>4.1} ms ({:.2})",
+            rate.0, rate.1, p99.0, p99.1
+        );
+    }
+    line
+}
+
 fn main() -> Result<()> {
     let options = Options::parse();
     needs("redis-benchmark", "redis-tools")?;
-    let (binary, keys) = (binary()?, options.keys);
-    let port = |node: u16| options.port + node - 1;
-    let first = options.port.to_string();
-    let _cluster =
-        start(&binary, &words(&["dev", "--nodes", "3", "--port", &first, "--in-memory"]))?;
-    for node in 1..=3 {
-        common::until_it_serves(&format!("n{node}"), port(node))?;
-    }
+    let (keys, count) = (options.keys, options.trials);
+    let setup = Setup { options, binary: binary()? };
     tell(&format!("3 nodes, R = 3, {keys} records of 50 characters"))?;
-    again(|| fill(port(2), keys))?;
-    let (stop, ok) = (AtomicBool::new(false), AtomicU64::new(0));
-    let mut measured: BTreeMap<(&str, &str), Vec<(f64, f64)>> = BTreeMap::new();
-    let mut took = Vec::new();
-    let (kept, fourth) = std::thread::scope(|scope| -> Result<_> {
-        let writers: Vec<_> = (0..WRITERS)
-            .map(|writer| {
-                let (stop, ok) = (&stop, &ok);
-                scope.spawn(move || write(writer, [port(2), port(3)], stop, ok))
-            })
-            .collect();
-        let mut measure = |phase: &'static str, runs: u16| -> Result<()> {
-            for _ in 0..runs {
-                for test in ["set", "get"] {
-                    match benchmark(port(2), test, options.operations)? {
-                        Ok(run) => measured.entry((phase, test)).or_default().push(run),
-                        Err(why) => {
-                            tell(&format!("{phase}: a run of redis-benchmark gave up: {why}"))?;
-                        }
-                    }
-                }
-            }
-            Ok(())
-        };
-        let mut work = || -> Result<Process> {
-            measure("before", options.runs)?;
-            let begun = Instant::now();
-            let (client, peer) = (port(4).to_string(), (port(4) + 10_000).to_string());
-            let args = words(&["serve", "--in-memory", "--client", &format!("127.0.0.1:{client}")]);
-            let peer = words(&["--peer", &format!("127.0.0.1:{peer}")]);
-            let join = words(&["--join", &format!("127.0.0.1:{}", port(1) + 10_000)]);
-            let fourth = start(&binary, &[args, peer, join].concat())?;
-            let is_over =
-                |epoch: u64| ring(port(2)).is_ok_and(|(now, joint, _)| now >= epoch && !joint);
-            while !is_over(3) {
-                measure("while n4 joins", 1)?;
-            }
-            took.push(("n4 joined", begun.elapsed()));
-            let begun = Instant::now();
-            Client::connect(port(2))?.ask(&["RING", "LEAVE", "n1"])?;
-            while !is_over(5) {
-                measure("while n1 leaves", 1)?;
-            }
-            took.push(("n1 left", begun.elapsed()));
-            measure("after", options.runs)?;
-            Ok(fourth)
-        };
-        let done = work();
-        stop.store(true, Ordering::Relaxed);
-        let kept = writers.into_iter().map(|w| w.join().map_err(|_| "a writer panicked".into()));
-        Ok((kept.collect::<Result<Vec<_>>>()?, done?))
-    })?;
-    for phase in ["before", "while n4 joins", "while n1 leaves", "after"] {
-        let all = |test| measured.get(&(phase, test)).cloned().unwrap_or_default();
-        let (sets, gets) = (all("set"), all("get"));
-        if sets.is_empty() || gets.is_empty() {
-            tell(&format!("{phase:<16} over before a run of redis-benchmark was"))?;
-            continue;
-        }
-        let count = sets.len();
-        let say = |runs: Vec<(f64, f64)>| {
-            let (rates, slow): (Vec<f64>, Vec<f64>) = runs.into_iter().unzip();
-            format!("{:>7.0}/s, p99 {:>4.1} ms", median(rates), median(slow))
-        };
-        let (set, get) = (say(sets), say(gets));
-        tell(&format!("{phase:<15} SET {set}   GET {get}   (medians of {count} runs)"))?;
-    }
-    for (what, time) in took {
-        tell(&format!("{what} within {:.1} s", time.as_secs_f64()))?;
-    }
-    let mut lost = 0;
-    for (writer, (kept, other)) in (0..).zip(&kept) {
-        for node in 2..=4 {
-            lost += again(|| missing(port(node), writer, kept))?;
-        }
-        tell(&format!("writer {writer}: {other} answers other than OK"))?;
-    }
-    let found = again(|| filled(port(4), keys))?;
-    let (_, _, members) = again(|| ring(port(4)))?;
-    let ok = ok.load(Ordering::Relaxed);
-    tell(&format!("members now: {}", members.join(", ")))?;
-    tell(&format!("{found} of {keys} records are read back through n4"))?;
-    tell(&format!("{ok} further writes were answered with OK; {lost} are missing"))?;
-    drop(fourth);
-    match lost == 0 && found == keys {
-        true => Ok(()),
-        false => Err("writes are lost".into()),
-    }
+    let trials = (0..count).map(|_| setup.trial()).collect::<Result<Vec<_>>>()?;
+    tell(&format!("medians of {count} trials; in brackets, the ratio to before"))?;
+    (0..PHASES.len()).try_for_each(|phase| tell(&line(&trials, phase)))?;
+    let of = |figure: fn(&Trial) -> f64| median(trials.iter().map(figure).collect());
+    let (join, idle, ratio) = (of(|t| t.join), of(|t| t.idle_join), of(|t| t.join / t.idle_join));
+    tell(&format!("n4 joined in {join:.2} s, and without clients in {idle:.2} s ({ratio:.2})"))?;
+    tell(&format!("n1 left in {:.2} s", of(|t| t.leave)))
 }

@@ -26,7 +26,7 @@ struct Options {
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     pairs: u16,
     /// Operations of each measurement.
-    #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u32).range(1_000..))]
+    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1_000..))]
     operations: u32,
     /// One pair of 20000 operations: to see that it works.
     #[arg(long, conflicts_with_all = ["pairs", "operations"])]
@@ -203,7 +203,8 @@ fn main() -> Result<()> {
     };
     let is_on_disk = options.durability != Durability::Memory;
     let all = if is_on_disk { ON_DISK } else { IN_MEMORY };
-    let is_wanted = |test: &&Test| test.shown().contains(&options.only);
+    let only = options.only.to_lowercase();
+    let is_wanted = |test: &&Test| test.shown().to_lowercase().contains(&only);
     let tests: Vec<Test> = all.iter().filter(is_wanted).copied().collect();
     if tests.is_empty() {
         let names: Vec<String> = all.iter().map(|test| test.shown()).collect();
@@ -216,6 +217,9 @@ fn main() -> Result<()> {
     let (mut out, mut filled) = (io::stdout(), 0);
     let load = format!("redis-benchmark -c 50 -d {VALUE}");
     writeln!(out, "{load}, threads of each server: {}, medians of {pairs} pairs", options.threads)?;
+    if !is_on_disk {
+        writeln!(out, "limit is a server that only parses and answers")?;
+    }
     writeln!(out, "{:22} {HEAD}", "")?;
     for test in tests {
         let keys = test.keys.unwrap_or(1).min(if options.quick { 1_000 } else { u32::MAX });

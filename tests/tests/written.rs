@@ -402,7 +402,7 @@ const TRIALS: &[Entry] = &[
     ),
     entry(
         "cargo run --release -p kv --example disk_pairs -- quorum",
-        &["example disk_pairs quorum --quick --pipeline 16"],
+        &["example disk_pairs quorum --quick --pipeline 2"],
         How::Ends(0),
         DEBUG,
     ),
@@ -420,7 +420,13 @@ const TRIALS: &[Entry] = &[
     ),
     entry(
         "cargo run --release -p kv --example live_change",
-        &["example live_change --keys 2000 --operations 2000 --runs 1 --port {port}"],
+        &["example live_change --trials 1 --keys 2000 --operations 2000 --runs 1 --port {port}"],
+        How::Ends(0),
+        DEBUG,
+    ),
+    entry(
+        "cargo run --release -p kv --example join_steps",
+        &["example join_steps --records 2000 --turns 2"],
         How::Ends(0),
         DEBUG,
     ),

@@ -62,6 +62,8 @@ enum Part {
     Keys,
     /// The members of a cluster in memory, each key on three of them
     Members,
+    /// On how many of five members each key is
+    Replication,
 }
 
 /// What all loads have but for what changes.
@@ -69,8 +71,14 @@ const USUAL: Load =
     Load { is_get: false, pipeline: 16, connections: 50, value: 100, keys: 100_000 };
 
 impl Part {
-    const ALL: [Self; 5] =
-        [Self::Pipeline, Self::Connections, Self::Value, Self::Keys, Self::Members];
+    const ALL: [Self; 6] = [
+        Self::Pipeline,
+        Self::Connections,
+        Self::Value,
+        Self::Keys,
+        Self::Members,
+        Self::Replication,
+    ];
 
     fn name(self) -> &'static str {
         match self {
@@ -79,6 +87,7 @@ impl Part {
             Self::Value => "bytes of a value",
             Self::Keys => "keys",
             Self::Members => "members",
+            Self::Replication => "owners of a key, of five members",
         }
     }
 
@@ -92,6 +101,8 @@ impl Part {
             Self::Keys => &[1, 1_000, 100_000, 1_000_000],
             Self::Members if is_quick => &[3],
             Self::Members => &[1, 3, 5, 7],
+            Self::Replication if is_quick => &[2],
+            Self::Replication => &[1, 2, 3, 4, 5],
         }
     }
 
@@ -103,7 +114,7 @@ impl Part {
             // Fewer keys: each server holds all of them.
             Self::Value => Load { value, keys: 10_000, ..usual },
             Self::Keys => Load { keys: value as u32, ..usual },
-            Self::Members => usual,
+            Self::Members | Self::Replication => usual,
         }
     }
 }
@@ -131,12 +142,13 @@ fn main() -> Result<()> {
     let parts = if options.parts.is_empty() { &Part::ALL } else { &options.parts[..] };
     // Started once: they wait for nothing while another one is measured.
     let mut running =
-        servers.iter().map(|server| Running::start(server, 1)).collect::<Result<Vec<_>>>()?;
+        servers.iter().map(|server| Running::start(server, 1, 1)).collect::<Result<Vec<_>>>()?;
     for part in parts {
         tell(&format!("\n{}\n{}", part.name(), report::head()))?;
         for value in part.values(options.quick) {
             let mut of_members = match part {
-                Part::Members => vec![Running::start(servers::ours(&servers)?, *value)?],
+                Part::Members => vec![Running::start(servers::ours(&servers)?, *value, 3)?],
+                Part::Replication => vec![Running::start(servers::ours(&servers)?, 5, *value)?],
                 _ => Vec::new(),
             };
             let running = if of_members.is_empty() { &mut running } else { &mut of_members };

@@ -73,8 +73,8 @@ pub struct Running {
 }
 
 impl Running {
-    /// Starts it, as a cluster of so many members.
-    pub fn start(server: &Server, members: usize) -> Result<Self> {
+    /// Starts it, as a cluster of so many members, with so many owners of each key.
+    pub fn start(server: &Server, members: usize, owners: usize) -> Result<Self> {
         let (mut ports, mut peers) = (Vec::new(), Vec::new());
         for _ in 0..members {
             let [client, peer] = free_ports()?;
@@ -89,7 +89,8 @@ impl Running {
                     command.args(["serve", "--in-memory", "--max-value", "10000", "--client"]);
                     command.args([&format!("127.0.0.1:{port}"), "--peer", peer]);
                     if members > 1 {
-                        command.args(["--initial-cluster", &peers.join(","), "--replication", "3"]);
+                        command.args(["--initial-cluster", &peers.join(",")]);
+                        command.args(["--replication", &owners.to_string()]);
                     }
                 }
                 "limit" => {
