@@ -32,6 +32,7 @@
 //! struct Plug(NodeId, Rc<World>);
 //!
 //! impl Ports for Plug {
+//!     type Lock<T> = RefCell<T>;
 //!     fn now(&self) -> Timestamp { Timestamp::from_micros(1) }
 //!     fn uptime(&self) -> Micros { Micros(1) }
 //!     fn set_timer(&self, _: Alarm, _: Micros) {}

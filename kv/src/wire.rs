@@ -232,8 +232,7 @@ fn begin(out: &mut Vec<u8>) -> usize {
 }
 
 fn append<T: Serialize>(value: &T, out: &mut Vec<u8>) {
-    let taken = std::mem::take(out);
-    *out = postcard::to_extend(value, taken).expect("plain data has an encoding");
+    exact::append(value, out).expect("plain data has an encoding");
 }
 
 fn end(start: usize, out: &mut [u8]) {

@@ -163,7 +163,7 @@ impl Waiting {
         let named = |envelope: &Envelope| Wire {
             from: envelope.from.0,
             to: envelope.to.0,
-            says: Store::message_name(&envelope.message),
+            says: Store::message_name(&Box::new(envelope.message.clone())),
             after: 0,
         };
         let at = self.sent.iter().position(|other| other == envelope);

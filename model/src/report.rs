@@ -73,7 +73,7 @@ pub enum Stage {
 pub fn explore(
     model: ClusterModel,
     options: &Options,
-    progress: impl Fn(Stage, usize, usize),
+    progress: &dyn Fn(Stage, usize, usize),
 ) -> Explored {
     let started = Instant::now();
     let (setup, properties) = (model.setup.clone(), model.properties());
@@ -102,7 +102,7 @@ pub fn explore(
     let shorter = |states, depth| progress(Stage::Shortening, states, depth);
     let mut paths = match wanted.is_empty() {
         true => Vec::new(),
-        false => shortest(checker.model(), &wanted, until, options.threads, shorter),
+        false => shortest(checker.model(), &wanted, until, options.threads, &shorter),
     };
     // Examples that are not wanted short are stateright's.
     for name in &possible {

@@ -53,7 +53,7 @@ pub fn shortest(
     names: &[&'static str],
     until: Until,
     threads: usize,
-    progress: impl Fn(usize, usize),
+    progress: &dyn Fn(usize, usize),
 ) -> Vec<ModelPath> {
     let mut open: Vec<Property<ClusterModel>> = model.properties();
     open.retain(|property| names.contains(&property.name));

@@ -15,7 +15,7 @@ use model::{
     put_get, register, replay,
     report::{Explored, Options, explore},
     shortest::{Until, shortest},
-    world::{Action, Budget, ClusterModel, Envelope, Hashed, Outcome, Setup, broken, get, put},
+    world::{Action, Budget, ClusterModel, Envelope, Hashed, Outcome, Setup, get, put},
 };
 use sim::texts::AsText as _;
 use sim::{
@@ -23,12 +23,11 @@ use sim::{
     scenario::Scenario,
     store::{self, Answer, Done, of_failure},
 };
-use stateright::{Checker as _, Model as _};
 
 fn all() -> Vec<Explored> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let options = Options { threads, ..Options::default() };
-    let explored = |model: ClusterModel| explore(model, &options, |_, _, _| {});
+    let explored = |model: ClusterModel| explore(model, &options, &|_, _, _| {});
     model::all().into_iter().map(explored).collect()
 }
 
@@ -102,7 +101,7 @@ fn of_two_answers_with_one_name_the_simulation_takes_the_one_that_the_path_takes
         world.replies(0).nth(1).is_some_and(|reply| holds(reply, "b"))
             && world.network.iter().any(is_old)
     });
-    let paths = shortest(&model, &[LATER_FIRST], Until::All, 2, |_, _| {});
+    let paths = shortest(&model, &[LATER_FIRST], Until::All, 2, &|_, _| {});
     let [path] = &paths[..] else { panic!("{} paths", paths.len()) };
     let written = replay::scenario(&model.setup, &path.actions).expect("one ring for ever");
     let is_later = |step: &ScriptStep| matches!(step, ScriptStep::Deliver(wire) if wire.after == 1);
@@ -141,7 +140,7 @@ fn paths(
 ) -> Vec<Vec<(&'static str, Vec<Action>)>> {
     let explored = |threads| {
         let options = Options { threads, stop_at_first, ..Options::default() };
-        let explored = explore(model(), &options, |_, _, _| {});
+        let explored = explore(model(), &options, &|_, _, _| {});
         explored.violated.into_iter().map(|path| (path.property, path.actions)).collect()
     };
     [1, 2, 3].into_iter().map(explored).collect()
@@ -172,15 +171,16 @@ fn every_state_is_gone_through_where_nothing_shows_the_property() {
     let model = put_get::model(Level::Quorum);
     let last = std::cell::Cell::new(0);
     let names = ["P3: a read after an ok write finds it"];
-    let found = shortest(&model, &names, Until::All, 2, |states, _| last.set(states));
+    let found = shortest(&model, &names, Until::All, 2, &|states, _| last.set(states));
     assert!(found.is_empty());
     assert_eq!(last.get(), model.setup.states);
 }
 
 #[test]
 fn at_one_a_read_may_miss_an_ok_write_and_the_model_finds_that() {
-    let checker = put_get::model(Level::One).checker().spawn_bfs().join();
-    checker.assert_any_discovery("P3: a read after an ok write finds it");
+    let options = Options { threads: 1, ..Options::default() };
+    let explored = explore(put_get::model(Level::One), &options, &|_, _, _| {});
+    let violated: Vec<&str> = explored.violated.iter().map(|path| path.property).collect();
     // The promise of QUORUM alone is violated.
-    assert!(checker.discovery(broken::P0).is_none());
+    assert_eq!(violated, ["P3: a read after an ok write finds it"]);
 }

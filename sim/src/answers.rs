@@ -138,7 +138,7 @@ impl Answers {
         let is_report = |message: &Message| {
             message.epoch == *epoch && matches!(message.body, Body::Topology(TopologyBody::Synced))
         };
-        if !hosts.sends(id.0, is_report) || !reported.insert(id) {
+        if !hosts.sends(id.0, |message| is_report(message)) || !reported.insert(id) {
             return Ok(false);
         }
         let too_soon = |why: &str| format!("{id} reports its part of {epoch} as done, but {why}");

@@ -21,6 +21,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::{
     check::p10::AllCrashed,
     entries::OnDisk,
+    history::History,
     scenario::Action,
     store::{Answer, Done, Outcome, Store, inspect, records, version, written_at},
 };
@@ -30,7 +31,7 @@ use crate::{
 pub struct Evidence {
     /// What clients did. A read that found nothing, or a deletion, counts as having found the last one that was
     /// collected before it ended; and one that found a value to be over, as having found that.
-    pub history: Vec<Done>,
+    pub history: History,
     /// Those reads, and the versions that they told.
     pub told: BTreeMap<usize, Option<Version>>,
     /// The nodes' settings.
@@ -82,7 +83,7 @@ impl Evidence {
         let told = versions.enumerate().filter(|(_, (told, found))| told != found);
         Self {
             told: told.map(|(place, (told, _))| (place, told)).collect(),
-            history: as_found,
+            history: as_found.into(),
             config: world.setup().config.clone(),
             ring_changes: ring.epoch() > first.epoch(),
             ring: ring.clone(),

@@ -26,6 +26,7 @@ pub mod full;
 pub mod fuzz;
 pub mod gates;
 pub mod hints;
+pub mod history;
 pub mod hunt;
 pub mod journal;
 mod names;

@@ -161,7 +161,7 @@ impl Narrator<Store> for StoreNarrator {
     }
 
     /// What a coordinator asks for an operation that shows the violation.
-    fn sent(&mut self, verdict: &Verdict, at: u64, from: u32, message: &Message) {
+    fn sent(&mut self, verdict: &Verdict, at: u64, from: u32, message: &Box<Message>) {
         let Body::KeyRequest(request) = &message.body else { return };
         let (op, key) = (request.op(), request.key());
         let from = NodeId(from);
@@ -182,7 +182,7 @@ impl Narrator<Store> for StoreNarrator {
 
     /// It brings a version that matters to a node that has not had it, or answers an operation that shows the
     /// violation. Each step of a script matters.
-    fn message(&mut self, verdict: &Verdict, told: &Told<'_, Message>) -> Option<String> {
+    fn message(&mut self, verdict: &Verdict, told: &Told<'_, Box<Message>>) -> Option<String> {
         let (from, to, message) = (NodeId(told.from), NodeId(told.to), told.message);
         let verb = verb(&message.body);
         if let Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Found { op, record, .. })) =

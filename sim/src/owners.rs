@@ -28,6 +28,7 @@ pub fn check(ring: &Ring) -> Result<(), Violation> {
 /// Looks at the first and the last slot, and at those on both sides of some tokens of each member.
 fn check_all(ring: &Ring, owners: impl Fn(Slot) -> Owners) -> Result<(), Violation> {
     let last = ring.size() - 1;
+    let is_joint = ring.members().values().any(|member| member.state != MemberState::Active);
     let tokens = ring.members().values().flat_map(|member| {
         let turns = member.tokens.len().div_ceil(4).max(1);
         member.tokens.iter().step_by(turns)
@@ -36,7 +37,8 @@ fn check_all(ring: &Ring, owners: impl Fn(Slot) -> Owners) -> Result<(), Violati
     for slot in beside.chain([0, last]).map(Slot) {
         let (has_old, mut has_new) = owners(slot);
         let old = successors(ring, slot, MemberState::is_old);
-        let mut new = successors(ring, slot, MemberState::is_new);
+        let mut new =
+            if is_joint { successors(ring, slot, MemberState::is_new) } else { old.clone() };
         has_new.sort_unstable();
         new.sort_unstable();
         if has_old != old || has_new != new {
@@ -62,8 +64,11 @@ fn successors(ring: &Ring, slot: Slot, is: fn(MemberState) -> bool) -> Vec<NodeI
     let members = ring.members().iter().filter(|(_, member)| is(member.state));
     let mut nearest: Vec<(Option<u16>, NodeId)> =
         members.map(|(id, member)| (distance(member), *id)).collect();
+    if nearest.len() > ring.replication() {
+        nearest.select_nth_unstable(ring.replication());
+        nearest.truncate(ring.replication());
+    }
     nearest.sort_unstable();
-    nearest.truncate(ring.replication());
     nearest.into_iter().map(|(_, id)| id).collect()
 }
 

@@ -1,48 +1,80 @@
 //! The ports of a simulated node: the store's side of what the harness gives it.
 
+use std::cell::RefCell;
+
 use harness::system::{Io, System};
 use kv::{
     core::{
         env::{Entry, Note, Reply},
-        message::Message,
+        message::{Body, Message},
         time::{Micros, Timestamp},
+        types::Epoch,
     },
     node::{Alarm, Outbox, Ports, Position},
 };
 
 /// A node's ports.
-pub struct SimPorts<S: System>(pub Io<S>);
+pub struct SimPorts<S: System> {
+    io: Io<S>,
+    /// The boxes of messages that arrived: the next ones leave in them, while they are in the processor's cache.
+    spare: RefCell<Vec<S::Message>>,
+}
+
+impl<S: System<Message = Box<Message>>> SimPorts<S> {
+    /// The ports of a node that has this way to the world.
+    pub fn new(io: Io<S>) -> Self {
+        Self { io, spare: RefCell::default() }
+    }
+
+    /// Takes a message out of its box.
+    #[inline]
+    pub fn unpack(&self, mut boxed: Box<Message>) -> Message {
+        let nothing = Message { epoch: Epoch(0), body: Body::Gossip(Vec::new()) };
+        let message = std::mem::replace(&mut *boxed, nothing);
+        self.spare.borrow_mut().push(boxed);
+        message
+    }
+
+    #[inline]
+    fn pack(&self, message: Message) -> Box<Message> {
+        let Some(mut boxed) = self.spare.borrow_mut().pop() else { return Box::new(message) };
+        *boxed = message;
+        boxed
+    }
+}
 
 impl<S> Ports for SimPorts<S>
 where
-    S: System<Timer = Alarm, Entry = Entry, Message = Message, Reply = Reply>,
+    S: System<Timer = Alarm, Entry = Entry, Message = Box<Message>, Reply = Reply>,
 {
+    type Lock<T> = RefCell<T>;
+
     fn now(&self) -> Timestamp {
-        Timestamp::from_micros(self.0.now_us())
+        Timestamp::from_micros(self.io.now_us())
     }
 
     fn uptime(&self) -> Micros {
-        Micros(self.0.uptime_us())
+        Micros(self.io.uptime_us())
     }
 
     fn set_timer(&self, alarm: Alarm, after: Micros) {
-        self.0.set_timer(alarm, after.0);
+        self.io.set_timer(alarm, after.0);
     }
 
     fn append(&self, entry: Entry) -> Position {
-        Position(self.0.append(entry))
+        Position(self.io.append(entry))
     }
 
     fn durable(&self) -> Position {
-        Position(self.0.durable())
+        Position(self.io.durable())
     }
 
     fn note(&self, note: Note) {
-        self.0.note(note.name());
+        self.io.note(note.name());
     }
 
     fn send(&self, outbox: &mut Outbox) {
-        self.0.send_all(outbox.messages.drain(..).map(|(to, message)| (to.0, message)));
-        outbox.replies.drain(..).for_each(|(request, reply)| self.0.answer(request.0, reply));
+        self.io.send_all(outbox.messages.drain(..).map(|(to, message)| (to.0, self.pack(message))));
+        outbox.replies.drain(..).for_each(|(request, reply)| self.io.answer(request.0, reply));
     }
 }

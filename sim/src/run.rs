@@ -31,9 +31,9 @@ pub fn run_recorded(scenario: &Scenario) -> Vec<Moved> {
 }
 
 /// Runs a scenario, and shows each message as it leaves its node, and when.
-pub fn run_metered(scenario: &Scenario, meter: impl FnMut(u64, &Message) + 'static) -> Verdict {
-    let mut run = Run::new(scenario, false);
-    run.meter(meter);
+pub fn run_metered(scenario: &Scenario, mut meter: impl FnMut(u64, &Message) + 'static) -> Verdict {
+    let mut run = Run::<Store>::new(scenario, false);
+    run.meter(move |at, message| meter(at, message));
     drive(scenario, run)
 }
 

@@ -21,6 +21,7 @@ use kv::{
         record::{Record, Version, place_of},
         ring::{Change, Ring},
         seen::Seen,
+        shard::Shard,
         time::Timestamp,
         types::{Epoch, Incarnation, Key, NodeId, RequestId, Slot, Value},
     },
@@ -103,12 +104,13 @@ impl System for Store {
     type Setup = Cluster;
     type Birth = Arc<Ring>;
     type Node = Running;
-    type Message = Message;
+    /// The harness moves each message and each question several times: a pointer is moved sooner.
+    type Message = Box<Message>;
     type Timer = Alarm;
     type Entry = Entry;
     type Action = Action;
     /// Over a connection of this era of the node.
-    type Ask = (Asked, Era);
+    type Ask = Box<(Asked, Era)>;
     type Reply = Reply;
     type Answer = Answer;
     type Client = Client;
@@ -116,7 +118,7 @@ impl System for Store {
     type Change = Change;
 
     fn start(setup: &Cluster, id: u32, ring: Arc<Ring>, kept: Vec<Entry>, io: Io<Self>) -> Running {
-        let (id, ports) = (NodeId(id), ports::SimPorts(io));
+        let (id, ports) = (NodeId(id), ports::SimPorts::new(io));
         // What the journal says itself comes later, and counts.
         let before = Entry::Opened(Incarnation(setup.opened));
         let recovered = Recovered::replay([before].into_iter().chain(kept));
@@ -163,10 +165,11 @@ impl System for Store {
         let moved = shards_of(&input, node.shards());
         match input {
             Input::Message(from, message) => {
-                node.message(batch, NodeId(from), message);
+                node.message(batch, NodeId(from), node.ports().unpack(message));
                 node.run(batch, outbox);
             }
-            Input::Ask(ticket, (asked, era)) => {
+            Input::Ask(ticket, ask) => {
+                let (asked, era) = *ask;
                 batch.set_era(era);
                 match asked {
                     Asked::Request(request) => node.request(batch, RequestId(ticket), request),
@@ -188,14 +191,15 @@ impl System for Store {
         *measured = timed.and_then(|(peer, before)| {
             offset(node, peer).filter(|now| Some(*now) != before).map(|now| (peer, now))
         });
+        // What is stored changes together with the journal.
+        let has_written = io.appended() != before;
         match touched {
             Some(key) => {
                 let (slot, shard) = node.locate(key);
-                *holds = node.shard(shard).checked_version(slot, key);
+                *holds = node.inspect(shard, |it| it.checked_version(slot, key, has_written));
             }
-            // What is stored changes together with the journal.
-            None if io.appended() == before => {
-                moved.for_each(|shard| node.shard(shard).check_requests());
+            None if !has_written => {
+                moved.for_each(|shard| node.inspect(shard, Shard::check_requests));
             }
             None => check_all(node),
         }
@@ -215,15 +219,15 @@ impl System for Store {
         check_all(&running.node);
     }
 
-    fn is_news(message: &Message) -> bool {
+    fn is_news(message: &Self::Message) -> bool {
         matches!(message.body, Body::Topology(TopologyBody::Ring(_)))
     }
 
-    fn is_told(message: &Message) -> bool {
+    fn is_told(message: &Self::Message) -> bool {
         says::is_about_records(&message.body)
     }
 
-    fn show_message(message: &Message) -> String {
+    fn show_message(message: &Self::Message) -> String {
         format!("{} {}", message.epoch, message.body)
     }
 
@@ -241,7 +245,7 @@ impl System for Store {
         }
     }
 
-    fn message_name(message: &Message) -> String {
+    fn message_name(message: &Self::Message) -> String {
         says::name(&message.body)
     }
 
@@ -263,7 +267,7 @@ impl System for Store {
         action: &Action,
         running: &Running,
         tally: &mut Tally,
-    ) -> (Asked, Era) {
+    ) -> Self::Ask {
         let asked = match (action, client) {
             // As a connection of the server does.
             (Action::Get(key, Level::Session), Some(client)) => {
@@ -279,7 +283,7 @@ impl System for Store {
                 asked(action, running.node.ports().now())
             }
         };
-        (asked, running.node.era())
+        Box::new((asked, running.node.era()))
     }
 
     fn outcome(
@@ -329,8 +333,10 @@ impl Client {
 /// The key that an input is about, if it is about one.
 fn key_of(input: &Input<Store>) -> Option<Key> {
     match input {
-        Input::Ask(_, (Asked::Request(request), _)) => Some(request.key().clone()),
-        Input::Ask(_, (Asked::List(key), _)) => Some(key.clone()),
+        Input::Ask(_, ask) => match &ask.0 {
+            Asked::Request(request) => Some(request.key().clone()),
+            Asked::List(key) => Some(key.clone()),
+        },
         Input::Message(_, message) => says::key_of(&message.body).cloned(),
         Input::Timer(_) | Input::Durable(_) | Input::Change(_) => None,
     }
@@ -338,13 +344,13 @@ fn key_of(input: &Input<Store>) -> Option<Key> {
 
 /// The peer that tells its time with an input, if one does.
 fn tells_the_time(input: &Input<Store>) -> Option<NodeId> {
-    let Input::Message(from, Message { body, .. }) = input else { return None };
-    matches!(body, Body::Shard(ShardBody::ProbeReply { .. })).then_some(NodeId(*from))
+    let Input::Message(from, message) = input else { return None };
+    matches!(message.body, Body::Shard(ShardBody::ProbeReply { .. })).then_some(NodeId(*from))
 }
 
 /// How far ahead a node takes a peer's clock to be. All its shards hear the same.
-fn offset(node: &mut Node<SimPorts>, peer: NodeId) -> Option<i64> {
-    node.shard(0).clocks().offsets().get(&peer).copied()
+fn offset(node: &Node<SimPorts>, peer: NodeId) -> Option<i64> {
+    node.inspect(0, |shard| shard.clocks().offsets().get(peer))
 }
 
 /// Where a list of keys begins that begins with this one.
@@ -357,7 +363,7 @@ fn shards_of(input: &Input<Store>, all: usize) -> Range<usize> {
     let one = |shard: u16| usize::from(shard)..all.min(usize::from(shard) + 1);
     match input {
         Input::Timer(Alarm::Shard(shard, _)) => one(*shard),
-        Input::Message(_, Message { body, .. }) => match body {
+        Input::Message(_, message) => match &message.body {
             Body::Shard(ShardBody::KeyAnswer(answer)) => one(answer.op().shard),
             Body::Shard(ShardBody::SlotsAnswer { shard, .. }) => one(*shard),
             Body::Gossip(_) => 0..0,

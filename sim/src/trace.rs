@@ -83,7 +83,7 @@ fn moved(step: RecordedStep<Store>) -> Moved {
                 .collect(),
             notes: recorded.notes.into_iter().filter_map(note).collect(),
             messages: (recorded.messages.into_iter())
-                .map(|(to, message)| (NodeId(to), message))
+                .map(|(to, message)| (NodeId(to), *message))
                 .collect(),
             replies: (recorded.replies.into_iter())
                 .map(|(ticket, reply)| (RequestId(ticket), reply))
@@ -97,8 +97,8 @@ fn given(given: harness::trace::Given<Store>) -> Given {
     match given {
         Recorded::Start => Given::Start,
         Recorded::Crash => Given::Crash,
-        Recorded::Input(Input::Message(from, message)) => Given::Message(NodeId(from), message),
-        Recorded::Input(Input::Ask(ticket, (asked, _))) => match asked {
+        Recorded::Input(Input::Message(from, message)) => Given::Message(NodeId(from), *message),
+        Recorded::Input(Input::Ask(ticket, ask)) => match ask.0 {
             Asked::Request(request) => Given::Request(RequestId(ticket), request),
             Asked::List(key) => Given::List(RequestId(ticket), key),
         },

@@ -298,8 +298,9 @@ fn check_offset(
     let blur = |clock: &ClockSpec| {
         clock.tick_us + clock.drift_ppm.unsigned_abs() * 2 * round_trip_us / 1_000_000
     };
-    let blur_us = 4 * scene.setup.clocks.iter().map(blur).max().unwrap_or(1);
-    if ahead_us.abs_diff(true_us) <= round_trip_us / 2 + blur_us {
+    let blur_us = || 4 * scene.setup.clocks.iter().map(blur).max().unwrap_or(1);
+    let beyond_us = ahead_us.abs_diff(true_us).saturating_sub(round_trip_us / 2);
+    if beyond_us == 0 || beyond_us <= blur_us() {
         return Ok(());
     }
     let (measured, truth) = (ahead_us / 1_000, true_us / 1_000);

@@ -88,7 +88,7 @@ fn p0_is_violated_by_values_that_nobody_wrote_or_that_failed_or_came_later() {
 
 #[test]
 fn p3_is_violated_when_a_quorum_read_misses_a_quorum_write_that_was_over() {
-    let violated = |history: &[Done]| p3::check(history).is_err();
+    let violated = |history: &[Done]| p3::check(&history.into()).is_err();
     assert!(violated(&[put(Quorum, 2, 1, 2), get(Quorum, 1, 3, 4)]));
     assert!(violated(&[put(All, 2, 1, 2), get(Quorum, 0, 3, 4)]));
     assert!(!violated(&[put(Quorum, 2, 1, 5), get(Quorum, 1, 3, 4)]), "they overlap");
@@ -99,7 +99,7 @@ fn p3_is_violated_when_a_quorum_read_misses_a_quorum_write_that_was_over() {
 
 #[test]
 fn p4_is_violated_when_a_quorum_read_goes_back() {
-    let violated = |history: &[Done]| p4::check(history).is_err();
+    let violated = |history: &[Done]| p4::check(&history.into()).is_err();
     assert!(violated(&[get(Quorum, 2, 1, 2), get(Quorum, 1, 3, 4)]));
     assert!(violated(&[get(All, 2, 1, 2), get(Quorum, 0, 3, 4)]));
     assert!(!violated(&[get(Quorum, 2, 1, 4), get(Quorum, 1, 2, 3)]), "they overlap");
@@ -108,7 +108,7 @@ fn p4_is_violated_when_a_quorum_read_goes_back() {
 
 #[test]
 fn p6_is_violated_when_the_later_of_two_ok_quorum_writes_has_the_lower_version() {
-    let violated = |history: &[Done]| p6::check(history).is_err();
+    let violated = |history: &[Done]| p6::check(&history.into()).is_err();
     assert!(violated(&[put(Quorum, 2, 1, 2), put(Quorum, 1, 3, 4)]));
     assert!(violated(&[put(All, 2, 1, 2), put(Linearizable, 1, 3, 4)]));
     assert!(violated(&[put(Quorum, 2, 1, 2), put(Quorum, 2, 3, 4)]), "the same is not greater");
@@ -125,7 +125,7 @@ fn p6_is_violated_when_the_later_of_two_ok_quorum_writes_has_the_lower_version()
 
 #[test]
 fn p8_is_violated_when_all_and_one_miss_each_other_on_a_ring_that_does_not_change() {
-    let violated = |history: &[Done], rings| p8::check(history, rings).is_err();
+    let violated = |history: &[Done], rings| p8::check(&history.into(), rings).is_err();
     let all_then_one = [put(All, 2, 1, 2), get(One, 1, 3, 4)];
     let one_then_all = [put(One, 2, 1, 2), get(All, 1, 3, 4)];
     assert!(violated(&all_then_one, false));
@@ -139,16 +139,16 @@ fn p9_is_violated_when_a_version_names_two_values_and_counts_what_is_not_promise
     let mut tally = Tally::default();
     let other = Record { version: version(1), value: Some(Value::trusted("other")) };
     let torn = with(get(One, 1, 3, 4), Outcome::Ok(Answer::Found(Some(other))));
-    assert!(p9::check(&[put(One, 1, 1, 2), torn], &mut tally).is_err());
-    assert!(p9::check(&[put(One, 2, 1, 2), get(One, 1, 3, 4)], &mut tally).is_ok());
+    assert!(p9::check(&vec![put(One, 1, 1, 2), torn].into(), &mut tally).is_err());
+    assert!(p9::check(&vec![put(One, 2, 1, 2), get(One, 1, 3, 4)].into(), &mut tally).is_ok());
     assert_eq!(tally.count(Topic::Event, "stale read at one"), 1);
-    assert!(p9::check(&[put(One, 2, 1, 2), put(One, 1, 3, 4)], &mut tally).is_ok());
+    assert!(p9::check(&vec![put(One, 2, 1, 2), put(One, 1, 3, 4)].into(), &mut tally).is_ok());
     assert_eq!(tally.count(Topic::Event, "lost update between coordinators"), 1);
 }
 
 #[test]
 fn p14_is_violated_when_a_coordinator_issues_an_older_version_than_it_answered_with() {
-    let violated = |history: &[Done]| p14::check(history, &BTreeMap::new()).is_err();
+    let violated = |history: &[Done]| p14::check(&history.into(), &BTreeMap::new()).is_err();
     assert!(violated(&[get(One, 2, 1, 2), put(One, 1, 3, 4)]));
     assert!(!violated(&[get(One, 2, 1, 2), put(One, 3, 3, 4)]));
     let mut elsewhere = put(One, 1, 3, 4);
@@ -156,12 +156,12 @@ fn p14_is_violated_when_a_coordinator_issues_an_older_version_than_it_answered_w
     assert!(!violated(&[get(One, 2, 1, 2), elsewhere]), "another coordinator did not see it");
     // Found by seed 16073: what was deleted elsewhere and forgotten while the read was under way.
     let told = BTreeMap::from([(0, None)]);
-    assert!(p14::check(&[get(One, 2, 1, 2), put(One, 1, 3, 4)], &told).is_ok());
+    assert!(p14::check(&vec![get(One, 2, 1, 2), put(One, 1, 3, 4)].into(), &told).is_ok());
 }
 
 #[test]
 fn p7_is_violated_by_a_session_read_older_than_what_its_client_saw() {
-    let violated = |history: &[Done]| p7::check(history).is_err();
+    let violated = |history: &[Done]| p7::check(&history.into()).is_err();
     let of = |client, done: Done| Done { client, ..done };
     let newer = [put(One, 2, 1, 2), get(Session, 2, 3, 4), get(Session, 3, 5, 6)];
     assert!(!violated(&newer));
@@ -198,7 +198,7 @@ fn unknown(done: Done) -> Done {
 }
 
 fn p13_violation(history: &[Done]) -> Option<Violation> {
-    p13::check(history, &mut Tally::default()).err()
+    p13::check(&history.into(), &mut Tally::default()).err()
 }
 
 fn p13_violated(history: &[Done]) -> bool {
@@ -272,7 +272,7 @@ fn p1_is_violated_where_what_is_found_in_the_end_is_older_than_an_ok_write_at_an
     let written = [put(One, 1, 1, 2), put(One, 3, 3, 4), unknown];
     let found = |time| {
         let history = [&written[..], &[get(Quorum, time, 9, 10)]].concat();
-        p1::check_audit(&history, written.len()).is_ok()
+        p1::check_audit(&history.into(), written.len()).is_ok()
     };
     assert!(found(3) && found(7));
     assert!(!found(1) && !found(0));
@@ -318,7 +318,7 @@ fn p13_shows_what_was_over_what_began_and_the_writes_of_both() {
 fn p13_counts_contention_and_unknown_writes_that_were_read() {
     let counted = |history: &[Done]| {
         let mut tally = Tally::default();
-        p13::check(history, &mut tally).unwrap();
+        p13::check(&history.into(), &mut tally).unwrap();
         let of = |name| tally.count(Topic::Event, name);
         (of("linearizable key contended"), of("unknown linearizable write read later"))
     };
@@ -380,7 +380,7 @@ fn evidence(history: &[Done], ends: &[Option<u64>]) -> Evidence {
     let holds =
         |end: &Option<u64>| end.iter().map(|time| (Key::trusted("k"), record(*time))).collect();
     Evidence {
-        history: history.to_vec(),
+        history: history.into(),
         told: BTreeMap::new(),
         config: NodeConfig::default(),
         ring_changes: false,

@@ -68,7 +68,7 @@ fn missed_write() -> (Scenario, Verdict) {
     ];
     let sent = |id, from, to, body, fate| {
         let message = Message { epoch: Epoch(1), body };
-        Happened::Sent(id, from, to, message, fate)
+        Happened::Sent(id, from, to, Box::new(message), fate)
     };
     let op = |sequence| OpId { shard: 0, sequence };
     let write = |sequence, record: &Record| -> Body {

@@ -4,10 +4,9 @@
 //! Source: Kulkarni et al., "Logical Physical Clocks" (2014). The logical part sits in the low bits
 //! of the number here, so that "a little later" is plain addition.
 
-use std::collections::BTreeMap;
-
 use crate::core::{
     env::{Entry, Env},
+    node_map::NodeMap,
     time::{ClockDoubt, Micros, Timestamp},
     types::NodeId,
 };
@@ -98,9 +97,9 @@ pub struct ClockGuard {
     /// Wall clock less monotonic clock when the offsets were measured.
     base: Option<i64>,
     /// Peer's clock less ours, in microseconds.
-    offsets: BTreeMap<NodeId, i64>,
+    offsets: NodeMap<i64>,
     /// When each was measured, by our monotonic clock.
-    measured: BTreeMap<NodeId, Micros>,
+    measured: NodeMap<Micros>,
     /// No offset was measured before this time.
     oldest: Micros,
 }
@@ -111,8 +110,8 @@ impl ClockGuard {
         Self {
             max_drift,
             base: None,
-            offsets: BTreeMap::new(),
-            measured: BTreeMap::new(),
+            offsets: NodeMap::default(),
+            measured: NodeMap::default(),
             oldest: Micros(0),
         }
     }
@@ -162,16 +161,15 @@ impl ClockGuard {
         if !is_old(&self.oldest) {
             return;
         }
-        let old = self.measured.iter().filter(|(_, at)| is_old(at)).map(|(node, _)| *node);
+        let old = self.measured.iter().filter(|(_, at)| is_old(at)).map(|(node, _)| node);
         for node in old.collect::<Vec<_>>() {
-            let Some(offset) = self.offsets.remove(&node) else { continue };
+            let Some(offset) = self.offsets.remove(node) else { continue };
             if !self.has_measured(peers) {
                 self.offsets.insert(node, offset);
                 return;
             }
         }
-        self.oldest =
-            self.measured.values().copied().filter(|at| !is_old(at)).min().unwrap_or(uptime);
+        self.oldest = self.measured.values().filter(|at| !is_old(at)).min().unwrap_or(uptime);
     }
 
     /// In a large ring each clock is asked for every 17 seconds.
@@ -227,14 +225,14 @@ impl ClockGuard {
     /// How far ahead of the median of the clocks that were measured, its own among them, this node's
     /// clock is, in microseconds.
     pub fn ahead_us(&self) -> i64 {
-        let mut clocks: Vec<i64> = self.offsets.values().copied().chain([0]).collect();
+        let mut clocks: Vec<i64> = self.offsets.values().chain([0]).collect();
         clocks.sort_unstable();
         // The lower median: of two clocks, the one that is ahead is suspected.
         -clocks[(clocks.len() - 1) / 2]
     }
 
     /// The clocks that were measured: how far ahead of this node's each is, in microseconds.
-    pub fn offsets(&self) -> &BTreeMap<NodeId, i64> {
+    pub fn offsets(&self) -> &NodeMap<i64> {
         &self.offsets
     }
 
@@ -250,8 +248,8 @@ impl ClockGuard {
 
     /// Drops what was measured of nodes that left.
     pub fn retain(&mut self, is_member: impl Fn(NodeId) -> bool) {
-        self.offsets.retain(|node, _| is_member(*node));
-        self.measured.retain(|node, _| is_member(*node));
+        self.offsets.retain(|node, _| is_member(node));
+        self.measured.retain(|node, _| is_member(node));
     }
 }
 
@@ -473,7 +471,7 @@ mod tests {
             let theirs = watch.wall.checked_add_signed(ahead).unwrap();
             watch.pass(back);
             guard.measured(NodeId(1), sent, Timestamp::from_micros(theirs), &watch);
-            let wrong = guard.offsets()[&NodeId(1)].abs_diff(ahead);
+            let wrong = guard.offsets().get(NodeId(1)).unwrap().abs_diff(ahead);
             prop_assert!(wrong <= (there + back).div_ceil(2), "wrong by {wrong} us");
         }
     }
@@ -530,7 +528,7 @@ mod tests {
             guard.measured(NodeId(peer), Micros(watch.uptime), watch.now(), &watch);
             guard.forget_old(2, Micros(watch.uptime));
             let young = (2..=peer).filter(|other| peer - other <= 2).map(NodeId);
-            assert!(guard.offsets().keys().copied().eq(young), "{:?}", guard.offsets());
+            assert!(guard.offsets().keys().eq(young), "{:?}", guard.offsets());
             watch.pass(ClockGuard::OLD.0 / 2);
         }
     }

@@ -253,7 +253,7 @@ impl Detector {
 
     fn gossip(&mut self, from: NodeId, bytes: &[u8], env: &mut impl DetectorEnv) {
         // Whoever is no member is told by others, at our epoch.
-        if !self.ring.members().contains_key(&from) {
+        if !self.ring.has(from) {
             return;
         }
         let Some((to, _)) = addressee_and_updates(bytes) else {

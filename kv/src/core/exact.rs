@@ -41,6 +41,40 @@ pub fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     }
 }
 
+/// Encodes a value behind some bytes.
+pub fn append<T: Serialize>(value: &T, bytes: &mut Vec<u8>) -> Result<()> {
+    postcard::serialize_with_flavor(value, Behind(bytes))
+}
+
+/// Most of an encoding comes as numbers of so many bytes at most. To go through those is faster than to call the C library.
+const FEW: usize = 3;
+
+/// Takes an encoding, and puts it behind some bytes.
+struct Behind<'a>(&'a mut Vec<u8>);
+
+impl Flavor for Behind<'_> {
+    type Output = ();
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    #[inline]
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<()> {
+        match bytes.len() <= FEW {
+            true => bytes.iter().for_each(|byte| self.0.push(*byte)),
+            false => self.0.extend_from_slice(bytes),
+        }
+        Ok(())
+    }
+
+    fn finalize(self) -> Result<()> {
+        Ok(())
+    }
+}
+
 /// Takes an encoding, and holds each byte of it against those that are left.
 struct Against<'a> {
     left: &'a [u8],
@@ -49,11 +83,17 @@ struct Against<'a> {
 impl Flavor for Against<'_> {
     type Output = ();
 
+    #[inline]
     fn try_push(&mut self, byte: u8) -> Result<()> {
-        self.try_extend(&[byte])
+        self.left = self.left.strip_prefix(&[byte]).ok_or(Error::DeserializeBadEncoding)?;
+        Ok(())
     }
 
+    #[inline]
     fn try_extend(&mut self, bytes: &[u8]) -> Result<()> {
+        if bytes.len() <= FEW {
+            return bytes.iter().try_for_each(|byte| self.try_push(*byte));
+        }
         self.left = self.left.strip_prefix(bytes).ok_or(Error::DeserializeBadEncoding)?;
         Ok(())
     }

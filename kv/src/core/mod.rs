@@ -6,6 +6,7 @@ pub mod detector;
 pub mod env;
 pub mod exact;
 pub mod message;
+pub mod node_map;
 #[cfg(test)]
 pub(crate) mod properties;
 pub mod quorum;

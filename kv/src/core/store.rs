@@ -25,7 +25,7 @@ use xxhash_rust::xxh3::xxh3_64;
 pub use self::room::Room;
 use self::{
     cells::{Cells, Place},
-    leaf::Leaves,
+    leaf::{Leaf, Leaves},
 };
 use crate::core::{
     record::{Record, RecordRef, Version},
@@ -323,17 +323,7 @@ impl Store {
         let after = after.map(|key| key.as_bytes());
         let mut page = Vec::new();
         for leaf in state.leaves.behind(after) {
-            // All of them at a time, as in [`Store::fetch`].
-            std::hint::black_box(leaf.places().fold(0, |all, at| all ^ self.cells.touch(at)));
-            let cells = leaf.places().map(|place| self.cells.get(place));
-            let is_behind = |cell: &RecordRef<'_>| after.is_none_or(|after| cell.key > after);
-            let mut cells: Vec<RecordRef<'_>> = cells.filter(is_behind).collect();
-            let is_cut = cells.len() > room.records;
-            if is_cut {
-                cells.select_nth_unstable_by(room.records, |a, b| a.key.cmp(b.key));
-                cells.truncate(room.records);
-            }
-            cells.sort_unstable_by(|a, b| a.key.cmp(b.key));
+            let (cells, is_cut) = self.first_of(leaf, after, room.records);
             for cell in &cells {
                 if room.is_over() {
                     return (page, false);
@@ -346,6 +336,27 @@ impl Store {
             }
         }
         (page, true)
+    }
+
+    /// The first few records of a leaf behind a key, ascending; and whether it has more.
+    fn first_of(
+        &self,
+        leaf: &Leaf,
+        after: Option<&[u8]>,
+        most: usize,
+    ) -> (Vec<RecordRef<'_>>, bool) {
+        // All of them at a time, as in [`Store::fetch`].
+        std::hint::black_box(leaf.places().fold(0, |all, at| all ^ self.cells.touch(at)));
+        let cells = leaf.places().map(|place| self.cells.get(place));
+        let is_behind = |cell: &RecordRef<'_>| after.is_none_or(|after| cell.key > after);
+        let mut cells: Vec<RecordRef<'_>> = cells.filter(is_behind).collect();
+        let is_cut = cells.len() > most;
+        if is_cut {
+            cells.select_nth_unstable_by(most, |a, b| a.key.cmp(b.key));
+            cells.truncate(most);
+        }
+        cells.sort_unstable_by(|a, b| a.key.cmp(b.key));
+        (cells, is_cut)
     }
 
     /// The tombstones among the next few records of a slot behind a key, ascending by key; and up to which key that is,

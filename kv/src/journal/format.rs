@@ -103,24 +103,31 @@ pub struct Pending {
     lengths: Vec<u32>,
     /// Those of which only the latest of their kind counts, once more.
     states: Vec<Entry>,
+    /// How many bytes each of those takes on the disk.
+    state_sizes: Vec<usize>,
 }
 
 impl Pending {
     /// Adds an entry.
     pub fn push(&mut self, entry: &Entry) {
         let before = self.bytes.len();
-        let bytes = std::mem::take(&mut self.bytes);
-        self.bytes = postcard::to_extend(entry, bytes).expect("an entry can be encoded");
+        exact::append(entry, &mut self.bytes).expect("an entry can be encoded");
         let length = self.bytes.len() - before;
         self.lengths.push(u32::try_from(length).expect("entries are short"));
         if is_state(entry) {
             self.states.push(entry.clone());
+            self.state_sizes.push(length + ENTRY_HEAD);
         }
     }
 
     /// Those of which only the latest of their kind counts.
     pub fn states(&self) -> &[Entry] {
         &self.states
+    }
+
+    /// The same, each with the bytes that it takes on the disk.
+    pub fn sized_states(&self) -> impl Iterator<Item = (&Entry, usize)> {
+        self.states.iter().zip(self.state_sizes.iter().copied())
     }
 
     /// How many there are.
@@ -138,6 +145,7 @@ impl Pending {
         self.bytes.clear();
         self.lengths.clear();
         self.states.clear();
+        self.state_sizes.clear();
     }
 
     /// How many bytes they take on the disk.

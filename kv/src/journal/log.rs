@@ -322,9 +322,7 @@ impl<D: Disk> Log<D> {
         }
         self.buffer = buffer;
         // Which of the batches a state is in is not known: it counts as old as it can be.
-        for state in pending.states() {
-            self.states.note(state, first);
-        }
+        self.states.note_all(pending, first);
         done
     }
 

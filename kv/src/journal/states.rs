@@ -50,17 +50,26 @@ impl States {
 
     /// An entry was written, in this batch or before it.
     pub fn note(&mut self, entry: &Entry, batch: u64) {
-        if !is_state(entry) {
-            return;
+        if is_state(entry) {
+            let mut pending = Pending::default();
+            pending.push(entry);
+            self.note_all(&pending, batch);
         }
-        let mut pending = Pending::default();
-        pending.push(entry);
-        let state = State { entry: entry.clone(), batch, bytes: pending.size() as u64 };
-        match ring(entry) {
-            Some(ring) => drop(self.rings.insert(ring.epoch(), state)),
+    }
+
+    /// The same of entries that are encoded already.
+    pub fn note_all(&mut self, pending: &Pending, batch: u64) {
+        for (entry, bytes) in pending.sized_states() {
+            self.note_state(State { entry: entry.clone(), batch, bytes: bytes as u64 });
+        }
+    }
+
+    fn note_state(&mut self, state: State) {
+        match ring(&state.entry).map(|ring| ring.epoch()) {
+            Some(epoch) => drop(self.rings.insert(epoch, state)),
             None => self.note_latest(state),
         }
-        if let Some(me) = self.me() {
+        if let Some(me) = self.me().filter(|_| self.rings.len() > 1) {
             let rings: Vec<Arc<Ring>> =
                 self.rings.values().filter_map(|state| ring(&state.entry).cloned()).collect();
             let is_over = |old: &Ring| rings.iter().any(|other| is_over(old, other, Some(me)));

@@ -80,8 +80,8 @@ impl Default for NodeConfig {
             probe_every: Micros::from_millis(1_000),
             fetch_every: Micros::from_millis(200),
             pull_every: Micros::from_millis(20),
-            // A member answers no client while it makes a page, or takes one.
-            page: 64,
+            // A member answers no client while it makes a page, or takes one. But under load each page waits for a round trip.
+            page: 256,
             propose_every: Micros::from_millis(50),
             report_every: Micros::from_millis(500),
             detect_every: Micros::from_millis(1_000),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{
-    locks::{Mutex, atomic::Ordering},
+    locks::{Lock as _, atomic::Ordering},
     outbox::{Outbox, Told},
     ports::{Ports, Position},
     state::{Guarded, Node},
@@ -94,7 +94,7 @@ impl<P: Ports> Node<P> {
         &self,
         name: N,
         (now, uptime): (Timestamp, Micros),
-        machine: &Mutex<Guarded<T>>,
+        machine: &P::Lock<Guarded<T>>,
         leaving: &mut Leaving<'_>,
         act: impl FnOnce(&mut T, &mut Step<'_, P, N>),
     ) {

@@ -1,6 +1,8 @@
 //! The lock types: the standard library's, or loom's where all interleavings are explored. The only
 //! file of the library with `cfg(loom)`.
 
+use std::{cell::RefCell, ops::DerefMut};
+
 #[cfg(loom)]
 use loom::sync as imp;
 #[cfg(not(loom))]
@@ -43,13 +45,39 @@ impl<T> Mutex<T> {
         Self(imp::Mutex::new(value))
     }
 
-    /// What it guards, for a caller that shares it with nobody.
-    pub fn get_mut(&mut self) -> &mut T {
-        self.0.get_mut().expect("a thread panicked while it held this lock")
-    }
-
     /// Waits for the lock.
     pub fn lock(&self) -> MutexGuard<'_, T> {
         self.0.lock().expect("a thread panicked while it held this lock")
+    }
+}
+
+/// What guards a machine of a node: a [`Mutex`] where threads share the node, and a [`RefCell`] where one thread has it.
+///
+/// Either is held by one step at a time. A thread that takes it twice hangs at a mutex, and panics at a `RefCell`.
+pub trait Lock<T> {
+    /// A lock around `value`.
+    fn new(value: T) -> Self;
+
+    /// Takes the lock.
+    fn lock(&self) -> impl DerefMut<Target = T>;
+}
+
+impl<T> Lock<T> for Mutex<T> {
+    fn new(value: T) -> Self {
+        Self::new(value)
+    }
+
+    fn lock(&self) -> impl DerefMut<Target = T> {
+        Self::lock(self)
+    }
+}
+
+impl<T> Lock<T> for RefCell<T> {
+    fn new(value: T) -> Self {
+        Self::new(value)
+    }
+
+    fn lock(&self) -> impl DerefMut<Target = T> {
+        self.borrow_mut()
     }
 }

@@ -114,6 +114,8 @@ mod tests {
     }
 
     impl Ports for &World {
+        type Lock<T> = RefCell<T>;
+
         fn now(&self) -> Timestamp {
             Timestamp::from_micros(self.wall.get())
         }

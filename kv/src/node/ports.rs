@@ -4,6 +4,7 @@ use std::{fmt, sync::Arc};
 
 use super::{
     eras::{Era, Pause},
+    locks::Lock,
     outbox::Outbox,
 };
 use crate::core::{
@@ -54,6 +55,9 @@ impl fmt::Display for Alarm {
 
 /// What a node is plugged into: the world's side of the traits in [`crate::core::env`].
 pub trait Ports {
+    /// What guards each machine: [`super::locks::Mutex`] where threads share the node.
+    type Lock<T>: Lock<T>;
+
     /// The wall clock.
     fn now(&self) -> Timestamp;
     /// The monotonic clock.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
+    locks::Lock as _,
     ports::Ports,
     state::{HINT_ON_DISK, MORE_ON_DISK, Node},
 };

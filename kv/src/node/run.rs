@@ -8,7 +8,7 @@ use super::{
     gate::Leaving,
     held::Gate,
     locks::{
-        Mutex,
+        Lock,
         atomic::{AtomicU64, Ordering},
     },
     outbox::{Batch, Outbox},
@@ -45,7 +45,7 @@ impl<P: Ports> Node<P> {
         // taken a second time.
         let opened = ports.append(Entry::Opened(incarnation));
         let wrote = Wrote::upto(opened);
-        let guard = |machine| Mutex::new(Guarded { machine, wrote });
+        let guard = |machine| Lock::new(Guarded { machine, wrote });
         let topology = recovered.topology(config.topology(id), ring.clone());
         let detector = Detector::new(config.detector(id), ring.clone(), incarnation);
         let times = (ports.now(), ports.uptime());
@@ -54,9 +54,9 @@ impl<P: Ports> Node<P> {
             ring_size: ring.size(),
             epoch: AtomicU64::new(ring.epoch().0),
             shards: machines.into_iter().map(guard).collect(),
-            topology: Mutex::new(Guarded { machine: topology, wrote }),
-            ring: Mutex::new(ring.clone()),
-            detector: Mutex::new(Guarded { machine: detector, wrote }),
+            topology: Lock::new(Guarded { machine: topology, wrote }),
+            ring: Lock::new(ring.clone()),
+            detector: Lock::new(Guarded { machine: detector, wrote }),
             gate: Gate::new(config.request_timeout, opened),
             pauses: Pauses::new(config.pause_after, incarnation, times),
             ports,

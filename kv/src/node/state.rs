@@ -6,7 +6,7 @@ use super::{
     eras::Pauses,
     held::Gate,
     locks::{
-        Mutex,
+        Lock as _,
         atomic::{AtomicU64, Ordering},
     },
     ports::{Ports, Position},
@@ -42,17 +42,17 @@ impl Wrote {
 }
 
 /// A node of the cluster.
-pub struct Node<P> {
+pub struct Node<P: Ports> {
     pub(super) ports: P,
     pub(super) id: NodeId,
     pub(super) ring_size: u16,
     /// The epoch of the topology's ring, to see later ones without its lock.
     pub(super) epoch: AtomicU64,
-    pub(super) shards: Vec<Mutex<Guarded<Shard>>>,
-    pub(super) topology: Mutex<Guarded<Topology>>,
+    pub(super) shards: Vec<P::Lock<Guarded<Shard>>>,
+    pub(super) topology: P::Lock<Guarded<Topology>>,
     /// The newest ring that the journal holds for sure.
-    pub(super) ring: Mutex<Arc<Ring>>,
-    pub(super) detector: Mutex<Guarded<Detector>>,
+    pub(super) ring: P::Lock<Arc<Ring>>,
+    pub(super) detector: P::Lock<Guarded<Detector>>,
     pub(super) gate: Gate,
     pub(super) pauses: Pauses,
 }
@@ -166,11 +166,6 @@ impl<P: Ports> Node<P> {
     /// Looks at the shard of a key.
     pub fn inspect_key<T>(&self, key: &Key, look: impl FnOnce(&Shard) -> T) -> T {
         self.inspect(self.locate(key).1, look)
-    }
-
-    /// A shard of a node that no other thread has. That costs no lock.
-    pub fn shard(&mut self, shard: usize) -> &Shard {
-        &self.shards[shard].get_mut().machine
     }
 
     /// The slot of a key, and the number of its shard.

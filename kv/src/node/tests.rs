@@ -33,6 +33,8 @@ struct Slow {
 }
 
 impl Ports for &Slow {
+    type Lock<T> = super::locks::Mutex<T>;
+
     fn now(&self) -> Timestamp {
         Timestamp::from_micros(1)
     }

@@ -48,8 +48,8 @@ pub fn measured(node: &ServerNode) -> Clocks {
             let ours = guard.ahead_us();
             if !guard.offsets().is_empty() && shard.has_measured_clocks() {
                 found.entry(node.id()).or_default().push(ours);
-                for (peer, ahead) in guard.offsets() {
-                    found.entry(*peer).or_default().push(ahead.saturating_add(ours));
+                for (peer, ahead) in guard.offsets().iter() {
+                    found.entry(peer).or_default().push(ahead.saturating_add(ours));
                 }
             }
         });

@@ -149,6 +149,8 @@ impl ServerPorts {
 }
 
 impl Ports for ServerPorts {
+    type Lock<T> = crate::node::locks::Mutex<T>;
+
     fn now(&self) -> Timestamp {
         Timestamp::from_micros(wall_us().saturating_add_signed(self.clock_offset_ms * 1_000))
     }

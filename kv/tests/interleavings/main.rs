@@ -317,6 +317,8 @@ impl Log {
 }
 
 impl Ports for World {
+    type Lock<T> = kv::node::locks::Mutex<T>;
+
     fn now(&self) -> Timestamp {
         Timestamp::from_micros(self.clock.load(Acquire))
     }

@@ -99,7 +99,7 @@ fn run(cli: Cli) -> Result<bool> {
             // Whoever stops at the first violation wants the path to that.
             shortest_examples: cli.write.is_some() && !cli.stop_at_first,
         };
-        let explored = explore(model, &options, |stage, states, depth| {
+        let explored = explore(model, &options, &|stage, states, depth| {
             bar.set_position(states as u64);
             bar.set_message(match stage {
                 Stage::Exploring => format!("depth {depth}"),

@@ -13,21 +13,22 @@ use kv::core::{
     types::{Key, NodeId},
 };
 
-use super::{p10::copies, property::Property, reads::by_key};
+use super::{p10::copies, property::Property};
 use crate::{
     entries::OnDisk,
     evidence::Evidence,
     gates::Sometimes,
+    history::History,
     shown::shown,
-    store::{Done, version, written_at},
+    store::{version, written_at},
 };
 
 /// Looks at what the owners hold in the end.
 pub fn check(evidence: &Evidence, tally: &mut Tally) -> Result<(), Violation> {
     owners_agree(evidence)?;
     let held = evidence.last_versions();
-    for (key, places) in by_key(&evidence.history) {
-        for place in places {
+    for (key, places) in evidence.history.by_key() {
+        for &place in places {
             let done = &evidence.history[place];
             let Some((_, version)) = written_at(done) else { continue };
             let last = held.get(key).copied();
@@ -57,8 +58,8 @@ pub fn check(evidence: &Evidence, tally: &mut Tally) -> Result<(), Violation> {
 
 /// The same, as clients can see it: all that was asked for from this place on, once all was healed, finds the newest ok
 /// write of its key, or a newer one, at whatever level it was written.
-pub fn check_audit(history: &[Done], audit: usize) -> Result<(), Violation> {
-    for (key, places) in by_key(history) {
+pub fn check_audit(history: &History, audit: usize) -> Result<(), Violation> {
+    for (key, places) in history.by_key() {
         let written = places.iter().filter(|place| **place < audit);
         let written = written.filter_map(|at| Some((written_at(&history[*at])?.1, *at)));
         let Some((newest, by)) = written.max() else { continue };

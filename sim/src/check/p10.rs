@@ -13,12 +13,8 @@ use kv::core::{
     types::{Key, NodeId},
 };
 
-use super::{property::Property, reads::by_key};
-use crate::{
-    entries::OnDisk,
-    shown::shown,
-    store::{Done, written_at},
-};
+use super::property::Property;
+use crate::{entries::OnDisk, history::History, shown::shown, store::written_at};
 
 /// All nodes crashed at once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -56,15 +52,15 @@ pub fn copies(level: Level, owners: usize) -> usize {
 
 /// Looks at each crash of all nodes that all of them came back from. `owners`: of each slot at least, on any ring.
 pub fn check(
-    history: &[Done],
+    history: &History,
     all_crashed: &[AllCrashed],
     (disks_lost, collected): (&BTreeMap<NodeId, OnDisk>, &BTreeMap<Key, Version>),
     owners: usize,
 ) -> Result<(), Violation> {
     for crash in all_crashed.iter().filter(|crash| crash.away.is_empty()) {
-        for (key, places) in by_key(history) {
+        for (key, places) in history.by_key() {
             let of_key = Key::trusted(key);
-            for place in places {
+            for &place in places {
                 let done = &history[place];
                 let Some((_, version)) = written_at(done) else { continue };
                 // All owners had that tombstone, or this write, before they forgot it.

@@ -16,9 +16,10 @@ use kv::core::{
 
 use super::{
     property::Property,
-    reads::{Begun, by_key, is_quorum, missed, reads, writes},
+    reads::{Begun, is_quorum, missed, reads, writes},
 };
 use crate::{
+    history::History,
     scenario::Action,
     shown::shown,
     store::{Answer, Done, Outcome, Store, found_at, inspect, version},
@@ -28,15 +29,15 @@ use crate::{
 pub const COLLECTED: &str = "collected";
 
 /// Looks at reads at QUORUM and above that found a value after a delete was ok.
-pub fn check(history: &[Done]) -> Result<(), Violation> {
-    for (key, places) in by_key(history) {
+pub fn check(history: &History) -> Result<(), Violation> {
+    for (key, places) in history.by_key() {
         let is_delete = |place: &usize| matches!(history[*place].action, Action::Delete(..));
         let deletes: Vec<usize> = places.iter().copied().filter(is_delete).collect();
         let has_value = |place: &usize| {
             let found = found_at(&history[*place]).and_then(|(_, record)| record);
             found.is_some_and(|record| record.value.is_some())
         };
-        let begun = reads(history, &places, is_quorum).into_iter().filter(has_value).map(|place| {
+        let begun = reads(history, places, is_quorum).into_iter().filter(has_value).map(|place| {
             let done = &history[place];
             Begun { at: done.invoked, version: version(done), place, is_write: false }
         });

@@ -39,10 +39,11 @@ use kv::core::{quorum::Level, record::Version, types::NodeId};
 
 use super::{
     property::Property,
-    reads::{Begun, Seen, by_key, reads},
+    reads::{Begun, Seen, reads},
 };
 use crate::{
     gates::Sometimes,
+    history::History,
     shown::shown,
     store::{Done, found_at, version, written_at},
 };
@@ -51,10 +52,10 @@ use crate::{
 type Writes = BTreeMap<Version, usize>;
 
 /// Looks at the keys that were written at LINEARIZABLE only.
-pub fn check(history: &[Done], tally: &mut Tally) -> Result<(), Violation> {
-    for (key, places) in by_key(history) {
-        if is_linearizable(history, &places) {
-            check_key(history, &places, tally).map_err(|(what, shown)| {
+pub fn check(history: &History, tally: &mut Tally) -> Result<(), Violation> {
+    for (key, places) in history.by_key() {
+        if is_linearizable(history, places) {
+            check_key(history, places, tally).map_err(|(what, shown)| {
                 Violation::new(Property::P13, what).shown_by(key, &shown)
             })?;
         }

@@ -8,9 +8,10 @@ use kv::core::record::Version;
 
 use super::{
     property::Property,
-    reads::{Begun, Seen, by_key},
+    reads::{Begun, Seen},
 };
 use crate::{
+    history::History,
     shown::shown,
     store::{Done, version, written_at},
 };
@@ -21,10 +22,10 @@ use crate::{
 /// # Errors
 ///
 /// A write is not newer.
-pub fn check(history: &[Done], told: &BTreeMap<usize, Option<Version>>) -> Result<(), Violation> {
-    for (key, places) in by_key(history) {
+pub fn check(history: &History, told: &BTreeMap<usize, Option<Version>>) -> Result<(), Violation> {
+    for (key, places) in history.by_key() {
         let mut by_node: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
-        for place in places {
+        for &place in places {
             by_node.entry(history[place].node).or_default().push(place);
         }
         for (node, places) in by_node {

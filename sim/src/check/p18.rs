@@ -13,12 +13,10 @@ use kv::core::{
     types::{Key, Value},
 };
 
-use super::{
-    property::Property,
-    reads::{by_key, is_quorum},
-};
+use super::{property::Property, reads::is_quorum};
 use crate::{
     gates::Sometimes,
+    history::History,
     scenario::Action,
     shown::shown,
     store::{Answer, Done, version, written_at},
@@ -60,11 +58,11 @@ impl Said {
 ///
 /// A key is listed though it was gone, or it is not though it was there.
 pub fn check(
-    history: &[Done],
+    history: &History,
     written: &BTreeMap<(Key, Version), Option<Value>>,
     tally: &mut Tally,
 ) -> Result<(), Violation> {
-    for (key, places) in by_key(history) {
+    for (key, places) in history.by_key() {
         let listed = |place: &usize| match history[*place].outcome.answer() {
             Some(Answer::Listed(is_there)) => Some((*place, *is_there)),
             _ => None,
@@ -78,7 +76,7 @@ pub fn check(
         let clients = places.iter().filter_map(|place| Said::by(&history[*place]));
         let said: Vec<Said> = journals.chain(clients).collect();
         for list in lists {
-            check_list(history, &places, &said, list).map_err(|(what, shown)| {
+            check_list(history, places, &said, list).map_err(|(what, shown)| {
                 Violation::new(Property::P18, what).shown_by(key, &shown)
             })?;
             tally.sometimes(if list.1 { Sometimes::Listed } else { Sometimes::NotListed });

@@ -5,15 +5,15 @@ use harness::violation::Violation;
 
 use super::{
     property::Property,
-    reads::{by_key, is_quorum, missed, reads, stale_read, writes},
+    reads::{is_quorum, missed, reads, stale_read, writes},
 };
-use crate::store::Done;
+use crate::history::History;
 
 /// Looks at all reads at QUORUM and above.
-pub fn check(history: &[Done]) -> Result<(), Violation> {
-    for (key, places) in by_key(history) {
-        let seen = writes(history, &places, is_quorum);
-        let reads = reads(history, &places, is_quorum);
+pub fn check(history: &History) -> Result<(), Violation> {
+    for (key, places) in history.by_key() {
+        let seen = writes(history, places, is_quorum);
+        let reads = reads(history, places, is_quorum);
         if let Some((read, seen)) = stale_read(history, seen, &reads) {
             return Err(missed(Property::P3, key, read, &seen, history));
         }

@@ -4,14 +4,14 @@ use harness::violation::Violation;
 
 use super::{
     property::Property,
-    reads::{Seen, by_key, is_quorum, missed, reads, stale_read},
+    reads::{Seen, is_quorum, missed, reads, stale_read},
 };
-use crate::store::{Done, found_at};
+use crate::{history::History, store::found_at};
 
 /// Looks at all reads at QUORUM and above.
-pub fn check(history: &[Done]) -> Result<(), Violation> {
-    for (key, places) in by_key(history) {
-        let reads = reads(history, &places, is_quorum);
+pub fn check(history: &History) -> Result<(), Violation> {
+    for (key, places) in history.by_key() {
+        let reads = reads(history, places, is_quorum);
         let seen: Vec<Seen> = reads
             .iter()
             .filter_map(|place| {

@@ -5,15 +5,15 @@ use harness::violation::Violation;
 
 use super::{
     property::Property,
-    reads::{by_key, is_quorum, reads},
+    reads::{is_quorum, reads},
 };
 use crate::{evidence::Evidence, shown::shown, store::version};
 
 /// Looks at what reads at QUORUM and above found, and what was left of it.
 pub fn check(evidence: &Evidence) -> Result<(), Violation> {
     let held = evidence.last_versions();
-    for (key, places) in by_key(&evidence.history) {
-        for read in reads(&evidence.history, &places, is_quorum) {
+    for (key, places) in evidence.history.by_key() {
+        for read in reads(&evidence.history, places, is_quorum) {
             let found = version(&evidence.history[read]);
             let last = held.get(key).copied();
             if last < found {

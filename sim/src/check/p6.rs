@@ -9,14 +9,14 @@ use harness::{order::overtaken, violation::Violation};
 
 use super::{
     property::Property,
-    reads::{Begun, by_key, is_quorum, writes},
+    reads::{Begun, is_quorum, writes},
 };
-use crate::{shown::shown, store::Done};
+use crate::{history::History, shown::shown};
 
 /// Looks at all writes at QUORUM and above.
-pub fn check(history: &[Done]) -> Result<(), Violation> {
-    for (key, places) in by_key(history) {
-        let seen = writes(history, &places, is_quorum);
+pub fn check(history: &History) -> Result<(), Violation> {
+    for (key, places) in history.by_key() {
+        let seen = writes(history, places, is_quorum);
         let begun = seen.iter().map(|(_, version, place)| Begun {
             at: history[*place].invoked,
             version: Some(*version),

@@ -8,16 +8,16 @@ use kv::core::quorum::Level;
 
 use super::{
     property::Property,
-    reads::{Seen, by_key, missed, reads, stale_read},
+    reads::{Seen, missed, reads, stale_read},
 };
-use crate::store::{Done, version};
+use crate::{history::History, store::version};
 
 /// Looks at the reads at SESSION, client by client.
-pub fn check(history: &[Done]) -> Result<(), Violation> {
-    for (key, places) in by_key(history) {
+pub fn check(history: &History) -> Result<(), Violation> {
+    for (key, places) in history.by_key() {
         let mut by_client: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
         // The auditor remembers nothing: each of its questions is a session of its own.
-        for place in places.into_iter().filter(|place| history[*place].client != AUDITOR) {
+        for place in places.iter().copied().filter(|place| history[*place].client != AUDITOR) {
             by_client.entry(history[place].client).or_default().push(place);
         }
         for places in by_client.into_values() {

@@ -12,19 +12,20 @@ use kv::core::{quorum::Level, record::Version};
 
 use super::{
     property::Property,
-    reads::{by_key, reads, stale_read, writes},
+    reads::{reads, stale_read, writes},
 };
 use crate::{
     gates::Sometimes,
+    history::History,
     shown::shown,
     store::{Answer, Done},
 };
 
 /// Looks at all versions and their values.
-pub fn check(history: &[Done], tally: &mut Tally) -> Result<(), Violation> {
-    for (key, places) in by_key(history) {
+pub fn check(history: &History, tally: &mut Tally) -> Result<(), Violation> {
+    for (key, places) in history.by_key() {
         let mut values: BTreeMap<Version, (Option<&str>, usize)> = BTreeMap::new();
-        for place in &places {
+        for place in places {
             let Some((version, value)) = version_and_value(&history[*place]) else { continue };
             let (known, first) = *values.entry(version).or_insert((value, *place));
             if known != value {
@@ -35,8 +36,8 @@ pub fn check(history: &[Done], tally: &mut Tally) -> Result<(), Violation> {
                 return Err(Violation::new(Property::P9, what).shown_by(key, &[first, *place]));
             }
         }
-        let all = writes(history, &places, |_| true);
-        let at_one = reads(history, &places, |level| level == Level::One);
+        let all = writes(history, places, |_| true);
+        let at_one = reads(history, places, |level| level == Level::One);
         if stale_read(history, all.clone(), &at_one).is_some() {
             tally.sometimes(Sometimes::StaleAtOne);
         }

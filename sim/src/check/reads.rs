@@ -1,13 +1,10 @@
-//! What several properties have in common: the operations of a key, and reads that miss something.
-
-use std::collections::BTreeMap;
+//! What several properties have in common: reads and writes, and reads that miss something.
 
 use harness::{
     order::{self, overtaken},
     violation::Violation,
 };
 use kv::core::{quorum::Level, record::Version};
-use rustc_hash::FxHashMap;
 
 use crate::{
     check::property::Property,
@@ -19,15 +16,6 @@ use crate::{
 pub type Seen = order::Seen<Version>;
 /// Something that began.
 pub type Begun = order::Begun<Version>;
-
-/// The operations of each key, as places in the history.
-pub fn by_key(history: &[Done]) -> BTreeMap<&str, Vec<usize>> {
-    let mut keys: FxHashMap<&str, Vec<usize>> = FxHashMap::default();
-    for (place, done) in history.iter().enumerate() {
-        keys.entry(done.action.key()).or_default().push(place);
-    }
-    keys.into_iter().collect()
-}
 
 /// Finds a read that began after something was seen and found an older version of the key.
 pub fn stale_read(history: &[Done], seen: Vec<Seen>, reads: &[usize]) -> Option<(usize, Seen)> {

@@ -68,6 +68,7 @@ pub use self::{
 };
 use crate::{
     check::{p0, p1, p3, p4, p6, p7, p8, p9, p13, p14, p18},
+    history::History,
     scenario::{Action, ChangeKind, Operation, Scenario},
     store::{Done, Happened, Verdict},
 };
@@ -423,7 +424,8 @@ impl Run<'_> {
         let time = Time { started: self.started, wall_us: self.wall_us, off_us: self.off_us() };
         let written = kv::server::written();
         let versions = Versions::of(&written, time);
-        let history = |nothing| versions.history(&told.history, &told.values, nothing);
+        let history =
+            |nothing| History::from(versions.history(&told.history, &told.values, nothing));
         let (newest, certain) = (history(Nothing::Newest), history(Nothing::Unknown));
         let config = &self.scenario.cluster.config;
         let audit = converged.as_ref().filter(|_| keeps_all(config, &told.tally));
@@ -444,7 +446,7 @@ impl Run<'_> {
             told: told.told,
             events: told.events,
             tally: told.tally,
-            history: newest,
+            history: newest.into_vec(),
             simulated_us,
             converged_us: converged.map(|converged| converged.took_us),
             ..Verdict::default()
@@ -471,7 +473,7 @@ fn keeps_all(config: &NodeConfig, tally: &Tally) -> bool {
 }
 
 /// `newest` has reads that are as new as they may be, `certain` only what is certain.
-fn judge(newest: &[Done], certain: &[Done], tally: &mut Tally) -> Result<(), Violation> {
+fn judge(newest: &History, certain: &History, tally: &mut Tally) -> Result<(), Violation> {
     p0::check(newest, tally)?;
     p3::check(newest)?;
     p4::check(certain)?;

@@ -17,6 +17,7 @@ use harness::{
 };
 use kv::core::{
     env::Entry,
+    node_map::NodeMap,
     quorum::Level,
     ring::{Change, ChangeError, Joiner, MemberState, Ring},
     types::{Epoch, Key, NodeId},
@@ -88,7 +89,7 @@ pub struct StoreOperator {
     /// What was on each disk that was lost.
     disks_lost: BTreeMap<NodeId, OnDisk>,
     /// Who took whom for alive since the phase began.
-    seen_alive: BTreeSet<(NodeId, NodeId)>,
+    seen_alive: BTreeMap<NodeId, NodeMap<()>>,
     /// Whether members look at each other.
     detects: bool,
 }
@@ -161,7 +162,7 @@ impl StoreOperator {
             is_looking: false,
             random,
             disks_lost: BTreeMap::new(),
-            seen_alive: BTreeSet::new(),
+            seen_alive: BTreeMap::new(),
             detects: config.detect_every.0 > 0,
         }
     }

@@ -82,23 +82,21 @@ impl StoreOperator {
             return None;
         }
         let members: Vec<NodeId> = self.current().members().keys().copied().collect();
-        let is_missed = |pair: &(NodeId, NodeId)| !self.seen_alive.contains(pair);
-        let mut found = BTreeSet::new();
         let mut missed = None;
         for node in &members {
-            if !members.iter().any(|other| other != node && is_missed(&(*node, *other))) {
+            let seen = self.seen_alive.entry(*node).or_default();
+            if members.iter().all(|other| other == node || seen.get(*other).is_some()) {
                 continue;
             }
             let health = inspect(hosts, *node, |node| node.health()).unwrap_or_default();
             for (other, seems) in health {
                 if seems == Health::Alive {
-                    found.insert((*node, other));
-                } else if missed.is_none() && is_missed(&(*node, other)) {
+                    seen.insert(other, ());
+                } else if missed.is_none() && seen.get(other).is_none() {
                     missed = Some(format!("{node} takes {other} for {seems:?}"));
                 }
             }
         }
-        self.seen_alive.append(&mut found);
         missed
     }
 

@@ -26,7 +26,7 @@ use sim::{
 const CASES: u32 = 20_000;
 
 fn p13_holds(history: &[Done]) -> bool {
-    p13::check(history, &mut Tally::default()).is_ok()
+    p13::check(&history.into(), &mut Tally::default()).is_ok()
 }
 
 /// Histories as P13 and stateright are to judge alike, and how they judge them.

@@ -6,15 +6,15 @@
 use foca::{Member, State};
 
 use super::swim::Life;
-use crate::core::{ring::Ring, types::NodeId};
+use crate::core::{node_map::NodeMap, ring::Ring, types::NodeId};
 
 /// What SWIM says of the other members of a ring.
 #[derive(Debug, Default)]
 pub(super) struct Doubts {
     /// Its list, as it was at the last look.
     listed: Vec<(NodeId, State)>,
-    /// The other members that are not alive, ascending. None: SWIM does not know the member.
-    members: Vec<(NodeId, Option<State>)>,
+    /// The other members that are not alive. None: SWIM does not know the member.
+    members: NodeMap<Option<State>>,
     /// Whether anybody is suspected, member or not.
     has_suspects: bool,
 }
@@ -39,33 +39,26 @@ impl Doubts {
 
     /// The ring may have other members.
     pub(super) fn adopt(&mut self, ring: &Ring, me: NodeId) {
-        let others = ring.members().keys().filter(|node| **node != me);
+        let others = ring.states().keys().filter(|node| *node != me);
         self.members.clear();
-        self.members.extend(others.map(|node| (*node, None)));
+        self.members.extend(others.map(|node| (node, None)));
         for (node, state) in &self.listed {
-            if let Ok(at) = self.place_of(*node) {
-                self.members[at].1 = Some(*state);
+            if let Some(known) = self.members.get_mut(*node) {
+                *known = Some(*state);
             }
         }
-        self.members.retain(|(_, state)| *state != Some(State::Alive));
+        self.members.retain(|_, state| state != Some(State::Alive));
         self.has_suspects = self.listed.iter().any(|(_, state)| *state == State::Suspect);
-    }
-
-    fn place_of(&self, node: NodeId) -> Result<usize, usize> {
-        // Most rings have lost no member, so that ids tell places.
-        let guess = (node.0 as usize).saturating_sub(2);
-        let near = (guess..self.members.len()).take(2).find(|at| self.members[*at].0 == node);
-        near.map_or_else(|| self.members.binary_search_by_key(&node, |(node, _)| *node), Ok)
     }
 
     /// What SWIM says of another member. None: it does not know it.
     pub(super) fn state(&self, node: NodeId) -> Option<State> {
-        self.place_of(node).map_or(Some(State::Alive), |at| self.members[at].1)
+        self.members.get(node).unwrap_or(Some(State::Alive))
     }
 
     /// The other members that are not alive, ascending.
     pub(super) fn members(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.members.iter().map(|(node, _)| *node)
+        self.members.keys()
     }
 
     /// Whether anybody is suspected, member or not.

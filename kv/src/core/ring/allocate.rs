@@ -150,8 +150,7 @@ fn try_joiner(layout: &Layout, replication: usize, tokens: usize, evenness: f64)
         let steps = layout.free_near(0, last, layout.size()).unwrap_or(0);
         layout.insert(steps, joiner);
     }
-    while layout.tokens_of(joiner).len() < tokens {
-        let own = layout.tokens_of(joiner).len();
+    for own in layout.tokens_of(joiner).len()..tokens {
         // With the first token a small part of the share, with the last one all of it: so there is
         // no token that takes much while later ones find nothing to do.
         let part = (own + 1) as f64 / tokens as f64;

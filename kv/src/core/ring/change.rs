@@ -6,6 +6,7 @@
 //! that a member that dies in the midst of a change blocks nothing.
 
 use std::{
+    borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
@@ -206,7 +207,7 @@ impl Ring {
 
     /// From a final ring to a joint one.
     fn begin(&self, changes: &BTreeSet<Change>) -> Option<Members> {
-        let mut ring = self.clone();
+        let mut ring = Cow::Borrowed(self);
         for change in changes {
             if ring.reflects(change) || ring.allows(change).is_err() {
                 continue;
@@ -235,7 +236,7 @@ impl Ring {
             }
             // Only the members are taken from this ring: the epoch counts once.
             if let Ok(next) = ring.next(members) {
-                ring = next;
+                ring = Cow::Owned(next);
             }
         }
         ring.is_joint().then(|| ring.members().clone())
@@ -260,7 +261,7 @@ impl Ring {
             return Some(self.settled(MemberState::is_old));
         }
         // One by one: each may be allowed, and all of them together not.
-        let mut ring = self.clone();
+        let mut ring = Cow::Borrowed(self);
         for gone in self.gone_by(changes) {
             if ring.reflects(&Change::Evict(gone)) || ring.allows(&Change::Evict(gone)).is_err() {
                 continue;
@@ -269,7 +270,7 @@ impl Ring {
             go(&mut members, gone, MemberState::Evicted);
             self.keep_enough(ring.members(), &mut members);
             if let Ok(next) = ring.next(members) {
-                ring = next;
+                ring = Cow::Owned(next);
             }
         }
         if ring.members() != self.members() {
@@ -323,6 +324,18 @@ impl Ring {
         members.map(active).collect()
     }
 
+    /// Whether two rings have the same [`Ring::settled`] members. Each member asks that of each proposal: nothing is copied.
+    fn settles_like(&self, other: &Ring, stays: fn(MemberState) -> bool) -> bool {
+        let [ours, theirs] = [self, other].map(|ring| {
+            let members = ring.members().iter().filter(move |(_, member)| stays(member.state));
+            members.map(|(id, Member { address, client, instance, state: _, tokens })| {
+                // Many have said nothing of clients, and nothing is compared faster as none.
+                (id, address, Some(client).filter(|it| !it.is_empty()), instance, tokens)
+            })
+        });
+        ours.eq(theirs)
+    }
+
     /// Whether of each slot, without these members, so many of the old owners are left as a new one has to
     /// pull from. Where not, no change that replaces them ends.
     pub fn can_lose(&self, gone: &BTreeSet<NodeId>) -> bool {
@@ -371,11 +384,11 @@ impl Ring {
         {
             return false;
         }
-        let same_old = next.settled(MemberState::is_old) == self.settled(MemberState::is_old);
+        let same_old = next.settles_like(self, MemberState::is_old);
         match (self.is_joint(), next.is_joint()) {
             (false, false) => self.differs_in_clients_from(next),
             (_, true) => same_old,
-            (true, false) => same_old || *next.members() == self.settled(MemberState::is_new),
+            (true, false) => same_old || next.settles_like(self, MemberState::is_new),
         }
     }
 

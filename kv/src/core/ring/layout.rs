@@ -80,10 +80,15 @@ impl Layout {
         if to > from { to - from } else { to + self.size - from }
     }
 
+    /// The slot that is so many after one, going round once at most.
+    pub fn after(&self, from: usize, steps: usize) -> usize {
+        (from + steps).checked_sub(self.size).unwrap_or(from + steps)
+    }
+
     /// The free slot nearest to the one `steps` after `from`, and after `from` by less than `within`;
     /// how far after.
     pub fn free_near(&self, from: usize, steps: usize, within: usize) -> Option<usize> {
-        let is_free = |steps: &usize| !self.taken[(from + steps) % self.size];
+        let is_free = |steps: &usize| !self.taken[self.after(from, *steps)];
         let down = (1..=steps.min(within.saturating_sub(1))).rev().find(is_free);
         let up = (steps + 1..within).find(is_free);
         match (down, up) {

@@ -27,7 +27,10 @@ pub use change::{Acceptor, Change, ChangeError, Joiner};
 pub use owners::{NodeSet, Owners};
 pub use slot::{RING_SIZE, slot_of};
 
-use crate::core::types::{Epoch, Limits, NodeId, Slot};
+use crate::core::{
+    node_map::NodeMap,
+    types::{Epoch, Limits, NodeId, Slot},
+};
 
 /// The most members that a ring may have, those that join and leave included.
 pub const MAX_MEMBERS: usize = 200;
@@ -155,9 +158,12 @@ pub struct Ring {
     fingerprint: u64,
     /// Distinct owner sets, and which of them each slot has. Derived, so not part of equality.
     sets: Vec<Arc<Owners>>,
-    table: Vec<u32>,
+    table: Vec<u16>,
     /// How many members are not joining.
     old_members: usize,
+    is_joint: bool,
+    /// What each member is doing.
+    states: NodeMap<MemberState>,
 }
 
 /// What of a ring is not derived.
@@ -217,8 +223,12 @@ impl TryFrom<RingValue> for Ring {
         let (sets, table) = value.derive();
         let mut hasher = Xxh3::new();
         value.hash(&mut hasher);
-        let old_members = value.members.values().filter(|member| member.state.is_old()).count();
-        Ok(Self { value, fingerprint: hasher.finish(), sets, table, old_members })
+        let states: NodeMap<_> =
+            value.members.iter().map(|(id, member)| (*id, member.state)).collect();
+        let old_members = states.values().filter(|state| state.is_old()).count();
+        let is_joint = states.values().any(|state| state != MemberState::Active);
+        let fingerprint = hasher.finish();
+        Ok(Self { value, fingerprint, sets, table, old_members, is_joint, states })
     }
 }
 
@@ -340,7 +350,18 @@ impl Ring {
 
     /// Whether a member joins or leaves.
     pub fn is_joint(&self) -> bool {
-        self.value.members.values().any(|member| member.state != MemberState::Active)
+        self.is_joint
+    }
+
+    /// What each member is doing: sooner found than the member.
+    pub fn states(&self) -> &NodeMap<MemberState> {
+        &self.states
+    }
+
+    /// Whether a node is a member.
+    #[inline]
+    pub fn has(&self, node: NodeId) -> bool {
+        self.states.get(node).is_some()
     }
 
     /// The slot of a key.
@@ -351,8 +372,9 @@ impl Ring {
     /// The members that own a slot together with `node`, ascending, without `node`.
     pub fn peers_of(&self, node: NodeId) -> Vec<NodeId> {
         let shared = self.sets.iter().filter(|owners| owners.position(node).is_some());
-        let peers: BTreeSet<NodeId> = shared.flat_map(|owners| owners.all()).copied().collect();
-        peers.into_iter().filter(|peer| *peer != node).collect()
+        let peers: NodeMap<()> =
+            shared.flat_map(|owners| owners.all()).map(|peer| (*peer, ())).collect();
+        peers.keys().filter(|peer| *peer != node).collect()
     }
 
     /// The distinct owner sets of the ring.
@@ -364,7 +386,7 @@ impl Ring {
     #[inline]
     pub fn owners(&self, slot: Slot) -> &Arc<Owners> {
         let set = self.table[usize::from(slot.0)];
-        &self.sets[set as usize]
+        &self.sets[usize::from(set)]
     }
 }
 

@@ -25,8 +25,8 @@ impl NodeSet {
     /// Adds a position. False when it was there already.
     #[inline]
     pub fn insert(&mut self, at: usize) -> bool {
-        let (fresh, new) = (!self.contains(at), Self::of(at));
-        self.0 = std::array::from_fn(|word| self.0[word] | new.0[word]);
+        let fresh = !self.contains(at);
+        *self = self.or(Self::of(at));
         fresh
     }
 
@@ -61,6 +61,12 @@ impl NodeSet {
     #[inline]
     pub fn and(self, other: Self) -> Self {
         Self(std::array::from_fn(|word| self.0[word] & other.0[word]))
+    }
+
+    /// What either set has.
+    #[inline]
+    pub fn or(self, other: Self) -> Self {
+        Self(std::array::from_fn(|word| self.0[word] | other.0[word]))
     }
 
     /// What this set has and the other one lacks.

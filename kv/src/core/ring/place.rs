@@ -132,7 +132,7 @@ impl<'a> Choice<'a> {
             linear += 2.0 * self.weights.firsts * difference;
         }
         let wish = if square > 0.0 { -linear / (2.0 * square) } else { width as f64 / 2.0 };
-        let wish = wish.round().clamp(1.0, (width - 1) as f64) as usize;
+        let wish = (wish.clamp(1.0, (width - 1) as f64) + 0.5) as usize;
         let from = self.layout.tokens()[self.layout.before(gap)].at;
         let steps = self.layout.free_near(from, wish, width)?;
         let x = steps as f64;
@@ -141,7 +141,7 @@ impl<'a> Choice<'a> {
             .map(|loser| change(self.excess[*loser], -behind.lost[*loser]))
             .sum();
         let cost = others + change(self.excess[self.joiner], gained) + x * (square * x + linear);
-        Some((cost, (from + steps) % self.layout.size()))
+        Some((cost, self.layout.after(from, steps)))
     }
 }
 

@@ -8,7 +8,7 @@ use crate::core::types::{NodeId, Slot};
 impl RingValue {
     /// The owner sets of all slots. Owners change only at tokens: between two tokens the slots
     /// share one set.
-    pub(super) fn derive(&self) -> (Vec<Arc<Owners>>, Vec<u32>) {
+    pub(super) fn derive(&self) -> (Vec<Arc<Owners>>, Vec<u16>) {
         let of_member = |(place, (id, member)): (usize, (&NodeId, &Member))| {
             let (id, state) = (*id, member.state);
             member.tokens.iter().map(|at| Sitting { at: *at, id, place, state }).collect::<Vec<_>>()
@@ -25,7 +25,7 @@ impl RingValue {
         let mut sets: Vec<Arc<Owners>> = Vec::new();
         // By a number that seldom is the same for two sets, the next free one where it is: cheaper
         // to compare than the sets.
-        let mut known: BTreeMap<u64, u32> = BTreeMap::new();
+        let mut known: BTreeMap<u64, u16> = BTreeMap::new();
         let mut table = vec![0; usize::from(self.size)];
         let mut from = 0;
         // The slots after the last token belong to the first: the ring wraps.
@@ -35,10 +35,10 @@ impl RingValue {
             let mut number = owners.all.iter().fold(0, mix);
             let set = loop {
                 match known.get(&number) {
-                    Some(set) if *sets[*set as usize] == owners => break *set,
+                    Some(set) if *sets[usize::from(*set)] == owners => break *set,
                     Some(_) => number = number.wrapping_add(1),
                     None => {
-                        let set = u32::try_from(sets.len()).expect("fewer sets than slots");
+                        let set = u16::try_from(sets.len()).expect("fewer sets than slots");
                         sets.push(Arc::new(owners));
                         known.insert(number, set);
                         break set;
@@ -61,7 +61,7 @@ impl RingValue {
         [olds, news]: [usize; 2],
     ) -> Owners {
         let walk = |is: fn(MemberState) -> bool, most: usize| {
-            let (mut found, mut places) = (Vec::new(), NodeSet::default());
+            let (mut found, mut places) = (Vec::with_capacity(most), NodeSet::default());
             for token in tokens[first..].iter().chain(&tokens[..first]) {
                 if found.len() == most {
                     break;

@@ -12,8 +12,8 @@ use crate::core::{
 impl Shard {
     /// How many other members there are. One that is still joining may not be there yet.
     pub(super) fn peers(&self) -> usize {
-        let own = self.ring.members().get(&self.config.node);
-        self.ring.old_members() - usize::from(own.is_some_and(|member| member.state.is_old()))
+        let own = self.ring.states().get(self.config.node);
+        self.ring.old_members() - usize::from(own.is_some_and(|state| state.is_old()))
     }
 
     /// What was measured of the peers' clocks.
@@ -54,8 +54,7 @@ impl Shard {
     pub(super) fn probe(&mut self, env: &mut impl Env) {
         const AT_ONCE: usize = 6;
         let me = self.config.node;
-        let peers: Vec<NodeId> =
-            self.ring.members().keys().copied().filter(|node| *node != me).collect();
+        let peers: Vec<NodeId> = self.ring.states().keys().filter(|node| *node != me).collect();
         for turn in 0..AT_ONCE.min(peers.len()) {
             let peer = peers[(self.probe_round + turn) % peers.len()];
             self.send(peer, self.probe_at(env.uptime()), env);
@@ -85,7 +84,7 @@ impl Shard {
         let sent = Micros(sent.0.wrapping_sub(self.origin()));
         // An answer to what was asked before a restart says nothing, nor does one that is no member any more.
         let Some(round_trip) = env.uptime().0.checked_sub(sent.0) else { return };
-        if !self.ring.members().contains_key(&peer) {
+        if !self.ring.has(peer) {
             return;
         }
         self.guard.measured(peer, sent, now, env);

@@ -82,7 +82,7 @@ impl Shard {
             return false;
         }
         let (mut slots, mut room) =
-            (BTreeMap::new(), self.config.bounds.pages.div_ceil(4) * self.config.page);
+            (BTreeMap::new(), self.config.bounds.pages.div_ceil(4) * self.config.short_page());
         let (from, mut after) = self.graves.next.take().unwrap_or((Slot(0), None));
         let buried = self.store.slots_with_tombstones();
         for slot in buried.into_iter().filter(|slot| *slot >= from && self.is_first(*slot)) {

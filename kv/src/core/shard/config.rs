@@ -49,6 +49,13 @@ pub struct ShardConfig {
     pub bounds: Bounds,
 }
 
+impl ShardConfig {
+    /// The records of a page of hints, and of one that is forgotten or collected: each of these costs more than one that is pulled.
+    pub(super) fn short_page(&self) -> usize {
+        self.page.min(64)
+    }
+}
+
 /// How much goes into one message or one round, at most. A cluster that serves keeps the defaults. In a small one, what
 /// happens beyond them never would: a simulation sets some to one or two. None may be zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -20,12 +20,13 @@ impl Shard {
     /// Offers the next few slots to their owners, and goes on to forget those that they have.
     pub(super) fn give_round(&mut self, env: &mut impl Env) {
         self.gives.offered.values_mut().for_each(|rounds| *rounds += 1);
-        let offered = &self.gives.offered;
-        let is_due =
-            |node: &NodeId| offered.get(node).is_none_or(|rounds| rounds % SILENT_ROUNDS == 0);
-        let due: BTreeSet<NodeId> =
-            self.ring.members().keys().copied().filter(|node| is_due(node)).collect();
-        self.offer_to(&due, env);
+        if !self.gives.slots.is_empty() {
+            let offered = &self.gives.offered;
+            let is_due =
+                |node: &NodeId| offered.get(node).is_none_or(|rounds| rounds % SILENT_ROUNDS == 0);
+            let due: BTreeSet<NodeId> = self.ring.states().keys().filter(is_due).collect();
+            self.offer_to(&due, env);
+        }
         self.drop_some(env);
     }
 
@@ -199,7 +200,7 @@ impl Shard {
     /// Forgets some of the records that others have, so few that clients do not wait for it. Nobody adds any to a slot that
     /// is not ours.
     fn drop_some(&mut self, env: &mut impl Env) {
-        let mut room = self.config.bounds.pages.div_ceil(8) * self.config.page;
+        let mut room = self.config.bounds.pages.div_ceil(8) * self.config.short_page();
         while let Some(slot) = self.gives.drops.first().copied().filter(|_| room > 0) {
             let keys = self.store.drop_some(slot, room);
             room -= keys.len();

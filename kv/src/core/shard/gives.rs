@@ -1,12 +1,11 @@
 //! What a shard has still to hand over.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    hash::{Hash, Hasher},
-    ops::{Deref, DerefMut},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::config::ShardConfig;
+use super::{
+    config::ShardConfig,
+    sparse::{Sparse, Usual},
+};
 use crate::core::{
     ring::{NodeSet, Ring},
     store::Store,
@@ -24,39 +23,12 @@ pub(super) struct Gives {
     pub(super) drops: BTreeSet<Slot>,
 }
 
-/// How far the handover of a slot is. It takes no room before it has begun: one step adds thousands of slots.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Give(Option<Box<Begun>>);
+/// How far the handover of a slot is.
+pub(super) type Give = Sparse<Begun>;
 
-static NOT_BEGUN: Begun =
-    Begun { confirmed: NodeSet::EMPTY, differ: NodeSet::EMPTY, after: BTreeMap::new() };
-
-impl Deref for Give {
-    type Target = Begun;
-
-    fn deref(&self) -> &Begun {
-        self.0.as_deref().unwrap_or(&NOT_BEGUN)
-    }
-}
-
-impl DerefMut for Give {
-    fn deref_mut(&mut self) -> &mut Begun {
-        self.0.get_or_insert_default()
-    }
-}
-
-impl PartialEq for Give {
-    fn eq(&self, other: &Self) -> bool {
-        **self == **other
-    }
-}
-
-impl Eq for Give {}
-
-impl Hash for Give {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        (**self).hash(state);
-    }
+impl Usual for Begun {
+    const USUAL: &Self =
+        &Self { confirmed: NodeSet::EMPTY, differ: NodeSet::EMPTY, after: BTreeMap::new() };
 }
 
 /// What the owners of a slot have answered.

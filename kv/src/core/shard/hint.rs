@@ -135,7 +135,7 @@ impl Shard {
         *pages -= 1;
         let me = self.config.node;
         let (mut over, mut parcels, mut room) =
-            (Vec::new(), Parcels::new(), self.room(self.config.page));
+            (Vec::new(), Parcels::new(), self.room(self.config.short_page()));
         for (key, hint) in self.hints.of(owner).take(self.config.bounds.hints_looked_at) {
             if room.is_over() {
                 break;

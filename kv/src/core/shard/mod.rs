@@ -23,6 +23,7 @@ mod pulls;
 mod put;
 mod replica;
 mod requests;
+mod sparse;
 mod state;
 mod steps;
 mod sync;

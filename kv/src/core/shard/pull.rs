@@ -9,13 +9,16 @@
 //! (`collect.rs`). So it takes over the owners' horizon, forgets what it has up to that, and begins to pull the slot
 //! again: the old owners have whatever of it still counts.
 
+use std::iter::once_with;
+
 use super::{
-    pulls::{Clears, Pull, SILENT_ROUNDS, by_owners, index_of},
+    pulls::{Clears, Pull, Rest, SILENT_ROUNDS, by_owners, by_progress, index_of},
     state::Shard,
 };
 use crate::core::{
     env::{Env, Note},
     message::{Lack, Part, ShardBody, SlotsAnswer, SlotsRequest},
+    node_map::NodeMap,
     ring::{NodeSet, slot_of},
     time::Timestamp,
     types::{Key, NodeId, Slot},
@@ -32,55 +35,68 @@ impl Shard {
             // Some of the answers may be lost.
             self.pulls.slots.iter_mut().for_each(|(_, pull)| pull.asked = NodeSet::default());
         }
-        self.pull_from(usize::MAX, |rounds| rounds.is_none_or(|n| n % SILENT_ROUNDS == 0), env);
+        self.pull_from(
+            (usize::MAX, usize::MAX),
+            |rounds| rounds.is_none_or(|n| n % SILENT_ROUNDS == 0),
+            env,
+        );
     }
 
     /// An answer came: asks those who are not being asked. A slot is then asked of one owner at a time, for where
     /// the others have the same they have nothing to send once the first one sent it all.
-    fn pull_on(&mut self, env: &mut impl Env) {
-        self.pull_from(1, |rounds| rounds.is_none(), env);
+    ///
+    /// The next page has room for about as many slots as were `answered`: to ask for hundreds would cost more than the records.
+    /// But an owner with another number of `shards` answers in several parts. Each would be followed by a question about
+    /// slots that the others left out, and pages would come several times.
+    fn pull_on(&mut self, answered: usize, shards: u16, env: &mut impl Env) {
+        const LEAST: usize = 32;
+        let slots = if shards == self.config.shards { LEAST.max(2 * answered) } else { usize::MAX };
+        self.pull_from((slots, 1), |rounds| rounds.is_none(), env);
     }
 
-    /// Asks those of the old owners whose turn it is for the next few slots, each of so many of them. Whose turn it is
+    /// Asks those of the old owners whose turn it is for so many slots at most, each of so many of them. Whose turn it is
     /// depends on how many rounds ago it was asked and has not answered since.
     fn pull_from(
         &mut self,
-        sources_at_once: usize,
+        (slots_at_once, sources_at_once): (usize, usize),
         is_due: impl Fn(Option<u32>) -> bool,
         env: &mut impl Env,
     ) {
+        if self.pulls.slots.is_empty() {
+            return;
+        }
         let rounds = |node: &NodeId| self.pulls.asked.get(node).copied();
-        let members = self.ring.members().iter();
-        let others = members.filter(|(id, it)| it.state.is_old() && **id != self.config.node);
-        let due = others.map(|(id, _)| *id).filter(|id| is_due(rounds(id)));
-        let mut lacks: Vec<(NodeId, Vec<Lack>)> = due.map(|id| (id, Vec::new())).collect();
+        let members = self.ring.states().iter();
+        let others = members.filter(|(id, state)| state.is_old() && *id != self.config.node);
+        let due = others.map(|(id, _)| id).filter(|id| is_due(rounds(id)));
+        let mut lacks: NodeMap<Vec<Lack>> = due.map(|id| (id, Vec::new())).collect();
         if lacks.is_empty() {
             return;
         }
         let mut slots = std::mem::take(&mut self.pulls.slots);
         let mut due_and_silent = by_owners(&self.ring, |owners| {
             let due = owners.positions(|id| *id != self.config.node && is_due(rounds(id)));
-            (due.and(owners.old()), owners.positions(|id| rounds(id) >= Some(SILENT_ROUNDS)))
+            (due, owners.positions(|id| rounds(id) >= Some(SILENT_ROUNDS)))
         });
-        let open = slots.iter_mut().filter(|(_, pull)| pull.clears.is_none());
-        for (slot, pull) in open.take(self.config.bounds.slots_pulled) {
-            let (due, silent) = due_and_silent(*slot);
-            let due = due.without(pull.asked).without(pull.done);
-            if due.is_empty() {
-                continue;
-            }
-            let (slot, owners) = (*slot, self.ring.owners(*slot));
-            let sources = pull.sources(slot, owners, silent, sources_at_once).and(due);
-            for (at, node) in
-                owners.all().iter().enumerate().filter(|(at, _)| sources.contains(*at))
-            {
-                pull.asked.insert(at);
-                let (after, digest) = (pull.after.get(node).cloned(), self.store.digest(slot));
-                let of = lacks.partition_point(|(other, _)| other < node);
-                lacks[of].1.push(Lack { slot, after, digest, begun: self.attempt(pull) });
+        let mut sources_of = by_progress(&self.ring, move |slot, owners, pull| {
+            let (due, silent) = due_and_silent(slot);
+            pull.sources(slot, owners, silent, sources_at_once).and(due).without(pull.asked)
+        });
+        let most = slots.len().min(slots_at_once);
+        let open = slots.iter_mut().filter(|(_, pull)| pull.rest.clears.is_none());
+        let open = open.take(self.config.bounds.slots_pulled);
+        let to_ask = open.map(|(slot, pull)| (*slot, sources_of(*slot, pull), pull));
+        for (slot, sources, pull) in to_ask.filter(|(_, of, _)| !of.is_empty()).take(most) {
+            pull.asked = pull.asked.or(sources);
+            let (digest, begun) = (self.store.digest(slot), self.attempt(pull));
+            for node in self.ring.owners(slot).members(sources) {
+                let lacks = lacks.get_mut(node).expect("who is due has a list");
+                lacks.reserve(if lacks.is_empty() { most } else { 0 });
+                let after = || pull.rest.after.get(&node).cloned();
+                lacks.extend(once_with(|| Lack { slot, after: after(), digest, begun }));
             }
         }
-        drop(due_and_silent);
+        drop(sources_of);
         self.pulls.slots = slots;
         for (node, lacks) in lacks.into_iter().filter(|(_, lacks)| !lacks.is_empty()) {
             match self.pulls.asked.get(&node) {
@@ -94,7 +110,7 @@ impl Shard {
     /// Tells this attempt to pull a slot from earlier ones, also from those before a restart: their answers say
     /// nothing of what this node has now.
     pub(super) fn attempt(&self, pull: &Pull) -> u32 {
-        self.incarnation.0.wrapping_mul(1 << 8).wrapping_add(pull.begun)
+        self.incarnation.0.wrapping_mul(1 << 8).wrapping_add(pull.rest.begun)
     }
 
     /// A new owner pulls.
@@ -113,15 +129,18 @@ impl Shard {
             if slot.0 >= self.ring.size() || !is_ours(slot) {
                 continue;
             }
-            let is_same = digest == self.store.digest(slot);
-            let (records, is_last) = match is_same {
-                true => (Vec::new(), true),
-                false => self.store.page(slot, after.as_ref(), &mut room),
-            };
+            let horizon = self.graves.horizon(slot);
+            if digest == self.store.digest(slot) {
+                // Thousands of these are made in a row: each where it stays, which `push` does not do.
+                let nothing =
+                    || Part { slot, after, records: Vec::new(), is_last: true, horizon, begun };
+                parts.extend(once_with(nothing));
+                continue;
+            }
+            let (records, is_last) = self.store.page(slot, after.as_ref(), &mut room);
             if !is_last {
                 env.note(Note::PullPaged);
             }
-            let horizon = self.graves.horizon(slot);
             parts.push(Part { slot, after, records, is_last, horizon, begun });
             if room.is_over() {
                 break;
@@ -141,7 +160,7 @@ impl Shard {
         horizon: Timestamp,
         env: &mut impl Env,
     ) -> bool {
-        if pull.clears.is_some() {
+        if pull.rest.clears.is_some() {
             return false;
         }
         let is_unfinished = self.graves.unfinished.contains_key(&slot);
@@ -156,8 +175,10 @@ impl Shard {
         if is_clear {
             self.forget_up_to(slot, horizon, Vec::new(), env);
         } else {
-            let clears = Some(Clears { upto: horizon, after: None });
-            *pull = Pull { clears, begun: pull.begun + 1, ..Pull::default() };
+            let (clears, begun) =
+                (Some(Clears { upto: horizon, after: None }), pull.rest.begun + 1);
+            *pull = Pull::default();
+            *pull.rest = Rest { clears, begun, ..Rest::default() };
             self.pulls.clearing += 1;
         }
         is_clear
@@ -168,10 +189,11 @@ impl Shard {
         if self.pulls.clearing == 0 {
             return;
         }
-        let mut room = self.config.bounds.pages * self.config.page;
+        let mut room = self.config.bounds.pages * self.config.short_page();
         let mut slots = std::mem::take(&mut self.pulls.slots);
-        for (slot, pull) in &mut slots {
-            let Some(Clears { upto, after }) = pull.clears.as_mut().filter(|_| room > 0) else {
+        for (slot, pull) in slots.iter_mut().filter(|(_, pull)| pull.rest.clears.is_some()) {
+            let Some(Clears { upto, after }) = pull.rest.clears.as_mut().filter(|_| room > 0)
+            else {
                 continue;
             };
             let (versions, is_last) = self.store.versions(*slot, after.as_ref(), room);
@@ -184,7 +206,7 @@ impl Shard {
             }
             self.forget_some(*slot, *upto, keys, is_last, env);
             if is_last {
-                pull.clears = None;
+                pull.rest.clears = None;
                 self.pulls.clearing -= 1;
             }
         }
@@ -203,21 +225,21 @@ impl Shard {
         let (before, clearing, mut goes_on) = (self.pulls.len(), self.pulls.clearing, false);
         let (mut slots, mut last) = (std::mem::take(&mut self.pulls.slots), 0);
         let mut is_over = vec![false; slots.len()];
-        for Part { slot, after, records, is_last, horizon, begun } in parts {
+        for &Part { slot, ref after, ref records, is_last, horizon, begun } in &parts {
             let Some(place) = index_of(slot, &slots, last) else { continue };
             last = place;
             let (_, pull) = &mut slots[place];
             if !is_over[place]
-                && (self.attempt(pull), pull.after.get(&from)) == (begun, after.as_ref())
+                && (self.attempt(pull), pull.rest.after.get(&from)) == (begun, after.as_ref())
                 && self.takes_over(slot, pull, horizon, env)
             {
                 // An answer that comes twice moves nothing: it must not be followed by a question of its own. Nor
                 // must one without records: a round asks for many empty slots, and each of these for few.
                 goes_on |= !records.is_empty();
                 if let Some((key, _)) = records.last() {
-                    pull.after.insert(from, key.clone());
+                    pull.rest.after.insert(from, key.clone());
                 }
-                for (key, record) in &records {
+                for (key, record) in records {
                     if slot_of(key.as_bytes(), self.ring.size()) == slot {
                         self.merge(slot, key, record, env);
                     }
@@ -225,7 +247,9 @@ impl Shard {
                 let owners = self.ring.owners(slot);
                 if let (true, Some(at)) = (is_last, owners.position(from)) {
                     pull.done.insert(at);
-                    pull.after.remove(&from);
+                    if !pull.rest.after.is_empty() {
+                        pull.rest.after.remove(&from);
+                    }
                 }
                 is_over[place] = pull.is_done(owners);
             }
@@ -243,7 +267,7 @@ impl Shard {
             goes_on = true;
         }
         if goes_on {
-            self.pull_on(env);
+            self.pull_on(parts.len(), of.1, env);
         }
         self.tell_if_synced(env);
     }

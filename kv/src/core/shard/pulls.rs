@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::config::ShardConfig;
+use super::{
+    config::ShardConfig,
+    sparse::{Sparse, Usual},
+};
 use crate::core::{
     ring::{NodeSet, Owners, Ring},
     time::Timestamp,
@@ -29,18 +32,29 @@ pub(super) struct Pulls {
     pub(super) clearing: usize,
 }
 
+/// How far the pull of a slot is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Pull {
     /// The old owners that sent all they have, as positions among the owners.
     pub(super) done: NodeSet,
-    /// Up to where the others are.
-    pub(super) after: BTreeMap<NodeId, Key>,
-    /// Those that were asked where that goes on, and whose answer is on its way.
+    /// Those of the others that were asked, and whose answer is on its way.
     pub(super) asked: NodeSet,
+    pub(super) rest: Sparse<Rest>,
+}
+
+/// What only the pull of a slot with records has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Rest {
+    /// Up to where the old owners are that have not sent all.
+    pub(super) after: BTreeMap<NodeId, Key>,
     /// What was here before is being forgotten. The slot is pulled after that.
     pub(super) clears: Option<Clears>,
     /// How often that was so. An answer to an earlier question says that somebody has the same as was here *then*.
     pub(super) begun: u32,
+}
+
+impl Usual for Rest {
+    const USUAL: &Self = &Self { after: BTreeMap::new(), clears: None, begun: 0 };
 }
 
 /// Records of a slot that may have been deleted since are being forgotten.
@@ -56,7 +70,8 @@ impl Pulls {
     /// What a ring asks of a shard.
     pub(super) fn of(ring: &Ring, config: &ShardConfig) -> Self {
         let mut pulls = Self { next: config.shard, ..Self::default() };
-        if ring.is_joint() {
+        // Most members gain nothing by a change, and a ring has far fewer owner sets than slots.
+        if ring.is_joint() && ring.owner_sets().any(|owners| owners.pulls(config.node)) {
             pulls.later = wanted(ring, config, config.shard).count();
             pulls.go_on(ring, config);
         }
@@ -67,6 +82,7 @@ impl Pulls {
     pub(super) fn go_on(&mut self, ring: &Ring, config: &ShardConfig) {
         let open = self.slots.len() - self.clearing;
         let room = config.bounds.slots_pulled.saturating_sub(open).min(self.later);
+        self.slots.reserve(room);
         for (slot, done) in wanted(ring, config, self.next).take(room) {
             self.next = slot.0.saturating_add(config.shards);
             self.later -= 1;
@@ -123,6 +139,37 @@ pub(super) fn by_owners<T: Copy>(ring: &Ring, of: impl Fn(&Owners) -> T) -> impl
     }
 }
 
+/// The same for a function of a slot's owners, of whose turn it is among them, and of whom its pull has asked and heard.
+/// Neighbouring slots mostly have come equally far.
+pub(super) fn by_progress(
+    ring: &Ring,
+    mut of: impl FnMut(Slot, &Owners, &Pull) -> NodeSet,
+) -> impl FnMut(Slot, &Pull) -> NodeSet {
+    const TURNS: usize = 8;
+    let mut known = [None; TURNS];
+    let mut count = by_owners(ring, |owners| owners.old().len());
+    move |slot, pull| {
+        let owners = ring.owners(slot);
+        let turn = turn(slot, count(slot));
+        let known = &mut known[turn % TURNS];
+        let this = (Arc::as_ptr(owners), turn);
+        match known {
+            Some((that, done, asked, result))
+                if *that == this && *done == pull.done && *asked == pull.asked =>
+            {
+                *result
+            }
+            _ => known.insert((this, pull.done, pull.asked, of(slot, owners, pull))).3,
+        }
+    }
+}
+
+/// Which of so many old owners is asked first: each slot begins with another one.
+#[inline]
+fn turn(slot: Slot, old: usize) -> usize {
+    usize::from(slot.0 % old as u16)
+}
+
 /// The slots that a shard has to pull, from some slot of its own on, each with the owners that it need not ask.
 fn wanted(ring: &Ring, config: &ShardConfig, from: u16) -> impl Iterator<Item = (Slot, NodeSet)> {
     let mut done = by_owners(ring, |owners| Pull::of(owners, config.node).map(|pull| pull.done));
@@ -158,16 +205,19 @@ impl Pull {
         most: usize,
     ) -> NodeSet {
         let missing = (owners.needed() - self.done.and(owners.old()).len()).min(most);
-        // The old owners come first. Each slot begins with another one of them.
+        // The old owners come first.
         let old = owners.old().len();
-        let turn = usize::from(slot.0 % old as u16);
-        let candidates = || (turn..old).chain(0..turn).filter(|at| !self.done.contains(*at));
-        if silent.is_empty() {
-            return candidates().take(missing).collect();
+        let (mut at, mut count) = (turn(slot, old), 0);
+        let (mut sources, answer) =
+            (NodeSet::EMPTY, owners.old().without(self.done).without(silent));
+        for _ in 0..old {
+            if count < missing && answer.contains(at) {
+                sources.insert(at);
+                count += 1;
+            }
+            at = if at + 1 == old { 0 } else { at + 1 };
         }
-        let answers = |at: &usize| !silent.contains(*at);
-        let sources: NodeSet = candidates().filter(answers).take(missing).collect();
         // Whoever is silent may still answer: it is asked beside those that replace it.
-        if sources.len() < missing { candidates().collect() } else { sources }
+        if count < missing { owners.old().without(self.done) } else { sources }
     }
 }

@@ -349,10 +349,13 @@ impl Shard {
         self.store.check();
     }
 
-    /// The version of a key in its slot, after a check of the invariants that a step about this key can break.
-    pub fn checked_version(&self, slot: Slot, key: &Key) -> Option<Version> {
+    /// The version of a key in its slot, after a check of the invariants that a step about this key can break: those of the slot only
+    /// if the step wrote something.
+    pub fn checked_version(&self, slot: Slot, key: &Key, has_written: bool) -> Option<Version> {
         self.check_requests();
-        self.store.check_slot(slot);
+        if has_written {
+            self.store.check_slot(slot);
+        }
         let version = self.store.version_in(slot, key.as_bytes())?;
         assert!(self.clock.has_seen(version.timestamp), "the clock is behind a stored version");
         Some(version)

@@ -265,7 +265,7 @@ impl Shard {
 
     /// Tells the topology once all that a joint ring asks for is done.
     pub(super) fn tell_if_synced(&mut self, env: &mut impl Env) {
-        let state = self.ring.members().get(&self.config.node).map(|member| member.state);
+        let state = self.ring.states().get(self.config.node);
         let is_leaving = state == Some(MemberState::Leaving);
         let has_handed_over = !is_leaving || self.has_handed_over();
         if self.ring.is_joint() && !self.told && self.pulls.is_empty() && has_handed_over {
@@ -281,7 +281,7 @@ impl Shard {
         }
         self.ring = ring;
         let ring = &self.ring;
-        self.guard.retain(|node| ring.members().contains_key(&node));
+        self.guard.retain(|node| ring.has(node));
         self.sync.adopt(ring, self.config.node);
         self.graves.round = None;
         // Writes need not be refused until the next look at the clocks.

@@ -137,7 +137,7 @@ impl Topology {
 
     /// Whether this node is a member.
     pub fn is_member(&self) -> bool {
-        self.ring.members().contains_key(&self.config.node)
+        self.ring.has(self.config.node)
     }
 
     /// Whether the others can do without this node: it is no member, and a majority of those who are

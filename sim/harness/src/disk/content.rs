@@ -41,6 +41,15 @@ impl Image {
     fn settle(&mut self, range: Range<usize>) {
         self.platter[range.clone()].copy_from_slice(&self.cache[range]);
     }
+
+    /// The same where the platter may be shorter: it grows.
+    fn settle_and_grow(&mut self, range: Range<usize>) {
+        let length = self.platter.len().max(range.start);
+        self.platter.resize(length, 0);
+        let beyond = length.min(range.end);
+        self.settle(range.start..beyond);
+        self.platter.extend_from_slice(&self.cache[beyond..range.end]);
+    }
 }
 
 /// A sector at one time.
@@ -172,7 +181,10 @@ impl Content {
 
     /// A sector is about to be written.
     fn touch(&mut self, index: usize, fault: Option<WriteFault>) {
-        self.keep_version(index);
+        // Most writes go on behind all that waits.
+        if self.pending.last_key_value().is_some_and(|(last, _)| *last >= index) {
+            self.keep_version(index);
+        }
         let fresh = Pending { versions: Vec::new(), fate: Fate::Written };
         let pending = self.pending.entry(index).or_insert(fresh);
         pending.fate = match (fault, pending.fate) {
@@ -196,10 +208,16 @@ impl Content {
 
     /// Makes all of it safe, or says so: the sectors that strayed are not.
     pub(super) fn sync(&mut self) -> Vec<Stray> {
-        self.grow_platters(self.length());
-        if self.pending.values().any(|pending| pending.fate != Fate::Written) {
-            self.differ();
+        if self.pending.values().all(|pending| pending.fate == Fate::Written) {
+            for (first, count) in stretches(std::mem::take(&mut self.pending).into_keys()) {
+                let range = self.range(first).start..self.range(first + count - 1).end;
+                self.images().for_each(|image| image.settle_and_grow(range.clone()));
+            }
+            self.grow_platters(self.length());
+            return Vec::new();
         }
+        self.grow_platters(self.length());
+        self.differ();
         let mut strays = Vec::new();
         for (index, pending) in std::mem::take(&mut self.pending) {
             let range = self.range(index);

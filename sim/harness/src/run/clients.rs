@@ -72,7 +72,8 @@ impl<S: Judged> Run<'_, S> {
     }
 
     pub(super) fn take_answers(&mut self) {
-        for (ticket, reply) in std::mem::take(&mut self.world.answers) {
+        let mut answers = std::mem::take(&mut self.world.answers);
+        for (ticket, reply) in answers.drain(..) {
             let place = usize::try_from(ticket).expect("a place in the history");
             let is_late = !self.waiting.contains(&place);
             if !is_late {
@@ -93,6 +94,10 @@ impl<S: Judged> Run<'_, S> {
                 true => S::came_too_late(&outcome, &mut self.world.tally),
                 false => self.end(place, outcome),
             }
+        }
+        // Its room is kept, unless the auditor went on and was answered at once.
+        if self.world.answers.is_empty() {
+            self.world.answers = answers;
         }
     }
 

@@ -140,14 +140,11 @@ impl<S: Watched> World<S> {
 
     /// Lets the next thing happen.
     pub(crate) fn turn(&mut self) -> Option<Turn> {
-        let (at, due) = self.queue.peek()?;
-        self.at = at;
-        if let Due::Wake(wake) = *due {
-            self.queue.take();
-            return Some(Turn::Wake(wake));
+        self.at = self.queue.next_at()?;
+        match self.queue.take() {
+            Due::Wake(wake) => return Some(Turn::Wake(wake)),
+            due => self.act(due),
         }
-        let due = self.queue.take();
-        self.act(due);
         Some(Turn::Moved)
     }
 
@@ -171,7 +168,7 @@ impl<S: Watched> World<S> {
 
     /// Somebody asks a node for a change. In vain, if it does not run.
     pub fn change(&mut self, node: u32, change: S::Change) {
-        self.later(Due::Change { node, change });
+        self.later(Due::Change { node, change: Box::new(change) });
     }
 
     /// Lets something happen at once, but not now.
@@ -252,8 +249,8 @@ impl<S: Watched> World<S> {
             Due::Synced { node, starts: of } if of == starts => self.synced(node),
             Due::Rested { node, starts: of, entries } if of == starts => self.rested(node, entries),
             Due::Change { node, change } => {
-                self.record(&Event::Changed(node, &change));
-                self.step(node, Some(Input::Change(change)));
+                self.record(&Event::Changed(node, &*change));
+                self.step(node, Some(Input::Change(*change)));
             }
             // Of an earlier start.
             Due::Timer { .. } | Due::Synced { .. } | Due::Rested { .. } | Due::Wake(_) => {}

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantArray};
 
@@ -87,7 +88,7 @@ impl Counted {
 #[derive(Debug)]
 pub struct SimNetwork {
     usual: Link,
-    links: BTreeMap<(u32, u32), Link>,
+    links: FxHashMap<(u32, u32), Link>,
     /// How many faults cut a link.
     cuts: BTreeMap<(u32, u32), u32>,
     /// Nodes that are cut off from all others.
@@ -160,6 +161,9 @@ impl SimNetwork {
     pub fn slow_down(&mut self, node: u32, by_us: i64) {
         let slow = self.slow.entry(node).or_default();
         *slow = slow.saturating_add_signed(by_us);
+        if *slow == 0 {
+            self.slow.remove(&node);
+        }
     }
 
     /// Adds to what every link does.

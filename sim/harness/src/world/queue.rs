@@ -57,7 +57,7 @@ pub(crate) enum Due<S: System> {
     },
     Change {
         node: u32,
-        change: S::Change,
+        change: Box<S::Change>,
     },
     Wake(Wake),
 }

@@ -7,8 +7,6 @@
 
 use std::{cmp::Reverse, collections::BinaryHeap};
 
-use slab::Slab;
-
 /// The length of a tick.
 const TICK_US: u64 = 1_024;
 /// Buckets of the wheel: a turn takes four seconds.
@@ -22,9 +20,20 @@ struct Rank {
     place: u32,
 }
 
+/// An item, and what a turn of the wheel reads before it is taken: small items share a line of the processor's cache with that.
+struct Queued<T> {
+    at: u64,
+    order: u64,
+    /// The place of the item before it in its bucket.
+    before: Option<u32>,
+    item: Option<T>,
+}
+
 /// Items in the order of their times. Those of one time are in the order in which they were queued.
 pub(crate) struct Wheel<T> {
-    items: Slab<T>,
+    items: Vec<Queued<T>>,
+    /// The places that have no item.
+    free: Vec<u32>,
     order: u64,
     /// The tick that the wheel is at.
     tick: u64,
@@ -32,9 +41,7 @@ pub(crate) struct Wheel<T> {
     near: Vec<Rank>,
     /// For each bucket: whether it has items, and the place of the last one.
     filled: [u64; BUCKETS / 64],
-    last: Vec<u32>,
-    /// For the place of each item in a bucket: its rank, and the place of the item before it.
-    links: Vec<(Rank, Option<u32>)>,
+    last: Box<[u32; BUCKETS]>,
     /// Items that were a turn or more ahead when they were queued.
     far: BinaryHeap<Reverse<Rank>>,
 }
@@ -42,46 +49,62 @@ pub(crate) struct Wheel<T> {
 impl<T> Default for Wheel<T> {
     fn default() -> Self {
         Self {
-            items: Slab::new(),
+            items: Vec::new(),
+            free: Vec::new(),
             order: 0,
             tick: 0,
             near: Vec::new(),
             filled: [0; BUCKETS / 64],
-            last: vec![0; BUCKETS],
-            links: Vec::new(),
+            last: Box::new([0; BUCKETS]),
             far: BinaryHeap::new(),
         }
     }
 }
 
 impl<T> Wheel<T> {
-    /// Queues an item for a time, in microseconds.
-    #[inline]
+    /// Queues an item for a time, in microseconds. Inlined, so that the item is made where it stays: a copy of what was just
+    /// written in small parts has to wait for all of them.
+    #[inline(always)]
     pub(crate) fn push(&mut self, at: u64, item: T) {
-        let place = u32::try_from(self.items.insert(item)).expect("the items fit into memory");
-        self.file(at, place);
+        // The place is empty: there is nothing to drop.
+        std::mem::forget(self.place_for(at).replace(item));
     }
 
-    #[inline(never)]
-    fn file(&mut self, at: u64, place: u32) {
+    /// Where an item is to be put that comes at a time.
+    fn place_for(&mut self, at: u64) -> &mut Option<T> {
+        let place = self.free.pop().unwrap_or_else(|| {
+            self.items.push(Queued { at, order: 0, before: None, item: None });
+            u32::try_from(self.items.len() - 1).expect("the items fit into memory")
+        });
         self.order += 1;
-        let rank = Rank { at, order: self.order, place };
-        let tick = at / TICK_US;
-        if tick <= self.tick {
-            let later = self.near.partition_point(|other| other.at > at);
-            return self.near.insert(later, rank);
+        let before = self.file(Rank { at, order: self.order, place });
+        let queued = &mut self.items[place as usize];
+        (queued.at, queued.order, queued.before) = (at, self.order, before);
+        &mut queued.item
+    }
+
+    /// Notes when an item comes. Returns the place of the one before it in its bucket.
+    #[inline]
+    fn file(&mut self, rank: Rank) -> Option<u32> {
+        let tick = rank.at / TICK_US;
+        if tick <= self.tick || tick - self.tick >= BUCKETS as u64 {
+            self.file_outside(rank);
+            return None;
         }
-        if tick - self.tick >= BUCKETS as u64 {
-            return self.far.push(Reverse(rank));
-        }
-        let (bucket, place) = (bucket_of(tick), rank.place as usize);
-        let link = (rank, self.last_in(bucket));
-        if self.links.len() <= place {
-            self.links.resize(place + 1, link);
-        }
-        self.links[place] = link;
+        let bucket = bucket_of(tick);
+        let before = self.last_in(bucket);
         self.last[bucket] = rank.place;
         self.filled[bucket / 64] |= 1 << (bucket % 64);
+        before
+    }
+
+    /// The same of one that is too near or too far for the buckets.
+    fn file_outside(&mut self, rank: Rank) {
+        if rank.at / TICK_US > self.tick {
+            return self.far.push(Reverse(rank));
+        }
+        let later = self.near.partition_point(|other| other.at > rank.at);
+        self.near.insert(later, rank);
     }
 
     fn last_in(&self, bucket: usize) -> Option<u32> {
@@ -97,17 +120,12 @@ impl<T> Wheel<T> {
         self.near.last().map(|rank| rank.at)
     }
 
-    /// The next item, with its time.
-    #[inline]
-    pub(crate) fn peek(&mut self) -> Option<(u64, &T)> {
-        self.next_at()?;
-        self.near.last().map(|rank| (rank.at, &self.items[rank.place as usize]))
-    }
-
-    /// Takes out the item that [`Self::peek`] showed. Items are large: in an `Option`, with its time, each would be copied twice more.
-    #[inline]
+    /// Takes out the item whose time [`Self::next_at`] told.
+    #[inline(always)]
     pub(crate) fn take(&mut self) -> T {
-        self.items.remove(self.near.pop().expect("an item was shown").place as usize)
+        let place = self.near.pop().expect("there is a next item").place;
+        self.free.push(place);
+        self.items[place as usize].item.take().expect("a rank has an item")
     }
 
     /// Goes on to the next tick that has items.
@@ -119,8 +137,8 @@ impl<T> Wheel<T> {
         let mut next = self.last_in(bucket);
         self.filled[bucket / 64] &= !(1 << (bucket % 64));
         while let Some(place) = next {
-            let (rank, before) = self.links[place as usize];
-            self.near.push(rank);
+            let Queued { at, order, before, .. } = self.items[place as usize];
+            self.near.push(Rank { at, order, place });
             next = before;
         }
         while self.far.peek().is_some_and(|Reverse(rank)| rank.at / TICK_US == tick) {
@@ -155,7 +173,7 @@ mod tests {
     use crate::{random::Random, swarm::pick};
 
     fn pop<T>(wheel: &mut Wheel<T>) -> Option<(u64, T)> {
-        Some((wheel.peek()?.0, wheel.take()))
+        Some((wheel.next_at()?, wheel.take()))
     }
 
     #[test]

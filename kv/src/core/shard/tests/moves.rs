@@ -255,6 +255,31 @@ fn the_next_page_is_pulled_as_soon_as_one_came() {
 }
 
 #[test]
+fn the_next_page_is_asked_of_about_as_many_slots_as_the_last_one_had() {
+    let asked_after = |answered: usize, shards: u16| {
+        let mut change = Change::begun(None);
+        let shard = &change.world.shards[&NodeId(4)];
+        let (epoch, records) = (shard.epoch(), change.world.shards[&NodeId(1)].records());
+        let of_n1 = change.world.pulled().into_iter().filter(|((to, _), _)| *to == NodeId(1));
+        let part = |((_, slot), begun)| {
+            let (records, horizon) = (records.clone(), Timestamp(0));
+            Part { slot, after: None, records, is_last: true, horizon, begun }
+        };
+        let answer = SlotsAnswer::Pulled {
+            of: (0, shards),
+            parts: of_n1.take(answered).map(part).collect(),
+        };
+        change.world.waiting.clear();
+        let body = ShardBody::SlotsAnswer { shard: 0, answer };
+        change.world.hear(4, NodeId(1), Message { epoch, body: body.into() });
+        change.world.pulled().len()
+    };
+    assert_eq!((asked_after(1, 1), asked_after(20, 1)), (32, 40));
+    // Found in review: the slots that were left out were asked for after the answers of other shards, and came twice.
+    assert!(asked_after(1, 2) > 32);
+}
+
+#[test]
 fn what_a_joining_member_pulls_is_not_handed_over_too() {
     let mut change = Change::begun(None);
     change.rounds(u64::MAX, true);

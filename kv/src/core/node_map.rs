@@ -1,0 +1,152 @@
+//! A map from the ids of nodes, for lookups that each message makes.
+
+use crate::core::types::NodeId;
+
+/// So many entries are looked at before the rest is searched.
+const NEAR: usize = 4;
+
+/// Something of each of some nodes, ascending by id.
+///
+/// A ring hands out ids from 1 on, and few members go. So an entry is most likely just before the place that its id
+/// tells, and a lookup reads one line of the processor's cache. A tree of a hundred nodes takes half a dozen.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct NodeMap<T>(Vec<(NodeId, T)>);
+
+impl<T> Default for NodeMap<T> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<T> NodeMap<T> {
+    /// Where the entry of a node is, or where it belongs.
+    #[inline]
+    fn place_of(&self, node: NodeId) -> Result<usize, usize> {
+        let end = self.0.len().min((node.0 as usize).saturating_add(1));
+        let near = (0..end).rev().take(NEAR).find(|at| self.0[*at].0 == node);
+        near.map_or_else(|| self.0.binary_search_by_key(&node, |(node, _)| *node), Ok)
+    }
+
+    /// What a node has, to be changed.
+    #[inline]
+    pub fn get_mut(&mut self, node: NodeId) -> Option<&mut T> {
+        self.place_of(node).ok().map(|at| &mut self.0[at].1)
+    }
+
+    /// Sets what a node has.
+    #[inline]
+    pub fn insert(&mut self, node: NodeId, value: T) {
+        match self.place_of(node) {
+            Ok(at) => self.0[at].1 = value,
+            Err(at) => self.0.insert(at, (node, value)),
+        }
+    }
+
+    /// Takes out what a node has.
+    pub fn remove(&mut self, node: NodeId) -> Option<T> {
+        self.place_of(node).ok().map(|at| self.0.remove(at).1)
+    }
+
+    /// Takes out all entries.
+    pub fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    /// How many entries there are.
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Whether there is no entry.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The nodes, ascending.
+    pub fn keys(&self) -> impl Iterator<Item = NodeId> + Clone + '_ {
+        self.0.iter().map(|(node, _)| *node)
+    }
+}
+
+impl<T: Copy> NodeMap<T> {
+    /// What a node has.
+    #[inline]
+    pub fn get(&self, node: NodeId) -> Option<T> {
+        self.place_of(node).ok().map(|at| self.0[at].1)
+    }
+
+    /// Keeps some of the entries.
+    pub fn retain(&mut self, mut stays: impl FnMut(NodeId, T) -> bool) {
+        self.0.retain(|(node, value)| stays(*node, *value));
+    }
+
+    /// The entries, ascending.
+    pub fn iter(&self) -> impl Iterator<Item = (NodeId, T)> + Clone + '_ {
+        self.0.iter().copied()
+    }
+
+    /// What they have, in their order.
+    pub fn values(&self) -> impl Iterator<Item = T> + '_ {
+        self.iter().map(|(_, value)| value)
+    }
+}
+
+impl<T> IntoIterator for NodeMap<T> {
+    type Item = (NodeId, T);
+    type IntoIter = std::vec::IntoIter<(NodeId, T)>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.into_iter()
+    }
+}
+
+impl<T> FromIterator<(NodeId, T)> for NodeMap<T> {
+    fn from_iter<I: IntoIterator<Item = (NodeId, T)>>(entries: I) -> Self {
+        let mut map = Self::default();
+        map.extend(entries);
+        map
+    }
+}
+
+impl<T> Extend<(NodeId, T)> for NodeMap<T> {
+    fn extend<I: IntoIterator<Item = (NodeId, T)>>(&mut self, entries: I) {
+        for (node, value) in entries {
+            match self.0.last().is_none_or(|(last, _)| *last < node) {
+                true => self.0.push((node, value)),
+                false => self.insert(node, value),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(crate::core::properties::usual())]
+
+        #[test]
+        fn it_does_what_an_ordered_map_does(
+            steps in prop::collection::vec((0..4, prop_oneof![0..24_u32, Just(u32::MAX)]), 0..80),
+        ) {
+            let (mut map, mut tree) = (NodeMap::default(), BTreeMap::new());
+            for (value, (kind, id)) in steps.into_iter().enumerate() {
+                let node = NodeId(id);
+                prop_assert_eq!(map.get(node), tree.get(&node).copied());
+                match kind {
+                    0 => prop_assert_eq!(map.remove(node), tree.remove(&node)),
+                    1 => map.extend([(node, value)]),
+                    _ => map.insert(node, value),
+                }
+                tree.extend((kind > 0).then_some((node, value)));
+                prop_assert!(map.iter().eq(tree.clone()));
+                prop_assert_eq!((map.len(), map.is_empty()), (tree.len(), tree.is_empty()));
+            }
+        }
+    }
+}
