@@ -90,6 +90,9 @@ const LOOM: [&str; 6] = [
 ];
 const INTERLEAVINGS: [&str; 5] = ["-p", "kv", "--no-default-features", "--test", "interleavings"];
 
+/// With an example, the crates that all rests on have the features of tests, and clippy has looked at them already.
+const DOCUMENTED: [&str; 4] = ["--lib", "--bins", "--example", "ring_speed"];
+
 /// Clippy's lints fail the check, unless clippy is newer than the version in Cargo.toml: then they are only shown,
 /// because some may be new.
 fn lints() -> &'static str {
@@ -148,7 +151,7 @@ fn steps() -> Vec<Check> {
             "clippy-loom",
             &[&["clippy", "--quiet", "--release"], &LOOM, &INTERLEAVINGS, &["--", lints]],
         ),
-        store("doc", doc, &[&["doc", "--quiet", "--no-deps"]]),
+        store("doc", doc, &[&["doc", "--quiet", "--no-deps"], &DOCUMENTED]),
         harness(
             "doc-sim",
             doc_sim,
