@@ -1,29 +1,58 @@
-//! The commands that the documents show.
+//! The pages of the manual, and the commands that they show.
 
-use std::{collections::BTreeSet, fs, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::{Path, PathBuf},
+};
 
 /// What a command begins with, as it is written in a document.
 const PROGRAMS: [&str; 4] = ["cargo", "orrery", "target/release/orrery", "redis-cli"];
 /// How the documents name a trial in a word: `--example NAME`.
 const EXAMPLE: &str = "--example ";
 
-/// All commands that README.md, ARCHITECTURE.md and docs/ show, each once: with single spaces, and without
-/// comments.
-pub fn commands() -> BTreeSet<String> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut files = vec![root.join("README.md"), root.join("ARCHITECTURE.md")];
-    for entry in fs::read_dir(root.join("docs")).expect("a folder of documents") {
-        files.push(entry.expect("an entry").path());
+/// The root of the repository.
+pub fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+/// The text of every page of the manual, by its path from the root: the Markdown files there, and all under `docs/`.
+pub fn pages() -> BTreeMap<PathBuf, String> {
+    let mut pages = BTreeMap::new();
+    let mut directories = vec![PathBuf::new()];
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(root().join(&directory)).expect("a readable directory") {
+            let entry = entry.expect("a directory entry");
+            let path = directory.join(entry.file_name());
+            if path.starts_with("docs") && entry.path().is_dir() {
+                directories.push(path);
+            } else if path.extension().is_some_and(|extension| extension == "md") {
+                pages.insert(path, fs::read_to_string(entry.path()).expect("a readable page"));
+            }
+        }
     }
-    files.retain(|file| file.extension().is_some_and(|name| name == "md"));
-    let read = |file| fs::read_to_string(file).expect("a document");
-    files.into_iter().map(read).flat_map(|text| commands_of(&text)).collect()
+    pages
+}
+
+/// Every command that the manual shows, with single spaces and without comments.
+pub fn commands() -> BTreeSet<String> {
+    pages().values().flat_map(|text| commands_of(text)).collect()
+}
+
+/// The text between backquotes, outside code blocks.
+pub fn code_spans(text: &str) -> Vec<String> {
+    prose(text).split('`').skip(1).step_by(2).map(String::from).collect()
+}
+
+/// A page without its code blocks.
+pub fn prose(text: &str) -> String {
+    split(text).1
 }
 
 /// The commands of a text: those in indented and in fenced blocks, and those between backquotes.
 pub fn commands_of(text: &str) -> Vec<String> {
-    let (blocks, prose) = split(text);
-    let spans = prose.split('`').skip(1).step_by(2).map(tidy);
+    let (blocks, _) = split(text);
+    let spans = code_spans(text).into_iter().map(|span| tidy(&span));
     let spans = spans.map(|span| match span.starts_with(EXAMPLE) {
         true => format!("cargo run --release -p kv {span}"),
         false => span,
@@ -37,8 +66,9 @@ fn is_command(text: &str) -> bool {
     PROGRAMS.contains(&first) && text != first
 }
 
-/// Single spaces, and no comment.
+/// Single spaces, and no shell prompt or comment.
 fn tidy(text: &str) -> String {
+    let text = text.strip_prefix("$ ").unwrap_or(text);
     let words = text.split_whitespace().take_while(|word| *word != "#");
     words.collect::<Vec<_>>().join(" ")
 }
@@ -76,7 +106,7 @@ mod tests {
     #[test]
     fn commands_are_found_in_blocks_and_between_backquotes() {
         let text = "Run `cargo\nsim` or `--example x`, not `orrery` or `GET a`.\n\n    orrery serve \\\n        --peer a   # b\n\
-                    \n    no command\n```sh\ncargo loom\n```\n";
+                    \n    no command\n```sh\n$ cargo loom\n```\n";
         let found = commands_of(text);
         let wanted = [
             "orrery serve --peer a",

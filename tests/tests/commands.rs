@@ -1,4 +1,4 @@
-//! `docs/commands.md` is written from the table of the commands.
+//! `docs/reference/commands.md` is written from the table of the commands.
 
 use std::{fmt::Write as _, fs, path::Path};
 
@@ -38,10 +38,9 @@ fn line(entry: &Entry) -> String {
 
 fn document() -> String {
     let mut text = format!(
-        "# Commands\n\nWhat a node takes from clients. Names, options and answers are those of Redis {REDIS_LEVEL} where it has them.\n\
-          This page is written from the table in `kv/src/resp/entries.rs`, from which COMMAND answers, too.\n\
-          `tests/tests/beside_redis/cases.txt` has what both answer to many commands, and why Redis answers something else to a few.\n\n\
-         | command | what it does |\n| --- | --- |\n"
+        "# Commands\n\nNames, options and replies are those of Redis {REDIS_LEVEL}, with [some differences](redis-differences.md).\n\
+         This page is generated from the table in `kv/src/resp/entries.rs`, which COMMAND also uses.\n\n\
+         | Command | Summary |\n| --- | --- |\n"
     );
     for entry in COMMANDS {
         // Some names mean nothing without more.
@@ -50,7 +49,7 @@ fn document() -> String {
         }
         entry.subcommands.iter().for_each(|entry| text += &line(entry));
     }
-    text += "\n## What is refused\n\nNothing is done, and the error says why.\n\n| commands of Redis | why |\n| --- | --- |\n";
+    text += "\n## Unsupported commands\n\nThese have no effect, and the error gives the reason.\n\n| Redis commands | Reason |\n| --- | --- |\n";
     text += "| the options NX, XX, GET and KEEPTTL of SET | they write what depends on what they read |\n";
     for refused in REFUSED {
         writeln!(text, "| {} | {} |", refused.names.join(" "), refused.why).unwrap();
@@ -60,7 +59,7 @@ fn document() -> String {
 
 #[test]
 fn the_page_of_commands_is_what_the_table_says() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/commands.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/commands.md");
     let document = document();
     if std::env::var_os("RENEW_DOCS").is_some() {
         fs::write(&path, &document).unwrap();

@@ -43,6 +43,8 @@ struct Entry {
 enum How {
     /// It ends so.
     Ends(i32),
+    /// It succeeds, and this is its entire output.
+    Outputs(&'static str),
     /// It is a node, which serves until it is killed or the scene ends.
     Serves,
     /// It goes on, and prints this; then it is asked to end.
@@ -65,7 +67,7 @@ const fn entry(
 const PORTS: &str = "other ports";
 const FEWER: &str = "fewer seeds";
 
-/// `Run it`.
+/// A cluster for development, and the command-line client.
 const DEVELOPMENT: &[Entry] = &[
     entry(
         "cargo build --release -p kv",
@@ -79,32 +81,38 @@ const DEVELOPMENT: &[Entry] = &[
         How::Stays("Ctrl-C ends all"),
         PORTS,
     ),
+    entry("orrery dev --nodes 3", &[], How::Not, "it is the command above"),
     entry(
         "target/release/orrery put greeting hello",
+        &["orrery put greeting hello --connect {n1}"],
+        How::Outputs("OK"),
+        PORTS,
+    ),
+    entry(
+        "orrery put greeting hello",
         &["orrery put greeting hello --connect {n1}"],
         How::Ends(0),
         PORTS,
     ),
     entry(
-        "target/release/orrery get greeting --connect 127.0.0.1:7002 --level all",
+        "orrery get greeting --connect 127.0.0.1:7002 --level all",
         &["orrery get greeting --connect {n2} --level all"],
         How::Ends(0),
         PORTS,
     ),
-    entry("target/release/orrery status", &["orrery status --connect {n1}"], How::Ends(0), PORTS),
     entry("orrery status", &["orrery status --connect {n3}"], How::Ends(0), PORTS),
     entry(
-        "redis-cli -p 7001",
-        &["redis-cli -p {port} PING"],
-        How::Ends(0),
-        "another port, and a command, for it would wait for one",
+        "redis-cli -p 7002 GET greeting",
+        &["redis-cli -p {port} GET greeting"],
+        How::Outputs("hello"),
+        PORTS,
     ),
 ];
 
 /// Members that come and go. In the order in which they can.
 const MEMBERS: &[Entry] = &[
     entry(
-        "orrery serve --client 10.0.0.1:7001 --peer 10.0.0.1:17001 --initial-cluster \
+        "orrery serve --client 10.0.0.1:7001 --peer 10.0.0.1:17001 --data /var/lib/orrery --initial-cluster \
          10.0.0.1:17001,10.0.0.2:17001,10.0.0.3:17001 --replication 3",
         &[
             "orrery serve --client {n1} --peer {p1} --initial-cluster {p1},{p2},{p3} --replication 3",
@@ -112,7 +120,7 @@ const MEMBERS: &[Entry] = &[
             "orrery serve --client {n3} --peer {p3} --initial-cluster {p1},{p2},{p3} --replication 3",
         ],
         How::Serves,
-        "addresses of this machine",
+        "addresses of this machine, and no data directory",
     ),
     entry(
         "orrery serve --join 10.0.0.1:17001,10.0.0.2:17001 --client 10.0.0.4:7001 --peer 10.0.0.4:17001",
@@ -124,9 +132,16 @@ const MEMBERS: &[Entry] = &[
         "addresses of this machine",
     ),
     entry("orrery ring", &["orrery ring --connect {n1}"], How::Ends(0), PORTS),
+    entry(
+        "orrery ring --connect 10.0.0.1:7001",
+        &["orrery ring --connect {n2}"],
+        How::Ends(0),
+        PORTS,
+    ),
+    entry("orrery ring --json", &["orrery ring --json --connect {n3}"], How::Ends(0), PORTS),
     entry("orrery ring --wait", &["orrery ring --wait --connect {n4}"], How::Ends(0), PORTS),
     entry(
-        "orrery ring --wait --connect ADDRESS",
+        "orrery ring --wait --connect 10.0.0.1:7001",
         &["orrery ring --wait --connect {n5}"],
         How::Ends(0),
         "an address",
@@ -146,14 +161,28 @@ const MEMBERS: &[Entry] = &[
     entry("orrery evict n2", &["kill n2", "orrery evict n2 --connect {n1}"], How::Ends(0), PORTS),
     entry("orrery leave n3", &["orrery leave n3 --connect {n1}"], How::Ends(0), PORTS),
     entry(
-        "orrery evict n2 --accept-loss",
+        "orrery evict n2 n3 --accept-loss",
         &["kill n5", "kill n4", "orrery evict n4 n5 --accept-loss --connect {n1}"],
         How::Ends(0),
-        "other members: n2 is gone here",
+        "other members: n2 and n3 are gone here",
     ),
 ];
 
+/// A node that was started alone by mistake.
+const STRAY: &[Entry] = &[
+    entry(
+        "orrery serve",
+        &["orrery serve --client {n1} --peer {p1}", "orrery serve --client {n2} --peer {p2}"],
+        How::Serves,
+        "two of them, on other ports",
+    ),
+    entry("orrery join 10.0.0.1:17001", &["orrery join {p1} --connect {n2}"], How::Ends(0), PORTS),
+];
+
 const ALONE: &[Entry] = &[
+    entry("cargo verify --list", &["cargo verify --list"], How::Ends(0), ""),
+    entry("cargo verify --only unit", &[], How::Not, "it is a step of cargo verify"),
+    entry("cargo verify --only processes", &[], How::Not, "this test is part of it"),
     entry(
         "orrery ring plan --nodes 1..100 --replication 3 --svg plan.svg",
         &["orrery ring plan --nodes 1..20 --replication 3 --svg {dir}/plan.svg"],
@@ -187,7 +216,7 @@ const ALONE: &[Entry] = &[
     ),
 ];
 
-/// `Data on disk`.
+/// Durability, backup and restore.
 const DATA: &[Entry] = &[
     entry(
         "orrery serve --data /var/lib/orrery --durability always",
@@ -197,15 +226,9 @@ const DATA: &[Entry] = &[
     ),
     entry(
         "orrery check /var/lib/orrery",
-        &["kill n1", "orrery check {dir}/orrery"],
+        &["kill n1", "orrery check {dir}/orrery", "start n1"],
         How::Ends(0),
         "a folder of its own, whose node does not run",
-    ),
-    entry(
-        "orrery check /var/lib/orrery --json",
-        &["orrery check {dir}/orrery --json", "start n1"],
-        How::Ends(0),
-        "a folder of its own",
     ),
     entry(
         "orrery backup /backups/monday",
@@ -280,12 +303,6 @@ const SIMULATIONS: &[Entry] = &[
         &["cargo sim bugs --check --help"],
         How::Ends(0),
         "its help: it is a step of cargo verify",
-    ),
-    entry(
-        "cargo sim bugs --hunts 5 --only 09,26,32,38,67,81,88",
-        &["cargo sim bugs --help"],
-        How::Ends(0),
-        "its help: it builds the store anew",
     ),
     entry("cargo sim --seeds 5000 --fresh", &["cargo sim --seeds 20 --fresh"], How::Ends(0), FEWER),
     entry(
@@ -488,7 +505,7 @@ fn each_command_of_the_documents_has_an_entry_here_and_each_entry_is_in_the_docu
 }
 
 fn all() -> impl Iterator<Item = &'static Entry> {
-    [DEVELOPMENT, MEMBERS, ALONE, DATA, HARNESS, SIMULATIONS, TRIALS].into_iter().flatten()
+    [DEVELOPMENT, MEMBERS, STRAY, ALONE, DATA, HARNESS, SIMULATIONS, TRIALS].into_iter().flatten()
 }
 
 #[test]
@@ -499,6 +516,11 @@ fn what_is_said_of_a_cluster_for_development_works() {
 #[test]
 fn what_is_said_of_members_that_come_and_go_works() {
     Scene::new(5).play(MEMBERS);
+}
+
+#[test]
+fn documented_join_moves_a_lone_node_into_a_cluster() {
+    Scene::new(2).play(STRAY);
 }
 
 #[test]
@@ -629,6 +651,11 @@ impl Scene {
                 };
                 assert_eq!(done.status.code(), Some(code), "{shown}\n{out}\n{why}");
                 assert!(!(out.is_empty() && why.is_empty()), "{shown} says nothing");
+            }
+            How::Outputs(expected) => {
+                let done = command(words).output().unwrap();
+                assert!(done.status.success(), "{shown}: {done:?}");
+                assert_eq!(String::from_utf8_lossy(&done.stdout).trim_end(), expected, "{shown}");
             }
             How::Serves => {
                 self.nodes.push(Process::start(&shown, &words[1..]));

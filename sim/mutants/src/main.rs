@@ -102,7 +102,7 @@ fn run(cli: &Cli) -> Result<bool> {
     fates.sort_by_key(|fate| fate.mutant.number);
     bar.finish_and_clear();
     let matrix = Matrix { fates, there, drawn: drawn.min(there), reasons };
-    let page = root.join("docs/mutants.md");
+    let page = root.join("docs/reports/mutants.md");
     fs::write(&page, matrix.page()).with_context(|| page.display().to_string())?;
     match cli.json {
         true => text::print(&format!("{:#}", matrix.json()))?,

@@ -99,33 +99,33 @@ impl Matrix {
     /// The page in the documents.
     pub fn page(&self) -> String {
         let mut page = String::from(
-            "# Mutants\n\nThe core is changed in small ways: `<` becomes `<=`, `&&` becomes `||`, a number the next \
-             one, a call is left out. All\nchanges are in one program, and a variable turns one on. Each judge is \
-             shown the mutants that it comes by.\n`cargo run --release -p mutants` writes this page anew. What was \
-             noticed before counts for as long as its file stays\nthe same. Tests were written for mutants of seed 0 that \
-             had survived, so a draw with another `--seed` will score lower.\n\n",
+            "# Mutants\n\n\
+             Which engines detect [small generated changes](../testing/effectiveness.md#mutants) to the core.\n\
+             `cargo run --release -p mutants` generates this page, and reuses earlier detections in unchanged files. Tests were added for\n\
+             the survivors of seed 0, so a sample with another `--seed` will score lower.\n\n",
         );
         let (fates, drawn, there) = (self.fates.len(), self.drawn, self.there);
         let hours = self.took().as_secs_f64() / 3_600.0;
         let (same, of_others) = self.score_of_others();
         let _ = writeln!(
             page,
-            "Of {there} changes {drawn} were drawn; {fates} of those that are Rust were looked at. Some judge noticed \
-             **{:.1} %**.\nOf the others, {same} leave {SEEDS} simulated runs as they were, event for event, though \
-             these come by them: without\nthose it is {of_others:.1} %. What nobody noticed has a reason below, from \
-             reading the code. That took {hours:.1} hours of one\ncore, without the build.\n\n\
-             | judge | noticed | alone |\n| --- | --- | --- |",
+            "Of {there} possible mutants, {drawn} were sampled and {fates} compiled and ran. The engines detected **{:.1} %**.\n\
+             Of the survivors, {same} are executed in {SEEDS} simulated runs without changing any event; excluding those, the score is\n\
+             {of_others:.1} %. Each survivor has an explanation below, from reading the code. The run took {hours:.1} core-hours,\n\
+             without the build.\n\n\
+             | engine | detected | by it alone |\n| --- | --- | --- |",
             self.score(),
         );
         for (judge, caught, alone) in self.by_judge() {
             let _ = writeln!(page, "| {judge} | {caught} | {alone} |");
         }
-        page += "\nThe last ones take long: they were asked about what nobody had noticed before them. The simulation \
-                 noticed, within so\nmany seeds:\n\n| seeds | mutants |\n| --- | --- |\n";
+        page += "\nThe last engines are slow, so they ran only on mutants that survived the others. Mutants that the simulation detected\n\
+                 within a given number of seeds:\n\n\
+                 | seeds | mutants |\n| --- | --- |\n";
         for seeds in [1, 3, 10, 30, SEEDS] {
             let _ = writeln!(page, "| {seeds} | {} |", self.within(seeds));
         }
-        page += "\n## By file\n\n| file | mutants | noticed |\n| --- | --- | --- |\n";
+        page += "\n## By file\n\n| file | mutants | detected |\n| --- | --- | --- |\n";
         let mut files: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
         for fate in &self.fates {
             let (all, caught) = files.entry(&fate.mutant.file).or_default();
@@ -135,7 +135,7 @@ impl Matrix {
         for (file, (all, caught)) in files {
             let _ = writeln!(page, "| {file} | {all} | {caught} |");
         }
-        page += "\n## Noticed by nobody\n\n| place | change | runs | why |\n| --- | --- | --- | --- |\n";
+        page += "\n## Survivors\n\n| place | change | runs | why |\n| --- | --- | --- | --- |\n";
         for fate in self.fates.iter().filter(|fate| !fate.is_caught()) {
             let Mutant { file, site, .. } = &fate.mutant;
             let (line, was) = (site.lines.start(), site.was.replace('|', "\\|"));

@@ -61,7 +61,7 @@ pub fn command(only: &[String], hunts: Option<u32>, anew: bool, json: bool) -> R
     }
     let nursery = Nursery::new(&root, &tree, &bugs, |doing| bar.set_message(doing))?;
     let control = control(&nursery, &bugs, &mut kept, |doing| bar.set_message(doing))?;
-    let page = root.join("docs/bugs.md");
+    let page = root.join("docs/reports/bugs.md");
     let before = fs::read_to_string(&page).unwrap_or_default();
     let mut fates = Vec::new();
     // Those with a tree of their own come last: a build that serves many is made once.

@@ -216,11 +216,10 @@ fn engine_line(fates: &[Fate], engine: Engine) -> Option<String> {
 pub fn page(before: &str, fates: &[Fate], known: &[String]) -> String {
     let mut page = String::from(
         "# Planted bugs\n\n\
-         Mistakes that other stores once made, and some of our own, each planted as a patch in `sim/bugs`, and who finds\n\
-         it. `cargo sim bugs` writes this page anew, and with `--only` the rows of some. *After* is what an engine needed:\n\
-         seeds of the simulation, states of a model, tests. *s* are seconds without the build: of CPU for the simulation,\n\
-         else of time. *Shrunk to* are the operations and faults (ring changes too) that are left of the first scenario that\n\
-         fails.\n\n\
+         Each row is a [planted bug](../testing/effectiveness.md#planted-bugs) and an engine that must find it. `cargo sim bugs`\n\
+         generates this page; with `--only` it updates only those rows. *After* is the effort needed: seeds, model states or tests.\n\
+         *s* is seconds without the build: CPU time for the simulation, otherwise elapsed time. *Shrunk to* is the size of the first\n\
+         failing scenario after shrinking, with membership changes counted as faults.\n\n\
          | bug | what it does | seen in | found by | what failed | after | s | shrunk to |\n\
          | --- | --- | --- | --- | --- | --- | --- | --- |\n",
     );

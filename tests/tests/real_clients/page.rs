@@ -1,4 +1,4 @@
-//! `docs/clients.md`: its tables are what the tests see.
+//! `docs/reference/clients.md`: its tables are what the tests see.
 
 use std::{fs, path::Path, sync::Mutex};
 
@@ -8,7 +8,7 @@ static TURN: Mutex<()> = Mutex::new(());
 /// Holds a table beside the one of this name in the document, or writes it anew.
 pub fn compare(name: &str, heads: &str, rows: &[String]) {
     let turn = TURN.lock();
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/clients.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/clients.md");
     let document = fs::read_to_string(&path).expect("the document");
     let (begin, end) = (format!("<!-- {name}: begin -->\n"), format!("<!-- {name}: end -->\n"));
     let (before, rest) = document.split_once(&begin).expect("where the table begins");

@@ -115,7 +115,7 @@ pub fn run(root: &Path) -> Result<()> {
         }
     }
     let page = page(&all, &rows);
-    fs::write(root.join("docs/coverage.md"), &page).context("docs/coverage.md")?;
+    fs::write(root.join("docs/reports/coverage.md"), &page).context("docs/reports/coverage.md")?;
     crate::print(&page);
     Ok(())
 }
@@ -260,9 +260,10 @@ fn percent((ran, all): (usize, usize)) -> f64 {
 
 fn page(all: &Lines, rows: &[(&str, (usize, usize))]) -> String {
     let mut page = String::from(
-        "# Coverage\n\nWhich lines of the store run in its tests and simulations? `cargo verify --coverage` runs them \
-         with counters in the code,\nand writes this page anew. Code for tests only is left out. A line that ran was not \
-         checked by that: see\n[mutants.md](mutants.md).\n\n| engine | lines of kv/src that ran |\n| --- | --- |\n",
+        "# Coverage\n\n\
+         The lines of the store that its tests and simulations execute, excluding test code. `cargo verify --coverage` generates this\n\
+         page. A line that ran was not necessarily checked; [mutants](mutants.md) measure that.\n\n\
+         | engine | lines of kv/src that ran |\n| --- | --- |\n",
     );
     for (name, counted) in rows {
         let _ = writeln!(page, "| {name} | {:.1} % |", percent(*counted));
