@@ -106,7 +106,12 @@ pub struct Process {
 impl Process {
     /// Starts `orrery` with these arguments.
     pub fn start(name: &str, args: &[String]) -> Self {
-        let mut command = Command::new(binary());
+        Self::start_program(name, binary(), args)
+    }
+
+    /// Starts another build of `orrery`, such as the previous release.
+    pub fn start_program(name: &str, program: &Path, args: &[String]) -> Self {
+        let mut command = Command::new(program);
         command.args(in_memory_unless_said(args));
         Self::run(name, command)
     }
