@@ -47,6 +47,7 @@ impl<S> Ports for SimPorts<S>
 where
     S: System<Timer = Alarm, Entry = Entry, Message = Box<Message>, Reply = Reply>,
 {
+    /// A run has one thread, so it needs no atomics. A step that takes a lock twice panics instead of hanging the seed.
     type Lock<T> = RefCell<T>;
 
     fn now(&self) -> Timestamp {

@@ -1,5 +1,5 @@
-//! A cluster whose nodes are started again one after the other while clients write, by the README's recipe as it
-//! is written: end one, start it again, wait for `orrery ring --wait`, go on. Nobody looks at anything else.
+//! A cluster whose nodes are started again one after the other while clients write, exactly as
+//! docs/operating/deploy.md describes: end one, start it again, wait for `orrery ring --wait`, go on. Nobody looks at anything else.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,5 +1,5 @@
 //! `cargo run --release -p tests --bin rolling -- --rounds 100`: starts the nodes of a loaded cluster again, one
-//! after the other, by the README's recipe, and counts what was lost and which rounds did not end. Exits with 1
+//! after the other, as docs/operating/deploy.md describes, and counts what was lost and which rounds did not end. Exits with 1
 //! if there is any. ORRERY_BIN names another build to try.
 
 use std::{

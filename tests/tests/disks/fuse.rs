@@ -232,6 +232,7 @@ impl Handle {
         &self,
         act: impl FnOnce(&mut Files) -> io::Result<T> + Send + 'static,
     ) -> Result<T, Errno> {
+        // fuser converts an error without an OS code to EIO, whatever its kind, and a lookup must return ENOENT.
         self.run(act).map_err(|why| match why.kind() {
             ErrorKind::NotFound => Errno::ENOENT,
             ErrorKind::AlreadyExists => Errno::EEXIST,

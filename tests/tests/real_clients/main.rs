@@ -1,4 +1,4 @@
-//! Clients as people have them: releases of their registries, unchanged. The tables of `docs/clients.md` are written from
+//! Clients as people have them: releases of their registries, unchanged. The tables of `docs/reference/clients.md` are written from
 //! what they do: `RENEW_DOCS=1 cargo test -p tests --test real_clients`.
 //!
 //! They are installed below `target/`. Where that is not possible they are skipped, and the tests say so.

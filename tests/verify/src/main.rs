@@ -31,7 +31,7 @@ struct Cli {
     /// Print the steps with their commands, and do nothing.
     #[arg(long)]
     list: bool,
-    /// Instead, count which lines of the store its tests and simulations run, and write docs/coverage.md.
+    /// Instead, count which lines of the store its tests and simulations run, and write docs/reports/coverage.md.
     #[arg(long, conflicts_with_all = ["only", "list", "json"])]
     coverage: bool,
     /// Print the summary as JSON.
