@@ -110,7 +110,7 @@ pub struct OpId {
 }
 
 impl OpId {
-    const SEQUENCE_BITS: u32 = 44;
+    pub(crate) const SEQUENCE_BITS: u32 = 44;
 
     /// The first operation of a shard in an incarnation. An incarnation has 2^44 operations.
     pub fn first_of(shard: u16, incarnation: Incarnation) -> Self {

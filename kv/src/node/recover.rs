@@ -18,6 +18,7 @@ use crate::core::{
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Recovered {
     incarnation: Incarnation,
+    nonce: u64,
     member: Option<NodeId>,
     floor: Timestamp,
     ring: Option<Arc<Ring>>,
@@ -72,6 +73,15 @@ impl Recovered {
 
     fn forget(&mut self, keys: &[Key]) {
         keys.iter().for_each(|key| self.records.remove(key));
+    }
+
+    /// Sets a number, random for each process, that the node mixes into the ids of its requests.
+    ///
+    /// Two processes that start from copies of one journal have the same incarnation. With different nonces, neither
+    /// takes a reply to the other for its own.
+    #[must_use]
+    pub fn with_nonce(self, nonce: u64) -> Self {
+        Self { nonce, ..self }
     }
 
     /// The incarnation that begins when the journal is opened again.
@@ -136,6 +146,7 @@ impl Recovered {
     pub fn shard(&mut self, config: ShardConfig, ring: Arc<Ring>) -> Shard {
         let (node_shard, shards) = (config.shard, config.shards);
         let mut shard = Shard::new(config, ring.clone(), self.floor, self.next_incarnation());
+        shard.set_nonce(self.nonce);
         for (slot, horizon) in &self.horizons {
             if slot.0 % shards == node_shard {
                 shard.restore_horizon(*slot, *horizon);

@@ -1,6 +1,7 @@
 //! Nodes by hand: the journal is durable as far as the test says.
 
 mod local;
+mod nonce;
 
 use std::{
     cell::{Cell, RefCell},

@@ -71,7 +71,7 @@ impl Shard {
     /// From where this incarnation counts the times of its probes. The monotonic clock begins at zero with each start, so a
     /// late answer to an earlier incarnation would pass for a quick one. Their origins are nearly nine years apart.
     fn origin(&self) -> u64 {
-        u64::from(self.incarnation.0.saturating_sub(1)) << 48
+        u64::from(self.incarnation.0.saturating_sub(1)) << 48 | self.nonce
     }
 
     pub(super) fn probed(

@@ -109,7 +109,7 @@ impl Shard {
             return self.graves.next.is_some();
         }
         self.graves.rounds += 1;
-        let number = u64::from(self.incarnation.0) << 32 | self.graves.rounds;
+        let number = self.round_id(self.graves.rounds);
         self.ask_about(number, &slots, env);
         self.graves.round = Some(Round { number, slots, waited: 0 });
         self.bury(env);

@@ -110,7 +110,8 @@ impl Shard {
     /// Tells this attempt to pull a slot from earlier ones, also from those before a restart: their answers say
     /// nothing of what this node has now.
     pub(super) fn attempt(&self, pull: &Pull) -> u32 {
-        self.incarnation.0.wrapping_mul(1 << 8).wrapping_add(pull.rest.begun)
+        let first = self.incarnation.0.wrapping_mul(1 << 8).wrapping_add(self.nonce as u32);
+        first.wrapping_add(pull.rest.begun)
     }
 
     /// A new owner pulls.

@@ -100,6 +100,8 @@ pub struct Shard {
     pub(super) config: ShardConfig,
     pub(super) ring: Arc<Ring>,
     pub(super) incarnation: Incarnation,
+    /// Offsets every id that a reply echoes, so that they differ between processes with the same incarnation.
+    pub(super) nonce: u64,
     pub(super) store: Store,
     pub(super) clock: HybridClock,
     pub(super) guard: ClockGuard,
@@ -142,6 +144,7 @@ impl Shard {
     ) -> Self {
         Self {
             incarnation,
+            nonce: 0,
             store: Store::new(config.seed, ring.size()),
             clock: HybridClock::recovered(floor),
             guard: ClockGuard::new(config.max_clock_drift),
@@ -165,6 +168,17 @@ impl Shard {
             config,
             ring,
         }
+    }
+
+    /// Sets the nonce, before the shard starts. It takes up at most half of an incarnation's operation ids.
+    pub(crate) fn set_nonce(&mut self, nonce: u64) {
+        self.nonce = nonce >> (u64::BITS - OpId::SEQUENCE_BITS + 1);
+        self.next_op.sequence += self.nonce;
+    }
+
+    /// The id of this process's nth anti-entropy session or GC round.
+    pub(super) fn round_id(&self, nth: u64) -> u64 {
+        (u64::from(self.incarnation.0) << 32 | nth).wrapping_add(self.nonce)
     }
 
     /// Puts back a record that the journal holds.

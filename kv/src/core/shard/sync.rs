@@ -96,7 +96,7 @@ impl Shard {
         let is_next = |peer: &NodeId| !passes.contains_key(peer) && is_wanted(lacked.get(peer));
         let Some(peer) = next.find(is_next) else { return };
         self.sync.begun += 1;
-        let number = u64::from(self.incarnation.0) << 32 | self.sync.begun;
+        let number = self.round_id(self.sync.begun);
         self.sync.passes.insert(peer, Pass::new(number));
         self.ask_digest(peer, number, env);
     }

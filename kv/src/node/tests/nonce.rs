@@ -1,0 +1,33 @@
+//! Two processes that start from copies of one journal.
+
+use super::*;
+use crate::core::message::KeyAnswer;
+
+/// Starts n1 of two members, and reads a key at QUORUM. Returns the node and the id of its request to n2.
+fn reading<'a>(world: &'a Slow, nonce: u64, key: &str) -> (Node<&'a Slow>, OpId) {
+    let config = NodeConfig { shards: 1, max_clock_drift: Micros(0), ..NodeConfig::default() };
+    let ring = Arc::new(Ring::form(&["a:1", "b:1"].map(String::from), 2, RING_SIZE).unwrap());
+    world.durable.set(u64::MAX);
+    let node = Node::start(NodeId(1), &config, ring, Recovered::default().with_nonce(nonce), world);
+    let mut batch = node.batch();
+    let get = Request::Get { key: Key::trusted(key), level: Level::Quorum, at_least: None };
+    node.request(&mut batch, RequestId(1), get);
+    node.run_and_flush(&mut batch);
+    let op = world.messages.borrow().iter().find_map(|(_, message)| message.body.op());
+    (node, op.expect("n2 is asked"))
+}
+
+#[test]
+fn nonce_keeps_a_reply_from_completing_the_request_of_a_copy() {
+    let worlds = [Slow::default(), Slow::default()];
+    let (original, op) = reading(&worlds[0], 0x1234_5678_9abc_def0, "alice");
+    let (copy, _) = reading(&worlds[1], 0xfedc_ba98_7654_3210, "bob");
+    for node in [&original, &copy] {
+        let body = KeyAnswer::Found { op, record: None, horizon: Timestamp(0) }.into();
+        let mut batch = node.batch();
+        node.message(&mut batch, NodeId(2), Message { epoch: Epoch(1), body });
+        node.run_and_flush(&mut batch);
+    }
+    assert_eq!(*worlds[0].replies.borrow(), [(RequestId(1), Reply::Found(None))]);
+    assert_eq!(*worlds[1].replies.borrow(), []);
+}
