@@ -15,7 +15,8 @@ use crate::core::{
     types::{NodeId, is_address},
 };
 
-/// The version of all of this. Nodes of different versions do not talk.
+/// The base version of the peer protocol, which every release speaks and this module encodes. Links negotiate newer
+/// versions in their handshake.
 pub const PROTOCOL: u16 = 16;
 /// The longest frame, in bytes. A ring of 200 members fits, with room to spare.
 pub const MAX_FRAME: usize = 4 * 1024 * 1024;
@@ -152,8 +153,8 @@ impl fmt::Display for Refusal {
             Refusal::Protocol(ours) => {
                 write!(
                     f,
-                    "the one that refuses speaks version {ours} of the peer protocol, and the other one does not; run one \
-                     version everywhere"
+                    "no common version of the peer protocol: the node that refuses offers {ours}; upgrade one release \
+                     at a time"
                 )
             }
             Refusal::Cluster(ours) => write!(
@@ -260,32 +261,41 @@ pub fn decode<T: Serialize + DeserializeOwned>(frame: &[u8]) -> Result<T, WireEr
     Ok(exact::decode(frame)?)
 }
 
-/// The greeting in a frame. Looks at the first bytes and at the version before anything else.
-pub fn decode_greeting(frame: &[u8]) -> Result<Greeting, Refusal> {
-    let not_ours = |_| Refusal::NotOrrery;
-    let (magic, rest): ([u8; 4], _) = exact::take(frame).map_err(not_ours)?;
-    if magic != MAGIC {
-        return Err(Refusal::NotOrrery);
+/// The protocol version of a greeting. Every version begins with the same two fields.
+pub(crate) fn version_of(frame: &[u8]) -> Result<u16, Refusal> {
+    match exact::take::<([u8; 4], u16)>(frame) {
+        Ok(((MAGIC, version), _)) => Ok(version),
+        Ok(_) | Err(_) => Err(Refusal::NotOrrery),
     }
-    let (protocol, rest): (u16, _) = exact::take(rest).map_err(not_ours)?;
-    if protocol != PROTOCOL {
+}
+
+/// Decodes a greeting of version [`PROTOCOL`]. The magic bytes and the version are checked first.
+pub fn decode_greeting(frame: &[u8]) -> Result<Greeting, Refusal> {
+    if version_of(frame)? != PROTOCOL {
         return Err(Refusal::Protocol(PROTOCOL));
     }
-    let purpose: Purpose = exact::decode(rest).map_err(not_ours)?;
-    let (address, client) = match &purpose {
-        Purpose::Link(Hello { address, client, .. })
-        | Purpose::Join(Join { address, client, .. }) => (address, client),
-        Purpose::Form(_) => return Ok(Greeting { magic, protocol, purpose }),
-    };
-    if address.len() > MAX_ADDRESS || client.len() > MAX_ADDRESS {
-        let why = format!("an address has at most {MAX_ADDRESS} bytes");
-        return Err(Refusal::Address(why));
+    let greeting: Greeting = exact::decode(frame).map_err(|_| Refusal::NotOrrery)?;
+    greeting.purpose.check_addresses()?;
+    Ok(greeting)
+}
+
+impl Purpose {
+    /// Checks the addresses that the ring and clients will be given.
+    pub(crate) fn check_addresses(&self) -> Result<(), Refusal> {
+        let (address, client) = match self {
+            Purpose::Link(Hello { address, client, .. })
+            | Purpose::Join(Join { address, client, .. }) => (address, client),
+            Purpose::Form(_) => return Ok(()),
+        };
+        if address.len() > MAX_ADDRESS || client.len() > MAX_ADDRESS {
+            let why = format!("an address has at most {MAX_ADDRESS} bytes");
+            return Err(Refusal::Address(why));
+        }
+        if !is_address(client) {
+            return Err(Refusal::Address(format!("{client:?} is no address for clients")));
+        }
+        Ok(())
     }
-    // Clients are told it.
-    if !is_address(client) {
-        return Err(Refusal::Address(format!("{client:?} is no address for clients")));
-    }
-    Ok(Greeting { magic, protocol, purpose })
 }
 
 /// The messages of a frame.

@@ -112,7 +112,9 @@ fn garbage_from_a_client_gets_an_error() {
 fn garbage_from_a_peer_is_refused_with_a_reason_in_the_log() {
     let cluster = Cluster::start(3, &[]);
     let mut witness = Witness::of(&cluster);
-    assert_eq!(answer_to(stream(cluster.peer_address(0)), &garbage()), b"");
+    // Before connecting: a greeting has to arrive within two seconds.
+    let garbage = garbage();
+    assert_eq!(answer_to(stream(cluster.peer_address(0)), &garbage), b"");
     cluster.nodes[0].logs("is over the limit of");
     // A frame of a good length.
     let mut bytes = 16u32.to_le_bytes().to_vec();

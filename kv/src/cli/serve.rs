@@ -14,7 +14,9 @@ use crate::{
     },
     log::{self, Lines, Lost},
     node::config::NodeConfig,
-    server::{self, Durability, Ended, Settings, Start, USUAL_REPLICATION, places::Places},
+    server::{
+        self, Durability, Ended, Options, Settings, Start, USUAL_REPLICATION, places::Places,
+    },
 };
 
 /// Where more sessions are ready at a time than a worker's queue holds, 256, the others wait in a queue that all workers
@@ -80,6 +82,10 @@ pub struct ServeArgs {
     /// it.
     #[arg(long, default_value_t = 256 * 1024 * 1024, value_parser = clap::value_parser!(u64).range(1024 * 1024..=1 << 40))]
     max_client_memory: u64,
+    /// Bytes of records and hints above which writes are rejected with OOM; 0 for no limit. By default, three quarters
+    /// of the memory available to the process (RAM, cgroup limit, half of ulimit -v) less 512 MiB, and at least a quarter.
+    #[arg(long, value_name = "BYTES", value_parser = max_memory)]
+    max_memory: Option<u64>,
     #[command(flatten)]
     limits: LimitArgs,
     /// The default level of reads: one, session, quorum, all or
@@ -134,6 +140,15 @@ impl LimitArgs {
         // A character has four at most.
         (4 * u64::from(self.max_value)).min(MAX_VALUE_BYTES as u64)
     }
+}
+
+/// A memory limit. A small number is most likely meant in another unit.
+fn max_memory(text: &str) -> Result<u64, &'static str> {
+    let is_valid = |bytes: &u64| *bytes == 0 || *bytes >= 1 << 20;
+    text.parse()
+        .ok()
+        .filter(is_valid)
+        .ok_or("expected a number of bytes, at least 1048576, or 0 for no limit")
 }
 
 /// An address: a host, and a port that is not 0.
@@ -207,6 +222,7 @@ pub fn run(mut args: ServeArgs) -> Result<bool> {
     let places = Places::in_this_process(args.max_clients as usize, segments)?;
     let workers = workers(&args);
     let exit_with_stdin = args.exit_with_stdin;
+    let options = Options { max_memory: args.max_memory };
     let settings = settings(args, (client, peer.clone()), places, lost_lines);
     let output = Lines::to_standard_output()?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -217,7 +233,7 @@ pub fn run(mut args: ServeArgs) -> Result<bool> {
         .context("the runtime cannot be started")?;
     let ended = runtime.block_on(async {
         let stop = stop(exit_with_stdin)?;
-        server::serve(settings, stop, |address, node| {
+        server::serve_with(settings, options, stop, |address, node| {
             output.line(format!("ready client={address} peer={peer} node={node}").as_bytes());
         })
         .await

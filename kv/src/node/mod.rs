@@ -10,6 +10,7 @@ pub mod config;
 pub mod delivery;
 mod eras;
 mod gate;
+mod health;
 mod held;
 mod local;
 pub mod locks;

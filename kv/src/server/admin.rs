@@ -42,6 +42,17 @@ pub fn help(out: &mut Vec<u8>, entry: &Entry) {
 
 /// The answer to `CONFIG GET`: what benchmarks, tools and clients ask for, as it is here.
 pub fn config(out: &mut Vec<u8>, dialect: Dialect, patterns: &[&[u8]], settings: &Settings) {
+    config_with(out, dialect, patterns, settings, 0);
+}
+
+/// Like [`config`], for a node with a memory limit.
+pub(super) fn config_with(
+    out: &mut Vec<u8>,
+    dialect: Dialect,
+    patterns: &[&[u8]],
+    settings: &Settings,
+    max_memory: u64,
+) {
     let is_kept = if settings.data.is_some() { "yes" } else { "no" };
     let sync = if settings.durability == Durability::Always { "always" } else { "everysec" };
     let clients = settings.places.clients.to_string();
@@ -51,7 +62,7 @@ pub fn config(out: &mut Vec<u8>, dialect: Dialect, patterns: &[&[u8]], settings:
         ("appendfsync", sync),
         ("databases", "1"),
         ("maxclients", &clients),
-        ("maxmemory", "0"),
+        ("maxmemory", &max_memory.to_string()),
         ("maxmemory-policy", "noeviction"),
         ("timeout", "0"),
         ("cluster-require-full-coverage", "no"),

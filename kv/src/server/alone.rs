@@ -9,6 +9,7 @@ use tokio::io::{DuplexStream, duplex};
 use super::{
     admission::Admission,
     identity::Identity,
+    options::Options,
     places::Places,
     session::Session,
     settings::{Durability, Settings, Start},
@@ -83,7 +84,8 @@ pub(super) fn first_of(
         node: config,
         clock_offset_ms: 0,
     };
-    let door = Arc::new(Door::new(settings, SocketAddr::from(([127, 0, 0, 1], 0))));
+    let door =
+        Arc::new(Door::new(settings, &Options::default(), SocketAddr::from(([127, 0, 0, 1], 0))));
     let (server, timers, _) =
         Server::new(door.clone(), Identity { ring, me: NodeId(1), instance: 1 }, None)?;
     server.set_serves(true);

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use super::{
+    health,
     state::Server,
-    view::{View, id_of, told},
+    status::Condition,
+    view::{Reach, View, id_of, masters},
 };
 use crate::{
     core::{detector::Health, types::NodeId},
@@ -17,12 +19,31 @@ use crate::{
 /// The cluster as this server sees it now.
 fn view(server: &Server) -> Arc<View> {
     let (ring, me) = (server.node.ring(), server.node.id());
-    let health = server.node.health();
-    let told = told(&ring, me, |node| health.get(&node).copied());
+    let liveness = server.node.health();
+    let own = match health::condition(server) {
+        Condition::Ok => Reach::Serving,
+        Condition::NoQuorum => Reach::Silent,
+        Condition::Loading | Condition::Paused | Condition::DiskStalled | Condition::ClockSkew => {
+            Reach::NotServing
+        }
+    };
+    let reach = |node| if node == me { own } else { reach_of(server, node, liveness.get(&node)) };
+    let masters = masters(&ring, me, reach);
     let mut kept = server.view.lock();
     match &*kept {
-        Some(view) if view.epoch == ring.epoch() && view.told == told => view.clone(),
-        _ => kept.insert(Arc::new(View::of(&ring, me, &server.client, told))).clone(),
+        Some(view) if view.epoch == ring.epoch() && view.masters == masters => view.clone(),
+        _ => kept.insert(Arc::new(View::of(&ring, me, &server.client, masters))).clone(),
+    }
+}
+
+/// Whether a peer can serve, by its link, its last status and the failure detector.
+fn reach_of(server: &Server, peer: NodeId, liveness: Option<&Health>) -> Reach {
+    match server.links.status(peer) {
+        None if server.links.is_stopped(peer) => Reach::NotServing,
+        None => Reach::Silent,
+        Some(_) if matches!(liveness, Some(Health::Suspect | Health::Down)) => Reach::Silent,
+        Some(status) if status.condition == Condition::Ok => Reach::Serving,
+        Some(_) => Reach::NotServing,
     }
 }
 
@@ -47,7 +68,9 @@ pub fn answer(server: &Server, command: &ClusterCommand<'_>, out: &mut Vec<u8>, 
         ClusterCommand::MyId => reply::bulk(out, view.my_id().as_bytes()),
         ClusterCommand::Info => {
             let members = node.ring().members().len();
-            reply::verbatim(out, &view.info(members), dialect);
+            let is_serving = health::condition(server) == Condition::Ok;
+            let text = view.info(members, is_serving, health::unavailable_slots(server));
+            reply::verbatim(out, &text, dialect);
         }
         ClusterCommand::KeySlot(key) => {
             reply::integer(out, node.ring().slot_of(key.as_bytes()).0.into());

@@ -3,7 +3,9 @@
 use std::{fmt, ops::RangeInclusive};
 
 use super::{
-    admin, cluster, identity, info,
+    admin, cluster,
+    health::{self, Unhealthy},
+    identity, info,
     pipeline::{Access, Shape},
     recall::Recall,
     rings,
@@ -104,10 +106,8 @@ impl Session {
             }
             Command::Mset(pairs) => self.write_all(pairs),
             Command::Del(keys) => self.delete(keys),
-            Command::Ping(None) => self.literal(|out, _| reply::simple(out, "PONG")),
-            Command::Ping(Some(text)) | Command::Echo(text) => {
-                self.literal(|out, _| reply::bulk(out, text));
-            }
+            Command::Ping(text) => self.ping(text),
+            Command::Echo(text) => self.literal(|out, _| reply::bulk(out, text)),
             Command::Hello(version, name) => self.hello(version, name),
             Command::Client(command) => self.client(command),
             Command::RandomKey => self.random_key(),
@@ -145,7 +145,7 @@ impl Session {
             Command::ConfigGet(pattern) => {
                 let door = self.door.clone();
                 self.literal(|out, dialect| {
-                    admin::config(out, dialect, &pattern, &door.settings);
+                    admin::config_with(out, dialect, &pattern, &door.settings, door.max_memory);
                 });
             }
             Command::Info(sections) => {
@@ -166,6 +166,17 @@ impl Session {
                 let live = self.server().map_or(0, |server| cluster::keys(&server));
                 self.literal(|out, _| reply::integer(out, live));
             }
+        }
+    }
+
+    /// Probes take PONG to mean that requests are served, so a node that cannot serve this connection says why instead.
+    fn ping(&mut self, text: Option<&[u8]>) {
+        let level = self.read_level.weaker(self.write_level);
+        let health = self.server().map_or(Err(Unhealthy::Loading), |of| health::check(&of, level));
+        match (health, text) {
+            (Err(why), _) => self.refuse(&why),
+            (Ok(()), Some(text)) => self.literal(|out, _| reply::bulk(out, text)),
+            (Ok(()), None) => self.literal(|out, _| reply::simple(out, "PONG")),
         }
     }
 

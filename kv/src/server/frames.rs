@@ -4,17 +4,21 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use bytes::{Buf as _, BytesMut};
+use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-use crate::wire::{self, Welcome};
+use crate::wire;
 
 /// How long a peer may take to connect, and to greet.
 pub const HANDSHAKE: Duration = Duration::from_secs(2);
 
-/// Sends an answer to a greeting.
-pub async fn answer(io: &mut (impl AsyncWrite + Unpin), welcome: &Welcome) -> std::io::Result<()> {
+/// Sends a frame from the side that accepted the connection.
+pub async fn answer(
+    io: &mut (impl AsyncWrite + Unpin),
+    value: &impl Serialize,
+) -> std::io::Result<()> {
     let mut out = Vec::new();
-    wire::encode(welcome, &mut out);
+    wire::encode(value, &mut out);
     io.write_all(&out).await
 }
 

@@ -7,9 +7,12 @@ use std::{
 };
 
 use super::{
-    clocks, process,
+    clocks, health,
+    memory_limit::dataset_bytes,
+    process,
     rate::LOOK_EVERY,
     state::{Door, Server},
+    status::{Condition, Pressure},
 };
 use crate::{core::shard::Shard, resp::table::REDIS_LEVEL};
 
@@ -89,6 +92,8 @@ fn of_server(door: &Door, lines: &mut Lines) {
     lines.add("tcp_port", door.client_address.port());
     lines.add("uptime_in_seconds", uptime);
     lines.add("uptime_in_days", uptime / (24 * 60 * 60));
+    lines
+        .add("health", door.node().map_or(Condition::Loading, |server| health::condition(&server)));
 }
 
 fn of_clients(door: &Door, lines: &mut Lines) {
@@ -100,14 +105,17 @@ fn of_clients(door: &Door, lines: &mut Lines) {
     lines.add("max_client_memory", bound);
 }
 
-fn of_memory(_: &Door, lines: &mut Lines) {
+fn of_memory(door: &Door, lines: &mut Lines) {
     let (resident, peak) = process::memory();
     // What the system gave to the process: the allocator does not tell what of it is in use.
     lines.add_bytes("used_memory", resident);
     lines.add_bytes("used_memory_rss", resident);
     lines.add_bytes("used_memory_peak", peak);
-    // The store has no bound.
-    lines.add_bytes("maxmemory", 0);
+    lines.add_bytes(
+        "used_memory_dataset",
+        door.node().map_or(0, |server| dataset_bytes(&server.node)),
+    );
+    lines.add_bytes("maxmemory", door.max_memory);
     lines.add("maxmemory_policy", "noeviction");
 }
 
@@ -220,8 +228,13 @@ fn of_peers(server: &Server, lines: &mut Lines) {
         let dropped = peers.get(id).map_or(0, |peer| peer.queue.dropped());
         let seems = health.get(id).map_or("unknown", |health| health.name());
         let (client, clock) = (&member.client, clocks.shown(*id));
+        let status = server.links.status(*id);
+        let condition = status.map_or("unreachable".into(), |of| of.condition.to_string());
+        let oom = u8::from(status.is_some_and(|of| of.memory >= Pressure::Full));
+        let protocol = server.links.version(*id).map_or("unknown".into(), |of| of.to_string());
         let told = format_args!(
-            "address={address},client={client},link={link},seems={seems},dropped={dropped},clock_offset_us={clock}"
+            "address={address},client={client},link={link},seems={seems},dropped={dropped},clock_offset_us={clock},\
+             health={condition},oom={oom},protocol={protocol}"
         );
         lines.add(&format!("peer_{id}"), told);
     }

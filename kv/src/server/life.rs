@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
 use super::{
+    duplicates::DuplicateMember,
     identity::{Identity, identity},
     join::{self, Failed},
     machine::watch,
@@ -133,7 +134,11 @@ pub async fn attend<R: FnMut(SocketAddr, NodeId)>(
     let mut life =
         Life { server, ready, waits_for, came_back, had_records, serves_since, out, ring };
     let over = loop {
-        let News { refused_by, join } = heard.borrow_and_update().clone();
+        let News { refused_by, fenced_by, join } = heard.borrow_and_update().clone();
+        if let Some(fenced_by) = fenced_by {
+            // Without draining: this process must not complete any more requests.
+            return Err(DuplicateMember { member: server.node.id(), fenced_by }.into());
+        }
         let now = standing.borrow_and_update().clone();
         if life.gives_way(&refused_by) {
             break Over::Refused;

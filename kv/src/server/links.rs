@@ -2,10 +2,23 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    io,
     path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
-use super::{known, ports::ServerNode};
+use tokio::sync::Notify;
+
+use super::{
+    duplicates::{Claimants, Claims, Fenced},
+    known,
+    lineage::Lineage,
+    ports::ServerNode,
+    status::{Pressure, Status},
+};
 use crate::{
     core::{
         ring::{ClusterId, Ring},
@@ -16,31 +29,70 @@ use crate::{
 };
 
 /// What is known of the links.
+#[derive(Debug)]
 pub struct Links {
     /// What this node says of itself.
     hello: Hello,
+    lineage: Lineage,
     inner: Mutex<Inner>,
     /// Where it is kept which process a first member is, if it is.
     folder: Option<PathBuf>,
+    /// Whether a connected peer is above its memory limit. Every write reads this, so it is outside the lock.
+    is_any_full: AtomicBool,
 }
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct Inner {
     /// The process that was first seen behind each id that the ring tells nothing of.
     instances: BTreeMap<NodeId, u64>,
-    /// The peers to which our connection stands.
-    connected: BTreeSet<NodeId>,
+    /// The outgoing links that are up.
+    connected: BTreeMap<NodeId, Connected>,
+    /// Peers whose machines refused the last dial: their processes are down, not merely cut off.
+    stopped: BTreeSet<NodeId>,
+    processes: BTreeMap<NodeId, Processes>,
     /// Members that came as another process than the one that was known.
     others: BTreeSet<NodeId>,
     /// Where clients reach the peers, as they say.
     clients: BTreeMap<NodeId, String>,
 }
 
+#[derive(Debug)]
+struct Connected {
+    version: u16,
+    status: Status,
+}
+
+/// The processes that have run as one instance of a peer.
+#[derive(Debug, Default)]
+struct Processes {
+    instance: u64,
+    claimants: Claimants,
+    /// Wakes the peer's dialer when there is a claim to verify.
+    claimed: Arc<Notify>,
+}
+
+impl Inner {
+    /// Only starts of the same instance are compared: another instance has another data directory.
+    fn processes_of(&mut self, peer: NodeId, instance: u64) -> &mut Processes {
+        let processes = self.processes.entry(peer).or_default();
+        if std::mem::replace(&mut processes.instance, instance) != instance {
+            processes.claimants = Claimants::default();
+        }
+        processes
+    }
+}
+
 impl Links {
     /// The links of a process that has none yet, and knows its peers from the folder of its journal, if it has one.
-    pub fn new(hello: Hello, folder: Option<PathBuf>) -> Self {
+    pub fn new(hello: Hello, lineage: Lineage, folder: Option<PathBuf>) -> Self {
         let instances = folder.as_deref().map(known::read).unwrap_or_default();
-        Self { hello, inner: Mutex::new(Inner { instances, ..Inner::default() }), folder }
+        let inner = Mutex::new(Inner { instances, ..Inner::default() });
+        Self { hello, lineage, inner, folder, is_any_full: AtomicBool::new(false) }
+    }
+
+    /// The starts that led to this process.
+    pub fn lineage(&self) -> &Lineage {
+        &self.lineage
     }
 
     /// Whether this node belongs to a cluster.
@@ -68,7 +120,7 @@ impl Links {
 
     /// Whether our connection to a peer stands.
     pub fn is_up(&self, peer: NodeId) -> bool {
-        self.inner.lock().connected.contains(&peer)
+        self.inner.lock().connected.contains_key(&peer)
     }
 
     /// The members that came as another process than the one that was known.
@@ -88,7 +140,8 @@ impl Links {
     /// One that joins may never come.
     pub fn deciding(&self, ring: &Ring) -> (usize, usize) {
         let inner = self.inner.lock();
-        let is_there = |peer: &NodeId| *peer == self.hello.from || inner.connected.contains(peer);
+        let is_there =
+            |peer: &NodeId| *peer == self.hello.from || inner.connected.contains_key(peer);
         let deciding = ring.members().iter().filter(|(_, member)| member.state.is_old());
         deciding.fold((0, 0), |(there, all), (id, _)| (there + usize::from(is_there(id)), all + 1))
     }
@@ -101,13 +154,122 @@ impl Links {
         clients
     }
 
-    /// Notes that the connection to a peer stands, or stands no more.
-    pub fn set(&self, peer: NodeId, is_connected: bool) {
+    /// Records that the link to a peer is up.
+    pub fn connected(&self, peer: NodeId, version: u16, status: Status) {
+        self.update(|inner| {
+            inner.stopped.remove(&peer);
+            inner.connected.insert(peer, Connected { version, status });
+        });
+    }
+
+    /// Records that the link to a peer is down. Its status goes with it: a full member that dies must not block writes.
+    pub fn disconnected(&self, peer: NodeId) {
+        self.update(|inner| _ = inner.connected.remove(&peer));
+    }
+
+    /// Records a new status of a connected peer.
+    pub fn reported(&self, peer: NodeId, status: Status) {
+        self.update(|inner| {
+            inner.connected.get_mut(&peer).into_iter().for_each(|of| of.status = status)
+        });
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Inner)) {
         let mut inner = self.inner.lock();
-        match is_connected {
-            true => inner.connected.insert(peer),
-            false => inner.connected.remove(&peer),
+        change(&mut inner);
+        let is_any_full = inner.connected.values().any(|of| of.status.memory >= Pressure::Full);
+        self.is_any_full.store(is_any_full, Relaxed);
+    }
+
+    /// Records why a dial failed.
+    pub fn dial_failed(&self, peer: NodeId, why: &anyhow::Error) {
+        let stopped = &mut self.inner.lock().stopped;
+        match why.downcast_ref().map(io::Error::kind) {
+            Some(io::ErrorKind::ConnectionRefused) => stopped.insert(peer),
+            _ => stopped.remove(&peer),
         };
+    }
+
+    /// Drops the state of a peer that is no longer dialed, unless it is a member at another address.
+    pub fn forget(&self, peer: NodeId, ring: &Ring) {
+        if !ring.members().contains_key(&peer) {
+            let mut inner = self.inner.lock();
+            inner.stopped.remove(&peer);
+            inner.processes.remove(&peer);
+        }
+    }
+
+    /// The last status of a peer, if the link to it is up.
+    pub fn status(&self, peer: NodeId) -> Option<Status> {
+        self.inner.lock().connected.get(&peer).map(|of| of.status)
+    }
+
+    /// The protocol version of the link to a peer, if it is up.
+    pub fn version(&self, peer: NodeId) -> Option<u16> {
+        self.inner.lock().connected.get(&peer).map(|of| of.version)
+    }
+
+    /// Whether a peer's machine is reachable and no process listens there.
+    pub fn is_stopped(&self, peer: NodeId) -> bool {
+        self.inner.lock().stopped.contains(&peer)
+    }
+
+    /// Whether a connected peer is above its memory limit.
+    #[inline]
+    pub fn is_any_full(&self) -> bool {
+        self.is_any_full.load(Relaxed)
+    }
+
+    /// The connected peers under at least this memory pressure.
+    pub fn peers_at(&self, pressure: Pressure) -> Vec<NodeId> {
+        let inner = self.inner.lock();
+        let found = inner.connected.iter().filter(|(_, of)| of.status.memory >= pressure);
+        found.map(|(peer, _)| *peer).collect()
+    }
+
+    /// A process connects to us as a peer. See [`Claimants::claim`].
+    pub fn claim(&self, hello: &Hello, lineage: &Lineage) -> Result<(), Fenced> {
+        let mut inner = self.inner.lock();
+        let processes = inner.processes_of(hello.from, hello.instance);
+        processes.claimants.claim(lineage)?;
+        processes.claimed.notify_one();
+        Ok(())
+    }
+
+    /// The claims that a dial which begins now will decide.
+    pub fn claims(&self, peer: NodeId) -> Claims {
+        self.inner.lock().processes.get(&peer).map(|of| of.claimants.claims()).unwrap_or_default()
+    }
+
+    /// Waits until a process connects as this peer that is not the one at its address.
+    pub async fn claimed(&self, peer: NodeId) {
+        loop {
+            let claimed = {
+                let mut inner = self.inner.lock();
+                let processes = inner.processes.entry(peer).or_default();
+                if processes.claimants.has_claims() {
+                    return;
+                }
+                processes.claimed.clone()
+            };
+            claimed.notified().await;
+        }
+    }
+
+    /// A process answered at a peer's address. See [`Claimants::answered`].
+    pub fn answered(
+        &self,
+        peer: NodeId,
+        instance: u64,
+        lineage: Option<&Lineage>,
+        before: Claims,
+    ) -> Result<(), Fenced> {
+        self.inner.lock().processes_of(peer, instance).claimants.answered(lineage, before)
+    }
+
+    /// Whether a process that connected to us may still speak for a peer.
+    pub fn is_current(&self, peer: NodeId, lineage: &Lineage) -> bool {
+        self.inner.lock().processes.get(&peer).is_none_or(|of| of.claimants.check(lineage).is_ok())
     }
 
     /// Whether a process may have this id: the one that the ring names, or the first one that is seen,

@@ -13,9 +13,13 @@ mod cluster;
 mod commands;
 mod connections;
 mod damaged;
+mod dialer;
 mod door;
+mod duplicates;
 mod forming;
 mod frames;
+mod handshake;
+mod health;
 mod home;
 mod hops;
 mod identity;
@@ -23,10 +27,13 @@ mod info;
 mod join;
 mod known;
 mod life;
+mod lineage;
 mod links;
 mod machine;
 mod memory;
+mod memory_limit;
 mod moves;
+mod options;
 mod outcomes;
 mod pauses;
 mod peers;
@@ -46,12 +53,14 @@ mod settings;
 mod shape;
 mod slow;
 mod state;
+mod status;
 mod timers;
 mod told;
 mod transactions;
 mod view;
 mod waiting;
 mod waves;
+mod write_guard;
 mod writer;
 
 #[cfg(madsim)]
@@ -59,9 +68,11 @@ pub use self::machine::{Folder, Written, lose_power, set_journal, written};
 pub use self::{
     alone::Alone,
     damaged::only_owner,
+    duplicates::DuplicateMember,
     home::{files_in, is_in_use, members_in},
     identity::secret_seed,
+    options::Options,
     running::Running,
-    serve::serve,
+    serve::{serve, serve_with},
     settings::{Durability, Ended, NO_PLACE_YET, Settings, Start, USUAL_REPLICATION},
 };

@@ -1,38 +1,42 @@
-//! The links between nodes: one connection each way. This node connects to each peer and sends its
-//! messages there; what a peer has to say comes over the connection that the peer made.
-//!
-//! Nothing is promised: a full queue drops, a broken connection loses what was on its way.
+//! The incoming side of peer links. Each pair of nodes has one connection each way: a node receives a peer's messages on
+//! the connection that the peer dialed, and sends only its own status back on it.
 
-use std::{future::poll_fn, sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use bytes::{Buf as _, BytesMut};
 use tokio::{
-    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite},
     sync::{OwnedSemaphorePermit, Semaphore},
-    time::{sleep, timeout},
+    time::timeout,
 };
-use tracing::{debug, error, info, warn};
+use tracing::{debug, warn};
 
+pub use super::dialer::{greet, manage};
 use super::{
     accept::Acceptor,
+    dialer::{ask_time, set_options},
     frames::{HANDSHAKE, answer, read_frame},
+    handshake::{self, LinkReply},
     join,
-    machine::{TcpListener, TcpStream, notice_silence},
-    reach,
+    lineage::Lineage,
+    machine::{TcpListener, watch},
     state::Server,
+    status::Status,
 };
 use crate::{
     core::{
         message::{Message, TopologyBody},
         types::{Epoch, NodeId},
     },
-    node::{Batch, Outbox, Ports as _, delivery::Peer, queue::Queue},
-    wire::{self, Greeting, Hello, Purpose, Refusal, Welcome},
+    node::{Batch, Outbox},
+    wire::{self, Hello, Purpose, Refusal, Welcome},
 };
 
-const FIRST_BACKOFF: Duration = Duration::from_millis(50);
-const LONGEST_BACKOFF: Duration = Duration::from_secs(1);
+/// The reason in the log of a node that fences a process.
+const DUPLICATE: &str =
+    "fenced a duplicate member: it runs on a copy of the data directory of another process";
+
 /// Bytes of values that a peer may ask for before what it gets is handed to its link, which drops what is too much.
 const MOST_ANSWERED: usize = 4 * 1024 * 1024;
 
@@ -72,23 +76,6 @@ fn cause(why: &anyhow::Error) -> String {
     cause
 }
 
-/// Frames leave at once, and a link that the network broke is not taken for one that stands. Where the system has no such
-/// options it is a link all the same.
-fn set_options(stream: &TcpStream) {
-    let _ = stream.set_nodelay(true);
-    let _ = notice_silence(stream);
-}
-
-/// Sees to it that somebody sends to each peer, for ever.
-pub async fn manage(server: Arc<Server>) {
-    loop {
-        let directory = server.node.ports().directory();
-        for (id, peer) in poll_fn(|cx| directory.poll_new(cx)).await {
-            server.spawn(send(server.clone(), id, peer));
-        }
-    }
-}
-
 /// Somebody of this cluster knows other members at these addresses than we do: one of the two rings is older.
 /// Who is of an older one may even have started again with the list of the first members, and have to learn
 /// that the cluster is elsewhere. It is told our ring, and asked for its own.
@@ -107,21 +94,6 @@ fn compare_rings(server: &Server, hello: &Hello) {
     node.run_and_flush(&mut batch);
 }
 
-/// Asks a member for the time. What the shards asked, or were told, before there was a way to
-/// it and back is lost, and those that know enough clocks ask again only later: a member that has joined
-/// meanwhile would make them know too few, and refuse writes.
-fn ask_time(server: &Server, peer: NodeId) {
-    let (node, ring) = (&server.node, server.node.ring());
-    if !ring.members().contains_key(&peer) {
-        return;
-    }
-    let (epoch, uptime) = (ring.epoch(), node.ports().uptime());
-    let body = node.inspect(0, |shard| shard.probe_at(uptime)).into();
-    let mut outbox = Outbox::default();
-    outbox.messages.push((peer, Message { epoch, body }));
-    node.flush(&mut outbox);
-}
-
 /// Receives a peer's messages. Once it is known who speaks, the place for those that greet is free again.
 async fn receive(
     server: &Server,
@@ -133,15 +105,9 @@ async fn receive(
     let greeting = read_frame(&mut io, &mut buffer, wire::MAX_GREETING);
     let greeting = timeout(HANDSHAKE, greeting).await.context("no greeting came in time")??;
     let Some(greeting) = greeting else { return Ok(()) };
-    let judged = match wire::decode_greeting(&greeting).map(|greeting| greeting.purpose) {
-        Ok(Purpose::Link(hello)) => {
-            let judged = server.links.judge(&server.node, &hello);
-            if judged == Err(Refusal::Identity) {
-                compare_rings(server, &hello);
-            }
-            judged.map(|()| hello)
-        }
-        Ok(Purpose::Join(join)) => {
+    let (hello, lineage) = match handshake::decode_greeting(&greeting) {
+        Ok((Purpose::Link(hello), lineage)) => (hello, lineage),
+        Ok((Purpose::Join(join), _)) => {
             // At once: it is to know that it is heard.
             answer(&mut io, &Welcome::Accepted(server.links.instance())).await?;
             let Ok(_permit) = joins.try_acquire() else {
@@ -158,34 +124,65 @@ async fn receive(
                 Welcome::Accepted(_) | Welcome::Member(_) | Welcome::Wait => Ok(()),
             };
         }
-        Ok(Purpose::Form(cluster)) => {
+        Ok((Purpose::Form(cluster), _)) => {
             let welcome = match server.links.judge_cluster(cluster) {
                 Ok(()) => Welcome::Accepted(server.links.instance()),
                 Err(refusal) => Welcome::Refused(refusal),
             };
             return Ok(answer(&mut io, &welcome).await?);
         }
-        Err(refusal) => Err(refusal),
+        Err(refusal) => {
+            answer(&mut io, &Welcome::Refused(refusal.clone())).await?;
+            bail!("refused: {refusal}");
+        }
     };
-    answer(
-        &mut io,
-        &match &judged {
-            Ok(_) => Welcome::Accepted(server.links.instance()),
-            Err(refusal) => Welcome::Refused(refusal.clone()),
-        },
-    )
-    .await?;
-    let hello = judged.map_err(|refusal| anyhow!("refused: {refusal}"))?;
+    let mut status = server.status.subscribe();
+    let reply = reply_to(server, &hello, lineage.as_ref(), &mut status);
+    answer(&mut io, &reply).await?;
+    match reply {
+        LinkReply::Refused(refusal) => bail!("refused: {refusal}"),
+        LinkReply::Fenced => bail!("{DUPLICATE} that ran as {}", hello.from),
+        LinkReply::Accepted(_)
+        | LinkReply::Linked { .. }
+        | LinkReply::Member(_)
+        | LinkReply::Wait => {}
+    }
     drop(place);
     debug!("{} is connected to us", hello.from);
-    take_all(server, &hello, io, buffer).await
+    take_all(server, &hello, lineage.as_ref(), status, io, buffer).await
 }
 
-/// Takes what a peer says, until its connection ends.
+/// Decides whether a process may send messages as a peer. It has a lineage unless it speaks protocol 16.
+fn reply_to(
+    server: &Server,
+    hello: &Hello,
+    lineage: Option<&Lineage>,
+    status: &mut watch::Receiver<Status>,
+) -> LinkReply {
+    let (links, instance) = (&server.links, server.links.instance());
+    match (links.judge(&server.node, hello), lineage) {
+        (Err(refusal), _) => {
+            if refusal == Refusal::Identity {
+                compare_rings(server, hello);
+            }
+            LinkReply::Refused(refusal)
+        }
+        (Ok(()), None) => LinkReply::Accepted(instance),
+        (Ok(()), Some(theirs)) if links.claim(hello, theirs).is_err() => LinkReply::Fenced,
+        (Ok(()), Some(_)) => {
+            let (lineage, status) = (links.lineage().clone(), *status.borrow_and_update());
+            LinkReply::Linked { instance, lineage, status }
+        }
+    }
+}
+
+/// Runs a peer's messages until its connection ends, and reports changes of this node's status to it.
 async fn take_all(
     server: &Server,
     hello: &Hello,
-    mut io: impl AsyncRead + Unpin,
+    lineage: Option<&Lineage>,
+    mut status: watch::Receiver<Status>,
+    mut io: impl AsyncRead + AsyncWrite + Unpin,
     mut buffer: BytesMut,
 ) -> Result<()> {
     let mut taken = Taken {
@@ -195,13 +192,26 @@ async fn take_all(
         outbox: Outbox::default(),
     };
     let mut is_first = true;
-    while let Some(frame) = read_frame(&mut io, &mut buffer, wire::MAX_FRAME).await? {
+    loop {
+        let frame = tokio::select! {
+            biased;
+            Ok(()) = status.changed(), if lineage.is_some() => {
+                let status = *status.borrow_and_update();
+                timeout(HANDSHAKE, answer(&mut io, &status)).await.context("it does not read")??;
+                continue;
+            }
+            frame = read_frame(&mut io, &mut buffer, wire::MAX_FRAME) => frame?,
+        };
+        let Some(frame) = frame else { return Ok(()) };
+        let is_current = lineage.is_none_or(|theirs| server.links.is_current(hello.from, theirs));
+        ensure!(is_current, "another process runs as {} now", hello.from);
         // It may have been given up since its hello, and whoever speaks is to be answered.
         server.node.ports().directory().meet(hello.from, &hello.address);
         if std::mem::take(&mut is_first) {
             // From now on nothing that it says is lost; where we have no way to it yet, it is asked then.
             ask_time(server, hello.from);
         }
+        let received = frame.len() + buffer.len();
         taken.take(server, hello.from, &frame)?;
         // Whatever else has arrived runs in the same batch.
         while let Some((content, used)) = wire::frame(&buffer)? {
@@ -209,8 +219,8 @@ async fn take_all(
             buffer.advance(used);
         }
         taken.run(server);
+        server.charge_memory(received - buffer.len());
     }
-    Ok(())
 }
 
 /// What a peer said and did not run yet.
@@ -245,131 +255,4 @@ impl Taken {
 async fn ended(io: &mut (impl AsyncRead + Unpin)) {
     let mut said = [0; 64];
     while matches!(io.read(&mut said).await, Ok(size) if size > 0) {}
-}
-
-/// Keeps a connection to a peer and sends it what waits: to a member for ever, to another until it could not be
-/// reached a few times in a row.
-async fn send(server: Arc<Server>, id: NodeId, peer: Arc<Peer>) {
-    let mut backoff = FIRST_BACKOFF;
-    let mut last = String::new();
-    let address = &peer.address;
-    loop {
-        let linked = connect(&server, id, address).await;
-        // What waited meanwhile is old: its senders have asked again or given up.
-        peer.queue.clear();
-        match linked {
-            Ok(stream) => {
-                (backoff, last) = (FIRST_BACKOFF, String::new());
-                info!("connected to {id} at {address}");
-                server.links.set(id, true);
-                server.node.cut(id, false);
-                server.refused(id, false);
-                ask_time(&server, id);
-                let ended = send_all(stream, &peer.queue).await;
-                server.links.set(id, false);
-                server.node.cut(id, true);
-                info!("the connection to {id} ended: {ended:#}");
-            }
-            Err(Failed::Lost) => {
-                let why = format!("{id} refuses this process: {}", Refusal::Restarted);
-                if why != last {
-                    error!("{why}");
-                }
-                last = why;
-                server.refused(id, true);
-            }
-            Err(Failed::Other(why)) => {
-                server.refused(id, false);
-                let why = format!("{why:#}");
-                // Once for each reason: a peer that is down is asked for a long time.
-                if why != last {
-                    warn!("cannot connect to {id} at {address}: {why}; retrying");
-                }
-                last = why;
-                // Not at the first failure, nor when a link ends: one who leaves while the network is bad
-                // waits for our answer, and nobody but us may still owe it one.
-                let is_far = backoff == LONGEST_BACKOFF;
-                if is_far && server.node.ports().directory().forget(id, &peer) {
-                    info!("{id} at {address} is no member and cannot be reached: it is left alone");
-                    return;
-                }
-            }
-        }
-        // Peers that lost each other at one moment should not all come back at one moment.
-        let spread = Duration::from_millis(u64::from(server.node.id().0 * 7 + id.0 * 3) % 20);
-        sleep(backoff + spread).await;
-        backoff = (backoff * 2).min(LONGEST_BACKOFF);
-    }
-}
-
-enum Failed {
-    /// This process may not be who it says.
-    Lost,
-    Other(anyhow::Error),
-}
-
-impl<E: Into<anyhow::Error>> From<E> for Failed {
-    fn from(error: E) -> Self {
-        Failed::Other(error.into())
-    }
-}
-
-/// Connects to a process, and says what for: the connection, and the answer.
-///
-/// # Errors
-///
-/// It cannot be reached, or does not answer as a node does.
-pub async fn greet(address: &str, purpose: Purpose) -> Result<(TcpStream, Welcome)> {
-    let mut stream = reach::connect(address).await?;
-    set_options(&stream);
-    let mut out = Vec::new();
-    wire::encode(&Greeting::new(purpose), &mut out);
-    stream.write_all(&out).await?;
-    let mut buffer = BytesMut::new();
-    let answer = timeout(HANDSHAKE, read_frame(&mut stream, &mut buffer, wire::MAX_GREETING));
-    let answer = answer.await.context("it does not greet")??;
-    let answer = answer.ok_or_else(|| anyhow!("it closed the connection"))?;
-    Ok((stream, wire::decode(&answer)?))
-}
-
-async fn connect(server: &Server, peer: NodeId, address: &str) -> Result<TcpStream, Failed> {
-    let links = &server.links;
-    let (stream, welcome) = greet(address, Purpose::Link(links.hello(peer))).await?;
-    match welcome {
-        Welcome::Accepted(instance) if links.admit(&server.node.ring(), peer, instance) => {
-            Ok(stream)
-        }
-        Welcome::Accepted(_) => Err(Failed::Other(anyhow!("{}", Refusal::Restarted))),
-        Welcome::Refused(Refusal::Restarted) => Err(Failed::Lost),
-        Welcome::Refused(refusal) => Err(Failed::Other(anyhow!("it refuses us: {refusal}"))),
-        Welcome::Member(_) | Welcome::Wait => Err(Failed::Other(anyhow!("its answer is invalid"))),
-    }
-}
-
-/// Sends until the connection breaks: why it did.
-async fn send_all(
-    mut io: impl AsyncRead + AsyncWrite + Unpin,
-    queue: &Queue<Message>,
-) -> anyhow::Error {
-    let (mut messages, mut out) = (Vec::new(), Vec::new());
-    let mut nothing = [0; 1];
-    loop {
-        tokio::select! {
-            biased;
-            _ = poll_fn(|cx| queue.poll_take(cx, &mut messages)) => {}
-            // A peer has nothing to say here: it closed, or it is no peer.
-            read = io.read(&mut nothing) => return match read {
-                Ok(0) => anyhow!("the peer closed it"),
-                Ok(_) => anyhow!("the peer said something unexpected"),
-                Err(why) => why.into(),
-            },
-        }
-        wire::encode_messages(&messages, &mut out);
-        messages.clear();
-        if let Err(why) = io.write_all(&out).await {
-            return why.into();
-        }
-        out.clear();
-        out.shrink_to(256 * 1024);
-    }
 }

@@ -1,16 +1,53 @@
 //! What the system says of this process.
 
-use std::{fs, time::Duration};
+use std::{fs, path::Path, time::Duration};
+
+use rustix::process::{Resource, getrlimit};
 
 /// The memory that the process has now, and the most that it ever had, in bytes. Zeros, where the system
 /// does not tell.
 pub fn memory() -> (u64, u64) {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let bytes = |name: &str| {
-        let line = status.lines().find_map(|line| line.strip_prefix(name))?;
-        Some(line.split_whitespace().next()?.parse::<u64>().ok()? * 1024)
+    (size_in(&status, "VmRSS:").unwrap_or(0), size_in(&status, "VmHWM:").unwrap_or(0))
+}
+
+/// The bytes on a line such as `VmRSS: 12 kB`.
+fn size_in(text: &str, name: &str) -> Option<u64> {
+    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
+    Some(line.split_whitespace().next()?.parse::<u64>().ok()? * 1024)
+}
+
+/// The bytes that this process may use: the smallest of RAM, its cgroup limits and its resource limits.
+pub fn available_memory() -> Option<u64> {
+    let read = |path| fs::read_to_string(path).unwrap_or_default();
+    let limits = [
+        size_in(&read("/proc/meminfo"), "MemTotal:"),
+        cgroup_limit(&read("/proc/self/cgroup"), Path::new("/sys/fs/cgroup")),
+        // Allocators reserve address space that they never touch: glibc takes 64 MiB for each thread.
+        getrlimit(Resource::As).current.map(|limit| limit / 2),
+        getrlimit(Resource::Data).current,
+    ];
+    limits.into_iter().flatten().min()
+}
+
+/// The smallest memory limit of the cgroups in `membership` and their ancestors, in cgroup v2 or v1 (cgroups(7)).
+fn cgroup_limit(membership: &str, mount: &Path) -> Option<u64> {
+    let of_line = |line: &str| {
+        let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
+        let (root, file) = match controllers {
+            "" => (mount.to_path_buf(), "memory.max"),
+            _ if controllers.split(',').any(|name| name == "memory") => {
+                (mount.join("memory"), "memory.limit_in_bytes")
+            }
+            _ => return None,
+        };
+        // A container may see its own group as the root, so groups that do not exist are skipped.
+        let groups = Path::new(group.trim_start_matches('/')).ancestors();
+        let read =
+            |group| fs::read_to_string(root.join(group).join(file)).ok()?.trim().parse().ok();
+        groups.filter_map(read).min()
     };
-    (bytes("VmRSS:").unwrap_or(0), bytes("VmHWM:").unwrap_or(0))
+    membership.lines().filter_map(of_line).min()
 }
 
 /// The CPU time that the process took itself, and that the system took for it.
@@ -35,5 +72,24 @@ mod tests {
         while cpu().0.is_zero() {
             std::hint::black_box((0..100_000u64).sum::<u64>());
         }
+    }
+
+    #[test]
+    fn cgroup_limit_is_the_smallest_along_the_path() {
+        let mount = tempfile::tempdir().unwrap();
+        for (file, limit) in [
+            ("pod/memory.max", "1000"),
+            ("pod/app/memory.max", "max"),
+            ("free/memory.max", "max"),
+            ("memory/memory.limit_in_bytes", "2000"),
+        ] {
+            let path = mount.path().join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, format!("{limit}\n")).unwrap();
+        }
+        let limit = |membership| cgroup_limit(membership, mount.path());
+        assert_eq!(limit("0::/pod/app\n"), Some(1_000));
+        assert_eq!(limit("0::/free\n"), None);
+        assert_eq!(limit("5:cpu:/pod\n4:blkio,memory:/docker/abc\n"), Some(2_000));
     }
 }

@@ -8,8 +8,9 @@ use tokio::{sync::oneshot, task::JoinHandle};
 use super::{
     home::files_in,
     machine::watch,
+    options::Options,
     places::Places,
-    serve::serve,
+    serve::serve_with,
     settings::{Ended, Settings},
 };
 
@@ -28,7 +29,12 @@ pub struct Running {
 
 impl Running {
     /// Starts a server. It serves as soon as a majority of its ring is there.
-    pub fn start(mut settings: Settings) -> Self {
+    pub fn start(settings: Settings) -> Self {
+        Self::start_with(settings, Options::default())
+    }
+
+    /// Like [`Running::start`], with further options.
+    pub fn start_with(mut settings: Settings, options: Options) -> Self {
         let ((stop, stopped), (tell, ready)) = (oneshot::channel(), watch::channel(None));
         let task = tokio::spawn(async move {
             let stop = async {
@@ -41,7 +47,7 @@ impl Running {
             // Else its journal could not have a file more when there are many clients.
             let segments = settings.data.as_deref().map_or(0, files_in);
             settings.places = Places::in_this_process(settings.places.clients, segments)?;
-            serve(settings, stop, ready).await
+            serve_with(settings, options, stop, ready).await
         });
         Self { stop: Some(stop), ready, task: Some(task) }
     }

@@ -13,11 +13,13 @@ use tracing::{info, warn};
 use super::{
     clients, clocks, forming,
     frames::{HANDSHAKE, answer, read_frame},
+    health,
     home::{Found, Home, Kept, members_in},
     identity::{Identity, identity},
     info, join,
     life::{self, Over},
     machine::{JoinSet, TcpListener, TcpStream, expect_many},
+    options::Options,
     pauses, peers,
     settings::{Ended, Settings, Start, USUAL_REPLICATION},
     state::{Door, Server},
@@ -36,6 +38,16 @@ use crate::{
 /// each life.
 pub async fn serve(
     settings: Settings,
+    stop: impl Future<Output = ()>,
+    ready: impl FnMut(SocketAddr, NodeId),
+) -> Result<Ended> {
+    serve_with(settings, Options::default(), stop, ready).await
+}
+
+/// Like [`serve`], with further options.
+pub async fn serve_with(
+    settings: Settings,
+    options: Options,
     stop: impl Future<Output = ()>,
     mut ready: impl FnMut(SocketAddr, NodeId),
 ) -> Result<Ended> {
@@ -59,7 +71,7 @@ pub async fn serve(
     expect_many(&client_listener)?;
     let client_address = client_listener.local_addr()?;
     let peer_listener = Arc::new(peer_listener);
-    let door = Arc::new(Door::new(settings.clone(), client_address));
+    let door = Arc::new(Door::new(settings.clone(), &options, client_address));
     let doorkeeper = tokio::spawn(door.clone().listen(client_listener));
     tokio::spawn(info::watch_rate(Arc::downgrade(&door)));
     tokio::spawn(pauses::look(Arc::downgrade(&door)));
@@ -367,6 +379,7 @@ fn formed_alone(Settings { start, advertise_peer, .. }: &Settings) -> bool {
 fn spawn_tasks(server: &Arc<Server>, timers: Arc<Timers>, peer_listener: Arc<TcpListener>) {
     server.spawn(timers.run(server.node.clone()));
     server.spawn(clocks::watch(server.clone()));
+    server.spawn(health::monitor(server.clone()));
     server.spawn(peers::listen(server.clone(), peer_listener));
     server.spawn(peers::manage(server.clone()));
     server.spawn(clients::announce(server.clone()));

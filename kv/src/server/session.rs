@@ -371,6 +371,7 @@ impl Session {
             }
         };
         self.input.advance(used);
+        self.desk.iter().for_each(|desk| desk.server.charge_memory(used));
         self.door.outcomes.add(&mut self.outcomes);
         stop
     }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    mem::replace,
     net::SocketAddr,
     sync::{Arc, Weak},
     time::{Duration, Instant},
@@ -9,19 +10,25 @@ use std::{
 
 use anyhow::Result;
 use tokio::sync::{Notify, Semaphore};
+use tracing::{info, warn};
 
 use super::{
     connections::Connections,
     home::Kept,
-    identity::Identity,
+    identity::{Identity, random},
+    lineage::Lineage,
     links::Links,
     machine::watch,
     memory::ClientMemory,
+    memory_limit::{self, MemoryLimit},
+    options::Options,
     outcomes::Totals,
     ports::{self, ServerNode, ServerPorts},
+    process,
     rate::Rate,
     settings::Settings,
     slow::Slow,
+    status::{Condition, Pressure, Status},
     timers::Timers,
     view::View,
     waiting::Waiting,
@@ -55,6 +62,8 @@ pub const COME_BACK: Duration = Duration::from_millis(1_500);
 pub struct Door {
     /// What the server was told.
     pub settings: Settings,
+    /// The limit on the dataset, in bytes. Zero: none.
+    pub max_memory: u64,
     /// Where clients connect.
     pub client_address: SocketAddr,
     /// How the requests of all connections ended.
@@ -85,7 +94,7 @@ pub struct Door {
 
 impl Door {
     /// A door that nobody came to yet.
-    pub fn new(settings: Settings, client_address: SocketAddr) -> Self {
+    pub fn new(settings: Settings, options: &Options, client_address: SocketAddr) -> Self {
         let operators = Arc::new(Semaphore::new(settings.places.operators));
         let started = Instant::now();
         Self {
@@ -95,6 +104,9 @@ impl Door {
             memory: ClientMemory::new(settings.most_client_memory),
             connections: Connections::default(),
             slow: Slow::default(),
+            max_memory: options.max_memory.unwrap_or_else(|| {
+                process::available_memory().map_or(0, memory_limit::default_limit)
+            }),
             settings,
             client_address,
             outcomes: Totals::default(),
@@ -177,6 +189,11 @@ pub struct Server {
     /// Where clients are told to connect.
     pub(super) client: String,
     pub(super) links: Links,
+    /// The status that peers receive.
+    pub(super) status: watch::Sender<Status>,
+    memory: MemoryLimit,
+    /// Whether the dataset is above its limit. Every write reads this, so it is kept beside `status`.
+    is_full: AtomicBool,
     /// What clients of a cluster are told.
     pub(super) view: Mutex<Option<Arc<View>>>,
     pub(super) started: Instant,
@@ -194,6 +211,8 @@ pub struct Server {
 pub(super) struct News {
     /// The peers that are there and know another process as this member.
     pub(super) refused_by: BTreeSet<NodeId>,
+    /// A peer that has seen another process run from a copy of this data directory.
+    pub(super) fenced_by: Option<NodeId>,
     /// A member of the cluster that it is to join.
     pub(super) join: Option<String>,
 }
@@ -223,13 +242,16 @@ impl Server {
             address,
             client: client.clone(),
         };
-        let links = Links::new(hello, kept.as_ref().map(|kept| kept.folder.clone()));
+        let folder = kept.as_ref().map(|kept| kept.folder.clone());
+        let lineage = folder.as_deref().map_or_else(Lineage::first, Lineage::record_start);
+        let links = Links::new(hello, lineage, folder);
         let (recovered, rest) = match kept {
             Some(Kept { recovered, log, pending, lock, .. }) => {
                 (recovered, Some((log, pending, lock)))
             }
             None => (Recovered::default(), None),
         };
+        let recovered = recovered.with_nonce(random());
         let node = Arc::new(Node::start(me, &settings.node, ring, recovered, ports));
         let writer = match (commit, rest) {
             (Some(commit), Some((log, pending, lock))) => {
@@ -242,6 +264,12 @@ impl Server {
             node,
             writer: Mutex::new(writer),
             settings,
+            status: watch::Sender::new(Status {
+                condition: Condition::Loading,
+                ..Status::default()
+            }),
+            memory: MemoryLimit::new(door.max_memory),
+            is_full: AtomicBool::new(false),
             door,
             serves: AtomicBool::new(false),
             client,
@@ -272,7 +300,57 @@ impl Server {
     }
 
     pub(super) fn set_serves(&self, serves: bool) {
+        self.count_memory();
         self.serves.store(serves, Ordering::Release);
+        self.set_condition(if serves { Condition::Ok } else { Condition::Loading });
+    }
+
+    /// Reports this node's condition to its peers.
+    pub(super) fn set_condition(&self, condition: Condition) {
+        self.status
+            .send_if_modified(|status| replace(&mut status.condition, condition) != condition);
+    }
+
+    /// Accounts for input that may have grown the dataset.
+    #[inline]
+    pub(super) fn charge_memory(&self, bytes: usize) {
+        if self.memory.charge(bytes) {
+            self.count_memory();
+        }
+    }
+
+    /// Compares the dataset with its limit, and reports a change to the peers and to the log.
+    pub(super) fn count_memory(&self) -> Pressure {
+        let (used, max) = (memory_limit::dataset_bytes(&self.node), self.door.max_memory);
+        let pressure = self.memory.counted(used);
+        let (is_full, mut was_full) = (pressure >= Pressure::Full, false);
+        self.status.send_if_modified(|status| {
+            was_full = self.is_full.swap(is_full, Ordering::Relaxed);
+            replace(&mut status.memory, pressure) != pressure
+        });
+        match (was_full, is_full) {
+            (false, true) => warn!(used, max, "dataset is above --max-memory; rejecting writes"),
+            (true, false) => info!(used, max, "dataset is below --max-memory; accepting writes"),
+            (false, false) | (true, true) => {}
+        }
+        pressure
+    }
+
+    /// Whether the dataset was above its limit at the last count.
+    #[inline]
+    pub(super) fn is_full(&self) -> bool {
+        self.is_full.load(Ordering::Relaxed)
+    }
+
+    /// Whether this node or a connected peer is above its memory limit.
+    #[inline]
+    pub(super) fn is_any_member_full(&self) -> bool {
+        self.is_full() || self.links.is_any_full()
+    }
+
+    /// A peer has fenced this process as a duplicate.
+    pub(super) fn fenced(&self, by: NodeId) {
+        self.news.send_modify(|news| news.fenced_by = Some(by));
     }
 
     /// Runs a task that ends with this life.

@@ -1,14 +1,13 @@
 //! The cluster as clients of Redis Cluster see it: which node to ask for which slots.
 //!
 //! Every node takes every key: whoever asks another one pays for a hop, and nothing else. What is told here is the way
-//! without it. A slot's master is the first of its owners that seems alive; there are no replicas to tell of, and clients
-//! need none. Clients refuse to connect where a node that is told is dead, so those that seem down are left out.
+//! without it. A slot's master is the first of its owners that can serve; there are no replicas to tell of, and clients
+//! need none. Clients refuse to connect where a node that is told is dead, so peers that cannot serve are left out.
 
 use std::{collections::BTreeSet, fmt::Write as _, sync::Arc};
 
 use crate::{
     core::{
-        detector::Health,
         ring::{ClusterId, Owners, Ring},
         types::{Epoch, NodeId, Slot},
     },
@@ -30,16 +29,19 @@ pub struct View {
     pub epoch: Epoch,
     size: u16,
     me: NodeId,
-    /// The nodes that are told.
-    pub told: BTreeSet<NodeId>,
+    /// The nodes to which clients are sent.
+    pub masters: BTreeSet<NodeId>,
+    /// The nodes that are listed: the masters and this one.
+    told: BTreeSet<NodeId>,
     nodes: Vec<Shown>,
     /// From the first slot to the last, and the place of their node in `nodes`. Every slot is in one of them.
     ranges: Vec<(u16, u16, usize)>,
 }
 
 impl View {
-    /// What a ring looks like to clients while these nodes seem alive. `client`: where this node's own are.
-    pub fn of(ring: &Ring, me: NodeId, client: &str, told: BTreeSet<NodeId>) -> Self {
+    /// What a ring looks like to clients while these nodes can serve. `client`: where this node's own are.
+    pub fn of(ring: &Ring, me: NodeId, client: &str, masters: BTreeSet<NodeId>) -> Self {
+        let told: BTreeSet<NodeId> = masters.iter().copied().chain([me]).collect();
         let address = |node: NodeId| match ring.members().get(&node) {
             Some(member) if node != me => member.client.as_str(),
             _ => client,
@@ -50,9 +52,10 @@ impl View {
             let host = host.trim_start_matches('[').trim_end_matches(']').to_string();
             Shown { id: id_of(cluster, *node), host, port: port.parse().unwrap_or_default() }
         };
-        let place = |node: NodeId| told.iter().position(|one| *one == node);
-        // Whoever asks is served here as well as anywhere.
-        let mine = place(me).unwrap_or_default();
+        let place =
+            |node: NodeId| told.iter().position(|one| *one == node && masters.contains(one));
+        // For slots without a serving owner. Any master can coordinate their requests.
+        let mine = place(me).or_else(|| place(*masters.first()?)).unwrap_or_default();
         let mut ranges: Vec<(u16, u16, usize)> = Vec::new();
         let mut last: Option<(&Arc<Owners>, usize)> = None;
         for slot in 0..ring.size() {
@@ -68,7 +71,7 @@ impl View {
             }
         }
         let nodes = told.iter().map(shown).collect();
-        Self { epoch: ring.epoch(), size: ring.size(), me, told, nodes, ranges }
+        Self { epoch: ring.epoch(), size: ring.size(), me, masters, told, nodes, ranges }
     }
 
     /// The ranges of a node.
@@ -149,15 +152,17 @@ impl View {
     }
 
     /// `CLUSTER INFO`
-    pub fn info(&self, members: usize) -> String {
+    ///
+    /// As in Redis with `cluster-require-full-coverage no`, the state is `ok` as long as this node serves some slots.
+    pub fn info(&self, members: usize, is_serving: bool, failed_slots: usize) -> String {
         let masters = (0..self.nodes.len()).filter(|at| self.ranges_of(*at).next().is_some());
         let (size, masters, epoch) = (self.size, masters.count(), self.epoch.0);
         let lines = [
-            ("cluster_state", "ok".to_string()),
+            ("cluster_state", if is_serving { "ok" } else { "fail" }.to_string()),
             ("cluster_slots_assigned", size.to_string()),
-            ("cluster_slots_ok", size.to_string()),
+            ("cluster_slots_ok", (usize::from(size) - failed_slots).to_string()),
             ("cluster_slots_pfail", 0.to_string()),
-            ("cluster_slots_fail", 0.to_string()),
+            ("cluster_slots_fail", failed_slots.to_string()),
             ("cluster_known_nodes", members.to_string()),
             ("cluster_size", masters.to_string()),
             ("cluster_current_epoch", epoch.to_string()),
@@ -184,24 +189,27 @@ pub fn id_of(cluster: ClusterId, node: NodeId) -> String {
     format!("{cluster}{:024x}", node.0)
 }
 
-/// The members that clients are told of: those that can be reached as far as this node knows. Where it hears of nobody, it
-/// may be the one that is cut off: then all are told.
-pub fn told(
-    ring: &Ring,
-    me: NodeId,
-    health: impl Fn(NodeId) -> Option<Health>,
-) -> BTreeSet<NodeId> {
-    let members = ring.members().iter();
-    let is_there = |node: &NodeId| *node == me || !ring.members()[node].client.is_empty();
-    let all = || members.clone().map(|(node, _)| *node).filter(is_there);
-    let seems_up = |node: &NodeId| {
-        let health = health(*node).unwrap_or(Health::Unknown);
-        *node == me || matches!(health, Health::Alive | Health::Unknown)
+/// What a node knows about whether a member can serve clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    Serving,
+    /// It reports that it cannot serve, or nothing listens at its address.
+    NotServing,
+    /// It does not answer. For the node itself: it reaches too few replicas.
+    Silent,
+}
+
+/// The members to which clients are sent.
+///
+/// Where no member is known to serve, this node may be the one that is cut off. The silent members are then named, so
+/// that clients can find the majority. The set is never empty, because clients reject an empty table.
+pub fn masters(ring: &Ring, me: NodeId, reach: impl Fn(NodeId) -> Reach) -> BTreeSet<NodeId> {
+    let known = ring.members().iter().filter(|(node, of)| **node == me || !of.client.is_empty());
+    let all = |wanted| {
+        known.clone().map(|(node, _)| *node).filter(|node| reach(*node) == wanted).collect()
     };
-    let up: BTreeSet<NodeId> = all().filter(seems_up).collect();
-    let mut told = if up.len() > 1 { up } else { all().collect() };
-    told.insert(me);
-    told
+    let mut sets = [Reach::Serving, Reach::Silent].into_iter().map(all);
+    sets.find(|set: &BTreeSet<NodeId>| !set.is_empty()).unwrap_or_else(|| BTreeSet::from([me]))
 }
 
 #[cfg(test)]
@@ -247,18 +255,26 @@ mod tests {
     }
 
     #[test]
-    fn whoever_hears_of_nobody_tells_all() {
+    fn silent_members_are_masters_only_if_none_is_known_to_serve() {
+        use Reach::*;
         let ring = ring(3, 3);
-        let seems = |down: &[u32]| {
-            let down: BTreeSet<NodeId> = down.iter().copied().map(NodeId).collect();
-            told(&ring, NodeId(1), |node| {
-                Some(if down.contains(&node) { Health::Down } else { Health::Alive })
-            })
+        let of = |reach: [Reach; 3]| -> Vec<u32> {
+            let found = masters(&ring, NodeId(1), |node| reach[node.0 as usize - 1]);
+            found.iter().map(|node| node.0).collect()
         };
-        assert_eq!(seems(&[]), all(3));
-        assert_eq!(seems(&[2]), BTreeSet::from([1, 3].map(NodeId)));
-        assert_eq!(seems(&[2, 3]), all(3));
-        assert_eq!(told(&ring, NodeId(1), |_| None), all(3), "nobody was heard of yet");
+        assert_eq!(of([Serving, Silent, Serving]), [1, 3]);
+        assert_eq!(of([Serving, Silent, NotServing]), [1]);
+        assert_eq!(of([NotServing, Serving, Serving]), [2, 3]);
+        assert_eq!(of([Silent, Silent, NotServing]), [1, 2]);
+        assert_eq!(of([NotServing, NotServing, NotServing]), [1]);
+    }
+
+    #[test]
+    fn node_that_cannot_serve_lists_itself_without_slots() {
+        let view = View::of(&ring(5, 1), NodeId(1), "c1:1", BTreeSet::from([NodeId(2)]));
+        check(&view);
+        assert_eq!(view.mine().count(), 0);
+        assert_eq!(view.my_id(), view.nodes[0].id);
     }
 
     #[test]
@@ -272,7 +288,10 @@ mod tests {
             format!("*1\r\n*3\r\n:0\r\n:16383\r\n*4\r\n$3\r\n::1\r\n:7\r\n$40\r\n{id}\r\n%0\r\n");
         assert_eq!(String::from_utf8(out).unwrap(), slots);
         assert_eq!(view.nodes(), format!("{id} ::1:7@0 myself,master - 0 0 2 connected 0-16383\n"));
-        assert!(view.info(1).starts_with("cluster_state:ok\r\ncluster_slots_assigned:16384\r\n"));
+        assert!(
+            view.info(1, true, 0)
+                .starts_with("cluster_state:ok\r\ncluster_slots_assigned:16384\r\n")
+        );
         assert_eq!(view.my_id(), id);
     }
 }

@@ -5,7 +5,7 @@ use crate::core::{
     clock::ClockGuard,
     env::Env,
     message::ShardBody,
-    time::{Micros, Timestamp},
+    time::{ClockDoubt, Micros, Timestamp},
     types::NodeId,
 };
 
@@ -19,6 +19,11 @@ impl Shard {
     /// What was measured of the peers' clocks.
     pub fn clocks(&self) -> &ClockGuard {
         &self.guard
+    }
+
+    /// Checks that this node's clock is trusted for writes.
+    pub(crate) fn check_clock(&self, env: &impl Env) -> Result<(), ClockDoubt> {
+        self.guard.judge(self.peers(), &self.clock, env)
     }
 
     /// Whether enough of the peers' clocks were measured to judge this node's.

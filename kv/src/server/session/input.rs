@@ -20,6 +20,7 @@ use crate::{
     server::{
         admission::{self, Admission, Concern},
         rest::MOST_IN_FLIGHT,
+        write_guard,
     },
 };
 
@@ -214,7 +215,10 @@ impl Session {
                 self.refuse(&admission::LOADING);
             }
             (Concern::Data | Concern::Change | Concern::Look | Concern::Connection, _) => {
-                self.command(command);
+                match self.desk.as_ref().map(|desk| write_guard::check(&desk.server, &command)) {
+                    Some(Err(full)) => self.refuse(&full),
+                    Some(Ok(())) | None => self.command(command),
+                }
             }
         }
     }

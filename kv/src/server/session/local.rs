@@ -86,7 +86,7 @@ impl Session {
         let none = Local { slot: Slot(0), key: &[], value: None, level: self.read_level };
         let mut run = Run { requests: [none; MOST], begins: [from; MOST + 1], count: 0 };
         let Some(desk) = &self.desk else { return run };
-        let most = MOST.min(self.most_in_flight());
+        let (most, is_full) = (MOST.min(self.most_in_flight()), desk.server.is_full());
         while run.count < most
             && let Some(plain) = parser.plain(&input[run.begins[run.count]..])
             && plain.key.len() <= desk.limits.key
@@ -95,7 +95,7 @@ impl Session {
                 None => self.read_level,
                 // As in `is_in_order`: if there is another owner after all, this write could be overtaken.
                 Some(_) if self.write_level == Level::Linearizable => break,
-                Some(value) if value.len() > desk.limits.value => break,
+                Some(value) if value.len() > desk.limits.value || is_full => break,
                 Some(_) => self.write_level,
             };
             let Some(request) = desk.hops.local(plain.key, plain.value, level) else { break };

@@ -1,0 +1,28 @@
+//! The conditions under which a node rejects requests, whatever their keys.
+
+use super::{gate::Leaving, outbox::Outbox, ports::Ports, state::Node, step::OfShard};
+use crate::core::env::Failure;
+
+impl<P: Ports> Node<P> {
+    /// Checks that this node would coordinate a write now.
+    ///
+    /// # Errors
+    ///
+    /// The failure that every write would get: the disk is stalled, the node was paused, or its clock is not trusted.
+    pub fn check_coordinator(&self) -> Result<(), Failure> {
+        let times = self.times();
+        if self.is_stuck(times.1) {
+            return Err(Failure::Busy);
+        }
+        if !self.is_confirmed() {
+            return Err(Failure::Paused);
+        }
+        // The step only lends the shard its clocks: it writes and sends nothing.
+        let (mut outbox, mut clock) = (Outbox::default(), Ok(()));
+        let mut leaving = Leaving::new(&mut outbox);
+        self.step(OfShard(0), times, &self.shards[0], &mut leaving, |shard, env| {
+            clock = shard.check_clock(env);
+        });
+        clock.map_err(Failure::Clock)
+    }
+}

@@ -1,0 +1,42 @@
+//! The status that a node reports to its peers, and to health checks.
+//!
+//! These types are part of peer protocol 17: append variants, never insert them.
+
+use serde::{Deserialize, Serialize};
+
+/// A node's own view of whether it can serve. Advice only: safety never depends on it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Status {
+    pub condition: Condition,
+    pub memory: Pressure,
+}
+
+/// Whether a node can coordinate requests, or why not.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
+#[strum(serialize_all = "snake_case")]
+pub enum Condition {
+    /// Also assumed of a peer that speaks protocol 16, which reports nothing.
+    #[default]
+    Ok,
+    /// Starting, joining or shutting down.
+    Loading,
+    /// The process was paused, and its ring is not confirmed yet.
+    Paused,
+    /// The disk does not respond. The node does not answer as a replica either.
+    DiskStalled,
+    /// The clock is not trusted, so writes are rejected.
+    ClockSkew,
+    /// No slot has enough reachable replicas.
+    NoQuorum,
+}
+
+/// How a node's dataset compares with its `--max-memory`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Pressure {
+    #[default]
+    Normal,
+    /// Above the limit: writes of values are rejected.
+    Full,
+    /// More than an eighth above the limit: deletes that would only add tombstones are rejected too.
+    Exhausted,
+}

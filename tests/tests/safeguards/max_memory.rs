@@ -1,0 +1,79 @@
+//! `--max-memory`.
+
+use redis::Connection;
+use tests::{cluster::Cluster, process::orrery};
+
+use crate::{await_info, await_reply, field, reply};
+
+const LIMIT: usize = 1 << 20;
+const VALUE: usize = 10_000;
+const LIMITED: [&str; 4] = ["--max-value", "10000", "--max-memory", "1048576"];
+
+/// Writes keys `{tag}0`, `{tag}1` and so on until one is rejected, and returns how many were written.
+fn fill(connection: &mut Connection, tag: &str) -> usize {
+    let value = "v".repeat(VALUE);
+    let is_rejected = |number: &usize| {
+        reply(connection, &["SET", &format!("{{{tag}}}{number}"), &value])
+            .starts_with("OOM command not allowed")
+    };
+    (0..10 * LIMIT / VALUE).find(is_rejected).expect("no write was rejected")
+}
+
+fn dataset(connection: &mut Connection) -> usize {
+    field(connection, &["INFO"], "used_memory_dataset").parse().unwrap()
+}
+
+#[test]
+fn full_node_rejects_writes_and_serves_reads_deletes_and_restarts() {
+    let mut cluster = Cluster::start_with_data(1, &LIMITED);
+    let mut connection = cluster.connect(0);
+    let written = fill(&mut connection, "a");
+    assert!((LIMIT..LIMIT + 2 * VALUE).contains(&dataset(&mut connection)));
+    assert_eq!(reply(&mut connection, &["GET", &format!("{{a}}{written}")]), "nil");
+    assert_eq!(field(&mut connection, &["INFO"], "maxmemory"), "1048576");
+
+    cluster.nodes[0].kill();
+    cluster.nodes[0] = cluster.process(0);
+    cluster.nodes[0].line("ready ").unwrap();
+    let mut connection = cluster.connect(0);
+    for write in ["SET k v", "SETEX k 9 v", "MSET k v l w", "RECORDS RESTORE k 1 n1 v"] {
+        let answer = reply(&mut connection, &write.split(' ').collect::<Vec<_>>());
+        assert!(answer.starts_with("OOM"), "{write}: {answer}");
+    }
+    assert_eq!(reply(&mut connection, &["GET", "{a}0"]).len(), VALUE);
+    await_reply(&mut connection, &["PING"], "PONG");
+    assert_eq!(reply(&mut connection, &["DEL", "absent"]), "0");
+    assert_eq!(reply(&mut connection, &["DEL", "{a}0", "{a}1", "{a}2"]), "3");
+    assert_eq!(reply(&mut connection, &["SET", "k", "v"]), "OK");
+}
+
+#[test]
+fn coordinator_rejects_only_writes_whose_owner_is_full() {
+    let cluster = Cluster::start(2, &[&LIMITED[..], &["--replication", "1"]].concat());
+    let (mut coordinator, mut owner) = (cluster.connect(0), cluster.connect(1));
+    let mut tag_of_n2 = |wanted: bool| {
+        let is_wanted = |tag: &String| {
+            let before = reply(&mut owner, &["DBSIZE"]);
+            await_reply(&mut coordinator, &["SET", &format!("{{{tag}}}{wanted}"), "v"], "OK");
+            (reply(&mut owner, &["DBSIZE"]) != before) == wanted
+        };
+        (0..100).map(|tag| tag.to_string()).find(is_wanted).unwrap()
+    };
+    let (remote, local) = (tag_of_n2(true), tag_of_n2(false));
+    let written = fill(&mut coordinator, &remote);
+    assert!(dataset(&mut coordinator) < VALUE);
+    await_info(&mut coordinator, "peer_n2", "oom=1");
+    assert_eq!(reply(&mut coordinator, &["SET", &format!("{{{local}}}"), "v"]), "OK");
+    for number in 0..written {
+        assert_eq!(reply(&mut coordinator, &["DEL", &format!("{{{remote}}}{number}")]), "1");
+    }
+    await_reply(&mut coordinator, &["SET", &format!("{{{remote}}}"), "v"], "OK");
+}
+
+#[test]
+fn limit_has_a_default_and_rejects_a_number_in_another_unit() {
+    let cluster = Cluster::start(1, &[]);
+    assert_ne!(field(&mut cluster.connect(0), &["INFO"], "maxmemory"), "0");
+    let (code, _, why) = orrery(&["serve", "--max-memory", "512"]);
+    assert!(code == Some(2) && why.contains("at least 1048576"), "{why}");
+}
