@@ -48,7 +48,8 @@ impl FromStr for NodeId {
 /// Whether this is an address that others can connect to: a host, and a port that is not 0.
 pub fn is_address(text: &str) -> bool {
     text.rsplit_once(':').is_some_and(|(host, port)| {
-        let is_host = !host.is_empty() && !host.contains(char::is_whitespace);
+        let is_invalid = |letter: char| letter.is_whitespace() || letter.is_control();
+        let is_host = !host.is_empty() && !host.contains(is_invalid);
         is_host && port.parse::<u16>().is_ok_and(|port| port > 0)
     })
 }
@@ -436,6 +437,8 @@ mod tests {
             ("[::1]:7", true),
             (":7", false),
             ("two words:7", false),
+            ("a\x1b[31m:7", false),
+            ("a\0:7", false),
             ("host:0", false),
             ("host:65536", false),
             ("host", false),

@@ -67,7 +67,9 @@ impl Lines {
     pub fn line(&self, text: &[u8]) {
         let mut line = text.strip_suffix(b"\n").unwrap_or(text).to_vec();
         if line.len() > LONGEST_LINE {
-            line.truncate(LONGEST_LINE);
+            // At the start of a character, so that the log stays valid UTF-8.
+            let starts_character = |at: &usize| line[*at] & 0xc0 != 0x80;
+            line.truncate((0..=LONGEST_LINE).rfind(starts_character).unwrap_or(LONGEST_LINE));
             line.extend_from_slice("…".as_bytes());
         }
         line.push(b'\n');
@@ -247,5 +249,14 @@ mod tests {
         let written = output.text().lines().filter(|line| !line.contains("lost here")).count();
         assert_eq!(written as u64 + lost, (many + 2 * MOST_LINES) as u64);
         assert!(lost > many as u64 / 3, "{lost} lost");
+    }
+
+    #[test]
+    fn long_line_is_truncated_between_two_characters() {
+        let output = Output::default();
+        let lines = Lines::to("test", output.clone(), || {}).unwrap();
+        lines.line(format!("x{}", "é".repeat(LONGEST_LINE)).as_bytes());
+        assert!(lines.flush(PATIENCE));
+        assert_eq!(output.text(), format!("x{}…\n", "é".repeat(LONGEST_LINE / 2 - 1)));
     }
 }

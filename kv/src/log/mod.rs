@@ -1,5 +1,7 @@
 //! The log, and whatever else a process says to people: never in the way of what it is there for.
 
+mod escape;
+mod filter;
 mod lines;
 mod seldom;
 
@@ -12,14 +14,14 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use tracing_subscriber::{
-    EnvFilter,
     fmt::{MakeWriter, format},
     layer::SubscriberExt as _,
     util::SubscriberInitExt as _,
 };
 
+pub(crate) use self::escape::Escaped;
 pub use self::lines::{Lines, Lost};
-use self::seldom::Seldom;
+use self::{filter::Filter, seldom::Seldom};
 
 /// How long a process that ends waits for what it has said to be written.
 const LAST_WORDS: Duration = Duration::from_secs(1);
@@ -36,9 +38,7 @@ impl Lines {
 
 /// Sends the log to the standard error: what ORRERY_LOG, or else RUST_LOG, asks for.
 pub fn start() -> Result<Lines> {
-    let filter = ["ORRERY_LOG", "RUST_LOG"].into_iter().find_map(|name| std::env::var(name).ok());
-    let filter = EnvFilter::try_new(filter.as_deref().unwrap_or("info"))
-        .context("ORRERY_LOG (or RUST_LOG) is no filter; try info, or kv=debug")?;
+    let Filter { filter, ignored } = Filter::from_env()?;
     let seldom = Seldom::default();
     let rest = seldom.clone();
     let lines = Lines::to("log", io::stderr(), move || rest.tell());
@@ -47,10 +47,20 @@ pub fn start() -> Result<Lines> {
         .with_writer(ToLines(lines.clone()))
         .fmt_fields(format::debug_fn(seldom::write_field))
         // A file has no colours.
-        .with_ansi(io::stderr().is_terminal());
+        .with_ansi(io::stderr().is_terminal() && allows_color());
     let _ = tracing_subscriber::registry().with(to_people).with(seldom).with(filter).try_init();
     let _ = STANDARD_ERROR.set(Some(lines.clone()));
+    for directive in ignored {
+        tracing::warn!(
+            directive,
+            "ignoring unknown level or target in ORRERY_LOG; use off, error, warn, info, debug or trace"
+        );
+    }
     Ok(lines)
+}
+
+fn allows_color() -> bool {
+    std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
 
 /// A line on the standard error, which is not waited for.

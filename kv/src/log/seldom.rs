@@ -1,7 +1,7 @@
 //! Each cause of a line in the log is told at most once a second: the first line at once, and then how many more
 //! there were like it. A storm of bad connections costs a line a second.
 //!
-//! The cause is the event's `cause`, which is not shown, and else the text of its message.
+//! The cause is the event's `cause`, which is not shown, and else the text of its message and fields.
 
 use std::{
     collections::BTreeMap,
@@ -16,6 +16,8 @@ use tracing::{
     info, trace, warn,
 };
 use tracing_subscriber::layer::{Context, Layer};
+
+use super::escape::Escaped;
 
 /// How often a cause is told at most.
 const WINDOW: Duration = Duration::from_secs(1);
@@ -48,23 +50,24 @@ struct Texts {
 impl Visit for Texts {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
         match field.name() {
-            "message" => self.message = format!("{value:?}"),
+            "message" => self.message.insert_str(0, &format!("{value:?}")),
             "cause" => self.cause = Some(format!("{value:?}")),
-            _ => {}
+            name => self.message += &format!(" {name}={value:?}"),
         }
     }
 }
 
-/// Writes the fields of an event, but for its cause.
+/// Writes the fields of an event, but for its cause. All of them pass through here, so that no value can forge a line.
 pub fn write_field(
     out: &mut tracing_subscriber::fmt::format::Writer<'_>,
     field: &Field,
     value: &dyn Debug,
 ) -> fmt::Result {
+    let value = Escaped(format_args!("{value:?}"));
     match field.name() {
-        "message" => write!(out, "{value:?}"),
+        "message" => write!(out, "{value}"),
         "cause" => Ok(()),
-        name => write!(out, " {name}={value:?}"),
+        name => write!(out, " {name}={value}"),
     }
 }
 
@@ -183,5 +186,20 @@ mod tests {
         assert_eq!(due.len(), 1);
         let more = 10_000 - count;
         assert_eq!(due[0].1, format!("… and {more} more like this: bad 9999"));
+    }
+
+    #[test]
+    fn rate_limit_keeps_events_with_different_fields_apart() {
+        use tracing_subscriber::layer::SubscriberExt as _;
+        let seldom = Seldom::default();
+        let subscriber = tracing_subscriber::registry().with(seldom.clone());
+        tracing::subscriber::with_default(subscriber, || {
+            for node in [4, 5, 5] {
+                // Events of this module bypass the limit.
+                warn!(target: "kv", node, "member joining");
+            }
+        });
+        let summary = (Level::WARN, "… and 1 more like this: member joining node=5".to_string());
+        assert_eq!(seldom.due(Instant::now() + WINDOW), [summary]);
     }
 }
