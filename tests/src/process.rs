@@ -131,15 +131,18 @@ impl Process {
         Self::run_to(name, command, tempfile::tempfile().expect("a temporary file"), errors)
     }
 
-    fn run(name: &str, command: Command) -> Self {
+    /// Starts a command as it is.
+    pub fn run(name: &str, command: Command) -> Self {
         let log = tempfile::tempfile().expect("a temporary file");
         let errors = log.try_clone().expect("a file can be shared").into();
         Self::run_to(name, command, log, errors)
     }
 
     fn run_to(name: &str, mut command: Command, log: File, errors: Stdio) -> Self {
+        if command.get_envs().all(|(name, _)| name != "ORRERY_LOG") {
+            command.env("ORRERY_LOG", "info");
+        }
         let mut child = command
-            .env("ORRERY_LOG", "info")
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(errors)

@@ -1,8 +1,9 @@
 //! Real processes, driven by a stock client: what is served, and what bad input gets.
 
 use redis::{Commands as _, Connection};
+use rustix::process::Signal;
 use tests::{
-    cluster::{Cluster, local, ports_in_a_row},
+    cluster::{Cluster, local, ports_in_a_row, stream},
     process::Process,
 };
 
@@ -119,4 +120,24 @@ fn a_node_of_another_cluster_is_refused_with_a_reason() {
     assert!(!log.contains('\u{1b}'), "a file has no colours");
     let () = cluster.connect(0).set("a", "b").unwrap();
     assert_eq!(cluster.connect(1).get::<_, String>("a").unwrap(), "b");
+}
+
+#[test]
+fn sighup_is_logged_and_the_node_keeps_serving() {
+    let cluster = Cluster::start(1, &[]);
+    cluster.nodes[0].signal(Signal::HUP);
+    cluster.nodes[0].logs("received SIGHUP");
+    let () = cluster.connect(0).set("a", "b").unwrap();
+}
+
+#[test]
+fn peer_port_queues_a_burst_of_connections() {
+    let cluster = Cluster::start(1, &[]);
+    let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap();
+    let count = allowed.trim().parse::<usize>().unwrap().min(1_500);
+    tests::process::raise_file_limit();
+    // While the node accepts none, a connection beyond the backlog would never be established.
+    cluster.nodes[0].signal(Signal::STOP);
+    let peers: Vec<_> = (0..count).map(|_| stream(cluster.peer_address(0))).collect();
+    assert!(peers.iter().all(|peer| peer.peer_addr().is_ok()));
 }

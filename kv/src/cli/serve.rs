@@ -1,9 +1,11 @@
 //! `orrery serve`.
 
-use std::{io::Read as _, net::IpAddr, path::PathBuf};
+use std::{net::IpAddr, path::PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
+use rustix::process::Signal;
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::AddressError;
 use crate::{
@@ -188,7 +190,7 @@ fn advertised(said: Option<String>, listens: &str, name: &str, who: &str) -> Str
 
 /// An address to listen at: port 0 takes a free one.
 fn listening_address(text: &str) -> Result<String, AddressError> {
-    match text.strip_suffix(":0").filter(|host| !host.is_empty()) {
+    match text.strip_suffix(":0").filter(|host| is_address(&format!("{host}:1"))) {
         Some(_) => Ok(text.to_string()),
         None => super::client_address(text),
     }
@@ -232,6 +234,7 @@ pub fn run(mut args: ServeArgs) -> Result<bool> {
         .build()
         .context("the runtime cannot be started")?;
     let ended = runtime.block_on(async {
+        survive_signals().context("signals cannot be handled")?;
         let stop = stop(exit_with_stdin)?;
         server::serve_with(settings, options, stop, |address, node| {
             output.line(format!("ready client={address} peer={peer} node={node}").as_bytes());
@@ -304,17 +307,29 @@ fn settings(
     }
 }
 
+/// Handles the signals that would otherwise kill a node by accident.
+fn survive_signals() -> std::io::Result<()> {
+    // A handler stays installed for good. A write beyond `ulimit -f` then fails with an error that names the cause.
+    drop(signal(SignalKind::from_raw(Signal::XFSZ.as_raw()))?);
+    // Sent by log rotation, `systemctl reload` and a terminal that closes.
+    let mut hangup = signal(SignalKind::hangup())?;
+    tokio::spawn(async move {
+        while hangup.recv().await.is_some() {
+            tracing::info!("received SIGHUP; nothing to reload");
+        }
+    });
+    Ok(())
+}
+
 /// Done when the process is asked to end.
 fn stop(exit_with_stdin: bool) -> Result<impl Future<Output = ()>> {
-    use tokio::signal::unix::{SignalKind, signal};
     let mut terminate = signal(SignalKind::terminate()).context("signals cannot be handled")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("signals cannot be handled")?;
     let (gone, mut parent_gone) = tokio::sync::mpsc::channel::<()>(1);
     if exit_with_stdin {
         std::thread::spawn(move || {
             let _gone = gone;
-            let mut rest = [0; 64];
-            while matches!(std::io::stdin().read(&mut rest), Ok(size) if size > 0) {}
+            let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
         });
     } else {
         // Kept open: nobody's end is waited for.

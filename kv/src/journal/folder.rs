@@ -9,6 +9,39 @@ use std::{
 
 use super::disk::{Disk, DiskFile};
 
+/// Creates a directory that only its owner can access, along with any missing parents, and makes them durable. An
+/// existing directory keeps its permissions.
+#[cfg(feature = "server")]
+pub(crate) fn create_private_dir(path: &Path) -> io::Result<()> {
+    use std::{fs::DirBuilder, os::unix::fs::DirBuilderExt as _};
+    let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
+    let created: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
+    if let Some(parent) = created.get(1) {
+        std::fs::create_dir_all(parent)?;
+    }
+    DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+    for path in created {
+        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+        // A parent that this user may not read cannot be fsynced.
+        if let Ok(parent) = File::open(parent.unwrap_or(Path::new("."))) {
+            parent.sync_all()?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether a path still leads to an open file. An error that does not prove otherwise counts as yes.
+#[cfg(feature = "server")]
+pub(crate) fn is_at(file: &File, path: &Path) -> bool {
+    use std::os::unix::fs::MetadataExt as _;
+    match (file.metadata(), std::fs::metadata(path)) {
+        (Ok(open), Ok(named)) => (open.dev(), open.ino()) == (named.dev(), named.ino()),
+        (Err(why), _) | (_, Err(why)) => {
+            !matches!(why.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+        }
+    }
+}
+
 /// A folder of real files. What others put there is theirs: it has no names that are folders.
 #[derive(Debug)]
 pub struct Folder {

@@ -383,6 +383,18 @@ impl<D: Disk> Log<D> {
         self.remove_free()
     }
 
+    /// The name of a segment for which `is_in_place` fails. Free segments count, since they are written to next.
+    #[cfg(feature = "server")]
+    pub(crate) fn misplaced_segment(
+        &self,
+        is_in_place: impl Fn(&D, &str, &D::File) -> bool,
+    ) -> Option<String> {
+        let segments = self.used.iter().map(|used| &used.segment).chain(&self.free);
+        let mut named =
+            segments.map(|segment| (super::damage::name_of(segment.number), &segment.file));
+        named.find(|(name, file)| !is_in_place(&self.disk, name, file)).map(|(name, _)| name)
+    }
+
     /// The length of a segment.
     pub fn segment_bytes(&self) -> u64 {
         self.settings.segment_bytes

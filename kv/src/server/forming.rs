@@ -7,9 +7,8 @@ use tokio::time::timeout;
 
 use super::{
     identity::{self, Identity},
-    join,
     machine::{JoinSet, TcpStream},
-    peers,
+    peers, reach,
     settings::Settings,
 };
 use crate::{
@@ -29,13 +28,12 @@ const ANSWERS_WITHIN: Duration = Duration::from_millis(500);
 /// # Errors
 ///
 /// There is no such ring, or this process is not in it.
-pub async fn form(
+pub fn form(
     settings: &Settings,
     members: &[String],
     replication: usize,
     name: &str,
 ) -> Result<Identity> {
-    check_distinct(members).await?;
     let ring = Ring::form(members, replication, RING_SIZE)?;
     let ring = ring.with_limits(settings.node.limits)?.named(name)?;
     let peer = &settings.advertise_peer;
@@ -52,25 +50,42 @@ pub async fn form(
 
 /// Refuses a list of first members of which two are one: the ring would have a member that is not there.
 /// Names that cannot be resolved here are taken as they are written.
-async fn check_distinct(members: &[String]) -> Result<()> {
-    let mut lookups = JoinSet::new();
-    for member in members.iter().cloned() {
-        lookups.spawn(async move { (join::resolve(member.clone()).await, member) });
+///
+/// # Errors
+///
+/// Two of them resolve to one address.
+pub async fn check_distinct(members: &[String]) -> Result<()> {
+    if members.len() < 2 {
+        return Ok(());
     }
     let mut known: BTreeMap<SocketAddr, String> = BTreeMap::new();
-    while let Some(found) = lookups.join_next().await {
-        let (addresses, member) = found?;
-        for address in addresses {
-            if let Some(other) =
-                known.insert(address, member.clone()).filter(|other| *other != member)
-            {
-                bail!(
-                    "--initial-cluster has {other} and {member}, which are one address: {address}"
-                );
-            }
+    for (member, at) in resolve_all(members.to_vec()).await? {
+        if let Some(other) = known.insert(at, member.clone()).filter(|other| *other != member) {
+            bail!("--initial-cluster has {other} and {member}, which are one address: {at}");
         }
     }
     Ok(())
+}
+
+/// Resolves names concurrently, and pairs each with each of its addresses. Probes go to these addresses, so that a slow
+/// resolver does not use up [`ANSWERS_WITHIN`] and make a running member look absent.
+async fn resolve_all(names: Vec<String>) -> Result<Vec<(String, SocketAddr)>> {
+    let mut lookups = JoinSet::new();
+    for name in names {
+        lookups.spawn(async move { (reach::resolve(&name).await.unwrap_or_default(), name) });
+    }
+    let mut all = Vec::new();
+    while let Some(found) = lookups.join_next().await {
+        let (addresses, name) = found?;
+        all.extend(addresses.into_iter().map(|address| (name.clone(), address)));
+    }
+    Ok(all)
+}
+
+/// The peer addresses of all members but one.
+fn others(ring: &Ring, me: Option<NodeId>) -> Vec<String> {
+    let others = ring.members().iter().filter(|(id, _)| Some(**id) != me);
+    others.map(|(_, member)| member.address.clone()).collect()
 }
 
 /// Refuses to form a cluster beside another one: beside one that this process was in, too.
@@ -94,10 +109,10 @@ pub async fn check(identity: &Identity, before: &Recovered) -> Result<()> {
 /// One of them belongs to another cluster.
 async fn check_free(Identity { ring, me, .. }: &Identity) -> Result<()> {
     let mut questions = JoinSet::new();
-    for (_, member) in ring.members().iter().filter(|(id, _)| *id != me) {
-        let (address, cluster) = (member.address.clone(), ring.cluster());
+    for (address, at) in resolve_all(others(ring, Some(*me))).await? {
+        let (at, cluster) = (at.to_string(), ring.cluster());
         questions.spawn(async move {
-            let answer = peers::greet(&address, Purpose::Form(cluster));
+            let answer = peers::greet(&at, Purpose::Form(cluster));
             let answer = timeout(ANSWERS_WITHIN, answer).await;
             (answer, address)
         });
@@ -125,18 +140,17 @@ async fn check_free(Identity { ring, me, .. }: &Identity) -> Result<()> {
 /// One is.
 async fn check_gone(before: &Ring, me: Option<NodeId>) -> Result<()> {
     let mut questions = JoinSet::new();
-    for (_, member) in before.members().iter().filter(|(id, _)| Some(**id) != me) {
-        let address = member.address.clone();
-        let cluster = before.cluster();
+    for (address, at) in resolve_all(others(before, me)).await? {
+        let (at, cluster) = (at.to_string(), before.cluster());
         questions.spawn(async move {
-            let answer = peers::greet(&address, Purpose::Form(cluster));
-            (timeout(ANSWERS_WITHIN, answer).await, address)
+            let answer = peers::greet(&at, Purpose::Form(cluster));
+            (timeout(ANSWERS_WITHIN, answer).await, address, at)
         });
     }
     while let Some(found) = questions.join_next().await {
-        let (answer, address) = found?;
+        let (answer, address, at) = found?;
         // One that reads its journal takes connections, and does not answer yet.
-        let is_there = || timeout(ANSWERS_WITHIN, TcpStream::connect(&address));
+        let is_there = || timeout(ANSWERS_WITHIN, TcpStream::connect(&at));
         if answer.is_err() && matches!(is_there().await, Ok(Ok(_))) {
             bail!(
                 "{address}, a member of the cluster that this process was in, runs and does not answer yet: a second cluster is \

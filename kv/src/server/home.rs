@@ -1,21 +1,26 @@
 //! The folder of a process: a journal for each member that it was, of which the latest one counts.
 
+mod lock;
+mod owner;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::{self, File, TryLockError},
+    fs::{self, File},
     io::{self, ErrorKind},
+    os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicU32, Ordering},
     },
-    thread,
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, bail};
 use tracing::{info, warn};
 
+use self::lock::LOCK;
+pub use self::lock::{DirLock, is_in_use};
 use super::{
     damaged::Damaged,
     identity::Identity,
@@ -28,11 +33,10 @@ use crate::{
         time::Timestamp,
         types::{Epoch, NodeId},
     },
-    journal::{self, format::Pending, log::Log},
+    journal::{self, folder::create_private_dir, format::Pending, log::Log},
     node::{config::NodeConfig, recover::Recovered},
 };
 
-const LOCK: &str = "lock";
 const MEMBER: &str = "member-";
 
 /// A file in the folder of one that is not a member yet.
@@ -69,20 +73,42 @@ pub fn files_in(path: &Path) -> usize {
     members.map(|(_, path)| fs::read_dir(path).map_or(0, Iterator::count)).sum()
 }
 
-/// Whether a process has this folder.
-pub fn is_in_use(path: &Path) -> bool {
-    let lock = File::open(path.join(LOCK));
-    lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+/// The directory of the latest member that left a journal, if there is one.
+pub fn last_journal(path: &Path) -> Option<PathBuf> {
+    let members = members_in(path).unwrap_or_default().into_iter().rev();
+    members.map(|(_, path)| path).find(|path| has_journal(path).unwrap_or(true))
 }
 
+fn has_journal(member_dir: &Path) -> Result<bool> {
+    Ok(journal::log::is_there(&journal::folder::Folder::open_to_read(member_dir)?)?)
+}
+
+/// The peer address of the member whose data this is, if that can be determined.
+pub fn owner_of(path: &Path) -> Option<String> {
+    owner::address(&last_journal(path)?)
+}
+
+/// Whether a node has used this directory. Its lock file may have been removed as stale.
+fn is_data_dir(path: &Path) -> bool {
+    let is_members = |(_, path): &(u32, PathBuf)| {
+        path.join(BEGUN).exists() || has_journal(path).unwrap_or(false)
+    };
+    path.join(LOCK).exists() || folders_in(path).unwrap_or_default().iter().any(is_members)
+}
+
+/// Another process has the data directory.
+#[derive(Debug, thiserror::Error)]
+#[error("another process has the data folder {}: end it, or choose another folder with --data", .0.display())]
+pub struct InUse(PathBuf);
+
 /// The folder of a process. No other one has it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Home {
     path: PathBuf,
-    /// Locked for as long as it is open: what writes to a journal has it, too.
-    lock: Arc<File>,
+    /// Shared with the thread that writes the journal.
+    pub lock: Arc<DirLock>,
     /// The number of the folder that counts. Those with higher numbers were begun by processes that got no place in a ring.
-    found: AtomicU32,
+    found: Arc<AtomicU32>,
 }
 
 /// The journal of a process that has no place in a ring yet. It has the records to begin with, and not yet the member's id.
@@ -103,7 +129,7 @@ pub struct Kept {
     /// What is to be written first.
     pub pending: Pending,
     /// Whoever writes to it holds this: nobody else has the folder then.
-    pub lock: Arc<File>,
+    pub lock: Arc<DirLock>,
 }
 
 /// What a folder has of the member that the process was.
@@ -130,65 +156,40 @@ fn unusable(path: &Path, why: &io::Error) -> anyhow::Error {
     )
 }
 
-/// Makes a folder, and those that it is in. Each is on the disk once the one that it is in is.
-fn make(path: &Path) -> io::Result<()> {
-    let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
-    let made: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
-    fs::create_dir_all(path)?;
-    for path in made {
-        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        // Who may not read it cannot sync it.
-        if let Ok(parent) = File::open(parent.unwrap_or(Path::new("."))) {
-            parent.sync_all()?;
-        }
-    }
-    Ok(())
-}
-
 impl Home {
     /// Takes a folder, and makes it if there is none.
     ///
     /// # Errors
     ///
-    /// It cannot be made or written, another process has it, or it is somebody else's.
+    /// It cannot be made or written, another process has it ([`InUse`]), or it is somebody else's.
     pub fn take(path: &Path) -> Result<Self> {
-        let shown = path.display();
         let unusable = |why: io::Error| unusable(path, &why);
-        make(path).map_err(unusable)?;
-        let is_ours = path.join(LOCK).exists();
-        for entry in fs::read_dir(path).map_err(unusable)? {
-            let name = entry?.file_name();
-            ensure!(
-                is_ours || name == "lost+found",
-                "the data folder {shown} is not empty, and no node's: {} is in it; nothing was changed; choose \
+        create_private_dir(path).map_err(unusable)?;
+        // Listed first: a process that starts at the same time creates the lock file before any other.
+        let entries = fs::read_dir(path).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+        let mut names = entries.map_err(unusable)?.into_iter().map(|entry| entry.file_name());
+        if let Some(name) = names.find(|name| name != "lost+found").filter(|_| !is_data_dir(path)) {
+            bail!(
+                "the data folder {} is not empty, and no node's: {} is in it; nothing was changed; choose \
                  another one with --data",
+                path.display(),
                 name.display()
             );
         }
-        let mut options = fs::OpenOptions::new();
-        let lock = options.create(true).truncate(false).write(true).open(path.join(LOCK));
-        let lock = lock.map_err(unusable)?;
-        // Somebody may look at this moment whether it is taken.
-        let mut locked = lock.try_lock();
-        for _ in 0..10 {
-            if !matches!(locked, Err(TryLockError::WouldBlock)) {
-                break;
-            }
-            thread::sleep(Duration::from_millis(10));
-            locked = lock.try_lock();
-        }
-        match locked {
-            Ok(()) => {
-                let lock = Arc::new(lock);
-                Ok(Self { path: path.to_path_buf(), lock, found: AtomicU32::new(0) })
-            }
-            Err(TryLockError::WouldBlock) => {
-                bail!(
-                    "another process has the data folder {shown}: end it, or choose another folder with --data"
-                )
-            }
-            Err(TryLockError::Error(why)) => Err(why).context(format!("{shown} cannot be locked")),
-        }
+        let lock = DirLock::acquire(path).map_err(|why| match why.kind() {
+            ErrorKind::WouldBlock => InUse(path.to_path_buf()).into(),
+            _ => unusable(why),
+        })?;
+        Ok(Self { path: path.to_path_buf(), lock: Arc::new(lock), found: Arc::default() })
+    }
+
+    /// Runs file I/O in this directory off the runtime's workers. The directory stays locked until it is done.
+    pub async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> T {
+        let home = self.clone();
+        machine::blocking(move || work(&home)).await
     }
 
     /// Looks for the member that the process was, to go on as a node with this configuration.
@@ -243,6 +244,7 @@ impl Home {
             let was_evicted = rings.evicted(me);
             let pending = Pending::default();
             let lock = self.lock.clone();
+            owner::record(&path, &identity);
             let kept = Kept { folder: path, recovered, was_evicted, log, pending, lock };
             return Ok(Found::Member(identity, Box::new(kept)));
         }
@@ -272,7 +274,8 @@ impl Home {
         }
         let path = self.path.join(format!("{MEMBER}{:04}", found + 1));
         let begin = || -> Result<Log<Folder>> {
-            let made = fs::create_dir(&path).and_then(|()| File::open(&self.path)?.sync_all());
+            let made = fs::DirBuilder::new().mode(0o700).create(&path);
+            let made = made.and_then(|()| File::open(&self.path)?.sync_all());
             made.map_err(|why| unusable(&self.path, &why))?;
             File::create(path.join(BEGUN))?;
             File::open(&path)?.sync_all()?;
@@ -324,6 +327,7 @@ impl Home {
         };
         let finished = finish().with_context(|| format!("the journal in {}", path.display()));
         finished.inspect_err(|_| drop(remove_unused(&path)))?;
+        owner::record(&path, identity);
         who.into_iter().for_each(|entry| recovered.take(entry));
         let number = self.found.fetch_add(1, Ordering::Relaxed) + 1;
         self.remove_others(number);

@@ -2,7 +2,6 @@
 //! segments while there is nothing else to do. Beside it, the task that tells it when.
 
 use std::{
-    fs::File,
     future::poll_fn,
     sync::{Arc, Weak},
     time::{Duration, Instant},
@@ -12,12 +11,14 @@ use anyhow::Result;
 use tracing::{error, info, warn};
 
 use super::{
+    damaged::only_owner,
+    home::DirLock,
     machine::{self, Beside, Folder},
     ports::ServerNode,
     settings::Durability,
 };
 use crate::{
-    core::record::Version,
+    core::{env::Entry, record::Version},
     journal::{CLEANED_BYTES, Error, Tidied, format::Pending, log::Log},
     node::commit::{Commit, Taken, Wait},
 };
@@ -30,6 +31,10 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const REST: Duration = Duration::from_millis(2);
 /// Bytes that may wait for a sync where only the system decides when it writes.
 const MOST_UNSYNCED: usize = 64 << 20;
+/// How often the journal's files are checked to be still in the data directory.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// How often the loss of the data directory is logged while the node stays up.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The thread, while it runs.
 #[derive(Debug)]
@@ -70,7 +75,11 @@ struct Writing {
     /// How many bytes of what waits were appended again by cleaning.
     again: usize,
     /// The lock of the data folder, which is held as long as this thread may write there.
-    _lock: Arc<File>,
+    lock: Arc<DirLock>,
+    /// When the directory was last checked.
+    checked_at: Instant,
+    /// How the directory was lost. It stays lost even if it is put back.
+    loss: Option<String>,
     /// The last batch when somebody wrote last.
     quiet_since: u64,
     /// How many entries there are if nobody else appends any.
@@ -86,7 +95,7 @@ impl Writer {
     pub fn start(
         log: Log<Folder>,
         pending: Pending,
-        lock: Arc<File>,
+        lock: Arc<DirLock>,
         commit: Arc<Commit>,
         node: &Arc<ServerNode>,
         durability: Durability,
@@ -105,28 +114,19 @@ impl Writer {
             busy_at: None,
             owed: 0,
             again: 0,
-            _lock: lock,
+            lock,
+            checked_at: Instant::now(),
+            loss: None,
             quiet_since,
             expected: 0,
-        };
-        let run = async move {
-            if let Err(why) = writing.run().await {
-                // Nothing that rests on it may leave, and what is on the disk is unknown: only a start finds out.
-                let rest = match (&why, durability) {
-                    (Error::Full { .. }, Durability::Always) => {
-                        "; nothing that was acknowledged is lost"
-                    }
-                    _ => "",
-                };
-                error!("the journal cannot be written, and the process ends at once: {why}{rest}");
-                machine::rest(Duration::from_millis(200)).await;
-                machine::exit().await;
-            }
         };
         if durability == Durability::Always {
             tokio::spawn(gather(commit.clone()));
         }
-        Ok(Self { commit: CloseOnDrop(commit), thread: Beside::start("journal", run)? })
+        Ok(Self {
+            commit: CloseOnDrop(commit),
+            thread: Beside::start("journal", writing.run_to_end())?,
+        })
     }
 
     /// Ends it when all is written and safe.
@@ -146,12 +146,33 @@ async fn gather(commit: Arc<Commit>) {
 }
 
 impl Writing {
-    async fn run(mut self) -> Result<(), Error> {
+    async fn run_to_end(mut self) {
+        let ended = self.run().await;
+        // Also after an error: without its directory, the journal fails to create a segment.
+        if let Some(cause) = self.directory_loss() {
+            return self.stall(cause).await;
+        }
+        let Err(why) = ended else { return info!("the journal is closed") };
+        // Nothing that rests on it may leave, and what is on the disk is unknown: only a start finds out.
+        let rest = match (&why, self.durability) {
+            (Error::Full { .. }, Durability::Always) => "; nothing that was acknowledged is lost",
+            _ => "",
+        };
+        error!("the journal cannot be written, and the process ends at once: {why}{rest}");
+        machine::rest(Duration::from_millis(200)).await;
+        machine::exit().await;
+    }
+
+    /// Writes until the journal is closed, the disk fails, or the directory is lost.
+    async fn run(&mut self) -> Result<(), Error> {
         loop {
+            if self.checked_at.elapsed() >= CHECK_INTERVAL && self.directory_loss().is_some() {
+                return Ok(());
+            }
             let mut may_do_more = self.do_more()?;
             // Where there is little room, each segment is made free before the next one is read.
             let is_enough = |writing: &Self| writing.is_cleaned && writing.log.is_short_of_room();
-            while may_do_more && self.owed > 0 && !is_enough(&self) {
+            while may_do_more && self.owed > 0 && !is_enough(self) {
                 may_do_more = self.do_more()?;
             }
             self.owed = if may_do_more { self.owed } else { 0 };
@@ -196,8 +217,46 @@ impl Writing {
         // Says that all is safe.
         self.log.write(&mut self.pending)?;
         self.log.sync()?;
-        info!("the journal is closed");
         Ok(())
+    }
+
+    /// Why a restart would not find what is written, if it would not. Writes to a file that was removed still succeed.
+    fn directory_loss(&mut self) -> Option<String> {
+        self.checked_at = Instant::now();
+        if self.loss.is_none() {
+            self.loss = match self.log.misplaced_segment(machine::is_in_place) {
+                Some(name) => Some(format!("{name} was removed, moved or replaced")),
+                None => (!self.lock.renew()).then(|| "another process has locked it".into()),
+            };
+        }
+        self.loss.clone()
+    }
+
+    /// Acknowledges nothing more, as if the disk hung. The server stops, unless its memory holds the only copy of some slots:
+    /// then it stays up, so that an operator can take a backup.
+    async fn stall(&self, cause: String) {
+        let has_only_copy = self.node.upgrade().is_some_and(|node| {
+            // At every durability, acknowledgements wait behind an entry of this kind until it is written.
+            self.commit.append(&Entry::Member(node.id()));
+            only_owner(&node.ring(), node.id()) > 0 && node.counts().1 > 0
+        });
+        self.lock.report_loss(cause.clone(), !has_only_copy);
+        let (dir, mut logged_at) = (self.lock.path(), None::<Instant>);
+        if !has_only_copy {
+            return error!(?dir, reason = cause, "data directory lost; shutting down");
+        }
+        while !self.commit.is_closed() {
+            if logged_at.is_none_or(|at| at.elapsed() >= REMINDER_INTERVAL) {
+                logged_at = Some(Instant::now());
+                error!(
+                    ?dir,
+                    reason = cause,
+                    "data directory lost; rejecting requests. The only copy of some keys is in memory: run `orrery backup` \
+                     before stopping this node"
+                );
+            }
+            machine::rest(IDLE).await;
+        }
     }
 
     /// Cleaning has to keep up with what is written: for each new byte two are to be cleaned or prepared.

@@ -114,6 +114,11 @@ impl Disk for Folder {
     }
 }
 
+/// Whether an open file still has this name in the directory.
+pub fn is_in_place(folder: &Folder, name: &str, file: &OpenFile) -> bool {
+    folder::is_at(&file.file, &folder.path.join(name))
+}
+
 fn has_room(is_needed: bool) -> io::Result<()> {
     if is_needed { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
 }

@@ -1,7 +1,8 @@
 //! The machine as it is: sockets of the system, and threads.
 
 use std::{
-    future::{Ready, ready},
+    fs::File,
+    future::{Ready, pending, ready},
     pin::pin,
     sync::mpsc::sync_channel,
     task::{Context, Waker},
@@ -24,7 +25,7 @@ use tracing::error;
 pub use crate::journal::folder::Folder;
 use crate::{
     core::record::RecordRef,
-    journal::{format::Pending, log::Settings},
+    journal::{folder::is_at, format::Pending, log::Settings},
     node::commit::{Commit, Taken, Wait},
 };
 
@@ -110,6 +111,21 @@ pub fn piped<T: Send, R>(
         taker.join().expect("taking parts does not panic");
         made
     })
+}
+
+/// Runs work that blocks, such as file I/O, off the runtime's workers. It runs to its end even if the future is dropped.
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await.map_err(|error| error.try_into_panic()) {
+        Ok(done) => done,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down, and is about to drop the caller.
+        Err(Err(_)) => pending().await,
+    }
+}
+
+/// Whether an open file still has this name in the directory.
+pub fn is_in_place(folder: &Folder, name: &str, file: &File) -> bool {
+    is_at(file, &folder.path().join(name))
 }
 
 /// What runs in a thread of its own.

@@ -13,7 +13,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-pub use super::power::{Folder, lose_power};
+pub use super::power::{Folder, is_in_place, lose_power};
 use crate::{
     core::{
         record::{Record, RecordRef},
@@ -62,6 +62,11 @@ pub fn piped<T: Send, R>(
     mut take: impl FnMut(T) + Send,
 ) -> R {
     make(&mut take)
+}
+
+/// Runs work that blocks. It takes no simulated time, so it runs in place.
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    work()
 }
 
 /// What runs as a task of its own.
