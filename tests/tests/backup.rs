@@ -10,7 +10,7 @@ use redis::{Commands as _, Connection};
 use serde_json::Value;
 use tests::{
     cluster::{Cluster, connect, local, ports_in_a_row},
-    process::{Process, orrery, refused},
+    process::{Process, eventually, orrery, refused},
     rings::{fill, has_all, serves},
 };
 
@@ -203,4 +203,63 @@ fn records_from_the_future_and_commands_that_make_no_sense_are_refused() {
     let of = |text: &str| format!("bulk-string('{text:?}')");
     let record = ["k", "5", "n9", "v"].map(of).join(", ");
     assert!(all.contains(&record), "{all}");
+}
+
+#[test]
+fn restore_counts_superseded_records_and_flags_bring_them_back() {
+    let cluster = Cluster::start(3, &["--allow-flush"]);
+    fill(&cluster, 0, 600);
+    let mut connection = cluster.connect(0);
+    connection.set_ex::<_, _, ()>("expires", "v", 10_000).unwrap();
+    connection.del::<_, ()>("k9").unwrap();
+    let keys: Vec<String> = (0..600).map(|n| format!("k{n}")).chain(["expires".into()]).collect();
+    let mut expected = values(&mut connection, &keys);
+    let expiry: u64 = connection.pexpire_time("expires").unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let shown = folder.path().display().to_string();
+    done(&cluster, &["backup", &shown]);
+    redis::cmd("FLUSHALL").exec(&mut connection).unwrap();
+    connection.mset::<_, _, ()>(&[("k1", "newer"), ("k9", "newer")]).unwrap();
+
+    let text = done(&cluster, &["restore", &shown]);
+    assert!(text.starts_with("0 records restored, "), "{text}");
+    assert!(text.contains("\n599 records NOT restored: their keys were deleted"), "{text}");
+    assert!(text.contains("\n2 records NOT restored: their keys have newer values"), "{text}");
+    let counts = |flag: &str| {
+        let json = done(&cluster, &["restore", &shown, "--json", flag]);
+        let json: Value = serde_json::from_str(&json).unwrap();
+        ["records", "restored", "rewritten", "superseded", "superseded_by_delete"]
+            .map(|field| json[field].as_u64().unwrap())
+    };
+    assert_eq!(counts("--anew"), [601, 0, 0, 601, 599]);
+
+    assert_eq!(counts("--undelete"), [601, 599, 599, 2, 0]);
+    let original = expected.insert("k1".into(), Some("newer".into())).unwrap();
+    expected.insert("k9".into(), Some("newer".into()));
+    assert_eq!(values(&mut cluster.connect(1), &keys), expected);
+    assert_eq!(connection.pexpire_time::<_, u64>("expires").unwrap(), expiry);
+
+    // The same bytes without their expiry time are a newer value. The backup's tombstone of k9 deletes nothing.
+    connection.set::<_, _, ()>("expires", "v").unwrap();
+    assert_eq!(counts("--overwrite"), [601, 600, 2, 1, 0]);
+    expected.insert("k1".into(), original);
+    assert_eq!(values(&mut cluster.connect(2), &keys), expected);
+    assert_eq!(connection.pexpire_time::<_, u64>("expires").unwrap(), expiry);
+}
+
+#[test]
+fn restore_does_not_count_expired_values_as_restored() {
+    let cluster = Cluster::start(1, &[]);
+    let mut connection = cluster.connect(0);
+    let json = |args: &[&str]| -> Value { serde_json::from_str(&done(&cluster, args)).unwrap() };
+    // On a busy machine the value may expire before the backup reads it.
+    let folder = eventually("a backup with the value", || {
+        let folder = tempfile::tempdir().unwrap();
+        connection.set_ex::<_, _, ()>("", "v", 2).unwrap();
+        let backup = json(&["backup", folder.path().to_str().unwrap(), "--json"]);
+        (backup["values"] == 1).then_some(folder)
+    });
+    eventually("expiry", || (!connection.exists::<_, bool>("").unwrap()).then_some(()));
+    let report = json(&["restore", folder.path().to_str().unwrap(), "--json", "--overwrite"]);
+    assert_eq!((&report["restored"], &report["expired"]), (&0.into(), &1.into()), "{report}");
 }

@@ -84,7 +84,8 @@ enum Command {
     Check(check::CheckArgs),
     /// Back up the cluster into a folder, or resume a backup. The cluster serves meanwhile.
     Backup(backup::BackupArgs),
-    /// Write a backup into a cluster of any size. Each record keeps its version: what is newer in the cluster stays.
+    /// Write a backup into a cluster of any size. Each record keeps its version: what is newer in the cluster stays,
+    /// deletes included, unless --undelete or --overwrite is given.
     Restore(restore::RestoreArgs),
     /// Let a member hand over what it holds, and leave the ring. Its process ends with 0.
     Leave {

@@ -1,0 +1,272 @@
+//! A window of records in flight. An attempt has three pipelined rounds: merge each record with its own version, read its
+//! key back, and write as new writes those records that the flags select.
+
+use anyhow::{Context as _, Result, anyhow};
+
+use super::report::{Outcome, Report};
+use crate::{
+    cli::client::{Connection, reason},
+    core::{
+        record::Record,
+        time::Timestamp,
+        types::{Key, Value},
+    },
+    resp::answer::Answer,
+};
+
+/// Error codes that pass by themselves: the node is busy, starts, or cannot reach enough of the others.
+const TRANSIENT: [&str; 6] = ["BUSY", "TIMEOUT", "UNAVAILABLE", "PAUSED", "CLOCK", "LOADING"];
+
+/// Whether an error reply rejects a record whose version is ahead of the clocks. Released nodes have no code of its own
+/// for that.
+pub fn is_from_the_future(error: &str) -> bool {
+    error.starts_with("CLOCK the record is")
+}
+
+/// Why records could not be restored.
+pub enum Failed {
+    /// A retry may succeed.
+    Transient(anyhow::Error),
+    /// It will not.
+    Permanent(anyhow::Error),
+}
+
+/// Which records are written as new writes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Policy {
+    /// Those whose version is rejected.
+    pub anew: bool,
+    /// Values whose key has none.
+    pub undelete: bool,
+    /// Values whose key has none, or another one.
+    pub overwrite: bool,
+    /// The restore has waited once for the clocks, so a record from the future now counts as rejected.
+    pub has_waited: bool,
+}
+
+/// How a key compares with its record in the backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Found {
+    Same,
+    Absent,
+    OtherValue,
+}
+
+impl Policy {
+    /// The outcome to aim for. `is_live`: the record is a value that has not expired.
+    fn decide(self, is_rejected: bool, is_live: bool, found: Found) -> Outcome {
+        let rewrites = is_live
+            && match found {
+                Found::Same => false,
+                Found::Absent => self.undelete || self.overwrite,
+                Found::OtherValue => self.overwrite,
+            };
+        match found {
+            _ if is_rejected && (self.anew || rewrites) => Outcome::RejectedAndRewritten,
+            _ if rewrites => Outcome::Rewritten,
+            Found::Same if !is_rejected || self.undelete || self.overwrite => Outcome::Applied,
+            _ if is_rejected => Outcome::Rejected,
+            Found::Absent => Outcome::SupersededByDelete,
+            Found::Same | Found::OtherValue => Outcome::SupersededByValue,
+        }
+    }
+}
+
+type Command = Vec<Vec<u8>>;
+
+/// Records, until each has an outcome.
+pub struct Window {
+    records: Vec<(Key, Record)>,
+    /// The indices of the records that have no outcome yet. A record that has one is never sent again: clients may have
+    /// written its key since.
+    pending: Vec<usize>,
+    /// The error reply to report for the current attempt.
+    failure: Option<Failed>,
+}
+
+impl Window {
+    pub fn new(records: Vec<(Key, Record)>) -> Self {
+        Self { pending: (0..records.len()).collect(), records, failure: None }
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.pending.is_empty()
+    }
+
+    /// Tries all pending records once. Returns the error reply that kept some of them pending, if there was one.
+    ///
+    /// # Errors
+    ///
+    /// The connection failed.
+    pub fn attempt(
+        &mut self,
+        connection: &mut Connection,
+        policy: Policy,
+        report: &mut Report,
+    ) -> Result<Option<Failed>> {
+        self.failure = None;
+        let merged = self.merge(connection, policy)?;
+        let mut rewrites = Vec::new();
+        for (index, outcome) in self.read_back(connection, policy, &merged)? {
+            match outcome {
+                Outcome::Rewritten | Outcome::RejectedAndRewritten => {
+                    rewrites.push((index, outcome))
+                }
+                _ => self.settle(index, outcome, report),
+            }
+        }
+        let commands: Vec<_> = rewrites.iter().map(|(at, _)| rewrite(&self.records[*at])).collect();
+        for ((index, outcome), answer) in rewrites.into_iter().zip(connection.ask_all(&commands)?) {
+            match answer {
+                Answer::Error(why) => self.fail(why),
+                _ => self.settle(index, outcome, report),
+            }
+        }
+        Ok(self.failure.take())
+    }
+
+    /// Sends the records with their own versions. Returns those that got a final reply, and whether it is a rejection.
+    fn merge(&mut self, connection: &mut Connection, policy: Policy) -> Result<Vec<(usize, bool)>> {
+        let commands: Vec<_> = self.pending.iter().map(|at| restore(&self.records[*at])).collect();
+        let mut merged = Vec::new();
+        for (index, answer) in self.pending.clone().into_iter().zip(connection.ask_all(&commands)?)
+        {
+            if matches!(answer, Answer::Text(_)) {
+                merged.push((index, false));
+                continue;
+            }
+            let why = reason(answer);
+            // A record whose version is from a clock that was ahead must not keep those after it from being restored.
+            match why.starts_with("TOOLATE") || (policy.has_waited && is_from_the_future(&why)) {
+                true => merged.push((index, true)),
+                false => self.fail(why),
+            }
+        }
+        Ok(merged)
+    }
+
+    /// Reads the value and the expiry time of each key, and decides what becomes of its record.
+    fn read_back(
+        &mut self,
+        connection: &mut Connection,
+        policy: Policy,
+        merged: &[(usize, bool)],
+    ) -> Result<Vec<(usize, Outcome)>> {
+        let keys = merged.iter().map(|(index, _)| self.records[*index].0.as_bytes());
+        let reads: Vec<[&[u8]; 2]> =
+            keys.flat_map(|key| [[&b"GET"[..], key], [b"PEXPIRETIME", key]]).collect();
+        let answers = connection.ask_all(&reads)?;
+        // After the reads, and by the node's clock: a value that a read found expired is expired by this time too.
+        let now = node_time(connection)?;
+        let mut decided = Vec::new();
+        for ((index, is_rejected), answers) in merged.iter().zip(answers.chunks_exact(2)) {
+            let record = &self.records[*index].1;
+            let live = record.value.as_ref().filter(|_| !record.is_gone(now));
+            let found = match (&answers[0], &answers[1]) {
+                (Answer::Error(why), _) | (_, Answer::Error(why)) => {
+                    self.fail(why.clone());
+                    continue;
+                }
+                (Answer::Bytes(bytes), Answer::Number(expiry)) if *expiry != NO_SUCH_KEY => {
+                    let is_same = record.value.as_ref().is_some_and(|v| equals(v, bytes, *expiry));
+                    if is_same { Found::Same } else { Found::OtherValue }
+                }
+                _ if live.is_some() => Found::Absent,
+                _ => Found::Same,
+            };
+            let outcome = match policy.decide(*is_rejected, live.is_some(), found) {
+                Outcome::Applied if record.value.is_some() && live.is_none() => Outcome::Expired,
+                outcome => outcome,
+            };
+            decided.push((*index, outcome));
+        }
+        Ok(decided)
+    }
+
+    fn settle(&mut self, index: usize, outcome: Outcome, report: &mut Report) {
+        self.pending.retain(|pending| *pending != index);
+        report.count(&self.records[index].1, outcome);
+    }
+
+    /// Notes an error reply. The first permanent one outranks all others.
+    fn fail(&mut self, why: String) {
+        if !matches!(self.failure, Some(Failed::Permanent(_))) {
+            let is_transient = TRANSIENT.iter().any(|code| why.starts_with(code));
+            let kind = if is_transient { Failed::Transient } else { Failed::Permanent };
+            self.failure = Some(kind(anyhow!(why)));
+        }
+    }
+}
+
+/// The replies of PEXPIRETIME that are not times.
+const NO_EXPIRY: i64 = -1;
+const NO_SUCH_KEY: i64 = -2;
+
+/// Whether the replies of GET and PEXPIRETIME describe this value.
+fn equals(value: &Value, bytes: &[u8], expiry: i64) -> bool {
+    let expected = value.deadline().map_or(NO_EXPIRY.into(), |at| i128::from(at.as_millis()));
+    value.as_bytes() == bytes && expected == i128::from(expiry)
+}
+
+fn node_time(connection: &mut Connection) -> Result<Timestamp> {
+    let parts = match connection.ask(&["TIME"])? {
+        Answer::All(parts) => parts,
+        other => return Err(anyhow!(reason(other))),
+    };
+    let mut numbers = parts.into_iter().map(|part| part.text()?.parse::<u64>().ok());
+    let mut micros = || numbers.next()??.checked_mul(1_000_000)?.checked_add(numbers.next()??);
+    micros().map(Timestamp::from_micros).context("invalid reply to TIME")
+}
+
+/// The command that writes a record with a new version.
+fn rewrite((key, record): &(Key, Record)) -> Command {
+    let Some(value) = &record.value else {
+        return [b"DEL", key.as_bytes()].map(<[u8]>::to_vec).to_vec();
+    };
+    let mut words = [b"SET", key.as_bytes(), value.as_bytes()].map(<[u8]>::to_vec).to_vec();
+    if let Some(deadline) = value.deadline() {
+        words.extend([b"PXAT".to_vec(), deadline.as_millis().to_string().into_bytes()]);
+    }
+    words
+}
+
+/// The command that merges a record with its own version.
+fn restore((key, Record { version, value }): &(Key, Record)) -> Command {
+    let mut words = [b"RECORDS", &b"RESTORE"[..], key.as_bytes()].map(<[u8]>::to_vec).to_vec();
+    let numbers = [version.timestamp.0.to_string(), version.node.to_string()];
+    words.extend(numbers.map(String::into_bytes));
+    words.extend(value.as_ref().map(|value| value.as_bytes().to_vec()));
+    let deadline = value.as_ref().and_then(Value::deadline);
+    words.extend(deadline.map(|deadline| deadline.as_millis().to_string().into_bytes()));
+    words
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Found::*, Outcome::*, *};
+
+    #[test]
+    fn restore_flags_rewrite_only_the_records_they_select() {
+        let none = Policy::default();
+        let policies = [
+            none,
+            Policy { anew: true, ..none },
+            Policy { undelete: true, ..none },
+            Policy { overwrite: true, ..none },
+        ];
+        let (deleted, newer, late) = (SupersededByDelete, SupersededByValue, RejectedAndRewritten);
+        for (is_rejected, is_live, found, expected) in [
+            (false, true, Same, [Applied; 4]),
+            (false, true, Absent, [deleted, deleted, Rewritten, Rewritten]),
+            (false, true, OtherValue, [newer, newer, newer, Rewritten]),
+            (false, false, OtherValue, [newer; 4]),
+            (true, true, Same, [Rejected, late, Applied, Applied]),
+            (true, true, Absent, [Rejected, late, late, late]),
+            (true, true, OtherValue, [Rejected, late, Rejected, late]),
+            (true, false, OtherValue, [Rejected, late, Rejected, Rejected]),
+        ] {
+            let decided = policies.map(|policy| policy.decide(is_rejected, is_live, found));
+            assert_eq!(decided, expected, "rejected {is_rejected}, live {is_live}, {found:?}");
+        }
+    }
+}
