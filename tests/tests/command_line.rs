@@ -1,7 +1,8 @@
 //! The command line: its help, its exit codes, and `dev`.
 
 use std::{
-    net::TcpStream,
+    io::{Read as _, Write as _},
+    net::{TcpListener, TcpStream},
     process::{Command, Stdio},
 };
 
@@ -358,6 +359,8 @@ fn addresses_that_are_none_are_refused_with_what_is_wanted() {
         (&["get", "a", "--connect", "127.0.0.1:99999"], no_client),
         (&["serve", "--client", ""], no_client),
         (&["serve", "--client", ":0"], no_client),
+        (&["serve", "--client", "a\x07:0"], no_client),
+        (&["serve", "--advertise-client", "a\x1b[31m:7"], "expected a host and a port"),
         (&["serve", "--peer", ""], no_peer),
         (&["serve", "--join", ""], no_peer),
         (&["serve", "--join", "127.0.0.1:1,"], no_peer),
@@ -391,4 +394,42 @@ fn addresses_that_are_none_are_refused_with_what_is_wanted() {
         assert_eq!(code, Some(1));
         assert!(why.contains("takes its address for clients, not that for peers"), "{why}");
     }
+}
+
+#[test]
+fn command_that_is_suspended_and_resumed_still_gets_its_reply() {
+    let mock = TcpListener::bind("127.0.0.1:0").unwrap();
+    let at = mock.local_addr().unwrap().to_string();
+    let mut get = Process::start("get", &["get", "k", "--connect", &at].map(String::from));
+    let (mut stream, _) = mock.accept().unwrap();
+    stream.read_exact(&mut [0; b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n".len()]).unwrap();
+    let stat = format!("/proc/{}/stat", get.id().as_raw_nonzero());
+    let is_reading = || std::fs::read_to_string(&stat).unwrap().contains(") S ");
+    eventually("a blocked read", || is_reading().then_some(()));
+    get.signal(Signal::STOP);
+    get.signal(Signal::CONT);
+    stream.write_all(b"$1\r\nv\r\n").unwrap();
+    assert_eq!(get.wait().code(), Some(0));
+}
+
+#[test]
+fn large_value_passes_through_non_blocking_standard_streams() {
+    let cluster = Cluster::start(1, &["--max-value", "1048576"]);
+    let (at, value) = (cluster.address(0).to_string(), vec![b'v'; 1 << 20]);
+    let (input, mut feed) = std::io::pipe().unwrap();
+    rustix::io::ioctl_fionbio(&input, true).unwrap();
+    let put = ["put", "k", "--connect", &at];
+    let mut put =
+        Command::new(binary()).args(put).stdin(input).stdout(Stdio::null()).spawn().unwrap();
+    feed.write_all(&value).unwrap();
+    drop(feed);
+    assert!(put.wait().unwrap().success());
+
+    let (mut drain, output) = std::io::pipe().unwrap();
+    rustix::io::ioctl_fionbio(&output, true).unwrap();
+    let get = ["get", "k", "--raw", "--connect", &at];
+    let mut get = Command::new(binary()).args(get).stdout(output).spawn().unwrap();
+    let mut read = Vec::new();
+    drain.read_to_end(&mut read).unwrap();
+    assert!(get.wait().unwrap().success() && read == value, "{} bytes", read.len());
 }

@@ -227,3 +227,24 @@ fn each_cause_is_logged_once_a_second_with_a_count() {
     let most = started.elapsed().as_secs() + 2;
     assert!(lines as u64 <= most, "{lines} lines within {most} s:\n{log}");
 }
+
+#[test]
+fn log_survives_filter_typos_and_escapes_control_characters() {
+    let data = tempfile::tempdir().unwrap();
+    let port = ports_in_a_row(1);
+    let mut command = Command::new(binary());
+    command.env("ORRERY_LOG", "debgu").args(["serve", "--client", &local(port).to_string()]);
+    command.args(["--peer", &local(port + 10_000).to_string()]);
+    command.arg("--data").arg(data.path().join("a\nERROR \x1b[31m"));
+    let mut again = Command::new(binary());
+    again.args(command.get_args());
+    let mut node = Process::run("first", command);
+    node.logs("ignoring unknown level or target in ORRERY_LOG");
+    assert!(node.line("ready ").is_some());
+    ends(node);
+    // A restart logs the path of its journal.
+    let node = Process::run("again", again);
+    node.logs(r"a\nERROR \u{1b}[31m");
+    let (_, _, why) = orrery(&["check", "a\nERROR \x1b[31m"]);
+    assert!(why.starts_with(r"error: a\nERROR \u{1b}[31m"), "{why:?}");
+}

@@ -28,6 +28,7 @@ use crate::{
         time::{Deadline, Timestamp},
         types::{Key, Slot, Value},
     },
+    log::Escaped,
     resp::{answer::Answer, command::MOST_LISTED},
 };
 
@@ -40,7 +41,7 @@ const SETTLED: Duration = Duration::from_secs(10);
 
 #[derive(Args)]
 pub struct BackupArgs {
-    /// The folder, created if missing. An unfinished backup in it is resumed.
+    /// The directory, created if missing. An unfinished backup in it is resumed. Only this user can read the files.
     dir: PathBuf,
     /// Give up when the ring changes, or too many members are silent, for this long.
     #[arg(long, default_value_t = 60, value_name = "SECONDS")]
@@ -115,7 +116,7 @@ pub fn run(args: &BackupArgs) -> Result<bool> {
         at_once: 1,
     };
     backup.cluster = backup.ring()?.cluster;
-    let (parts, shown) = (Parts::make(&args.dir)?, args.dir.display());
+    let (parts, shown) = (Parts::make(&args.dir)?, Escaped(args.dir.display()));
     let all = Parts::all().count();
     let (before, mut records, mut values) = backup.before(&parts)?;
     ensure!(before < all, "{shown} has a whole backup already; give another folder");
@@ -142,7 +143,7 @@ pub fn run(args: &BackupArgs) -> Result<bool> {
     let (cluster, silent) = (&backup.cluster, &backup.silent);
     if args.node.json {
         say(&json!({
-            "folder": args.dir, "cluster": cluster, "parts": all - before, "parts_before": before,
+            "folder": args.dir.to_string_lossy(), "cluster": cluster, "parts": all - before, "parts_before": before,
             "records": records, "values": values, "silent": silent,
         }))?;
         return Ok(true);

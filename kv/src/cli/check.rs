@@ -17,6 +17,7 @@ use crate::{
         log::{Settings, is_there},
         scan::scan,
     },
+    log::Escaped,
     node::recover::Recovered,
     server,
 };
@@ -146,7 +147,7 @@ impl Checked {
     fn json(&self) -> Value {
         let ring = self.recovered.ring();
         let mut all = json!({
-            "folder": self.folder,
+            "folder": self.folder.to_string_lossy(),
             "member": self.recovered.member().map(|member| member.to_string()),
             "cluster": ring.map(|ring| ring.cluster().to_string()),
             "epoch": ring.map(|ring| ring.epoch().0),
@@ -162,7 +163,7 @@ impl Checked {
     }
 
     fn text(&self) -> String {
-        let mut lines = vec![format!("{}", self.folder.display())];
+        let mut lines = vec![Escaped(self.folder.display()).to_string()];
         match (self.recovered.member(), self.recovered.ring()) {
             (Some(member), Some(ring)) => lines.push(format!(
                 "  {member} of the cluster {}, {} ring {}",

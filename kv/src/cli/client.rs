@@ -4,7 +4,7 @@ use std::{
     borrow::Cow,
     collections::BTreeMap,
     fmt::Display,
-    io::{ErrorKind, IsTerminal as _, Read as _, Write as _},
+    io::{self, ErrorKind, IsTerminal as _, Read, Write},
     net::{TcpStream, ToSocketAddrs as _},
     time::{Duration, Instant},
 };
@@ -30,6 +30,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const MAY_BE_WRITTEN: &str = "the write may or may not take effect";
 /// What is read at a time, in bytes.
 const READ: usize = 64 * 1024;
+/// How often a non-blocking standard stream is polled.
+const STREAM_POLL: Duration = Duration::from_millis(5);
 
 pub struct Connection {
     stream: TcpStream,
@@ -119,7 +121,11 @@ impl Connection {
             self.input.resize(there + READ, 0);
             let read = self.stream.read(&mut self.input[there..]);
             self.input.truncate(there + *read.as_ref().unwrap_or(&0));
-            ensure!(read? > 0, "the connection ended");
+            match read {
+                // A socket with a timeout reports this after SIGSTOP and SIGCONT, even without a signal handler.
+                Err(why) if why.kind() == ErrorKind::Interrupted => {}
+                read => ensure!(read? > 0, "the connection ended"),
+            }
         }
     }
 }
@@ -150,9 +156,39 @@ pub fn get(args: &ClientArgs, key: &[u8], raw: bool) -> Result<bool> {
 
 /// Writes all of a value, or fails. What is still in the buffer when the process ends could be lost without an error.
 fn write_out(value: &[u8]) -> std::io::Result<()> {
-    let mut output = std::io::stdout().lock();
+    let mut output = Blocking(std::io::stdout().lock());
     output.write_all(value)?;
     output.flush()
+}
+
+/// A standard stream that waits, even if another process that shares it has made it non-blocking.
+struct Blocking<S>(S);
+
+impl<S> Blocking<S> {
+    fn retry<T>(&mut self, mut call: impl FnMut(&mut S) -> io::Result<T>) -> io::Result<T> {
+        loop {
+            match call(&mut self.0) {
+                Err(why) if why.kind() == ErrorKind::WouldBlock => std::thread::sleep(STREAM_POLL),
+                done => return done,
+            }
+        }
+    }
+}
+
+impl<S: Read> Read for Blocking<S> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.retry(|stream| stream.read(into))
+    }
+}
+
+impl<S: Write> Write for Blocking<S> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.retry(|stream| stream.write(bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.retry(Write::flush)
+    }
 }
 
 /// `orrery put`.
@@ -161,7 +197,7 @@ pub fn put(args: &ClientArgs, key: &[u8], value: Option<&[u8]>, ttl: Option<u64>
         Some(value) => Cow::Borrowed(value),
         None => {
             let (most, mut read) = (MAX_VALUE_BYTES, Vec::new());
-            let input = std::io::stdin().take(most as u64 + 1).read_to_end(&mut read);
+            let input = Blocking(std::io::stdin()).take(most as u64 + 1).read_to_end(&mut read);
             input.context("the standard input cannot be read")?;
             ensure!(
                 read.len() <= most,
@@ -213,7 +249,7 @@ pub fn status(args: &ClientArgs, watch: bool) -> Result<bool> {
             Ok(Answer::Bytes(info)) => {
                 let info = String::from_utf8_lossy(&info);
                 let text = if args.json { status_text(args, &info) } else { watch_text(&info) };
-                match writeln!(std::io::stdout(), "{clear}{text}") {
+                match write_out(format!("{clear}{text}\n").as_bytes()) {
                     Err(why) if why.kind() == ErrorKind::BrokenPipe => return Ok(true),
                     written => written.context("the output cannot be written")?,
                 }
@@ -299,7 +335,7 @@ fn show(args: &ClientArgs, text: &str, json: Value) -> Result<()> {
 
 /// A line for whoever reads the output. One who has read enough is no error.
 pub fn say(line: &dyn Display) -> Result<()> {
-    match writeln!(std::io::stdout(), "{line}") {
+    match write_out(format!("{line}\n").as_bytes()) {
         Err(why) if why.kind() == ErrorKind::BrokenPipe => Ok(()),
         done => done.context("the output cannot be written"),
     }
@@ -329,7 +365,7 @@ impl Progress {
 
 /// A line beside the output. Whoever does not read it has the exit code.
 pub fn tell(line: &dyn Display) {
-    log::tell(&line.to_string());
+    log::tell(&log::Escaped(line).to_string());
 }
 
 fn failed(args: &ClientArgs, answer: Answer) -> Result<bool> {

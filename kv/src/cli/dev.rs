@@ -22,7 +22,7 @@ use tempfile::TempDir;
 use super::{check::last_member, client::tell, on_signal, serve::LimitArgs};
 use crate::{
     core::ring::{Member, MemberState, Ring},
-    log::Lines,
+    log::{Escaped, Lines},
     server::USUAL_REPLICATION,
 };
 
@@ -196,13 +196,16 @@ pub fn run(args: &DevArgs) -> Result<bool> {
     // None: the nodes keep nothing.
     let data = args.data.as_deref().or(temporary.as_ref().map(TempDir::path));
     let (sender, news) = mpsc::channel();
+    // Before the first node starts, so that an early Ctrl-C still removes the temporary directory.
+    let stop = sender.clone();
+    on_signal(move || {
+        let _ = stop.send(News::Stop);
+    })?;
     let mut nodes = Nodes(Vec::new());
     for number in &numbers {
         nodes.0.push(start(args, (&clients, &before), *number, data, &sender)?);
     }
-    on_signal(move || {
-        let _ = sender.send(News::Stop);
-    })?;
+    drop(sender);
 
     // Whoever does not read it is not waited for: the nodes run.
     let output = Lines::to_standard_output()?;
@@ -245,7 +248,7 @@ pub fn run(args: &DevArgs) -> Result<bool> {
 /// How many nodes there are, how to talk to them, and how to start one more, with this number.
 fn what_to_do(args: &DevArgs, clients: &[u16], replication: usize, next: u16) -> String {
     let keeps = match &args.data {
-        Some(data) => format!("--data {}", data.join(format!("n{next}")).display()),
+        Some(data) => format!("--data {}", shell_word(&node_dir(data, next))),
         None => "--in-memory".into(),
     };
     let (count, port) = (clients.len(), clients[0]);
@@ -259,12 +262,27 @@ fn what_to_do(args: &DevArgs, clients: &[u16], replication: usize, next: u16) ->
     )
 }
 
+/// The data directory of a node, in a form that cannot be mistaken for an option.
+fn node_dir(data: &Path, number: u16) -> PathBuf {
+    let dir = data.join(format!("n{number}"));
+    if dir.to_string_lossy().starts_with('-') { Path::new(".").join(dir) } else { dir }
+}
+
+/// A path as one word of a shell command.
+fn shell_word(path: &Path) -> String {
+    let text = Escaped(path.display()).to_string();
+    match text.chars().all(|letter| letter.is_alphanumeric() || "/._-".contains(letter)) {
+        true => text,
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
 /// Ends the nodes, and says so.
 fn end(nodes: Nodes, args: &DevArgs, output: &Lines) -> bool {
     output.line(b"ending all nodes");
     drop(nodes);
     let kept = match &args.data {
-        Some(data) => format!("what they hold is in {}", data.display()),
+        Some(data) => format!("what they hold is in {}", Escaped(data.display())),
         None => "what they held is gone".into(),
     };
     output.line(format!("all nodes have ended, and {kept}").as_bytes());
@@ -301,10 +319,10 @@ fn start(
             .args(args.limits.arguments());
     }
     match data {
-        Some(data) => command.arg("--data").arg(data.join(format!("n{number}"))),
+        Some(data) => command.arg("--data").arg(node_dir(data, number)),
         None => command.arg("--in-memory"),
     };
-    if std::env::var_os("ORRERY_LOG").is_none() {
+    if std::env::var_os("ORRERY_LOG").is_none_or(|filter| filter.is_empty()) {
         command.env("ORRERY_LOG", "error");
     }
     // A process group of its own: Ctrl-C reaches us, and we end the nodes.
@@ -326,4 +344,17 @@ fn start(
 /// The id of a node, in the line in which it says that it is ready.
 fn id_of_ready(line: &str) -> Option<&str> {
     line.strip_prefix("ready ")?.split_once("node=").map(|(_, id)| id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_directory_is_one_shell_word_and_no_option() {
+        let word = |data: &str| shell_word(&node_dir(Path::new(data), 4));
+        assert_eq!(word("/tmp/dev"), "/tmp/dev/n4");
+        assert_eq!(word("-dev"), "./-dev/n4");
+        assert_eq!(word("Ann's data"), r"'Ann'\''s data/n4'");
+    }
 }

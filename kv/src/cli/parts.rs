@@ -5,6 +5,7 @@ use std::{
     fs::{self, File, TryLockError},
     io::{BufRead as _, BufReader, BufWriter, Read as _, Write as _},
     ops::RangeInclusive,
+    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
 };
 
@@ -13,11 +14,14 @@ use crc32c::crc32c_append;
 use serde::{Deserialize, Serialize};
 
 use super::written::Written;
-use crate::core::{
-    record::{Record, Version},
-    ring::RING_SIZE,
-    time::{Deadline, Timestamp},
-    types::{Key, NodeId, Value},
+use crate::{
+    core::{
+        record::{Record, Version},
+        ring::RING_SIZE,
+        time::{Deadline, Timestamp},
+        types::{Key, NodeId, Value},
+    },
+    journal::folder::create_private_dir,
 };
 
 /// The version of the format. Version 1 had texts only, and version 2 no deadlines; they are read as they are.
@@ -79,13 +83,13 @@ impl Parts {
     /// It can't be made, or another command writes to it.
     pub fn make(folder: &Path) -> Result<Self> {
         let shown = folder.display();
-        fs::create_dir_all(folder).with_context(|| format!("{shown} cannot be made"))?;
+        create_private_dir(folder).with_context(|| format!("{shown} cannot be made"))?;
         let this = File::open(folder).with_context(|| format!("{shown} cannot be read"))?;
         match this.try_lock() {
             Ok(()) => Ok(Self { path: folder.to_path_buf(), this }),
             Err(TryLockError::WouldBlock) => {
                 bail!(
-                    "another command takes a backup into {shown}; wait for it, or give another folder"
+                    "another command takes a backup into {shown}, or a node runs there; wait for it, or give another folder"
                 )
             }
             Err(TryLockError::Error(why)) => Err(why).context(format!("{shown} cannot be locked")),
@@ -99,8 +103,11 @@ impl Parts {
     /// It hasn't.
     pub fn open(folder: &Path) -> Result<Self> {
         let shown = folder.display();
-        let this = File::open(folder).with_context(|| format!("{shown} cannot be read"))?;
-        ensure!(folder.is_dir(), "{shown} is a file; a backup is a folder");
+        let unreadable = || format!("{shown} cannot be read");
+        // Before it is opened: opening a named pipe blocks.
+        let is_dir = fs::metadata(folder).with_context(unreadable)?.is_dir();
+        ensure!(is_dir, "{shown} is a file; a backup is a folder");
+        let this = File::open(folder).with_context(unreadable)?;
         let parts = Self { path: folder.to_path_buf(), this };
         let all = Self::all().count();
         let missing = Self::all().filter(|slots| !parts.path(slots).is_file()).count();
@@ -169,7 +176,7 @@ impl Parts {
         let path = self.path(slots);
         let unfinished = path.with_extension("unfinished");
         let unwritten = || format!("{} cannot be written", path.display());
-        let mut writer = BufWriter::new(File::create(&unfinished).with_context(unwritten)?);
+        let mut writer = BufWriter::new(create_private(&unfinished).with_context(unwritten)?);
         let (mut checksum, mut count) = (0, 0);
         let mut add = |line: &[u8], writer: &mut BufWriter<File>| {
             checksum = crc32c_append(crc32c_append(checksum, line), b"\n");
@@ -194,6 +201,14 @@ impl Parts {
         };
         finish().with_context(unwritten)
     }
+}
+
+/// Creates a file that only its owner can read. A leftover of that name is replaced, not reused: it may have wider
+/// permissions, or be a symbolic link.
+fn create_private(path: &Path) -> std::io::Result<File> {
+    // If it cannot be removed, creating it reports the error.
+    let _ = fs::remove_file(path);
+    File::options().write(true).create_new(true).mode(0o600).open(path)
 }
 
 impl Line {
@@ -332,5 +347,30 @@ mod tests {
         assert!(why(Parts::open(folder.path())).contains("has no backup in it"));
         parts.write("c1", &(0..=255), [].into_iter()).unwrap();
         assert!(why(Parts::open(folder.path())).contains("has 1 of the 64 parts"));
+    }
+
+    #[test]
+    fn backup_is_private_and_replaces_a_leftover_symlink() {
+        use std::os::unix::fs::{MetadataExt as _, symlink};
+        let parent = tempfile::tempdir().unwrap();
+        let (dir, other) = (parent.path().join("new/backup"), parent.path().join("other"));
+        let parts = Parts::make(&dir).unwrap();
+        let part = parts.path(&(0..=255));
+        fs::write(&other, "untouched").unwrap();
+        symlink(&other, part.with_extension("unfinished")).unwrap();
+        parts.write("c1", &(0..=255), [].into_iter()).unwrap();
+        let mode = |path: &Path| fs::symlink_metadata(path).unwrap().mode() & 0o777;
+        assert_eq!((mode(&dir), mode(&part)), (0o700, 0o600));
+        assert_eq!(fs::read(&other).unwrap(), b"untouched");
+    }
+
+    #[test]
+    fn named_pipe_given_as_backup_is_rejected_without_blocking() {
+        use rustix::fs::{CWD, Mode, mkfifoat};
+        let parent = tempfile::tempdir().unwrap();
+        let pipe = parent.path().join("pipe");
+        mkfifoat(CWD, &pipe, Mode::RUSR | Mode::WUSR).unwrap();
+        assert!(Parts::open(&pipe).unwrap_err().to_string().contains("is a file"));
+        assert!(Parts::make(&pipe).unwrap_err().to_string().contains("cannot be made"));
     }
 }

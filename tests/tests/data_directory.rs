@@ -1,0 +1,124 @@
+//! The data directory under operators' hands: removed, unlocked, unmounted, shared, or oddly named.
+
+use std::{
+    ffi::OsStr,
+    fs,
+    os::unix::{ffi::OsStrExt as _, fs::MetadataExt as _},
+    path::Path,
+    process::Command,
+};
+
+use redis::Commands as _;
+use rustix::process::Signal;
+use serde_json::Value;
+use tests::{
+    cluster::{Cluster, ask, connect, local, ports_in_a_row},
+    damage::segments,
+    process::{Process, binary, eventually, orrery, refused},
+    rings::{fill, has_all, serves},
+};
+
+/// `orrery serve` with this client port.
+fn serve(port: u16) -> Command {
+    let mut command = Command::new(binary());
+    command.args(["serve", "--client", &local(port).to_string()]);
+    command.args(["--peer", &local(port + 10_000).to_string()]);
+    command
+}
+
+#[test]
+fn replica_exits_when_one_of_its_segments_is_removed() {
+    let mut cluster = Cluster::start_with_data(2, &[]);
+    fill(&cluster, 0, 10);
+    fs::remove_file(&segments(&cluster.data(1))[0]).unwrap();
+    assert_eq!(cluster.nodes[1].wait().code(), Some(1));
+    let log = cluster.nodes[1].log();
+    assert!(log.contains("was lost while the node ran: segment-00000001 was removed"), "{log}");
+}
+
+#[test]
+fn sole_owner_without_its_directory_rejects_writes_and_allows_a_backup() {
+    for durability in ["always", "none"] {
+        let mut cluster = Cluster::start_with_data(1, &["--durability", durability]);
+        fill(&cluster, 0, 100);
+        let aside = tempfile::tempdir().unwrap();
+        fs::rename(cluster.data(0), aside.path().join("moved")).unwrap();
+        cluster.nodes[0].logs("data directory lost; rejecting requests");
+        let reply = ask(&cluster.stream(0), "SET k0 lost\r\n").remove(0);
+        assert!(reply.starts_with('-'), "{durability}: {reply}");
+        let (backup, at) = (aside.path().join("backup"), cluster.address(0).to_string());
+        let (code, text, why) = orrery(&["backup", backup.to_str().unwrap(), "--connect", &at]);
+        assert!(code == Some(0) && text.contains(": 100 records"), "{text}{why}");
+        cluster.nodes[0].signal(Signal::TERM);
+        assert_eq!(cluster.nodes[0].wait().code(), Some(1));
+    }
+}
+
+#[test]
+fn removed_lock_file_neither_admits_a_second_node_nor_prevents_a_restart() {
+    let mut cluster = Cluster::start_with_data(1, &[]);
+    fill(&cluster, 0, 100);
+    let (data, port) = (cluster.data(0), ports_in_a_row(1));
+    fs::remove_file(data.join("lock")).unwrap();
+    let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
+    let why =
+        refused(&["serve", "--client", &client, "--peer", &peer, "--data", data.to_str().unwrap()]);
+    assert!(why.contains("another process has the data folder"), "{why}");
+    eventually("a new lock file", || data.join("lock").exists().then_some(()));
+    cluster.nodes[0].kill();
+    fs::remove_file(data.join("lock")).unwrap();
+    cluster.nodes[0] = cluster.process(0);
+    assert_eq!(serves(&mut cluster.nodes[0]), "n1");
+    has_all(&mut cluster.connect(0), 100);
+}
+
+#[test]
+fn foreign_directory_named_like_a_member_is_left_alone() {
+    let data = tempfile::tempdir().unwrap();
+    let file = data.path().join("member-7/photo");
+    fs::create_dir(file.parent().unwrap()).unwrap();
+    fs::write(&file, "mine").unwrap();
+    let mut command = serve(ports_in_a_row(1));
+    command.arg("--data").arg(data.path());
+    let mut node = Process::run("n1", command);
+    assert_eq!(node.wait().code(), Some(1));
+    assert!(node.log().contains("is not empty") && file.exists(), "{}", node.log());
+}
+
+#[test]
+fn unusual_paths_work_for_every_command_and_stay_private() {
+    let parent = tempfile::tempdir().unwrap();
+    let path = |name: &[u8]| parent.path().join(OsStr::from_bytes(name));
+    let (data, backup) = (path(b"data \xff\r\nrole:slave"), path(b"backup \xfe"));
+    let port = ports_in_a_row(1);
+    let mut command = serve(port);
+    command.arg("--data").arg(&data);
+    let mut node = Process::run("n1", command);
+    serves(&mut node);
+    let () = connect(local(port)).set("k", "v").unwrap();
+    let json = |command: &str, dir: &Path, more: &[&str]| -> Value {
+        let done = Command::new(binary()).arg(command).arg(dir).arg("--json").args(more).output();
+        let done = done.unwrap();
+        assert!(done.status.success(), "{command}: {done:?}");
+        serde_json::from_slice(&done.stdout).unwrap()
+    };
+    let at = ["--connect", &local(port).to_string()];
+    assert_eq!(json("backup", &backup, &at)["values"], 1);
+    assert_eq!(json("restore", &backup, &at)["restored"], 1);
+    node.kill();
+    assert_eq!(json("check", &data, &[])["values"], 1);
+    for private in [&data, &data.join("lock"), &data.join("member-0001"), &backup] {
+        assert_eq!(fs::metadata(private).unwrap().mode() & 0o077, 0, "{private:?}");
+    }
+}
+
+#[test]
+fn file_size_limit_is_an_error_and_no_fatal_signal() {
+    let data = tempfile::tempdir().unwrap();
+    let mut command = Command::new("sh");
+    command.args(["-c", "ulimit -f 64 && exec \"$@\"", "sh"]).arg(binary());
+    command.args(serve(ports_in_a_row(1)).get_args()).arg("--data").arg(data.path());
+    let mut node = Process::run("n1", command);
+    assert_eq!(node.wait().code(), Some(1));
+    assert!(node.log().contains("File too large"), "{}", node.log());
+}
