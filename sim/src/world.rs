@@ -9,9 +9,11 @@ use crate::{full, gates, run, scenario::Scenario, store::Verdict};
 impl World {
     /// Leaves out of a scenario what this world has no part for.
     pub fn fit(self, mut scenario: Scenario) -> Scenario {
-        scenario.cluster.world = self;
         match self {
-            Self::Node => scenario,
+            Self::Node => {
+                scenario.cluster.world = self;
+                scenario
+            }
             Self::Full => full::fit(scenario),
         }
     }

@@ -8,6 +8,7 @@ mod corners;
 mod determinism;
 mod focus;
 mod full;
+mod full_faults;
 mod journal;
 mod journals;
 mod linearizable;

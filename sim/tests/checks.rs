@@ -25,7 +25,8 @@ use kv::{
 };
 use sim::{
     check::{
-        p0, p1, p3, p4, p5, p6, p7, p8, p9, p10, p10::AllCrashed, p13, p14, p16, property::Property,
+        p0, p1, p3, p4, p5, p6, p7, p8, p9, p10, p10::AllCrashed, p11::Collected, p13, p14, p16,
+        property::Property,
     },
     evidence::Evidence,
     scenario::Action,
@@ -291,6 +292,37 @@ fn p13_gives_each_tombstone_that_was_read_a_deletion_of_its_own() {
     let late = deleted(9);
     assert!(!p13_violated(&[deleted(1), late.clone(), one.clone(), two.clone()]));
     assert!(p13_violated(&[late, deleted(11), one, two]), "the first one began too late");
+}
+
+/// Whether P13 is violated, given that the tombstone of version 2 was purged at time 10.
+fn p13_violated_after_purge(history: &[Done]) -> bool {
+    let mut collected = Collected::default();
+    collected.note(10, &Key::trusted("k"), version(2));
+    p13_violated(&history.iter().map(|done| collected.as_found(done)).collect::<Vec<_>>())
+}
+
+#[test]
+fn p13_accepts_an_empty_read_after_its_tombstone_was_purged() {
+    let deleted = ldelete(3, 4, Outcome::Ok(Answer::Written(version(2))));
+    for delete in [deleted.clone(), unknown(deleted)] {
+        let history = [lput(1, 1, 2), delete, lget(0, 11, 12), lput(3, 13, 14), lget(3, 15, 16)];
+        assert!(p13_violated(&history), "an unresolved read counts as the first state");
+        assert!(!p13_violated_after_purge(&history));
+    }
+}
+
+#[test]
+fn p13_still_finds_violations_around_a_purged_tombstone() {
+    let deleted = ldelete(3, 4, Outcome::Ok(Answer::Written(version(2))));
+    let violated = |delete: &Done, rest: &[Done]| {
+        p13_violated_after_purge(&[&[lput(1, 1, 2), delete.clone()], rest].concat())
+    };
+    assert!(violated(&deleted, &[lget(0, 5, 6)]), "the tombstone was not purged yet");
+    assert!(violated(&deleted, &[lput(3, 11, 12), lget(0, 13, 14)]), "a later put is lost");
+    let (empty, old) = (lget(0, 11, 12), lget(1, 13, 14));
+    assert!(violated(&unknown(deleted.clone()), &[empty.clone(), old]), "the value is back");
+    let failed = with(deleted, Outcome::Failed("busy"));
+    assert!(violated(&failed, &[empty]), "no delete explains the tombstone");
 }
 
 #[test]

@@ -16,8 +16,15 @@ use madsim::{
 /// A machine, by its address.
 pub type Machine = IpAddr;
 
+/// The time until a lost segment is first retransmitted. It doubles with each further loss.
+const RETRANSMISSION_TIMEOUT: Duration = Duration::from_millis(200);
+/// A stream breaks when a segment is still lost after this many retransmissions.
+const MAX_RETRANSMISSIONS: u32 = 4;
+/// A reordered segment is late by this many latencies.
+const REORDER_LATENCIES: u32 = 10;
+
 /// What a link does to what passes, in one direction.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Link {
     /// Nothing passes. What is under way waits.
     pub is_cut: bool,
@@ -25,11 +32,15 @@ pub struct Link {
     pub latency_us: (u64, u64),
     /// In how many cases out of a hundred what is written or read at a time is cut at a random place.
     pub cuts: u8,
+    /// The share of segments that are lost and retransmitted, in thousandths.
+    pub loss: u32,
+    /// The share of segments that arrive late, in thousandths. The reader gets later segments only after them.
+    pub reorder: u32,
 }
 
 impl Default for Link {
     fn default() -> Self {
-        Self { is_cut: false, latency_us: (100, 1_000), cuts: 10 }
+        Self { is_cut: false, latency_us: (100, 1_000), cuts: 10, loss: 0, reorder: 0 }
     }
 }
 
@@ -38,6 +49,14 @@ impl Link {
     pub fn latency(&self) -> Duration {
         let (from, to) = self.latency_us;
         Duration::from_micros(thread_rng().gen_range(from..=to.max(from)))
+    }
+
+    /// The time until a segment arrives, including retransmissions. `None` if all of them are lost.
+    pub(crate) fn transit_time(&self) -> Option<Duration> {
+        let happens = |share: u32| share > 0 && thread_rng().gen_range(0..1_000) < share;
+        let losses = (0..=MAX_RETRANSMISSIONS).find(|_| !happens(self.loss))?;
+        let latencies = if happens(self.reorder) { 1 + REORDER_LATENCIES } else { 1 };
+        Some(RETRANSMISSION_TIMEOUT * (2_u32.pow(losses) - 1) + self.latency() * latencies)
     }
 
     /// How much passes at a time of so many bytes.

@@ -119,6 +119,11 @@ impl Network {
         self.inner().machines.get(&madsim::plugin::node()).copied().unwrap_or(OUTSIDE)
     }
 
+    /// What a link does in one direction.
+    pub fn link(&self, from: Machine, to: Machine) -> Link {
+        self.links.of(from, to)
+    }
+
     /// Changes what a link does in one direction.
     pub fn change(&self, from: Machine, to: Machine, change: impl FnOnce(&mut Link)) {
         let link = self.links.change(from, to, change);
@@ -133,9 +138,10 @@ impl Network {
         }
     }
 
-    /// All links are as they usually are.
+    /// All links are as they usually are, also for the segments in flight.
     pub fn heal(&self) {
         self.links.heal();
+        self.pipes().iter().for_each(|pipe| pipe.expedite());
         let mut inner = self.inner();
         inner.clocks.clear();
         inner.changes += 1;

@@ -7,6 +7,7 @@ use std::{
     pin::Pin,
     sync::{Arc, Mutex, MutexGuard},
     task::{Context, Poll, Waker},
+    time::Duration,
 };
 
 use madsim::time::{Instant, Sleep, sleep_until};
@@ -62,9 +63,14 @@ impl Pipe {
             state.writer = Some(cx.waker().clone());
             return Poll::Pending;
         }
+        let Some(transit_time) = link.transit_time() else {
+            drop(state);
+            self.break_down(ErrorKind::TimedOut);
+            return Poll::Ready(Err(ErrorKind::TimedOut.into()));
+        };
         let size = link.cut(bytes.len().min(room));
         self.links.wrote(self.from, self.to, &bytes[..size]);
-        let arrives = state.last.max(Some(Instant::now() + link.latency()));
+        let arrives = state.last.max(Some(Instant::now() + transit_time));
         state.last = arrives;
         if let (Some(at), true) = (arrives, size > 0) {
             state.segments.push_back((at, bytes[..size].to_vec(), 0));
@@ -144,6 +150,15 @@ impl Pipe {
         let wakers = [state.reader.take(), state.writer.take()];
         drop(state);
         wakers.into_iter().flatten().for_each(Waker::wake);
+    }
+
+    /// Ends the delays of faults: segments in flight arrive within the link's maximum latency.
+    pub fn expedite(&self) {
+        let (_, max_us) = self.links.of(self.from, self.to).latency_us;
+        let latest = Instant::now() + Duration::from_micros(max_us);
+        let mut state = self.state();
+        state.segments.iter_mut().for_each(|(at, ..)| *at = latest.min(*at));
+        state.last = state.last.min(Some(latest));
     }
 
     /// Something has changed on the way.

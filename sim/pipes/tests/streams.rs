@@ -12,7 +12,7 @@ use std::{
 use madsim::{
     runtime::Runtime,
     task::spawn,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 use pipes::{Link, Network, TcpListener, TcpStream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -97,5 +97,54 @@ fn whoever_follows_a_killed_process_finds_its_ports_free_and_its_streams_ended()
             assert_eq!(ended.unwrap(), 0);
         }
         assert!(TcpStream::connect(PORT).await.is_err(), "nobody listens");
+    });
+}
+
+/// Sends 1,000 bytes one at a time, and counts those that take longer than any latency of the link.
+async fn count_late_bytes() -> usize {
+    let (mut one, mut other) = connection().await;
+    let mut late = 0;
+    for byte in (0..=u8::MAX).cycle().take(1_000) {
+        let sent = Instant::now();
+        one.write_u8(byte).await.unwrap();
+        assert_eq!(other.read_u8().await.unwrap(), byte);
+        late += usize::from(sent.elapsed() > Duration::from_millis(20));
+    }
+    late
+}
+
+#[test]
+fn loss_and_reordering_delay_their_share_of_the_segments() {
+    let clean = Link { latency_us: (5_000, 5_000), ..Link::default() };
+    let cases = [
+        (clean, 0..1),
+        (Link { loss: 50, ..clean }, 25..80),
+        (Link { reorder: 300, ..clean }, 240..360),
+    ];
+    for (link, expected) in cases {
+        for_some_seeds(link, |_| async {
+            let late = count_late_bytes().await;
+            assert!(expected.contains(&late), "{late} bytes were late on {link:?}");
+        });
+    }
+}
+
+#[test]
+fn total_loss_breaks_the_stream_at_both_ends() {
+    for_some_seeds(Link { loss: 1_000, ..Link::default() }, |_| async {
+        let (mut one, mut other) = connection().await;
+        assert_eq!(one.write_u8(1).await.unwrap_err().kind(), ErrorKind::TimedOut);
+        assert_eq!(other.read_u8().await.unwrap_err().kind(), ErrorKind::TimedOut);
+    });
+}
+
+#[test]
+fn healing_ends_the_delay_of_segments_in_flight() {
+    for_some_seeds(Link::default(), |network| async move {
+        let (mut one, mut other) = connection().await;
+        network.change(CLIENT, SERVER, |link| link.latency_us = (9_000_000, 9_000_000));
+        one.write_u8(7).await.unwrap();
+        network.heal();
+        assert_eq!(timeout(Duration::from_millis(10), other.read_u8()).await.unwrap().unwrap(), 7);
     });
 }

@@ -8,7 +8,7 @@
 //! holds exactly when
 //!
 //! 1. a version names one write, which wrote the value that was read under it; a read that found
-//!    nothing found the first state, older than any version (no tombstone is ever dropped), and
+//!    nothing found the first state, older than any version (but see *Purged tombstones*), and
 //! 2. where `a` ended before `b` began, `b` has no lower version than `a`, and where `b` is a write a
 //!    higher one.
 //!
@@ -25,6 +25,19 @@
 //! version when it began before every operation with that version or a later one had ended. So what
 //! fits a version fits all later ones too, and pairing both in their order pairs all that can be.
 //! *Failed writes* never happened: nothing may be read of them.
+//!
+//! *Purged tombstones.* Once a tombstone is purged, a read of its key returns no version, and rule 1 would
+//! mistake that for the first state. So the caller resolves such reads first:
+//!
+//! - The node simulation gives a read without a value the version of the newest tombstone of its key that
+//!   was purged before the read ended ([`Collected::as_found`](super::p11::Collected::as_found)). This hides
+//!   no violation: *Enough* holds for any choice of versions that satisfies both rules, and rule 1 still
+//!   demands a write for that version. It invents none either: every owner had the tombstone before it
+//!   was purged, so no later read may find anything older, and later writes are issued above the slot's
+//!   horizon.
+//! - The simulation of whole servers sees no versions in replies. It omits a read without a value if its
+//!   key had a tombstone or an expired value by then. Omitting a read keeps a linearizable history
+//!   linearizable; P3 still checks that read for staleness.
 
 use crate::texts::AsText as _;
 use std::collections::{BTreeMap, VecDeque};

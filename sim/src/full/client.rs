@@ -27,6 +27,7 @@ use super::{
     manner::Manner,
     notes::Notes,
     reply::{self, Reply},
+    stalls::Stalls,
 };
 use crate::scenario::{Action, Operation};
 
@@ -399,6 +400,7 @@ fn add_all(connection: &mut Connection, mut all: &[Action]) {
 pub async fn run(
     cluster: Arc<Cluster>,
     notes: Arc<Notes>,
+    stalls: Arc<Stalls>,
     patience: Duration,
     mut operations: VecDeque<Operation>,
 ) {
@@ -408,7 +410,7 @@ pub async fn run(
         if notes.is_over.load(Ordering::Relaxed) {
             return;
         }
-        let node = first.node;
+        let node = stalls.divert(first.client).unwrap_or(first.node);
         if connection.as_ref().is_none_or(|(of, _)| *of != node) {
             let Some(server) = cluster.server(node) else { continue };
             let opened = Connection::open(server, &notes, patience).await;

@@ -1,5 +1,7 @@
 //! The processes of a run: whole servers, each on a machine of its own, with a folder that outlives it.
 
+mod outages;
+
 use std::{
     collections::BTreeMap,
     net::{IpAddr, Ipv4Addr},
@@ -18,20 +20,16 @@ use harness::{
 };
 use kv::{
     core::{quorum::Level, time::Micros, types::NodeId},
-    server::{Durability, Ended, Settings, Start, lose_power, places::Places, serve},
+    server::{Durability, Ended, Settings, Start, places::Places, serve},
 };
 use madsim::{
-    rand::{Rng as _, thread_rng},
     runtime::{Handle, NodeHandle},
-    time::{Instant, sleep, sleep_until},
+    time::sleep,
 };
 use pipes::{Network, end_process, watch};
 
-use super::{
-    gates::Sometimes,
-    notes::Notes,
-    rot::{has_records, rot},
-};
+use self::outages::Outages;
+use super::{gates::Sometimes, notes::Notes, rot::has_records};
 use crate::{
     scenario::{self, Scenario},
     store::Happened,
@@ -39,8 +37,6 @@ use crate::{
 
 const CLIENT_PORT: u16 = 7_000;
 const PEER_PORT: u16 = 17_000;
-/// Between two looks whether a process has ended.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
 
 /// The processes of a run.
 pub struct Cluster {
@@ -52,10 +48,10 @@ pub struct Cluster {
     settings: Settings,
     clocks: Vec<i64>,
     folder: PathBuf,
-    sync_us: u64,
     /// Nothing makes a member another one: the ring stays, and no disk is damaged.
     ring_stays: bool,
     processes: Processes,
+    outages: Mutex<BTreeMap<u32, Outages>>,
 }
 
 type Processes = Arc<Mutex<BTreeMap<u32, Process>>>;
@@ -164,6 +160,7 @@ impl Life {
         let (node, notes, data) = (self.node, &self.notes, self.settings.data.as_deref());
         let how = how_it_ended(&ended, data);
         notes.say(format!("n{node} ended: {how}"));
+        notes.narrate("node", format!("n{node} exits: {how}"));
         self.has_said.store(true, Ordering::Relaxed);
         let is_to_leave = self.is_to_leave.load(Ordering::Relaxed);
         match ended {
@@ -222,13 +219,13 @@ impl Cluster {
             clock_offset_ms: 0,
         };
         let clocks = scenario.cluster.clocks.iter().map(|clock| clock.offset_us / 1_000).collect();
-        let sync_us = scenario.cluster.sync_us.1;
-        let (setup, processes) = (scenario.cluster.clone(), Arc::default());
+        let (setup, processes, outages) =
+            (scenario.cluster.clone(), Arc::default(), Mutex::default());
         let is_rot = |fault: &Fault| matches!(fault.kind, FaultKind::Rot(_));
         let ring_stays = scenario.changes.is_empty()
             && setup.config.evict_after == Micros(0)
             && !scenario.faults.iter().any(is_rot);
-        Self { network, notes, setup, settings, clocks, folder, sync_us, ring_stays, processes }
+        Self { network, notes, setup, settings, clocks, folder, ring_stays, processes, outages }
     }
 
     fn with<T>(&self, change: impl FnOnce(&mut BTreeMap<u32, Process>) -> T) -> T {
@@ -256,20 +253,17 @@ impl Cluster {
         };
         let process = Process::new(settings);
         self.with(|processes| processes.insert(node, process));
-        self.set_sync_time(node, 0);
         let failures = self.setup.journal.map_or((0, 1), |journal| journal.failing_syncs());
         self.network.change_disk(machine(node), |it| (it.failures, it.fails_one_in) = failures);
         self.start(node);
     }
 
-    /// Each sync of a node's disk takes so many microseconds longer than usually.
-    pub fn set_sync_time(&self, node: u32, longer_us: u64) {
-        let time = Duration::from_micros(self.sync_us + longer_us);
-        self.network.change_disk(machine(node), |disk| disk.sync_time = time);
-    }
-
-    /// Starts a node, if it does not run.
+    /// Starts a node, unless it runs or a fault keeps it down.
     pub fn start(&self, node: u32) {
+        let outages = self.outages(node, |outages| *outages);
+        if outages.down > 0 {
+            return;
+        }
         let (mut ended, mut was_silent) = (false, false);
         let started = self.with(|processes| {
             let process = processes.get_mut(&node)?;
@@ -303,6 +297,9 @@ impl Cluster {
         self.judge_disk(node, was_silent);
         self.notes.say(format!("n{node} starts"));
         self.notes.tell(Happened::Started(node));
+        if outages.paused > 0 {
+            Handle::current().pause(runs.id());
+        }
         drop(runs.spawn(life.live()));
     }
 
@@ -315,15 +312,6 @@ impl Cluster {
         if was_silent && !had_faults {
             self.notes.violated(unasked(node));
         }
-    }
-
-    /// Ends a node's process in order.
-    pub fn stop(&self, node: u32) {
-        self.with(|processes| {
-            let process = processes.get(&node)?;
-            process.stop.send_replace(true);
-            Some(())
-        });
     }
 
     /// Starts those whose processes ended by themselves: an operator sees to that.
@@ -371,53 +359,14 @@ impl Cluster {
         stranded.into_iter().for_each(|node| self.start(node));
     }
 
-    /// Kills a node's process. Its machine loses power too: what was not synced is there, or not, or in part.
-    pub fn kill(&self, node: u32) {
-        let killed = self.with(|processes| {
-            let process = processes.get_mut(&node)?;
-            Some((process.runs.take()?, process.settings.data.clone()?))
-        });
-        let Some((runs, data)) = killed else { return };
-        self.notes.say(format!("n{node} is killed"));
-        self.notes.tell(Happened::Stopped(node, 0));
-        self.network.kill(&runs);
-        let lost = [0.0, 0.5, 1.0][thread_rng().gen_range(0..3)];
-        let lost = lose_power(&data, || thread_rng().gen_bool(lost));
-        lost.expect("the files of a node can be written");
-    }
-
-    /// Ends a node's process in order, damages what is on its disk, and starts it again after so long.
-    pub async fn damage(self: Arc<Self>, node: u32, lasts: Duration) {
-        let until = Instant::now() + lasts;
-        let runs = self.with(|processes| {
-            let process = processes.get_mut(&node)?;
-            process.stop.send_replace(true);
-            process.runs.clone()
-        });
-        let Some(runs) = runs else { return };
-        while self.network.runs(&runs) {
-            sleep(LOOK_EVERY).await;
-        }
-        let ended = self.with(|processes| {
-            let process = processes.get_mut(&node)?;
-            // It may have been killed meanwhile, and another one started.
-            process.runs.take_if(|now| now.id() == runs.id())?;
-            process.settings.data.clone()
-        });
-        let Some(data) = ended else { return };
-        if rot(&data).expect("the files of a node can be read and written") {
-            self.notes.sometimes(Sometimes::Damaged);
-        }
-        sleep_until(until).await;
-        self.start(node);
-    }
-
     /// Kills a node for good. Where `is_replaced`, its machine comes back without what was on its disk.
     pub fn lose(&self, node: u32, is_replaced: bool) {
         self.kill(node);
         let lost = self.with(|processes| processes.remove(&node));
         let Some(lost) = lost else { return };
         self.notes.say(format!("n{node} is lost for good"));
+        let fate = if is_replaced { "its disk is replaced" } else { "it never returns" };
+        self.notes.narrate("change", format!("n{node} loses its disk; {fate}"));
         if is_replaced {
             // Its new disk is another folder.
             let data = lost.settings.data.map(|data| data.with_extension("again"));
@@ -444,23 +393,9 @@ impl Cluster {
         });
     }
 
-    /// Lets a node stand still, or go on.
-    pub fn stand_still(&self, node: u32, does: bool) {
-        let runs = self.with(|processes| Some(processes.get(&node)?.runs.as_ref()?.id()));
-        if let Some(runs) = runs {
-            self.notes.say(format!("n{node} {}", if does { "stands still" } else { "goes on" }));
-            match does {
-                true => Handle::current().pause(runs),
-                false => Handle::current().resume(runs),
-            }
-        }
-    }
-
-    /// A node goes on, and runs, and its disk is as good as ever.
+    /// Ends the failures of a node's syncs, and starts the node.
     pub fn heal(&self, node: u32) {
-        self.stand_still(node, false);
-        self.network.change_disk(machine(node), |disk| (disk.is_full, disk.failures) = (false, 0));
-        self.set_sync_time(node, 0);
+        self.network.change_disk(machine(node), |disk| disk.failures = 0);
         self.start(node);
     }
 

@@ -1,12 +1,15 @@
 //! From a scenario of nodes to one of whole servers.
 
 use anyhow::{Result, ensure};
-use harness::{fault::FaultName, scenario::sense::MAX_MS};
+use harness::{
+    fault::{FaultKind, FaultName},
+    scenario::sense::{MAX_MS, MAX_US},
+};
 use kv::core::{ring::RING_SIZE, shard::Bounds, types::Limits};
 
 use crate::{
     journal::JournalSpec,
-    scenario::{Action, ChangeName, Scenario},
+    scenario::{Action, ChangeName, Scenario, World},
 };
 
 /// The journals of a run that has no wishes.
@@ -18,6 +21,9 @@ const USUAL_JOURNAL: JournalSpec = JournalSpec {
     cut_starts: 0,
 };
 
+/// A scenario of nodes gets disks that are this many times slower, so that some syncs outlast a request's timeout.
+const SLOW_DISK_FACTOR: u64 = 3;
+
 /// Faults of single steps and of single messages. Servers have tasks and streams instead.
 pub const NOT_OF_SERVERS: [FaultName; 2] = [FaultName::CrashPoint, FaultName::LongTail];
 
@@ -25,6 +31,13 @@ pub const NOT_OF_SERVERS: [FaultName; 2] = [FaultName::CrashPoint, FaultName::Lo
 /// changes of the ring.
 pub fn fit(scenario: Scenario) -> Scenario {
     let Scenario { mut changes, mut cluster, mut faults, .. } = scenario;
+    if std::mem::replace(&mut cluster.world, World::Full) != World::Full {
+        for fault in &mut faults {
+            if let FaultKind::SlowDisk(_, by_us) = &mut fault.kind {
+                *by_us = by_us.saturating_mul(SLOW_DISK_FACTOR).min(MAX_US);
+            }
+        }
+    }
     // To fill a large file takes longer than much of a run.
     cluster.journal.get_or_insert(USUAL_JOURNAL);
     // Their rings have all slots. A few at a time would take minutes.

@@ -63,6 +63,9 @@ pub enum Sometimes {
     /// A process ended by itself, and was started again.
     #[strum(serialize = "a process that had ended was started again")]
     StartedAgain,
+    /// A process was asked to shut down gracefully, shortly before a crash.
+    #[strum(serialize = "a process received SIGTERM")]
+    Terminated,
     /// A node told which keys there are, and that was right.
     #[strum(serialize = "keys were listed")]
     Listed,

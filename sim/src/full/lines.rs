@@ -22,13 +22,19 @@ pub fn noted_in(notes: &Arc<Notes>) -> DefaultGuard {
     set_default(Lines(notes.clone()))
 }
 
-struct Message(String);
+/// The message of a log line, and its other fields as ` name=value`.
+#[derive(Default)]
+struct Message {
+    text: String,
+    fields: String,
+}
 
 impl Visit for Message {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
-        if field.name() == "message" {
-            let _ = write!(self.0, "{value:?}");
-        }
+        let _ = match field.name() {
+            "message" => write!(self.text, "{value:?}"),
+            name => write!(self.fields, " {name}={value:?}"),
+        };
     }
 }
 
@@ -47,9 +53,9 @@ impl Subscriber for Lines {
 
     fn event(&self, event: &Event<'_>) {
         let who = node_on(pipes::machine()).map_or_else(String::new, |node| format!("n{node}: "));
-        let mut message = Message(who);
+        let mut message = Message::default();
         event.record(&mut message);
-        self.0.logged(&message.0);
+        self.0.logged(&format!("{who}{}{}", message.text, message.fields));
     }
 
     fn enter(&self, _: &Id) {}

@@ -19,10 +19,44 @@ use madsim::time::sleep;
 use super::{
     LOOK_EVERY, Run, WRITTEN, client::Connection, gates::Sometimes, notes::Notes, reply::Reply,
 };
-use crate::scenario::Action;
+use crate::{check::property::Property, scenario::Action};
 
 /// A node that is well lists its keys before it was asked so often.
 const TRIES: u32 = 50;
+
+/// The keys that SCAN returned at one node for a range of slots.
+struct Listing {
+    node: u32,
+    slots: Range<u16>,
+    keys: BTreeSet<String>,
+}
+
+impl Listing {
+    /// P18, given the values that QUORUM reads found before and after the scan. Values with an expiry time are exempt,
+    /// because each node judges expiry by its own clock.
+    fn check(
+        &self,
+        before: &BTreeMap<String, String>,
+        after: &BTreeMap<String, String>,
+        expiring: &BTreeSet<(&str, &str)>,
+    ) -> Result<(), Violation> {
+        let violation = |what: &str, key: &str| {
+            Err(Violation::new(Property::P18, format!("SCAN at n{} {what}", self.node)).about(key))
+        };
+        for (key, value) in after {
+            let is_scanned = self.slots.contains(&slot_of(key.as_str(), RING_SIZE).0);
+            if is_scanned && !expiring.contains(&(key, value)) && !self.keys.contains(key) {
+                return violation("omits a key that exists", key);
+            }
+        }
+        for key in &self.keys {
+            if !before.contains_key(key) && !expiring.iter().any(|(of, _)| of == key) {
+                return violation("returns a key that does not exist", key);
+            }
+        }
+        Ok(())
+    }
+}
 
 impl Run<'_> {
     /// Each node lists the keys of some slots: those that have a value, and no others.
@@ -64,22 +98,7 @@ impl Run<'_> {
                 }
                 sleep(LOOK_EVERY).await;
             };
-            let is_meant = |key: &&String| slots.contains(&slot_of(key.as_str(), RING_SIZE).0);
-            // Whether a value is over is for each clock to say.
-            let lasts = |(key, value): &(&String, &String)| {
-                !with_deadline.contains(&(key.as_str(), value.as_str()))
-            };
-            let mut there = after.iter().filter(lasts).map(|(key, _)| key).filter(is_meant);
-            if let Some(key) = there.find(|key| !listed.contains(*key)) {
-                return Err(
-                    Violation::new("P15", format!("SCAN at n{node} leaves it out")).about(key)
-                );
-            }
-            let has_none = |key: &&String| !with_deadline.iter().any(|(of, _)| of == key);
-            let mut told = listed.iter().filter(has_none);
-            if let Some(key) = told.find(|key| !before.contains_key(*key)) {
-                return Err(Violation::new("P15", format!("SCAN at n{node} tells it")).about(key));
-            }
+            Listing { node, slots, keys: listed }.check(&before, &after, &with_deadline)?;
             self.notes.sometimes(Sometimes::Listed);
         }
         Ok(())
@@ -107,5 +126,26 @@ impl Run<'_> {
             next => u16::try_from(next).ok()?,
         };
         Some((slot.0..upto, keys.collect::<Option<_>>()?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scan_that_omits_or_invents_a_key_violates_p18() {
+        let violated = |stored: &[&str], listed: &[&str]| {
+            let stored = stored.iter().map(|key| (key.to_string(), "v".to_string())).collect();
+            let keys = listed.iter().map(ToString::to_string).collect();
+            let listing = Listing { node: 1, slots: 0..RING_SIZE, keys };
+            let checked = listing.check(&stored, &stored, &[("expiring", "v")].into());
+            checked.err().map(|violation| (violation.property, violation.key))
+        };
+        assert_eq!(violated(&["a"], &["a"]), None);
+        assert_eq!(violated(&["a", "b"], &["a"]), Some(("P18", Some("b".into()))));
+        assert_eq!(violated(&["a"], &["a", "c"]), Some(("P18", Some("c".into()))));
+        assert_eq!(violated(&["expiring"], &[]), None);
+        assert_eq!(violated(&[], &["expiring"]), None);
     }
 }

@@ -18,12 +18,13 @@ mod operator;
 mod order;
 mod reply;
 mod rot;
+mod stalls;
 mod versions;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     path::Path,
-    sync::{Arc, Mutex, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
     thread,
     time::{Duration, SystemTime},
 };
@@ -115,14 +116,7 @@ async fn whole(scenario: &Scenario, folder: &Path, keep_text: bool) -> Verdict {
         started: Instant::now(),
         wall_us: wall_us(),
         patience,
-        faults: Faults {
-            scenario,
-            cluster: cluster.clone(),
-            network: network.clone(),
-            notes: notes.clone(),
-            cuts: Mutex::default(),
-            damaged: Mutex::default(),
-        },
+        faults: Faults::new(scenario, cluster.clone(), network.clone(), notes.clone()),
         operator: Arc::new(operator),
         network,
         notes,
@@ -169,11 +163,13 @@ struct Converged {
 enum Event<'a> {
     Fault(&'a Fault, bool),
     /// A partition is healed for a moment, or is there again.
-    Flap(&'a [u32], bool),
+    Flap(&'a Fault, bool),
+    /// A node is asked to shut down, ahead of a crash.
+    Sigterm(u32),
     Change(ChangeKind),
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
     /// Load under faults, then healing, convergence and service.
     async fn go(&self) -> Result<Converged, Violation> {
         self.phase("start");
@@ -187,20 +183,17 @@ impl Run<'_> {
         for (at_ms, event) in self.events() {
             sleep_until(load + Duration::from_millis(at_ms)).await;
             match event {
-                Event::Fault(fault, begins) => self.faults.turn(fault, begins),
-                Event::Flap(side, is_cut) => self.faults.part(side, is_cut),
+                Event::Fault(fault, true) => self.faults.begin(fault),
+                Event::Fault(fault, false) => self.faults.end(fault),
+                Event::Flap(fault, is_on) => self.faults.flap(fault, is_on),
+                Event::Sigterm(node) => self.cluster.terminate(node),
                 Event::Change(change) => self.operator.begin(change),
             }
         }
         sleep_until(load + Duration::from_millis(self.scenario.heal_at_ms)).await;
         self.phase("heal");
         self.notes.is_over.store(true, Ordering::Relaxed);
-        self.network.heal();
-        for node in self.cluster.nodes() {
-            self.cluster.stand_still(node, false);
-        }
-        // Who is to be damaged ends first, and who stands still does not end.
-        self.faults.over().await;
+        self.faults.heal().await;
         for node in self.cluster.nodes() {
             self.cluster.heal(node);
         }
@@ -232,10 +225,9 @@ impl Run<'_> {
             return Ok(());
         }
         self.until("serve after it was healed", || self.what_does_not_serve()).await?;
-        self.faults.healed();
-        self.faults.part(away, true);
+        self.faults.isolate(away, true);
         self.until("serve without those who are cut off", || self.what_refuses(away)).await?;
-        self.faults.part(away, false);
+        self.faults.isolate(away, false);
         self.notes.sometimes(Sometimes::ServedWithoutSome);
         Ok(())
     }
@@ -286,19 +278,27 @@ impl Run<'_> {
         };
         let run = |client| {
             let (cluster, notes) = (self.cluster.clone(), self.notes.clone());
-            spawn(client::run(cluster, notes, self.patience, of(client)))
+            spawn(client::run(
+                cluster,
+                notes,
+                self.faults.stalls.clone(),
+                self.patience,
+                of(client),
+            ))
         };
         (0..count).map(run).collect()
     }
 
     /// What goes wrong and what is changed, by time.
-    fn events(&self) -> Vec<(u64, Event<'_>)> {
+    fn events(&self) -> Vec<(u64, Event<'a>)> {
         let mut events = Vec::new();
-        for fault in &self.scenario.faults {
+        for fault in self.scenario.faults.iter().filter(|of| of.at_ms < self.scenario.heal_at_ms) {
+            let sigterms = self.faults.sigterms(fault).into_iter();
+            events.extend(sigterms.map(|(at, node)| (at, Event::Sigterm(node))));
             events.push((fault.at_ms, Event::Fault(fault, true)));
             events.push((fault.at_ms + fault.for_ms, Event::Fault(fault, false)));
             let flaps = faults::flaps(fault).into_iter();
-            events.extend(flaps.map(|(at, side, is_cut)| (at, Event::Flap(side, is_cut))));
+            events.extend(flaps.map(|(at, is_on)| (at, Event::Flap(fault, is_on))));
         }
         let changes = self.scenario.changes.iter();
         events.extend(changes.map(|change| (change.at_ms, Event::Change(change.kind))));

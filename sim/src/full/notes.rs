@@ -128,6 +128,11 @@ impl Notes {
         });
     }
 
+    /// Adds a line to the story, under a label such as `fault` or `node`.
+    pub fn narrate(&self, label: &'static str, text: String) {
+        self.tell(Happened::Said(label, text));
+    }
+
     /// A server wrote a line into its own log.
     pub fn logged(&self, line: &str) {
         self.tell(Happened::Said("log", line.to_string()));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::narrator::{Message, Narrated, Narrator as _, is_about};
 use crate::{
-    fault::{Fault, FaultKind},
+    fault::{Fault, FaultKind, FaultName},
     history::Outcome,
     log::Happened,
     run::{Verdict, clients::AUDITOR},
@@ -56,6 +56,8 @@ struct Teller<'a, S: Narrated> {
     started: BTreeSet<u32>,
     /// Faults that are on, and of which nobody felt anything.
     unfelt: Vec<&'a FaultKind>,
+    /// The other faults that are on.
+    active: Vec<&'a FaultKind>,
     /// The step of the script that is taken.
     step: Option<usize>,
     changes: BTreeSet<String>,
@@ -86,6 +88,7 @@ pub fn lines<S: Narrated>(
         flying: BTreeMap::new(),
         started: BTreeSet::new(),
         unfelt: Vec::new(),
+        active: Vec::new(),
         step: None,
         changes: BTreeSet::new(),
         lines: Vec::new(),
@@ -170,13 +173,9 @@ impl<'a, S: Narrated> Teller<'a, S> {
                 let lasts = fault.map(|fault| length(fault.for_ms * 1_000));
                 let lasts = lasts.map(|length| format!(", for {length}")).unwrap_or_default();
                 self.say(at, "fault", kind.beginning() + &lasts);
+                self.active.push(kind);
             }
-            Happened::FaultEnded(kind) => {
-                match self.unfelt.iter().position(|unfelt| *unfelt == kind) {
-                    Some(place) => drop(self.unfelt.remove(place)),
-                    None => self.say(at, "fault", kind.ending()),
-                }
-            }
+            Happened::FaultEnded(kind) => self.fault_ends(at, kind),
             Happened::Stopped(node, 0) => self.say(at, "node", format!("n{node} stops")),
             Happened::Stopped(node, lost) => {
                 let entries = if *lost == 1 { "entry" } else { "entries" };
@@ -205,11 +204,25 @@ impl<'a, S: Narrated> Teller<'a, S> {
         }
     }
 
+    fn fault_ends(&mut self, at: u64, kind: &FaultKind) {
+        if self.unfelt.extract_if(.., |other| *other == kind).next().is_some() {
+            return;
+        }
+        self.active.extract_if(.., |other| *other == kind).next();
+        let text = match self.active.iter().any(|other| overlap(kind, other)) {
+            true => format!("end of \"{}\"; an overlapping fault continues", kind.beginning()),
+            false => kind.ending(),
+        };
+        self.say(at, "fault", text);
+    }
+
     /// Nothing happens to processes that nobody has started yet.
     fn strikes(&self, kind: &FaultKind) -> bool {
         match kind {
             FaultKind::Crash(nodes) => nodes.iter().any(|node| self.started.contains(node)),
-            FaultKind::Rot(node) | FaultKind::Pause(node) => self.started.contains(node),
+            FaultKind::Rot(node) | FaultKind::Pause(node) | FaultKind::Stall(node) => {
+                self.started.contains(node)
+            }
             _ => true,
         }
     }
@@ -290,6 +303,20 @@ impl<'a, S: Narrated> Teller<'a, S> {
         let lost = if arrives { String::new() } else { format!("  {lost}") };
         self.say(at, of, format!("n{from} -> n{to}  {what}{sent}{lost}"));
     }
+}
+
+/// Whether two faults have the same effect on some node, so that the end of one does not end the effect.
+fn overlap(one: &FaultKind, other: &FaultKind) -> bool {
+    let effect = |kind: &FaultKind| match FaultName::from(kind) {
+        FaultName::CrashAll | FaultName::Rot => FaultName::Crash,
+        FaultName::Stall => FaultName::Pause,
+        name => name,
+    };
+    // A fault that names no node affects all.
+    let (ones, others) = (one.nodes(), other.nodes());
+    let share_a_node =
+        ones.is_empty() || others.is_empty() || ones.iter().any(|node| others.contains(node));
+    effect(one) == effect(other) && share_a_node
 }
 
 /// Why a message never arrives. None: it does.
