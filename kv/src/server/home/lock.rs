@@ -103,7 +103,7 @@ impl DirLock {
     /// Completes when a loss requires the server to stop.
     pub async fn lost(&self) {
         let stops = |loss: &Option<Loss>| loss.as_ref().is_some_and(|loss| loss.stops_server);
-        let _ = self.loss.subscribe().wait_for(stops).await;
+        drop(self.loss.subscribe().wait_for(stops).await);
     }
 
     /// # Errors
