@@ -242,6 +242,12 @@ const DATA: &[Entry] = &[
         How::Ends(0),
         "another port, and a folder of its own",
     ),
+    entry(
+        "orrery restore /backups/monday --undelete",
+        &["orrery restore {dir}/monday --undelete --connect {n1}"],
+        How::Ends(0),
+        "another port, and a folder of its own",
+    ),
 ];
 
 const HARNESS: &[Entry] = &[
