@@ -122,3 +122,63 @@ fn file_size_limit_is_an_error_and_no_fatal_signal() {
     assert_eq!(node.wait().code(), Some(1));
     assert!(node.log().contains("File too large"), "{}", node.log());
 }
+
+#[test]
+fn require_data_refuses_a_missing_or_empty_volume_and_creates_nothing() {
+    let mut cluster = Cluster::start_with_data(1, &[]);
+    fill(&cluster, 0, 10);
+    cluster.nodes[0].kill();
+    cluster.start_with(&["--require-data"]);
+    let (data, volume) = (cluster.data(0), cluster.data(0).with_extension("volume"));
+    let is_refused = || {
+        let mut node = cluster.process(0);
+        assert_eq!(node.wait().code(), Some(1));
+        assert!(node.log().contains("holds no member's data"), "{}", node.log());
+    };
+    fs::rename(&data, &volume).unwrap();
+    is_refused();
+    // Both calls fail if the node has created anything.
+    fs::create_dir(&data).unwrap();
+    is_refused();
+    fs::rename(&volume, &data).unwrap();
+    cluster.nodes[0] = cluster.process(0);
+    assert_eq!(serves(&mut cluster.nodes[0]), "n1");
+    has_all(&mut cluster.connect(0), 10);
+}
+
+#[test]
+fn nodes_sharing_a_working_directory_find_their_data_in_any_order() {
+    let (cwd, first) = (tempfile::tempdir().unwrap(), ports_in_a_row(3));
+    let ports = [first, first + 1, first + 2];
+    let start = |port: u16| {
+        let mut command = serve(port);
+        command.current_dir(cwd.path());
+        Process::run(&format!("node at {port}"), command)
+    };
+    let mut nodes = ports.map(start);
+    for (node, port) in nodes.iter_mut().zip(ports) {
+        serves(node);
+        let () = connect(local(port)).set("port", port).unwrap();
+    }
+    let mut duplicate = start(first);
+    assert_eq!(duplicate.wait().code(), Some(1));
+    drop(nodes);
+    let shared = cwd.path().join("orrery-data");
+    let has_own =
+        |port: &u16| cwd.path().join(format!("orrery-data-127.0.0.1-{}", port + 10_000)).exists();
+    let mut order = ports;
+    order.sort_by_key(|port| !has_own(port));
+    assert_eq!(order.map(|port| has_own(&port)), [true, true, false]);
+
+    // As the previous release leaves it. Its member starts last, after a newcomer too.
+    fs::remove_file(shared.join("member-0001/address")).unwrap();
+    let newcomer = ports_in_a_row(1);
+    serves(&mut start(newcomer));
+    assert!(has_own(&newcomer));
+    for port in order {
+        let mut node = start(port);
+        serves(&mut node);
+        assert_eq!(connect(local(port)).get::<_, u16>("port").unwrap(), port);
+    }
+    assert_eq!(fs::read_dir(cwd.path()).unwrap().count(), 4);
+}

@@ -26,6 +26,9 @@ use crate::{
 /// time some waited for thirty times as long as others.
 const TURNS_OF_THE_OVERFLOW: u32 = 2;
 
+/// Relative to the working directory.
+const DEFAULT_DATA_DIR: &str = "orrery-data";
+
 #[derive(Args)]
 pub struct ServeArgs {
     /// Where this node listens for clients. Port 0 takes a free one.
@@ -57,12 +60,17 @@ pub struct ServeArgs {
     /// How many members hold each key, the same on each node: all, while there are fewer. By default 3.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=100))]
     replication: Option<u16>,
-    /// The folder of this node's journal: created if missing, and used by no other process. A node that restarts with
-    /// it is still the same member.
-    #[arg(long, value_name = "DIR", default_value = "orrery-data")]
-    data: PathBuf,
+    /// The directory of this node's journal: created if missing, and used by no other process. A node that restarts with
+    /// it is still the same member. By default orrery-data, or orrery-data-HOST-PORT (from the peer address) if that
+    /// belongs to another node.
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// Exit unless the data directory holds a member's data. Add it after a node's first start, so that a volume that is
+    /// not mounted cannot make it start empty.
+    #[arg(long)]
+    require_data: bool,
     /// Keep nothing on disk: what this node holds is lost when it ends, and it comes back as a new member.
-    #[arg(long, conflicts_with_all = ["data", "durability", "accept_loss"])]
+    #[arg(long, conflicts_with_all = ["data", "require_data", "durability", "accept_loss"])]
     in_memory: bool,
     /// What an acknowledgement waits for.
     #[arg(long, value_enum, default_value_t)]
@@ -219,12 +227,15 @@ pub fn run(mut args: ServeArgs) -> Result<bool> {
             args.max_client_memory, args.limits.max_value
         ));
     }
-    let data = Some(&args.data).filter(|_| !args.in_memory);
-    let segments = data.map_or(0, |data| server::files_in(data));
+    let mut options = Options::default();
+    (options.max_memory, options.require_data) = (args.max_memory, args.require_data);
+    if args.data.is_none() && !args.in_memory {
+        args.data = Some(options.pick_data_dir(DEFAULT_DATA_DIR.as_ref(), &peer)?);
+    }
+    let segments = args.data.as_deref().map_or(0, server::files_in);
     let places = Places::in_this_process(args.max_clients as usize, segments)?;
     let workers = workers(&args);
     let exit_with_stdin = args.exit_with_stdin;
-    let options = Options { max_memory: args.max_memory };
     let settings = settings(args, (client, peer.clone()), places, lost_lines);
     let output = Lines::to_standard_output()?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -292,7 +303,7 @@ fn settings(
         advertise_client,
         advertise_peer,
         start,
-        data: (!args.in_memory).then_some(args.data),
+        data: args.data,
         durability: args.durability,
         accept_loss: args.accept_loss,
         places,

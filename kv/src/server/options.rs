@@ -1,5 +1,7 @@
 //! Server options that extend [`Settings`](super::Settings).
 
+use std::path::PathBuf;
+
 /// Options for [`serve_with`](super::serve_with) and [`Running::start_with`](super::Running::start_with).
 ///
 /// Start from [`Options::default`] and set the fields you need. Later releases add fields.
@@ -10,4 +12,9 @@ pub struct Options {
     ///
     /// The default, `None`, derives the limit from the memory available to the process.
     pub max_memory: Option<u64>,
+    /// Fail at startup, and change nothing, unless the data directory holds a member's journal. Guards against a volume that
+    /// is not mounted. The default is false.
+    pub require_data: bool,
+    /// The data directory to use if another process has that of the settings.
+    pub(super) fallback_data: Option<PathBuf>,
 }

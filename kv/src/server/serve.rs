@@ -1,5 +1,6 @@
 //! A process from its start to its end: it lives as often as it takes.
 
+mod data_dir;
 mod startup;
 
 use std::{
@@ -17,7 +18,7 @@ use super::{
     clients, clocks, forming,
     frames::{HANDSHAKE, answer, read_frame},
     health,
-    home::{Home, Kept, last_journal},
+    home::{Home, Kept},
     identity::{Identity, identity},
     info, join,
     life::{self, Over},
@@ -50,19 +51,11 @@ pub async fn serve_with(
     stop: impl Future<Output = ()>,
     mut ready: impl FnMut(SocketAddr, NodeId),
 ) -> Result<Ended> {
-    let formed = match &settings.start {
-        Start::Form { members, replication, name } => {
-            let formed = forming::form(&settings, members, *replication, name);
-            // A member of before goes by its journal, whatever it is told now.
-            match was_member(&settings).await {
-                true => Some(formed),
-                false => {
-                    forming::check_distinct(members).await?;
-                    Some(Ok(formed?))
-                }
-            }
-        }
-        Start::Join { .. } => None,
+    let mut stop = std::pin::pin!(stop);
+    let formed = tokio::select! {
+        biased;
+        formed = first_ring(&settings, &options) => formed?,
+        () = &mut stop => return Ok(Ended::Drained),
     };
     let peer_listener = TcpListener::bind(&settings.peer)
         .await
@@ -73,14 +66,22 @@ pub async fn serve_with(
     expect_many(&peer_listener)?;
     expect_many(&client_listener)?;
     let client_address = client_listener.local_addr()?;
-    let data = settings.data.clone();
-    let home = blocking(move || data.as_deref().map(Home::take).transpose()).await?;
+    // After the ports: a second start of a running node fails there, and does not move on to another directory.
+    let (mut settings, of_options) = (settings, options.clone());
+    let take = move || data_dir::take(&mut settings, &of_options).map(|home| (home, settings));
+    let (home, settings) = blocking(take).await?;
     let peer_listener = Arc::new(peer_listener);
-    let door = Arc::new(Door::new(settings.clone(), &options, client_address));
+    let door = Arc::new(Door::new(settings, &options, client_address));
     let doorkeeper = tokio::spawn(door.clone().listen(client_listener));
     tokio::spawn(info::watch_rate(Arc::downgrade(&door)));
     tokio::spawn(pauses::look(Arc::downgrade(&door)));
-    let ended = live(&door, home, peer_listener.clone(), formed, stop, &mut ready).await;
+    let ended = async {
+        let (settings, of_home) = (door.settings.clone(), home.clone());
+        let first = move || first(&settings, of_home.as_ref(), options.require_data, formed);
+        let first = blocking(first).await?;
+        live(&door, home, first, peer_listener.clone(), stop, &mut ready).await
+    };
+    let ended = ended.await;
     door.close();
     // The tasks of the last life drop the listener a moment after it: when this returns, both ports are free.
     let _ = doorkeeper.await;
@@ -93,49 +94,58 @@ pub async fn serve_with(
     ended
 }
 
+/// The ring that the flags describe, if they describe one. A former member goes by its journal instead, so for it an error
+/// in that ring is kept until the ring is needed.
+async fn first_ring(settings: &Settings, options: &Options) -> Result<Option<Result<Identity>>> {
+    let (data, options) = (settings.data.clone(), options.clone());
+    let was_member = blocking(move || data_dir::has_journal(data.as_deref(), &options)).await?;
+    let Start::Form { members, replication, name } = &settings.start else { return Ok(None) };
+    let formed = forming::form(settings, members, *replication, name);
+    if was_member {
+        return Ok(Some(formed));
+    }
+    forming::check_distinct(members).await?;
+    Ok(Some(Ok(formed?)))
+}
+
 /// Lives as often as it takes.
 async fn live(
     door: &Arc<Door>,
     home: Option<Home>,
+    First { mut known, mut next, mut kept, mut head_start }: First,
     peer_listener: Arc<TcpListener>,
-    formed: Option<Result<Identity>>,
     stop: impl Future<Output = ()>,
     ready: &mut impl FnMut(SocketAddr, NodeId),
 ) -> Result<Ended> {
-    let settings = &door.settings;
-    let (of_settings, of_home) = (settings.clone(), home.clone());
-    let First { mut known, mut next, mut kept, mut head_start } =
-        blocking(move || first(&of_settings, of_home.as_ref(), formed)).await?;
+    let (settings, home) = (&door.settings, home.as_ref());
+    let mut stop = std::pin::pin!(stop_or_loss(stop, home));
     // Who has nothing of it may join another one.
     let mut cluster = head_start.cluster.filter(|_| head_start.records.counts().0 > 0);
     if let (Some(identity), None) = (&next, &kept) {
-        forming::check(identity, &head_start.records).await?;
+        tokio::select! {
+            biased;
+            checked = forming::check(identity, &head_start.records) => checked?,
+            () = &mut stop => return Ok(Ended::Drained),
+        }
     }
-    let mut stop = std::pin::pin!(stop_or_loss(stop, home.as_ref()));
     loop {
-        let came_back = kept.is_some();
+        let (came_back, records) = (kept.is_some(), std::mem::take(&mut head_start));
         let (identity, kept) = match next.take() {
             Some(identity) => {
-                let records = std::mem::take(&mut head_start);
-                if let (Some(home), None) = (&home, &kept) {
+                if let (Some(home), None) = (home, &kept) {
                     kept = Some(create_journal(home, identity.clone(), records).await?);
                 }
                 (identity, kept.take())
             }
             None => {
-                let client = settings.told_to_clients(door.client_address);
-                let join = settings.join(client, cluster);
-                let (home, records) = (home.as_ref(), std::mem::take(&mut head_start));
+                let join = settings.join(settings.told_to_clients(door.client_address), cluster);
                 let joined = join_anew(&join, &known, home, records, &peer_listener, stop.as_mut());
-                match joined.await? {
-                    Some(joined) => joined,
-                    None => return Ok(Ended::Drained),
-                }
+                let Some(joined) = joined.await? else { return Ok(Ended::Drained) };
+                joined
             }
         };
-        let me = identity.me;
+        let (me, door) = (identity.me, door.clone());
         cluster = Some(identity.ring.cluster());
-        let door = door.clone();
         let (server, timers, heard) = blocking(|| Server::new(door, identity, kept)).await?;
         spawn_tasks(&server, timers, peer_listener.clone());
         let over = life::attend(&server, came_back, heard, stop.as_mut(), ready).await;
@@ -146,13 +156,13 @@ async fn live(
             Over::Ended(ended) => return Ok(ended),
             Over::Refused => {
                 // What is in memory only is lost in any case.
-                check_may_join_anew(me, home.as_ref().map_or(0, |_| server.node.counts().0))?;
+                check_may_join_anew(me, home.map_or(0, |_| server.node.counts().0))?;
                 None
             }
             Over::JoinsAnew { brings_records } => {
                 // Else its records would be in memory twice.
                 drop(server);
-                head_start = read_again(home.as_ref().filter(|_| brings_records), settings).await?;
+                head_start = read_again(home.filter(|_| brings_records), settings).await?;
                 None
             }
             Over::Joined(identity) => Some(identity),
@@ -254,12 +264,6 @@ async fn say_no(mut peer: TcpStream) {
     if let Ok(Some(_)) = greeting {
         let _ = answer(&mut peer, &Welcome::Refused(Refusal::NotAMember)).await;
     }
-}
-
-/// Whether a data folder has the journal of a member.
-async fn was_member(settings: &Settings) -> bool {
-    let data = settings.data.clone();
-    blocking(move || data.as_deref().and_then(last_journal).is_some()).await
 }
 
 /// Starts the tasks that run beside a life, and end with it.

@@ -3,6 +3,7 @@
 use anyhow::{Result, bail, ensure};
 use tracing::{info, warn};
 
+use super::data_dir;
 use crate::{
     core::{
         ring::{ClusterId, Ring},
@@ -92,6 +93,7 @@ impl Belongs {
 pub fn first(
     settings: &Settings,
     home: Option<&Home>,
+    require_data: bool,
     formed: Option<Result<Identity>>,
 ) -> Result<First> {
     let (Start::Form { members, .. } | Start::Join { members }) = settings.start.clone();
@@ -102,6 +104,7 @@ pub fn first(
             warn!("records are in memory only: what this process holds is lost when it ends");
             first.next = formed.transpose()?;
         }
+        Some(Found::Nothing) if require_data => bail!(data_dir::missing(settings.data.as_deref())),
         Some(Found::Nothing) => first.next = formed.transpose()?,
         // What it holds may be nowhere else, if it joined with the records of a damaged journal.
         Some(Found::Member(Identity { ring, me, instance }, kept)) if ring.gave_up(instance) => {
