@@ -194,6 +194,7 @@ async fn connect(server: &Server, peer: NodeId, address: &str) -> Result<Link, F
     if !links.admit(&server.node.ring(), peer, instance) {
         return Err(anyhow!("{}", Refusal::Restarted).into());
     }
+    links.save_instances().await;
     if links.answered(peer, instance, lineage.as_ref(), claims).is_err() {
         return Err(
             anyhow!("the process there runs on an outdated copy of its data directory").into()

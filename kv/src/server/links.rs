@@ -16,6 +16,7 @@ use super::{
     duplicates::{Claimants, Claims, Fenced},
     known,
     lineage::Lineage,
+    machine::blocking,
     ports::ServerNode,
     status::{Pressure, Status},
 };
@@ -45,6 +46,8 @@ pub struct Links {
 struct Inner {
     /// The process that was first seen behind each id that the ring tells nothing of.
     instances: BTreeMap<NodeId, u64>,
+    /// Those that are not on disk yet.
+    unsaved: Vec<(NodeId, u64)>,
     /// The outgoing links that are up.
     connected: BTreeMap<NodeId, Connected>,
     /// Peers whose machines refused the last dial: their processes are down, not merely cut off.
@@ -273,23 +276,29 @@ impl Links {
     }
 
     /// Whether a process may have this id: the one that the ring names, or the first one that is seen,
-    /// and no other. The first one that is seen is remembered, on disk too.
+    /// and no other. The first one that is seen is remembered.
     pub fn admit(&self, ring: &Ring, peer: NodeId, instance: u64) -> bool {
         let member = ring.members().get(&peer);
         if let Some(member) = member.filter(|member| member.instance != 0) {
             return member.instance == instance;
         }
-        let before = {
-            let mut inner = self.inner.lock();
-            let before = inner.instances.get(&peer).copied();
-            inner.instances.entry(peer).or_insert(instance);
-            before
-        };
-        // Strangers come and go: they are not kept.
-        if let (None, Some(_), Some(folder)) = (before, member, &self.folder) {
-            known::keep(folder, peer, instance);
+        let mut inner = self.inner.lock();
+        let before = inner.instances.get(&peer).copied();
+        inner.instances.entry(peer).or_insert(instance);
+        // Non-members come and go, and are not persisted.
+        if before.is_none() && member.is_some() && self.folder.is_some() {
+            inner.unsaved.push((peer, instance));
         }
         before.is_none_or(|known| known == instance)
+    }
+
+    /// Persists the instances that [`Links::admit`] has seen for the first time. Call it before a link is used.
+    pub async fn save_instances(&self) {
+        let unsaved = std::mem::take(&mut self.inner.lock().unsaved);
+        if let Some(folder) = self.folder.clone().filter(|_| !unsaved.is_empty()) {
+            let keep = move |(peer, instance)| known::keep(&folder, peer, instance);
+            blocking(|| unsaved.into_iter().for_each(keep)).await;
+        }
     }
 
     /// Whether this is another process than the one that is known to have this id.

@@ -138,6 +138,7 @@ async fn receive(
     };
     let mut status = server.status.subscribe();
     let reply = reply_to(server, &hello, lineage.as_ref(), &mut status);
+    server.links.save_instances().await;
     answer(&mut io, &reply).await?;
     match reply {
         LinkReply::Refused(refusal) => bail!("refused: {refusal}"),
