@@ -14,7 +14,7 @@ use super::{
     state::{Door, Server},
     status::{Condition, Pressure},
 };
-use crate::{core::shard::Shard, resp::table::REDIS_LEVEL};
+use crate::{core::shard::Shard, log::Escaped, resp::table::REDIS_LEVEL};
 
 /// A section: its name, and what writes it.
 type Section = (&'static str, Tell);
@@ -71,7 +71,7 @@ struct Lines(String);
 
 impl Lines {
     fn add(&mut self, name: &str, value: impl Display) {
-        let _ = write!(self.0, "{name}:{value}\r\n");
+        let _ = write!(self.0, "{name}:{}\r\n", Escaped(value));
     }
 
     /// A number of bytes, and the same for people.
