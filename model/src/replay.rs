@@ -137,6 +137,7 @@ fn nodes(setup: &Setup) -> scenario::Cluster {
             .collect(),
         journal: None,
         opened: 0,
+        drill: None,
         shards: Vec::new(),
     }
 }

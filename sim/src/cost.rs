@@ -111,6 +111,7 @@ pub fn idle(nodes: u32) -> Scenario {
             clocks: Vec::new(),
             journal: None,
             opened: 0,
+            drill: None,
             shards: Vec::new(),
         },
         network: Network::of(usual),

@@ -69,6 +69,50 @@ pub struct Cluster {
     /// The nodes' journals, on simulated disks. None: they are lists of entries, kept perfectly.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub journal: Option<JournalSpec>,
+    /// A last fault for whole servers, once the cluster has converged. It runs only if the ring cannot change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drill: Option<Drill>,
+}
+
+/// A fault that is injected into a healed cluster of whole servers.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Hash,
+    Serialize,
+    Deserialize,
+    strum::IntoStaticStr,
+    strum::VariantNames,
+)]
+#[non_exhaustive]
+pub enum Drill {
+    /// A member's data directory is copied, and the copy starts on another machine.
+    #[strum(serialize = "cloned disk")]
+    ClonedDisk {
+        /// The member.
+        node: u32,
+        /// The copy is a snapshot of the running member. Otherwise the member is stopped for it.
+        while_running: bool,
+        /// The member's peer address then leads to the copy.
+        takes_address: bool,
+    },
+    /// A member reaches its memory limit.
+    #[strum(serialize = "full memory")]
+    FullMemory(u32),
+    /// A member's clock jumps an hour ahead.
+    #[strum(serialize = "clock an hour ahead")]
+    ClockSkew(u32),
+}
+
+impl Drill {
+    /// The member that it affects.
+    pub fn node(self) -> u32 {
+        let (Self::ClonedDisk { node, .. } | Self::FullMemory(node) | Self::ClockSkew(node)) = self;
+        node
+    }
 }
 
 impl Cluster {
@@ -131,6 +175,9 @@ impl Setup for Cluster {
         let members = self.nodes.saturating_add(u32::try_from(changes).unwrap_or(u32::MAX));
         let slots = members.max(16)..=u32::from(RING_SIZE);
         within("cluster.slots", u32::from(self.slots), slots)?;
+        if let Some(drill) = self.drill {
+            within("the node of cluster.drill", drill.node(), 1..=self.nodes)?;
+        }
         if let Some(journal) = &self.journal {
             journal.check()?;
         }

@@ -9,7 +9,7 @@ use kv::{
 };
 
 use crate::{
-    scenario::{Action, Cluster, Operation, Scenario},
+    scenario::{Action, Cluster, Drill, Operation, Scenario},
     store::Store,
     swarm,
 };
@@ -34,6 +34,8 @@ impl Simpler for Store {
             change(&mut simpler);
             all.push(simpler);
         };
+        with(&|c| c.drill = None);
+        let named = named.max(cluster.drill.map_or(0, Drill::node));
         if cluster.nodes > named.max(1) {
             with(&|c| {
                 c.nodes = named;

@@ -356,7 +356,19 @@ fn cluster(seed: u64, fixed: &Fixed, random: &mut Random) -> Cluster {
     let opened = pick(&[0, 0, 0, (1 << 20) - 2], &mut Random::new(seed, "earlier starts"));
     let world = World::default();
     let shards = shards(&mut Random::new(seed, "shards"));
-    Cluster { world, nodes, replication, slots, opened, config, shards, sync_us, clocks, journal }
+    Cluster {
+        world,
+        nodes,
+        replication,
+        slots,
+        opened,
+        config,
+        shards,
+        sync_us,
+        clocks,
+        journal,
+        drill: None,
+    }
 }
 
 /// Clocks that differ in a share of the seeds, all within an eighth of the bound. Jumps beyond it are faults of one node.

@@ -4,10 +4,12 @@ use std::{fs, path::Path, time::Duration};
 
 use rustix::process::{Resource, getrlimit};
 
+use super::machine::read_proc;
+
 /// The memory that the process has now, and the most that it ever had, in bytes. Zeros, where the system
 /// does not tell.
 pub fn memory() -> (u64, u64) {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let status = read_proc("self/status");
     (size_in(&status, "VmRSS:").unwrap_or(0), size_in(&status, "VmHWM:").unwrap_or(0))
 }
 
@@ -17,12 +19,13 @@ fn size_in(text: &str, name: &str) -> Option<u64> {
     Some(line.split_whitespace().next()?.parse::<u64>().ok()? * 1024)
 }
 
-/// The bytes that this process may use: the smallest of RAM, its cgroup limits and its resource limits.
+/// The bytes that this process may use: the smallest of RAM, its cgroup limits and its resource limits. `None`
+/// without `/proc`.
 pub fn available_memory() -> Option<u64> {
-    let read = |path| fs::read_to_string(path).unwrap_or_default();
+    let ram = size_in(&read_proc("meminfo"), "MemTotal:")?;
     let limits = [
-        size_in(&read("/proc/meminfo"), "MemTotal:"),
-        cgroup_limit(&read("/proc/self/cgroup"), Path::new("/sys/fs/cgroup")),
+        Some(ram),
+        cgroup_limit(&read_proc("self/cgroup"), Path::new("/sys/fs/cgroup")),
         // Allocators reserve address space that they never touch: glibc takes 64 MiB for each thread.
         getrlimit(Resource::As).current.map(|limit| limit / 2),
         getrlimit(Resource::Data).current,
@@ -54,7 +57,7 @@ fn cgroup_limit(membership: &str, mount: &Path) -> Option<u64> {
 pub fn cpu() -> (Duration, Duration) {
     /// Linux counts in hundredths of a second for programs, whatever it does within.
     const TICK: Duration = Duration::from_millis(10);
-    let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    let stat = read_proc("self/stat");
     // The program's name is in parentheses, and may have spaces.
     let fields = stat.rsplit(')').next().unwrap_or_default();
     let mut ticks = fields.split_whitespace().skip(11).map(|field| field.parse().unwrap_or(0));

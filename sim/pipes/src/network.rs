@@ -51,6 +51,8 @@ struct Inner {
     /// How far ahead of the runtime's its wall clock is, in microseconds.
     clocks: BTreeMap<Machine, i64>,
     listeners: BTreeMap<SocketAddr, Arc<Backlog>>,
+    /// Ports whose connections go to another machine.
+    redirects: BTreeMap<SocketAddr, Machine>,
     /// Counts what was done to links: who gives up a connection looks whether it was cut all the time.
     changes: u64,
     pipes: Vec<Weak<Pipe>>,
@@ -157,6 +159,12 @@ impl Network {
         }
     }
 
+    /// Sends new connections for an address to the same port of another machine, as a changed DNS name or port mapping
+    /// does. Established streams stay.
+    pub fn redirect(&self, address: SocketAddr, to: Machine) {
+        self.inner().redirects.insert(address, to);
+    }
+
     /// Breaks all streams between two machines.
     pub fn break_streams(&self, one: Machine, other: Machine) {
         for pipe in self.pipes() {
@@ -207,7 +215,8 @@ impl Network {
     }
 
     pub(crate) async fn connect(self: Arc<Self>, address: SocketAddr) -> io::Result<TcpStream> {
-        let (here, there) = (self.here(), address.ip());
+        let there = self.inner().redirects.get(&address).copied().unwrap_or(address.ip());
+        let (here, address) = (self.here(), SocketAddr::new(there, address.port()));
         for (from, to) in [(here, there), (there, here)] {
             sleep(self.links.of(from, to).latency()).await;
             poll_fn(|cx| match self.links.of(from, to).is_cut {

@@ -93,6 +93,24 @@ pub fn machine(node: u32) -> IpAddr {
     IpAddr::V4(Ipv4Addr::new(10, 0, high, low))
 }
 
+/// Where the server on a node's machine listens for clients.
+pub fn client_of(node: u32) -> String {
+    format!("{}:{CLIENT_PORT}", machine(node))
+}
+
+/// Where it listens for peers.
+pub fn peer_of(node: u32) -> String {
+    format!("{}:{PEER_PORT}", machine(node))
+}
+
+/// Whether every member keeps its identity throughout a run.
+pub fn ring_stays(scenario: &Scenario) -> bool {
+    let is_rot = |fault: &Fault| matches!(fault.kind, FaultKind::Rot(_));
+    scenario.changes.is_empty()
+        && scenario.cluster.config.evict_after == Micros(0)
+        && !scenario.faults.iter().any(is_rot)
+}
+
 /// The node on a machine, if one is there.
 pub fn node_on(machine: IpAddr) -> Option<u32> {
     match machine {
@@ -197,7 +215,7 @@ impl Cluster {
         notes: Arc<Notes>,
         folder: PathBuf,
     ) -> Self {
-        let first = (1..=scenario.cluster.nodes).map(|n| format!("{}:{PEER_PORT}", machine(n)));
+        let first = (1..=scenario.cluster.nodes).map(peer_of);
         let replication = scenario.cluster.replication;
         let settings = Settings {
             client: String::new(),
@@ -221,10 +239,7 @@ impl Cluster {
         let clocks = scenario.cluster.clocks.iter().map(|clock| clock.offset_us / 1_000).collect();
         let (setup, processes, outages) =
             (scenario.cluster.clone(), Arc::default(), Mutex::default());
-        let is_rot = |fault: &Fault| matches!(fault.kind, FaultKind::Rot(_));
-        let ring_stays = scenario.changes.is_empty()
-            && setup.config.evict_after == Micros(0)
-            && !scenario.faults.iter().any(is_rot);
+        let ring_stays = ring_stays(scenario);
         Self { network, notes, setup, settings, clocks, folder, ring_stays, processes, outages }
     }
 
@@ -234,8 +249,7 @@ impl Cluster {
 
     /// Adds a node: one of the first, or one that joins them.
     pub fn add(&self, node: u32, joins: bool) {
-        let [client, peer] =
-            [CLIENT_PORT, PEER_PORT].map(|port| format!("{}:{port}", machine(node)));
+        let (client, peer) = (client_of(node), peer_of(node));
         let (Start::Form { members, .. } | Start::Join { members }) = &self.settings.start;
         let start = match joins {
             true => Start::Join { members: members.clone() },
@@ -331,9 +345,8 @@ impl Cluster {
     /// Who asks for a place, and was told of nobody but those who are gone, is started anew with those who are there. Who
     /// ended before it had one is started again.
     pub fn help_joiners(&self) {
-        let peer = |node: &u32| format!("{}:{PEER_PORT}", machine(*node));
         let stranded = self.with(|processes| {
-            let there: Vec<String> = processes.keys().map(peer).collect();
+            let there: Vec<String> = processes.keys().copied().map(peer_of).collect();
             let is_stranded = |process: &Process| match &process.settings.start {
                 Start::Join { members } => members.iter().all(|member| !there.contains(member)),
                 Start::Form { .. } => false,
@@ -377,6 +390,12 @@ impl Cluster {
         }
     }
 
+    /// Kills a node and stops supervising it. Returns its settings, with which the caller starts it again.
+    pub fn take(&self, node: u32) -> Settings {
+        self.kill(node);
+        self.with(|processes| processes.remove(&node)).expect("the node exists").settings
+    }
+
     /// Somebody asks a node to leave.
     pub fn must_leave(&self, node: u32) {
         let is_to_leave = self.with(|processes| Some(processes.get(&node)?.is_to_leave.clone()));
@@ -413,7 +432,7 @@ impl Cluster {
     pub fn server(&self, node: u32) -> Option<(String, u32)> {
         let member =
             self.with(|processes| Some(processes.get(&node)?.member.load(Ordering::Relaxed)))?;
-        (member > 0).then(|| (format!("{}:{CLIENT_PORT}", machine(node)), member))
+        (member > 0).then(|| (client_of(node), member))
     }
 
     /// The node that is this member, if it runs as it.

@@ -7,6 +7,7 @@ use harness::{
 };
 use kv::core::{ring::RING_SIZE, shard::Bounds, types::Limits};
 
+use super::drills;
 use crate::{
     journal::JournalSpec,
     scenario::{Action, ChangeName, Scenario, World},
@@ -30,8 +31,10 @@ pub const NOT_OF_SERVERS: [FaultName; 2] = [FaultName::CrashPoint, FaultName::Lo
 /// Leaves out of a scenario what whole servers have no part for: nodes that hear of no ring or stay cut off, and some faults and
 /// changes of the ring.
 pub fn fit(scenario: Scenario) -> Scenario {
+    let is_new = scenario.cluster.world != World::Full;
     let Scenario { mut changes, mut cluster, mut faults, .. } = scenario;
-    if std::mem::replace(&mut cluster.world, World::Full) != World::Full {
+    cluster.world = World::Full;
+    if is_new {
         for fault in &mut faults {
             if let FaultKind::SlowDisk(_, by_us) = &mut fault.kind {
                 *by_us = by_us.saturating_mul(SLOW_DISK_FACTOR).min(MAX_US);
@@ -64,7 +67,11 @@ pub fn fit(scenario: Scenario) -> Scenario {
         true => scenario.cut_off,
         false => Vec::new(),
     };
-    Scenario { cluster, changes, faults, stale: None, cut_off, ..scenario }
+    let mut fitted = Scenario { cluster, changes, faults, stale: None, cut_off, ..scenario };
+    if is_new && fitted.cluster.drill.is_none() {
+        fitted.cluster.drill = drills::draw(&fitted);
+    }
+    fitted
 }
 
 /// Whether servers take all commands of a scenario. One that they rightly refuse would pass for a wrong answer.

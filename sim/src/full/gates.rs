@@ -5,9 +5,10 @@ use harness::{
     tally::{Gate, Topic},
 };
 use kv::core::quorum::Level;
-use strum::{IntoStaticStr, VariantArray};
+use strum::{IntoStaticStr, VariantArray, VariantNames as _};
 
 use super::fit::NOT_OF_SERVERS;
+use crate::scenario::Drill;
 
 /// What should happen now and then in runs of whole servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, IntoStaticStr)]
@@ -84,6 +85,7 @@ pub enum Sometimes {
 pub fn gates(only: Option<Level>) -> Vec<Gate> {
     let faults = FaultName::VARIANTS.iter().filter(|of| !NOT_OF_SERVERS.contains(of));
     let mut gates: Vec<Gate> = faults.map(|of| Gate::new(Topic::Fault, of.name())).collect();
+    gates.extend(Drill::VARIANTS.iter().map(|name| Gate::new(Topic::Fault, *name)));
     for level in Level::EVERY.iter().filter(|level| only.is_none_or(|only| only == **level)) {
         let of = |kind| Gate::new(Topic::Operation, format!("{kind} {level} ok"));
         gates.extend(["put", "delete", "get"].map(of));

@@ -6,6 +6,7 @@
 
 mod client;
 mod cluster;
+mod drills;
 mod faults;
 mod fit;
 mod folder;
@@ -215,6 +216,7 @@ impl<'a> Run<'a> {
         }
         self.until("answer clients of all manners", || self.what_is_not_answered()).await?;
         self.check_lists().await?;
+        self.drill().await?;
         Ok(Converged { took_us, audit })
     }
 

@@ -128,6 +128,7 @@ impl Draft {
             replication: 3,
             slots,
             opened: 0,
+            drill: None,
             config,
             shards: if random.random_bool(0.1) { vec![1, 2, 3] } else { Vec::new() },
             sync_us: pick(&[(50, 500), (50, 500), (1_000, 10_000)], random),

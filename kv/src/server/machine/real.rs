@@ -166,6 +166,11 @@ pub fn disk_works() -> Ready<()> {
     ready(())
 }
 
+/// The text of a file under `/proc`, or an empty one.
+pub fn read_proc(name: &str) -> String {
+    std::fs::read_to_string(format!("/proc/{name}")).unwrap_or_default()
+}
+
 /// The wall clock.
 pub fn wall_clock() -> SystemTime {
     SystemTime::now()

@@ -162,3 +162,8 @@ pub async fn exit() {
     pipes::end_process();
     pending().await
 }
+
+/// A simulated machine has no `/proc`: the host's would make runs differ.
+pub fn read_proc(_: &str) -> String {
+    String::new()
+}
