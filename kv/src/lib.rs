@@ -80,6 +80,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+mod aliases;
 #[cfg(all(feature = "server", not(madsim)))]
 #[allow(clippy::disallowed_types)]
 pub mod cli;
@@ -97,3 +98,6 @@ pub mod resp;
 #[allow(clippy::disallowed_types)]
 pub mod server;
 pub mod wire;
+
+#[doc(hidden)]
+pub use self::aliases::*;

@@ -16,7 +16,7 @@ use syn::{
 use walkdir::WalkDir;
 
 /// The rooms of kv, and which others each may name.
-const ROOMS: [(&str, &[&str]); 9] = [
+const ROOMS: [(&str, &[&str]); 10] = [
     ("core", &[]),
     ("journal", &["core"]),
     ("node", &["core", "journal"]),
@@ -26,6 +26,7 @@ const ROOMS: [(&str, &[&str]); 9] = [
     ("server", &["core", "journal", "node", "wire", "resp", "log"]),
     ("client", &["core", "node", "resp"]),
     ("cli", &["core", "journal", "node", "resp", "log", "server"]),
+    ("aliases", &["core", "node"]),
 ];
 /// The packages of the workspace.
 const PACKAGES: [&str; 9] = [
