@@ -4,7 +4,7 @@ use std::{
     io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _},
     net::{SocketAddr, TcpListener, TcpStream},
     ops::Range,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::atomic::{AtomicU32, Ordering},
     time::Duration,
 };
@@ -12,7 +12,7 @@ use std::{
 use redis::Connection;
 use tempfile::TempDir;
 
-use crate::process::{PATIENCE, Process, eventually};
+use crate::process::{PATIENCE, Process, binary, eventually};
 
 /// A port that is free now may be taken a moment later: how often to try with others.
 const ATTEMPTS: usize = 5;
@@ -38,6 +38,8 @@ pub struct Cluster {
     pub nodes: Vec<Process>,
     size: u16,
     first_port: u16,
+    /// The build that new processes run.
+    program: PathBuf,
     more: Vec<String>,
     /// Where the nodes keep their data, if they do.
     data: Option<TempDir>,
@@ -49,7 +51,7 @@ const SPARE: u16 = 8;
 impl Cluster {
     /// Starts nodes with these further arguments, and waits until all serve.
     pub fn start(size: u16, more: &[&str]) -> Self {
-        let started = (0..ATTEMPTS).find_map(|_| Self::try_start(size, more, None));
+        let started = (0..ATTEMPTS).find_map(|_| Self::try_start(binary(), size, more, None));
         started.expect("ports that were free stay free for a moment")
     }
 
@@ -61,8 +63,21 @@ impl Cluster {
     /// The same: `n1` and its like in this folder are where the nodes keep their data, and may be there already. Each
     /// attempt has a new one.
     pub fn start_with_data_in(size: u16, more: &[&str], mut data: impl FnMut() -> TempDir) -> Self {
-        let started = (0..ATTEMPTS).find_map(|_| Self::try_start(size, more, Some(data())));
+        let started =
+            (0..ATTEMPTS).find_map(|_| Self::try_start(binary(), size, more, Some(data())));
         started.expect("ports that were free stay free for a moment")
+    }
+
+    /// As [`Cluster::start_with_data`], with another build of `orrery`.
+    pub fn start_program(program: &Path, size: u16, more: &[&str]) -> Self {
+        let data = || Some(tempfile::tempdir().expect("a temporary folder"));
+        let started = (0..ATTEMPTS).find_map(|_| Self::try_start(program, size, more, data()));
+        started.expect("ports that were free stay free for a moment")
+    }
+
+    /// Sets the build that its processes run from their next start.
+    pub fn use_program(&mut self, program: &Path) {
+        self.program = program.to_path_buf();
     }
 
     /// Where a node keeps its data.
@@ -72,10 +87,11 @@ impl Cluster {
     }
 
     /// None: another program took one of the ports.
-    fn try_start(size: u16, more: &[&str], data: Option<TempDir>) -> Option<Self> {
+    fn try_start(program: &Path, size: u16, more: &[&str], data: Option<TempDir>) -> Option<Self> {
         let more = more.iter().map(ToString::to_string).collect();
         let first_port = ports_in_a_row(size + SPARE);
-        let mut cluster = Self { nodes: Vec::new(), size, first_port, more, data };
+        let program = program.to_path_buf();
+        let mut cluster = Self { nodes: Vec::new(), size, first_port, program, more, data };
         cluster.nodes = (0..cluster.size).map(|node| cluster.process(node)).collect();
         let all_serve = eventually("all nodes serve", || {
             let ended = cluster.nodes.iter_mut().any(Process::has_ended);
@@ -109,13 +125,17 @@ impl Cluster {
         if self.data.is_some() {
             args.extend(["--data".into(), self.data(node).display().to_string()]);
         }
-        Process::start(&format!("n{}", node + 1), &args)
+        Process::start_program(&format!("n{}", node + 1), &self.program, &args)
     }
 
     /// A new process that joins through this member. Its ports are in the place of `number`, beyond
     /// those of the first nodes.
     pub fn joiner(&self, number: u16, through: u16) -> Process {
-        Process::start(&format!("joiner {number}"), &self.joiner_args(number, through))
+        Process::start_program(
+            &format!("joiner {number}"),
+            &self.program,
+            &self.joiner_args(number, through),
+        )
     }
 
     /// The arguments of a process that joins through this member.

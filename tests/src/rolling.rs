@@ -3,6 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     sync::{
         Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -54,12 +55,63 @@ pub struct Outcome {
     pub refused: BTreeMap<String, u64>,
 }
 
+/// What the writers of [`with_writers`] did.
+#[derive(Debug)]
+pub struct Written {
+    /// The last acknowledged value of each key.
+    pub last: BTreeMap<String, u64>,
+    /// The number of acknowledged writes.
+    pub acknowledged: u64,
+    /// The number of error replies, by error code.
+    pub refused: BTreeMap<String, u64>,
+}
+
+/// The state that running writers share.
+#[derive(Debug, Default)]
+pub struct Progress {
+    stop: AtomicBool,
+    acknowledged: AtomicU64,
+    refused: Mutex<BTreeMap<String, u64>>,
+}
+
+impl Progress {
+    /// Waits until this many more writes are acknowledged.
+    pub fn wait_for(&self, writes: u64) {
+        let acknowledged = || self.acknowledged.load(Ordering::Relaxed);
+        let goal = acknowledged() + writes;
+        eventually("acknowledged writes", || (acknowledged() >= goal).then_some(()));
+    }
+}
+
+/// Runs `act` while clients write at QUORUM through these nodes. Each client cycles through `keys` keys of its own, with
+/// increasing values.
+pub fn with_writers(
+    nodes: &[String],
+    writers: usize,
+    keys: u64,
+    act: impl FnOnce(&Progress),
+) -> Written {
+    let progress = Progress::default();
+    let last = thread::scope(|scope| {
+        let writers: Vec<_> = (0..writers)
+            .map(|number| Writer { number, nodes, keys, progress: &progress })
+            .map(|writer| scope.spawn(move || writer.run()))
+            .collect();
+        // The scope waits for the writers, so they must stop after a panic too.
+        let acted = catch_unwind(AssertUnwindSafe(|| act(&progress)));
+        progress.stop.store(true, Ordering::Relaxed);
+        acted.unwrap_or_else(|panic| resume_unwind(panic));
+        writers.into_iter().flat_map(|writer| writer.join().expect("a writer ends")).collect()
+    });
+    let refused = progress.refused.into_inner().expect("no writer panicked");
+    Written { last, acknowledged: progress.acknowledged.into_inner(), refused }
+}
+
 struct Writer<'a> {
     number: usize,
-    nodes: Vec<String>,
-    stop: &'a AtomicBool,
-    acknowledged: &'a AtomicU64,
-    refused: &'a Mutex<BTreeMap<String, u64>>,
+    nodes: &'a [String],
+    keys: u64,
+    progress: &'a Progress,
 }
 
 impl Writer<'_> {
@@ -68,7 +120,7 @@ impl Writer<'_> {
         let (mut held, mut next) = (None, self.number);
         let mut last = BTreeMap::new();
         for number in 0.. {
-            if self.stop.load(Ordering::Relaxed) {
+            if self.progress.stop.load(Ordering::Relaxed) {
                 break;
             }
             let Some(mut connection) = held.take().or_else(|| self.open(&mut next)) else {
@@ -76,18 +128,24 @@ impl Writer<'_> {
                 thread::yield_now();
                 continue;
             };
-            let key = format!("w{}-{}", self.number, number % KEYS);
+            let key = format!("w{}-{}", self.number, number % self.keys);
             match connection.set::<_, _, ()>(&key, number) {
                 Ok(()) => {
                     last.insert(key, number);
-                    self.acknowledged.fetch_add(1, Ordering::Relaxed);
+                    self.progress.acknowledged.fetch_add(1, Ordering::Relaxed);
                     held = Some(connection);
                 }
                 // It may have been written or not: only a greater number may be found in its place.
                 Err(why) if why.is_io_error() || why.is_connection_dropped() => {}
                 Err(why) => {
                     let code = why.code().unwrap_or("other").to_string();
-                    *self.refused.lock().expect("no writer panics").entry(code).or_default() += 1;
+                    *self
+                        .progress
+                        .refused
+                        .lock()
+                        .expect("no writer panics")
+                        .entry(code)
+                        .or_default() += 1;
                     held = Some(connection);
                 }
             }
@@ -134,15 +192,8 @@ pub fn restart_all(
     let nodes: Vec<String> = (0..cluster.size()).map(|n| cluster.address(n).to_string()).collect();
     fill(cluster, 0, trial.records);
     let before = slots(cluster);
-    let (stop, acknowledged) = (AtomicBool::new(false), AtomicU64::new(0));
-    let refused = Mutex::default();
     let mut wedged = 0;
-    let last: BTreeMap<String, u64> = thread::scope(|scope| {
-        let (stop, acknowledged, refused) = (&stop, &acknowledged, &refused);
-        let writers: Vec<_> = (0..trial.writers)
-            .map(|number| Writer { number, nodes: nodes.clone(), stop, acknowledged, refused })
-            .map(|writer| scope.spawn(move || writer.run()))
-            .collect();
+    let Written { last, acknowledged, refused } = with_writers(&nodes, trial.writers, KEYS, |_| {
         for round in 0..trial.rounds {
             let node = u16::try_from(round % nodes.len()).expect("few nodes");
             let process = &mut cluster.nodes[usize::from(node)];
@@ -157,8 +208,6 @@ pub fn restart_all(
             wedged += usize::from(code != Some(0));
             tell(round, began.elapsed(), (code != Some(0)).then_some(why.as_str()));
         }
-        stop.store(true, Ordering::Relaxed);
-        writers.into_iter().flat_map(|writer| writer.join().expect("a writer ends")).collect()
     });
     let mut connection = cluster.connect(0);
     let mut found = |key: &str| -> Option<u64> {
@@ -171,11 +220,5 @@ pub fn restart_all(
     for number in 0..trial.records {
         lost += usize::from(found(&format!("k{number}")) != Some(number as u64));
     }
-    Outcome {
-        acknowledged: acknowledged.into_inner(),
-        lost,
-        wedged,
-        moved: moved(&before, &slots(cluster)),
-        refused: refused.into_inner().expect("no writer panicked"),
-    }
+    Outcome { acknowledged, lost, wedged, moved: moved(&before, &slots(cluster)), refused }
 }

@@ -25,14 +25,18 @@ const OVERRIDES: [&str; 4] =
 #[derive(Parser)]
 #[command(name = "cargo verify", version)]
 struct Cli {
-    /// Just this step.
+    /// Also check compatibility with the previous release: a rolling upgrade, and the public API. The first run builds that
+    /// release from the git history and installs cargo-semver-checks, both under target/.
+    #[arg(long)]
+    long: bool,
+    /// Just this step, which may be one of --long.
     #[arg(long)]
     only: Option<String>,
     /// Print the steps with their commands, and do nothing.
     #[arg(long)]
     list: bool,
     /// Instead, count which lines of the store its tests and simulations run, and write docs/reports/coverage.md.
-    #[arg(long, conflicts_with_all = ["only", "list", "json"])]
+    #[arg(long, conflicts_with_all = ["long", "only", "list", "json"])]
     coverage: bool,
     /// Print the summary as JSON.
     #[arg(long)]
@@ -61,6 +65,8 @@ enum Lane {
     Harness,
     /// loom has one thread, and no other step waits for it. It gives way to all, and so uses a core that would be idle.
     Loom,
+    /// The steps of `--long`. They run after all other lanes, because their builds would starve tests that have deadlines.
+    Long,
 }
 
 /// How a step went.
@@ -122,6 +128,12 @@ fn loom(name: &'static str, args: &[&[&'static str]]) -> Check {
 fn processes(names: &'static str) -> Check {
     let args = ["test", "--quiet", "--no-fail-fast", "--test", names];
     Check { lane: Lane::Processes, ..store("processes", None, &[&args]) }
+}
+
+/// An ignored test of `tests/tests/compatibility`.
+fn long(name: &'static str, filter: &'static str) -> Check {
+    let args = ["test", "--quiet", "--test", "compatibility", "--", "--ignored", "--nocapture"];
+    Check { lane: Lane::Long, says: "ok. 1 passed", ..store(name, None, &[&args, &[filter]]) }
 }
 
 /// Where packages are built as people run them, no step names any: the workspace's default members are meant. What these
@@ -267,10 +279,13 @@ fn main() -> ExitCode {
         };
     }
     let mut steps = steps();
+    if cli.long || cli.only.is_some() {
+        steps.extend([long("upgrade", "upgrade::"), long("semver", "semver::")]);
+    }
     if let Some(only) = &cli.only {
         steps.retain(|step| step.name == only);
         if steps.is_empty() {
-            say(&format!("error: there is no step {only:?}; --list names them"));
+            say(&format!("error: there is no step {only:?}; --long --list names them"));
             return ExitCode::from(2);
         }
     }
@@ -304,6 +319,7 @@ fn run_all(steps: &[Check], started: Instant) -> Vec<(&Check, Outcome)> {
         results.extend(lanes.into_iter().flat_map(|lane| lane.join().expect("no step panics")));
         results
     });
+    results.extend(of(Lane::Long).map(run));
     results.sort_by_key(|(place, ..)| *place);
     results.into_iter().map(|(_, step, outcome)| (step, outcome)).collect()
 }

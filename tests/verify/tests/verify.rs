@@ -106,3 +106,27 @@ fn what_a_step_that_passes_skipped_is_told_and_is_no_failure() {
     assert_eq!(result["skipped"], 1);
     assert_eq!(result["steps"][1]["skipped"][0], "SKIPPED: no network");
 }
+
+/// A stand-in for cargo whose ignored tests pass.
+const LONG_STEPS_PASS: &str =
+    r#"case "$*" in *--ignored*) echo 'test result: ok. 1 passed';; esac"#;
+
+#[test]
+fn long_adds_the_upgrade_and_semver_steps_at_the_end() {
+    let (code, out, news) = verify(LONG_STEPS_PASS, &["--long"], &[]);
+    assert_eq!((code, last_line(&out)), (Some(0), &*format!("{} passed, 0 failed", steps() + 2)));
+    let last: Vec<&str> = news.lines().rev().take(4).collect();
+    assert!(last[3].contains(" upgrade ") && last[1].contains(" semver "), "{news}");
+    let (_, short, _) = verify(LONG_STEPS_PASS, &[], &[]);
+    assert!(!short.contains("--ignored"), "{short}");
+}
+
+#[test]
+fn long_step_runs_alone_and_fails_if_no_test_ran() {
+    for step in ["upgrade", "semver"] {
+        let (code, out, _) = verify(LONG_STEPS_PASS, &["--only", step], &[]);
+        assert_eq!((code, last_line(&out)), (Some(0), "1 passed, 0 failed"));
+        let (code, _, news) = verify("echo 'test result: ok. 0 passed'", &["--only", step], &[]);
+        assert_eq!(code, Some(1), "{news}");
+    }
+}

@@ -1,0 +1,16 @@
+//! Compatibility with the previous release: its bytes, its data, its Rust API, and its nodes in the same cluster.
+//!
+//! The ignored tests build that release from the git history. `cargo verify --long` runs them.
+
+#![allow(clippy::print_stdout, reason = "the runner of the tests takes it")]
+
+mod aliases;
+mod golden;
+mod gossip;
+mod journal;
+mod messages;
+mod release;
+mod released_data;
+mod semver;
+mod upgrade;
+mod values;
