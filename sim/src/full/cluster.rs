@@ -28,7 +28,6 @@ use madsim::{
 };
 use pipes::{Network, end_process, watch};
 
-use self::outages::Outages;
 use super::{gates::Sometimes, notes::Notes, rot::has_records};
 use crate::{
     scenario::{self, Scenario},
@@ -52,6 +51,15 @@ pub struct Cluster {
     ring_stays: bool,
     processes: Processes,
     outages: Mutex<BTreeMap<u32, Outages>>,
+}
+
+/// The number of active faults that affect one node.
+#[derive(Clone, Copy, Debug, Default)]
+struct Outages {
+    /// Faults that keep its process from starting.
+    down: u32,
+    /// Faults that pause it. A process that starts meanwhile starts paused.
+    paused: u32,
 }
 
 type Processes = Arc<Mutex<BTreeMap<u32, Process>>>;

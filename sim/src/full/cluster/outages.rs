@@ -11,7 +11,7 @@ use madsim::{
     time::{Instant, sleep, sleep_until},
 };
 
-use super::Cluster;
+use super::{Cluster, Outages};
 use crate::{
     full::{gates::Sometimes, rot::rot},
     store::Happened,
@@ -19,15 +19,6 @@ use crate::{
 
 /// Interval between checks for the exit of a process.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// The number of active faults that affect one node.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Outages {
-    /// Faults that keep its process from starting.
-    pub(super) down: u32,
-    /// Faults that pause it. A process that starts meanwhile starts paused.
-    pub(super) paused: u32,
-}
 
 impl Cluster {
     pub(super) fn outages<T>(&self, node: u32, change: impl FnOnce(&mut Outages) -> T) -> T {
