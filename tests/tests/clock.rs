@@ -53,3 +53,49 @@ fn a_node_whose_clock_is_an_hour_off_says_so_everywhere() {
     let () = cluster.connect(1).set("key", "value").unwrap();
     assert_eq!(cluster.connect(3).get::<_, String>("key").unwrap(), "value");
 }
+
+/// Three members with data, stopped after a write.
+fn stopped_cluster(flags: &[&str]) -> Cluster {
+    let mut cluster = Cluster::start_with_data(3, flags);
+    let write = |node| cluster.connect(node).set::<_, _, ()>("key", "old").ok();
+    (0..3).for_each(|node| eventually("a write", || write(node)));
+    cluster.nodes.iter_mut().for_each(Process::kill);
+    cluster
+}
+
+fn restart(cluster: &mut Cluster, node: u16, flags: &[&str]) {
+    cluster.start_with(flags);
+    cluster.nodes[usize::from(node)] = cluster.process(node);
+}
+
+#[test]
+fn clock_behind_its_journal_refuses_writes_and_its_peer_serves() {
+    let mut cluster = stopped_cluster(&[]);
+    restart(&mut cluster, 0, &[]);
+    restart(&mut cluster, 2, &["--clock-offset-ms", "-34560000000"]);
+    for node in [0, 2] {
+        serves(&mut cluster.nodes[node]);
+    }
+    eventually("a write", || cluster.connect(0).set::<_, _, ()>("key", "new").ok());
+    // For the first second a restarted node refuses writes in any case.
+    eventually("the verdict on the clock", || {
+        let why = cluster.connect(2).set::<_, _, ()>("key", "wrong").unwrap_err();
+        why.to_string().contains("behind its peers'").then_some(())
+    });
+    cluster.nodes[2].logs("wall clock is behind the journal");
+    cluster.nodes[0].logs("the clock of n3 is off");
+}
+
+#[test]
+fn clocks_that_were_all_ahead_serve_once_set_right() {
+    let mut cluster = stopped_cluster(&["--clock-offset-ms", "3600000"]);
+    for node in [0, 2] {
+        restart(&mut cluster, node, &[]);
+    }
+    for node in [0, 2] {
+        serves(&mut cluster.nodes[usize::from(node)]);
+        eventually("a write", || cluster.connect(node).set::<_, _, ()>("key", node).ok());
+        let found: u16 = eventually("a read", || cluster.connect(2 - node).get("key").ok());
+        assert_eq!(found, node);
+    }
+}

@@ -69,6 +69,11 @@ impl HybridClock {
         Micros(self.start.micros().saturating_sub(env.now().micros()).min(left))
     }
 
+    /// How far this clock is ahead of a wall clock that shows `now`.
+    pub(crate) fn lead(&self, now: Timestamp) -> Micros {
+        Micros(self.last.micros().saturating_sub(now.micros()))
+    }
+
     /// Whether a timestamp is not later than all that were issued or observed.
     pub fn has_seen(&self, timestamp: Timestamp) -> bool {
         timestamp <= self.last
@@ -91,6 +96,10 @@ impl HybridClock {
 /// what this leaves open, an eighth each: the round trip, a jump that is not noticed, the peers' own
 /// error, and the start. So no version is further ahead of true time than `max_drift`, as long as one
 /// clock at most of those that a node measures is off by more than an eighth of it.
+///
+/// Where no majority of the measured clocks agrees, the journal breaks the tie. A clock that is behind a time that has
+/// provably passed has *regressed*, and is left out of the median. A majority that agrees overrules the journal: then the
+/// clocks were ahead before, and have been set right.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClockGuard {
     max_drift: Micros,
@@ -102,6 +111,12 @@ pub struct ClockGuard {
     measured: NodeMap<Micros>,
     /// No offset was measured before this time.
     oldest: Micros,
+    /// The last time at which a majority agreed with the wall clock, and how far the hybrid clock was ahead of it then.
+    confirmed: Option<(Timestamp, Micros)>,
+    /// By how much this node's wall clock was found to have regressed.
+    regressed_by: Option<Micros>,
+    /// The peers whose clocks have regressed.
+    regressed_peers: NodeMap<()>,
 }
 
 impl ClockGuard {
@@ -113,6 +128,9 @@ impl ClockGuard {
             offsets: NodeMap::default(),
             measured: NodeMap::default(),
             oldest: Micros(0),
+            confirmed: None,
+            regressed_by: None,
+            regressed_peers: NodeMap::default(),
         }
     }
 
@@ -130,13 +148,18 @@ impl ClockGuard {
         signed(env.now().micros()).wrapping_sub(signed(env.uptime().0))
     }
 
+    fn has_jumped(&self, base: i64, env: &impl Env) -> bool {
+        base.abs_diff(Self::base_now(env)) > self.eighth().unsigned_abs()
+    }
+
     /// Forgets all measurements when the wall clock jumped since. True: measure again.
     pub fn check_for_jump(&mut self, env: &impl Env) -> bool {
-        let base = Self::base_now(env);
-        let jumped = self.base.is_none_or(|was| was.abs_diff(base) > self.eighth().unsigned_abs());
+        let jumped = self.base.is_none_or(|was| self.has_jumped(was, env));
         if self.is_on() && jumped {
-            self.base = Some(base);
+            self.base = Some(Self::base_now(env));
             self.offsets.clear();
+            self.regressed_by = None;
+            self.regressed_peers.clear();
         }
         self.is_on() && jumped
     }
@@ -152,6 +175,48 @@ impl ClockGuard {
         let ours = signed(env.now().micros()) - signed(round_trip / 2);
         self.offsets.insert(peer, signed(its.micros()) - ours);
         self.measured.insert(peer, env.uptime());
+    }
+
+    /// Compares the measured clocks with the journal. A clock stays regressed until it agrees with others again: running past
+    /// the journal's last timestamp does not make it right.
+    pub(crate) fn find_regressions(&mut self, peers: usize, clock: &HybridClock, env: &impl Env) {
+        // After a jump the offsets are those of another wall clock.
+        if !self.is_on() || self.base.is_none_or(|base| self.has_jumped(base, env)) {
+            return;
+        }
+        let now = env.now();
+        if self.has_measured(peers) && self.has_majority_near(0) {
+            self.confirmed = Some((now, clock.lead(now)));
+            self.regressed_by = None;
+        }
+        // A lead that a majority has overruled proves nothing.
+        let (confirmed, lead) = self.confirmed.unwrap_or_default();
+        let passed = confirmed.micros().max(clock.last.micros().saturating_sub(lead.0));
+        let lag = signed(passed) - signed(now.micros());
+        let tolerance = signed(self.regression_tolerance().0);
+        if lag > tolerance {
+            self.regressed_by = self.regressed_by.max(Some(Micros(lag.unsigned_abs())));
+        }
+        let has_regressed = |(peer, offset): &(NodeId, i64)| {
+            let is_still_behind = *offset < -signed(self.most().0);
+            lag.saturating_sub(*offset) > tolerance
+                || is_still_behind && self.regressed_peers.get(*peer).is_some()
+        };
+        let regressed = self.offsets.iter().filter(has_regressed);
+        self.regressed_peers = regressed.map(|(peer, _)| (peer, ())).collect();
+    }
+
+    /// How far a correct wall clock can be behind a journal: versions may be `max_drift` ahead of true time, the floor a step
+    /// ahead of them, and the clock and its measurement are each off by an eighth.
+    pub(crate) fn regression_tolerance(&self) -> Micros {
+        Micros(self.max_drift.0 + self.max_drift.0 / 4 + HybridClock::FLOOR_STEP.0)
+    }
+
+    /// Whether most of the measured clocks, this node's among them, are near the one with this offset.
+    fn has_majority_near(&self, offset: i64) -> bool {
+        let clocks = self.offsets.values().chain([0]);
+        let near = clocks.filter(|other| other.abs_diff(offset) <= self.most().0);
+        2 * near.count() > self.offsets.len() + 1
     }
 
     /// Drops what was measured long ago of those who do not answer any more, where the others are enough: clocks drift apart,
@@ -223,12 +288,18 @@ impl ClockGuard {
     }
 
     /// How far ahead of the median of the clocks that were measured, its own among them, this node's
-    /// clock is, in microseconds.
+    /// clock is, in microseconds. Unless a majority agrees, clocks that have regressed are left out; if all have, the
+    /// journal takes the median's place.
     pub fn ahead_us(&self) -> i64 {
-        let mut clocks: Vec<i64> = self.offsets.values().chain([0]).collect();
-        clocks.sort_unstable();
-        // The lower median: of two clocks, the one that is ahead is suspected.
-        -clocks[(clocks.len() - 1) / 2]
+        let median = lower_median(self.offsets.values().chain([0])).unwrap_or(0);
+        if self.has_majority_near(median) {
+            return -median;
+        }
+        let peers =
+            self.offsets.iter().filter(|(peer, _)| self.regressed_peers.get(*peer).is_none());
+        let own = self.regressed_by.is_none().then_some(0);
+        let median = lower_median(peers.map(|(_, offset)| offset).chain(own));
+        -median.unwrap_or_else(|| signed(self.regressed_by.unwrap_or_default().0))
     }
 
     /// The clocks that were measured: how far ahead of this node's each is, in microseconds.
@@ -251,6 +322,13 @@ impl ClockGuard {
         self.offsets.retain(|node, _| is_member(node));
         self.measured.retain(|node, _| is_member(node));
     }
+}
+
+/// Of two clocks, the one that is ahead is suspected.
+fn lower_median(offsets: impl Iterator<Item = i64>) -> Option<i64> {
+    let mut offsets: Vec<i64> = offsets.collect();
+    offsets.sort_unstable();
+    offsets.get(offsets.len().checked_sub(1)? / 2).copied()
 }
 
 fn signed(micros: u64) -> i64 {
@@ -416,6 +494,81 @@ mod tests {
         assert!(!allows(&[], 2), "nothing was measured");
         assert!(!allows(&[0], 4), "too few were measured");
         assert!(allows(&[], 0), "nobody is there to be asked");
+    }
+
+    const NOW: u64 = 100_000_000_000;
+    const HOUR: i64 = 3_600_000_000;
+
+    /// A node of three that restarted a while ago. All times are relative to its wall clock.
+    struct Restarted {
+        watch: Watch,
+        clock: HybridClock,
+        guard: ClockGuard,
+    }
+
+    impl Restarted {
+        fn new(journal: i64) -> Self {
+            let watch = Watch { wall: NOW, uptime: 2_000_000, ..Watch::default() };
+            let floor = Timestamp::from_micros(NOW.checked_add_signed(journal).unwrap());
+            Self { watch, clock: HybridClock::recovered(floor), guard: ClockGuard::new(DRIFT) }
+        }
+
+        /// Measures the peers' clocks, and returns whether the node accepts writes.
+        fn accepts(&mut self, clocks: &[i64]) -> bool {
+            let Self { watch, clock, guard } = self;
+            for (peer, ahead) in (1..).zip(clocks) {
+                let theirs = Timestamp::from_micros(watch.wall.checked_add_signed(*ahead).unwrap());
+                guard.measured(NodeId(peer), watch.uptime(), theirs, watch);
+                guard.find_regressions(2, clock, watch);
+            }
+            guard.judge(2, clock, watch).is_ok()
+        }
+    }
+
+    #[test]
+    fn journal_breaks_the_tie_against_the_clock_behind_it() {
+        let accepts = |journal, clocks: &[i64]| Restarted::new(journal).accepts(clocks);
+        assert!(!accepts(HOUR - 60_000_000, &[HOUR]), "this clock fell back");
+        assert!(accepts(-60_000_000, &[-HOUR]), "the peer's clock fell back");
+        assert!(!accepts(2 * HOUR, &[HOUR]) && !accepts(HOUR, &[-HOUR]), "both fell back");
+        assert!(!accepts(HOUR, &[-HOUR, HOUR]), "the median fell back");
+        assert!(accepts(0, &[-HOUR, -2 * HOUR]), "both peers fell back, to different times");
+        assert!(!accepts(-HOUR, &[-HOUR]), "this clock is ahead");
+        assert!(accepts(900_000, &[HOUR]), "a journal may be ahead by the drift bound and a step");
+    }
+
+    #[test]
+    fn agreeing_majority_overrules_a_journal_that_is_ahead() {
+        assert!(Restarted::new(HOUR).accepts(&[0]));
+        assert!(Restarted::new(HOUR).accepts(&[HOUR, 0]));
+        assert!(!Restarted::new(0).accepts(&[-HOUR, -HOUR]), "this clock is still ahead");
+        let mut node = Restarted::new(HOUR);
+        assert!(node.accepts(&[0]));
+        assert!(
+            node.accepts(&[2 * HOUR]),
+            "the overruled journal supports no clock that jumps ahead"
+        );
+    }
+
+    #[test]
+    fn regressed_clock_stays_distrusted_after_it_passes_the_journal() {
+        let (mut behind, mut correct) = (Restarted::new(10_000_000), Restarted::new(0));
+        for _ in 0..2 {
+            assert!(!behind.accepts(&[10_000_000]) && correct.accepts(&[-10_000_000]));
+            behind.watch.pass(60_000_000);
+            correct.watch.pass(60_000_000);
+        }
+        behind.watch.wall += 10_000_000;
+        assert!(behind.accepts(&[0]) && correct.accepts(&[0]));
+        assert!(!correct.accepts(&[-1_000_000]), "the verdict on the peer is lifted");
+    }
+
+    #[test]
+    fn clock_that_falls_back_at_runtime_loses_the_tie() {
+        let (mut behind, mut correct) = (Restarted::new(-2 * HOUR), Restarted::new(-2 * HOUR));
+        assert!(behind.accepts(&[0]) && correct.accepts(&[0]));
+        behind.watch.wall -= HOUR.unsigned_abs();
+        assert!(!behind.accepts(&[HOUR]) && correct.accepts(&[-HOUR]));
     }
 
     #[test]

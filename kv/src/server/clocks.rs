@@ -10,10 +10,13 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::{ports::ServerNode, state::Server};
-use crate::core::{
-    ring::Ring,
-    time::{Micros, Seconds},
-    types::NodeId,
+use crate::{
+    core::{
+        ring::Ring,
+        time::{Micros, Seconds},
+        types::NodeId,
+    },
+    node::Ports as _,
 };
 
 /// How often the measurements are looked at.
@@ -104,7 +107,7 @@ impl Watch {
 
 /// Logs whose clock is off, for ever: when it begins, now and then while it lasts, and when it is over.
 pub async fn watch(server: Arc<Server>) {
-    let mut watch = Watch::default();
+    let (mut watch, mut was_behind) = (Watch::default(), false);
     loop {
         sleep(LOOK_EVERY).await;
         let (ring, clocks) = (server.node.ring(), measured(&server.node));
@@ -112,8 +115,24 @@ pub async fn watch(server: Arc<Server>) {
             for line in watch.look(Instant::now(), &ring, &clocks) {
                 say(line, server.node.id(), clocks.most);
             }
+            was_behind = warn_if_behind_journal(&server.node, was_behind);
         }
     }
+}
+
+/// Warns when the wall clock falls behind the journal, and returns whether it is behind. A node without peers, or whose peers
+/// agree with it, accepts writes anyway: this warning is then the only sign.
+fn warn_if_behind_journal(node: &ServerNode, was_behind: bool) -> bool {
+    // Read under the shard's lock: a stall before it would pass for a lag.
+    let lag = |shard| node.inspect(shard, |shard| shard.lag_behind_journal(node.ports().now()));
+    let lag = (0..node.shards()).filter_map(lag).max();
+    if let Some(lag) = lag.filter(|_| !was_behind) {
+        warn!(
+            lag = %Seconds(lag.0),
+            "wall clock is behind the journal; check the clock, unless it was ahead and has been set right"
+        );
+    }
+    lag.is_some()
 }
 
 fn say(line: Line, me: NodeId, most: Micros) {

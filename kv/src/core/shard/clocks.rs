@@ -31,6 +31,12 @@ impl Shard {
         self.guard.has_measured(self.peers())
     }
 
+    /// How far a wall clock that shows `now` is behind this shard's journal, if a correct one cannot be that far behind.
+    #[cfg(feature = "server")]
+    pub(crate) fn lag_behind_journal(&self, now: Timestamp) -> Option<Micros> {
+        Some(self.clock.lead(now)).filter(|lag| *lag > self.guard.regression_tolerance())
+    }
+
     /// How soon the clocks are asked again. While too few are measured no write is coordinated: that should not last a
     /// period. But peers that did not answer a few times most likely will not answer soon.
     pub(super) fn probe_after(&mut self) -> Micros {
@@ -94,6 +100,7 @@ impl Shard {
         }
         self.guard.measured(peer, sent, now, env);
         self.guard.forget_old(self.peers(), env.uptime());
+        self.guard.find_regressions(self.peers(), &self.clock, env);
         let round_trip = round_trip.max(1);
         // A peer that moves much data answers late, which says nothing of how far away it is: a longer time counts little.
         self.round_trip = match self.round_trip {
