@@ -187,3 +187,40 @@ fn who_joins_does_not_need_a_member_that_is_paused() {
     assert!(members(&ring).iter().any(|(id, _)| id == "n4"), "{ring}");
     cluster.nodes[0].signal(Signal::CONT);
 }
+
+/// A cluster that evicts no member, and a join that cannot finish: n3 is paused, and is the only owner of its slots.
+fn stalled_join() -> (Cluster, Process) {
+    let cluster = Cluster::start(3, &["--replication", "1", "--evict-after", "0"]);
+    cluster.nodes[2].signal(Signal::STOP);
+    let mut joiner = cluster.joiner(3, 0);
+    assert_eq!(serves(&mut joiner), "n4");
+    assert_eq!(members(&ring(3, &cluster).unwrap())[3].1, "Joining");
+    (cluster, joiner)
+}
+
+#[test]
+fn sigterm_withdraws_a_join_before_the_process_exits() {
+    let (cluster, mut joiner) = stalled_join();
+    joiner.signal(Signal::TERM);
+    assert_eq!(joiner.wait().code(), Some(0));
+    assert!(joiner.log().contains("join withdrawn"), "{}", joiner.log());
+    has_members(&cluster, 0, &["n1", "n2", "n3"]);
+}
+
+#[test]
+fn sigterm_stops_a_joiner_that_cannot_reach_a_majority() {
+    let (cluster, mut joiner) = stalled_join();
+    cluster.nodes[1].signal(Signal::STOP);
+    joiner.signal(Signal::TERM);
+    assert_eq!(joiner.wait().code(), Some(0));
+    assert!(joiner.log().contains("join not withdrawn in time"), "{}", joiner.log());
+    cluster.nodes[1].signal(Signal::CONT);
+    has_members(&cluster, 0, &["n1", "n2", "n3"]);
+}
+
+#[test]
+fn killed_joiner_is_dropped_although_eviction_is_off() {
+    let (cluster, mut joiner) = stalled_join();
+    joiner.kill();
+    has_members(&cluster, 0, &["n1", "n2", "n3"]);
+}

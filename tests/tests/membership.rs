@@ -153,10 +153,6 @@ fn a_join_that_comes_to_no_end_is_given_up_at_an_operators_word() {
     // All is served meanwhile.
     has_all(&mut cluster.connect(1), 1_000);
     assert!(ask(&cluster, 1, &["ring"]).contains("Joining"));
-    eventually("a hint for the operator", || {
-        let shown = ask(&cluster, 1, &["ring"]);
-        shown.contains("n4 seems down while it joins").then_some(())
-    });
     ask(&cluster, 2, &["cancel"]);
     has_members(&cluster, 0, &["n1", "n2", "n3"]);
     let () = cluster.connect(0).set("after", 1).unwrap();

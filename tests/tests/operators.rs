@@ -17,6 +17,12 @@ fn five_processes_join_through_the_only_member_at_once() {
     let cluster = Cluster::start(1, &["--replication", "3"]);
     fill(&cluster, 0, 2_000);
     let mut joiners: Vec<_> = (1..=5).map(|number| cluster.joiner(number, 0)).collect();
+    eventually("all have joined", || {
+        let members = members(&ring(0, &cluster)?);
+        let joining = members.iter().filter(|(_, state)| state == "Joining").count();
+        assert!(joining <= 1, "joins take turns: {members:?}");
+        (members.len() == 6).then_some(())
+    });
     let mut ids: Vec<String> = joiners.iter_mut().map(serves).collect();
     ids.sort_unstable();
     assert_eq!(ids, ["n2", "n3", "n4", "n5", "n6"]);
@@ -93,12 +99,27 @@ fn where_too_many_owners_of_some_keys_are_gone_an_operator_forces_the_ring() {
         cluster.nodes[node].signal(Signal::KILL);
         cluster.nodes[node].wait();
     }
+    let names_the_remedy = || {
+        let command = "orrery evict n4 n5 --accept-loss";
+        let blocked = eventually("the cause", || {
+            Some(ring(0, &cluster)?["blocked"].take()).filter(|it| it["command"] == command)
+        });
+        assert_eq!(blocked["cause"], "owners_down");
+        let shown = ask(&cluster, 0, &["ring"]);
+        assert!(
+            shown.contains("blocked: most owners of some slots") && shown.contains(command),
+            "{shown}"
+        );
+    };
+    names_the_remedy();
     // A majority of the members decides, but nobody has all that two of three owners had.
     ask(&cluster, 0, &["evict", "n4", "n5", "--no-wait"]);
     eventually("a joint ring", || ring(0, &cluster).filter(|ring| ring["joint"] == true));
+    names_the_remedy();
     let told = ask(&cluster, 0, &["evict", "n4", "n5", "--accept-loss"]);
     assert!(told.contains("n4, n5") && told.contains("is lost"), "{told}");
     has_members(&cluster, 2, &["n1", "n2", "n3"]);
+    assert!(ring(2, &cluster).unwrap()["blocked"].is_null());
     // What the others held is there.
     let mut connection = cluster.connect(1);
     eventually("all that one of three held", || {

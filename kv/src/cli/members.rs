@@ -142,8 +142,9 @@ pub fn show(args: &NodeArgs, wait: Option<Duration>) -> Result<bool> {
     say(&table)?;
     if !view.is_settled() {
         say(&view.progress())?;
-        let advice = view.no_majority().or_else(|| view.dead_joiner());
-        advice.map_or(Ok(()), |advice| say(&advice))?;
+    }
+    if let Some(blocker) = view.blocker() {
+        say(&format_args!("blocked: {blocker}"))?;
     }
     Ok(true)
 }

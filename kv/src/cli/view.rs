@@ -20,6 +20,15 @@ pub struct View {
     pub peers_to_compare: Vec<String>,
     pub records_behind: u64,
     pub join_error: Option<String>,
+    /// Nodes of the previous release do not report it.
+    pub blocked: Option<Blocked>,
+}
+
+/// Why membership changes cannot finish.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Blocked {
+    /// The cause, and the command that resolves it.
+    pub message: String,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -82,7 +91,7 @@ impl View {
     }
 
     /// What to do where no majority of the members seems alive.
-    pub fn no_majority(&self) -> Option<String> {
+    fn no_majority(&self) -> Option<String> {
         let decides = |member: &&MemberView| member.state != "Joining";
         let deciding = self.members.iter().filter(decides).count();
         let alive = self.members.iter().filter(|m| decides(m) && !m.is_down()).count();
@@ -98,10 +107,16 @@ impl View {
     }
 
     /// What to do where a member that joins seems down.
-    pub fn dead_joiner(&self) -> Option<String> {
+    fn dead_joiner(&self) -> Option<String> {
         let silent = self.ids(|member| member.is_down() && member.state == "Joining");
         let what = "seems down while it joins: the others give it up after a while, or at once with orrery cancel";
         (!silent.is_empty()).then(|| format!("{silent} {what}"))
+    }
+
+    /// What is known to block membership changes, and how to resolve it.
+    pub fn blocker(&self) -> Option<String> {
+        let reported = || self.blocked.as_ref().map(|blocked| blocked.message.clone());
+        self.no_majority().or_else(reported).or_else(|| self.dead_joiner())
     }
 
     /// What may keep a change from going on.
@@ -109,7 +124,7 @@ impl View {
         let down = self.ids(|member| member.is_down() && member.state != "Evicted");
         let gone = self.ids(|member| member.is_down() || member.state == "Evicted");
         let mut hint = "no progress for a while".to_string();
-        if let Some(why) = self.no_majority() {
+        if let Some(why) = self.blocker() {
             return format!("{hint}; {why}");
         }
         if self.joint {

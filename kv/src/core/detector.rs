@@ -8,6 +8,7 @@
 //! Membership Protocol" (2002).
 
 mod doubts;
+mod joiners;
 mod swim;
 
 use std::{
@@ -34,8 +35,7 @@ use crate::core::{
 
 /// The detector looks at its timers so many times in a period.
 const TICKS: u64 = 5;
-/// Whoever dies while it joins is given up in a fourth of the time: it holds nothing that only it has, and until then one
-/// of the owners that a change counts on is dead.
+/// A joiner is gone after a fourth of `evict_after`, unless `joiners.rs` has had it dropped before.
 const JOINERS_SHARE: u64 = 4;
 /// Members that seem down are greeted: so many in a period.
 const GREETED: usize = 3;
@@ -49,7 +49,7 @@ pub struct DetectorConfig {
     pub seed: u64,
     /// Between two probes. Zero: nobody is watched.
     pub period: Micros,
-    /// Who seemed dead for so long is to be evicted; who joins, sooner. Zero: nobody is.
+    /// Who seemed dead for so long is to be evicted. Zero: nobody is. Dead joiners are dropped in either case.
     pub evict_after: Micros,
 }
 
@@ -73,6 +73,11 @@ pub trait Advise {
 
     /// These members, and no others, seem to be gone for good.
     fn gone(&mut self, members: BTreeSet<NodeId>);
+
+    /// These joiners, and no others, seem dead. By default the advice is ignored.
+    fn dead_joiners(&mut self, joiners: BTreeSet<NodeId>) {
+        let _ = joiners;
+    }
 }
 
 /// All that a detector needs of its world.
@@ -133,6 +138,10 @@ pub struct Detector {
     silent: BTreeSet<NodeId>,
     /// Who is to be evicted, as the topology was told.
     gone: BTreeSet<NodeId>,
+    /// For how many ticks each joiner has been failing.
+    failing_joiners: BTreeMap<NodeId, u64>,
+    /// The joiners that were last reported as dead.
+    dead_joiners: BTreeSet<NodeId>,
     /// Whom to greet next.
     turn: usize,
 }
@@ -160,6 +169,8 @@ impl Detector {
             cut: BTreeSet::new(),
             silent: BTreeSet::new(),
             gone: BTreeSet::new(),
+            failing_joiners: BTreeMap::new(),
+            dead_joiners: BTreeSet::new(),
             turn: 0,
         }
     }
@@ -295,6 +306,7 @@ impl Detector {
         self.end_suspicions(now, env);
         self.tell_silent(env);
         self.judge(now, env);
+        self.judge_joiners(env);
         env.set_timer(DetectorTimer, self.tick());
     }
 
@@ -306,6 +318,7 @@ impl Detector {
                 .iter()
                 .all(|of| of.is_empty())
             && [&self.cut, &self.silent, &self.gone].iter().all(|of| of.is_empty())
+            && self.failing_joiners.is_empty()
     }
 
     /// Notes since when members are expected that were never heard of.

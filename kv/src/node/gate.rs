@@ -7,7 +7,7 @@ use super::{
     outbox::{Outbox, Told},
     ports::{Ports, Position},
     state::{Guarded, Node},
-    step::Step,
+    step::{OfTopology, Step},
 };
 use crate::core::{
     detector::DetectorInput,
@@ -52,7 +52,7 @@ impl<P: Ports> Node<P> {
     }
 
     #[cold]
-    fn tell_machines(&self, Told { rings, synced, silent, gone, confirmed }: Told) {
+    fn tell_machines(&self, Told { rings, synced, silent, gone, dead_joiners, confirmed }: Told) {
         for ring in rings {
             self.publish(&ring);
         }
@@ -65,6 +65,15 @@ impl<P: Ports> Node<P> {
         batch.topology.extend(gone.map(TopologyInput::Gone));
         if !batch.is_empty() {
             self.run_and_flush(&mut batch);
+        }
+        if let Some(joiners) = dead_joiners {
+            let mut outbox = Outbox::default();
+            let mut leaving = Leaving::new(&mut outbox);
+            self.step(OfTopology, self.times(), &self.topology, &mut leaving, |topology, env| {
+                topology.set_dead_joiners(joiners, env);
+            });
+            self.pass(leaving);
+            self.flush(&mut outbox);
         }
         if let Some((era, epoch)) = confirmed {
             self.confirm(era, epoch);

@@ -35,6 +35,8 @@ pub(super) struct Told {
     pub(super) silent: Option<BTreeSet<NodeId>>,
     /// Who seems to be gone, for the topology: what the detector said last.
     pub(super) gone: Option<BTreeSet<NodeId>>,
+    /// The joiners that the detector last reported as dead, for the topology.
+    pub(super) dead_joiners: Option<BTreeSet<NodeId>>,
     /// In which era a majority said that the ring of which epoch is the newest.
     pub(super) confirmed: Option<(Era, Epoch)>,
 }
@@ -42,7 +44,7 @@ pub(super) struct Told {
 impl Told {
     fn is_empty(&self) -> bool {
         let is_about_rings = !self.rings.is_empty() || !self.synced.is_empty();
-        let is_advice = self.silent.is_some() || self.gone.is_some();
+        let is_advice = self.silent.is_some() || self.gone.is_some() || self.dead_joiners.is_some();
         !is_about_rings && !is_advice && self.confirmed.is_none()
     }
 }
@@ -102,6 +104,7 @@ impl Outbox {
         told.synced.append(&mut other.synced);
         told.silent = other.silent.or(told.silent.take());
         told.gone = other.gone.or(told.gone.take());
+        told.dead_joiners = other.dead_joiners.or(told.dead_joiners.take());
         told.confirmed = other.confirmed.or(told.confirmed.take());
     }
 }

@@ -112,6 +112,10 @@ impl<P> Advise for Step<'_, P, OfDetector> {
     fn gone(&mut self, members: BTreeSet<NodeId>) {
         self.outbox.told().gone = Some(members);
     }
+
+    fn dead_joiners(&mut self, joiners: BTreeSet<NodeId>) {
+        self.outbox.told().dead_joiners = Some(joiners);
+    }
 }
 
 impl<P> Publish for Step<'_, P, OfTopology> {

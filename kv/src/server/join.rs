@@ -25,7 +25,7 @@ use super::{
 use crate::{
     core::{
         ring::{Change, ChangeError, Joiner, MemberState, Ring},
-        types::NodeId,
+        types::{Epoch, NodeId},
     },
     wire::{self, Greeting, Join, Purpose, Refusal, Welcome},
 };
@@ -36,6 +36,11 @@ const DECISION: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// Between two rounds of asking all that are known.
 const ASK_EVERY: Duration = Duration::from_millis(500);
+
+/// How long a joiner that shuts down waits for the ring without it.
+const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long it then waits for a majority to confirm that ring. The members that accepted it spread it in any case.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A process that asks here, for as long as it does. What nobody asks for any more is not to be done.
 struct Asking<'a> {
@@ -94,7 +99,7 @@ pub async fn answer(server: &Server, join: &Join) -> Welcome {
         return Welcome::Refused(refusal);
     }
     info!("a process at {} asks to join", join.address);
-    let (started, mut asked) = (Instant::now(), None::<Instant>);
+    let (started, mut asked) = (Instant::now(), None::<(Instant, Epoch)>);
     while started.elapsed() < DECISION {
         let ring = server.node.ring();
         if ring.reflects(&asking.change) {
@@ -103,9 +108,9 @@ pub async fn answer(server: &Server, join: &Join) -> Welcome {
         if let Err(refusal) = may_join(server, &ring, &asking) {
             return Welcome::Refused(refusal);
         }
-        // Again and again: it is forgotten when other changes come first.
-        if asked.is_none_or(|asked| asked.elapsed() >= ASK_EVERY) {
-            asked = Some(Instant::now());
+        // Again on each ring: a request is forgotten when other changes come first, and joins take turns.
+        if asked.is_none_or(|(at, epoch)| at.elapsed() >= ASK_EVERY || epoch != ring.epoch()) {
+            asked = Some((Instant::now(), ring.epoch()));
             if !server.change_and_stay(&asking.change) {
                 return Welcome::Wait;
             }
@@ -151,6 +156,36 @@ pub async fn keep_out(server: Arc<Server>, instance: u64) {
             server.node.change(Change::Evict(*id));
         }
         sleep(ASK_EVERY).await;
+    }
+}
+
+/// Withdraws the join of this node, if it is still joining. It is about to shut down, and quorums must not count on it.
+pub async fn withdraw(server: &Server) {
+    let (node, me) = (&server.node, server.node.id());
+    let is_joining = || node.ring().states().get(me) == Some(MemberState::Joining);
+    if !is_joining() {
+        return;
+    }
+    node.withdraw(Change::Join(Joiner::new(server.links.address(), server.links.instance())));
+    poll_until(WITHDRAW_TIMEOUT, || !is_joining()).await;
+    match node.ring().states().get(me) {
+        None => {
+            poll_until(CONFIRM_TIMEOUT, || node.is_let_go()).await;
+            info!(node = %me, "join withdrawn");
+        }
+        Some(MemberState::Joining) => {
+            warn!(node = %me, "join not withdrawn in time; the members drop this node once a majority is up");
+        }
+        Some(_) => {
+            warn!(node = %me, "join finished before it could be withdrawn; this node stays a member")
+        }
+    }
+}
+
+async fn poll_until(limit: Duration, is_done: impl Fn() -> bool) {
+    let started = Instant::now();
+    while !is_done() && started.elapsed() < limit {
+        sleep(LOOK_EVERY).await;
     }
 }
 
@@ -259,8 +294,8 @@ async fn ask_one_until_told(join: Join, member: String) -> Result<Arc<Ring>, Fai
         let why = match ask(&join, &member).await {
             Ok(Some(ring)) => return Ok(ring),
             Ok(None) => {
-                "the members have not decided yet; a change that is under way may have to end first, \
-                 or too few members are there to decide: orrery ring, at a member, shows it and what to do"
+                "the members have not decided yet; a change that is under way may have to end first \
+                 (joins take turns), or too few members are there to decide: orrery ring, at a member, shows it and what to do"
                     .to_string()
             }
             Err(Failed::Other(why)) => format!("{why:#}"),

@@ -161,7 +161,11 @@ pub async fn attend<R: FnMut(SocketAddr, NodeId)>(
         let waits = !server.serves() || !now.is_member;
         tokio::select! {
             biased;
-            () = &mut stop => break Over::Ended(Ended::Drained),
+            () = &mut stop => {
+                server.set_serves(false);
+                join::withdraw(server).await;
+                break Over::Ended(Ended::Drained);
+            }
             heard = heard.changed() => ensure!(heard.is_ok(), "the server is gone"),
             changed = standing.changed() => ensure!(changed.is_ok(), "the node is gone"),
             () = sleep(LOOK_EVERY), if waits => {}

@@ -1,10 +1,13 @@
 //! RING: what a node says of the ring, and how an operator changes it.
 
+mod blocker;
+
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Instant};
 
 use serde_json::{Value, json};
 use tracing::{info, warn};
 
+use self::blocker::Blocker;
 use super::{clocks, join::keep_out, settings::NO_PLACE_YET, state::Server};
 use crate::{
     core::{
@@ -324,6 +327,8 @@ fn describe(server: &Server) -> Value {
     let (to_pull, to_hand_over) = server.node.moving();
     let behind = server.node.behind();
     let to_compare: Vec<String> = behind.peers_to_compare.iter().map(ToString::to_string).collect();
+    let down = health.iter().filter(|(_, health)| **health == Health::Down).map(|(id, _)| *id);
+    let blocker = Blocker::find(&ring, &down.collect());
     json!({
         "cluster": ring.cluster().to_string(),
         "epoch": ring.epoch().0,
@@ -341,6 +346,7 @@ fn describe(server: &Server) -> Value {
         "peers_to_compare": to_compare,
         "records_behind": behind.records_behind,
         "hints_waiting": server.node.hints().0,
+        "blocked": blocker.as_ref().map(Blocker::to_json),
         "join_error": *server.join_error.lock(),
     })
 }

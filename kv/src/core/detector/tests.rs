@@ -18,6 +18,7 @@ struct World {
     sent: Vec<(NodeId, Vec<u8>)>,
     gone: Option<BTreeSet<NodeId>>,
     silent: Vec<BTreeSet<NodeId>>,
+    dead_joiners: Vec<BTreeSet<NodeId>>,
     notes: Vec<Note>,
 }
 
@@ -55,6 +56,10 @@ impl Advise for World {
 
     fn gone(&mut self, members: BTreeSet<NodeId>) {
         self.gone = Some(members);
+    }
+
+    fn dead_joiners(&mut self, joiners: BTreeSet<NodeId>) {
+        self.dead_joiners.push(joiners);
     }
 }
 
@@ -567,4 +572,48 @@ fn a_timer_that_is_late_by_less_than_a_period_is_no_pause() {
 fn probes_through_other_members_have_more_time_than_the_direct_one() {
     let config = swim_config(PERIOD, &ring(3));
     assert!(config.probe_period - config.probe_rtt > config.probe_rtt);
+}
+
+impl Cluster {
+    /// Three members that never evict, and the joiner n4. All have heard of each other.
+    fn with_joiner() -> Self {
+        let mut cluster = Cluster::new(4);
+        cluster.detectors.iter_mut().for_each(|detector| detector.config.evict_after = Micros(0));
+        cluster.pass(LONG, &[1, 2, 3, 4]);
+        let mut members = ring(4).members().clone();
+        members.get_mut(&NodeId(4)).unwrap().state = MemberState::Joining;
+        let joint = Arc::new(ring(4).next(members).unwrap());
+        (1..=4).for_each(|node| cluster.step(node, DetectorInput::Ring(joint.clone())));
+        cluster
+    }
+}
+
+#[test]
+fn dead_joiner_is_reported_within_periods_without_evict_after() {
+    for (is_cut, periods) in [(false, 9), (true, 5)] {
+        let mut cluster = Cluster::with_joiner();
+        (1..=3).for_each(|node| cluster.step(node, DetectorInput::Cut(NodeId(4), is_cut)));
+        cluster.pass(Micros(2 * PERIOD.0), &[1, 2, 3]);
+        assert_eq!(cluster.world.dead_joiners, []);
+        cluster.pass(Micros((periods - 2) * PERIOD.0), &[1, 2, 3]);
+        assert_eq!(cluster.world.dead_joiners.last(), Some(&[NodeId(4)].into()), "{is_cut}");
+        cluster.pass(LONG, &[1, 2, 3, 4]);
+        assert_eq!(cluster.world.dead_joiners.last(), Some(&[].into()), "it is back");
+    }
+}
+
+#[test]
+fn joiner_that_answers_is_not_dead_despite_a_broken_link() {
+    let mut cluster = Cluster::with_joiner();
+    cluster.step(1, DetectorInput::Cut(NodeId(4), true));
+    cluster.pass(LONG, &[1, 2, 3, 4]);
+    assert_eq!(cluster.world.dead_joiners, []);
+}
+
+#[test]
+fn isolated_member_reports_no_joiner_as_dead() {
+    let mut cluster = Cluster::with_joiner();
+    (2..=4).for_each(|peer| cluster.step(1, DetectorInput::Cut(NodeId(peer), true)));
+    cluster.pass(LONG, &[1]);
+    assert_eq!(cluster.world.dead_joiners, []);
 }

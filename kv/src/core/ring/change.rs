@@ -52,7 +52,7 @@ impl Joiner {
     }
 
     /// Whether a member is another process at the address of this one, and so is no more.
-    fn takes_over(&self, id: NodeId, member: &Member) -> bool {
+    pub(super) fn takes_over(&self, id: NodeId, member: &Member) -> bool {
         let is_same = member.address == self.address || self.replaces.contains(&id);
         is_same && member.instance != self.instance
     }

@@ -3,6 +3,7 @@
 //! Source: DeCandia et al., "Dynamo" (2007), section 4.2 for the ring and its virtual nodes; the old
 //! and the new owner set of a joint ring follow Ongaro and Ousterhout, "Raft" (2014), section 6.
 
+mod admission;
 pub mod allocate;
 mod change;
 mod layout;

@@ -40,7 +40,7 @@ pub enum TopologyInput {
     Synced(u16, Epoch),
     /// Somebody asks for a change.
     Change(Change),
-    /// Whoever asked for this change does not any more.
+    /// Whoever asked for this change does not any more. A joiner that withdraws its own join has itself dropped from the ring.
     Withdraw(Change),
     /// These members, and no others, seem to be gone for good.
     Gone(BTreeSet<NodeId>),

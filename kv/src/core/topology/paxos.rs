@@ -34,13 +34,14 @@ impl Topology {
         let (wanted, is_synced) = self.wanted_changes();
         match wanted.is_empty() && !is_synced {
             true => None,
-            false => self.ring.after(&wanted, is_synced),
+            false => self.ring.proposal(&wanted, is_synced),
         }
     }
 
     /// What is to be changed, and whether the change that is under way can end.
     fn wanted_changes(&self) -> (BTreeSet<Change>, bool) {
         let mut wanted = self.evictions();
+        wanted.extend(self.dropped_joiners().map(Change::Evict));
         // A process that asked before this ring was decided may be of an earlier life of its address than the
         // one that joins now.
         let is_late = |change: &Change, asked: Epoch| {

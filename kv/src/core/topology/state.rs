@@ -24,6 +24,10 @@ pub struct Topology {
     pub(super) wanted: BTreeMap<Change, Epoch>,
     /// Members that seem to be gone for good.
     pub(super) gone: BTreeSet<NodeId>,
+    /// Joiners that seem dead. One that has become active since is not evicted for it.
+    pub(super) dead_joiners: BTreeSet<NodeId>,
+    /// This node has withdrawn its join. That has no effect once it is active.
+    pub(super) has_withdrawn: bool,
     pub(super) acceptor: Acceptor,
     pub(super) proposer: Proposer,
     /// What this node has to do about the ring.
@@ -103,6 +107,8 @@ impl Topology {
             behind: None,
             wanted: BTreeMap::new(),
             gone: BTreeSet::new(),
+            dead_joiners: BTreeSet::new(),
+            has_withdrawn: false,
             acceptor,
             proposer: Proposer::default(),
             fetches: false,

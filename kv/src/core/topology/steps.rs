@@ -1,6 +1,6 @@
 //! One step of a topology, and how it learns of newer rings.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     config::TopologyInput,
@@ -36,7 +36,7 @@ impl Topology {
             TopologyInput::Timer(timer) => self.timer(timer, env),
             TopologyInput::Synced(shard, epoch) => self.shard_synced(shard, epoch, env),
             TopologyInput::Change(change) => self.want(change),
-            TopologyInput::Withdraw(change) => drop(self.wanted.remove(&change)),
+            TopologyInput::Withdraw(change) => self.withdraw(&change),
             TopologyInput::Gone(members) => {
                 self.gone = members;
                 if !self.evictions().is_empty() {
@@ -46,6 +46,16 @@ impl Topology {
             TopologyInput::Install(ring) => self.adopt(ring, env),
             TopologyInput::Paused(era) => self.paused(era, env),
         }
+        self.propose(env);
+    }
+
+    /// The detector reports that these joiners, and no others, seem dead.
+    pub(crate) fn set_dead_joiners(
+        &mut self,
+        joiners: BTreeSet<NodeId>,
+        env: &mut impl TopologyEnv,
+    ) {
+        self.dead_joiners = joiners;
         self.propose(env);
     }
 

@@ -38,6 +38,22 @@ impl Topology {
         self.wanted.insert(change, self.ring.epoch());
     }
 
+    /// A change is no longer requested.
+    pub(super) fn withdraw(&mut self, change: &Change) {
+        self.wanted.remove(change);
+        if let Change::Join(joiner) = change {
+            let own = self.ring.members().get(&self.config.node);
+            self.has_withdrawn |= own.is_some_and(|own| own.instance == joiner.instance);
+        }
+    }
+
+    /// The joiners that are to be dropped: dead ones, and this node if it has withdrawn.
+    pub(super) fn dropped_joiners(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let own = self.has_withdrawn.then_some(self.config.node);
+        let all = self.dead_joiners.iter().copied().chain(own);
+        all.filter(|id| self.ring.states().get(*id) == Some(MemberState::Joining))
+    }
+
     /// The evictions of members that seem to be gone for good. Of those that are to stay, none is evicted
     /// without a member that could take over its slots.
     pub(super) fn evictions(&self) -> BTreeSet<Change> {
@@ -53,7 +69,9 @@ impl Topology {
             self.ring.is_joint() && self.ring.reporters().intersection(&self.gone).any(is_active);
         let stays = |(id, member): &(&NodeId, &Member)| match member.state {
             MemberState::Active => true,
-            MemberState::Joining => counts_joiners && !self.gone.contains(id),
+            MemberState::Joining => {
+                counts_joiners && !self.gone.contains(id) && !self.dead_joiners.contains(id)
+            }
             MemberState::Leaving | MemberState::Evicted => false,
         };
         let stay = members.iter().filter(stays).count();

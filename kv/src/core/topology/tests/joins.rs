@@ -116,3 +116,39 @@ fn one_that_a_change_waits_for_is_evicted_where_a_joiner_could_take_its_place() 
     topology.gone = [NodeId(3)].into();
     assert_eq!(topology.evictions(), [Change::Evict(NodeId(3))].into());
 }
+
+#[test]
+fn proposer_admits_one_of_several_joiners_at_replication_three() {
+    let mut world = World::new(3, &ring(3, 3));
+    (1..=3).for_each(|n| world.nodes[0].want(join(&format!("x{n}:1"), n)));
+    world.step(1, TopologyInput::Gone(BTreeSet::new()));
+    world.settle(&[1, 2, 3]);
+    assert_eq!(world.nodes[2].ring().members().len(), 4);
+}
+
+#[test]
+fn joiner_that_withdraws_is_dropped_and_the_leave_goes_on() {
+    let joint = after(&ring(4, 3), &[join("x:1", 9), Change::Leave(NodeId(4))]);
+    let mut world = World::new(5, &joint);
+    world.step(1, TopologyInput::Withdraw(join("x:1", 9)));
+    assert!(world.waiting.is_empty(), "only the joiner itself withdraws");
+    world.step(5, TopologyInput::Withdraw(join("x:1", 9)));
+    world.settle(&[1, 2, 3, 4, 5]);
+    let ring = world.nodes[0].ring();
+    assert!(ring.gave_up(9) && joint.may_be_followed_by(ring));
+    assert_eq!(ring.members()[&NodeId(4)].state, MemberState::Leaving);
+}
+
+#[test]
+fn late_withdrawal_or_death_report_evicts_no_active_member() {
+    let joint = after(&ring(3, 3), &[join("x:1", 9)]);
+    let joined = Arc::new(joint.after(&BTreeSet::new(), true).unwrap());
+    for (ring, is_dropped) in [(joint, true), (joined, false)] {
+        let mut world = World::new(4, &ring);
+        world.step(4, TopologyInput::Withdraw(join("x:1", 9)));
+        assert_eq!(!world.waiting.is_empty(), is_dropped);
+        let mut effects = Effects::default();
+        world.nodes[0].set_dead_joiners([NodeId(4)].into(), &mut effects);
+        assert_eq!(!effects.sent.is_empty(), is_dropped);
+    }
+}

@@ -1,0 +1,44 @@
+//! Dead joiners. A joiner counts toward quorums and blocks every other change, and it holds nothing that only it has. So it is
+//! dropped within seconds, whatever `evict_after` is.
+
+use std::collections::BTreeSet;
+
+use super::{Detector, DetectorEnv, Health, TICKS};
+use crate::core::{ring::MemberState, types::NodeId};
+
+/// For how many ticks a joiner has to be failing. A broken link is retried within one period.
+const GRACE_TICKS: u64 = 2 * TICKS;
+
+impl Detector {
+    /// Counts one tick against each failing joiner, and reports the dead ones when they change. Ticks are counted in place of
+    /// time, so a pause of this node counts against no joiner.
+    pub(super) fn judge_joiners(&mut self, env: &mut impl DetectorEnv) {
+        let states = self.ring.states().iter();
+        let responsive =
+            states.clone().filter(|(id, state)| state.is_old() && !self.silent.contains(id));
+        // Without a majority, this node may be the one that is cut off.
+        let has_majority = 2 * responsive.clone().count() > self.ring.old_members();
+        // Members take turns, so that two seldom propose at the same time.
+        let rank = responsive.filter(|(id, _)| *id < self.config.node).count() as u64;
+        let failing = states.filter(|(id, state)| {
+            has_majority && *state == MemberState::Joining && self.is_failing(*id)
+        });
+        let ticks = |id| self.failing_joiners.get(&id).map_or(0, |ticks| ticks + 1);
+        self.failing_joiners = failing.map(|(id, _)| (id, ticks(id))).collect();
+        let dead = self.failing_joiners.iter().filter(|(_, ticks)| **ticks >= GRACE_TICKS + rank);
+        let dead: BTreeSet<NodeId> = dead.map(|(id, _)| *id).collect();
+        if dead != self.dead_joiners {
+            self.dead_joiners.clone_from(&dead);
+            env.dead_joiners(dead);
+        }
+    }
+
+    /// Whether a member seems down. If its connection has ended too, as it does when a process exits, a suspicion is enough.
+    fn is_failing(&self, node: NodeId) -> bool {
+        match self.seems(node) {
+            Health::Alive => false,
+            Health::Suspect | Health::Unknown => self.cut.contains(&node),
+            Health::Down => true,
+        }
+    }
+}

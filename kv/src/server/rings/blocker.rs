@@ -1,0 +1,149 @@
+//! Blockers: why membership changes cannot finish while some members are down, and the command that resolves it.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use crate::core::{
+    ring::{Change, MemberState, Ring},
+    types::NodeId,
+};
+
+/// What blocks membership changes.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Blocker {
+    cause: Cause,
+    /// The members that are down and cause it.
+    members: BTreeSet<NodeId>,
+    /// What resolves it if they do not return.
+    command: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+enum Cause {
+    /// Too few members are up to decide on a ring.
+    NoMajority,
+    /// Too few owners of some slot are up for a new owner to pull from.
+    OwnersDown,
+    /// The change in progress waits for members that are down.
+    MemberDown,
+    /// The change in progress waits for joiners that are down, and for no other member.
+    JoinerDown,
+}
+
+impl Blocker {
+    /// Finds what blocks the change in progress or, on a final ring, the eviction of the members that are down.
+    pub fn find(ring: &Ring, down: &BTreeSet<NodeId>) -> Option<Self> {
+        let up = ring.states().keys().filter(|id| !down.contains(id)).collect();
+        let forced = |cause| {
+            let command = format!("orrery evict {} --accept-loss", names(down));
+            Some(Self { cause, members: down.clone(), command })
+        };
+        if !ring.is_majority(&up) {
+            return forced(Cause::NoMajority);
+        }
+        if !ring.can_lose(down) {
+            return forced(Cause::OwnersDown);
+        }
+        let members: BTreeSet<NodeId> = awaited(ring).intersection(down).copied().collect();
+        if members.is_empty() {
+            return None;
+        }
+        let are_joiners = members.iter().all(|id| ring.members()[id].state == MemberState::Joining);
+        let cause = if are_joiners { Cause::JoinerDown } else { Cause::MemberDown };
+        let command = match members.iter().all(|id| ring.allows(&Change::Evict(*id)).is_ok()) {
+            true => format!("orrery evict {}", names(&members)),
+            false => "orrery cancel".into(),
+        };
+        Some(Self { cause, members, command })
+    }
+
+    /// The `blocked` field of RING.
+    pub fn to_json(&self) -> Value {
+        let members: Vec<String> = self.members.iter().map(ToString::to_string).collect();
+        let cause: &str = self.cause.into();
+        json!({ "cause": cause, "members": members, "command": self.command, "message": self.message() })
+    }
+
+    fn message(&self) -> String {
+        let (down, command) = (names(&self.members), &self.command);
+        match self.cause {
+            Cause::NoMajority => format!(
+                "no membership change can be decided without a majority of the members. Down: {down}. Restart them, or, if \
+                 they are gone for good, run {command} at one member only: what only they held is lost"
+            ),
+            Cause::OwnersDown => format!(
+                "most owners of some slots are down, so these slots have no quorum and cannot move to other members. Down: \
+                 {down}. Restart them, or, if they are gone for good, run {command} at one member only: what only they held \
+                 is lost"
+            ),
+            Cause::MemberDown => format!(
+                "the change in progress waits for members that are down: {down}. Restart them, or, if they are gone for \
+                 good, run {command}"
+            ),
+            Cause::JoinerDown => format!(
+                "{down} seems down while it joins: the members drop it within seconds, or at once with {command}"
+            ),
+        }
+    }
+}
+
+/// The members without which the change in progress cannot finish: those that report, and those that a leaving member hands
+/// slots over to.
+fn awaited(ring: &Ring) -> BTreeSet<NodeId> {
+    let mut awaited = ring.reporters();
+    for owners in ring.owner_sets() {
+        if owners.all().iter().any(|id| ring.members()[id].state == MemberState::Leaving) {
+            awaited.extend(owners.members(owners.new_set()));
+        }
+    }
+    awaited
+}
+
+fn names(members: &BTreeSet<NodeId>) -> String {
+    members.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::ring::Joiner;
+
+    fn ring(members: u32, changes: &[Change]) -> Ring {
+        let addresses: Vec<String> = (1..=members).map(|n| format!("node{n}:1")).collect();
+        let ring = Ring::form(&addresses, 3, 256).unwrap();
+        ring.after(&changes.iter().cloned().collect(), false).unwrap_or(ring)
+    }
+
+    fn find(ring: &Ring, down: &[u32]) -> Option<(Cause, String)> {
+        let down = down.iter().copied().map(NodeId).collect();
+        let Blocker { cause, command, .. } = Blocker::find(ring, &down)?;
+        let is_forced = matches!(cause, Cause::NoMajority | Cause::OwnersDown);
+        assert_eq!(ring.forced(NodeId(1), &down).is_ok(), is_forced, "the command is accepted");
+        Some((cause, command))
+    }
+
+    #[test]
+    fn lost_majority_or_lost_owners_need_a_forced_eviction() {
+        let evictions = [4, 5].map(|id| Change::Evict(NodeId(id)));
+        for ring in [ring(5, &[]), ring(5, &evictions)] {
+            let command = "orrery evict n4 n5 --accept-loss".into();
+            assert_eq!(find(&ring, &[4, 5]), Some((Cause::OwnersDown, command)));
+            let command = "orrery evict n3 n4 n5 --accept-loss".into();
+            assert_eq!(find(&ring, &[3, 4, 5]), Some((Cause::NoMajority, command)));
+        }
+    }
+
+    #[test]
+    fn down_member_blocks_only_a_change_that_waits_for_it() {
+        let join = ring(5, &[Change::Join(Joiner::new("joiner:1", 7))]);
+        assert_eq!(find(&ring(5, &[]), &[4]), None);
+        assert_eq!(find(&ring(5, &[Change::Evict(NodeId(4))]), &[4]), None);
+        assert_eq!(find(&join, &[4]), None);
+        assert_eq!(find(&join, &[6]), Some((Cause::JoinerDown, "orrery evict n6".into())));
+        let leave = ring(5, &[Change::Leave(NodeId(5))]);
+        assert_eq!(find(&leave, &[]), None);
+        assert_eq!(find(&leave, &[4]), Some((Cause::MemberDown, "orrery evict n4".into())));
+    }
+}
