@@ -70,6 +70,9 @@ pub enum Sometimes {
     /// One change brings several members.
     #[strum(serialize = "several joined at once")]
     SeveralJoined,
+    /// A node had measured one other clock only, and that was behind its journal.
+    #[strum(serialize = "a journal broke the tie between two clocks")]
+    JournalBrokeClockTie,
     /// A ring changed addresses of clients, and nothing else.
     #[strum(serialize = "members said where clients reach them")]
     ClientsMoved,
@@ -185,6 +188,7 @@ impl Sometimes {
             | Self::Left
             | Self::OneOfThreeDied
             | Self::SeveralJoined
+            | Self::JournalBrokeClockTie
             | Self::ClientsMoved
             | Self::FaultWhileJoint
             | Self::ChangedAcross

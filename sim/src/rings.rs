@@ -1,6 +1,8 @@
 //! The ring is linearizable: there is one ring of each epoch, each follows the one before it as rings may
 //! follow each other, and an id names one process for ever. Looked at for each ring that a node has for
 //! certain; by the members alone, and not by what the ring says of itself.
+//!
+//! P12 for joins: no ring admits joiners whose loss alone would cost a slot its quorum.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -53,6 +55,11 @@ impl Rings {
         self.of_epoch.values().map(of).min().unwrap_or(0)
     }
 
+    /// Whether every ring had at least two members that were not joining.
+    pub fn always_had_peers(&self) -> bool {
+        self.of_epoch.values().all(|ring| ring.old_members() >= 2)
+    }
+
     /// A node has this ring for certain: what happened by it, if it is new.
     pub fn take(&mut self, ring: &Arc<Ring>) -> Result<Vec<Sometimes>, Violation> {
         let epoch = ring.epoch();
@@ -69,6 +76,7 @@ impl Rings {
             return Err(wrong(format!("{ring:?} may not follow {before:?}")));
         };
         owners::check(ring)?;
+        check_admission(before, ring)?;
         self.name(ring)?;
         self.of_epoch.insert(epoch, ring.clone());
         Ok(happened)
@@ -88,6 +96,30 @@ impl Rings {
 
 fn wrong(what: String) -> Violation {
     Violation::new(INVARIANT, what)
+}
+
+/// The new owners that are not joining are a majority in each slot. An owner set of one or two has no minority: there one
+/// joiner at a time is allowed.
+fn check_admission(before: &Ring, after: &Ring) -> Result<(), Violation> {
+    if after.members().keys().all(|id| before.has(*id)) {
+        return Ok(());
+    }
+    let is_joining = |id: &NodeId| after.members()[id].state == MemberState::Joining;
+    let is_single = after.members().keys().filter(|id| is_joining(id)).count() == 1;
+    for slot in (0..after.size()).map(Slot) {
+        let owners = after.owners(slot);
+        let (size, joiners) =
+            (owners.new_set().len(), owners.members(owners.new_set()).filter(is_joining).count());
+        if 2 * (size - joiners) <= size && !(is_single && size <= 2) {
+            let what = format!(
+                "ring {} admits joiners whose loss costs slot {} its quorum: they are {joiners} of its {size} new owners",
+                after.epoch(),
+                slot.0
+            );
+            return Err(Violation::new("P12", what));
+        }
+    }
+    Ok(())
 }
 
 fn side(ring: &Ring, is: fn(MemberState) -> bool) -> Side<'_> {
@@ -226,6 +258,20 @@ mod tests {
         assert!(!said.may_be_followed_by(&nothing));
         let idle = rings.take(&nothing).unwrap_err();
         assert!(idle.what.contains("may not follow"), "{idle}");
+    }
+
+    #[test]
+    fn admission_check_rejects_joiners_that_a_quorum_depends_on() {
+        use kv::core::ring::{Change, Joiner};
+        let holds = |replication, joiners: u64| {
+            let addresses: Vec<String> = (1..=3).map(|node| format!("node{node}:1")).collect();
+            let first = Arc::new(Ring::form(&addresses, replication, 1_024).unwrap());
+            let join = |n| Change::Join(Joiner::new(format!("joiner{n}:1"), n));
+            let joint = first.after(&(1..=joiners).map(join).collect(), false).unwrap();
+            Rings::new(&first).0.take(&Arc::new(joint)).is_ok()
+        };
+        assert!(holds(1, 1) && holds(2, 1) && holds(3, 1) && holds(5, 2));
+        assert!(!holds(1, 2) && !holds(2, 2) && !holds(3, 2) && !holds(5, 3));
     }
 
     #[test]

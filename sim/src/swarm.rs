@@ -5,6 +5,7 @@
 
 mod fair;
 pub mod focus;
+mod incidents;
 mod load;
 
 use harness::{
@@ -78,6 +79,9 @@ fn mixed(seed: u64, fixed: &Fixed) -> Scenario {
         true => ring_changes(&cluster, load_ms, &mut rings),
         false => (Vec::new(), None),
     };
+    if fixed.leaves_sizes() {
+        incidents::scale_up(&mut cluster, &mut changes, &mut Random::new(seed, "scale-up"));
+    }
     let mut network = network(cluster.nodes, &mut Random::new(seed, "links"));
     // In some seeds replicas lag: much is lost, little is repaired, and reads at a quorum have to
     // make up for it.
@@ -140,6 +144,10 @@ fn mixed(seed: u64, fixed: &Fixed) -> Scenario {
     faults.extend(restarts(cluster.nodes, load_ms, &mut Random::new(seed, "restarts")));
     faults.extend(disk_faults(&cluster, &changes, load_ms));
     faults.extend(crash_point_and_long_tail(most, load_ms, &mut Random::new(seed, "crash point")));
+    if fixed.leaves_sizes() {
+        let random = &mut Random::new(seed, "clock reset");
+        incidents::clock_reset(cluster.nodes, load_ms, &mut faults, random);
+    }
     // The only member of a ring has nobody to tell it the time.
     if members_at_least(&cluster, &changes, true) < 2 {
         faults.retain(|fault| !matches!(fault.kind, FaultKind::ClockJump(..)));

@@ -1,6 +1,8 @@
 //! What each step of a node is held against: P2, P14, who owns which slot, and that nobody drops what others
 //! lack.
 
+mod floors;
+
 use crate::texts::AsText as _;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -18,6 +20,7 @@ use kv::core::{
 };
 use rustc_hash::FxHashMap;
 
+use self::floors::Floors;
 use crate::{
     answers::Answers,
     check::{
@@ -69,6 +72,8 @@ pub struct StoreWatch {
     answers: Answers,
     /// Until when values are there.
     deadlines: Deadlines,
+    /// The times that the nodes' journals prove to have passed.
+    floors: Floors,
     /// How much of its journal has to be safe before a node may say anything: which start of it this is. Those that
     /// have said something are not here.
     opened: FxHashMap<NodeId, usize>,
@@ -90,6 +95,7 @@ impl Watch<Store> for StoreWatch {
             hints,
             answers,
             deadlines,
+            floors: Floors::default(),
             opened,
         };
         (watch, violation)
@@ -102,6 +108,7 @@ impl Watch<Store> for StoreWatch {
         if entries.as_ref().is_some_and(|entries| self.hints.started(id, entries)) {
             scene.tally.sometimes(Sometimes::HintsRecovered);
         }
+        self.floors.started(id, entries.as_deref().unwrap_or_default());
         let is_start = |entry: &Entry| matches!(entry, Entry::Opened(_));
         let start = entries.as_ref().and_then(|entries| entries.iter().rposition(is_start));
         self.opened.insert(id, start.map_or(0, |at| at + 1));
@@ -143,6 +150,7 @@ impl Watch<Store> for StoreWatch {
         }
         if let Some((peer, ahead_us)) = running.measured {
             check_offset(scene, id, peer, ahead_us)?;
+            self.floors.check_measurement(scene, id, (peer, ahead_us))?;
         }
         let touched = running.touched.as_ref().map(|key| (key, running.holds));
         if entries.is_empty() {
@@ -239,6 +247,9 @@ impl Watch<Store> for StoreWatch {
         done: &Done,
         answer: &Answer,
     ) -> Result<(), Violation> {
+        if let Answer::Written(_) = answer {
+            self.floors.check_write(scene, &self.rings, done)?;
+        }
         if self.deadlines.check(scene, done, answer)? {
             scene.tally.sometimes(Sometimes::Over);
         }

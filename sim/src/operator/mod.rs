@@ -24,6 +24,7 @@ use kv::core::{
 };
 use kv::node::recover::Recovered;
 
+use self::deaths::{can_evict, is_joiner};
 use crate::{
     entries::{OnDisk, newest},
     evidence,
@@ -283,7 +284,8 @@ impl StoreOperator {
                 return true;
             }
             // Where the members can evict the dead themselves, nobody does it for them.
-            if self.evicts && wanted.is_dead && can_evict(&newest, &self.died) {
+            let drops_it = self.detects && is_joiner(&newest, &wanted.change);
+            if wanted.is_dead && (drops_it || self.evicts && can_evict(&newest, &self.died)) {
                 return true;
             }
             let refused = newest.allows(&wanted.change).err();
@@ -312,19 +314,6 @@ impl StoreOperator {
         });
         self.wanted = wanted;
     }
-}
-
-/// Whether the members evict who died, as far as the ring goes: there is one more than R who could take over,
-/// and enough are left who have what the dead held.
-fn can_evict(ring: &Ring, died: &BTreeSet<NodeId>) -> bool {
-    let stay = ring.members().values().filter(|member| member.state.is_new()).count();
-    let enough_left = || {
-        ring.owner_sets().all(|owners| {
-            let left = owners.members(owners.old()).filter(|node| !died.contains(node)).count();
-            left >= owners.old().len().div_ceil(2)
-        })
-    };
-    stay > ring.replication() && enough_left()
 }
 
 impl Operated for Store {

@@ -1,0 +1,43 @@
+//! Incidents: combinations of changes or faults that independent draws seldom produce.
+
+use harness::{
+    fault::{Fault, FaultKind},
+    random::Random,
+    swarm::pick,
+};
+
+use crate::scenario::{ChangeAsked, ChangeKind, Cluster};
+
+/// In some seeds several processes ask to join at once. Half of these have owner sets that admit two joiners at a time.
+pub(super) fn scale_up(cluster: &mut Cluster, changes: &mut Vec<ChangeAsked>, random: &mut Random) {
+    let Some(&ChangeAsked { at_ms, .. }) = changes.first() else { return };
+    if !random.random_bool(0.08) {
+        return;
+    }
+    changes.splice(..0, [ChangeAsked { at_ms, kind: ChangeKind::Join }; 4]);
+    if random.random_bool(0.5) {
+        cluster.replication = cluster.replication.max(5);
+    }
+}
+
+/// In some seeds all nodes lose power. Two return first, one of them with a clock that has fallen back.
+pub(super) fn clock_reset(nodes: u32, load_ms: u64, faults: &mut Vec<Fault>, random: &mut Random) {
+    if nodes < 2 || !random.random_bool(0.06) {
+        return;
+    }
+    // One clock of a cluster may be wrong.
+    faults.retain(|fault| !matches!(fault.kind, FaultKind::ClockJump(..)));
+    let wrong = random.random_range(1..=nodes);
+    let others: Vec<u32> = (1..=nodes).filter(|node| *node != wrong).collect();
+    let first = vec![wrong, pick(&others, random)];
+    let late: Vec<u32> = others.into_iter().filter(|node| !first.contains(node)).collect();
+    let (at_ms, for_ms) = (random.random_range(load_ms / 4..load_ms / 2), load_ms / 2);
+    let by_us = -random.random_range(10_000_000..100_000_000_i64);
+    faults.push(Fault { at_ms, for_ms: 20, kind: FaultKind::Crash(first) });
+    faults.push(Fault { at_ms, for_ms, kind: FaultKind::ClockJump(wrong, by_us) });
+    faults.extend((!late.is_empty()).then_some(Fault {
+        at_ms,
+        for_ms,
+        kind: FaultKind::Crash(late),
+    }));
+}
