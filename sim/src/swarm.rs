@@ -168,7 +168,8 @@ fn mixed(seed: u64, fixed: &Fixed) -> Scenario {
         faults,
         script: Vec::new(),
         heal_at_ms,
-        converge_within_ms: 120_000,
+        // Joins take turns.
+        converge_within_ms: 120_000 + 30_000 * joins.saturating_sub(1) as u64,
     }
 }
 
