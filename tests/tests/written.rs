@@ -181,6 +181,12 @@ const STRAY: &[Entry] = &[
 
 const ALONE: &[Entry] = &[
     entry("cargo verify --list", &["cargo verify --list"], How::Ends(0), ""),
+    entry(
+        "cargo verify --long",
+        &["cargo verify --long --list"],
+        How::Ends(0),
+        "its list of steps",
+    ),
     entry("cargo verify --only unit", &[], How::Not, "it is a step of cargo verify"),
     entry("cargo verify --only processes", &[], How::Not, "this test is part of it"),
     entry(
