@@ -174,3 +174,28 @@ fn clusters_under_load_and_faults_do_no_more_than_before() {
     // A fiftieth, and six standard deviations.
     is_as_before("busy", &counts, |was| was / 50.0 + 6.0 * was.sqrt());
 }
+
+/// Keys expire eight times as fast as the base pace of GC, which is one record a round here, would purge them.
+#[test]
+fn tombstone_gc_keeps_up_with_a_burst_of_short_lived_keys() {
+    const BURST: u32 = 2_000;
+    let mut scenario = Scenario { seed: 1, ..idle(MEMBERS) };
+    (scenario.cluster.replication, scenario.cluster.slots) = (3, 256);
+    let config = &mut scenario.cluster.config;
+    (config.shards, config.page, config.bounds.pages) = (1, 1, 1);
+    config.gc_grace = Micros::from_millis(1_000);
+    let write = |number: u32| Operation {
+        client: number % CLIENTS,
+        after_us: if number < CLIENTS { 5_000_000 } else { 8_000 },
+        node: number % MEMBERS + 1,
+        action: Action::PutFor(format!("k{number}"), "short".into(), 100, Level::All),
+    };
+    let action = Action::Get("k0".into(), Level::Quorum);
+    let last = Operation { client: CLIENTS, after_us: 16_000_000, node: 1, action };
+    scenario.operations = (0..BURST).map(write).chain([last]).collect();
+    // The writes end after about 6 s. At the base pace, GC would take until after 14 s.
+    let (verdict, late) = counted(&scenario, 11_000_000);
+    assert!(verdict.violation.is_none(), "{:?}", verdict.violation);
+    assert!(verdict.tally.count(Topic::Note, "TombstonesCollected") > 0);
+    assert_eq!(late.get("messages of collect"), None);
+}

@@ -10,6 +10,8 @@
 mod cells;
 mod check;
 mod expiry;
+mod expiry_index;
+mod hash_index;
 mod leaf;
 mod list;
 mod room;
@@ -25,12 +27,13 @@ use xxhash_rust::xxh3::xxh3_64;
 pub use self::room::Room;
 use self::{
     cells::{Cells, Place},
-    leaf::{Leaf, Leaves},
+    expiry_index::ExpiryIndex,
+    hash_index::HashIndex,
+    leaf::{Counts, Leaf, Leaves, SlotState},
 };
 use crate::core::{
     record::{Record, RecordRef, Version},
     ring::slot_of,
-    time::Timestamp,
     types::{Key, Slot},
 };
 
@@ -41,16 +44,6 @@ pub const GROUPS: usize = 64;
 
 /// So many keys are fetched at a time: more than the processor waits for at once.
 const AT_A_TIME: usize = 16;
-
-/// What is known of a slot that has records: one line of the processor's cache.
-#[derive(Clone, Debug)]
-#[repr(align(64))]
-struct SlotState {
-    slot: Slot,
-    tombstones: u32,
-    digest: u64,
-    leaves: Leaves,
-}
 
 /// The records of a shard.
 #[derive(Clone)]
@@ -65,8 +58,8 @@ pub struct Store {
     live: usize,
     /// Values that have a deadline.
     mortal: usize,
-    /// The next record whose deadline is looked at.
-    next: Place,
+    expiries: ExpiryIndex,
+    by_hash: HashIndex,
 }
 
 impl Store {
@@ -74,8 +67,8 @@ impl Store {
     /// nothing else.
     pub fn new(seed: u64, size: u16) -> Self {
         let (cells, slots) = (Cells::default(), HashTable::new());
-        let (groups, next) = ([0; GROUPS], Place::LAST);
-        Self { seed, size, cells, slots, groups, live: 0, mortal: 0, next }
+        let (groups, expiries, by_hash) = ([0; GROUPS], Default::default(), Default::default());
+        Self { seed, size, cells, slots, groups, live: 0, mortal: 0, expiries, by_hash }
     }
 
     /// Records, tombstones included.
@@ -197,25 +190,33 @@ impl Store {
         let leaf = state.leaves.of_mut(key);
         let seen = |place| {
             let cell = self.cells.of_key(place, key)?;
-            Some((place, cell.version, cell.is_live(), cell.deadline.is_some()))
+            Some((place, cell.version, Counts::of(&cell)))
         };
         let (mut change, mut freed) = (mixed(key_hash, record.version), None);
-        if let Some((at, (place, before, was_live, was_mortal))) = leaf.find(mark, seen) {
+        let place = if let Some((at, (mut place, before, was))) = leaf.find(mark, seen) {
             if !record.wins_over(before) {
                 return false;
             }
             change ^= mixed(key_hash, before);
-            self.live -= usize::from(was_live);
-            self.mortal -= usize::from(was_mortal);
-            state.tombstones -= u32::from(!was_live);
+            self.live -= usize::from(was.tombstones == 0);
+            self.mortal -= usize::from(was.expiring);
+            state.tombstones -= u32::from(was.tombstones);
+            leaf.counts.subtract(was);
+            leaf.counts.add(Counts::of(record));
             if !self.cells.replace(place, record) {
-                leaf.put(at, self.cells.add(record));
-                freed = Some(place);
+                let old = std::mem::replace(&mut place, self.cells.add(record));
+                leaf.put(at, place);
+                self.by_hash.moved(state, key, old, place);
+                freed = Some(old);
             }
+            place
         } else {
             let place = self.cells.add(record);
-            state.leaves.add(mark, place, |place| self.cells.get(place).key);
-        }
+            state.leaves.add(mark, place, |place| self.cells.get(place));
+            self.by_hash.added(state, &self.cells, place);
+            place
+        };
+        self.expiries.note(place, record.deadline);
         state.tombstones += u32::from(record.value.is_none());
         state.digest ^= change;
         self.groups[group_of(slot)] ^= change;
@@ -228,11 +229,13 @@ impl Store {
     /// Frees a cell to which nothing points any more.
     fn free(&mut self, place: Place) {
         let Some(from) = self.cells.remove(place) else { return };
-        let key = self.cells.get(place).key;
+        let RecordRef { key, deadline, .. } = self.cells.get(place);
         let slot = slot_of(key, self.size);
         let state = self.slots.find_mut(slot_hash(slot), |state| state.slot == slot);
         let state = state.expect("a slot with a record has a state");
         state.leaves.of_mut(key).moved(from, place);
+        self.by_hash.moved(state, key, from, place);
+        self.expiries.note(place, deadline);
     }
 
     /// The digest of a slot: equal on two replicas when (but for a collision of 64-bit hashes) they
@@ -283,12 +286,12 @@ impl Store {
 
     /// How many records a slot has.
     pub fn count(&self, slot: Slot) -> usize {
-        self.slot(slot).map_or(0, |state| state.leaves.len())
+        self.slot(slot).map_or(0, |state| self.by_hash.count(state))
     }
 
     /// How many records of a slot are not tombstones.
     pub fn live_in(&self, slot: Slot) -> usize {
-        self.slot(slot).map_or(0, |state| state.leaves.len() - state.tombstones as usize)
+        self.slot(slot).map_or(0, |state| self.by_hash.count(state) - state.tombstones as usize)
     }
 
     /// The next few versions of a slot behind a key, ascending by key; and whether they are the last.
@@ -375,22 +378,6 @@ impl Store {
         (dead.map(|(key, (version, _))| (key, version)).collect(), upto)
     }
 
-    /// The keys with a value among the next few records of a slot behind a key, ascending; and up to which key that is,
-    /// where more follow. A value whose deadline has passed is none.
-    pub fn live_keys(
-        &self,
-        slot: Slot,
-        after: Option<&Key>,
-        most: usize,
-        now: Timestamp,
-    ) -> (Vec<Key>, Option<Key>) {
-        let room = &mut Room::for_records(most);
-        let is_there = |cell: &RecordRef<'_>| cell.value_at(now).is_some();
-        let (records, is_last) = self.next(slot, after, room, is_there);
-        let upto = records.last().map(|(key, _)| key.clone()).filter(|_| !is_last);
-        (records.into_iter().filter(|(_, is_live)| *is_live).map(|(key, _)| key).collect(), upto)
-    }
-
     /// The slots that have tombstones, ascending.
     pub fn slots_with_tombstones(&self) -> Vec<Slot> {
         let some = self.slots.iter().filter(|state| state.tombstones > 0);
@@ -422,7 +409,8 @@ impl Store {
         let leaf = state.leaves.of(key);
         let found = leaf.find(mark, |place| self.cells.of_key(place, key));
         let Some((at, cell)) = found else { return false };
-        let place = state.leaves.take(key, at);
+        let place = state.leaves.take(&cell, at);
+        self.by_hash.removed(state, key, place);
         let part = mixed(xxh3_64(key), cell.version);
         self.live -= usize::from(cell.is_live());
         self.mortal -= usize::from(cell.deadline.is_some());

@@ -117,6 +117,11 @@ impl<P: Ports> Node<P> {
         self.sum(Shard::expiry)
     }
 
+    /// The number of values with a TTL that this node holds in a slot.
+    pub fn expiring_in(&self, slot: Slot) -> usize {
+        self.inspect(self.shard_of(slot), |shard| shard.expiring_in(slot))
+    }
+
     /// Hints that wait for owners that did not acknowledge a write, and puts that may become some.
     pub fn hints(&self) -> (usize, usize) {
         self.sum(Shard::hints)

@@ -16,6 +16,9 @@ use crate::{
     node::{Alarm, Node, Ports, locks::Mutex},
 };
 
+/// Once timers have run for this long, other tasks get a turn before the next ones fire.
+const TIME_SLICE: Duration = Duration::from_millis(1);
+
 /// Timers that are armed.
 #[derive(Debug, Default)]
 pub struct Timers {
@@ -63,9 +66,14 @@ impl Timers {
     pub async fn run<P: Ports>(self: Arc<Self>, node: Arc<Node<P>>) {
         let mut batch = node.batch();
         loop {
-            while let Some(alarm) = self.due(Instant::now()) {
+            // Only the timers that are due now: while shards work off a backlog, another one always becomes due.
+            let now = Instant::now();
+            while let Some(alarm) = self.due(now) {
                 node.timer(&mut batch, alarm);
                 node.run_and_flush(&mut batch);
+            }
+            if now.elapsed() >= TIME_SLICE {
+                tokio::task::yield_now().await;
             }
             let first = self.inner.lock().first();
             // With nothing armed it sleeps until it is woken.

@@ -11,8 +11,11 @@
 //! horizon past it. An owner that is new gets one of these with its pulls (`pull.rs`).
 //!
 //! On a joint ring nothing is collected, for its new owners are only being filled.
+//!
+//! The effort follows the backlog. While rounds purge a good share of the records that they read, each is twice the size
+//! of the last, up to a limit, and starts when the last one ends. The other owners' replies pace them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     graves::{Due, Round},
@@ -33,6 +36,14 @@ type OfSlot = (Slot, Vec<(Key, Version)>);
 pub(super) const GIVEN_UP: u32 = 8;
 /// All slots are gone through so often within `gc_grace`.
 const TURNS: u64 = 16;
+/// There is a backlog while a round purges at least one in this many of the records that it reads.
+const BACKLOG_RATIO: usize = 16;
+/// The size of a round is doubled at most this many times.
+pub(super) const MAX_EFFORT: u32 = 4;
+/// Bytes of keys in one round, and so in one message or journal entry, give or take a key.
+pub(super) const MAX_ROUND_BYTES: usize = 128 * 1024;
+/// The delay between rounds that need no other owner, while there is a backlog.
+pub(super) const BACKLOG_DELAY: Micros = Micros(1_000);
 
 impl Shard {
     /// Whether a record may have been deleted by a tombstone that was collected.
@@ -49,14 +60,22 @@ impl Shard {
         let is_given_up = self.graves.round.as_ref().is_some_and(|round| self.gives_up(round));
         let after = if is_given_up {
             // Somebody is away. For these slots there is no haste until that changes; others may have other owners.
-            self.graves.round = None;
+            (self.graves.round, self.graves.effort) = (None, 0);
             if self.graves.next.is_some() { self.config.pull_every } else { self.turn() }
         } else if self.graves.round.is_some() || self.begin_round(env) {
-            self.config.pull_every
+            match self.has_gc_backlog() {
+                true => self.config.pull_every.min(BACKLOG_DELAY),
+                false => self.config.pull_every,
+            }
         } else {
             self.turn()
         };
         env.set_timer(ShardTimer::Collect, after);
+    }
+
+    /// Whether the next round should start without delay.
+    fn has_gc_backlog(&self) -> bool {
+        self.graves.effort > 0 && self.graves.round.is_none() && self.graves.next.is_some()
     }
 
     /// Whether a round is given up. An owner that seems up has more time: it may be far away, or its disk busy.
@@ -81,22 +100,47 @@ impl Shard {
         if self.ring.is_joint() || !self.trusts_its_clock(env) {
             return false;
         }
-        let (mut slots, mut room) =
-            (BTreeMap::new(), self.config.bounds.pages.div_ceil(4) * self.config.short_page());
+        let (slots, read) = self.next_due(env.now());
+        if slots.is_empty() {
+            self.graves.effort = 0;
+            return self.graves.next.is_some();
+        }
+        self.graves.rounds += 1;
+        let number = self.round_id(self.graves.rounds);
+        self.ask_about(number, &slots, env);
+        self.graves.round = Some(Round { number, slots, waited: 0, read, purged: 0 });
+        self.bury(env);
+        true
+    }
+
+    /// Advances through the slots by one round. Returns the tombstones that are due, and the number of records read.
+    fn next_due(&mut self, now: Timestamp) -> (BTreeMap<Slot, Due>, usize) {
+        let base = self.config.bounds.pages.div_ceil(4) * self.config.short_page();
+        let size = base << self.graves.effort;
+        let (mut slots, mut room, mut bytes) = (BTreeMap::new(), size, 0);
         let (from, mut after) = self.graves.next.take().unwrap_or((Slot(0), None));
-        let buried = self.store.slots_with_tombstones();
-        for slot in buried.into_iter().filter(|slot| *slot >= from && self.is_first(*slot)) {
+        for slot in self.store.slots_with_tombstones().into_iter().filter(|slot| *slot >= from) {
+            if !self.collects(slot) {
+                continue;
+            }
             let after = after.take().filter(|_| slot == from);
-            if room == 0 {
+            if room == 0 || bytes >= MAX_ROUND_BYTES {
                 self.graves.next = Some((slot, after));
                 break;
             }
-            let (tombstones, upto) = self.store.tombstones(slot, after.as_ref(), room);
+            let (found, mut upto) = self.store.tombstones(slot, after.as_ref(), room);
             room -= self.store.count(slot).min(room);
-            let is_due = |(_, version): &(Key, Version)| {
-                version.timestamp.plus(self.config.gc_grace) <= env.now()
-            };
-            let tombstones: Vec<_> = tombstones.into_iter().filter(is_due).collect();
+            let is_due =
+                |(_, version): &(Key, Version)| version.timestamp.plus(self.config.gc_grace) <= now;
+            let mut tombstones = Vec::new();
+            for (key, version) in found.into_iter().filter(is_due) {
+                bytes += key.as_bytes().len();
+                tombstones.push((key.clone(), version));
+                if bytes >= MAX_ROUND_BYTES {
+                    upto = Some(key);
+                    break;
+                }
+            }
             if !tombstones.is_empty() {
                 slots.insert(slot, Due { tombstones, answered: Default::default() });
             }
@@ -105,20 +149,16 @@ impl Shard {
                 break;
             }
         }
-        if slots.is_empty() {
-            return self.graves.next.is_some();
-        }
-        self.graves.rounds += 1;
-        let number = self.round_id(self.graves.rounds);
-        self.ask_about(number, &slots, env);
-        self.graves.round = Some(Round { number, slots, waited: 0 });
-        self.bury(env);
-        true
+        (slots, size - room)
     }
 
-    /// The first owner of a slot collects its tombstones.
-    fn is_first(&self, slot: Slot) -> bool {
-        self.ring.owners(slot).all().first() == Some(&self.config.node)
+    /// The first owner of a slot collects its tombstones. It skips the slot while another owner seems down, because that
+    /// owner would hold up the round for all other slots.
+    fn collects(&self, slot: Slot) -> bool {
+        let Some((first, others)) = self.ring.owners(slot).all().split_first() else {
+            return false;
+        };
+        *first == self.config.node && !others.iter().any(|owner| self.silent.contains(owner))
     }
 
     fn ask_about(&self, round: u64, slots: &BTreeMap<Slot, Due>, env: &mut impl Env) {
@@ -193,6 +233,7 @@ impl Shard {
         for (slot, lacks) in slots {
             let Some(due) = round.slots.get_mut(&slot) else { continue };
             let Some(at) = self.ring.owners(slot).position(from) else { continue };
+            let lacks = BTreeSet::from_iter(lacks);
             if !lacks.is_empty() {
                 env.note(Note::TombstoneLacked);
                 due.tombstones.retain(|(key, _)| !lacks.contains(key));
@@ -200,6 +241,9 @@ impl Shard {
             due.answered.insert(at);
         }
         self.bury(env);
+        if self.has_gc_backlog() {
+            self.begin_round(env);
+        }
     }
 
     /// Forgets the tombstones of slots whose owners have all answered, and tells them to.
@@ -218,11 +262,18 @@ impl Shard {
                 of_owners.entry(owner).or_default().push((slot, tombstones.clone()));
             }
             self.forget_tombstones(slot, &tombstones, env);
+            round.purged += tombstones.len();
         }
         for (owner, slots) in of_owners {
             self.ask_slots(owner, SlotsRequest::Collect { slots }, env);
         }
-        self.graves.round = Some(round).filter(|round| !round.slots.is_empty());
+        if !round.slots.is_empty() {
+            self.graves.round = Some(round);
+        } else if round.purged * BACKLOG_RATIO < round.read {
+            self.graves.effort = 0;
+        } else if self.graves.next.is_some() {
+            self.graves.effort = (self.graves.effort + 1).min(MAX_EFFORT);
+        }
     }
 
     /// All owners had these tombstones.

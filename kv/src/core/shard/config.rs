@@ -79,10 +79,10 @@ pub struct Bounds {
     pub bytes_sent: usize,
     /// Hints for an owner that are looked at before a page is sent.
     pub hints_looked_at: usize,
-    /// Pages that a round sends, forgets or clears; a round of collection looks at a quarter of them.
+    /// Pages that a round sends, forgets or clears; a round of collection looks at a quarter of them, and at up to
+    /// 16 times as many while it has a backlog.
     pub pages: usize,
-    /// Keys in an answer that lists those of a slot, about. Where a slot has very many there are more: each answer looks
-    /// at all of them.
+    /// Keys in an answer that lists those of a slot, about. Where a slot has very many there are more, up to 4,096.
     pub keys_listed: usize,
 }
 

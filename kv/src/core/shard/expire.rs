@@ -10,11 +10,15 @@ use crate::core::{
     time::Micros,
 };
 
-/// Records that are looked at in one step.
-pub(super) const AT_ONCE: usize = 256;
-/// Until the next step: where many of them were over, where few were, and where all records were gone through.
-const SOON: Micros = Micros(1_000);
-const LATER: Micros = Micros(10_000);
+/// Records that one call of the store's sweep reads.
+const BATCH: usize = 1_024;
+/// The work of one step, in records read. Between these limits it grows with the number of values that have a TTL.
+pub(super) const MIN_STEP_WORK: usize = 16 * BATCH;
+const MAX_STEP_WORK: usize = 128 * BATCH;
+/// Expiring a value costs about as much as reading this many records.
+pub(super) const EXPIRY_COST: usize = 16;
+/// The delay before the next step of a sweep, and before the next sweep.
+pub(super) const NEXT_STEP: Micros = Micros(1_000);
 const NEXT_ROUND: Micros = Micros(100_000);
 
 impl Shard {
@@ -34,22 +38,24 @@ impl Shard {
     /// The timer fired.
     pub(super) fn expire_tick(&mut self, env: &mut impl Env) {
         self.expires = false;
-        let after = match self.trusts_its_clock(env) {
-            true => {
-                let (gone, is_over) = self.store.expire(AT_ONCE, env.now());
-                self.expired += gone;
-                if gone > 0 {
-                    env.note(Note::Expired);
-                }
-                match is_over {
-                    true => NEXT_ROUND,
-                    false if gone > AT_ONCE / 4 => SOON,
-                    false => LATER,
-                }
-            }
-            false => NEXT_ROUND,
-        };
-        self.arm_expiry(after, env);
+        let has_backlog = self.trusts_its_clock(env) && !self.sweep_expired(env);
+        self.arm_expiry(if has_backlog { NEXT_STEP } else { NEXT_ROUND }, env);
+    }
+
+    /// One bounded step of the sweep. Returns whether the sweep is complete.
+    fn sweep_expired(&mut self, env: &mut impl Env) -> bool {
+        let mut budget = self.store.mortal().clamp(MIN_STEP_WORK, MAX_STEP_WORK);
+        let (before, mut is_complete) = (self.expired, false);
+        while budget > 0 && !is_complete {
+            let gone;
+            (gone, is_complete) = self.store.expire(BATCH, env.now());
+            self.expired += gone;
+            budget = budget.saturating_sub(BATCH + gone * EXPIRY_COST);
+        }
+        if self.expired > before {
+            env.note(Note::Expired);
+        }
+        is_complete
     }
 
     /// Whether something may be forgotten for what the clock says. One that jumped is compared anew, and one that nobody can

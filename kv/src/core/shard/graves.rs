@@ -23,6 +23,8 @@ pub(super) struct Graves {
     pub(super) round: Option<Round>,
     /// Counts rounds: an answer to an older one is known as such.
     pub(super) rounds: u64,
+    /// How many times the size of a round is doubled. Above zero, there is a backlog and rounds follow without delay.
+    pub(super) effort: u32,
 }
 
 /// A few tombstones that the other owners are asked about.
@@ -32,6 +34,9 @@ pub(super) struct Round {
     pub(super) slots: BTreeMap<Slot, Due>,
     /// How often the timer found it unfinished.
     pub(super) waited: u32,
+    /// Records read to find its tombstones, and tombstones purged so far.
+    pub(super) read: usize,
+    pub(super) purged: usize,
 }
 
 /// The tombstones of a slot that a round is about.

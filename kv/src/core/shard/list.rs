@@ -78,8 +78,7 @@ impl Shard {
         Listed { horizon: self.graves.horizon(slot), ..listed }
     }
 
-    /// Asks whom is silent and whom was not asked: soon, and then seldom, for an owner that has much looks through all of it
-    /// each time.
+    /// Asks whom is silent and whom was not asked: soon, and then seldom, because an answer can hold thousands of keys.
     pub(super) fn hedge_list(&self, op: OpId, list: &mut List, env: &mut impl Env) {
         list.hedges += 1;
         let seldom = self.config.request_timeout.0 / 3 / self.hedge_after().0.max(1);

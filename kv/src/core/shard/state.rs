@@ -285,7 +285,7 @@ impl Shard {
         self.store.page(slot, after, room)
     }
 
-    /// The keys with a value among the next few records of a slot; and up to which key that is, where more follow.
+    /// Up to `most` keys with a value behind a key, ascending, and the key to continue behind if more may follow.
     pub fn live_keys(
         &self,
         slot: Slot,
@@ -309,6 +309,11 @@ impl Shard {
     /// How many records of a slot are here that are not tombstones.
     pub fn live_in(&self, slot: Slot) -> usize {
         self.store.live_in(slot)
+    }
+
+    /// The number of values with a TTL in a slot.
+    pub fn expiring_in(&self, slot: Slot) -> usize {
+        self.store.expiring_in(slot)
     }
 
     /// The slots with records, and their digests.

@@ -35,19 +35,16 @@ const MOST_OF_A_SIZE: usize = if cfg!(test) { 2_000 } else { 1 << NUMBER_BITS };
 pub(super) struct Place(pub(super) u32);
 
 impl Place {
-    /// No cell is behind it.
-    pub(super) const LAST: Self = Self(u32::MAX);
-
-    fn new(size: usize, number: usize) -> Self {
+    pub(super) fn new(size: usize, number: usize) -> Self {
         assert!(size < 1 << (32 - NUMBER_BITS) && number < 1 << NUMBER_BITS, "too many records");
         Self((size as u32) << NUMBER_BITS | number as u32)
     }
 
-    fn size(self) -> usize {
+    pub(super) fn size(self) -> usize {
         (self.0 >> NUMBER_BITS) as usize
     }
 
-    fn number(self) -> usize {
+    pub(super) fn number(self) -> usize {
         (self.0 & ((1 << NUMBER_BITS) - 1)) as usize
     }
 }
@@ -242,13 +239,9 @@ impl Cells {
         self.rows.iter().enumerate().flat_map(row)
     }
 
-    /// The places of the cells from one on, backwards: where a cell is taken away, one moves that was seen before.
-    pub(super) fn places_down_from(&self, from: Place) -> impl Iterator<Item = Place> {
-        let row = move |(size, row): (usize, &Row)| {
-            let behind = if size == from.size() { from.number() + 1 } else { usize::MAX };
-            (0..row.cells.min(behind)).rev().map(move |at| Place::new(size, at))
-        };
-        self.rows.iter().enumerate().take(from.size() + 1).rev().flat_map(row)
+    /// The number of cells of one size.
+    pub(super) fn row_len(&self, size: usize) -> usize {
+        self.rows.get(size).map_or(0, |row| row.cells)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Store, mixed};
+use super::{Store, leaf::Counts, mixed};
 use crate::core::{ring::slot_of, types::Slot};
 
 impl Store {
@@ -18,7 +18,15 @@ impl Store {
             assert_eq!(found, Some(cell.version), "{key:?} is not found by its key");
             digest ^= mixed(xxh3_64(cell.key), cell.version);
             dead += u32::from(!cell.is_live());
+            let will_expire = cell.deadline.is_none_or(|at| self.expiries.covers(place, at));
+            assert!(will_expire, "{key:?} is missing from the expiry index");
         }
+        for leaf in state.leaves.behind(None) {
+            let mut counts = Counts::default();
+            leaf.places().for_each(|place| counts.add(Counts::of(&self.cells.get(place))));
+            assert_eq!(counts, leaf.counts, "counts of a leaf of {slot}");
+        }
+        self.by_hash.check(state, &self.cells);
         assert_eq!(digest, state.digest, "the digest of {slot}");
         assert_eq!(dead, state.tombstones, "tombstones of {slot}");
     }

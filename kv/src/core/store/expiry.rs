@@ -1,15 +1,17 @@
-//! Values whose deadlines have passed.
+//! Expiry: turns values whose TTL has run out into tombstones.
 //!
-//! Nothing is sorted by deadlines: that would cost memory for each value that has one. The records are gone through a few
-//! at a time, and who reads one that was not reached yet looks at its deadline.
+//! A read checks the expiry time itself, so it never depends on the sweep.
 
-use super::{Store, cells::Place, slot_hash};
+use super::{Store, cells::Place, expiry_index::BLOCK_CELLS, leaf::Counts, slot_hash};
 use crate::core::{
     record::RecordRef,
     ring::slot_of,
-    time::{Deadline, Timestamp},
-    types::Key,
+    time::Timestamp,
+    types::{Key, Slot},
 };
+
+/// Bounds that cost about as much to check as one record.
+const BOUNDS_PER_RECORD: usize = 8;
 
 impl Store {
     /// How many values have a deadline.
@@ -17,17 +19,47 @@ impl Store {
         self.mortal
     }
 
-    /// Looks at the next few records. Those whose deadlines have passed become tombstones of the same version, so that no
-    /// digest changes: how many did, and whether all records were gone through.
+    /// The number of values with a TTL in a slot.
+    pub fn expiring_in(&self, slot: Slot) -> usize {
+        let leaves = self.slot(slot).into_iter().flat_map(|state| state.leaves.behind(None));
+        leaves.map(|leaf| usize::from(leaf.counts.expiring)).sum()
+    }
+
+    /// Continues the sweep for the cost of reading about `most` records. Expired values become tombstones of the same
+    /// version, so that no digest changes. Returns their number, and whether the sweep is complete.
     pub fn expire(&mut self, most: usize, now: Timestamp) -> (usize, bool) {
-        let next: Vec<Place> = self.cells.places_down_from(self.next).take(most + 1).collect();
-        self.next = next.get(most).copied().unwrap_or(Place::LAST);
-        let cells = next.into_iter().take(most).map(|place| self.cells.get(place));
-        let has_passed = |deadline: Option<Deadline>| deadline.is_some_and(|it| it.has_passed(now));
-        let gone: Vec<Key> =
-            cells.filter(|cell| has_passed(cell.deadline)).map(|cell| cell.key()).collect();
+        let (mut gone, mut budget) = (Vec::new(), most.max(1).saturating_mul(BOUNDS_PER_RECORD));
+        while budget > 0
+            && let Some((size, block)) = self.expiries.next_block()
+        {
+            let read = self.sweep_block(size, block, now, &mut gone);
+            budget = budget.saturating_sub(1 + read * BOUNDS_PER_RECORD);
+        }
         gone.iter().for_each(|key| self.end(key.as_bytes()));
-        (gone.len(), self.next == Place::LAST)
+        (gone.len(), !self.expiries.is_sweeping())
+    }
+
+    /// If a block's bound has passed, adds its expired keys to `gone` and recomputes the bound from the other values.
+    /// Returns the number of records read.
+    fn sweep_block(
+        &mut self,
+        size: usize,
+        block: usize,
+        now: Timestamp,
+        gone: &mut Vec<Key>,
+    ) -> usize {
+        if !self.expiries.take_due(size, block, now) {
+            return 0;
+        }
+        let cells = block * BLOCK_CELLS..self.cells.row_len(size).min((block + 1) * BLOCK_CELLS);
+        for place in cells.clone().rev().map(|number| Place::new(size, number)) {
+            let cell = self.cells.get(place);
+            match cell.deadline {
+                Some(deadline) if deadline.has_passed(now) => gone.push(cell.key()),
+                deadline => self.expiries.note(place, deadline),
+            }
+        }
+        cells.len()
     }
 
     /// A value becomes a tombstone.
@@ -40,8 +72,12 @@ impl Store {
         let (at, (place, version)) = leaf.find(mark, seen).expect("it was there just now");
         let tombstone = RecordRef { key, version, value: None, deadline: None };
         let is_replaced = self.cells.replace(place, &tombstone);
+        leaf.counts.subtract(Counts { tombstones: 0, expiring: 1 });
+        leaf.counts.add(Counts::of(&tombstone));
         if !is_replaced {
-            leaf.put(at, self.cells.add(&tombstone));
+            let new = self.cells.add(&tombstone);
+            leaf.put(at, new);
+            self.by_hash.moved(state, key, place, new);
         }
         state.tombstones += 1;
         self.live -= 1;
@@ -60,10 +96,40 @@ mod tests {
     use crate::core::record::Record;
     use crate::core::{
         record::Version,
-        types::{NodeId, Slot, Value},
+        types::{NodeId, Value},
     };
 
     const SIZE: u16 = 8;
+
+    fn put(store: &mut Store, number: usize, time: u64, expires_ms: u64) {
+        let key = format!("{number:05}");
+        let version = Version { timestamp: Timestamp(time), node: NodeId(1) };
+        let value = Some(Value::trusted("v").until(expires_ms.try_into().ok()));
+        store.merge(slot_of(&key, SIZE), &key, &Record { version, value });
+    }
+
+    #[test]
+    fn sweep_skips_blocks_in_which_nothing_has_expired() {
+        let mut store = Store::new(1, SIZE);
+        for number in 0..10_000 {
+            put(&mut store, number, 1, if number % 2_500 == 7 { 1 } else { 9 });
+        }
+        assert_eq!(store.expire(512, Timestamp::from_micros(5_000)), (4, true));
+        assert_eq!(store.expire(64, Timestamp::from_micros(5_000)), (0, true));
+        let (expired, is_complete) = store.expire(512, Timestamp::from_micros(10_000));
+        assert!((400..=512 + BLOCK_CELLS).contains(&expired) && !is_complete, "{expired}");
+        store.check();
+    }
+
+    #[test]
+    fn expiry_index_follows_a_value_that_moves_to_another_block() {
+        let mut store = Store::new(1, SIZE);
+        (0..200).for_each(|number| put(&mut store, number, 1, 9));
+        put(&mut store, 199, 2, 1);
+        assert!(store.remove(slot_of("00000", SIZE), "00000"));
+        assert_eq!(store.expire(1_000, Timestamp::from_micros(5_000)), (1, true));
+        assert_eq!((0..SIZE).map(|slot| store.expiring_in(Slot(slot))).sum::<usize>(), 198);
+    }
 
     proptest! {
         #![proptest_config(crate::core::properties::usual())]

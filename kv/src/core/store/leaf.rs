@@ -1,13 +1,45 @@
 //! Where the records of a slot are, found by their keys.
 
 use super::cells::Place;
-use crate::core::types::Key;
+use crate::core::{
+    record::RecordRef,
+    types::{Key, Slot},
+};
 
 /// Records of a leaf, at most. Whoever wants one looks at all marks; whoever wants the next few keys looks at all records.
 const MOST: usize = 256;
 
 /// Marks in a word.
 const MARKS: usize = 4;
+
+/// A slot with more leaves than this is large: the store indexes its keys by hash (`hash_index.rs`).
+const MAX_UNINDEXED_LEAVES: usize = 8;
+
+/// Counts of the tombstones and of the values with a TTL, in a leaf or in a single record.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Counts {
+    pub(super) tombstones: u16,
+    pub(super) expiring: u16,
+}
+
+impl Counts {
+    #[inline]
+    pub(super) fn of(record: &RecordRef<'_>) -> Self {
+        Self { tombstones: (!record.is_live()).into(), expiring: record.deadline.is_some().into() }
+    }
+
+    #[inline]
+    pub(super) fn add(&mut self, other: Self) {
+        self.tombstones += other.tombstones;
+        self.expiring += other.expiring;
+    }
+
+    #[inline]
+    pub(super) fn subtract(&mut self, other: Self) {
+        self.tombstones -= other.tombstones;
+        self.expiring -= other.expiring;
+    }
+}
 
 /// Some records of a slot, in no order: those of a range of its keys, or all of them.
 ///
@@ -18,6 +50,7 @@ pub(super) struct Leaf {
     /// Four marks a word, and then the places: room for four for each word of marks.
     words: Box<[u32]>,
     len: u32,
+    pub(super) counts: Counts,
 }
 
 impl Leaf {
@@ -121,6 +154,16 @@ impl Leaf {
     }
 }
 
+/// What is known of a slot that has records: one line of the processor's cache.
+#[derive(Clone, Debug)]
+#[repr(align(64))]
+pub(super) struct SlotState {
+    pub(super) slot: Slot,
+    pub(super) tombstones: u32,
+    pub(super) digest: u64,
+    pub(super) leaves: Leaves,
+}
+
 /// All records of a slot: a leaf, and further ones once there are many.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Leaves {
@@ -146,6 +189,12 @@ impl Leaves {
         self.first.len() == 0 && self.more.is_empty()
     }
 
+    /// Whether the slot has too many leaves to read all of them in one step.
+    #[inline]
+    pub(super) fn is_large(&self) -> bool {
+        self.more.len() >= MAX_UNINDEXED_LEAVES
+    }
+
     /// The leaf that a key belongs to.
     #[inline]
     pub(super) fn of(&self, key: &[u8]) -> &Leaf {
@@ -164,22 +213,30 @@ impl Leaves {
     }
 
     /// Adds the record of a key that is not there.
-    pub(super) fn add<'a>(&mut self, mark: u8, place: Place, key_at: impl Fn(Place) -> &'a [u8]) {
-        let at = self.before(key_at(place));
+    pub(super) fn add<'a>(
+        &mut self,
+        mark: u8,
+        place: Place,
+        record_at: impl Fn(Place) -> RecordRef<'a>,
+    ) {
+        let record = record_at(place);
+        let at = self.before(record.key);
         let leaf = match at {
             0 => &mut self.first,
             at => &mut self.more[at - 1].1,
         };
         leaf.add(mark, place);
+        leaf.counts.add(Counts::of(&record));
         if leaf.len() > MOST {
-            let upper = split(leaf, key_at);
+            let upper = split(leaf, record_at);
             self.more.insert(at, upper);
         }
     }
 
     /// Takes a record out of the leaf that its key belongs to.
-    pub(super) fn take(&mut self, key: &[u8], at: usize) -> Place {
-        let leaf = self.before(key);
+    pub(super) fn take(&mut self, record: &RecordRef<'_>, at: usize) -> Place {
+        let (key, leaf) = (record.key, self.before(record.key));
+        self.of_mut(key).counts.subtract(Counts::of(record));
         let place = self.of_mut(key).take(at);
         if leaf > 0 && self.more[leaf - 1].1.len() == 0 {
             self.more.remove(leaf - 1);
@@ -190,21 +247,24 @@ impl Leaves {
     /// The leaves with the records behind a key, ascending. The first of them may have others, too.
     pub(super) fn behind(&self, key: Option<&[u8]>) -> impl Iterator<Item = &Leaf> {
         let skipped = key.map_or(0, |key| self.before(key));
-        std::iter::once(&self.first).chain(self.more.iter().map(|(_, leaf)| leaf)).skip(skipped)
+        let more = self.more[skipped.saturating_sub(1)..].iter().map(|(_, leaf)| leaf);
+        (skipped == 0).then_some(&self.first).into_iter().chain(more)
     }
 }
 
 /// Takes the upper half out of a leaf, with its first key.
-fn split<'a>(leaf: &mut Leaf, key_at: impl Fn(Place) -> &'a [u8]) -> (Key, Leaf) {
+fn split<'a>(leaf: &mut Leaf, record_at: impl Fn(Place) -> RecordRef<'a>) -> (Key, Leaf) {
     let old = std::mem::take(leaf);
-    let record = |(at, place)| (key_at(place), old.mark(at), place);
+    let record = |(at, place)| (record_at(place).key, old.mark(at), place);
     let mut all: Vec<(&[u8], u8, Place)> = old.places().enumerate().map(record).collect();
     let half = all.len() / 2;
     let (_, (from, ..), _) = all.select_nth_unstable_by(half, |a, b| a.0.cmp(b.0));
     let from = Key::trusted(from);
     let mut upper = Leaf::default();
     for (at, (_, mark, place)) in all.into_iter().enumerate() {
-        if at < half { leaf.add(mark, place) } else { upper.add(mark, place) }
+        let part = if at < half { &mut *leaf } else { &mut upper };
+        part.add(mark, place);
+        part.counts.add(Counts::of(&record_at(place)));
     }
     (from, upper)
 }
@@ -212,6 +272,7 @@ fn split<'a>(leaf: &mut Leaf, key_at: impl Fn(Place) -> &'a [u8]) -> (Key, Leaf)
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::{record::Version, time::Timestamp, types::NodeId};
 
     #[test]
     fn a_leaf_has_little_room_to_spare_and_keeps_it() {
@@ -235,13 +296,15 @@ mod tests {
     fn leaves_that_are_empty_go() {
         let keys: Vec<String> = (0..1_000).map(|number| format!("{number:04}")).collect();
         let key_at = |place: Place| keys[place.0 as usize].as_bytes();
+        let version = Version { timestamp: Timestamp(1), node: NodeId(1) };
+        let tombstone = |key| RecordRef { key, version, value: None, deadline: None };
         let mut leaves = Leaves::default();
-        (0..1_000).for_each(|place| leaves.add(0, Place(place), key_at));
+        (0..1_000).for_each(|place| leaves.add(0, Place(place), |at| tombstone(key_at(at))));
         assert!(leaves.more.len() > 1);
         for key in &keys {
             let is_it = |place| (key_at(place) == key.as_bytes()).then_some(());
             let (at, ()) = leaves.of(key.as_bytes()).find(0, is_it).unwrap();
-            leaves.take(key.as_bytes(), at);
+            leaves.take(&tombstone(key.as_bytes()), at);
         }
         assert_eq!((leaves.len(), leaves.more.len()), (0, 0));
     }

@@ -1,27 +1,59 @@
-//! The keys of a slot in the order of their hashes: clients that list keys go on from a number.
+//! Key listings. SCAN reads a slot in the order of its keys' hashes, so that a number can serve as the cursor.
 
 use super::Store;
 use crate::core::{
     record::{Listed, place_of},
     time::{Deadline, Timestamp},
-    types::Slot,
+    types::{Key, Slot},
 };
 
 /// The most keys of an answer that are told only because a slot has very many.
 const MOST_KEYS: usize = 4_096;
 
+/// Leaves that one call of [`Store::live_keys`] reads, at most.
+const MAX_LEAVES_READ: usize = 64;
+
 impl Store {
+    /// Up to `most` keys with a value behind a key, ascending, and the key to continue behind if more may follow. Expired
+    /// values are left out, so a page may be short. Leaves that hold only tombstones are not read.
+    pub fn live_keys(
+        &self,
+        slot: Slot,
+        after: Option<&Key>,
+        most: usize,
+        now: Timestamp,
+    ) -> (Vec<Key>, Option<Key>) {
+        let Some(state) = self.slot(slot) else { return (Vec::new(), None) };
+        let after = after.map(|key| key.as_bytes());
+        let leaves = state.leaves.behind(after);
+        let leaves = leaves.filter(|leaf| usize::from(leaf.counts.tombstones) < leaf.len());
+        let (mut keys, mut last) = (Vec::new(), None);
+        for (read, leaf) in leaves.enumerate() {
+            if read == MAX_LEAVES_READ {
+                return (keys, last.map(Key::trusted));
+            }
+            for cell in self.first_of(leaf, after, usize::MAX).0 {
+                if keys.len() == most {
+                    return (keys, last.map(Key::trusted));
+                }
+                keys.extend(cell.value_at(now).map(|_| cell.key()));
+                last = Some(cell.key);
+            }
+        }
+        (keys, None)
+    }
+
     /// Some keys of a slot with their versions, from a place on: those of tombstones too. A value whose deadline has
     /// passed is none. There are about `count` in an answer, or more where the slot has very many.
     pub fn list(&self, slot: Slot, from: u32, count: usize, now: Timestamp) -> Listed {
         let Some(state) = self.slot(slot) else { return Listed::default() };
-        let places = state.leaves.behind(None).flat_map(|leaf| leaf.places());
+        let most = (self.by_hash.count(state) / 64).min(MOST_KEYS).max(count);
+        let places = self.by_hash.candidates(state, from, most).into_iter();
         let cells = places.map(|place| self.cells.get(place));
         let mut cells: Vec<_> = cells
             .map(|cell| (place_of(cell.key), cell))
             .filter(|(place, _)| *place >= from)
             .collect();
-        let most = (state.leaves.len() / 64).min(MOST_KEYS).max(count);
         let next = (cells.len() > most).then(|| {
             let first = cells.iter().map(|(place, _)| *place).min().unwrap_or(from);
             let (_, (next, _), _) = cells.select_nth_unstable_by_key(most, |(place, _)| *place);
@@ -34,5 +66,98 @@ impl Store {
             (cell.key(), cell.version, cell.is_live() && !has_passed(cell.deadline))
         });
         Listed { keys: keys.collect(), next, horizon: Timestamp::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::{
+        record::{Record, Version},
+        ring::slot_of,
+        types::{NodeId, Value},
+    };
+
+    const SIZE: u16 = 8;
+    const NOW: Timestamp = Timestamp::from_micros(5_000);
+
+    fn slot() -> Slot {
+        slot_of("t", SIZE)
+    }
+
+    fn key(number: usize) -> Key {
+        Key::trusted(&format!("{{t}}{number:05}"))
+    }
+
+    fn put(store: &mut Store, number: usize, time: u64, value: Option<Value>) {
+        let version = Version { timestamp: Timestamp(time), node: NodeId(1) };
+        assert!(store.merge(slot(), key(number).as_bytes(), &Record { version, value }));
+    }
+
+    fn expired() -> Option<Value> {
+        Some(Value::trusted("v").until(1.try_into().ok()))
+    }
+
+    /// The live keys that a scan returns, sorted, and the number of records that it reads.
+    fn scan(store: &Store) -> (Vec<Key>, usize) {
+        let (mut keys, mut read, mut next) = (Vec::new(), 0, Some(0));
+        while let Some(from) = next {
+            read += store.by_hash.candidates(store.slot(slot()).unwrap(), from, 256).len();
+            let page = store.list(slot(), from, 256, NOW);
+            keys.extend(page.keys.into_iter().filter(|entry| entry.2).map(|entry| entry.0));
+            next = page.next;
+        }
+        keys.sort();
+        (keys, read)
+    }
+
+    #[test]
+    fn scan_of_a_large_slot_reads_each_record_about_once() {
+        let mut store = Store::new(1, SIZE);
+        (0..10_000).for_each(|number| put(&mut store, number, 1, Some(Value::trusted("v"))));
+        let (keys, read) = scan(&store);
+        assert!(keys.into_iter().eq((0..10_000).map(key)));
+        assert!(read < 10_100, "{read}");
+    }
+
+    #[test]
+    fn hash_index_follows_records_that_grow_expire_and_are_purged() {
+        let mut store = Store::new(1, SIZE);
+        (0..3_000).for_each(|number| put(&mut store, number, 1, Some(Value::trusted("v"))));
+        for number in 0..3_000 {
+            match number % 4 {
+                0 => put(&mut store, number, 2, Some(Value::trusted(&"v".repeat(50)))),
+                1 => put(&mut store, number, 2, expired()),
+                2 => assert!(store.remove(slot(), key(number).as_bytes())),
+                _ => {}
+            }
+        }
+        while !store.expire(100, NOW).1 {}
+        let live = |upto| (0..upto).filter(|number| matches!(number % 4, 0 | 3)).map(key);
+        store.check();
+        assert!(scan(&store).0.into_iter().eq(live(3_000)));
+        for number in 100..3_000 {
+            store.remove(slot(), key(number).as_bytes());
+        }
+        store.check();
+        assert!(
+            !store.slot(slot()).unwrap().leaves.is_large()
+                && scan(&store).0.into_iter().eq(live(100))
+        );
+    }
+
+    #[test]
+    fn live_keys_skips_tombstones_and_pages_through_expired_values() {
+        for (dead, pages) in [(None, 1), (expired(), 2)] {
+            let mut store = Store::new(1, SIZE);
+            (0..10_000).for_each(|number| put(&mut store, number, 1, dead.clone()));
+            put(&mut store, 10_000, 1, Some(Value::trusted("v")));
+            let (mut keys, mut after) = (Vec::new(), None);
+            for _ in 0..pages {
+                assert!(keys.is_empty());
+                (keys, after) = store.live_keys(slot(), after.as_ref(), 1, NOW);
+            }
+            assert_eq!((keys, after), (vec![key(10_000)], None));
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::core::shard::{
-    collect::GIVEN_UP,
+    collect::{BACKLOG_DELAY, GIVEN_UP, MAX_EFFORT, MAX_ROUND_BYTES},
     requests::{Answer, newest},
 };
 
@@ -187,9 +187,9 @@ fn owners_that_are_silent_about_tombstones_are_given_up_after_some_turns() {
     assert_eq!(world.effects.timers.last(), Some(&(ShardTimer::Collect, config.pull_every)));
     // Those that do not answer at all are not waited for.
     let others: BTreeSet<NodeId> = world.owners()[1..].iter().copied().map(NodeId).collect();
-    world.step(first, Input::Silent(Arc::new(others)));
     world.shards.get_mut(&NodeId(first)).unwrap().graves.next = None;
     world.step(first, Input::Timer(ShardTimer::Collect));
+    world.step(first, Input::Silent(Arc::new(others)));
     for turn in 1..=GIVEN_UP {
         assert!(world.shards[&NodeId(first)].graves.round.is_some(), "turn {turn}");
         world.step(first, Input::Timer(ShardTimer::Collect));
@@ -638,4 +638,83 @@ fn a_shard_that_may_not_collect_looks_again_no_sooner_than_an_idle_one() {
         world.effects.timers.pop()
     });
     assert_eq!(joint, idle);
+}
+
+/// Owners of one slot with `count` records, of which every `nth` is a tombstone that is due. A round starts at 8 records.
+fn with_backlog(nodes: usize, count: usize, nth: usize, key_length: usize) -> World {
+    let mut world = World::new(nodes, nodes);
+    for shard in world.shards.values_mut() {
+        shard.config.pull_every = Micros(20 * BACKLOG_DELAY.0);
+        for number in 0..count {
+            let key = Key::trusted(&format!("{{k}}{number:0key_length$}"));
+            shard.restore(&key, &old(0, (number % nth != 0).then_some("v")));
+        }
+    }
+    world.wait(LONG);
+    world
+}
+
+/// Fires the first owner's timer once. Returns the number of tombstones that it purges, and the timer's next delay.
+fn gc_step(world: &mut World) -> (usize, Micros) {
+    let first = world.owners()[0];
+    let records = |world: &World| world.shards[&NodeId(first)].counts().0;
+    let before = records(world);
+    world.step(first, Input::Timer(ShardTimer::Collect));
+    let (_, delay) = *world.effects.timers.last().unwrap();
+    world.deliver_all();
+    (before - records(world), delay)
+}
+
+#[test]
+fn gc_rounds_double_up_to_a_limit_while_there_is_a_backlog() {
+    let mut world = with_backlog(1, 1_000, 1, 4);
+    for effort in (0..=MAX_EFFORT).chain([MAX_EFFORT; 2]) {
+        assert_eq!(gc_step(&mut world), (8 << effort, BACKLOG_DELAY));
+    }
+}
+
+#[test]
+fn gc_rounds_follow_replies_without_waiting_for_the_timer() {
+    let mut world = with_backlog(3, 1_000, 1, 4);
+    assert_eq!(gc_step(&mut world).0, 1_000);
+    assert!(world.holds_nothing());
+}
+
+#[test]
+fn gc_keeps_its_base_pace_while_few_records_are_due() {
+    let mut world = with_backlog(1, 1_000, 100, 4);
+    let steps: Vec<_> = (0..50).map(|_| gc_step(&mut world)).collect();
+    let hurried = steps.iter().filter(|(_, delay)| *delay == BACKLOG_DELAY).count();
+    let purged: usize = steps.iter().map(|(purged, _)| purged).sum();
+    assert!(purged <= 5 && hurried <= purged, "{steps:?}");
+}
+
+#[test]
+fn gc_does_not_hurry_over_tombstones_that_an_owner_lacks() {
+    let mut world = with_backlog(2, 1_000, 1, 4);
+    let other = world.owners()[1];
+    world.shards.insert(NodeId(other), shard_of(other, 1, &ring(2, 2)));
+    assert_eq!(gc_step(&mut world).0, 0);
+    assert_eq!(world.effects.notes.iter().filter(|n| **n == Note::TombstoneLacked).count(), 1);
+}
+
+#[test]
+fn gc_round_of_long_keys_is_limited_by_bytes() {
+    let mut world = with_backlog(1, 1_000, 1, 509);
+    world.shards.get_mut(&NodeId(1)).unwrap().config.bounds.pages = 2_000;
+    let purged: Vec<usize> = (0..4).map(|_| gc_step(&mut world).0).collect();
+    let full = MAX_ROUND_BYTES / 512;
+    assert_eq!(purged, [full, full, full, 1_000 - 3 * full]);
+}
+
+#[test]
+fn gc_skips_slots_with_an_owner_that_seems_down() {
+    let mut world = deleted();
+    let owners = world.owners();
+    world.step(owners[0], Input::Silent(Arc::new([NodeId(owners[2])].into())));
+    world.step(owners[0], Input::Timer(ShardTimer::Collect));
+    assert!(world.waiting.is_empty());
+    world.step(owners[0], Input::Silent(Arc::default()));
+    world.collect();
+    assert!(world.holds_nothing());
 }

@@ -1,7 +1,10 @@
 //! Values that have a deadline: who sees them, and what becomes of them.
 
 use super::*;
-use crate::core::{shard::expire::AT_ONCE, time::Deadline};
+use crate::core::{
+    shard::expire::{EXPIRY_COST, MIN_STEP_WORK, NEXT_STEP},
+    time::Deadline,
+};
 
 /// When the value is over: so many microseconds after the beginning.
 const OVER: u64 = 6_000;
@@ -53,25 +56,41 @@ fn a_value_is_read_until_its_deadline_and_becomes_a_tombstone_of_its_version() {
     assert!(world.effects.timers.is_empty());
 }
 
+/// A single node with `total` values that have a TTL, of which every `nth` has expired.
+fn with_expired(total: usize, nth: usize) -> Shard {
+    let mut shard = shard_of(1, 1, &ring(1, 1));
+    for number in 0..total {
+        let deadline = if number % nth == 0 { 1_005 } else { 9_999 };
+        let value = Value::trusted("v").until(Some(Deadline::try_from(deadline).unwrap()));
+        let version = Version { timestamp: Timestamp(1), node: NodeId(1) };
+        let record = Record { version, value: Some(value) };
+        shard.restore(&Key::trusted(&format!("{number:06}")), &record);
+    }
+    shard
+}
+
+/// Runs one expiry step. Returns the number of values expired so far, and the delay before the next step.
+fn expiry_step(shard: &mut Shard) -> (usize, Micros) {
+    let mut effects = Effects { now: OVER, ..Effects::default() };
+    shard.handle(Input::Timer(ShardTimer::Expire), &mut effects);
+    (shard.expiry().1, effects.timers[0].1)
+}
+
 #[test]
-fn where_more_than_a_quarter_was_over_the_next_look_is_sooner() {
-    let next_look = |over: usize| {
-        let mut world = World::new(1, 1);
-        let shard = world.shards.get_mut(&NodeId(1)).unwrap();
-        // The last ones are looked at first, and one too many is there.
-        for number in 0..=AT_ONCE {
-            let deadline = if number > AT_ONCE - over { 1_005 } else { 9_999 };
-            let value = Value::trusted("v").until(Some(Deadline::try_from(deadline).unwrap()));
-            let version = Version { timestamp: Timestamp(1), node: NodeId(1) };
-            let record = Record { version, value: Some(value) };
-            shard.restore(&Key::trusted(&format!("{number:03}")), &record);
-        }
-        world.effects.now = OVER;
-        world.step(1, Input::Timer(ShardTimer::Expire));
-        assert_eq!(world.shards[&NodeId(1)].expiry().1, over);
-        world.effects.timers[0].1
-    };
-    assert!(next_look(AT_ONCE / 4 + 1) < next_look(AT_ONCE / 4));
+fn expiry_step_grows_with_the_backlog_and_stays_bounded() {
+    let [small, large] = [MIN_STEP_WORK, 4 * MIN_STEP_WORK].map(|total| {
+        let (expired, delay) = expiry_step(&mut with_expired(total, 1));
+        assert_eq!(delay, NEXT_STEP);
+        assert!(expired <= 2 * total / EXPIRY_COST, "{expired} of {total}");
+        expired
+    });
+    assert!(large >= 3 * small, "{small}, {large}");
+}
+
+#[test]
+fn few_expired_values_among_many_are_found_in_one_step() {
+    let (expired, delay) = expiry_step(&mut with_expired(50_000, 1_000));
+    assert!(expired == 50 && delay > NEXT_STEP, "{expired}, {delay:?}");
 }
 
 #[test]
