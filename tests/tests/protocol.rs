@@ -264,7 +264,13 @@ fn clients_are_told_which_arguments_are_keys_and_what_commands_do() {
     let all: Vec<Vec<Value>> = redis::cmd("COMMAND").query(&mut connection).unwrap();
     let count: usize = redis::cmd("COMMAND").arg("COUNT").query(&mut connection).unwrap();
     let names: Vec<String> = redis::cmd("COMMAND").arg("LIST").query(&mut connection).unwrap();
-    assert_eq!((all.len(), names.len()), (count, count));
+    let commands = names.iter().filter(|name| !name.contains('|')).count();
+    assert_eq!((all.len(), commands), (count, count));
+    assert!(names.contains(&"client|kill".into()));
+    let mut of_strings = redis::cmd("COMMAND");
+    of_strings.arg(&["LIST", "FILTERBY", "ACLCAT", "STRING"]);
+    let of_strings: Vec<String> = of_strings.query(&mut connection).unwrap();
+    assert!(of_strings.contains(&"get".into()) && !of_strings.contains(&"del".into()));
     let places = |name: &str| -> (i64, i64, i64, i64) {
         let is_it = |entry: &&Vec<Value>| entry[0] == Value::BulkString(name.into());
         let entry = all.iter().find(is_it).unwrap();

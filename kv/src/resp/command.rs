@@ -6,6 +6,7 @@ use super::{
     args::Args,
     client::ClientCommand,
     cluster::ClusterCommand,
+    docs::filtered_names,
     entry::{Entry, Word},
     error::{CommandError, beginning, integer, shown},
     expiry::{Unit, Until},
@@ -162,7 +163,7 @@ pub enum CommandsAbout<'a> {
     Info(Vec<Option<&'static Entry>>),
     /// What these do; all, where none is named.
     Docs(Option<Vec<&'static Entry>>),
-    /// Which arguments of a command are keys.
+    /// A list that the parser has already computed: the keys among a command's arguments, or the names that a filter selects.
     Keys(Vec<&'a [u8]>),
 }
 
@@ -223,7 +224,7 @@ impl<'a> Command<'a> {
             Word::Hello => return hello(args),
             Word::Command => Command::Commands(CommandsAbout::All),
             Word::CommandCount => Command::Commands(CommandsAbout::Count),
-            Word::CommandList => Command::Commands(CommandsAbout::List),
+            Word::CommandList => command_list(args)?,
             Word::CommandInfo | Word::CommandDocs if args.len() > MOST_NAMED => {
                 return Err(CommandError::Arity(entry.name));
             }
@@ -278,6 +279,13 @@ impl<'a> Command<'a> {
             }
         })
     }
+}
+
+fn command_list(args: Args<'_>) -> Result<Command<'_>, CommandError> {
+    Ok(Command::Commands(match args.len() {
+        2 => CommandsAbout::List,
+        _ => CommandsAbout::Keys(filtered_names(args)?),
+    }))
 }
 
 fn usage<'a>(args: Args<'a>, limits: &Limits) -> Result<Command<'a>, CommandError> {

@@ -1,7 +1,10 @@
 //! What COMMAND and its subcommands answer, from the table.
 
 use super::{
+    args::Args,
     entry::{Argument, Entry, Keys},
+    error::CommandError,
+    glob::{MAX_PATTERN_BYTES, Pattern},
     reply::{self, Dialect},
     table::COMMANDS,
 };
@@ -23,10 +26,34 @@ pub fn some(out: &mut Vec<u8>, dialect: Dialect, entries: &[Option<&'static Entr
     }
 }
 
-/// The answer to `COMMAND LIST`.
+/// The answer to `COMMAND LIST`. As in Redis, it includes subcommands.
 pub fn names(out: &mut Vec<u8>) {
-    reply::array(out, COMMANDS.len());
-    COMMANDS.iter().for_each(|entry| reply::bulk(out, entry.name.as_bytes()));
+    reply::array(out, Entry::all().count());
+    Entry::all().for_each(|entry| reply::bulk(out, entry.name.as_bytes()));
+}
+
+/// The names that `COMMAND LIST FILTERBY kind argument` selects. Case is ignored.
+pub(super) fn filtered_names(args: Args<'_>) -> Result<Vec<&'static [u8]>, CommandError> {
+    let is = |at: usize, word: &str| args.get(at).eq_ignore_ascii_case(word.as_bytes());
+    if args.len() != 5 || !is(2, "FILTERBY") {
+        return Err(CommandError::Syntax);
+    }
+    let name = |entry: &'static Entry| entry.name.as_bytes();
+    if is(3, "MODULE") {
+        Ok(Vec::new())
+    } else if is(3, "ACLCAT") {
+        let is_wanted = |category: &&str| is(4, category.trim_start_matches('@'));
+        Ok(Entry::all().filter(|entry| entry.categories.iter().any(is_wanted)).map(name).collect())
+    } else if is(3, "PATTERN") {
+        let pattern = Pattern::new(&args.get(4).to_ascii_lowercase()).map_err(|too_long| {
+            let option =
+                format!("PATTERN of {} bytes (the limit is {MAX_PATTERN_BYTES})", too_long.0);
+            CommandError::Option { command: "COMMAND LIST", option }
+        })?;
+        Ok(Entry::all().map(name).filter(|name| pattern.matches(name)).collect())
+    } else {
+        Err(CommandError::Syntax)
+    }
 }
 
 /// The answer to `COMMAND DOCS` about these; all, where none is named.

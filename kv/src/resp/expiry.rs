@@ -3,6 +3,11 @@
 use super::error::{CommandError, integer};
 use crate::core::time::{Deadline, Timestamp};
 
+/// The latest expiry time that Redis accepts, in milliseconds since the Unix epoch.
+const MAX_TIME_MS: u64 = i64::MAX as u64;
+/// The longest TTL that it accepts, reckoned from a date in the past (November 2023) because the parser has no clock.
+const MAX_TTL_MS: u64 = MAX_TIME_MS - 1_700_000_000_000;
+
 /// What times are counted in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
@@ -35,19 +40,23 @@ impl Unit {
         i64::try_from(count).unwrap_or(i64::MAX)
     }
 
-    /// A time that an argument of a command says.
-    fn parse(self, argument: &[u8], command: &'static str) -> Result<u64, CommandError> {
+    /// Parses an argument into milliseconds, from 1 to `max_ms`.
+    fn parse(
+        self,
+        argument: &[u8],
+        max_ms: u64,
+        command: &'static str,
+    ) -> Result<u64, CommandError> {
         let count = u64::try_from(integer(argument)?).ok().filter(|count| *count > 0);
         let ms = count.and_then(|count| count.checked_mul(self.in_ms()));
-        // Together with the time of now it is a deadline still.
-        ms.filter(|ms| *ms <= Deadline::MOST_MS / 2).ok_or(CommandError::Expiry(command))
+        ms.filter(|ms| *ms <= max_ms).ok_or(CommandError::Expiry(command))
     }
 }
 
 impl Until {
     /// For so long, as an argument of a command says.
     pub fn after(unit: Unit, time: &[u8], command: &'static str) -> Result<Self, CommandError> {
-        unit.parse(time, command).map(Self::For)
+        unit.parse(time, MAX_TTL_MS, command).map(Self::For)
     }
 
     /// What an option of SET says. None: it is no such option.
@@ -60,23 +69,23 @@ impl Until {
         ];
         let (_, unit, is_time) =
             all.into_iter().find(|(name, ..)| word.eq_ignore_ascii_case(name.as_bytes()))?;
-        let said = time.ok_or(CommandError::Syntax).and_then(|time| unit.parse(time, "set"));
-        Some(said.and_then(|ms| match is_time {
-            true => Deadline::try_from(ms).map(Self::At).map_err(|_| CommandError::Expiry("set")),
-            false => Ok(Self::For(ms)),
-        }))
+        let max_ms = if is_time { MAX_TIME_MS } else { MAX_TTL_MS };
+        let ms = time.ok_or(CommandError::Syntax).and_then(|time| unit.parse(time, max_ms, "set"));
+        Some(ms.map(|ms| if is_time { Self::At(capped(ms)) } else { Self::For(ms) }))
     }
 
     /// The deadline, by a clock.
     pub fn deadline(self, now: Timestamp) -> Deadline {
         match self {
             Self::At(deadline) => deadline,
-            Self::For(ms) => {
-                let at = (now.micros() / 1_000).saturating_add(ms);
-                Deadline::try_from(at.min(Deadline::MOST_MS)).expect("it is not zero")
-            }
+            Self::For(ms) => capped((now.micros() / 1_000).saturating_add(ms)),
         }
     }
+}
+
+/// An expiry time, capped at the latest that a record can hold: about two million years from now.
+fn capped(ms: u64) -> Deadline {
+    Deadline::try_from(ms.min(Deadline::MOST_MS)).expect("it is not zero")
 }
 
 #[cfg(test)]
@@ -102,7 +111,7 @@ mod tests {
 
     #[test]
     fn times_that_make_no_sense_are_refused_in_the_words_of_redis() {
-        for time in ["0", "-1", "9223372036854775807", "36028797018964"] {
+        for time in ["0", "-1", "9223372036854775807", "9223372036854775"] {
             let why = "ERR invalid expire time in 'set' command";
             assert_eq!(option("EX", time), Err(why.into()), "{time}");
         }
@@ -110,6 +119,20 @@ mod tests {
             let why = "ERR value is not an integer or out of range";
             assert_eq!(option("EX", time), Err(why.into()), "{time}");
         }
+    }
+
+    #[test]
+    fn expiry_beyond_the_record_format_is_capped_where_redis_accepts_it() {
+        let accepted = [
+            ("EX", "9007199254740991"),
+            ("EXAT", "9223372036854775"),
+            ("PXAT", "9223372036854775807"),
+        ];
+        for (word, time) in accepted {
+            let deadline = option(word, time).unwrap().deadline(Timestamp::from_micros(10_999));
+            assert_eq!(deadline.as_millis(), Deadline::MOST_MS, "{word}");
+        }
+        assert!(option("EXAT", "9223372036854776").is_err());
     }
 
     #[test]

@@ -1,7 +1,89 @@
 //! Patterns of keys and of names, as Redis takes them: `*` for any bytes, `?` for one, `[a-c]` for one of some, `[^a-c]`
 //! for one of the others, and a backslash before a byte that is meant as it is.
 
-/// Whether a text has the form of a pattern.
+/// The maximum length of a pattern in bytes: enough for the longest key with every byte in brackets.
+pub const MAX_PATTERN_BYTES: usize = 2_048;
+
+/// The words of state that the longest pattern needs.
+const MAX_WORDS: usize = MAX_PATTERN_BYTES / 64 + 1;
+
+/// A pattern exceeds [`MAX_PATTERN_BYTES`]. The field is its length.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("ERR pattern of {0} bytes exceeds the limit of {MAX_PATTERN_BYTES}; nothing was done")]
+pub struct PatternTooLong(pub usize);
+
+/// A compiled pattern. It never backtracks: each byte of a text costs one operation for every 64 elements of the pattern.
+///
+/// An element is a byte, a `?` or a class. State `n` of the automaton means that `n` elements have matched, and a bit set
+/// holds all active states.
+///
+/// Source: Baeza-Yates and Gonnet, "A New Approach to Text Searching" (1992).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pattern {
+    elements: usize,
+    /// The states that a star follows: any byte keeps them active.
+    stars: Vec<u64>,
+    /// For each word of states and each byte, the states that the byte can enter.
+    enters: Vec<[u64; 256]>,
+}
+
+impl Pattern {
+    /// Compiles a pattern.
+    ///
+    /// # Errors
+    ///
+    /// It is longer than [`MAX_PATTERN_BYTES`].
+    pub fn new(mut pattern: &[u8]) -> Result<Self, PatternTooLong> {
+        if pattern.len() > MAX_PATTERN_BYTES {
+            return Err(PatternTooLong(pattern.len()));
+        }
+        let (mut elements, mut stars, mut enters) = (0, vec![0], vec![[0; 256]]);
+        while let Some(first) = pattern.first() {
+            if *first == b'*' {
+                stars[elements / 64] |= 1 << (elements % 64);
+                pattern = &pattern[1..];
+                continue;
+            }
+            elements += 1;
+            let (word, bit) = (elements / 64, 1 << (elements % 64));
+            stars.resize(word + 1, 0);
+            enters.resize(word + 1, [0; 256]);
+            let bytes = if b"?[\\".contains(first) { 0..=u8::MAX } else { *first..=*first };
+            for byte in bytes.filter(|byte| one(pattern, *byte).0) {
+                enters[word][usize::from(byte)] |= bit;
+            }
+            pattern = &pattern[one(pattern, 0).1..];
+        }
+        Ok(Self { elements, stars, enters })
+    }
+
+    /// Whether a text matches.
+    pub fn matches(&self, text: &[u8]) -> bool {
+        if text.len() < self.elements {
+            return false;
+        }
+        let mut states = [0; MAX_WORDS];
+        states[0] = 1;
+        let (last, accepting) = (self.elements / 64, 1 << (self.elements % 64));
+        for byte in text {
+            if states[last] & self.stars[last] & accepting != 0 {
+                return true;
+            }
+            let (mut carry, mut active) = (0, 0);
+            for ((word, stars), enters) in states.iter_mut().zip(&self.stars).zip(&self.enters) {
+                let next = ((*word << 1 | carry) & enters[usize::from(*byte)]) | (*word & stars);
+                (carry, *word) = (*word >> 63, next);
+                active |= next;
+            }
+            if active == 0 {
+                return false;
+            }
+        }
+        states[last] & accepting != 0
+    }
+}
+
+/// Whether a text matches a pattern. It costs up to the product of their lengths: use [`Pattern`] for keys.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut at, mut place) = (0, 0);
     // Behind the last star, and where the text is that it does not cover yet. It covers more of it where the rest does not
@@ -81,6 +163,9 @@ mod tests {
             ("[]a", &[], &["a", "]a"]),
             ("", &[""], &["a"]),
         ] {
+            let compiled = Pattern::new(pattern.as_bytes()).unwrap();
+            assert!(yes.iter().all(|text| compiled.matches(text.as_bytes())), "{pattern}");
+            assert!(!no.iter().any(|text| compiled.matches(text.as_bytes())), "{pattern}");
             for text in yes {
                 assert!(matches(pattern.as_bytes(), text.as_bytes()), "{pattern} {text}");
             }
@@ -88,6 +173,17 @@ mod tests {
                 assert!(!matches(pattern.as_bytes(), text.as_bytes()), "{pattern} {text}");
             }
         }
+    }
+
+    #[test]
+    fn pattern_limit_is_exact_and_a_long_class_is_one_element() {
+        let class = |length: usize| format!("*[{}]", "Z".repeat(length - 3));
+        let longest = Pattern::new(class(MAX_PATTERN_BYTES).as_bytes()).unwrap();
+        assert!(longest.elements == 1 && longest.matches(b"aZ") && !longest.matches(b"Za"));
+        let too_long = Pattern::new(class(MAX_PATTERN_BYTES + 1).as_bytes());
+        assert_eq!(too_long, Err(PatternTooLong(MAX_PATTERN_BYTES + 1)));
+        let literal = [b'a'; MAX_PATTERN_BYTES];
+        assert!(Pattern::new(&literal).unwrap().matches(&literal));
     }
 
     /// The same, by trying all that a star may cover.
@@ -105,6 +201,18 @@ mod tests {
     proptest! {
         #![proptest_config(crate::core::properties::usual())]
 
+        /// The prefix moves the rest of the pattern across the boundary between two words of states.
+        #[test]
+        fn compiled_pattern_agrees_with_the_backtracking_matcher(
+            prefix in prop::sample::select(vec![0usize, 60, 63, 64, 126]),
+            pattern in r"[ab*?\[\]^\\-]{0,8}",
+            text in r"[ab\]^\\-]{0,6}",
+        ) {
+            let (pattern, text) = ("c".repeat(prefix) + &pattern, "c".repeat(prefix) + &text);
+            let (pattern, text) = (pattern.as_bytes(), text.as_bytes());
+            prop_assert_eq!(Pattern::new(pattern).unwrap().matches(text), matches(pattern, text));
+        }
+
         #[test]
         fn no_star_covers_too_much_or_too_little(
             pattern in "[ab*?]{0,8}",
@@ -112,6 +220,7 @@ mod tests {
         ) {
             let (pattern, text) = (pattern.as_bytes(), text.as_bytes());
             prop_assert_eq!(matches(pattern, text), slowly(pattern, text));
+            prop_assert_eq!(Pattern::new(pattern).unwrap().matches(text), slowly(pattern, text));
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::{
     args::Args,
     error::{CommandError, integer},
-    glob,
+    glob::{Pattern, PatternTooLong},
 };
 use crate::core::{ring::RING_SIZE, types::Slot};
 
@@ -14,7 +14,7 @@ pub struct Scan {
     pub cursor: Cursor,
     /// Of how many keys it is to be about, at a rough estimate.
     pub count: usize,
-    pattern: Option<Vec<u8>>,
+    pattern: Option<Result<Pattern, PatternTooLong>>,
     /// Keys of another type are wanted: there are none.
     is_for_others: bool,
 }
@@ -52,26 +52,40 @@ impl Scan {
     pub fn parse(args: Args<'_>) -> Result<Self, CommandError> {
         let cursor = Cursor::parse(args.get(1))?;
         let mut scan = Self { cursor, count: 10, pattern: None, is_for_others: false };
-        let mut options = args.from(2);
+        let (mut options, mut pattern) = (args.from(2), None);
         while let Some(word) = options.next() {
             let argument = options.next().ok_or(CommandError::Syntax)?;
             if word.eq_ignore_ascii_case(b"COUNT") {
                 let count = usize::try_from(integer(argument)?).ok().filter(|count| *count > 0);
                 scan.count = count.ok_or(CommandError::Syntax)?;
             } else if word.eq_ignore_ascii_case(b"MATCH") {
-                scan.pattern = Some(argument.to_vec());
+                pattern = Some(argument);
             } else if word.eq_ignore_ascii_case(b"TYPE") {
                 scan.is_for_others = !argument.eq_ignore_ascii_case(b"string");
             } else {
                 return Err(CommandError::Syntax);
             }
         }
+        scan.pattern = pattern.map(Pattern::new);
         Ok(scan)
+    }
+
+    /// Checks the length of the pattern.
+    ///
+    /// # Errors
+    ///
+    /// The pattern is too long. It then matches no key, and the command must be refused.
+    pub fn check_pattern(&self) -> Result<(), PatternTooLong> {
+        match self.pattern {
+            Some(Err(too_long)) => Err(too_long),
+            Some(Ok(_)) | None => Ok(()),
+        }
     }
 
     /// Whether a key is wanted.
     pub fn wants(&self, key: &[u8]) -> bool {
-        let is_match = |pattern: &Vec<u8>| glob::matches(pattern, key);
+        let is_match =
+            |pattern: &Result<Pattern, _>| pattern.as_ref().is_ok_and(|it| it.matches(key));
         !self.is_for_others && self.pattern.as_ref().is_none_or(is_match)
     }
 }

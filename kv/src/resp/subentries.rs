@@ -16,6 +16,12 @@ pub(super) const LEVELS: &[Argument] = &[
     Argument::new("linearizable", "pure-token").after("LINEARIZABLE"),
 ];
 
+const COMMAND_FILTERS: &[Argument] = &[
+    Argument::new("module-name", "string").after("MODULE"),
+    Argument::new("category", "string").after("ACLCAT"),
+    Argument::new("pattern", "pattern").after("PATTERN"),
+];
+
 pub(super) const OF_COMMAND: &[Entry] = &[
     Entry::new(Word::CommandCount, "command|count", 2, "Get total number of commands")
         .redis("2.8.13", "server")
@@ -39,10 +45,11 @@ pub(super) const OF_COMMAND: &[Entry] = &[
         .is(EVEN_LOADING, SLOW_CONNECTION, UNORDERED)
         .costs("O(N) where N is the number of commands to look up")
         .takes(NAMES),
-    Entry::new(Word::CommandList, "command|list", 2, "Get an array of command names")
+    Entry::new(Word::CommandList, "command|list", -2, "Get an array of command names")
         .redis("7.0.0", "server")
         .is(EVEN_LOADING, SLOW_CONNECTION, UNORDERED)
-        .costs("O(N) where N is the total number of commands"),
+        .costs("O(N) where N is the total number of commands")
+        .takes(&[Argument::of("filterby", "oneof", COMMAND_FILTERS).after("FILTERBY").optional()]),
 ];
 
 pub(super) const OF_CLIENT: &[Entry] = &[

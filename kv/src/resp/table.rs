@@ -24,8 +24,12 @@ impl Entry {
 
     /// The command or subcommand of a name, as in `client|id`.
     pub fn named(name: &[u8]) -> Option<&'static Self> {
-        let all = COMMANDS.iter().flat_map(|entry| [entry].into_iter().chain(entry.subcommands));
-        all.into_iter().find(|entry| name.eq_ignore_ascii_case(entry.name.as_bytes()))
+        Self::all().find(|entry| name.eq_ignore_ascii_case(entry.name.as_bytes()))
+    }
+
+    /// All commands and subcommands.
+    pub(super) fn all() -> impl Iterator<Item = &'static Self> {
+        COMMANDS.iter().flat_map(|entry| [entry].into_iter().chain(entry.subcommands))
     }
 }
 

@@ -21,10 +21,11 @@ use crate::{
     },
     node::Ports as _,
     resp::{
-        client::Replies,
+        client::{ClientCommand, Replies},
         cluster::ClusterCommand,
         command::{Command, RingCommand},
         facet::Facet,
+        glob::{MAX_PATTERN_BYTES, PatternTooLong},
         reply::{self, Dialect},
     },
 };
@@ -34,6 +35,24 @@ const MOST_DRAWN: usize = 64;
 
 /// The answer to FLUSHALL if the node was started without --allow-flush.
 const NO_FLUSH: &str = "ERR this deletes all keys of the cluster, so it takes nodes that are started with --allow-flush";
+
+/// Whether a command may visit all slots, all connections or thousands of keys. A session runs one of these in a turn, so
+/// that a pipeline of them cannot hold the worker.
+fn is_bulk_work(command: &Command<'_>) -> bool {
+    matches!(
+        command,
+        Command::Scan(_)
+            | Command::Keys(_)
+            | Command::Flush
+            | Command::RandomKey
+            | Command::Dbsize
+            | Command::Info(_)
+            | Command::Commands(_)
+            | Command::RecordsList { .. }
+            | Command::Cluster(ClusterCommand::Keys(..))
+            | Command::Client(ClientCommand::List(_) | ClientCommand::Kill { .. })
+    )
+}
 
 impl Session {
     /// Whether writes of one key are sent one after the other, unless this node is its only owner. Of two that are
@@ -45,6 +64,9 @@ impl Session {
 
     /// Whether a command has to wait for others of this connection on its keys.
     pub(super) fn must_wait(&self, command: &Command<'_>) -> bool {
+        if self.did_bulk_work && is_bulk_work(command) {
+            return true;
+        }
         let others =
             |key: &Key, access| self.pipeline.must_wait(key, access, || self.is_in_order(key));
         // At SESSION a read also waits for earlier reads: it must not find an older version than they do. (The reads of one
@@ -91,6 +113,7 @@ impl Session {
 
     pub(super) fn command(&mut self, command: Command<'_>) {
         let Some(command) = self.outside_a_block(command) else { return };
+        self.did_bulk_work |= is_bulk_work(&command);
         match command {
             Command::Get(key) => self.read(Shape::Get, key),
             Command::Look(key, facet) => self.read(Shape::Look(facet), key),
@@ -142,12 +165,7 @@ impl Session {
             Command::Consistency { read, write } => self.consistency(read, write),
             Command::Help(entry) => self.literal(|out, _| admin::help(out, entry)),
             Command::Commands(about) => self.literal(|out, d| admin::commands(out, d, &about)),
-            Command::ConfigGet(pattern) => {
-                let door = self.door.clone();
-                self.literal(|out, dialect| {
-                    admin::config_with(out, dialect, &pattern, &door.settings, door.max_memory);
-                });
-            }
+            Command::ConfigGet(patterns) => self.config_get(&patterns),
             Command::Info(sections) => {
                 let text = info::text(&self.door, &sections);
                 self.literal(|out, dialect| reply::verbatim(out, &text, dialect));
@@ -159,7 +177,7 @@ impl Session {
             }
             Command::RecordsRestore(key, record) => self.restore(key, record),
             Command::Scan(scan) => self.scan(scan),
-            Command::Keys(pattern) => self.list_all(Shape::Keys(pattern.to_vec())),
+            Command::Keys(pattern) => self.list_matching(pattern),
             Command::Flush if self.door.settings.allow_flush => self.list_all(Shape::Flush),
             Command::Flush => self.refuse(&NO_FLUSH),
             Command::Dbsize => {
@@ -178,6 +196,18 @@ impl Session {
             (Ok(()), Some(text)) => self.literal(|out, _| reply::bulk(out, text)),
             (Ok(()), None) => self.literal(|out, _| reply::simple(out, "PONG")),
         }
+    }
+
+    /// The patterns share one limit, which bounds the work of the command.
+    fn config_get(&mut self, patterns: &[&[u8]]) {
+        let bytes = patterns.iter().map(|pattern| pattern.len()).sum();
+        if bytes > MAX_PATTERN_BYTES {
+            return self.refuse(&PatternTooLong(bytes));
+        }
+        let door = self.door.clone();
+        self.literal(|out, dialect| {
+            admin::config_with(out, dialect, patterns, &door.settings, door.max_memory);
+        });
     }
 
     fn ring(&mut self, command: &RingCommand<'_>) {

@@ -42,22 +42,47 @@ pub struct Said {
     last: (&'static str, Instant),
     /// Which version of the protocol it chose.
     pub dialect: Dialect,
+    buffers: Buffers,
+    /// The most output that has waited to be sent, in bytes.
+    output_peak: usize,
+}
+
+/// A session's buffers as of its last turn. Sizes are in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Buffers {
+    /// Input that has not been executed.
+    pub input: usize,
+    /// Spare capacity of the input buffer.
+    pub input_free: usize,
+    /// The parser's table of arguments.
+    pub arguments: usize,
+    /// Output that waits to be sent.
+    pub output: usize,
+    /// Capacity of the output buffer.
+    pub output_capacity: usize,
+    /// The number of commands whose replies are not in the output buffer yet.
+    pub queued_replies: usize,
+    /// What those replies hold so far.
+    pub queued_bytes: usize,
+    /// Whether the connection is between MULTI and EXEC.
+    pub is_in_multi: bool,
 }
 
 impl Connections {
     /// A connection begins. It has to be told when it ends.
     pub fn begin(&self, number: u64, address: Option<SocketAddr>) -> Arc<Connection> {
         let since = Instant::now();
-        let (name, library, dialect) = Default::default();
-        let said = Mutex::new(Said { name, library, last: ("NULL", since), dialect });
+        let (name, library, dialect, buffers) = Default::default();
+        let last = ("NULL", since);
+        let said = Mutex::new(Said { name, library, last, dialect, buffers, output_peak: 0 });
         let connection = Arc::new(Connection { number, address, since, said });
         self.0.lock().insert(number, connection.clone());
         connection
     }
 
-    /// A connection ended.
-    pub fn end(&self, number: u64) {
-        self.0.lock().remove(&number);
+    /// Removes a connection that takes no more commands. Returns whether it was still listed.
+    pub fn end(&self, number: u64) -> bool {
+        self.0.lock().remove(&number).is_some()
     }
 
     /// Those that are meant, in the order of their numbers or in that in which their numbers are named.
@@ -100,10 +125,22 @@ impl Connection {
         self.said.lock().last = (command, Instant::now());
     }
 
+    /// Records the session's buffers.
+    pub fn set_buffers(&self, buffers: Buffers) {
+        let mut said = self.said.lock();
+        (said.buffers, said.output_peak) = (buffers, said.output_peak.max(buffers.output));
+    }
+
     /// A line with what there is to know, in the words of Redis. The connection holds so many bytes.
     pub fn line(&self, local: SocketAddr, held: usize) -> String {
-        let Said { name, library: [library, version], last: (command, at), dialect } =
-            self.said.lock().clone();
+        let Said {
+            name,
+            library: [library, version],
+            last: (command, at),
+            dialect,
+            buffers,
+            output_peak,
+        } = self.said.lock().clone();
         let mut line = format!("id={} addr=", self.number);
         // To write into a text never fails.
         let _ = match self.address {
@@ -113,9 +150,17 @@ impl Connection {
         let (age, idle) = (self.since.elapsed(), at.elapsed());
         let [age, idle] = [age, idle].map(|time: Duration| time.as_secs());
         let resp = if dialect == Dialect::Resp3 { 3 } else { 2 };
+        let Buffers { input, input_free, arguments, output, output_capacity, .. } = buffers;
+        let Buffers { queued_replies, queued_bytes, .. } = buffers;
+        // MULTI queues no commands: it refuses them.
+        let (flags, multi) = if buffers.is_in_multi { ('x', 0) } else { ('N', -1) };
+        let events = if output > 0 { "rw" } else { "r" };
         let _ = write!(
             line,
-            " laddr={local} name={name} age={age} idle={idle} flags=N db=0 tot-mem={held} cmd={command} user={USER} \
+            " laddr={local} fd=-1 name={name} age={age} idle={idle} flags={flags} db=0 sub=0 psub=0 ssub=0 \
+             multi={multi} qbuf={input} qbuf-free={input_free} argv-mem={arguments} multi-mem=0 \
+             rbs={output_capacity} rbp={output_peak} obl={output} oll={queued_replies} omem={queued_bytes} \
+             tot-mem={held} events={events} cmd={command} user={USER} redir=-1 \
              resp={resp} lib-name={library} lib-ver={version}"
         );
         line
@@ -150,8 +195,9 @@ mod tests {
         let line = connections.found(&any(), local)[0].line(local, 7);
         assert_eq!(
             line,
-            "id=1 addr=10.0.0.1:5 laddr=127.0.0.1:7001 name=c1 age=0 idle=0 flags=N db=0 tot-mem=7 cmd=NULL \
-             user=default resp=2 lib-name= lib-ver="
+            "id=1 addr=10.0.0.1:5 laddr=127.0.0.1:7001 fd=-1 name=c1 age=0 idle=0 flags=N db=0 sub=0 psub=0 ssub=0 \
+             multi=-1 qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=7 events=r \
+             cmd=NULL user=default redir=-1 resp=2 lib-name= lib-ver="
         );
     }
 }

@@ -5,11 +5,10 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::{MissedTickBehavior, interval};
 use tracing::warn;
 
 use super::{
-    machine::{TcpListener, close_waiting},
+    machine::{Beside, TcpListener, close_waiting, rest},
     state::Door,
 };
 use crate::core::time::Micros;
@@ -20,22 +19,39 @@ const LOOKS: u32 = 10;
 /// A disk that does not answer for so long hangs.
 const HANGS: Duration = Duration::from_secs(5);
 
-/// Looks at the clocks, as long as the door is there.
+/// Polls the clocks for as long as the door exists.
+///
+/// The polling has its own thread, so a busy worker is not mistaken for a paused process.
 pub async fn look(door: Weak<Door>) {
     let Some(after) = door.upgrade().map(|door| door.settings.node.pause_after) else { return };
-    let mut ticks = interval((after.duration() / LOOKS).max(Duration::from_millis(1)));
-    // Looks that were missed need not be made up for.
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        ticks.tick().await;
-        let Some(door) = door.upgrade() else { return };
-        door.look();
-        if let Some(server) = door.node() {
-            server.node.look();
-            server.node.give_up_if_stuck();
-            warn_if_stuck(server.node.waits_for_journal());
+    let period = (after.duration() / LOOKS).max(Duration::from_millis(1));
+    let on_thread = door.clone();
+    let detector = async move {
+        while poll(&on_thread) {
+            rest(period).await;
+        }
+    };
+    if let Err(error) = Beside::start("pause detector", detector) {
+        warn!(
+            error = format!("{error:#}"),
+            "failed to start the pause detector thread; polling on a worker"
+        );
+        while poll(&door) {
+            tokio::time::sleep(period).await;
         }
     }
+}
+
+/// Checks for a pause and for a hanging disk. Returns false once the door is gone.
+fn poll(door: &Weak<Door>) -> bool {
+    let Some(door) = door.upgrade() else { return false };
+    door.look();
+    if let Some(server) = door.node() {
+        server.node.look();
+        server.node.give_up_if_stuck();
+        warn_if_stuck(server.node.waits_for_journal());
+    }
+    true
 }
 
 /// Says when the disk hangs: the thread that writes the journal cannot.
@@ -78,5 +94,23 @@ impl Taking {
         let before = self.since;
         self.close_old(door);
         self.since.filter(|_| self.since == before)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{node::config::NodeConfig, server::alone};
+
+    #[tokio::test]
+    async fn blocked_worker_is_not_mistaken_for_a_paused_process() {
+        let config = NodeConfig::default();
+        let blocked_for = config.pause_after.duration() * 3 / 2;
+        let (server, _) = alone::first_of(1, 1, config).unwrap();
+        let before = (server.door.look(), server.node.look());
+        tokio::spawn(look(Arc::downgrade(&server.door)));
+        tokio::task::yield_now().await;
+        std::thread::sleep(blocked_for);
+        assert_eq!((server.door.look(), server.node.look()), before);
     }
 }

@@ -15,10 +15,7 @@ use crate::{
         env::{Failure, Reply},
         types::{Key, Slot, Value},
     },
-    resp::{
-        glob,
-        reply::{self, Dialect},
-    },
+    resp::reply::{self, Dialect},
 };
 
 /// A command under way.
@@ -120,17 +117,19 @@ impl Pipeline {
         self.held
     }
 
-    /// The only command that is under way has many requests, some of which are still to be sent, and one of its reads failed:
-    /// so many need not be sent, for its answer is known.
+    /// Drops the `unsent` requests of the only command in flight if its reply is certain to be an error: a request failed,
+    /// or the reply is too large. Returns whether it did.
     pub fn spare(&mut self, unsent: usize) -> bool {
-        let Some(entry) = self.entries.back_mut() else { return false };
-        let only_reads =
-            matches!(entry.shape, Shape::Keys(_) | Shape::Flush | Shape::Mget | Shape::Exists);
-        let is_in_vain = only_reads && entry.told.failure.is_some();
-        if is_in_vain {
-            entry.missing = entry.missing.saturating_sub(u32::try_from(unsent).unwrap_or(u32::MAX));
+        let Some(entry) = self.entries.back_mut().filter(|entry| entry.told.is_refused()) else {
+            return false;
+        };
+        entry.missing = entry.missing.saturating_sub(u32::try_from(unsent).unwrap_or(u32::MAX));
+        if entry.has_just_read() {
+            // No answer is left to end this DEL, which writes no tombstones.
+            entry.missing = 0;
+            self.deletes.clear();
         }
-        is_in_vain
+        true
     }
 
     /// Whether no command is under way.
@@ -262,7 +261,7 @@ impl Pipeline {
         if part >= entry.count || entry.missing == 0 {
             return None;
         }
-        let next = entry.next_page(sequence, part, &reply);
+        let next = entry.next_page(sequence, part, &reply).filter(|_| !entry.told.is_refused());
         entry.missing -= u32::from(next.is_none());
         self.held += entry.heard(part as usize, reply);
         // What FLUSHALL finds is no answer. But it counts as the client's memory, of which this is an eighth.
@@ -358,7 +357,7 @@ impl Entry {
     /// All keys, once they are known, and whether nobody wants an answer. Then this command is over, and says nothing.
     fn take_flushed(&mut self) -> Option<(Vec<Key>, bool)> {
         let is_known = self.missing == 0 && matches!(self.shape, Shape::Flush);
-        if !is_known || self.told.failure.is_some() || self.told.is_too_much {
+        if !is_known || self.told.is_refused() {
             return None;
         }
         let keys = self.told.much.take().unwrap_or_default().keys;
@@ -381,7 +380,7 @@ impl Entry {
             Reply::Listed(..) if self.told.is_too_much => return 0,
             Reply::Listed(mut keys, next) => {
                 if let Shape::Keys(pattern) = &self.shape {
-                    keys.retain(|key| glob::matches(pattern, key.as_bytes()));
+                    keys.retain(|key| pattern.matches(key.as_bytes()));
                 }
                 let bytes = held_of(&keys);
                 match self.shape {
@@ -520,6 +519,10 @@ mod tests {
         Reply::Found(Some(Record { version, value: Some(Value::trusted(text)) }))
     }
 
+    fn all_keys() -> Shape {
+        Shape::Keys(Box::new(crate::resp::glob::Pattern::new(b"*").unwrap()))
+    }
+
     fn written() -> Reply {
         Reply::Written(Version { timestamp: Timestamp(1), node: NodeId(1) })
     }
@@ -620,7 +623,7 @@ mod tests {
     #[test]
     fn a_list_of_keys_that_failed_needs_no_further_requests() {
         let mut pipeline = Pipeline::new(MOST);
-        let first = pipeline.begin(Shape::Keys(b"*".to_vec()), 10);
+        let first = pipeline.begin(all_keys(), 10);
         (0..4).for_each(|_| pipeline.sent_without_a_key());
         assert!(!pipeline.spare(6));
         pipeline.answered(first, Reply::Failed(Failure::Timeout));
@@ -632,11 +635,52 @@ mod tests {
         assert!(drained(&mut pipeline).starts_with("-TIMEOUT "));
     }
 
+    #[test]
+    fn oversized_reply_stops_further_requests_and_pages() {
+        let listed = || Reply::Listed(vec![Key::trusted("k"); 100], Some(7));
+        for (shape, reply) in [
+            (all_keys(), listed()),
+            (Shape::Flush, listed()),
+            (Shape::Mget, found(&"v".repeat(99))),
+        ] {
+            let (mut pipeline, lists) = (Pipeline::new(10), !matches!(shape, Shape::Mget));
+            let first = pipeline.begin(shape, 10);
+            (0..2).for_each(|_| pipeline.sent_without_a_key());
+            let queued_page = pipeline.answered(first, reply.clone());
+            assert_eq!(queued_page.is_some(), lists);
+            assert!(pipeline.spare(8 + usize::from(lists)));
+            assert_eq!(pipeline.answered(first + 1, reply), None);
+            assert!(drained(&mut pipeline).starts_with("-ERR the "));
+            assert_eq!(pipeline.held(), 0);
+        }
+    }
+
+    #[test]
+    fn failed_request_stops_further_waves_of_mset_and_del() {
+        let keys: Vec<Key> = (0..10).map(|number| Key::trusted(&number.to_string())).collect();
+        for (is_del, in_flight) in [(false, 0), (false, 1), (true, 0), (true, 1)] {
+            let mut pipeline = Pipeline::new(MOST);
+            let first = match is_del {
+                true => pipeline.begin(Shape::Del(keys.clone()), 20),
+                false => pipeline.begin(Shape::Written, 10),
+            };
+            (0..=in_flight).for_each(|_| pipeline.sent_without_a_key());
+            pipeline.answered(first, Reply::Failed(Failure::Timeout));
+            assert!(pipeline.spare(9 - in_flight));
+            if in_flight == 1 {
+                assert_eq!(drained(&mut pipeline), "");
+                assert_eq!(pipeline.answered(first + 1, Reply::Failed(Failure::Timeout)), None);
+            }
+            assert!(drained(&mut pipeline).starts_with("-TIMEOUT "));
+            assert_eq!(pipeline.expected(), 0);
+        }
+    }
+
     /// Found in review with a node that stood still: SCAN told keys that were set only after it.
     #[test]
     fn a_write_waits_for_whoever_lists_keys() {
         let mut pipeline = Pipeline::new(MOST);
-        let list = pipeline.begin(Shape::Keys(b"*".to_vec()), 1);
+        let list = pipeline.begin(all_keys(), 1);
         pipeline.sent_without_a_key();
         let must_wait = |p: &Pipeline, access| p.must_wait(&Key::trusted("a"), access, || true);
         assert!(must_wait(&pipeline, Access::Write) && !must_wait(&pipeline, Access::Read));

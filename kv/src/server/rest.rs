@@ -1,8 +1,8 @@
 //! What a command with many requests has still to send.
 
-use std::{ops::Range, vec};
+use std::{collections::VecDeque, ops::Range, vec};
 
-use crate::core::types::{Key, Value};
+use crate::core::types::{Key, Slot, Value};
 
 /// Commands and requests under way per session; the next command is read when there are fewer. A command
 /// that needs more requests than these sends them in waves.
@@ -13,6 +13,8 @@ pub const MOST_IN_FLIGHT: usize = 512;
 pub struct Rest {
     pub(super) next: u32,
     pub(super) requests: Requests,
+    /// Further pages of slots, each with its sequence number and cursor. They wait here for the session's next turn.
+    pub(super) pages: VecDeque<(u32, Slot, u32)>,
 }
 
 #[derive(Debug)]
@@ -20,8 +22,8 @@ pub(super) enum Requests {
     Reads(vec::IntoIter<Key>),
     Writes(vec::IntoIter<(Key, Value)>),
     Tombstones(vec::IntoIter<Key>),
-    /// Lists of their keys.
-    Slots(Range<u16>),
+    /// Lists of their keys, and how many of these may be in flight.
+    Slots(Range<u16>, usize),
 }
 
 impl Default for Requests {
@@ -36,7 +38,7 @@ impl Rest {
         match &self.requests {
             Requests::Reads(keys) | Requests::Tombstones(keys) => keys.len(),
             Requests::Writes(pairs) => pairs.len(),
-            Requests::Slots(slots) => slots.len(),
+            Requests::Slots(slots, _) => slots.len() + self.pages.len(),
         }
     }
 
@@ -45,7 +47,7 @@ impl Rest {
         match &self.requests {
             Requests::Reads(keys) | Requests::Tombstones(keys) => keys.len() * size_of::<Key>(),
             Requests::Writes(pairs) => pairs.len() * size_of::<(Key, Value)>(),
-            Requests::Slots(slots) => slots.len() * size_of::<u16>(),
+            Requests::Slots(..) => self.len() * size_of::<u16>(),
         }
     }
 }

@@ -79,6 +79,8 @@ pub struct Session {
     pub(super) rest: Rest,
     /// A command with many requests is under way: no other one is taken.
     pub(super) is_alone: bool,
+    /// This turn has listed keys or run a command of similar cost: the next such work waits for the next turn.
+    pub(super) did_bulk_work: bool,
     /// There between MULTI and what ends it.
     pub(super) block: Option<Block>,
     parser: Parser,
@@ -148,6 +150,7 @@ impl Session {
             awaited: Awaited::default(),
             rest: Rest::default(),
             is_alone: false,
+            did_bulk_work: false,
             block: None,
             parser: Parser::new(most),
             found: None,
@@ -245,6 +248,7 @@ impl Session {
         }
         self.end_if_due();
         let stop = self.work();
+        self.report_buffers();
         self.memory.holds(self.held());
         let waits = self.input.len();
         // While the client does not take its answers, nobody looks for others.
@@ -254,11 +258,10 @@ impl Session {
         }
         self.awaited.pause(since.map(|since| since.elapsed()).unwrap_or_default());
         if self.ends && self.pipeline.is_empty() {
-            // Others must not wait for what nobody looks at any more.
-            (self.input, self.output, self.input_capacity) = Default::default();
-            self.memory.holds(self.held());
+            self.release();
             return linger(io).await.map(|()| false);
         }
+        self.report_buffers();
         if self.input.len() > waits || self.has_room_again(stop) {
             return Ok(true);
         }
@@ -298,6 +301,13 @@ impl Session {
         Ok(true)
     }
 
+    /// Frees the buffers and leaves CLIENT LIST, so that nobody waits for a connection that only lingers.
+    fn release(&mut self) {
+        (self.input, self.output, self.input_capacity) = Default::default();
+        self.memory.holds(self.held());
+        self.door.connections.end(self.connection.number);
+    }
+
     /// If there is none yet: from now on that node takes what came.
     fn look_for_a_node(&mut self) {
         if self.desk.is_none() {
@@ -329,6 +339,7 @@ impl Session {
 
     /// Takes what answers came, and as many commands as may be under way.
     fn work(&mut self) -> Stop {
+        self.did_bulk_work = false;
         if self.pipeline.due().is_some_and(|due| due <= Instant::now()) {
             self.take_what_came();
         }
@@ -363,6 +374,9 @@ impl Session {
             // What stopped the commands may be answered already.
             let is_stuck = (self.pipeline.in_flight(), self.pipeline.len()) == waited;
             let is_full = self.output.len() >= MOST_OUTPUT;
+            if self.did_bulk_work && stop == Stop::NeedsAnswers {
+                break Stop::HadItsTurn;
+            }
             if stop != Stop::NeedsAnswers || is_stuck && !is_full {
                 break stop;
             }
@@ -450,6 +464,7 @@ impl Session {
     pub(super) fn send_list(&mut self, sequence: u32, slot: Slot, from: u32) {
         let desk = self.desk.as_mut().expect("requests are refused where no node serves");
         self.pipeline.sent_without_a_key();
+        self.did_bulk_work = true;
         let id = SessionRequest { session: desk.session, sequence }.id();
         desk.server.node.list(&mut desk.batch, id, slot, from);
     }
@@ -623,7 +638,8 @@ mod tests {
         let mut session = session_at(&server);
         session.input.extend_from_slice(b"GET a\r\n");
         (0..MANY).for_each(|_| session.input.extend_from_slice(b"INFO\r\n"));
-        assert_eq!(session.work(), Stop::NeedsAnswers);
+        let stop = (0..MANY).map(|_| session.work()).find(|stop| *stop != Stop::HadItsTurn);
+        assert_eq!(stop, Some(Stop::NeedsAnswers));
         assert!(session.pipeline.held() < 2 * MOST_OUTPUT, "{} bytes", session.pipeline.held());
         assert!(session.pipeline.len() <= MOST_IN_FLIGHT);
 
@@ -958,6 +974,87 @@ mod tests {
             }
             assert_eq!(all_answers(&mut session, sent), answered, "{sent}");
             assert_eq!(session.pipeline.held(), 0);
+        }
+    }
+
+    /// The replies to pipelined commands, and the number of turns that they take.
+    fn turns(session: &mut Session, sent: &str) -> (String, usize) {
+        session.input.extend_from_slice(sent.as_bytes());
+        let (mut replies, mut turns) = (Vec::new(), 0);
+        while !session.pipeline.is_empty() || !session.input.is_empty() {
+            session.work();
+            replies.append(&mut session.output);
+            turns += 1;
+        }
+        (String::from_utf8(replies).unwrap(), turns)
+    }
+
+    #[test]
+    fn pipeline_of_bulk_commands_runs_one_in_each_turn() {
+        let mut session = session_at(&first_of(1, 1).0);
+        assert_eq!(turns(&mut session, &"PING\r\n".repeat(20)).1, 1);
+        for command in ["SCAN 0", "RANDOMKEY", "DBSIZE", "CLIENT LIST", "RECORDS LIST 0 99 9"] {
+            assert_eq!(
+                turns(&mut session, &format!("{command}\r\n").repeat(20)).1,
+                20,
+                "{command}"
+            );
+        }
+    }
+
+    #[test]
+    fn listing_of_a_large_slot_reads_one_page_in_each_turn() {
+        let (server, _) = first_of(1, 1);
+        let mut session = session_at(&server);
+        let (_, when_empty) = turns(&mut session, "KEYS *\r\n");
+        // The last slot, so that its pages overlap with no other wave.
+        let is_last = |tag: &u32| server.node.ring().slot_of(&tag.to_string()) == Slot(16_383);
+        let tag = (0..).find(is_last).unwrap();
+        turns(
+            &mut session,
+            &(0..2_560).map(|n| format!("SET {{{tag}}}{n} 1\r\n")).collect::<String>(),
+        );
+        let (reply, when_full) = turns(&mut session, "KEYS *\r\n");
+        assert!(reply.starts_with("*2560\r\n"));
+        assert_eq!(when_full, when_empty + 9);
+    }
+
+    #[test]
+    fn scan_that_continues_within_a_slot_lists_only_that_slot() {
+        let mut session = session_at(&lonely().0);
+        answers(&mut session, "SCAN 1 COUNT 1000\r\n");
+        assert_eq!(session.pipeline.in_flight(), 1);
+    }
+
+    #[test]
+    fn overlong_pattern_is_refused_before_any_request_is_sent() {
+        let mut session = session_at(&lonely().0);
+        for command in ["SCAN 0 MATCH", "KEYS", "CONFIG GET", "COMMAND LIST FILTERBY PATTERN"] {
+            let reply = answers(&mut session, &format!("{command} {}\r\n", "?".repeat(2_049)));
+            assert!(reply.starts_with("-ERR ") && reply.contains("2048"), "{command}: {reply}");
+            assert_eq!(session.pipeline.in_flight(), 0);
+        }
+    }
+
+    #[test]
+    fn killed_client_leaves_the_list_at_once_and_counts_once() {
+        let (server, _) = first_of(1, 1);
+        let (_victim, mut killer) = (session_at(&server), session_at(&server));
+        let sent = "CLIENT KILL ID 1\r\nCLIENT LIST ID 1\r\nCLIENT KILL ID 1\r\n";
+        assert_eq!(turns(&mut killer, sent).0, ":1\r\n$0\r\n\r\n:0\r\n");
+    }
+
+    #[tokio::test]
+    async fn client_list_shows_buffers_and_omits_clients_that_quit() {
+        let (server, _) = first_of(1, 1);
+        let (mut waiting, mut gone) = (connect(&server), connect(&server));
+        waiting.write_all(b"MULTI\r\nGET incomplete").await.unwrap();
+        waiting.read_exact(&mut [0; 5]).await.unwrap();
+        gone.write_all(b"QUIT\r\n").await.unwrap();
+        gone.read_to_end(&mut Vec::new()).await.unwrap();
+        let list = answers(&mut session_at(&server), "CLIENT LIST ID 1 2\r\n");
+        for field in ["id=1 ", " flags=x ", " multi=0 ", " qbuf=14 ", " obl=0 "] {
+            assert!(list.contains(field) && !list.contains("id=2 "), "{field}: {list}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::{
     core::types::{Key, Slot},
-    resp::{facet::Facet, scan::Scan},
+    resp::{facet::Facet, glob::Pattern, scan::Scan},
 };
 
 /// What a command's answer looks like.
@@ -25,7 +25,7 @@ pub enum Shape {
     /// Keys of slots, one after the other, and where the next ones are.
     Scan(Box<Scan>),
     /// The keys of all slots that this pattern takes.
-    Keys(Vec<u8>),
+    Keys(Box<Pattern>),
     /// Nothing: the keys of all slots are deleted then, and that is answered.
     Flush,
 }

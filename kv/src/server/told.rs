@@ -64,6 +64,11 @@ impl Told {
         self.much.as_ref().map_or(0, |much| much.bytes)
     }
 
+    /// Whether the command's reply is certain to be an error.
+    pub fn is_refused(&self) -> bool {
+        self.failure.is_some() || self.is_too_much
+    }
+
     /// Of several failures one that leaves open what happened is told.
     pub fn failed(&mut self, failure: Failure) {
         if self.failure.is_none_or(|before| before.is_definite() && !failure.is_definite()) {

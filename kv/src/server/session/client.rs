@@ -6,7 +6,7 @@ use crate::{
         client::{ClientCommand, Filter, Library, Replies},
         reply,
     },
-    server::connections::Connection,
+    server::connections::{Buffers, Connection},
 };
 
 /// The longest name that a client may give its connection or its library.
@@ -66,6 +66,21 @@ impl Session {
         }
     }
 
+    /// Publishes the sizes of this session's buffers for CLIENT LIST.
+    pub(super) fn report_buffers(&self) {
+        let buffers = Buffers {
+            input: self.input.len(),
+            input_free: self.input.capacity() - self.input.len(),
+            arguments: self.parser.held(),
+            output: self.output.len(),
+            output_capacity: self.output.capacity(),
+            queued_replies: self.pipeline.len(),
+            queued_bytes: self.pipeline.held(),
+            is_in_multi: self.block.is_some(),
+        };
+        self.connection.set_buffers(buffers);
+    }
+
     fn line(&self, connection: &Connection) -> String {
         let held = self.door.memory.held_by(connection.number);
         connection.line(self.door.client_address, held)
@@ -101,7 +116,9 @@ impl Session {
         let me = self.connection.number;
         let found = self.door.connections.found(filter, self.door.client_address);
         let found = found.iter().map(|connection| connection.number);
-        let found: Vec<u64> = found.filter(|number| !skips_me || *number != me).collect();
+        let found = found.filter(|number| !skips_me || *number != me);
+        // Of two concurrent kills, only the one that removes a connection counts it.
+        let found: Vec<u64> = found.filter(|number| self.door.connections.end(*number)).collect();
         found.iter().for_each(|number| self.door.memory.ask_to_end(*number));
         self.literal(|out, _| match (is_old, found.len()) {
             (true, 0) => reply::error(out, "ERR No such client"),
