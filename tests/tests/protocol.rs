@@ -73,7 +73,9 @@ fn nothing_of_a_http_request_is_done_whatever_its_method_and_however_it_is_cut()
     let mut connection = cluster.connect(0);
     let info = info(&mut connection, &[]);
     assert_eq!(told(&info, "http_connections_closed"), Some(sent.to_string()));
-    assert_eq!(told(&info, "epoch").as_deref(), Some("1"), "the ring was changed");
+    // Not the epoch: publishing the client addresses raises it too.
+    let ring = ["ring", "members"].map(|field| told(&info, field));
+    assert_eq!(ring, [Some("final".into()), Some("3".into())], "an eviction began");
     cluster.nodes[0].logs("an HTTP connection is closed");
     let keys = ["page-1", "page-2", "/page-3", "page-4", "page-5"];
     assert_eq!(connection.exists::<_, usize>(&keys).unwrap(), 0, "a page wrote");
