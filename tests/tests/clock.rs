@@ -47,7 +47,8 @@ fn a_node_whose_clock_is_an_hour_off_says_so_everywhere() {
     assert_eq!(is_about(own, HOUR_US), Some(()), "{own:?}");
     let info: String = redis::cmd("INFO").query(&mut cluster.connect(1)).unwrap();
     let peer = info.lines().find(|line| line.starts_with("peer_n4:")).expect("a line");
-    let offset = peer.rsplit_once("clock_offset_us=").expect("an offset").1.parse().ok();
+    let offset = peer.split(',').find_map(|field| field.strip_prefix("clock_offset_us="));
+    let offset = offset.expect("an offset").parse().ok();
     assert_eq!(is_about(offset, HOUR_US), Some(()), "{peer}");
     // The others do not mind.
     let () = cluster.connect(1).set("key", "value").unwrap();
