@@ -96,6 +96,8 @@ fn unusual_paths_work_for_every_command_and_stay_private() {
     let mut node = Process::run("n1", command);
     serves(&mut node);
     let () = connect(local(port)).set("k", "v").unwrap();
+    let info: String = redis::cmd("INFO").query(&mut connect(local(port))).unwrap();
+    assert!(info.contains(r"\r\nrole:slave") && !info.contains("\nrole:slave"), "{info}");
     let json = |command: &str, dir: &Path, more: &[&str]| -> Value {
         let done = Command::new(binary()).arg(command).arg(dir).arg("--json").args(more).output();
         let done = done.unwrap();

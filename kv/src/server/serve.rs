@@ -308,3 +308,47 @@ async fn ask_for_a_place(join: &Join, members: &[String]) -> Result<Identity> {
     let ring = join::ask_until_told(join, members).await?;
     identity(ring, join.instance)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        fs::{self, File},
+        io::{Read as _, Write as _},
+        net,
+    };
+
+    use rustix::fs::{CWD, Mode, mkfifoat};
+
+    use super::*;
+    use crate::server::Running;
+
+    /// The test's runtime has one thread, so a reply proves that opening the journal does not occupy it.
+    #[tokio::test]
+    async fn runtime_answers_clients_while_opening_the_journal_blocks() {
+        let free = [(); 2].map(|()| net::TcpListener::bind("127.0.0.1:0").unwrap());
+        let [client, peer] = free.map(|listener| listener.local_addr().unwrap().to_string());
+        let data = tempfile::tempdir().unwrap();
+        let settings = Settings { data: Some(data.path().into()), ..Settings::new(&client, peer) };
+        let mut node = Running::start(settings.clone());
+        node.ready().await.unwrap();
+        node.stop().await.unwrap();
+
+        // Reading a named pipe blocks until its writer closes it.
+        let pipe = data.path().join("member-0001/address");
+        let address = fs::read(&pipe).unwrap();
+        fs::remove_file(&pipe).unwrap();
+        mkfifoat(CWD, &pipe, Mode::RUSR | Mode::WUSR).unwrap();
+        let probe = std::thread::spawn(move || {
+            let mut writer = File::options().write(true).open(pipe).unwrap();
+            writer.write_all(&address).unwrap();
+            let mut stream = net::TcpStream::connect(client).unwrap();
+            stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+            stream.write_all(b"INFO\r\n").unwrap();
+            stream.read_exact(&mut [0])
+        });
+        let mut node = Running::start(settings);
+        node.ready().await.unwrap();
+        probe.join().unwrap().expect("a reply while the journal is being opened");
+        node.stop().await.unwrap();
+    }
+}
