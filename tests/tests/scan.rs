@@ -96,3 +96,25 @@ fn keys_that_are_there_throughout_are_told_though_the_ring_changes() {
     let found: BTreeSet<String> = found.into_iter().collect();
     assert_eq!(found, (0..KEYS).map(|n| format!("k{n}")).collect());
 }
+
+#[test]
+fn info_keyspace_counts_each_key_once_for_cluster_clients() {
+    let cluster = Cluster::start(3, &["--cluster-clients"]);
+    let mut connection = cluster.connect(0);
+    let () = redis::cmd("CONSISTENCY").arg(&["WRITE", "ALL"]).query(&mut connection).unwrap();
+    for number in 0..60 {
+        let mut set = redis::cmd("SET");
+        set.arg(number).arg("v").arg(if number < 20 { &["EX", "9999"][..] } else { &[] });
+        eventually("a write", || set.query::<()>(&mut connection).ok());
+    }
+    let count = |node, field: &str| -> usize {
+        let info = redis::cmd("INFO").arg("keyspace").query::<String>(&mut cluster.connect(node));
+        let info = info.unwrap();
+        let value = info.split([':', ',']).find_map(|part| part.strip_prefix(field));
+        value.map_or(0, |value| value.parse().unwrap())
+    };
+    let total = |field| (0..3).map(|node| count(node, field)).sum::<usize>();
+    eventually("each key counted once", || {
+        ((total("keys="), total("expires=")) == (60, 20)).then_some(())
+    });
+}

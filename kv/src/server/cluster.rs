@@ -57,6 +57,15 @@ pub fn keys(server: &Server) -> usize {
     }
 }
 
+/// How many of those keys have a TTL.
+pub fn expiring_keys(server: &Server) -> usize {
+    let node = &server.node;
+    match server.settings.cluster_clients {
+        true => view(server).mine().map(|slot| node.expiring_in(slot)).sum(),
+        false => node.expiry().0,
+    }
+}
+
 /// Answers what clients of Redis Cluster ask.
 pub fn answer(server: &Server, command: &ClusterCommand<'_>, out: &mut Vec<u8>, dialect: Dialect) {
     let view = view(server);

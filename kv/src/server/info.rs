@@ -167,10 +167,10 @@ fn of_cluster(door: &Door, lines: &mut Lines) {
 }
 
 fn of_keyspace(server: &Server, lines: &mut Lines) {
-    let (_, live) = server.node.counts();
+    let live = super::cluster::keys(server);
     // As in Redis, there is no line for a database without keys.
     if live > 0 {
-        let (expires, _) = server.node.expiry();
+        let expires = super::cluster::expiring_keys(server);
         lines.add("db0", format_args!("keys={live},expires={expires},avg_ttl=0"));
     }
 }
