@@ -23,7 +23,9 @@ fn tool() -> Option<PathBuf> {
     }
     let install = cargo()
         .args(["install", TOOL, "--version", TOOL_VERSION, "--locked", "--quiet", "--force"])
-        .args(["--debug", "--config", "profile.dev.debug=false", "--root"])
+        // The tool's own manifest optimizes its 400 dependencies, which takes far longer than it saves here.
+        .args(["--debug", "--config", "profile.dev.package.\"*\".opt-level=0"])
+        .args(["--config", "profile.dev.debug=false", "--root"])
         .arg(&root)
         .output()
         .expect("cargo runs");
