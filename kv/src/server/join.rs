@@ -17,7 +17,7 @@ use tracing::{info, warn};
 
 use super::{
     frames::{HANDSHAKE, read_frame},
-    machine::{JoinSet, lookup_host},
+    machine::JoinSet,
     reach,
     state::Server,
     waiting::REMEMBERED,
@@ -223,10 +223,7 @@ async fn same_address(ring: &Ring, theirs: &str) -> BTreeSet<NodeId> {
 
 /// What a name stands for; nothing, where that is not known.
 pub async fn resolve(address: String) -> BTreeSet<SocketAddr> {
-    match timeout(HANDSHAKE, lookup_host(address)).await {
-        Ok(Ok(found)) => found.collect(),
-        Ok(Err(_)) | Err(_) => BTreeSet::new(),
-    }
+    reach::resolve(&address).await.unwrap_or_default().into_iter().collect()
 }
 
 /// Whether others can reach the one that joins where it says: a member that nobody reaches would leave
@@ -324,6 +321,9 @@ pub async fn ask(join: &Join, member: &str) -> Result<Option<Arc<Ring>>, Failed>
         ))
     };
     let mut buffer = BytesMut::new();
+    // Before it decides, the member resolves our name twice and the names of its peers once.
+    let is_name = join.address.parse::<SocketAddr>().is_err();
+    let lookups = if is_name { 3 * reach::RESOLVE_TIMEOUT } else { Duration::ZERO };
     let mut patience = HANDSHAKE;
     loop {
         let answer = timeout(patience, read_frame(&mut stream, &mut buffer, wire::MAX_FRAME)).await;
@@ -342,7 +342,7 @@ pub async fn ask(join: &Join, member: &str) -> Result<Option<Arc<Ring>>, Failed>
         };
         match wire::decode(&answer).map_err(|_| no_peer_port())? {
             // It heard us, and asks the others.
-            Welcome::Accepted(_) => patience = DECISION + 2 * HANDSHAKE,
+            Welcome::Accepted(_) => patience = DECISION + 2 * HANDSHAKE + lookups,
             Welcome::Member(ring) => return Ok(Some(ring)),
             Welcome::Wait => return Ok(None),
             Welcome::Refused(Refusal::Cluster(theirs)) => {
