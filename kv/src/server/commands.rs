@@ -10,6 +10,7 @@ use super::{
     recall::Recall,
     rings,
     session::Session,
+    write_guard,
 };
 use crate::{
     core::{
@@ -128,7 +129,7 @@ impl Session {
                 self.write(key, value.until(deadline));
             }
             Command::Mset(pairs) => self.write_all(pairs),
-            Command::Del(keys) => self.delete(keys),
+            Command::Del(keys) => self.delete_within_limit(keys),
             Command::Ping(text) => self.ping(text),
             Command::Echo(text) => self.literal(|out, _| reply::bulk(out, text)),
             Command::Hello(version, name) => self.hello(version, name),
@@ -185,6 +186,14 @@ impl Session {
                 self.literal(|out, _| reply::integer(out, live));
             }
         }
+    }
+
+    /// Deletes are allowed above the memory limit, but those of absent keys must not grow the dataset without bound.
+    fn delete_within_limit(&mut self, keys: Vec<Key>) {
+        let full =
+            self.server().and_then(|server| write_guard::check_tombstones(&server, &keys).err());
+        self.pipeline.idle_delete_error = full.map(|full| full.to_string().into());
+        self.delete(keys);
     }
 
     /// Probes take PONG to mean that requests are served, so a node that cannot serve this connection says why instead.

@@ -42,6 +42,14 @@ pub fn check(server: &Server, command: &Command<'_>) -> Result<(), OutOfMemory> 
     }
 }
 
+/// Checks that every owner has room for tombstones of keys that turn out to have no value.
+pub fn check_tombstones(server: &Server, keys: &[Key]) -> Result<(), OutOfMemory> {
+    match server.is_any_member_full() {
+        true => check_keys(server, keys, Pressure::Exhausted),
+        false => Ok(()),
+    }
+}
+
 #[cold]
 fn check_keys<'a>(
     server: &Server,

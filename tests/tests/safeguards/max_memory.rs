@@ -48,6 +48,21 @@ fn full_node_rejects_writes_and_serves_reads_deletes_and_restarts() {
 }
 
 #[test]
+fn deletes_of_absent_keys_stop_an_eighth_above_the_limit() {
+    let cluster = Cluster::start(1, &LIMITED);
+    let mut connection = cluster.connect(0);
+    fill(&mut connection, "a");
+    let is_rejected = |round: &usize| {
+        let keys: Vec<String> = (0..100).map(|key| format!("absent {round} {key}")).collect();
+        let words: Vec<&str> = ["DEL"].into_iter().chain(keys.iter().map(String::as_str)).collect();
+        reply(&mut connection, &words).starts_with("OOM")
+    };
+    (0..1_000).find(is_rejected).expect("no delete was rejected");
+    assert!((LIMIT + LIMIT / 8..LIMIT + LIMIT / 4).contains(&dataset(&mut connection)));
+    assert_eq!(reply(&mut connection, &["DEL", "{a}0", "absent"]), "1");
+}
+
+#[test]
 fn coordinator_rejects_only_writes_whose_owner_is_full() {
     let cluster = Cluster::start(2, &[&LIMITED[..], &["--replication", "1"]].concat());
     let (mut coordinator, mut owner) = (cluster.connect(0), cluster.connect(1));
