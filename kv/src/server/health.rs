@@ -42,6 +42,9 @@ pub fn check(server: &Server, level: Level) -> Result<(), Unhealthy> {
     if !server.serves() {
         return Err(Unhealthy::Loading);
     }
+    if server.has_lost_directory() {
+        return Err(Unhealthy::Rejecting(Failure::Busy));
+    }
     server.node.check_coordinator().map_err(Unhealthy::Rejecting)?;
     let ring = server.node.ring();
     let down = unreachable(server, &ring);

@@ -87,7 +87,9 @@ impl Inner {
 
 impl Links {
     /// The links of a process that has none yet, and knows its peers from the folder of its journal, if it has one.
-    pub fn new(hello: Hello, lineage: Lineage, folder: Option<PathBuf>) -> Self {
+    /// Records this start there.
+    pub fn new(hello: Hello, folder: Option<PathBuf>) -> Self {
+        let lineage = folder.as_deref().map_or_else(Lineage::first, Lineage::record_start);
         let instances = folder.as_deref().map(known::read).unwrap_or_default();
         let inner = Mutex::new(Inner { instances, ..Inner::default() });
         Self { hello, lineage, inner, folder, is_any_full: AtomicBool::new(false) }

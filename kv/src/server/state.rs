@@ -14,9 +14,8 @@ use tracing::{info, warn};
 
 use super::{
     connections::Connections,
-    home::Kept,
+    home::{DirLock, Kept},
     identity::{Identity, random},
-    lineage::Lineage,
     links::Links,
     machine::watch,
     memory::ClientMemory,
@@ -189,6 +188,8 @@ pub struct Server {
     /// Where clients are told to connect.
     pub(super) client: String,
     pub(super) links: Links,
+    /// Weak, so that a task that outlives this server does not keep the directory locked.
+    directory: Weak<DirLock>,
     /// The status that peers receive.
     pub(super) status: watch::Sender<Status>,
     memory: MemoryLimit,
@@ -233,18 +234,11 @@ impl Server {
         let ports =
             ServerPorts::new(me, ring.clone(), timers.clone(), offset, journal, was_evicted);
         let client = settings.told_to_clients(door.client_address);
+        let directory = kept.as_ref().map_or_else(Weak::new, |kept| Arc::downgrade(&kept.lock));
         let address = settings.advertise_peer.clone();
-        let hello = Hello {
-            cluster: ring.cluster(),
-            from: me,
-            to: me,
-            instance,
-            address,
-            client: client.clone(),
-        };
-        let folder = kept.as_ref().map(|kept| kept.folder.clone());
-        let lineage = folder.as_deref().map_or_else(Lineage::first, Lineage::record_start);
-        let links = Links::new(hello, lineage, folder);
+        let (cluster, from, to) = (ring.cluster(), me, me);
+        let hello = Hello { cluster, from, to, instance, address, client: client.clone() };
+        let links = Links::new(hello, kept.as_ref().map(|kept| kept.folder.clone()));
         let (recovered, rest) = match kept {
             Some(Kept { recovered, log, pending, lock, .. }) => {
                 (recovered, Some((log, pending, lock)))
@@ -264,16 +258,14 @@ impl Server {
             node,
             writer: Mutex::new(writer),
             settings,
-            status: watch::Sender::new(Status {
-                condition: Condition::Loading,
-                ..Status::default()
-            }),
+            status: watch::Sender::new(Status::LOADING),
             memory: MemoryLimit::new(door.max_memory),
             is_full: AtomicBool::new(false),
             door,
             serves: AtomicBool::new(false),
             client,
             links,
+            directory,
             view: Mutex::default(),
             started: Instant::now(),
             waiting: Waiting::default(),
@@ -346,6 +338,11 @@ impl Server {
     #[inline]
     pub(super) fn is_any_member_full(&self) -> bool {
         self.is_full() || self.links.is_any_full()
+    }
+
+    /// Whether the data directory was removed, so that nothing more can be acknowledged.
+    pub(super) fn has_lost_directory(&self) -> bool {
+        self.directory.upgrade().is_some_and(|lock| lock.check().is_err())
     }
 
     /// A peer has fenced this process as a duplicate.

@@ -11,6 +11,11 @@ pub struct Status {
     pub memory: Pressure,
 }
 
+impl Status {
+    /// The status of a node that has just started.
+    pub const LOADING: Self = Self { condition: Condition::Loading, memory: Pressure::Normal };
+}
+
 /// Whether a node can coordinate requests, or why not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
 #[strum(serialize_all = "snake_case")]

@@ -63,3 +63,13 @@ fn node_with_a_skewed_clock_gets_no_slots_in_any_table() {
     await_info(&mut cluster.connect(0), "peer_n3", "health=clock_skew");
     (0..3).for_each(|node| await_masters(&cluster, &mut cluster.connect(node), &[0, 1]));
 }
+
+#[test]
+fn sole_owner_without_its_directory_fails_ping_before_any_write() {
+    let cluster = Cluster::start_with_data(1, &[]);
+    let mut connection = cluster.connect(0);
+    await_reply(&mut connection, &["SET", "key", "value"], "OK");
+    std::fs::remove_dir_all(cluster.data(0)).unwrap();
+    await_reply(&mut connection, &["PING"], "BUSY");
+    assert_eq!(field(&mut connection, &["INFO"], "health"), "disk_stalled");
+}

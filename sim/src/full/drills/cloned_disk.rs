@@ -77,6 +77,20 @@ impl Run<'_> {
             true => (&copy, &original, "original"),
             false => (&original, &copy, "copy"),
         };
+        self.await_fence(node, loser, name).await?;
+        match winner.is_running() {
+            true => Ok(()),
+            false => Err(violated(format!("both processes that ran as n{node} exited"))),
+        }
+    }
+
+    /// Reads through both processes until one is fenced.
+    async fn await_fence(
+        &self,
+        node: u32,
+        loser: &DrillProcess,
+        name: &str,
+    ) -> Result<(), Violation> {
         let mixed_up = RefCell::new(None);
         let fenced = expect(async || {
             let (at_original, at_copy) =
@@ -88,11 +102,7 @@ impl Run<'_> {
                 .then(|| format!("two processes run as n{node}, and the {name} is not fenced"))
         })
         .await;
-        mixed_up.into_inner().map_or(fenced, Err)?;
-        match winner.is_running() {
-            true => Ok(()),
-            false => Err(violated(format!("both processes that ran as n{node} exited"))),
-        }
+        mixed_up.into_inner().map_or(fenced, Err)
     }
 
     /// Reads a key that is its own value. Returns a violation if the reply is another value.
