@@ -39,10 +39,15 @@ impl Claimants {
     /// A process connects to us.
     pub fn claim(&mut self, process: &Lineage) -> Result<(), Fenced> {
         self.check(process)?;
-        if self.current.as_ref().map(Lineage::boot) != Some(process.boot()) {
+        if !self.is_verified(process) {
             remember(&mut self.unverified, process.boot());
         }
         Ok(())
+    }
+
+    /// Whether a process is the one that last answered at the member's address.
+    pub fn is_verified(&self, process: &Lineage) -> bool {
+        self.current.as_ref().map(Lineage::boot) == Some(process.boot())
     }
 
     /// The claims that a dial which begins now will decide.

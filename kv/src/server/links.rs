@@ -272,6 +272,21 @@ impl Links {
         self.inner.lock().processes_of(peer, instance).claimants.answered(lineage, before)
     }
 
+    /// Records where clients reach a member, once its process is known to be the one at the member's address. A duplicate's
+    /// address must not get into the ring. Returns whether it was recorded.
+    pub fn learn_client(&self, ring: &Ring, hello: &Hello, lineage: Option<&Lineage>) -> bool {
+        let mut inner = self.inner.lock();
+        let processes = inner.processes.get(&hello.from);
+        let is_verified =
+            lineage.is_none_or(|it| processes.is_some_and(|of| of.claimants.is_verified(it)));
+        if !is_verified || !ring.members().contains_key(&hello.from) {
+            return false;
+        }
+        inner.clients.retain(|id, _| ring.members().contains_key(id));
+        inner.clients.insert(hello.from, hello.client.clone());
+        true
+    }
+
     /// Whether a process that connected to us may still speak for a peer.
     pub fn is_current(&self, peer: NodeId, lineage: &Lineage) -> bool {
         self.inner.lock().processes.get(&peer).is_none_or(|of| of.claimants.check(lineage).is_ok())
@@ -330,11 +345,6 @@ impl Links {
         } else if !self.admit(&ring, hello.from, hello.instance) {
             Err(Refusal::Restarted)
         } else {
-            if ring.members().contains_key(&hello.from) {
-                let mut inner = self.inner.lock();
-                inner.clients.retain(|id, _| ring.members().contains_key(id));
-                inner.clients.insert(hello.from, hello.client.clone());
-            }
             Ok(())
         }
     }

@@ -192,7 +192,7 @@ async fn take_all(
         batch: server.node.batch(),
         outbox: Outbox::default(),
     };
-    let mut is_first = true;
+    let (mut is_first, mut has_client) = (true, false);
     loop {
         let frame = tokio::select! {
             biased;
@@ -206,6 +206,7 @@ async fn take_all(
         let Some(frame) = frame else { return Ok(()) };
         let is_current = lineage.is_none_or(|theirs| server.links.is_current(hello.from, theirs));
         ensure!(is_current, "another process runs as {} now", hello.from);
+        has_client = has_client || server.links.learn_client(&server.node.ring(), hello, lineage);
         // It may have been given up since its hello, and whoever speaks is to be answered.
         server.node.ports().directory().meet(hello.from, &hello.address);
         if std::mem::take(&mut is_first) {

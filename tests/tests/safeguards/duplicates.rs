@@ -74,6 +74,9 @@ fn snapshot_of_a_running_member_is_fenced_at_another_address() {
     cluster.nodes[2].signal(Signal::CONT);
     assert_fenced(start_n3(&cluster, &copied, 3));
     await_links_to_n3(&cluster, "health=ok");
+    // Members publish client addresses twice a second.
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    await_links_to_n3(&cluster, &format!("client={}", cluster.address(2)));
 }
 
 #[test]
