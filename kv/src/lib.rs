@@ -99,5 +99,7 @@ pub mod resp;
 pub mod server;
 pub mod wire;
 
+// Without `deprecated`, cargo-semver-checks reports every trait that also has a hidden path as sealed.
+#[deprecated(note = "use the paths under `kv::core` and `kv::node`")]
 #[doc(hidden)]
 pub use self::aliases::*;
