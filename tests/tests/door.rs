@@ -21,11 +21,12 @@ fn come_to(cluster: &Cluster, node: u16) -> TcpStream {
 
 /// What a client asks before its first request, and requests about data.
 const OPENING: &str =
-    "CLIENT SETINFO LIB-NAME x\r\nCLIENT SETNAME me\r\nSELECT 0\r\nPING\r\nCLIENT GETNAME\r\n";
-const REQUESTS: &str = "SET a 1\r\nGET a\r\nDEL a\r\nMGET a b\r\nDBSIZE\r\nRING EVICT n2\r\n";
+    "CLIENT SETINFO LIB-NAME x\r\nCLIENT SETNAME me\r\nSELECT 0\r\nECHO hi\r\nCLIENT GETNAME\r\n";
+const REQUESTS: &str =
+    "PING\r\nSET a 1\r\nGET a\r\nDEL a\r\nMGET a b\r\nDBSIZE\r\nRING EVICT n2\r\n";
 
 fn waits(client: &TcpStream) {
-    assert_eq!(ask(client, OPENING), ["+OK", "+OK", "+OK", "+PONG", "me"]);
+    assert_eq!(ask(client, OPENING), ["+OK", "+OK", "+OK", "hi", "me"]);
     for answer in ask(client, REQUESTS) {
         assert!(answer.starts_with("-LOADING ") && answer.contains("nothing was done"), "{answer}");
     }

@@ -526,8 +526,8 @@ mod tests {
     async fn a_client_that_sends_no_more_gets_the_answers_that_are_under_way() {
         // In the second, a command still waits for another when the input ends.
         for (sent, expected) in [
-            ("GET a\r\nPING\r\n", vec!["-TIME", "+PONG"]),
-            ("GET a\r\nSET a b\r\nPING\r\n", vec!["-TIME", "-CLOC", "+PONG"]),
+            ("GET a\r\nSELECT 0\r\n", vec!["-TIME", "+OK"]),
+            ("GET a\r\nSET a b\r\nSELECT 0\r\n", vec!["-TIME", "-CLOC", "+OK"]),
         ] {
             let (server, timers) = lonely();
             let mut client = connect(&server);
@@ -538,7 +538,8 @@ mod tests {
             tokio::spawn(timers.run(server.node.clone()));
             let mut answers = String::new();
             client.read_to_string(&mut answers).await.unwrap();
-            let kinds: Vec<&str> = answers.lines().map(|line| &line[..5]).collect();
+            let kinds: Vec<&str> =
+                answers.lines().map(|line| line.get(..5).unwrap_or(line)).collect();
             assert_eq!(kinds, expected);
         }
     }
@@ -563,21 +564,21 @@ mod tests {
         let (server, timers) = lonely();
         let mut client = connect(&server);
         // No time passes for the node, which so gives up nothing.
-        client.write_all(b"CLIENT DEADLINE 20\r\nGET a\r\nDEL b\r\nPING\r\n").await.unwrap();
+        client.write_all(b"CLIENT DEADLINE 20\r\nGET a\r\nDEL b\r\nSELECT 0\r\n").await.unwrap();
         let mut lines = BufReader::new(&mut client).lines();
         let mut next = async || lines.next_line().await.unwrap().unwrap();
         assert_eq!(next().await, "+OK");
         assert!(next().await.starts_with("-TIMEOUT ") && next().await.starts_with("-TIMEOUT "));
-        assert_eq!(next().await, "+PONG");
+        assert_eq!(next().await, "+OK");
         // Now its answers come, too late, and that to a command without a deadline.
-        client.write_all(b"CLIENT DEADLINE 0\r\nGET b\r\nPING\r\n").await.unwrap();
+        client.write_all(b"CLIENT DEADLINE 0\r\nGET b\r\nSELECT 0\r\n").await.unwrap();
         client.shutdown().await.unwrap();
         tokio::task::yield_now().await;
         tokio::spawn(timers.run(server.node.clone()));
         let mut answers = String::new();
         client.read_to_string(&mut answers).await.unwrap();
         let kinds: Vec<&str> = answers.lines().map(|line| &line[..3]).collect();
-        assert_eq!(kinds, ["+OK", "-TI", "+PO"]);
+        assert_eq!(kinds, ["+OK", "-TI", "+OK"]);
     }
 
     #[tokio::test]
@@ -645,13 +646,13 @@ mod tests {
 
         let mut client = connect(&server);
         client.write_all(b"GET a\r\n").await.unwrap();
-        client.write_all(&b"PING\r\n".repeat(MANY)).await.unwrap();
+        client.write_all(&b"SELECT 0\r\n".repeat(MANY)).await.unwrap();
         client.shutdown().await.unwrap();
         tokio::spawn(timers.run(server.node.clone()));
         let mut answers = String::new();
         client.read_to_string(&mut answers).await.unwrap();
         assert!(answers.starts_with("-TIMEOUT "));
-        assert_eq!(answers.matches("+PONG").count(), MANY);
+        assert_eq!(answers.matches("+OK").count(), MANY);
     }
 
     /// Sends commands to a node that is alone: what it answers, as many bytes as are expected.
@@ -804,11 +805,11 @@ mod tests {
     async fn commands_do_not_wait_for_earlier_ones_that_timed_out() {
         let server = sure_of_its_clock();
         let mut client = connect(&server);
-        let sent = b"CLIENT DEADLINE 20\r\nSET a 1\r\nGET a\r\nSET a 2\r\nPING\r\n";
+        let sent = b"CLIENT DEADLINE 20\r\nSET a 1\r\nGET a\r\nSET a 2\r\nSELECT 0\r\n";
         client.write_all(sent).await.unwrap();
         // No time passes for the node.
         let mut lines = BufReader::new(&mut client).lines();
-        for expected in ["+OK", "-TIMEOUT ", "-TIMEOUT ", "-TIMEOUT ", "+PONG"] {
+        for expected in ["+OK", "-TIMEOUT ", "-TIMEOUT ", "-TIMEOUT ", "+OK"] {
             let line = lines.next_line().await.unwrap().unwrap();
             assert!(line.starts_with(expected), "{line}");
         }
