@@ -18,6 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy, Debug)]
 pub enum Unhealthy {
     Loading,
+    DirectoryLost,
     /// The node rejects every request, or every write, with this failure.
     Rejecting(Failure),
     /// No slot has enough reachable replicas for this level.
@@ -28,6 +29,10 @@ impl fmt::Display for Unhealthy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Loading => f.write_str(LOADING),
+            Self::DirectoryLost => f.write_str(
+                "BUSY the data directory is lost, and this node may hold the only copy of some keys; run `orrery backup` \
+                 before stopping it",
+            ),
             Self::Rejecting(failure) => failure.fmt(f),
             Self::NoQuorum(level) => write!(
                 f,
@@ -43,7 +48,7 @@ pub fn check(server: &Server, level: Level) -> Result<(), Unhealthy> {
         return Err(Unhealthy::Loading);
     }
     if server.has_lost_directory() {
-        return Err(Unhealthy::Rejecting(Failure::Busy));
+        return Err(Unhealthy::DirectoryLost);
     }
     server.node.check_coordinator().map_err(Unhealthy::Rejecting)?;
     let ring = server.node.ring();
@@ -61,7 +66,7 @@ pub fn condition(server: &Server) -> Condition {
         Err(Unhealthy::Loading) => Condition::Loading,
         Err(Unhealthy::Rejecting(Failure::Paused)) => Condition::Paused,
         Err(Unhealthy::Rejecting(Failure::Clock(_))) => Condition::ClockSkew,
-        Err(Unhealthy::Rejecting(_)) => Condition::DiskStalled,
+        Err(Unhealthy::DirectoryLost | Unhealthy::Rejecting(_)) => Condition::DiskStalled,
         Err(Unhealthy::NoQuorum(_)) => Condition::NoQuorum,
     }
 }

@@ -14,7 +14,11 @@ use super::{
     state::{Door, Server},
     status::{Condition, Pressure},
 };
-use crate::{core::shard::Shard, log::Escaped, resp::table::REDIS_LEVEL};
+use crate::{
+    core::{detector::Health, shard::Shard},
+    log::Escaped,
+    resp::table::REDIS_LEVEL,
+};
 
 /// A section: its name, and what writes it.
 type Section = (&'static str, Tell);
@@ -228,7 +232,7 @@ fn of_peers(server: &Server, lines: &mut Lines) {
         let dropped = peers.get(id).map_or(0, |peer| peer.queue.dropped());
         let seems = health.get(id).map_or("unknown", |health| health.name());
         let (client, clock) = (&member.client, clocks.shown(*id));
-        let status = server.links.status(*id);
+        let status = server.links.status(*id).filter(|_| health.get(id) != Some(&Health::Down));
         let condition = status.map_or("unreachable".into(), |of| of.condition.to_string());
         let oom = u8::from(status.is_some_and(|of| of.memory >= Pressure::Full));
         let protocol = server.links.version(*id).map_or("unknown".into(), |of| of.to_string());

@@ -70,6 +70,6 @@ fn sole_owner_without_its_directory_fails_ping_before_any_write() {
     let mut connection = cluster.connect(0);
     await_reply(&mut connection, &["SET", "key", "value"], "OK");
     std::fs::remove_dir_all(cluster.data(0)).unwrap();
-    await_reply(&mut connection, &["PING"], "BUSY");
+    await_reply(&mut connection, &["PING"], "BUSY the data directory is lost");
     assert_eq!(field(&mut connection, &["INFO"], "health"), "disk_stalled");
 }

@@ -82,8 +82,7 @@ pub enum ChangeError {
     /// Forced, though those that stay can decide.
     #[error(
         "no loss has to be accepted: the members that stay are a majority, and have a majority of each \
-         key's owners, so that a plain eviction is enough; if some of them are gone for good too, name all \
-         that are"
+         key's owners. If some of them are permanently down too, name them all; otherwise evict without --accept-loss"
     )]
     NoNeed,
     /// The join of this process was given up.
