@@ -22,6 +22,7 @@ impl Options {
     /// # Errors
     ///
     /// Both `shared` and the process's own directory hold a member at its address.
+    #[allow(dead_code, reason = "only the command line calls it, and the simulation builds none")]
     pub(crate) fn pick_data_dir(&mut self, shared: &Path, peer: &str) -> Result<PathBuf> {
         let own = own_dir(shared, peer);
         match (owner_of(shared).map(|owner| owner == peer), last_journal(&own).is_some()) {
