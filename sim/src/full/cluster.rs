@@ -13,13 +13,9 @@ use std::{
     time::Duration,
 };
 
-use harness::{
-    fault::{Fault, FaultKind},
-    violation::Violation,
-    world::INVARIANT,
-};
+use harness::{violation::Violation, world::INVARIANT};
 use kv::{
-    core::{quorum::Level, time::Micros, types::NodeId},
+    core::{quorum::Level, types::NodeId},
     server::{Durability, Ended, Settings, Start, places::Places, serve},
 };
 use madsim::{
@@ -28,7 +24,7 @@ use madsim::{
 };
 use pipes::{Network, end_process, watch};
 
-use super::{gates::Sometimes, notes::Notes, rot::has_records};
+use super::{eligibility::ring_stays, gates::Sometimes, notes::Notes, rot::has_records};
 use crate::{
     scenario::{self, Scenario},
     store::Happened,
@@ -109,14 +105,6 @@ pub fn client_of(node: u32) -> String {
 /// Where it listens for peers.
 pub fn peer_of(node: u32) -> String {
     format!("{}:{PEER_PORT}", machine(node))
-}
-
-/// Whether every member keeps its identity throughout a run.
-pub fn ring_stays(scenario: &Scenario) -> bool {
-    let is_rot = |fault: &Fault| matches!(fault.kind, FaultKind::Rot(_));
-    scenario.changes.is_empty()
-        && scenario.cluster.config.evict_after == Micros(0)
-        && !scenario.faults.iter().any(is_rot)
 }
 
 /// The node on a machine, if one is there.

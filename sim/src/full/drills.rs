@@ -10,50 +10,17 @@ mod process;
 
 use std::{sync::Arc, time::Duration};
 
-use harness::{random::Random, tally::Topic, violation::Violation, world::INVARIANT};
-use kv::core::time::Micros;
+use harness::{tally::Topic, violation::Violation, world::INVARIANT};
 use madsim::time::{Instant, sleep};
 
 use super::{
-    LOOK_EVERY, Run,
-    client::Connection,
-    cluster::{client_of, ring_stays},
-    notes::Notes,
-    reply::Reply,
+    LOOK_EVERY, Run, client::Connection, cluster::client_of, eligibility::is_possible,
+    notes::Notes, reply::Reply,
 };
-use crate::scenario::{Drill, Scenario};
+use crate::scenario::Drill;
 
 /// How long the cluster may take to react to a drill.
 const REACTION_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The drill for a scenario that comes from a seed, if its cluster allows one.
-pub fn draw(scenario: &Scenario) -> Option<Drill> {
-    let random = &mut Random::new(scenario.seed, "drill");
-    let node = random.random_range(1..=scenario.cluster.nodes);
-    let drill = match random.random_range(0..4_u32) {
-        0 => Drill::FullMemory(node),
-        1 => Drill::ClockSkew(node),
-        _ => Drill::ClonedDisk {
-            node,
-            while_running: random.random_bool(0.5),
-            takes_address: random.random_bool(0.5),
-        },
-    };
-    is_possible(drill, scenario).then_some(drill)
-}
-
-/// Whether a drill's guarantee applies to a scenario.
-fn is_possible(drill: Drill, scenario: &Scenario) -> bool {
-    let cluster = &scenario.cluster;
-    let min_nodes = match drill {
-        Drill::FullMemory(_) => 1,
-        Drill::ClonedDisk { .. } => 2,
-        Drill::ClockSkew(_) if cluster.config.max_clock_drift == Micros(0) => return false,
-        // A majority has to outvote the skewed clock.
-        Drill::ClockSkew(_) => 3,
-    };
-    ring_stays(scenario) && cluster.nodes >= min_nodes.max(drill.node())
-}
 
 fn violated(what: String) -> Violation {
     Violation::new(INVARIANT, what)

@@ -7,7 +7,7 @@ use harness::{
 };
 use kv::core::{ring::RING_SIZE, shard::Bounds, types::Limits};
 
-use super::drills;
+use super::eligibility;
 use crate::{
     journal::JournalSpec,
     scenario::{Action, ChangeName, Scenario, World},
@@ -69,7 +69,7 @@ pub fn fit(scenario: Scenario) -> Scenario {
     };
     let mut fitted = Scenario { cluster, changes, faults, stale: None, cut_off, ..scenario };
     if is_new && fitted.cluster.drill.is_none() {
-        fitted.cluster.drill = drills::draw(&fitted);
+        fitted.cluster.drill = eligibility::draw(&fitted);
     }
     fitted
 }

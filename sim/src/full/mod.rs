@@ -7,6 +7,7 @@
 mod client;
 mod cluster;
 mod drills;
+mod eligibility;
 mod faults;
 mod fit;
 mod folder;

@@ -2,6 +2,7 @@
 //! join, and stop those that learn that they are members no more. What is decided the nodes decide.
 
 mod deaths;
+mod evictions;
 mod settled;
 
 use std::{
@@ -24,7 +25,7 @@ use kv::core::{
 };
 use kv::node::recover::Recovered;
 
-use self::deaths::{can_evict, is_joiner};
+use self::evictions::{can_evict, is_joiner};
 use crate::{
     entries::{OnDisk, newest},
     evidence,
