@@ -81,6 +81,20 @@ fn accept(listener: &TcpListener) -> TcpStream {
     stream
 }
 
+/// The next link, as a node of the previous release accepts it: it refuses newer protocol versions.
+fn accept_link(listener: &TcpListener) -> TcpStream {
+    eventually("a link at protocol 16", || {
+        let link = accept(listener);
+        match wire::decode_greeting(&frame(&link)) {
+            Ok(greeting) => matches!(greeting.purpose, Purpose::Link(_)).then_some(link),
+            Err(refusal) => {
+                welcome(&link, &Welcome::Refused(refusal));
+                None
+            }
+        }
+    })
+}
+
 /// Listens where somebody listened before.
 fn listen_again(address: &str) -> TcpListener {
     eventually("the address is free", || TcpListener::bind(address).ok())
@@ -200,8 +214,7 @@ fn one_who_is_no_member_and_could_not_be_reached_is_answered_when_it_speaks_agai
     assert!(matches!(answer(&link), Welcome::Accepted(_)));
     let is_answered = |listener: &TcpListener| {
         ask_for_the_ring(&link);
-        let answers = accept(listener);
-        assert!(matches!(purpose(&answers), Purpose::Link(_)));
+        let answers = accept_link(listener);
         welcome(&answers, &Welcome::Accepted(INSTANCE));
         answers.set_read_timeout(Some(PATIENCE / 100)).unwrap();
         // What waited for the connection may be old, and is dropped.
