@@ -1,23 +1,25 @@
-//! Aliases for the paths that items had before they were grouped into `core` and `node`.
+//! Released names of modules and items that have been renamed. Programs that use them keep compiling.
 //!
-//! They are hidden from the documentation: new code uses the paths that the aliases point to.
+//! The aliases are hidden from the documentation. A module that has any expands `released_names!` with its own path.
 
-pub use crate::{
-    core::{detector, env, message, record, ring, seen, shard, store, topology},
-    node::{config, delivery, locks, queue, recover},
-};
-
-/// Alias of [`crate::core::clock`], with the timestamp type.
-pub mod clock {
-    pub use crate::core::{clock::*, time::Timestamp};
+// Without `deprecated`, cargo-semver-checks reports a hidden path as removed.
+macro_rules! hidden {
+    ($($item:item)*) => {
+        $(#[doc(hidden)] #[deprecated(note = "renamed; see src/aliases.rs")] $item)*
+    };
 }
 
-/// Alias of [`crate::core::quorum`], with the node set type.
-pub mod quorum {
-    pub use crate::core::{quorum::*, ring::NodeSet};
-}
-
-/// Alias of [`crate::core::types`], with the duration type.
-pub mod types {
-    pub use crate::core::{time::Micros, types::*};
+#[rustfmt::skip]
+macro_rules! released_names {
+    (crate) => { hidden! {
+        pub use crate::core::{detector, env, message, record, ring, session as seen, shard, store, topology};
+        pub use crate::node::{config, delivery, locks, queue, recover};
+        pub mod clock { pub use crate::core::{clock::*, time::Timestamp}; }
+        pub mod quorum { pub use crate::core::{quorum::*, ring::NodeSet}; }
+        pub mod types { pub use crate::core::{time::Micros, types::*}; }
+    } };
+    (core) => { hidden! {
+        pub mod exact { pub use crate::core::canonical::*; }
+        pub mod seen { pub use crate::core::session::*; }
+    } };
 }

@@ -80,7 +80,9 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+#[macro_use]
 mod aliases;
+
 #[cfg(all(feature = "server", not(madsim)))]
 #[allow(clippy::disallowed_types)]
 pub mod cli;
@@ -99,7 +101,4 @@ pub mod resp;
 pub mod server;
 pub mod wire;
 
-// Without `deprecated`, cargo-semver-checks reports every trait that also has a hidden path as sealed.
-#[deprecated(note = "use the paths under `kv::core` and `kv::node`")]
-#[doc(hidden)]
-pub use self::aliases::*;
+released_names!(crate);

@@ -9,7 +9,7 @@ use std::{fmt, sync::Arc};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::core::{
-    exact,
+    canonical,
     message::{Body, Message},
     ring::{ChangeError, ClusterId, Ring},
     types::{NodeId, is_address},
@@ -233,7 +233,7 @@ fn begin(out: &mut Vec<u8>) -> usize {
 }
 
 fn append<T: Serialize>(value: &T, out: &mut Vec<u8>) {
-    exact::append(value, out).expect("plain data has an encoding");
+    canonical::append(value, out).expect("plain data has an encoding");
 }
 
 fn end(start: usize, out: &mut [u8]) {
@@ -258,12 +258,12 @@ pub fn frame_within(buffer: &[u8], limit: usize) -> Result<Option<(&[u8], usize)
 
 /// The one value of a frame.
 pub fn decode<T: Serialize + DeserializeOwned>(frame: &[u8]) -> Result<T, WireError> {
-    Ok(exact::decode(frame)?)
+    Ok(canonical::decode(frame)?)
 }
 
 /// The protocol version of a greeting. Every version begins with the same two fields.
 pub(crate) fn version_of(frame: &[u8]) -> Result<u16, Refusal> {
-    match exact::take::<([u8; 4], u16)>(frame) {
+    match canonical::take::<([u8; 4], u16)>(frame) {
         Ok(((MAGIC, version), _)) => Ok(version),
         Ok(_) | Err(_) => Err(Refusal::NotOrrery),
     }
@@ -274,7 +274,7 @@ pub fn decode_greeting(frame: &[u8]) -> Result<Greeting, Refusal> {
     if version_of(frame)? != PROTOCOL {
         return Err(Refusal::Protocol(PROTOCOL));
     }
-    let greeting: Greeting = exact::decode(frame).map_err(|_| Refusal::NotOrrery)?;
+    let greeting: Greeting = canonical::decode(frame).map_err(|_| Refusal::NotOrrery)?;
     greeting.purpose.check_addresses()?;
     Ok(greeting)
 }
@@ -311,9 +311,9 @@ pub fn decode_messages(frame: &[u8]) -> Result<Vec<Message>, WireError> {
 pub fn messages(mut frame: &[u8]) -> Result<Vec<Message>, WireError> {
     let mut messages = Vec::new();
     while !frame.is_empty() {
-        let (message, rest) = exact::take_shortest::<Message>(frame)?;
+        let (message, rest) = canonical::take_shortest::<Message>(frame)?;
         if has_ring(&message.body) {
-            exact::check(&message, &frame[..frame.len() - rest.len()])?;
+            canonical::check(&message, &frame[..frame.len() - rest.len()])?;
         }
         messages.push(message);
         frame = rest;
@@ -494,7 +494,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::properties::usual())]
+        #![proptest_config(crate::core::proptest_config::usual())]
 
         #[test]
         fn any_bytes_are_messages_or_an_error(bytes in prop::collection::vec(any::<u8>(), 0..300)) {

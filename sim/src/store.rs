@@ -20,7 +20,7 @@ use kv::{
         quorum::Level,
         record::{Record, Version, place_of},
         ring::{Change, Ring},
-        seen::Seen,
+        session::Seen,
         shard::Shard,
         time::Timestamp,
         types::{Epoch, Incarnation, Key, NodeId, RequestId, Slot, Value},

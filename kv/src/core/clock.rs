@@ -611,7 +611,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::properties::usual())]
+        #![proptest_config(crate::core::proptest_config::usual())]
 
         #[test]
         fn an_offset_is_wrong_by_half_of_the_round_trip_at_most(

@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        #![proptest_config(crate::core::properties::usual())]
+        #![proptest_config(crate::core::proptest_config::usual())]
 
         #[test]
         fn it_does_what_an_ordered_map_does(

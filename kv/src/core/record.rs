@@ -210,7 +210,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::properties::usual())]
+        #![proptest_config(crate::core::proptest_config::usual())]
 
         #[test]
         fn merge_is_commutative(a in record(), b in record()) {

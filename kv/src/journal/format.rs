@@ -22,7 +22,7 @@
 
 use crc32c::{crc32c, crc32c_append};
 
-use crate::core::{env::Entry, exact, record::Version, types::Limits};
+use crate::core::{canonical, env::Entry, record::Version, types::Limits};
 
 /// The bytes of a page: what disks write at once, or a multiple of it.
 pub const PAGE: usize = 4096;
@@ -111,7 +111,7 @@ impl Pending {
     /// Adds an entry.
     pub fn push(&mut self, entry: &Entry) {
         let before = self.bytes.len();
-        exact::append(entry, &mut self.bytes).expect("an entry can be encoded");
+        canonical::append(entry, &mut self.bytes).expect("an entry can be encoded");
         let length = self.bytes.len() - before;
         self.lengths.push(u32::try_from(length).expect("entries are short"));
         if is_state(entry) {
@@ -298,11 +298,11 @@ fn decode(entry: &[u8]) -> Option<Entry> {
     /// Both end with a ring.
     const RING: u8 = 5;
     const ACCEPTOR: u8 = 6;
-    match exact::decode(entry) {
+    match canonical::decode(entry) {
         Ok(entry) => Some(entry),
         Err(_) if matches!(entry.first(), Some(&(RING | ACCEPTOR))) => {
             let limits = postcard::to_stdvec(&Limits::default()).ok()?;
-            exact::decode(&[entry, &limits].concat()).ok()
+            canonical::decode(&[entry, &limits].concat()).ok()
         }
         Err(_) => None,
     }

@@ -1,4 +1,4 @@
-//! Local requests (`core/shard/local.rs`), from a session's buffer to the shards and back, without a copy on the way.
+//! Local requests (`core/shard/coordinator/fast_path.rs`), from a session's buffer to the shards and back, without a copy on the way.
 //!
 //! They pass the same checks as a batch: the disk does not hang, and no pause was noticed. And they pass the gate: an answer
 //! is told at once only if the journal has all that its shard wrote.

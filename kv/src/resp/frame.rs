@@ -540,7 +540,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::properties::usual())]
+        #![proptest_config(crate::core::proptest_config::usual())]
 
         #[test]
         fn how_bytes_are_cut_does_not_matter(

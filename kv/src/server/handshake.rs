@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{lineage::Lineage, status::Status};
 use crate::{
-    core::{exact, ring::Ring},
+    core::{canonical, ring::Ring},
     wire::{self, Greeting, Hello, PROTOCOL, Purpose, Refusal},
 };
 
@@ -56,7 +56,7 @@ pub fn decode_greeting(frame: &[u8]) -> Result<(Purpose, Option<Lineage>), Refus
         ..=PROTOCOL => Ok((wire::decode_greeting(frame)?.purpose, None)),
         NEWEST => {
             let (greeting, lineage): (Greeting, Lineage) =
-                exact::decode(frame).map_err(|_| Refusal::NotOrrery)?;
+                canonical::decode(frame).map_err(|_| Refusal::NotOrrery)?;
             greeting.purpose.check_addresses()?;
             Ok((greeting.purpose, Some(lineage)))
         }
@@ -80,7 +80,7 @@ mod tests {
     };
 
     fn hello(address: &str) -> Hello {
-        let cluster = exact::decode(&[9]).unwrap();
+        let cluster = canonical::decode(&[9]).unwrap();
         let (address, client) = (address.to_string(), address.to_string());
         Hello { cluster, from: NodeId(1), to: NodeId(2), instance: 7, address, client }
     }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use super::identity::random;
-use crate::core::exact;
+use crate::core::canonical;
 
 /// The file in a member's directory.
 const FILE: &str = "lineage";
@@ -93,13 +93,13 @@ fn read(directory: &Path) -> Option<Lineage> {
     let mut bytes = [0; FILE_BYTES];
     File::open(directory.join(FILE)).ok()?.read_exact_at(&mut bytes, 0).ok()?;
     let (content, sum) = bytes.split_last_chunk()?;
-    let (lineage, _padding) = exact::take(content).ok()?;
+    let (lineage, _padding) = canonical::take(content).ok()?;
     (crc32c::crc32c(content) == u32::from_le_bytes(*sum)).then_some(lineage)
 }
 
 fn write(directory: &Path, lineage: &Lineage) -> io::Result<()> {
     let mut bytes = Vec::new();
-    exact::append(lineage, &mut bytes).map_err(io::Error::other)?;
+    canonical::append(lineage, &mut bytes).map_err(io::Error::other)?;
     bytes.resize(FILE_BYTES - 4, 0);
     bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
     let mut options = OpenOptions::new();

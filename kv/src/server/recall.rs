@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use crate::core::{
     env::{Failure, Reply, Request},
     quorum::Level,
-    seen::Seen,
+    session::Seen,
     types::{Epoch, Key},
 };
 

@@ -27,7 +27,7 @@ fn old_paths_name_the_same_types() {
         record => core::record: [Version, Record];
         recover => node::recover: [Recovered];
         ring => core::ring: [Acceptor, Change, ChangeError, MemberState, Member, ClusterId, RingError, Owners, Ring];
-        seen => core::seen: [Seen];
+        seen => core::session: [Seen];
         shard => core::shard: [ShardConfig, Input, Shard];
         store => core::store: [Store];
         topology => core::topology: [TopologyConfig, TopologyInput, Topology];

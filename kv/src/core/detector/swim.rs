@@ -8,7 +8,7 @@ use std::{
 use foca::{Config, Header, Member, Notification, Runtime};
 use serde::{Deserialize, Serialize};
 
-use crate::core::{env::Note, exact, ring::Ring, time::Micros, types::NodeId};
+use crate::core::{canonical, env::Note, ring::Ring, time::Micros, types::NodeId};
 
 /// A member is suspected for so many periods at least before it seems down.
 const SUSPICION: u64 = 3;
@@ -76,13 +76,13 @@ impl Runtime<Life> for Effects {
 /// To whom a message is addressed, and how many updates it has. None: SWIM would not have encoded it so, though its codec
 /// takes it.
 pub(super) fn addressee_and_updates(bytes: &[u8]) -> Option<(Life, u16)> {
-    let (header, rest) = exact::take_shortest::<Header<Life>>(bytes).ok()?;
+    let (header, rest) = canonical::take_shortest::<Header<Life>>(bytes).ok()?;
     let Some((count, mut rest)) = rest.split_first_chunk() else {
         return rest.is_empty().then_some((header.dst, 0));
     };
     let count = u16::from_be_bytes(*count);
     for _ in 0..count {
-        (_, rest) = exact::take_shortest::<Member<Life>>(rest).ok()?;
+        (_, rest) = canonical::take_shortest::<Member<Life>>(rest).ok()?;
     }
     rest.is_empty().then_some((header.dst, count))
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::{
     MAX_MEMBERS, Member, MemberState, RingError,
     layout::Layout,
-    place::{Choice, Weights},
+    placement::{Choice, Weights},
 };
 use crate::core::types::{NodeId, Slot};
 

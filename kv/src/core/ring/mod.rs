@@ -8,7 +8,7 @@ pub mod allocate;
 mod change;
 mod layout;
 mod owners;
-mod place;
+mod placement;
 pub mod plan;
 mod slot;
 mod table;

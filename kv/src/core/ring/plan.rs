@@ -279,7 +279,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::properties::cases(24))]
+        #![proptest_config(crate::core::proptest_config::cases(24))]
 
         #[test]
         fn only_joiners_gain_and_only_last_owners_lose(

@@ -1,41 +1,23 @@
 //! The state machine of a fixed subset of slots in one process: it coordinates clients' requests,
 //! holds replicas, and repairs them.
 
-mod behind;
-mod clocks;
-mod collect;
+mod clock_probe;
 mod config;
-mod digests;
-mod expire;
-mod get;
-mod give;
-mod gives;
-mod graves;
-mod heard;
-mod hint;
-mod hints;
-mod list;
-mod lists;
-mod local;
-mod passes;
-mod pull;
-mod pulls;
-mod put;
+mod coordinator;
+mod lag;
+mod rebalance;
+mod repair;
 mod replica;
-mod requests;
-mod sparse;
 mod state;
-mod steps;
-mod sync;
+mod step;
 
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::passes::may_share;
+pub(crate) use self::state::anti_entropy::may_share;
 pub use self::{
-    behind::Behind,
     config::{Bounds, Input, ShardConfig},
-    local::{Done, Local},
-    pulls::SILENT_ROUNDS,
-    state::Shard,
+    coordinator::fast_path::{Done, Local},
+    lag::Behind,
+    state::{Shard, pulls::SILENT_ROUNDS},
 };

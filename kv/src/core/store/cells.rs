@@ -413,7 +413,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::properties::usual())]
+        #![proptest_config(crate::core::proptest_config::usual())]
 
         /// Against a plain list. Few lengths, so that chunks fill; long ones, so that they fill soon.
         #[test]

@@ -132,7 +132,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::properties::usual())]
+        #![proptest_config(crate::core::proptest_config::usual())]
 
         /// Against a list: whatever came and went, all that is over is gone after a round, and no digest changes.
         #[test]

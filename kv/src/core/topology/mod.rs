@@ -2,15 +2,15 @@
 //! peers, publishes them to the shards, and has a part in deciding on the next one.
 
 mod config;
-mod newest;
+mod confirmation;
 mod paxos;
+mod pending_changes;
+mod progress;
 mod proposer;
-mod reports;
 mod state;
-mod steps;
+mod step;
 #[cfg(test)]
 mod tests;
-mod wants;
 
 pub use self::{
     config::{TopologyConfig, TopologyInput},

@@ -261,7 +261,7 @@ fn a_put_that_its_client_gave_up_gets_no_other_version() {
 fn two_writes_while_a_slot_moves() -> (World, u32, Arc<Ring>) {
     let mut world = World::new(2, 1);
     let owner = *world.owners().first().unwrap();
-    let joint = super::moves::leaving(&world.shards[&NodeId(owner)], owner);
+    let joint = super::rebalance::leaving(&world.shards[&NodeId(owner)], owner);
     (1..=2).for_each(|node| world.step(node, Input::Ring(joint.clone())));
     world.waiting.clear();
     world.put(owner, "first", Level::Quorum);
@@ -303,7 +303,7 @@ fn who_does_not_know_yet_that_it_is_no_owner_writes_what_is_newer() {
     let mut world = World::new(2, 1);
     let owner = *world.owners().first().unwrap();
     let next_owner = 3 - owner;
-    let joint = super::moves::leaving(&world.shards[&NodeId(owner)], owner);
+    let joint = super::rebalance::leaving(&world.shards[&NodeId(owner)], owner);
     let mut members = joint.members().clone();
     members.remove(&NodeId(owner));
     let last = Arc::new(joint.next(members).unwrap());

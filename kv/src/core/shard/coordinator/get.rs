@@ -1,0 +1,286 @@
+//! The coordinator of a get: asks as many owners as the level needs, and, where they differ, writes
+//! the newest record back to a majority before it answers (blocking read repair), so that no later
+//! read at QUORUM can find an older one.
+//!
+//! At ONE and SESSION one owner is asked. At SESSION its answer counts only when it is not older than
+//! what the connection saw; else the next owner is asked, until none is left.
+//!
+//! Source: Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing Systems" (1995),
+//! the write-back of the reader; Terry et al., "Session Guarantees for Weakly Consistent Replicated
+//! Data" (1994).
+
+use crate::core::{
+    env::{Env, Failure, Note, Reply},
+    message::KeyRequest,
+    quorum::{Level, Tally},
+    record::{Record, Version},
+    shard::state::{
+        Pending, Shard,
+        requests::{Answer, Get, GetPhase, doubt, newest, reply_found},
+    },
+    time::Timestamp,
+    types::{Key, NodeId, OpId, RequestId, Slot},
+};
+
+impl Shard {
+    pub(crate) fn get(
+        &mut self,
+        request: RequestId,
+        (key, slot): (Key, Slot),
+        level: Level,
+        at_least: Option<Version>,
+        env: &mut impl Env,
+    ) {
+        let op = self.issue_op();
+        let owners = self.ring.owners(slot);
+        if owners.are_only(self.config.node) && at_least.is_none() {
+            return reply_found(request, self.store.get_in(slot, key.as_bytes()), env);
+        }
+        let phase = GetPhase::asking(owners.clone());
+        let sure_upto = Timestamp::default();
+        let get = Get { request, key, slot, level, at_least, sure_upto, phase, hedges: 0 };
+        self.begin_round_of_reads(op, get, env);
+    }
+
+    /// Begins anew on the ring that we have now: all answers of an older ring are forgotten.
+    pub(crate) fn begin_get(&mut self, op: OpId, mut get: Get, env: &mut impl Env) {
+        get.phase = GetPhase::asking(self.ring.owners(get.slot).clone());
+        (get.sure_upto, get.hedges) = (Timestamp::default(), 0);
+        self.begin_round_of_reads(op, get, env);
+    }
+
+    /// Asks all once more, as another operation: late answers to this one say how it was before.
+    fn read_again(&mut self, get: &Get, sure_upto: Timestamp, env: &mut impl Env) {
+        env.note(Note::ReadDoubted);
+        let op = self.issue_op();
+        let phase = GetPhase::asking(self.ring.owners(get.slot).clone());
+        self.begin_round_of_reads(op, Get { phase, sure_upto, hedges: 0, ..get.clone() }, env);
+    }
+
+    fn begin_round_of_reads(&mut self, op: OpId, mut get: Get, env: &mut impl Env) {
+        let me = self.config.node;
+        let is_owner = match &get.phase {
+            GetPhase::Asking { answered, .. } => answered.owners().position(me).is_some(),
+            GetPhase::Repairing { .. } => false,
+        };
+        if is_owner {
+            let record = self.store.get_in(get.slot, get.key.as_bytes());
+            let horizon = self.horizon_of(get.slot, record.as_ref());
+            Self::take_answer(&mut get, Answer { from: me, record, horizon }, env);
+        }
+        if self.answer_get(op, &mut get, env) {
+            return;
+        }
+        if let GetPhase::Asking { answered, .. } = &get.phase {
+            for owner in answered.to_ask(get.level, first_choice(op), &self.silent) {
+                self.send(owner, KeyRequest::Read { op, key: get.key.clone() }, env);
+            }
+        }
+        self.keep(op, Pending::Get(get), env);
+    }
+
+    /// An owner answered.
+    pub(crate) fn found(
+        &mut self,
+        from: NodeId,
+        op: OpId,
+        record: Option<Record>,
+        horizon: Timestamp,
+        env: &mut impl Env,
+    ) {
+        self.clock.observe(record.as_ref().map_or(horizon, |r| r.version.timestamp), env);
+        let mut get = match self.pending.remove(&op) {
+            Some(Pending::Get(get)) => get,
+            Some(Pending::Put(put)) => return self.version_told(from, op, put, env),
+            Some(Pending::List(list)) => {
+                self.pending.insert(op, Pending::List(list));
+                return;
+            }
+            None => return env.note(Note::LateAnswer),
+        };
+        Self::take_answer(&mut get, Answer { from, record, horizon }, env);
+        if !self.answer_get(op, &mut get, env) {
+            self.pending.insert(op, Pending::Get(get));
+        }
+    }
+
+    fn take_answer(get: &mut Get, answer: Answer, env: &mut impl Env) {
+        match &mut get.phase {
+            GetPhase::Asking { answered, answers } => {
+                if answered.count(answer.from) {
+                    answers.push(answer);
+                }
+            }
+            // Too late to be asked, but who holds the record need not be sent it.
+            GetPhase::Repairing { record, holding } => {
+                env.note(Note::LateAnswer);
+                if answer.has(Some(record), env.now()) {
+                    holding.count(answer.from);
+                }
+            }
+        }
+    }
+
+    /// Answers, or goes on to the write-back, when enough owners answered. True when it is over.
+    fn answer_get(&mut self, op: OpId, get: &mut Get, env: &mut impl Env) -> bool {
+        match &mut get.phase {
+            GetPhase::Asking { answered, answers } => {
+                if !answered.meets_for_read(get.level) {
+                    return false;
+                }
+                let newest = newest(answers, answered.owners());
+                if get.level == Level::Session
+                    && newest.as_ref().map(|record| record.version) < get.at_least
+                {
+                    return self.ask_next(op, get, env);
+                }
+                if get.level.is_majority()
+                    && let Some(upto) =
+                        doubt(answers, answered.owners(), newest.as_ref(), env.now())
+                    && newest.as_ref().is_some_and(|r| r.version.timestamp > get.sure_upto)
+                {
+                    self.read_again(get, upto, env);
+                    return true;
+                }
+                // Where all agree, as they mostly do, those who answered are the holders, and as many
+                // as the level asks for: nothing is to be repaired.
+                let mut all = answers.iter();
+                if !get.level.is_majority()
+                    || all.all(|answer| answer.has(newest.as_ref(), env.now()))
+                {
+                    reply_found(get.request, newest, env);
+                    return true;
+                }
+                let (holders, stale): (Vec<&Answer>, Vec<&Answer>) =
+                    answers.iter().partition(|answer| answer.has(newest.as_ref(), env.now()));
+                let mut holding = Tally::new(answered.owners().clone());
+                for holder in holders {
+                    holding.count(holder.from);
+                }
+                let needs_repair = !holding.meets(Level::Quorum);
+                let Some(record) = newest.clone().filter(|_| needs_repair) else {
+                    reply_found(get.request, newest, env);
+                    return true;
+                };
+                env.note(Note::ReadRepaired);
+                let stale = stale.iter().map(|answer| answer.from).collect();
+                self.write_back(op, get, record, holding, stale, env)
+            }
+            GetPhase::Repairing { .. } => get.answer_if_repaired(env),
+        }
+    }
+
+    /// At SESSION, when all answers are older than what the connection saw. True when it is over.
+    fn ask_next(&self, op: OpId, get: &Get, env: &mut impl Env) -> bool {
+        let GetPhase::Asking { answered, answers } = &get.phase else { return false };
+        // All of them have nothing, and may have collected what was seen.
+        let is_collected = |seen: Version| {
+            let mut all = answers.iter();
+            all.all(|answer| answer.record.is_none() && seen.timestamp <= answer.horizon)
+        };
+        if get.at_least.is_some_and(is_collected) && answered.meets_in_old(Level::Quorum) {
+            // It was deleted, and a majority has collected the tombstone. The other owners may be down.
+            env.reply(get.request, Reply::Found(None));
+            return true;
+        }
+        match answered.next_old(first_choice(op)) {
+            Some(owner) => {
+                env.note(Note::SessionBehind);
+                self.send(owner, KeyRequest::Read { op, key: get.key.clone() }, env);
+                false
+            }
+            None => {
+                env.note(Note::SessionStale);
+                env.reply(get.request, Reply::Failed(Failure::Stale));
+                true
+            }
+        }
+    }
+
+    fn write_back(
+        &mut self,
+        op: OpId,
+        get: &mut Get,
+        record: Record,
+        mut holding: Tally,
+        stale: Vec<NodeId>,
+        env: &mut impl Env,
+    ) -> bool {
+        let me = self.config.node;
+        if stale.contains(&me) {
+            if self.store_write(get.slot, &get.key, &record, get.sure_upto, env).is_err() {
+                // It took over meanwhile that deletes were forgotten, and nobody would ask it again.
+                self.read_again(get, self.graves.horizon(get.slot), env);
+                return true;
+            }
+            holding.count(me);
+        }
+        for node in stale.into_iter().filter(|node| *node != me) {
+            self.send(node, get.written_back(op, &record), env);
+        }
+        get.hedges = 0;
+        get.phase = GetPhase::Repairing { record, holding };
+        self.answer_get(op, get, env)
+    }
+
+    /// Asks, or writes back to, whom is silent and whom was not asked, ever more rarely.
+    pub(crate) fn hedge_get(&mut self, op: OpId, get: &mut Get, env: &mut impl Env) {
+        get.hedges += 1;
+        let bytes = match &get.phase {
+            // Others are asked soon, and those again only when their answer cannot be on its way.
+            GetPhase::Asking { .. } if get.hedges == 1 => 0,
+            GetPhase::Asking { .. } => self.ring.limits().value,
+            GetPhase::Repairing { record, .. } => record.bytes(&get.key),
+        };
+        let is_write = matches!(get.phase, GetPhase::Repairing { .. });
+        if !self.is_to_hedge(get.hedges, bytes, is_write) {
+            return;
+        }
+        match &get.phase {
+            GetPhase::Asking { answered, .. } => {
+                env.note(Note::ReadHedged);
+                self.send_reads(op, &get.key, answered, env);
+            }
+            GetPhase::Repairing { record, holding } => {
+                env.note(Note::RepairHedged);
+                // If this node is missing, it refused the record itself.
+                for owner in holding.missing().filter(|owner| *owner != self.config.node) {
+                    self.send(owner, get.written_back(op, record), env);
+                }
+            }
+        }
+    }
+
+    fn send_reads(&self, op: OpId, key: &Key, answered: &Tally, env: &mut impl Env) {
+        for owner in answered.missing() {
+            self.send(owner, KeyRequest::Read { op, key: key.clone() }, env);
+        }
+    }
+}
+
+/// Each operation begins with another owner, which spreads the reads. Every eight operations the order moves on: clients that
+/// read and write in turn would always read from the same owner.
+pub(crate) fn first_choice(op: OpId) -> usize {
+    const MIX: u64 = 0x9e37_79b9_7f4a_7c15;
+    let order = (op.sequence / 8).wrapping_mul(MIX) >> 56;
+    usize::try_from((op.sequence + order) % 256).expect("fits")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn however_reads_and_writes_take_turns_each_owner_is_read_as_often() {
+        for (every, owners) in (1..=16).flat_map(|every| (2..=5).map(move |owners| (every, owners)))
+        {
+            let mut asked = vec![0; owners];
+            for read in 0..6_000 {
+                asked[first_choice(OpId { shard: 0, sequence: read * every }) % owners] += 1;
+            }
+            let fair = 6_000 / owners;
+            let is_fair = |asked: &usize| asked.abs_diff(fair) < fair / 5;
+            assert!(asked.iter().all(is_fair), "every {every}. operation: {asked:?}");
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Coordination of client requests: writes, reads with read repair, and scans.
+
+pub(super) mod fast_path;
+pub(super) mod get;
+pub(super) mod put;
+pub(super) mod scan;

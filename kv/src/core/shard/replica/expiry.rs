@@ -1,0 +1,71 @@
+//! Values that have a deadline.
+//!
+//! Whoever reads one whose deadline has passed is told that there is none. The owners make tombstones of them, each by
+//! itself and a few at a time, and forget these as they forget others (`collect.rs`). No message is needed: the version
+//! stays, so replicas of which one was sooner are equal. An owner that doubts its clock waits.
+
+use crate::core::{
+    env::{Env, Note, ShardTimer},
+    shard::state::Shard,
+    time::Micros,
+};
+
+/// Records that one call of the store's sweep reads.
+const BATCH: usize = 1_024;
+/// The work of one step, in records read. Between these limits it grows with the number of values that have a TTL.
+pub(crate) const MIN_STEP_WORK: usize = 16 * BATCH;
+const MAX_STEP_WORK: usize = 128 * BATCH;
+/// Expiring a value costs about as much as reading this many records.
+pub(crate) const EXPIRY_COST: usize = 16;
+/// The delay before the next step of a sweep, and before the next sweep.
+pub(crate) const NEXT_STEP: Micros = Micros(1_000);
+const NEXT_ROUND: Micros = Micros(100_000);
+
+impl Shard {
+    /// Arms the timer, unless it is armed or no value has a deadline.
+    fn arm_expiry(&mut self, after: Micros, env: &mut impl Env) {
+        if !self.expires && self.store.mortal() > 0 {
+            self.expires = true;
+            env.set_timer(ShardTimer::Expire, after);
+        }
+    }
+
+    /// Sees to it that values are looked for whose deadlines have passed, if any value has one.
+    pub(crate) fn watch_deadlines(&mut self, env: &mut impl Env) {
+        self.arm_expiry(NEXT_ROUND, env);
+    }
+
+    /// The timer fired.
+    pub(crate) fn expire_tick(&mut self, env: &mut impl Env) {
+        self.expires = false;
+        let has_backlog = self.trusts_its_clock(env) && !self.sweep_expired(env);
+        self.arm_expiry(if has_backlog { NEXT_STEP } else { NEXT_ROUND }, env);
+    }
+
+    /// One bounded step of the sweep. Returns whether the sweep is complete.
+    fn sweep_expired(&mut self, env: &mut impl Env) -> bool {
+        let mut budget = self.store.mortal().clamp(MIN_STEP_WORK, MAX_STEP_WORK);
+        let (before, mut is_complete) = (self.expired, false);
+        while budget > 0 && !is_complete {
+            let gone;
+            (gone, is_complete) = self.store.expire(BATCH, env.now());
+            self.expired += gone;
+            budget = budget.saturating_sub(BATCH + gone * EXPIRY_COST);
+        }
+        if self.expired > before {
+            env.note(Note::Expired);
+        }
+        is_complete
+    }
+
+    /// Whether something may be forgotten for what the clock says. One that jumped is compared anew, and one that nobody can
+    /// compare may jump back.
+    pub(crate) fn trusts_its_clock(&mut self, env: &mut impl Env) -> bool {
+        let has_jumped = self.guard.check_for_jump(env);
+        if has_jumped {
+            env.note(Note::ClockJumped);
+            self.probe(env);
+        }
+        !has_jumped && self.guard.judge(self.peers(), &self.clock, env).is_ok()
+    }
+}

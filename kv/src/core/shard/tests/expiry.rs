@@ -1,0 +1,163 @@
+//! Values that have a deadline: who sees them, and what becomes of them.
+
+use super::*;
+use crate::core::{
+    shard::replica::expiry::{EXPIRY_COST, MIN_STEP_WORK, NEXT_STEP},
+    time::Deadline,
+};
+
+/// When the value is over: so many microseconds after the beginning.
+const OVER: u64 = 6_000;
+
+impl World {
+    /// Stores a value that is over in the sixth millisecond.
+    pub(super) fn put_for_a_while(&mut self, node: u32) {
+        let deadline = Deadline::try_from(1_005).unwrap();
+        let value = Some(Value::trusted("v").until(Some(deadline)));
+        let put = Request::Put { key: Key::trusted("k"), value, level: Level::Quorum };
+        self.step(node, Input::Request(RequestId(1), slot_of_k(), put));
+        self.deliver_all();
+    }
+
+    fn reads(&mut self, node: u32) -> Option<String> {
+        self.replies();
+        self.get(node, Level::Quorum);
+        self.deliver_all();
+        value_of(&self.replies()[0]).map(str::to_string)
+    }
+}
+
+#[test]
+fn a_value_is_read_until_its_deadline_and_becomes_a_tombstone_of_its_version() {
+    let mut world = World::new(3, 3);
+    world.put_for_a_while(1);
+    assert!(world.effects.timers.iter().any(|(timer, _)| *timer == ShardTimer::Expire));
+    world.effects.now = OVER - 1;
+    assert_eq!(world.reads(2).as_deref(), Some("v"));
+    world.effects.timers.clear();
+    world.step(3, Input::Timer(ShardTimer::Expire));
+    assert_eq!(world.effects.timers.len(), 1, "it looks again");
+    assert_eq!(world.held(3).as_deref(), Some("v"));
+    world.effects.now = OVER;
+    assert_eq!(world.reads(2), None);
+    let version = world.shards[&NodeId(3)].version("k");
+    let digests = world.shards[&NodeId(3)].digests();
+    world.step(3, Input::Timer(ShardTimer::Expire));
+    assert_eq!((world.held(3), world.shards[&NodeId(3)].version("k")), (None, version));
+    assert_eq!(world.shards[&NodeId(3)].digests(), digests);
+    assert_eq!(world.shards[&NodeId(3)].expiry(), (0, 1));
+    // One has a tombstone, and the others have a value: nothing is repaired.
+    world.effects.notes.clear();
+    assert_eq!(world.reads(1), None);
+    assert!(!world.effects.notes.contains(&Note::ReadRepaired));
+    // Nothing is left to be over: the timer rests.
+    world.effects.timers.clear();
+    world.step(3, Input::Timer(ShardTimer::Expire));
+    assert!(world.effects.timers.is_empty());
+}
+
+/// A single node with `total` values that have a TTL, of which every `nth` has expired.
+fn with_expired(total: usize, nth: usize) -> Shard {
+    let mut shard = shard_of(1, 1, &ring(1, 1));
+    for number in 0..total {
+        let deadline = if number % nth == 0 { 1_005 } else { 9_999 };
+        let value = Value::trusted("v").until(Some(Deadline::try_from(deadline).unwrap()));
+        let version = Version { timestamp: Timestamp(1), node: NodeId(1) };
+        let record = Record { version, value: Some(value) };
+        shard.restore(&Key::trusted(&format!("{number:06}")), &record);
+    }
+    shard
+}
+
+/// Runs one expiry step. Returns the number of values expired so far, and the delay before the next step.
+fn expiry_step(shard: &mut Shard) -> (usize, Micros) {
+    let mut effects = Effects { now: OVER, ..Effects::default() };
+    shard.handle(Input::Timer(ShardTimer::Expire), &mut effects);
+    (shard.expiry().1, effects.timers[0].1)
+}
+
+#[test]
+fn expiry_step_grows_with_the_backlog_and_stays_bounded() {
+    let [small, large] = [MIN_STEP_WORK, 4 * MIN_STEP_WORK].map(|total| {
+        let (expired, delay) = expiry_step(&mut with_expired(total, 1));
+        assert_eq!(delay, NEXT_STEP);
+        assert!(expired <= 2 * total / EXPIRY_COST, "{expired} of {total}");
+        expired
+    });
+    assert!(large >= 3 * small, "{small}, {large}");
+}
+
+#[test]
+fn few_expired_values_among_many_are_found_in_one_step() {
+    let (expired, delay) = expiry_step(&mut with_expired(50_000, 1_000));
+    assert!(expired == 50 && delay > NEXT_STEP, "{expired}, {delay:?}");
+}
+
+#[test]
+fn who_doubts_its_clock_ends_nothing() {
+    let mut world = World::new(3, 3);
+    world.put_for_a_while(1);
+    world.effects.now = OVER;
+    world.shards.get_mut(&NodeId(3)).unwrap().guard = ClockGuard::new(Micros(1));
+    world.step(3, Input::Timer(ShardTimer::Expire));
+    assert_eq!(world.held(3).as_deref(), Some("v"));
+    assert!(world.effects.timers.iter().any(|(timer, _)| *timer == ShardTimer::Expire));
+}
+
+/// Found by seed 1638 of the simulation.
+#[test]
+fn a_clock_that_jumps_for_a_moment_ends_nothing() {
+    for nodes in [1, 3] {
+        let mut world = World::new(nodes, nodes);
+        let mut config = world.shards[&NodeId(1)].config.clone();
+        config.max_clock_drift = Micros(800);
+        let shard = Shard::new(config, ring(nodes, nodes), Timestamp(0), Incarnation(1));
+        world.shards.insert(NodeId(1), shard);
+        let epoch = world.shards[&NodeId(1)].epoch();
+        for peer in 2..=u32::try_from(nodes).unwrap() {
+            let (sent, now) = (world.effects.uptime(), world.effects.now());
+            let body = ShardBody::ProbeReply { shard: 0, sent, now };
+            world.step(1, Input::Message(NodeId(peer), Message { epoch, body }));
+        }
+        world.put_for_a_while(1);
+        assert_eq!(world.held(1).as_deref(), Some("v"));
+        world.effects.jumped_by = OVER;
+        world.step(1, Input::Timer(ShardTimer::Expire));
+        assert_eq!(world.held(1).as_deref(), Some("v"), "{nodes} nodes");
+    }
+}
+
+#[test]
+fn an_owner_that_shows_a_value_says_that_it_lacks_the_tombstone() {
+    let mut world = World::new(3, 3);
+    world.put_for_a_while(1);
+    let version = world.shards[&NodeId(1)].version("k").unwrap();
+    let tombstones = vec![(slot_of_k(), vec![(Key::trusted("k"), version)])];
+    let mut lacks = |now| {
+        world.effects.now = now;
+        let request = SlotsRequest::Tombstones { round: 1, slots: tombstones.clone() };
+        let body = ShardBody::SlotsRequest { shard: 0, request };
+        let epoch = world.shards[&NodeId(2)].epoch();
+        world.hear(2, NodeId(1), Message { epoch, body: body.into() });
+        let (_, _, answer) = world.waiting.pop().unwrap();
+        match answer.body {
+            Body::Shard(ShardBody::SlotsAnswer {
+                answer: SlotsAnswer::Held { slots, .. }, ..
+            }) => slots[0].1.len(),
+            other => panic!("{other}"),
+        }
+    };
+    assert_eq!(lacks(OVER - 1), 1);
+    assert_eq!(lacks(OVER), 0, "it is over here too, though still a value");
+}
+
+#[test]
+fn a_shard_that_restarts_with_values_that_have_deadlines_looks_for_them_unasked() {
+    let mut world = World::new(1, 1);
+    world.put_for_a_while(1);
+    let record = world.shards[&NodeId(1)].record("k").unwrap();
+    let (mut restarted, mut effects) = (shard_of(1, 1, &ring(1, 1)), Effects::default());
+    restarted.restore(&Key::trusted("k"), &record);
+    restarted.start(&mut effects);
+    assert!(effects.timers.iter().any(|(timer, _)| *timer == ShardTimer::Expire));
+}

@@ -1,0 +1,499 @@
+//! Shards by hand: every message is delivered, or not, by the test.
+
+mod anti_entropy;
+mod clock_probe;
+mod expiry;
+mod fast_path;
+mod hinted_handoff;
+mod linearizable;
+mod puts;
+mod reads;
+mod rebalance;
+mod restore;
+mod scan;
+mod tombstone_gc;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use super::*;
+use crate::core::{
+    clock::ClockGuard,
+    env::{
+        Clients, Clock, Entry, Failure, Journal, Network, Note, Progress, Reply, Request,
+        ShardTimer, Timers, Trace,
+    },
+    message::{Body, KeyAnswer, KeyRequest, Message, ShardBody, SlotsAnswer, SlotsRequest},
+    quorum::Level,
+    record::{Record, Version},
+    ring::{Member, MemberState, RING_SIZE, Ring, slot_of},
+    time::{ClockDoubt, Micros, Timestamp},
+    types::{Epoch, Incarnation, Key, NodeId, OpId, RequestId, Slot, Value},
+};
+
+/// Collects what a step does.
+#[derive(Default)]
+struct Effects {
+    now: u64,
+    /// How far the wall clock is ahead of that.
+    jumped_by: u64,
+    sent: Vec<(NodeId, Message)>,
+    replies: Vec<(RequestId, Reply)>,
+    entries: Vec<Entry>,
+    synced: Vec<Epoch>,
+    timers: Vec<(ShardTimer, Micros)>,
+    notes: Vec<Note>,
+}
+
+impl Clock for Effects {
+    fn now(&self) -> Timestamp {
+        Timestamp::from_micros(1_000_000 + self.now + self.jumped_by)
+    }
+
+    fn uptime(&self) -> Micros {
+        Micros(self.now)
+    }
+}
+
+impl Timers<ShardTimer> for Effects {
+    fn set_timer(&mut self, timer: ShardTimer, after: Micros) {
+        self.timers.push((timer, after));
+    }
+}
+
+impl Network for Effects {
+    fn send(&mut self, to: NodeId, message: Message) {
+        self.sent.push((to, message));
+    }
+}
+
+impl Journal for Effects {
+    fn persist(&mut self, entry: Entry) {
+        self.entries.push(entry);
+    }
+}
+
+impl Clients for Effects {
+    fn reply(&mut self, request: RequestId, reply: Reply) {
+        self.replies.push((request, reply));
+    }
+}
+
+impl Progress for Effects {
+    fn synced(&mut self, epoch: Epoch) {
+        self.synced.push(epoch);
+    }
+}
+
+impl Trace for Effects {
+    fn note(&mut self, note: Note) {
+        self.notes.push(note);
+    }
+}
+
+const TIMEOUT: Micros = Micros(1_000);
+
+fn ring(nodes: usize, replication: usize) -> Arc<Ring> {
+    let addresses: Vec<String> = (1..=nodes).map(|node| format!("node{node}:1")).collect();
+    Arc::new(Ring::form(&addresses, replication, RING_SIZE).unwrap())
+}
+
+fn shard_of(node: u32, shards: u16, ring: &Arc<Ring>) -> Shard {
+    let config = ShardConfig {
+        node: NodeId(node),
+        shard: 0,
+        shards,
+        seed: 0,
+        request_timeout: TIMEOUT,
+        hedge_after: Micros(100),
+        sync_every: Micros(100),
+        gc_grace: Micros(10_000),
+        probe_every: Micros(100),
+        pull_every: Micros(100),
+        page: 2,
+        max_clock_drift: Micros(0),
+        max_in_flight: 2,
+        max_hints: 0,
+        hint_for: Micros(10 * TIMEOUT.0),
+        bounds: Bounds::default(),
+    };
+    Shard::new(config, ring.clone(), Timestamp(0), Incarnation(1))
+}
+
+fn slot_of_k() -> Slot {
+    slot_of("k", RING_SIZE)
+}
+
+/// Shards n1, n2, … and the messages between them.
+struct World {
+    shards: BTreeMap<NodeId, Shard>,
+    effects: Effects,
+    /// Messages that wait: from, to, what.
+    waiting: Vec<(NodeId, NodeId, Message)>,
+}
+
+impl World {
+    fn new(nodes: usize, replication: usize) -> Self {
+        let ring = ring(nodes, replication);
+        let shard = |node: u32| (NodeId(node), shard_of(node, 1, &ring));
+        let shards = (1..=u32::try_from(nodes).unwrap()).map(shard).collect();
+        Self { shards, effects: Effects::default(), waiting: Vec::new() }
+    }
+
+    /// n1 was alone, and n2 joins: each key is to be on both.
+    fn joined_by_a_second() -> Self {
+        let mut world = Self::new(2, 2);
+        let ring = world.shards[&NodeId(1)].ring.clone();
+        let mut members = ring.members().clone();
+        members.get_mut(&NodeId(2)).unwrap().state = MemberState::Joining;
+        let joint = Arc::new(ring.next(members).unwrap());
+        (1..=2).for_each(|node| world.step(node, Input::Ring(joint.clone())));
+        world.waiting.clear();
+        world
+    }
+
+    fn step(&mut self, node: u32, input: Input) {
+        let node = NodeId(node);
+        let shard = self.shards.get_mut(&node).unwrap();
+        shard.handle(input, &mut self.effects);
+        shard.check_invariants();
+        for (to, message) in std::mem::take(&mut self.effects.sent) {
+            self.waiting.push((node, to, message));
+        }
+    }
+
+    fn put(&mut self, node: u32, value: &str, level: Level) {
+        let (key, value) = (Key::trusted("k"), Some(Value::trusted(value)));
+        self.step(
+            node,
+            Input::Request(RequestId(1), slot_of_k(), Request::Put { key, value, level }),
+        );
+    }
+
+    fn get(&mut self, node: u32, level: Level) {
+        let get = Request::Get { key: Key::trusted("k"), level, at_least: None };
+        self.step(node, Input::Request(RequestId(2), slot_of_k(), get));
+    }
+
+    fn get_at_least(&mut self, node: u32, at_least: Option<Version>) {
+        let (key, level) = (Key::trusted("k"), Level::Session);
+        self.step(
+            node,
+            Input::Request(RequestId(2), slot_of_k(), Request::Get { key, level, at_least }),
+        );
+    }
+
+    /// Delivers the waiting messages that `wanted` takes: from, to, name. Those that follow wait.
+    fn deliver(&mut self, wanted: impl Fn(u32, u32, &str) -> bool) -> usize {
+        let (now, later) = std::mem::take(&mut self.waiting)
+            .into_iter()
+            .partition(|(from, to, message)| wanted(from.0, to.0, message.body.name()));
+        self.waiting = later;
+        let now: Vec<(NodeId, NodeId, Message)> = now;
+        let count = now.len();
+        for (from, to, message) in now {
+            self.hear(to.0, from, message);
+        }
+        count
+    }
+
+    /// A message arrives, as the node hands it on.
+    fn hear(&mut self, node: u32, from: NodeId, message: Message) {
+        let Message { epoch, body } = message;
+        let input = match body {
+            Body::KeyRequest(body) => {
+                let slot = slot_of(body.key().as_bytes(), RING_SIZE);
+                Input::KeyRequest(from, slot, Message { epoch, body })
+            }
+            Body::Shard(body) => Input::Message(from, Message { epoch, body }),
+            Body::Topology(_) | Body::Gossip(_) => panic!("a shard says {body}"),
+        };
+        self.step(node, input);
+    }
+
+    fn deliver_all(&mut self) {
+        while self.deliver(|_, _, _| true) > 0 {}
+    }
+
+    /// The same, and what is for one node is lost.
+    fn deliver_all_but(&mut self, away: u32) {
+        while self.deliver(|_, to, _| to != away) > 0 {}
+        self.waiting.clear();
+    }
+
+    /// How many messages go to owners that stay silent, in each of the next turns.
+    fn asks_again(&mut self, node: u32) -> [usize; 16] {
+        std::array::from_fn(|_| {
+            self.waiting.clear();
+            self.step(node, Input::Timer(ShardTimer::Hedge));
+            self.waiting.len()
+        })
+    }
+
+    fn replies(&mut self) -> Vec<Reply> {
+        std::mem::take(&mut self.effects.replies).into_iter().map(|(_, reply)| reply).collect()
+    }
+
+    fn held(&self, node: u32) -> Option<String> {
+        let record = self.shards[&NodeId(node)].record("k")?;
+        record.value.map(|value| value.text().into_owned())
+    }
+}
+
+fn value_of(reply: &Reply) -> Option<&str> {
+    match reply {
+        Reply::Found(Some(record)) => {
+            record.value.as_ref().map(|value| std::str::from_utf8(value.as_bytes()).unwrap())
+        }
+        Reply::Found(None) | Reply::Written(_) | Reply::Listed(..) | Reply::Failed(_) => None,
+    }
+}
+
+#[test]
+fn a_put_at_quorum_is_answered_when_a_majority_has_it() {
+    let mut world = World::new(3, 3);
+    world.put(1, "v", Level::Quorum);
+    assert!(world.replies().is_empty(), "one of three is no majority");
+    world.deliver(|_, to, _| to == 2);
+    world.deliver(|_, to, _| to == 1);
+    assert!(matches!(world.replies()[..], [Reply::Written(_)]));
+    assert_eq!((world.held(1), world.held(3)), (Some("v".into()), None));
+}
+
+/// Links count them, so that small messages go first.
+#[test]
+fn a_message_weighs_what_its_records_do() {
+    let weight = |world: &World, name: &str| {
+        let said = world.waiting.iter().find(|(.., message)| message.body.name() == name);
+        said.map(|(.., message)| message.body.bytes())
+    };
+    for (value, write, found) in [(Some("value"), 6, 5), (None, 1, 0)] {
+        let mut world = World::new(3, 3);
+        let (key, value, level) = (Key::trusted("k"), value.map(Value::trusted), Level::All);
+        let put = Request::Put { key, value, level };
+        assert_eq!(put.level(), Level::All);
+        world.step(1, Input::Request(RequestId(1), slot_of_k(), put));
+        assert_eq!(weight(&world, "write"), Some(write));
+        world.deliver_all();
+        world.get(1, Level::All);
+        world.deliver(|_, _, name| name == "read");
+        assert_eq!(weight(&world, "found"), Some(found));
+        let written = world.replies();
+        let Reply::Written(version) = written[0] else { panic!("{written:?}") };
+        let other = Version { node: NodeId(9), ..version };
+        let shard = &world.shards[&NodeId(2)];
+        assert_eq!(shard.holds(&[(b"k", version), (b"k", other)]), [true, false]);
+    }
+}
+
+/// Stories are told by it.
+#[test]
+fn a_message_names_the_operation_that_it_is_about() {
+    let mut world = World::new(3, 3);
+    let first = OpId::first_of(0, Incarnation(1));
+    assert!(world.shards[&NodeId(1)].may_await(first), "it did not begin");
+    world.put(1, "v", Level::All);
+    for name in ["write", "written"] {
+        assert!(world.waiting.iter().all(|(.., message)| message.body.op() == Some(first)));
+        assert_eq!(world.deliver(|_, _, said| said == name), 2);
+    }
+    assert!(!world.shards[&NodeId(1)].may_await(first), "it is over");
+    assert!(world.shards[&NodeId(1)].may_await(first.next()));
+}
+
+#[test]
+fn who_is_told_that_nothing_was_done_can_rely_on_it() {
+    assert!(Failure::Busy.is_definite() && Failure::Stale.is_definite());
+    assert!(!Failure::Timeout.is_definite() && !Failure::TooLate.is_definite());
+}
+
+#[test]
+fn an_acknowledgement_that_comes_twice_counts_once() {
+    let mut world = World::new(5, 5);
+    world.put(1, "v", Level::Quorum);
+    world.deliver(|_, to, _| to == 2);
+    let twice = world.waiting.iter().find(|(from, ..)| *from == NodeId(2)).unwrap().clone();
+    world.waiting.push(twice);
+    assert_eq!(world.deliver(|from, to, _| (from, to) == (2, 1)), 2);
+    assert!(world.replies().is_empty(), "two of five are no majority");
+    world.deliver_all();
+    assert!(matches!(world.replies()[..], [Reply::Written(_)]));
+}
+
+#[test]
+fn a_request_of_an_earlier_epoch_is_fenced_and_begins_anew_with_its_version() {
+    let mut world = World::new(3, 3);
+    let first = world.shards[&NodeId(1)].ring.clone();
+    let next = Arc::new(first.next(first.members().clone()).unwrap());
+    world.step(2, Input::Ring(next.clone()));
+    world.step(3, Input::Ring(next.clone()));
+    world.put(1, "v", Level::Quorum);
+    let version = world.shards[&NodeId(1)].version("k");
+    world.deliver(|_, _, name| name == "write");
+    assert_eq!(world.effects.notes.iter().filter(|note| **note == Note::Fenced).count(), 2);
+    assert_eq!((world.held(2), world.held(3)), (None, None));
+    world.deliver_all();
+    assert!(world.replies().is_empty());
+    world.step(1, Input::Ring(next));
+    world.deliver_all();
+    assert_eq!(world.replies(), [Reply::Written(version.unwrap())]);
+    assert_eq!(world.shards[&NodeId(2)].version("k"), version);
+}
+
+#[test]
+fn answers_of_an_earlier_epoch_do_not_count() {
+    let mut world = World::new(3, 3);
+    world.put(1, "v", Level::Quorum);
+    world.deliver(|_, _, name| name == "write");
+    let first = world.shards[&NodeId(1)].ring.clone();
+    let next = Arc::new(first.next(first.members().clone()).unwrap());
+    world.step(1, Input::Ring(next));
+    world.deliver(|_, to, name| name == "written" && to == 1);
+    assert!(world.replies().is_empty(), "they were given at the earlier epoch");
+}
+
+#[test]
+fn on_a_joint_ring_a_put_needs_both_majorities() {
+    let mut world = World::new(4, 3);
+    let first = world.shards[&NodeId(1)].ring.clone();
+    let mut members: BTreeMap<NodeId, Member> = first.members().clone();
+    members.get_mut(&NodeId(3)).unwrap().state = MemberState::Leaving;
+    members.get_mut(&NodeId(4)).unwrap().state = MemberState::Joining;
+    let joint = Arc::new(first.next(members).unwrap());
+    (1..=4).for_each(|node| world.step(node, Input::Ring(joint.clone())));
+    world.put(1, "v", Level::Quorum);
+    world.deliver(|_, to, _| to == 3);
+    world.deliver(|from, _, _| from == 3);
+    assert!(world.replies().is_empty(), "n1 and n3 are a majority of the old owners only");
+    world.deliver(|_, to, _| to == 4);
+    world.deliver(|from, _, _| from == 4);
+    assert!(matches!(world.replies()[..], [Reply::Written(_)]));
+}
+
+#[test]
+fn a_request_beyond_the_bound_is_refused_as_busy() {
+    let mut world = World::new(3, 3);
+    (0..3).for_each(|_| world.get(1, Level::All));
+    assert_eq!(world.replies(), [Reply::Failed(Failure::Busy)]);
+    assert_eq!(world.shards[&NodeId(1)].in_flight(), 2);
+}
+
+#[test]
+fn a_request_is_given_up_at_the_second_firing_at_the_latest() {
+    let mut world = World::new(3, 3);
+    world.put(1, "v", Level::Quorum);
+    let armed = world.effects.timers.iter().filter(|(timer, _)| *timer == ShardTimer::Timeout);
+    assert_eq!(armed.map(|(_, after)| *after).collect::<Vec<_>>(), [TIMEOUT]);
+    world.get(1, Level::Quorum);
+    world.step(1, Input::Timer(ShardTimer::Timeout));
+    assert_eq!(world.replies(), [Reply::Failed(Failure::Timeout)], "the first one only");
+    world.step(1, Input::Timer(ShardTimer::Timeout));
+    assert_eq!(world.replies(), [Reply::Failed(Failure::Timeout)]);
+    world.effects.timers.clear();
+    world.step(1, Input::Timer(ShardTimer::Timeout));
+    assert!(world.effects.timers.is_empty(), "an idle shard has no such timer");
+}
+
+#[test]
+fn silent_owners_are_asked_again_ever_more_rarely() {
+    let mut world = World::new(3, 3);
+    world.put(1, "v", Level::Quorum);
+    assert_eq!(world.asks_again(1), [2, 2, 0, 2, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 2]);
+}
+
+/// Found in review: a large value was sent again and again before it can have arrived.
+#[test]
+fn owners_have_time_to_get_a_large_value() {
+    let mut world = World::new(3, 3);
+    world.put(1, &"v".repeat(10_000), Level::Quorum);
+    // A link takes ten bytes in a microsecond, and a turn has a hundred.
+    assert_eq!(world.asks_again(1), [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 2, 0, 2, 0, 0]);
+}
+
+#[test]
+fn anti_entropy_brings_a_replica_what_it_missed_and_then_rests() {
+    let mut world = World::new(2, 2);
+    world.put(1, "v", Level::One);
+    world.waiting.clear();
+    world.step(2, Input::Timer(ShardTimer::Sync));
+    world.deliver_all();
+    assert_eq!(world.held(2), Some("v".into()));
+    assert!(world.effects.notes.contains(&Note::RecordSynced));
+    world.effects.notes.clear();
+    world.step(2, Input::Timer(ShardTimer::Sync));
+    world.step(1, Input::Timer(ShardTimer::Sync));
+    world.deliver_all();
+    assert!(!world.effects.notes.contains(&Note::SlotDiffered));
+}
+
+#[test]
+fn anti_entropy_merges_a_key_only_into_its_own_slot() {
+    let mut world = World::new(2, 2);
+    let record = Record {
+        version: Version { timestamp: Timestamp(1), node: NodeId(2) },
+        value: Some(Value::trusted("v")),
+    };
+    let wrong = Slot((ring(2, 2).slot_of("k").0 + 1) % RING_SIZE);
+    let body = ShardBody::Delta { slot: wrong, records: vec![(Key::trusted("k"), record)] };
+    world.step(1, Input::Message(NodeId(2), Message { epoch: Epoch(1), body }));
+    assert_eq!(world.held(1), None);
+}
+
+#[test]
+fn what_is_read_elsewhere_moves_the_clock_on() {
+    let mut world = World::new(3, 3);
+    let body = KeyRequest::Write {
+        op: OpId { shard: 0, sequence: 1 },
+        again: false,
+        key: Key::trusted("k"),
+        record: Record {
+            version: Version { timestamp: Timestamp::from_micros(9_000_000), node: NodeId(3) },
+            value: None,
+        },
+        sure_upto: Timestamp(0),
+    };
+    world.hear(1, NodeId(3), Message { epoch: Epoch(1), body: body.into() });
+    world.put(1, "v", Level::One);
+    assert_eq!(
+        world.held(1),
+        Some("v".into()),
+        "the later write wins, whatever the wall clock says"
+    );
+}
+
+/// After how long owners that are late are helped out, with these round trips to a peer.
+fn hedged_after(round_trips: &[u64]) -> u64 {
+    let mut world = World::new(3, 3);
+    let epoch = world.shards[&NodeId(1)].epoch();
+    for round_trip in round_trips {
+        let sent = world.effects.uptime();
+        world.effects.now += round_trip;
+        let body = ShardBody::ProbeReply { shard: 0, sent, now: world.effects.now() };
+        world.step(1, Input::Message(NodeId(2), Message { epoch, body }));
+    }
+    world.put(1, "v", Level::Quorum);
+    let hedges = world.effects.timers.iter().filter(|(timer, _)| *timer == ShardTimer::Hedge);
+    hedges.map(|(_, after)| after.0).next().unwrap()
+}
+
+#[test]
+fn owners_are_late_after_four_round_trips_within_bounds() {
+    // A request has 1,000, and whoever is asked later needs time for an answer.
+    for (round_trips, after) in [
+        (&[][..], 100),
+        (&[50], 200),
+        (&[50, 90], 220),
+        (&[1], 10),
+        (&[9_000], 333),
+        // Peers that were busy for a moment.
+        (&[50, 9_000], 224),
+        (&[9_000, 50], 200),
+    ] {
+        assert_eq!(hedged_after(round_trips), after, "{round_trips:?}");
+    }
+    let mut shard = shard_of(1, 1, &ring(3, 3));
+    (shard.config.request_timeout, shard.round_trip) = (Micros(10_000), 9_000);
+    assert_eq!(shard.hedge_after(), Micros(1_000), "ten times of the default");
+}

@@ -1,0 +1,453 @@
+//! Slots that change hands: page by page, and whatever is lost on the way.
+
+use super::*;
+use crate::core::{
+    message::{Lack, Offer, Part},
+    shard::state::pulls::SILENT_ROUNDS,
+};
+
+const KEYS: usize = 7;
+
+fn key(number: usize) -> String {
+    format!("{{tag}}{number}")
+}
+
+/// n1, n2 and n3 have some records of one slot. Then n4 joins and n3 leaves.
+struct Change {
+    world: World,
+    last: Arc<Ring>,
+}
+
+impl Change {
+    /// With a record that n3 alone has, or with none.
+    fn begun(only_of_n3: Option<&str>) -> Self {
+        let mut world = World::new(4, 3);
+        let mut members: BTreeMap<NodeId, Member> = world.shards[&NodeId(1)].ring.members().clone();
+        let state = |members: &mut BTreeMap<NodeId, Member>, node, state| {
+            members.get_mut(&NodeId(node)).unwrap().state = state;
+        };
+        state(&mut members, 3, MemberState::Leaving);
+        state(&mut members, 4, MemberState::Joining);
+        let joint = Arc::new(world.shards[&NodeId(1)].ring.next(members.clone()).unwrap());
+        members.remove(&NodeId(3));
+        state(&mut members, 4, MemberState::Active);
+        let last = Arc::new(joint.next(members).unwrap());
+        for number in 0..KEYS {
+            (1..=3).for_each(|node| world.hold(node, &key(number)));
+        }
+        if let Some(key) = only_of_n3 {
+            world.hold(3, key);
+        }
+        (1..=4).for_each(|node| world.step(node, Input::Ring(joint.clone())));
+        Self { world, last }
+    }
+
+    /// Rounds of pulls and offers in which one message of `nth` is lost, until n4, and n3 if it is to offer
+    /// anything, are through.
+    fn rounds(&mut self, nth: u64, offers: bool) {
+        let mut sent = 0u64;
+        for _ in 0..5_000 {
+            if self.moving(4) == (0, 0) && (!offers || self.moving(3) == (0, 0)) {
+                return;
+            }
+            (2..=4).for_each(|node| self.world.step(node, Input::Timer(ShardTimer::Pull)));
+            while !self.world.waiting.is_empty() {
+                self.world.waiting.retain(|(_, _, message)| {
+                    sent += 1;
+                    // No pattern, or the same message of each round would be lost.
+                    let is_lost =
+                        xxhash_rust::xxh3::xxh3_64(&sent.to_le_bytes()).is_multiple_of(nth);
+                    !is_lost && (offers || message.body.name() != "offer")
+                });
+                self.world.deliver(|_, _, _| true);
+            }
+        }
+    }
+
+    /// The change after this one.
+    fn next_in_which_n1_is(&self, state: MemberState) -> Arc<Ring> {
+        let mut members = self.last.members().clone();
+        members.get_mut(&NodeId(1)).unwrap().state = state;
+        Arc::new(self.last.next(members).unwrap())
+    }
+
+    fn moving(&self, node: u32) -> (usize, usize) {
+        self.world.shards[&NodeId(node)].moving()
+    }
+
+    fn lacks(&self, node: u32) -> Vec<String> {
+        let shard = &self.world.shards[&NodeId(node)];
+        (0..KEYS).map(key).filter(|key| shard.version(key).is_none()).collect()
+    }
+}
+
+impl World {
+    /// A replica holds a record of this key.
+    fn hold(&mut self, node: u32, key: &str) {
+        let version = Version { timestamp: Timestamp(1), node: NodeId(1) };
+        let record = Record { version, value: Some(Value::trusted("v")) };
+        self.shards.get_mut(&NodeId(node)).unwrap().restore(&Key::trusted(key), &record);
+    }
+}
+
+#[test]
+fn who_gains_a_slot_pulls_it_page_by_page_and_all_of_it_though_messages_are_lost() {
+    for nth in [3, 5, 1_000] {
+        let mut change = Change::begun(None);
+        assert_eq!(change.moving(4).0, usize::from(RING_SIZE), "whether it has records or not");
+        change.rounds(nth, false);
+        assert_eq!(change.moving(4).0, 0, "one message of {nth} is lost");
+        assert_eq!(change.lacks(4), Vec::<String>::new());
+        assert!(change.world.effects.notes.contains(&Note::PullPaged));
+    }
+}
+
+#[test]
+fn who_leaves_hands_over_what_it_alone_has_and_what_comes_after_the_first_page() {
+    for only in ["{tag}", "{tag}3x", "{tag}9"] {
+        let mut change = Change::begun(Some(only));
+        change.rounds(3, true);
+        assert_eq!(change.moving(3), (0, 0));
+        for node in [1, 2, 4] {
+            assert!(change.world.shards[&NodeId(node)].version(only).is_some(), "n{node}: {only}");
+        }
+        assert!(change.world.effects.notes.contains(&Note::OfferPaged));
+        assert!(!change.world.effects.notes.contains(&Note::SlotDropped), "the ring is joint");
+    }
+}
+
+#[test]
+fn who_starts_while_slots_move_tells_that_it_has_nothing_to_do() {
+    let change = Change::begun(None);
+    let joint = change.world.shards[&NodeId(1)].ring.clone();
+    let mut effects = Effects::default();
+    shard_of(1, 1, &joint).start(&mut effects);
+    assert_eq!(effects.synced, [joint.epoch()]);
+}
+
+impl World {
+    /// What is offered in the messages that are on their way.
+    fn offers(&self) -> Vec<Offer> {
+        let said = self.waiting.iter().map(|(.., message)| &message.body);
+        let offers = said.filter_map(|body| match body {
+            Body::Shard(ShardBody::SlotsRequest {
+                request: SlotsRequest::Offer { offers },
+                ..
+            }) => Some(offers.clone()),
+            _ => None,
+        });
+        offers.flatten().collect()
+    }
+}
+
+#[test]
+fn who_holds_the_same_is_told_a_digest_and_no_versions() {
+    let mut change = Change::begun(None);
+    change.rounds(u64::MAX, false);
+    change.world.shards.get_mut(&NodeId(3)).unwrap().gives.offered.clear();
+    while change.moving(3) != (0, 0) {
+        change.world.step(3, Input::Timer(ShardTimer::Pull));
+        while !change.world.waiting.is_empty() {
+            let offers = change.world.offers();
+            assert!(offers.iter().all(|offer| matches!(offer, Offer::Whole(..))), "{offers:?}");
+            change.world.deliver(|_, _, _| true);
+        }
+    }
+}
+
+#[test]
+fn offers_are_bounded_and_come_again_after_some_rounds_of_silence() {
+    let mut world = World::new(4, 3);
+    (0..9).for_each(|number| world.hold(3, &number.to_string()));
+    let shard = world.shards.get_mut(&NodeId(3)).unwrap();
+    shard.config.bounds.versions_offered = 2;
+    let joint = leaving(shard, 3);
+    world.step(3, Input::Ring(joint));
+    let offered = world.offers().len();
+    assert_eq!(
+        offered,
+        2 * world.waiting.iter().filter(|(.., said)| said.body.name() == "offer").count()
+    );
+    let mut rounds = 0;
+    world.waiting.clear();
+    while world.offers().is_empty() {
+        world.step(3, Input::Timer(ShardTimer::Pull));
+        rounds += 1;
+    }
+    assert_eq!(rounds, SILENT_ROUNDS);
+}
+
+#[test]
+fn slots_that_wait_for_a_silent_owner_keep_no_others_from_their_turn() {
+    const SLOTS: usize = 9;
+    let mut world = World::new(4, 3);
+    (0..SLOTS).for_each(|number| world.hold(3, &number.to_string()));
+    let shard = world.shards.get_mut(&NodeId(3)).unwrap();
+    shard.config.bounds.slots_offered = 2;
+    let joint = leaving(shard, 3);
+    (1..=4).for_each(|node| world.step(node, Input::Ring(joint.clone())));
+    for _ in 0..50 * SLOTS {
+        (1..=3).for_each(|node| world.step(node, Input::Timer(ShardTimer::Pull)));
+        while world.deliver(|from, to, _| from != 4 && to != 4) > 0 {}
+        world.waiting.clear();
+    }
+    let confirmed = world.shards[&NodeId(3)].gives.slots.values().map(|give| give.confirmed.len());
+    assert_eq!(confirmed.collect::<Vec<_>>(), [2; SLOTS], "all but n4 have them");
+}
+
+/// The joint ring in which a member leaves.
+pub(super) fn leaving(shard: &Shard, node: u32) -> Arc<Ring> {
+    let mut members = shard.ring.members().clone();
+    members.get_mut(&NodeId(node)).unwrap().state = MemberState::Leaving;
+    Arc::new(shard.ring.next(members).unwrap())
+}
+
+#[test]
+fn records_go_only_to_those_who_are_to_have_them() {
+    let mut change = Change::begun(None);
+    let epoch = change.world.shards[&NodeId(1)].epoch();
+    for (from, answers) in [(4, 1), (3, 0)] {
+        change.world.waiting.clear();
+        let slot = slot_of(&key(0), RING_SIZE);
+        let request =
+            SlotsRequest::Pull { lacks: vec![Lack { slot, after: None, digest: 0, begun: 0 }] };
+        let body = ShardBody::SlotsRequest { shard: 0, request };
+        change.world.hear(1, NodeId(from), Message { epoch, body: body.into() });
+        assert_eq!(change.world.waiting.len(), answers, "n{from}");
+    }
+}
+
+#[test]
+fn a_joining_member_awaits_each_of_its_slots() {
+    let change = Change::begun(None);
+    let shard = &change.world.shards[&NodeId(4)];
+    for slot in (0..RING_SIZE).map(Slot) {
+        assert!(shard.pulls.awaits(slot, shard.ring.owners(slot), NodeId(4)), "{slot:?}");
+    }
+}
+
+#[test]
+fn an_offer_is_about_more_than_one_record() {
+    let mut change = Change::begun(None);
+    change.rounds(u64::MAX, false);
+    // None of three others holds the same.
+    change.world.waiting.clear();
+    let gives = &mut change.world.shards.get_mut(&NodeId(3)).unwrap().gives;
+    gives.offered.clear();
+    gives.slots.values_mut().for_each(|give| give.differ = (0..4).collect());
+    change.world.step(3, Input::Timer(ShardTimer::Pull));
+    let versions = |offer: &Offer| match offer {
+        Offer::Whole(..) => 0,
+        Offer::Some(range) => range.versions.len(),
+    };
+    let offered: usize = change.world.offers().iter().map(versions).sum();
+    assert!(offered > 3, "more than one to each of three: {offered}");
+}
+
+#[test]
+fn the_next_page_is_pulled_as_soon_as_one_came() {
+    let mut change = Change::begun(None);
+    while change.lacks(4).len() == KEYS {
+        change.world.step(4, Input::Timer(ShardTimer::Pull));
+        change.world.deliver_all();
+    }
+    assert_eq!(change.lacks(4), Vec::<String>::new());
+}
+
+#[test]
+fn the_next_page_is_asked_of_about_as_many_slots_as_the_last_one_had() {
+    let asked_after = |answered: usize, shards: u16| {
+        let mut change = Change::begun(None);
+        let shard = &change.world.shards[&NodeId(4)];
+        let (epoch, records) = (shard.epoch(), change.world.shards[&NodeId(1)].records());
+        let of_n1 = change.world.pulled().into_iter().filter(|((to, _), _)| *to == NodeId(1));
+        let part = |((_, slot), begun)| {
+            let (records, horizon) = (records.clone(), Timestamp(0));
+            Part { slot, after: None, records, is_last: true, horizon, begun }
+        };
+        let answer = SlotsAnswer::Pulled {
+            of: (0, shards),
+            parts: of_n1.take(answered).map(part).collect(),
+        };
+        change.world.waiting.clear();
+        let body = ShardBody::SlotsAnswer { shard: 0, answer };
+        change.world.hear(4, NodeId(1), Message { epoch, body: body.into() });
+        change.world.pulled().len()
+    };
+    assert_eq!((asked_after(1, 1), asked_after(20, 1)), (32, 40));
+    // Found in review: the slots that were left out were asked for after the answers of other shards, and came twice.
+    assert!(asked_after(1, 2) > 32);
+}
+
+#[test]
+fn what_a_joining_member_pulls_is_not_handed_over_too() {
+    let mut change = Change::begun(None);
+    change.rounds(u64::MAX, true);
+    assert_eq!((change.moving(3), change.moving(4)), ((0, 0), (0, 0)));
+    assert!(!change.world.effects.notes.contains(&Note::RecordHandedOver));
+}
+
+#[test]
+fn a_slot_is_dropped_when_every_owner_has_it_and_not_before() {
+    let mut change = Change::begun(None);
+    change.rounds(1_000, true);
+    (1..=4).for_each(|node| change.world.step(node, Input::Ring(change.last.clone())));
+    for _ in 0..100 {
+        change.world.step(3, Input::Timer(ShardTimer::Pull));
+        while change.world.deliver(|from, to, _| (from, to) != (3, 4)) > 0 {}
+        change.world.waiting.clear();
+    }
+    assert_eq!(change.lacks(3), Vec::<String>::new(), "n4 did not confirm");
+    change.rounds(1_000, true);
+    assert_eq!(change.lacks(3).len(), KEYS);
+    assert_eq!(change.lacks(4), Vec::<String>::new());
+}
+
+#[test]
+fn what_others_have_is_handed_over_before_it_is_forgotten() {
+    let mut change = Change::begun(None);
+    change.rounds(1_000, true);
+    let many = 100 * change.world.shards[&NodeId(3)].config.page;
+    for number in KEYS..many {
+        (1..=4).for_each(|node| change.world.hold(node, &key(number)));
+    }
+    (1..=4).for_each(|node| change.world.step(node, Input::Ring(change.last.clone())));
+    assert!(!change.world.shards[&NodeId(3)].has_handed_over(), "n4 was not asked");
+    while change.world.deliver(|_, _, _| true) > 0 {}
+    assert!(change.world.shards[&NodeId(3)].has_handed_over());
+    change.world.step(3, Input::Timer(ShardTimer::Pull));
+    assert_eq!(change.moving(3), (0, 1), "it forgets in rounds");
+    let held = change.world.shards[&NodeId(3)].counts().0;
+    assert!(0 < held && held < many, "{held} of {many}");
+}
+
+#[test]
+fn while_a_change_is_under_way_old_owners_get_what_is_given_up_too() {
+    let mut change = Change::begun(None);
+    change.rounds(1_000, true);
+    let joint = change.next_in_which_n1_is(MemberState::Leaving);
+    // n3 learns of its own leave when the next change has begun.
+    (1..=4).for_each(|node| change.world.step(node, Input::Ring(joint.clone())));
+    for _ in 0..100 {
+        change.world.step(3, Input::Timer(ShardTimer::Pull));
+        while change.world.deliver(|from, to, _| (from, to) != (3, 1)) > 0 {}
+        change.world.waiting.clear();
+    }
+    assert_eq!(change.lacks(3), Vec::<String>::new(), "n1 would be an owner, were it given up");
+    change.rounds(1_000, true);
+    assert_eq!(change.lacks(3).len(), KEYS);
+}
+
+#[test]
+fn nobody_waits_for_an_owner_who_is_evicted_to_take_what_is_given_up() {
+    let mut change = Change::begun(None);
+    change.rounds(1_000, true);
+    let joint = change.next_in_which_n1_is(MemberState::Evicted);
+    (2..=4).for_each(|node| change.world.step(node, Input::Ring(joint.clone())));
+    change.world.waiting.retain(|(_, to, _)| *to != NodeId(1));
+    change.rounds(1_000, true);
+    assert_eq!(change.lacks(3).len(), KEYS);
+}
+
+/// Found in review: the answer to a question of before a crash ended the pull after it.
+#[test]
+fn a_pull_after_a_restart_is_told_from_the_one_before() {
+    let change = Change::begun(None);
+    let shard = &change.world.shards[&NodeId(4)];
+    let mut next = shard.clone();
+    next.incarnation = Incarnation(shard.incarnation.0 + 1);
+    let attempt = |shard: &Shard| shard.attempt(&shard.pulls.slots[0].1);
+    assert_ne!(attempt(shard), attempt(&next));
+}
+
+impl World {
+    /// Which slots are asked of whom in the messages that are on their way, and in which attempt.
+    fn pulled(&self) -> BTreeMap<(NodeId, Slot), u32> {
+        let asked = self.waiting.iter().flat_map(|(_, to, message)| match &message.body {
+            Body::Shard(ShardBody::SlotsRequest {
+                request: SlotsRequest::Pull { lacks }, ..
+            }) => lacks.iter().map(|lack| ((*to, lack.slot), lack.begun)).collect(),
+            _ => Vec::new(),
+        });
+        asked.collect()
+    }
+}
+
+/// Found in review: the first shard to answer had the others asked once more for everything, and they sent it twice.
+#[test]
+fn a_slot_is_asked_for_once_though_other_shards_of_its_owner_answer_first() {
+    let Change { mut world, .. } = Change::begun(None);
+    let asked = world.pulled();
+    let owners: BTreeSet<NodeId> = asked.keys().map(|(owner, _)| *owner).collect();
+    let epoch = world.shards[&NodeId(4)].epoch();
+    for owner in &owners {
+        let of_first_shard = asked.iter().filter(|((of, slot), _)| of == owner && slot.0 % 2 == 0);
+        let parts = of_first_shard.map(|((_, slot), begun)| {
+            let (after, records, horizon) = (None, Vec::new(), Timestamp(0));
+            Part { slot: *slot, after, records, is_last: true, horizon, begun: *begun }
+        });
+        let answer = SlotsAnswer::Pulled { of: (0, 2), parts: parts.collect() };
+        let message = Message { epoch, body: ShardBody::SlotsAnswer { shard: 0, answer } };
+        world.step(4, Input::Message(*owner, message));
+    }
+    world.waiting.clear();
+    world.step(4, Input::Timer(ShardTimer::Pull));
+    let next = world.pulled();
+    assert!(!next.is_empty(), "the next slots have their turn");
+    assert!(next.keys().all(|slot| !asked.contains_key(slot)));
+}
+
+#[test]
+fn an_owner_that_still_pulls_a_slot_is_offered_it_again_in_the_next_round() {
+    let Change { mut world, .. } = Change::begun(None);
+    for round in 0..2 {
+        let offered = world.deliver(|from, to, name| (from, to, name) == (3, 4, "offer"));
+        assert_eq!(offered, 1, "round {round}");
+        world.deliver(|from, to, name| (from, to, name) == (4, 3, "wanted"));
+        world.step(3, Input::Timer(ShardTimer::Pull));
+    }
+}
+
+#[test]
+fn records_that_are_handed_over_are_counted() {
+    let mut change = Change::begun(Some("{tag}only"));
+    change.rounds(u64::MAX, true);
+    assert!(change.world.effects.notes.contains(&Note::RecordHandedOver));
+}
+
+#[test]
+fn leftovers_of_several_slots_are_cleared_in_turn_even_at_one_record_a_round() {
+    let Change { mut world, .. } = Change::begun(None);
+    let asked: BTreeSet<Slot> = world.pulled().into_keys().map(|(_, slot)| slot).collect();
+    let tags = (0..).map(|tag| format!("{{{tag}}}"));
+    for tag in tags.filter(|tag| asked.contains(&slot_of(tag, RING_SIZE))).take(2) {
+        (0..3).for_each(|number| world.hold(4, &format!("{tag}{number}")));
+        for node in 1..=3 {
+            let owner = world.shards.get_mut(&NodeId(node)).unwrap();
+            owner.restore_horizon(slot_of(&tag, RING_SIZE), Timestamp(5));
+        }
+    }
+    let config = &mut world.shards.get_mut(&NodeId(4)).unwrap().config;
+    (config.page, config.bounds.pages) = (1, 1);
+    for _ in 0..6 {
+        world.deliver_all();
+        world.step(4, Input::Timer(ShardTimer::Pull));
+    }
+    let cleared = world.effects.entries.iter().filter_map(|entry| match entry {
+        Entry::Collected(_, _, keys) => Some(keys.len()),
+        _ => None,
+    });
+    assert_eq!(
+        cleared.collect::<Vec<_>>(),
+        [1; 6],
+        "a slot that waits adds nothing to the journal"
+    );
+}
+
+#[test]
+fn the_next_page_is_offered_as_soon_as_one_is_confirmed() {
+    let last = key(KEYS);
+    let Change { mut world, .. } = Change::begun(Some(&last));
+    world.deliver_all();
+    assert!(world.shards[&NodeId(1)].version(&last).is_some(), "no timer has to fire");
+}

@@ -1,0 +1,784 @@
+//! The records of a shard, with one digest per slot, and one for each group of slots.
+//!
+//! The only file of the core that hashes into tables. Their order is hidden: what is iterated comes
+//! out sorted.
+//!
+//! Each record lies packed in a cell (`cells.rs`), and each slot knows the places of its records (`leaf.rs`). A lookup
+//! waits for memory where it reads a slot's marks, the place that they point to, and the record. No step does more
+//! than some looks at the records of one leaf: nothing is copied or hashed anew because the store has grown.
+
+mod budget;
+mod cells;
+mod expiry;
+mod expiry_index;
+mod hash_index;
+mod invariants;
+mod leaf;
+mod scan;
+
+use std::{
+    fmt,
+    hash::{Hash, Hasher},
+};
+
+use hashbrown::HashTable;
+use xxhash_rust::xxh3::xxh3_64;
+
+pub use self::budget::Room;
+use self::{
+    cells::{Cells, Place},
+    expiry_index::ExpiryIndex,
+    hash_index::HashIndex,
+    leaf::{Counts, Leaf, Leaves, SlotState},
+};
+use crate::core::{
+    record::{Record, RecordRef, Version},
+    ring::slot_of,
+    types::{Key, Slot},
+};
+
+/// Neighbouring slots are a group, which has a digest too: so many slots, and so many groups.
+pub const GROUP_SLOTS: u16 = 256;
+/// See [`GROUP_SLOTS`].
+pub const GROUPS: usize = 64;
+
+/// So many keys are fetched at a time: more than the processor waits for at once.
+const AT_A_TIME: usize = 16;
+
+/// The records of a shard.
+#[derive(Clone)]
+pub struct Store {
+    seed: u64,
+    /// The ring's number of slots.
+    size: u16,
+    cells: Cells,
+    slots: HashTable<SlotState>,
+    /// The digest of each group of slots.
+    groups: [u64; GROUPS],
+    live: usize,
+    /// Values that have a deadline.
+    mortal: usize,
+    expiries: ExpiryIndex,
+    by_hash: HashIndex,
+}
+
+impl Store {
+    /// An empty store of a ring with so many slots. The seed is the world's: it decides how keys are found, and
+    /// nothing else.
+    pub fn new(seed: u64, size: u16) -> Self {
+        let (cells, slots) = (Cells::default(), HashTable::new());
+        let (groups, expiries, by_hash) = ([0; GROUPS], Default::default(), Default::default());
+        Self { seed, size, cells, slots, groups, live: 0, mortal: 0, expiries, by_hash }
+    }
+
+    /// Records, tombstones included.
+    pub fn len(&self) -> usize {
+        self.cells.len()
+    }
+
+    /// The bytes that the records take, tombstones included.
+    pub fn bytes(&self) -> usize {
+        self.cells.all_bytes()
+    }
+
+    /// Whether there is no record.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Records that are not tombstones.
+    pub fn live(&self) -> usize {
+        self.live
+    }
+
+    /// The record of a key.
+    pub fn get(&self, key: &(impl AsRef<[u8]> + ?Sized)) -> Option<Record> {
+        self.get_in(slot_of(key, self.size), key.as_ref())
+    }
+
+    /// The record of a key whose slot is known.
+    pub fn get_in(&self, slot: Slot, key: &[u8]) -> Option<Record> {
+        self.find(slot, key).map(|cell| cell.record())
+    }
+
+    /// The version of a key.
+    pub fn version(&self, key: &(impl AsRef<[u8]> + ?Sized)) -> Option<Version> {
+        self.version_in(slot_of(key, self.size), key.as_ref())
+    }
+
+    /// The version of a key whose slot is known.
+    pub fn version_in(&self, slot: Slot, key: &[u8]) -> Option<Version> {
+        self.find(slot, key).map(|cell| cell.version)
+    }
+
+    /// The record of a key whose slot is known, where it lies.
+    #[inline]
+    pub fn find(&self, slot: Slot, key: &[u8]) -> Option<RecordRef<'_>> {
+        let leaf = self.slot(slot)?.leaves.of(key);
+        leaf.find(self.mark(key), |place| self.cells.of_key(place, key)).map(|(_, cell)| cell)
+    }
+
+    /// Which of these are the versions of their keys.
+    pub fn holds(&self, records: &[(&[u8], Version)]) -> Vec<bool> {
+        let slots: Vec<Slot> = records.iter().map(|(key, _)| slot_of(key, self.size)).collect();
+        self.fetch(slots.iter().copied().zip(records.iter().map(|(key, _)| *key)));
+        let is_held = |(slot, (key, version)): (&Slot, &(&[u8], Version))| {
+            self.find(*slot, key).is_some_and(|cell| cell.version == *version)
+        };
+        slots.iter().zip(records).map(is_held).collect()
+    }
+
+    /// Reads what a look at these keys will read soon.
+    ///
+    /// What takes time is to wait for the memory that records are in. Where the next place to read does not hang on what
+    /// the one before has, the processor waits for many of them at a time, and not for one after the other.
+    pub fn fetch<'a>(&self, mut keys: impl Iterator<Item = (Slot, &'a [u8])>) {
+        let mut all_read = 0;
+        loop {
+            let mut states = [None; AT_A_TIME];
+            let mut count = 0;
+            // The less is done in a loop, the more of its turns wait at the same time.
+            for (state, (slot, key)) in states.iter_mut().zip(keys.by_ref()) {
+                *state = self.slot(slot).map(|state| (state, key));
+                count += 1;
+            }
+            let leaves = states.iter().flatten().map(|(state, key)| (state.leaves.of(key), *key));
+            all_read ^= leaves.clone().fold(0, |all, (leaf, _)| all ^ leaf.first_word());
+            let mut places = [None; AT_A_TIME];
+            for (place, (leaf, key)) in places.iter_mut().zip(leaves) {
+                *place = leaf.find(self.mark(key), Some).map(|(_, place)| place);
+            }
+            let cells = places.iter().flatten();
+            all_read ^= cells.fold(0, |all, place| all ^ self.cells.touch(*place));
+            if count < AT_A_TIME {
+                break;
+            }
+        }
+        std::hint::black_box(all_read);
+    }
+
+    /// What a leaf remembers of a key.
+    #[inline]
+    fn mark(&self, key: &[u8]) -> u8 {
+        self.mark_of(xxh3_64(key))
+    }
+
+    /// The same, from the key's hash.
+    fn mark_of(&self, key_hash: u64) -> u8 {
+        ((key_hash ^ self.seed).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56) as u8
+    }
+
+    /// Merges a record, into the slot of its key: true when it won over what was there.
+    pub fn merge(
+        &mut self,
+        slot: Slot,
+        key: &(impl AsRef<[u8]> + ?Sized),
+        record: &Record,
+    ) -> bool {
+        self.merge_ref(slot, &RecordRef::of(key.as_ref(), record))
+    }
+
+    /// The same, of borrowed bytes.
+    pub fn merge_ref(&mut self, slot: Slot, record: &RecordRef<'_>) -> bool {
+        let key = record.key;
+        let key_hash = xxh3_64(key);
+        let mark = self.mark_of(key_hash);
+        let is_it = |state: &SlotState| state.slot == slot;
+        let entry = self.slots.entry(slot_hash(slot), is_it, |state| slot_hash(state.slot));
+        let new = || SlotState { slot, tombstones: 0, digest: 0, leaves: Leaves::default() };
+        let state = entry.or_insert_with(new).into_mut();
+        let leaf = state.leaves.of_mut(key);
+        let seen = |place| {
+            let cell = self.cells.of_key(place, key)?;
+            Some((place, cell.version, Counts::of(&cell)))
+        };
+        let (mut change, mut freed) = (mixed(key_hash, record.version), None);
+        let place = if let Some((at, (mut place, before, was))) = leaf.find(mark, seen) {
+            if !record.wins_over(before) {
+                return false;
+            }
+            change ^= mixed(key_hash, before);
+            self.live -= usize::from(was.tombstones == 0);
+            self.mortal -= usize::from(was.expiring);
+            state.tombstones -= u32::from(was.tombstones);
+            leaf.counts.subtract(was);
+            leaf.counts.add(Counts::of(record));
+            if !self.cells.replace(place, record) {
+                let old = std::mem::replace(&mut place, self.cells.add(record));
+                leaf.put(at, place);
+                self.by_hash.moved(state, key, old, place);
+                freed = Some(old);
+            }
+            place
+        } else {
+            let place = self.cells.add(record);
+            state.leaves.add(mark, place, |place| self.cells.get(place));
+            self.by_hash.added(state, &self.cells, place);
+            place
+        };
+        self.expiries.note(place, record.deadline);
+        state.tombstones += u32::from(record.value.is_none());
+        state.digest ^= change;
+        self.groups[group_of(slot)] ^= change;
+        self.live += usize::from(record.value.is_some());
+        self.mortal += usize::from(record.deadline.is_some());
+        freed.into_iter().for_each(|place| self.free(place));
+        true
+    }
+
+    /// Frees a cell to which nothing points any more.
+    fn free(&mut self, place: Place) {
+        let Some(from) = self.cells.remove(place) else { return };
+        let RecordRef { key, deadline, .. } = self.cells.get(place);
+        let slot = slot_of(key, self.size);
+        let state = self.slots.find_mut(slot_hash(slot), |state| state.slot == slot);
+        let state = state.expect("a slot with a record has a state");
+        state.leaves.of_mut(key).moved(from, place);
+        self.by_hash.moved(state, key, from, place);
+        self.expiries.note(place, deadline);
+    }
+
+    /// The digest of a slot: equal on two replicas when (but for a collision of 64-bit hashes) they
+    /// hold the same versions of the same keys. Zero for a slot without records.
+    #[inline]
+    pub fn digest(&self, slot: Slot) -> u64 {
+        self.slot(slot).map_or(0, |state| state.digest)
+    }
+
+    /// The slots that have records, with their digests, ascending.
+    pub fn digests(&self) -> Vec<(Slot, u64)> {
+        let mut all: Vec<_> = self.slots.iter().map(|state| (state.slot, state.digest)).collect();
+        all.sort_unstable();
+        all
+    }
+
+    /// Some of the slots that have records, ascending.
+    pub fn slots_that(&self, is_meant: impl Fn(&Slot) -> bool) -> Vec<Slot> {
+        // A bit for each slot: that is faster than to sort thousands, and they are looked at in their order.
+        let mut words = vec![0_u64; usize::from(self.size).div_ceil(64)];
+        for Slot(slot) in self.slots.iter().map(|state| state.slot) {
+            words[usize::from(slot / 64)] |= 1 << (slot % 64);
+        }
+        let mut slots = Vec::new();
+        for (at, mut word) in (0..).zip(words) {
+            while word != 0 {
+                slots.push(Slot(64 * at + word.trailing_zeros() as u16));
+                word &= word - 1;
+            }
+        }
+        slots.retain(is_meant);
+        slots
+    }
+
+    /// The digest of each group of slots: that of its slots' digests.
+    pub fn groups(&self) -> &[u64; GROUPS] {
+        &self.groups
+    }
+
+    /// The same, of some of the slots. Looks at all that have records.
+    pub fn groups_of(&self, is_meant: impl Fn(Slot) -> bool) -> [u64; GROUPS] {
+        let mut groups = [0; GROUPS];
+        for state in self.slots.iter().filter(|state| is_meant(state.slot)) {
+            groups[group_of(state.slot)] ^= state.digest;
+        }
+        groups
+    }
+
+    /// How many records a slot has.
+    pub fn count(&self, slot: Slot) -> usize {
+        self.slot(slot).map_or(0, |state| self.by_hash.count(state))
+    }
+
+    /// How many records of a slot are not tombstones.
+    pub fn live_in(&self, slot: Slot) -> usize {
+        self.slot(slot).map_or(0, |state| self.by_hash.count(state) - state.tombstones as usize)
+    }
+
+    /// The next few versions of a slot behind a key, ascending by key; and whether they are the last.
+    pub fn versions(
+        &self,
+        slot: Slot,
+        after: Option<&Key>,
+        most: usize,
+    ) -> (Vec<(Key, Version)>, bool) {
+        self.next(slot, after, &mut Room::for_records(most), |cell| cell.version)
+    }
+
+    /// The next few records of a slot behind a key, as far as there is room, ascending by key; and whether they are the
+    /// last.
+    pub fn page(
+        &self,
+        slot: Slot,
+        after: Option<&Key>,
+        room: &mut Room,
+    ) -> (Vec<(Key, Record)>, bool) {
+        self.next(slot, after, room, |cell| cell.record())
+    }
+
+    fn next<T>(
+        &self,
+        slot: Slot,
+        after: Option<&Key>,
+        room: &mut Room,
+        of: impl Fn(&RecordRef<'_>) -> T,
+    ) -> (Vec<(Key, T)>, bool) {
+        let Some(state) = self.slot(slot) else { return (Vec::new(), true) };
+        let after = after.map(|key| key.as_bytes());
+        let mut page = Vec::new();
+        for leaf in state.leaves.behind(after) {
+            let (cells, is_cut) = self.first_of(leaf, after, room.records);
+            for cell in &cells {
+                if room.is_over() {
+                    return (page, false);
+                }
+                room.take(cell.bytes());
+                page.push((cell.key(), of(cell)));
+            }
+            if is_cut {
+                return (page, false);
+            }
+        }
+        (page, true)
+    }
+
+    /// The first few records of a leaf behind a key, ascending; and whether it has more.
+    fn first_of(
+        &self,
+        leaf: &Leaf,
+        after: Option<&[u8]>,
+        most: usize,
+    ) -> (Vec<RecordRef<'_>>, bool) {
+        // All of them at a time, as in [`Store::fetch`].
+        std::hint::black_box(leaf.places().fold(0, |all, at| all ^ self.cells.touch(at)));
+        let cells = leaf.places().map(|place| self.cells.get(place));
+        let is_behind = |cell: &RecordRef<'_>| after.is_none_or(|after| cell.key > after);
+        let mut cells: Vec<RecordRef<'_>> = cells.filter(is_behind).collect();
+        let is_cut = cells.len() > most;
+        if is_cut {
+            cells.select_nth_unstable_by(most, |a, b| a.key.cmp(b.key));
+            cells.truncate(most);
+        }
+        cells.sort_unstable_by(|a, b| a.key.cmp(b.key));
+        (cells, is_cut)
+    }
+
+    /// The tombstones among the next few records of a slot behind a key, ascending by key; and up to which key that is,
+    /// where more follow.
+    pub fn tombstones(
+        &self,
+        slot: Slot,
+        after: Option<&Key>,
+        most: usize,
+    ) -> (Vec<(Key, Version)>, Option<Key>) {
+        let room = &mut Room::for_records(most);
+        let (records, is_last) =
+            self.next(slot, after, room, |cell| (cell.version, cell.is_live()));
+        let upto = records.last().map(|(key, _)| key.clone()).filter(|_| !is_last);
+        let dead = records.into_iter().filter(|(_, (_, is_live))| !is_live);
+        (dead.map(|(key, (version, _))| (key, version)).collect(), upto)
+    }
+
+    /// The slots that have tombstones, ascending.
+    pub fn slots_with_tombstones(&self) -> Vec<Slot> {
+        let some = self.slots.iter().filter(|state| state.tombstones > 0);
+        let mut slots: Vec<Slot> = some.map(|state| state.slot).collect();
+        slots.sort_unstable();
+        slots
+    }
+
+    /// Forgets some records of a slot, all of them in the end: their keys, ascending.
+    pub fn drop_some(&mut self, slot: Slot, most: usize) -> Vec<Key> {
+        let Some(state) = self.slot(slot) else { return Vec::new() };
+        let places = state.leaves.behind(None).flat_map(|leaf| leaf.places());
+        let mut keys: Vec<Key> =
+            places.take(most).map(|place| self.cells.get(place).key()).collect();
+        keys.sort_unstable();
+        for key in &keys {
+            assert!(self.remove(slot, key.as_bytes()), "{key:?} is not found by its key");
+        }
+        keys
+    }
+
+    /// Forgets the record of a key, whatever it is: false if there is none.
+    pub fn remove(&mut self, slot: Slot, key: &(impl AsRef<[u8]> + ?Sized)) -> bool {
+        let key = key.as_ref();
+        let mark = self.mark(key);
+        let found = self.slots.find_entry(slot_hash(slot), |state| state.slot == slot);
+        let Ok(mut entry) = found else { return false };
+        let state = entry.get_mut();
+        let leaf = state.leaves.of(key);
+        let found = leaf.find(mark, |place| self.cells.of_key(place, key));
+        let Some((at, cell)) = found else { return false };
+        let place = state.leaves.take(&cell, at);
+        self.by_hash.removed(state, key, place);
+        let part = mixed(xxh3_64(key), cell.version);
+        self.live -= usize::from(cell.is_live());
+        self.mortal -= usize::from(cell.deadline.is_some());
+        self.groups[group_of(slot)] ^= part;
+        state.digest ^= part;
+        state.tombstones -= u32::from(!cell.is_live());
+        if state.leaves.is_empty() {
+            entry.remove();
+        }
+        self.free(place);
+        true
+    }
+
+    fn all(&self) -> impl Iterator<Item = RecordRef<'_>> {
+        self.cells.places().map(|place| self.cells.get(place))
+    }
+
+    /// All records, ascending by key.
+    pub fn records(&self) -> Vec<(Key, Record)> {
+        let mut all: Vec<(Key, Record)> =
+            self.all().map(|cell| (cell.key(), cell.record())).collect();
+        all.sort_unstable_by(|a, b| a.0.cmp(&b.0));
+        all
+    }
+
+    #[inline]
+    fn slot(&self, slot: Slot) -> Option<&SlotState> {
+        self.slots.find(slot_hash(slot), |state| state.slot == slot)
+    }
+}
+
+fn group_of(slot: Slot) -> usize {
+    usize::from(slot.0 / GROUP_SLOTS) % GROUPS
+}
+
+fn slot_hash(slot: Slot) -> u64 {
+    u64::from(slot.0).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+}
+
+/// A key's part of its slot's digest: the finalizer of SplitMix64 over the key's hash and version.
+fn mixed(key_hash: u64, version: Version) -> u64 {
+    let word = u64::from(version.node.0).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let mut z = key_hash ^ version.timestamp.0.rotate_left(32) ^ word;
+    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    z ^ (z >> 31)
+}
+
+impl PartialEq for Store {
+    fn eq(&self, other: &Self) -> bool {
+        let same = |cell: RecordRef<'_>| other.get(cell.key) == Some(cell.record());
+        self.len() == other.len() && self.all().all(same)
+    }
+}
+
+impl Eq for Store {}
+
+impl Hash for Store {
+    /// Hashes the digests: they cover keys and versions, and a version names one value, or what became of it.
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.digests().hash(state);
+        if self.mortal > 0 {
+            self.mortal.hash(state);
+        }
+    }
+}
+
+impl fmt::Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.records()).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::core::{
+        time::Timestamp,
+        types::{NodeId, Value},
+    };
+
+    const SIZE: u16 = 8;
+
+    fn record(time: u64, node: u32, value: Option<&str>) -> Record {
+        let version = Version { timestamp: Timestamp(time), node: NodeId(node) };
+        Record { version, value: value.map(Value::trusted) }
+    }
+
+    fn put(store: &mut Store, key: &str, record: &Record) -> bool {
+        store.merge(slot_of(key, SIZE), key, record)
+    }
+
+    /// Nodes of different builds compare them.
+    #[test]
+    fn digests_are_what_they_always_were() {
+        let version = Version { timestamp: Timestamp(2), node: NodeId(3) };
+        assert_eq!(mixed(1, version), 3_250_253_608_604_881_875);
+    }
+
+    #[test]
+    fn the_state_of_a_slot_is_one_cache_line() {
+        assert_eq!(size_of::<SlotState>(), 64);
+    }
+
+    #[test]
+    fn a_page_has_bytes_for_some_records_or_for_one_that_is_too_large() {
+        let mut store = Store::new(1, SIZE);
+        assert!(store.is_empty());
+        for key in ["{a}1", "{a}2", "{a}3"] {
+            put(&mut store, key, &record(1, 1, Some(&"v".repeat(96))));
+        }
+        assert!(!store.is_empty() && store != Store::new(1, SIZE));
+        let slot = slot_of("a", SIZE);
+        for (bytes, found) in [(1, 1), (100, 1), (101, 2), (200, 2), (201, 3)] {
+            let mut room = Room { records: 9, bytes };
+            let (page, is_last) = store.page(slot, None, &mut room);
+            assert_eq!((page.len(), is_last), (found, found == 3), "{bytes}");
+            assert_eq!(room.records, 9 - found);
+        }
+        let now = Timestamp::default();
+        assert_eq!(store.live_keys(slot, None, 2, now).0, ["{a}1", "{a}2"].map(Key::trusted));
+        assert_eq!((0..SIZE).map(|slot| store.live_in(Slot(slot))).sum::<usize>(), 3);
+        put(&mut store, "{a}0", &record(1, 1, None));
+        assert_eq!(store.live_in(slot), 3);
+        let mut others = [Store::new(1, SIZE), Store::new(1, SIZE)];
+        put(&mut others[0], "{a}0", &record(1, 1, None));
+        put(&mut others[1], "{a}1", &record(1, 1, None));
+        assert!(others[0] != others[1]);
+        assert_eq!(store.drop_some(slot, 9), ["{a}0", "{a}1", "{a}2", "{a}3"].map(Key::trusted));
+    }
+
+    #[test]
+    fn ten_thousand_keys_of_one_tag_come_out_in_order_and_may_come_back() {
+        let mut store = Store::new(3, SIZE);
+        let slot = slot_of("{tag}", SIZE);
+        let mut model = BTreeMap::new();
+        for round in 1..=2 {
+            for number in 0..10_000u64 {
+                let key = format!("{{tag}}{}", number * 7_919 % 10_007);
+                let new = record(round, 1, Some("a value that is too long for the item"));
+                assert!(put(&mut store, &key, &new));
+                model.insert(Key::trusted(&key), new);
+            }
+            store.check();
+            let (mut all, mut after) = (Vec::new(), None);
+            while let (page, false) = store.page(slot, after.as_ref(), &mut Room::for_records(256))
+            {
+                after = page.last().map(|(key, _)| key.clone());
+                all.extend(page);
+            }
+            all.extend(store.page(slot, after.as_ref(), &mut Room::for_records(256)).0);
+            assert!(all.iter().map(|(key, record)| (key, record)).eq(&model));
+            let dropped = store.drop_some(slot, 3_000);
+            assert_eq!(dropped.len(), 3_000);
+            store.check();
+            model.retain(|key, _| dropped.binary_search(key).is_err());
+        }
+    }
+
+    #[test]
+    fn deleted_keys_and_values_past_their_deadlines_are_not_listed() {
+        let mut store = Store::new(1, SIZE);
+        let until = |ms: u64| {
+            let value = Value::trusted("v").until(ms.try_into().ok());
+            Record { value: Some(value), ..record(1, 1, None) }
+        };
+        put(&mut store, "{a}deleted", &record(1, 1, None));
+        put(&mut store, "{a}expired", &until(1));
+        put(&mut store, "{a}later", &until(9));
+        put(&mut store, "{a}plain", &record(1, 1, Some("v")));
+        let (keys, _) = store.live_keys(slot_of("a", SIZE), None, 9, Timestamp::from_micros(5_000));
+        assert_eq!(keys, ["{a}later", "{a}plain"].map(Key::trusted));
+    }
+
+    /// The table takes the bucket from the low bits of a hash. Slots that share them are searched one by one.
+    #[test]
+    fn no_two_slots_share_a_bucket_of_a_table_that_has_room_for_all() {
+        let size = crate::core::ring::RING_SIZE;
+        let buckets = (0..size).map(|slot| slot_hash(Slot(slot)) % u64::from(size));
+        assert_eq!(buckets.collect::<std::collections::BTreeSet<_>>().len(), usize::from(size));
+    }
+
+    #[test]
+    fn empty_keys_and_values_are_stored_like_others() {
+        let mut store = Store::new(1, SIZE);
+        assert!(put(&mut store, "", &record(1, 1, Some(""))));
+        assert_eq!(store.get(""), Some(record(1, 1, Some(""))));
+        assert!(put(&mut store, "", &record(2, 1, None)));
+        assert_eq!(store.get(""), Some(record(2, 1, None)));
+        assert_eq!((store.len(), store.live()), (1, 0));
+        store.check();
+    }
+
+    proptest! {
+        #![proptest_config(crate::core::proptest_config::usual())]
+
+        /// Against a plain ordered map, with long and short texts.
+        #[test]
+        fn it_is_a_map_of_the_newest_records(
+            steps in prop::collection::vec((0usize..12, 0u64..20, 0u32..3, 0usize..60), 0..200),
+        ) {
+            let mut store = Store::new(7, SIZE);
+            let mut model: BTreeMap<String, Record> = BTreeMap::new();
+            for (key, time, node, length) in steps {
+                let key = "k".repeat(key * 5);
+                let value = format!("{time}/{node}/{}", "v".repeat(length));
+                let new = record(time, node, (length % 7 != 0).then_some(value.as_str()));
+                let wins = model.get(&key).is_none_or(|old| new.version > old.version);
+                prop_assert_eq!(put(&mut store, &key, &new), wins);
+                if wins {
+                    model.insert(key.clone(), new);
+                }
+                prop_assert_eq!(store.get(&key), model.get(&key).cloned());
+            }
+            store.check();
+            let all: Vec<(Key, Record)> =
+                model.iter().map(|(key, record)| (Key::trusted(key), record.clone())).collect();
+            prop_assert_eq!(store.records(), all);
+        }
+
+        #[test]
+        fn pages_one_after_the_other_are_all_records_of_a_slot(
+            keys in prop::collection::btree_set(0u32..1_000, 0..40),
+            most in 1usize..20,
+        ) {
+            let mut store = Store::new(1, SIZE);
+            let keys: Vec<String> = keys.iter().map(|key| format!("{{tag}}{key}")).collect();
+            for key in &keys {
+                put(&mut store, key, &record(1, 1, Some("v")));
+            }
+            put(&mut store, "elsewhere", &record(1, 1, Some("v")));
+            let slot = slot_of("{tag}", SIZE);
+            let (mut all, mut after) = (Vec::new(), None);
+            loop {
+                let (page, is_last) = store.page(slot, after.as_ref(), &mut Room::for_records(most));
+                prop_assert!(page.len() <= most && (is_last || page.len() == most));
+                after = page.last().map(|(key, _)| key.clone());
+                all.extend(page);
+                if is_last {
+                    break;
+                }
+            }
+            prop_assert_eq!(store.count(slot), all.len());
+            let versions: Vec<(Key, Version)> =
+                all.iter().map(|(key, record)| (key.clone(), record.version)).collect();
+            for first in 0..=versions.len() {
+                let after = first.checked_sub(1).map(|at| &versions[at].0);
+                let (some, is_last) = store.versions(slot, after, most);
+                let upto = versions.len().min(first + most);
+                prop_assert_eq!(&some, &versions[first..upto]);
+                prop_assert_eq!(is_last, upto == versions.len());
+            }
+            let mut of_slot = store.records();
+            of_slot.retain(|(key, _)| slot_of(key.as_bytes(), SIZE) == slot);
+            prop_assert_eq!(all, of_slot);
+        }
+
+        /// Against a plain ordered map: few keys and many, of one tag and of others, dropped in pieces.
+        #[test]
+        fn a_slot_of_any_size_is_in_order_and_is_dropped_piece_by_piece(
+            keys in 0u32..1_500,
+            step in prop::sample::select(vec![1u32, 7, 389, 1_499]),
+            (most, dropped) in (1usize..700, 100usize..700),
+            after in 0u32..1_600,
+        ) {
+            let mut store = Store::new(u64::from(keys), SIZE);
+            let mut model: BTreeMap<Key, Record> = BTreeMap::new();
+            for number in 0..keys {
+                let key = format!("{{tag}}{}", u64::from(number) * u64::from(step) % 1_511);
+                let new = record(u64::from(number) + 1, 1, (number % 5 != 0).then_some("v"));
+                prop_assert!(put(&mut store, &key, &new));
+                model.insert(Key::trusted(&key), new);
+            }
+            put(&mut store, "elsewhere", &record(1, 1, Some("v")));
+            let slot = slot_of("{tag}", SIZE);
+            store.check();
+            prop_assert_eq!(store.count(slot), model.len());
+            let some: Vec<Key> = (0..1_511).map(|key| Key::trusted(&format!("{{tag}}{key}"))).collect();
+            let of_turn = |turn: u64| {
+                some.iter().map(move |key| (key.as_bytes(), record(turn, 1, None).version))
+            };
+            let asked: Vec<(&[u8], Version)> = of_turn(1).chain(of_turn(u64::from(keys))).chain(
+                model.iter().map(|(key, record)| (key.as_bytes(), record.version)),
+            ).collect();
+            let expected: Vec<bool> =
+                asked.iter().map(|(key, version)| store.version(key) == Some(*version)).collect();
+            prop_assert!(expected.ends_with(&vec![true; model.len()]));
+            prop_assert_eq!(store.holds(&asked), expected);
+            let after = Key::trusted(&format!("{{tag}}{after}"));
+            let (page, is_last) = store.page(slot, Some(&after), &mut Room::for_records(most));
+            let behind = model.iter().filter(|(key, _)| **key > after);
+            let expected: Vec<(Key, Record)> =
+                behind.clone().take(most).map(|(key, record)| (key.clone(), record.clone())).collect();
+            prop_assert_eq!(page, expected);
+            prop_assert_eq!(is_last, behind.count() <= most);
+            let mut all = Vec::new();
+            loop {
+                let keys = store.drop_some(slot, dropped);
+                store.check();
+                prop_assert!(keys.len() == dropped || store.count(slot) == 0);
+                if keys.is_empty() {
+                    break;
+                }
+                keys.iter().for_each(|key| assert_eq!(store.get(key.as_bytes()), None));
+                all.extend(keys);
+            }
+            all.sort();
+            prop_assert_eq!(all, model.into_keys().collect::<Vec<_>>());
+            prop_assert_eq!((store.len(), store.digest(slot)), (1, 0));
+        }
+
+        /// Against a plain ordered map: slots that are chains and slots that are trees, from any place of them.
+        #[test]
+        fn records_are_removed_one_by_one_from_wherever_they_are(
+            keys in prop::sample::select(vec![1u32, 2, 40, 700, 1_500]),
+            step in prop::sample::select(vec![1u32, 7, 389, 1_499]),
+            seed: u64,
+        ) {
+            let mut store = Store::new(seed, SIZE);
+            let mut model: BTreeMap<Key, Record> = BTreeMap::new();
+            let key = |number: u32| Key::trusted(&format!("{{tag}}{}", number % 1_511));
+            let new = |number: u32| record(u64::from(number) + 1, 1, (!number.is_multiple_of(5)).then_some("v"));
+            let slot = slot_of("{tag}", SIZE);
+            for number in 0..keys {
+                store.merge(slot, key(number).as_bytes(), &new(number));
+                model.insert(key(number), new(number));
+            }
+            put(&mut store, "elsewhere", &record(1, 1, Some("v")));
+            let digest_of = |model: &BTreeMap<Key, Record>| {
+                let mut store = Store::new(1, SIZE);
+                for (key, record) in model {
+                    store.merge(slot, key.as_bytes(), record);
+                }
+                store.digest(slot)
+            };
+            for turn in 0..keys {
+                let key = key(turn * step);
+                prop_assert_eq!(store.remove(slot, key.as_bytes()), model.remove(&key).is_some());
+                prop_assert_eq!(store.get(key.as_bytes()), None);
+                if turn % 97 == 0 || model.len() < 3 {
+                    store.check();
+                    prop_assert_eq!(store.digest(slot), digest_of(&model));
+                    let expected: Vec<_> = model.clone().into_iter().collect();
+                    prop_assert_eq!(store.page(slot, None, &mut Room::for_records(2_000)), (expected, true));
+                }
+            }
+            // What was removed may come again.
+            let again = new(1);
+            prop_assert_eq!(store.merge(slot, key(1).as_bytes(), &again), !model.contains_key(&key(1)));
+            store.check();
+        }
+
+        #[test]
+        fn digests_depend_on_the_records_and_not_on_their_way_nor_on_the_seed(
+            writes in prop::collection::vec((0usize..6, 1u64..9), 0..40),
+        ) {
+            let (mut one, mut other) = (Store::new(1, SIZE), Store::new(2, SIZE));
+            let write = |store: &mut Store, (key, time): &(usize, u64)| {
+                put(store, &format!("key{key}"), &record(*time, 1, Some("v")));
+            };
+            writes.iter().for_each(|w| write(&mut one, w));
+            writes.iter().rev().for_each(|w| write(&mut other, w));
+            prop_assert_eq!(one.digests(), other.digests());
+            prop_assert!(one == other);
+        }
+    }
+}

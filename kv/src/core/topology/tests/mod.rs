@@ -1,0 +1,543 @@
+//! Topologies by hand: every message is delivered, or not, by the test.
+
+mod ballots;
+mod joins;
+mod pauses;
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use super::{pending_changes::MOST_JOINS, step::WANTED_FOR, *};
+use crate::core::{
+    env::{Clock, Entry, Journal, Network, Note, Publish, Timers, TopologyTimer, Trace},
+    message::{Body, Message, Paxos, TopologyBody},
+    ring::{Acceptor, Change, ChangeError, Joiner, MemberState, RING_SIZE, Ring},
+    time::{Micros, Timestamp},
+    types::{Ballot, Epoch, Limits, NodeId},
+};
+
+/// Collects what a step does.
+#[derive(Default)]
+struct Effects {
+    sent: Vec<(NodeId, Message<TopologyBody>)>,
+    timers: Vec<TopologyTimer>,
+    notes: Vec<Note>,
+    confirmed: Vec<(u64, Epoch)>,
+}
+
+impl Clock for Effects {
+    fn now(&self) -> Timestamp {
+        Timestamp::from_micros(1)
+    }
+
+    fn uptime(&self) -> Micros {
+        Micros(1)
+    }
+}
+
+impl Timers<TopologyTimer> for Effects {
+    fn set_timer(&mut self, timer: TopologyTimer, _after: Micros) {
+        self.timers.push(timer);
+    }
+}
+
+impl Network for Effects {
+    fn send(&mut self, to: NodeId, message: Message) {
+        let Message { epoch, body: Body::Topology(body) } = message else {
+            panic!("a topology says {message:?}");
+        };
+        self.sent.push((to, Message { epoch, body }));
+    }
+}
+
+impl Journal for Effects {
+    fn persist(&mut self, _entry: Entry) {}
+}
+
+impl Trace for Effects {
+    fn note(&mut self, note: Note) {
+        self.notes.push(note);
+    }
+}
+
+impl Publish for Effects {
+    fn publish(&mut self, _ring: Arc<Ring>) {}
+
+    fn confirmed(&mut self, era: u64, epoch: Epoch) {
+        self.confirmed.push((era, epoch));
+    }
+}
+
+fn ring(members: usize, replication: usize) -> Arc<Ring> {
+    let addresses: Vec<String> = (1..=members).map(|n| format!("node{n}:1")).collect();
+    Arc::new(Ring::form(&addresses, replication, RING_SIZE).unwrap())
+}
+
+fn after(ring: &Ring, changes: &[Change]) -> Arc<Ring> {
+    Arc::new(ring.after(&changes.iter().cloned().collect(), false).unwrap())
+}
+
+/// Topologies n1, n2, … and the messages between them.
+struct World {
+    nodes: Vec<Topology>,
+    armed: Vec<BTreeSet<TopologyTimer>>,
+    notes: Vec<Note>,
+    /// Which nodes were told that their rings are the newest, in which eras.
+    confirmed: Vec<(u32, u64, Epoch)>,
+    waiting: Vec<(NodeId, NodeId, Message<TopologyBody>)>,
+}
+
+impl World {
+    fn new(nodes: u32, ring: &Arc<Ring>) -> Self {
+        let config = |node| TopologyConfig {
+            node: NodeId(node),
+            shards: 1,
+            seed: 0,
+            fetch_every: Micros(100),
+            propose_every: Micros(100),
+            report_every: Micros(100),
+        };
+        let node = |node| Topology::new(config(node), ring.clone(), Acceptor::default());
+        Self {
+            nodes: (1..=nodes).map(node).collect(),
+            armed: (1..=nodes).map(|_| BTreeSet::new()).collect(),
+            notes: Vec::new(),
+            confirmed: Vec::new(),
+            waiting: Vec::new(),
+        }
+    }
+
+    fn step(&mut self, node: u32, input: TopologyInput) {
+        let at = node as usize - 1;
+        let mut effects = Effects::default();
+        if let TopologyInput::Timer(timer) = &input {
+            self.armed[at].remove(timer);
+        }
+        self.nodes[at].handle(input, &mut effects);
+        for timer in effects.timers {
+            assert!(self.armed[at].insert(timer), "{timer:?} is armed twice");
+        }
+        self.notes.extend(effects.notes);
+        self.confirmed.extend(effects.confirmed.into_iter().map(|(era, at)| (node, era, at)));
+        self.waiting.extend(effects.sent.into_iter().map(|(to, m)| (NodeId(node), to, m)));
+    }
+
+    /// Delivers messages between these nodes until none is left. All others are lost.
+    fn settle(&mut self, among: &[u32]) {
+        while !self.waiting.is_empty() {
+            let (from, to, message) = self.waiting.remove(0);
+            if among.contains(&from.0) && among.contains(&to.0) {
+                if message.epoch > self.nodes[to.0 as usize - 1].ring().epoch() {
+                    self.step(to.0, TopologyInput::Seen(from, message.epoch));
+                }
+                self.step(to.0, TopologyInput::Message(from, message));
+            }
+        }
+    }
+
+    /// Delivers the first message from one node to another.
+    fn deliver(&mut self, from: u32, to: u32) {
+        let is_it =
+            |(sender, receiver, _): &(NodeId, NodeId, _)| (sender.0, receiver.0) == (from, to);
+        let place = self.waiting.iter().position(is_it).unwrap();
+        let (from, to, message) = self.waiting.remove(place);
+        self.step(to.0, TopologyInput::Message(from, message));
+    }
+
+    fn fire(&mut self, node: u32, timer: TopologyTimer) {
+        assert!(self.armed[node as usize - 1].contains(&timer), "{timer:?} is not armed");
+        self.step(node, TopologyInput::Timer(timer));
+    }
+
+    fn epoch(&self, node: u32) -> u64 {
+        self.nodes[node as usize - 1].ring().epoch().0
+    }
+}
+
+#[test]
+fn a_change_is_decided_by_a_majority_and_told_to_all() {
+    let mut world = World::new(3, &ring(3, 2));
+    world.step(1, TopologyInput::Change(Change::Leave(NodeId(3))));
+    world.settle(&[1, 2]);
+    assert_eq!((world.epoch(1), world.epoch(2), world.epoch(3)), (2, 2, 1));
+    assert!(world.nodes[0].ring().is_joint());
+}
+
+#[test]
+fn whoever_speaks_of_an_older_ring_is_told_the_new_one() {
+    let first = ring(3, 2);
+    let next = after(&first, &[Change::Leave(NodeId(3))]);
+    for body in
+        [TopologyBody::IsNewest { era: 1 }, TopologyBody::Newest { era: 1 }, TopologyBody::Synced]
+    {
+        assert!(!body.has_ring());
+        let mut world = World::new(3, &next);
+        world.step(1, TopologyInput::Message(NodeId(2), Message { epoch: first.epoch(), body }));
+        let [(_, NodeId(2), told)] = &world.waiting[..] else { panic!("{:?}", world.waiting) };
+        assert!(told.body.has_ring());
+    }
+}
+
+#[test]
+fn on_a_final_ring_nobody_has_anything_to_report() {
+    let world = World::new(3, &ring(3, 2));
+    assert!(!world.nodes[0].has_synced(NodeId(2)) && !world.nodes[0].is_synced());
+}
+
+#[test]
+fn nobody_leaves_where_the_others_are_one_too_few_for_all_replicas() {
+    let leaves = |members, replication| {
+        ring(members, replication).allows(&Change::Leave(NodeId(1))).map_err(|why| why.to_string())
+    };
+    assert_eq!(leaves(4, 3), Ok(()));
+    let too_few = ChangeError::TooFew { stay: 2, replication: 3 };
+    assert_eq!(leaves(3, 3), Err(too_few.to_string()));
+    assert_eq!(leaves(2, 3), Ok(()), "each key is on all of them anyway");
+    assert!(ring(3, 3).allows(&Change::Evict(NodeId(1))).is_ok(), "it is gone");
+}
+
+#[test]
+fn one_of_three_decides_nothing_and_tries_again_later() {
+    let mut world = World::new(3, &ring(3, 2));
+    world.step(1, TopologyInput::Change(Change::Leave(NodeId(3))));
+    world.settle(&[1]);
+    assert_eq!(world.epoch(1), 1);
+    world.fire(1, TopologyTimer::Propose);
+    world.settle(&[1, 3]);
+    assert_eq!((world.epoch(1), world.epoch(3)), (2, 2));
+}
+
+/// Found by the simulation: n2 decided on a ring without itself, told nobody, and was stopped; n1, which
+/// needed it for the decision, could not learn of it.
+#[test]
+fn who_is_a_member_no_more_stays_until_the_others_know_it() {
+    let first = ring(3, 1);
+    let joint = after(&first, &[Change::Leave(NodeId(3))]);
+    let last = Arc::new(joint.after(&BTreeSet::new(), true).unwrap());
+    let mut world = World::new(3, &joint);
+    world.step(3, TopologyInput::Install(last));
+    world.waiting.clear();
+    assert!(!world.nodes[2].is_member() && !world.nodes[2].is_released());
+    for _ in 0..3 {
+        world.fire(3, TopologyTimer::Report);
+        world.settle(&[1, 3]);
+    }
+    assert!(!world.nodes[2].is_released(), "one of two is no majority");
+    for _ in 0..2 {
+        world.fire(3, TopologyTimer::Report);
+        world.settle(&[1, 2, 3]);
+    }
+    assert_eq!((world.epoch(1), world.epoch(2)), (3, 3));
+    assert!(world.nodes[2].is_released());
+}
+
+#[test]
+fn a_ring_that_a_majority_took_is_decided_though_its_proposer_is_gone() {
+    let mut world = World::new(3, &ring(3, 1));
+    world.step(1, TopologyInput::Change(Change::Leave(NodeId(3))));
+    // n2 promises, and takes the ring; n1 does not hear of that.
+    for (from, to) in [(1, 2), (2, 1), (1, 2)] {
+        world.deliver(from, to);
+    }
+    world.waiting.clear();
+    world.step(3, TopologyInput::Change(Change::Leave(NodeId(2))));
+    world.settle(&[2, 3]);
+    let ring = world.nodes[2].ring();
+    let leaves = ring.members().iter().filter(|(_, member)| !member.state.is_new());
+    assert_eq!((ring.epoch(), leaves.map(|(id, _)| id.0).collect()), (Epoch(2), vec![3]));
+}
+
+/// Found by the simulation: the one who told of a newer ring was gone, and asked for it for ever.
+#[test]
+fn a_ring_is_fetched_from_whoever_showed_it_last() {
+    let first = ring(3, 2);
+    let joint = after(&first, &[Change::Leave(NodeId(2))]);
+    let mut world = World::new(3, &first);
+    world.step(3, TopologyInput::Install(joint));
+    world.step(1, TopologyInput::Seen(NodeId(2), Epoch(2)));
+    world.settle(&[1, 3]);
+    assert_eq!(world.epoch(1), 1);
+    world.step(1, TopologyInput::Seen(NodeId(3), Epoch(2)));
+    world.fire(1, TopologyTimer::Fetch);
+    world.settle(&[1, 3]);
+    assert_eq!(world.epoch(1), 2);
+}
+
+/// Found by the simulation: ten members that all took over a proposal never let one of them through.
+#[test]
+fn who_hears_another_propose_waits_once_more() {
+    let mut world = World::new(3, &ring(3, 2));
+    world.step(1, TopologyInput::Change(Change::Leave(NodeId(3))));
+    // n2 promises, and hears no more.
+    let prepare = world.waiting.iter().position(|(_, to, _)| *to == NodeId(2)).unwrap();
+    let (from, to, message) = world.waiting.remove(prepare);
+    world.step(to.0, TopologyInput::Message(from, message));
+    world.step(2, TopologyInput::Change(Change::Leave(NodeId(3))));
+    world.waiting.clear();
+    world.fire(2, TopologyTimer::Propose);
+    assert!(world.waiting.is_empty(), "it heard n1 since its timer was armed");
+    world.fire(2, TopologyTimer::Propose);
+    assert!(!world.waiting.is_empty());
+}
+
+/// Found by the simulation: a cancellation without an epoch gave up one change after the other.
+#[test]
+fn a_change_is_given_up_once() {
+    let first = ring(3, 1);
+    let joint = after(&first, &[Change::Evict(NodeId(3))]);
+    let mut world = World::new(2, &joint);
+    world.step(1, TopologyInput::Change(Change::Cancel(Epoch(2))));
+    world.settle(&[1, 2]);
+    assert_eq!((world.epoch(1), world.nodes[0].ring().is_joint()), (3, false));
+    assert_eq!(*world.nodes[0].ring().members(), *first.members());
+    world.step(1, TopologyInput::Change(Change::Evict(NodeId(3))));
+    world.step(1, TopologyInput::Change(Change::Cancel(Epoch(2))));
+    world.settle(&[1, 2]);
+    assert_eq!((world.epoch(1), world.nodes[0].ring().is_joint()), (4, true));
+}
+
+/// Found by the simulation: the new members' majority was dead, and the change could not even be given up.
+#[test]
+fn a_change_whose_new_members_are_dead_is_given_up() {
+    let first = ring(3, 3);
+    let joint = after(&first, &[Change::Evict(NodeId(1))]);
+    let mut world = World::new(2, &joint);
+    world.step(1, TopologyInput::Change(Change::Cancel(Epoch(2))));
+    world.settle(&[1, 2]);
+    assert_eq!((world.epoch(1), world.nodes[0].ring().is_joint()), (3, false));
+}
+
+#[test]
+fn who_joins_and_is_to_go_at_once_is_left_out() {
+    let first = ring(3, 1);
+    let join = |instance| Change::Join(Joiner::new("node4:1", instance));
+    let both: BTreeSet<Change> = [join(1), join(2)].into();
+    let joint = first.after(&both, false).unwrap();
+    let joining = |ring: &Ring| {
+        let all = ring.members().iter().filter(|(_, m)| m.state == MemberState::Joining);
+        all.map(|(id, _)| *id).collect::<Vec<_>>()
+    };
+    assert_eq!(joining(&joint), [NodeId(5)], "ids are not used again");
+    assert!(first.may_be_followed_by(&joint));
+    let leaves: BTreeSet<Change> = [join(1), Change::Leave(NodeId(4))].into();
+    assert_eq!(first.after(&leaves, false), None, "nothing is left to change");
+}
+
+/// Who hears no answer asks once more: the change may be done by then.
+#[test]
+fn a_process_that_asks_to_join_twice_is_one_member() {
+    let join = Change::Join(Joiner::new("node4:1", 4));
+    let twice: BTreeSet<Change> = [join.clone()].into();
+    let joint = after(&ring(3, 1), &[join]);
+    assert_eq!(joint.after(&twice, false), None);
+    let done = joint.after(&twice, true).unwrap();
+    assert!(!done.is_joint() && done.members().contains_key(&NodeId(4)));
+    assert_eq!(done.after(&twice, false), None, "it is a member, and stays the same one");
+}
+
+/// Found by the simulation: two evictions, each of them allowed, left nobody, and the change never ended.
+#[test]
+fn evictions_that_together_leave_nobody_are_made_one_by_one() {
+    let joint = after(&ring(3, 1), &[Change::Evict(NodeId(2))]);
+    let rest: BTreeSet<Change> = [1, 3].map(|n| Change::Evict(NodeId(n))).into();
+    let next = joint.after(&rest, false).unwrap();
+    assert!(joint.may_be_followed_by(&next));
+    let stays = next.members().iter().filter(|(_, member)| member.state.is_new());
+    assert_eq!(stays.map(|(id, _)| *id).collect::<Vec<_>>(), [NodeId(3)]);
+    assert_eq!(next.after(&rest, false), None, "the last one stays");
+    assert!(!next.after(&rest, true).unwrap().is_joint());
+}
+
+/// Found by the simulation: a process that had joined, and was evicted, was made a member again by one
+/// who was asked for it long before.
+#[test]
+fn a_change_that_was_asked_for_long_ago_is_forgotten() {
+    let mut ring = ring(3, 1);
+    let mut world = World::new(3, &ring);
+    let join = Change::Join(Joiner::new("node4:1", 7));
+    world.step(1, TopologyInput::Change(join));
+    world.waiting.clear();
+    for _ in 0..=WANTED_FOR {
+        ring = Arc::new(ring.next(ring.members().clone()).unwrap());
+        world.step(1, TopologyInput::Install(ring.clone()));
+        world.waiting.clear();
+    }
+    world.fire(1, TopologyTimer::Propose);
+    assert!(world.waiting.is_empty());
+}
+
+/// Found with real processes: a change that was given up was made later, by a member that had been asked for
+/// it too and heard nothing meanwhile.
+#[test]
+fn a_change_that_others_gave_up_is_forgotten() {
+    let leave = || TopologyInput::Change(Change::Leave(NodeId(3)));
+    let mut world = World::new(3, &ring(3, 1));
+    world.step(1, leave());
+    world.waiting.clear();
+    world.step(2, leave());
+    world.settle(&[2, 3]);
+    assert_eq!((world.epoch(1), world.epoch(2), world.epoch(3)), (1, 2, 2));
+    world.step(2, TopologyInput::Change(Change::Cancel(Epoch(2))));
+    world.settle(&[2, 3]);
+    let given_up = world.nodes[1].ring().clone();
+    assert_eq!((given_up.epoch(), given_up.is_joint()), (Epoch(3), false));
+    world.step(1, TopologyInput::Install(given_up));
+    world.settle(&[1, 2, 3]);
+    world.fire(1, TopologyTimer::Propose);
+    world.settle(&[1, 2, 3]);
+    assert_eq!(world.epoch(1), 3);
+}
+
+/// Found with real processes: a leave was refused, for another member left; it was made when a third one came.
+#[test]
+fn a_change_that_another_one_rules_out_is_forgotten() {
+    let first = ring(4, 3);
+    let mut world = World::new(4, &first);
+    world.step(2, TopologyInput::Change(Change::Leave(NodeId(2))));
+    world.waiting.clear();
+    let joint = after(&first, &[Change::Leave(NodeId(1))]);
+    world.step(2, TopologyInput::Install(joint.clone()));
+    let last = Arc::new(joint.after(&BTreeSet::new(), true).unwrap());
+    let join = Change::Join(Joiner::new("node5:1", 7));
+    let joins = after(&last, &[join]);
+    let joined = Arc::new(joins.after(&BTreeSet::new(), true).unwrap());
+    assert!(joined.allows(&Change::Leave(NodeId(2))).is_ok());
+    for ring in [last, joins, joined] {
+        world.step(2, TopologyInput::Install(ring));
+    }
+    world.waiting.clear();
+    if world.armed[1].contains(&TopologyTimer::Propose) {
+        world.fire(2, TopologyTimer::Propose);
+    }
+    assert!(world.waiting.is_empty() && world.nodes[1].ballot().is_none());
+}
+
+#[test]
+fn a_proposal_that_may_not_follow_is_not_taken() {
+    let first = ring(3, 2);
+    let joint = after(&first, &[Change::Leave(NodeId(3))]);
+    let last = Arc::new(joint.after(&BTreeSet::new(), true).unwrap());
+    let mut world = World::new(2, &first);
+    let ballot = Ballot { round: 1, node: NodeId(2) };
+    let skipping = Message { epoch: Epoch(1), body: Paxos::Accept { ballot, ring: last }.into() };
+    world.step(1, TopologyInput::Message(NodeId(2), skipping));
+    assert!(world.waiting.is_empty());
+    assert_eq!(*world.nodes[0].acceptor(), Acceptor::default());
+}
+
+#[test]
+fn a_ring_of_another_size_or_replication_or_with_other_limits_is_not_taken() {
+    let mut world = World::new(1, &ring(3, 2));
+    let epoch = |ring: &Ring| ring.epoch();
+    let mut value = serde_json::to_value(&*ring(3, 2)).unwrap();
+    let addresses: Vec<String> = (1..=3).map(|n| format!("node{n}:1")).collect();
+    let usual = Limits::default();
+    let longer = Limits { value: 1_000, ..usual };
+    for (name, replication, size, limits) in [
+        ("size", 2, 8, usual),
+        ("replication", 3, RING_SIZE, usual),
+        ("limits", 2, RING_SIZE, longer),
+    ] {
+        let other = Ring::form(&addresses, replication, size).unwrap();
+        let other = other.with_limits(limits).unwrap();
+        let mut other = serde_json::to_value(other).unwrap();
+        (other["epoch"], other["cluster"]) = (2.into(), value["cluster"].clone());
+        let other: Ring = serde_json::from_value(other).unwrap();
+        let body = TopologyBody::Ring(Arc::new(other));
+        world.step(1, TopologyInput::Message(NodeId(2), Message { epoch: Epoch(2), body }));
+        assert_eq!(epoch(world.nodes[0].ring()), Epoch(1), "{name}");
+    }
+    value["epoch"] = u64::MAX.into();
+    let why = serde_json::from_value::<Ring>(value).unwrap_err().to_string();
+    assert!(why.contains("the epoch 18446744073709551615 is beyond 4611"), "{why}");
+}
+
+#[test]
+fn who_speaks_of_an_epoch_that_nobody_has_is_not_believed_for_ever() {
+    let mut world = World::new(1, &ring(3, 2));
+    world.step(1, TopologyInput::Seen(NodeId(2), Epoch(1_000_000)));
+    world.step(1, TopologyInput::Seen(NodeId(3), Epoch(2)));
+    world.fire(1, TopologyTimer::Fetch);
+    world.step(1, TopologyInput::Seen(NodeId(3), Epoch(2)));
+    world.waiting.clear();
+    world.fire(1, TopologyTimer::Fetch);
+    let asked: Vec<NodeId> = world.waiting.iter().map(|(_, to, _)| *to).collect();
+    assert_eq!(asked, [NodeId(3)]);
+}
+
+/// Found by the fuzzer of ring changes: of two addresses the one that sorts last won, and who had it already proposed for
+/// ever.
+#[test]
+fn of_two_addresses_for_clients_the_one_that_is_said_last_counts() {
+    let mut world = World::new(3, &ring(3, 2));
+    let says = |address: &str| TopologyInput::Change(Change::Client(NodeId(1), address.into()));
+    world.step(1, TopologyInput::Change(Change::Client(NodeId(2), "node2:9".into())));
+    world.step(1, says("node1:9"));
+    world.waiting.clear();
+    world.step(1, says("node1:8"));
+    world.waiting.clear();
+    world.fire(1, TopologyTimer::Propose);
+    world.settle(&[1, 2, 3]);
+    let client = |node| world.nodes[1].ring().members()[&NodeId(node)].client.clone();
+    assert_eq!([1, 2].map(client), ["node1:8", "node2:9"]);
+    let both: BTreeSet<Change> =
+        ["node1:7", "node1:8"].map(|at| Change::Client(NodeId(1), at.into())).into();
+    let ring = world.nodes[1].ring();
+    assert_eq!((ring.after(&both, false), ring.is_due(&both, false)), (None, false));
+}
+
+#[test]
+fn a_leaving_member_does_not_count_as_a_replacement() {
+    for (members, is_evicted) in [(4, false), (5, true)] {
+        let joint = after(&ring(members, 3), &[Change::Leave(NodeId(4))]);
+        let mut topology = World::new(1, &joint).nodes.remove(0);
+        topology.gone = [NodeId(3)].into();
+        let evictions = topology.evictions();
+        assert_eq!(evictions.contains(&Change::Evict(NodeId(3))), is_evicted, "of {members}");
+    }
+}
+
+#[test]
+fn a_member_is_not_evicted_twice() {
+    let joint = after(&ring(5, 3), &[Change::Evict(NodeId(3))]);
+    let mut topology = World::new(1, &joint).nodes.remove(0);
+    topology.gone = [NodeId(3)].into();
+    assert!(topology.evictions().is_empty());
+}
+
+#[test]
+fn a_node_that_left_asks_every_member_once_before_it_asks_any_again() {
+    let joint = after(&ring(10, 1), &[Change::Leave(NodeId(10))]);
+    let last = Arc::new(joint.after(&BTreeSet::new(), true).unwrap());
+    let mut world = World::new(10, &joint);
+    world.step(10, TopologyInput::Install(last));
+    world.waiting.clear();
+    (0..3).for_each(|_| world.fire(10, TopologyTimer::Report));
+    let mut asked: Vec<u32> = world.waiting.iter().map(|(_, to, _)| to.0).collect();
+    asked.sort_unstable();
+    assert_eq!(asked, Vec::from_iter(1..=9));
+}
+
+#[test]
+fn a_proposer_sends_nothing_to_itself() {
+    let mut world = World::new(3, &ring(3, 2));
+    world.step(1, TopologyInput::Change(Change::Leave(NodeId(3))));
+    while let Some(&(from, to, _)) = world.waiting.first() {
+        assert_ne!(from, to);
+        world.deliver(from.0, to.0);
+    }
+    assert_eq!(world.epoch(3), 2);
+}
+
+#[test]
+fn the_timer_of_an_earlier_proposal_does_not_cut_the_next_one_short() {
+    let mut world = World::new(3, &ring(3, 2));
+    let moves_to = |address: &str| TopologyInput::Change(Change::Client(NodeId(1), address.into()));
+    world.step(1, moves_to("node1:8"));
+    world.settle(&[1, 2, 3]);
+    world.step(1, moves_to("node1:9"));
+    assert!(!std::mem::take(&mut world.waiting).is_empty(), "it proposes at once");
+    world.fire(1, TopologyTimer::Propose);
+    assert!(world.waiting.is_empty(), "the answers may be on their way");
+    world.fire(1, TopologyTimer::Propose);
+    assert!(!world.waiting.is_empty());
+}
