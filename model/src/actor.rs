@@ -21,7 +21,7 @@ use kv::{
         topology::{Topology, TopologyInput},
         types::{Epoch, Key, NodeId, RequestId, Slot},
     },
-    node::{Alarm, config::NodeConfig, recover::Recovered},
+    node::{Alarm, config::NodeConfig, durability::recovery::Recovered},
 };
 use stateright::actor::{Actor, Command, Id, Out};
 

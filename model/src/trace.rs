@@ -22,7 +22,7 @@ use kv::{
         time::{Micros, Timestamp},
         types::{Epoch, NodeId, RequestId},
     },
-    node::{Alarm, config::NodeConfig, recover::Recovered},
+    node::{Alarm, config::NodeConfig, durability::recovery::Recovered},
 };
 use sim::trace::{Effects, Given, Moved};
 

@@ -14,7 +14,7 @@ use kv::{
         format::{PAGE, Pending},
         log::{Counts, Log, Settings},
     },
-    node::recover::Recovered,
+    node::durability::recovery::Recovered,
 };
 use serde::{Deserialize, Serialize};
 

@@ -25,7 +25,7 @@ use kv::{
         time::Timestamp,
         types::{Epoch, Incarnation, Key, NodeId, RequestId, Slot, Value},
     },
-    node::{Alarm, Batch, Era, Node, Outbox, Ports as _, recover::Recovered},
+    node::{Alarm, Batch, Era, Node, Outbox, Ports as _, durability::recovery::Recovered},
     resp::expiry::Until,
 };
 

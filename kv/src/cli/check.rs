@@ -18,7 +18,7 @@ use crate::{
         scan::scan,
     },
     log::Escaped,
-    node::recover::Recovered,
+    node::durability::recovery::Recovered,
     server,
 };
 

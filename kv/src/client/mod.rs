@@ -62,7 +62,7 @@ use crate::{
         ring::{RING_SIZE, slot_of},
         types::Slot,
     },
-    node::locks::Mutex,
+    node::sync::locks::Mutex,
     resp::{answer::Answer, reply},
 };
 

@@ -5,36 +5,27 @@
 //! [`Node::run`] takes one lock per machine that has inputs, runs them, releases the lock, and leaves
 //! what may leave now in the [`Outbox`]; [`Node::flush`] hands that to the world.
 
-pub mod commit;
 pub mod config;
-pub mod delivery;
-mod eras;
-mod gate;
-mod health;
-mod held;
-mod local;
-pub mod locks;
-mod outbox;
-mod page;
-mod pauses;
-mod ports;
-pub mod pulse;
-pub mod queue;
-mod records;
-pub mod recover;
-mod rewrite;
-mod run;
-mod split;
+pub mod durability;
+mod exec;
+pub mod io;
+pub mod pause;
 mod state;
-mod step;
+pub mod sync;
 #[cfg(test)]
 mod tests;
 
 pub use self::{
-    eras::{Era, Pause},
-    local::{MOST_LOCAL, Ran},
-    outbox::{Batch, Outbox},
-    page::{Page, RingMoves},
-    ports::{Alarm, Ports, Position},
+    exec::{
+        export::{Page, RingMoves},
+        fast_path::{MOST_LOCAL, Ran},
+    },
+    io::{
+        outbox::{Batch, Outbox},
+        ports::{Alarm, Ports, Position},
+    },
+    pause::era::{Era, Pause},
     state::Node,
 };
+
+released_names!(node);

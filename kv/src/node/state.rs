@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    eras::Pauses,
-    held::Gate,
-    locks::{
+    durability::barrier::Gate,
+    io::ports::{Ports, Position},
+    pause::era::Pauses,
+    sync::locks::{
         Lock as _,
         atomic::{AtomicU64, Ordering},
     },
-    ports::{Ports, Position},
 };
 use crate::core::{
     detector::{Detector, Health},
@@ -20,14 +20,14 @@ use crate::core::{
 };
 
 /// A machine, and what its steps wrote.
-pub(super) struct Guarded<T> {
+pub(crate) struct Guarded<T> {
     pub(super) machine: T,
     pub(super) wrote: Wrote,
 }
 
 /// Places in the journal.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wrote {
+pub(crate) struct Wrote {
     /// Of the last entry: what the machine does leaves the node when that is durable.
     pub(super) highest: Position,
     /// Of the last one that is no record. Requests to peers wait for that only: by it, no version is issued twice, and no

@@ -9,7 +9,7 @@ use std::{
 };
 
 use crate::{
-    node::locks::Mutex,
+    node::sync::locks::Mutex,
     resp::{
         client::{Filter, USER},
         reply::Dialect,

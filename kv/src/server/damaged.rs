@@ -11,7 +11,7 @@ use crate::{
         types::{NodeId, Slot},
     },
     journal::{self, damage::Damage},
-    node::recover::Recovered,
+    node::durability::recovery::Recovered,
 };
 
 /// A member of which something is lost.

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     core::{message::Message, types::NodeId},
-    node::{Outbox, Ports as _, delivery::Peer, queue::Queue},
+    node::{Outbox, Ports as _, io::delivery::Peer, sync::queue::Queue},
     wire::{self, Greeting, PROTOCOL, Purpose, Refusal, Welcome},
 };
 

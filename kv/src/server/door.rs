@@ -14,7 +14,7 @@ use super::{
     session::Session,
     state::Door,
 };
-use crate::{node::locks::atomic::Ordering, resp::error::TOO_MANY};
+use crate::{node::sync::locks::atomic::Ordering, resp::error::TOO_MANY};
 
 /// One who came in. Counted until it goes.
 struct Visitor(Arc<Door>);

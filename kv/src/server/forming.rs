@@ -16,7 +16,7 @@ use crate::{
         ring::{RING_SIZE, Ring},
         types::NodeId,
     },
-    node::recover::Recovered,
+    node::durability::recovery::Recovered,
     wire::{Purpose, Refusal, Welcome},
 };
 

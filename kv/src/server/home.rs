@@ -34,7 +34,7 @@ use crate::{
         types::{Epoch, NodeId},
     },
     journal::{self, folder::create_private_dir, format::Pending, log::Log},
-    node::{config::NodeConfig, recover::Recovered},
+    node::{config::NodeConfig, durability::recovery::Recovered},
 };
 
 const MEMBER: &str = "member-";

@@ -25,7 +25,7 @@ use crate::{
         ring::{ClusterId, Ring},
         types::NodeId,
     },
-    node::locks::Mutex,
+    node::sync::locks::Mutex,
     wire::{Hello, Refusal},
 };
 

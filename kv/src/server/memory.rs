@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use tracing::warn;
 
 use super::machine::watch;
-use crate::node::locks::{
+use crate::node::sync::locks::{
     Mutex,
     atomic::{AtomicU64, AtomicUsize, Ordering},
 };

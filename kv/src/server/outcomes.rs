@@ -2,7 +2,7 @@
 
 use crate::{
     core::env::{Failure, Reply},
-    node::locks::atomic::{AtomicU64, Ordering},
+    node::sync::locks::atomic::{AtomicU64, Ordering},
 };
 
 /// Counts of one session since it added them up.

@@ -23,9 +23,9 @@ use crate::{
     },
     node::{
         Alarm, Era, Node, Outbox, Pause, Ports, Position,
-        commit::Commit,
-        delivery::{Delivery, Directory, Sessions},
-        locks::{
+        durability::group_commit::Commit,
+        io::delivery::{Delivery, Directory, Sessions},
+        sync::locks::{
             Mutex,
             atomic::{AtomicU64, Ordering},
         },
@@ -149,7 +149,7 @@ impl ServerPorts {
 }
 
 impl Ports for ServerPorts {
-    type Lock<T> = crate::node::locks::Mutex<T>;
+    type Lock<T> = crate::node::sync::locks::Mutex<T>;
 
     fn now(&self) -> Timestamp {
         Timestamp::from_micros(wall_us().saturating_add_signed(self.clock_offset_ms * 1_000))

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::node::locks::Mutex;
+use crate::node::sync::locks::Mutex;
 
 /// How many commands a second were taken lately.
 #[derive(Debug, Default)]

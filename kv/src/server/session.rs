@@ -47,7 +47,7 @@ use crate::{
         quorum::Level,
         types::{Limits, RequestId, Slot},
     },
-    node::{Outbox, delivery::SessionRequest},
+    node::{Outbox, io::delivery::SessionRequest},
     resp::{client::Replies, frame::Parser, reply::Dialect},
 };
 

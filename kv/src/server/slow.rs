@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    node::locks::Mutex,
+    node::sync::locks::Mutex,
     resp::{reply, slow::SlowCommand},
 };
 

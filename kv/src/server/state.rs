@@ -40,13 +40,12 @@ use crate::{
     },
     node::{
         Node,
-        commit::Commit,
-        locks::{
+        durability::{group_commit::Commit, recovery::Recovered},
+        pause::detector::Pulse,
+        sync::locks::{
             Mutex,
             atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
         },
-        pulse::Pulse,
-        recover::Recovered,
     },
     wire::Hello,
 };

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::{
     core::time::Micros,
-    node::{Alarm, Node, Ports, locks::Mutex},
+    node::{Alarm, Node, Ports, sync::locks::Mutex},
 };
 
 /// Once timers have run for this long, other tasks get a turn before the next ones fire.

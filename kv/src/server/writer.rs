@@ -20,7 +20,7 @@ use super::{
 use crate::{
     core::{env::Entry, record::Version},
     journal::{CLEANED_BYTES, Error, Tidied, format::Pending, log::Log},
-    node::commit::{Commit, Taken, Wait},
+    node::durability::group_commit::{Commit, Taken, Wait},
 };
 
 /// With nothing to write for so long, it is written that all is safe: damage of the last batch is noticed then.

@@ -11,8 +11,8 @@ use kv::{
     journal::format::Pending,
     node::{
         Position,
-        commit::{Commit, Taken, Wait},
-        locks::atomic::{AtomicU64, Ordering::SeqCst},
+        durability::group_commit::{Commit, Taken, Wait},
+        sync::locks::atomic::{AtomicU64, Ordering::SeqCst},
     },
 };
 

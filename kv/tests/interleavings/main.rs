@@ -42,12 +42,12 @@ use kv::{
     node::{
         Alarm, Node, Outbox, Ports, Position, Ran,
         config::NodeConfig,
-        delivery::{Answers, Delivery, SessionRequest, Sessions},
-        locks::atomic::{
+        durability::recovery::Recovered,
+        io::delivery::{Answers, Delivery, SessionRequest, Sessions},
+        sync::locks::atomic::{
             AtomicU64,
             Ordering::{AcqRel, Acquire},
         },
-        recover::Recovered,
     },
 };
 
@@ -317,7 +317,7 @@ impl Log {
 }
 
 impl Ports for World {
-    type Lock<T> = kv::node::locks::Mutex<T>;
+    type Lock<T> = kv::node::sync::locks::Mutex<T>;
 
     fn now(&self) -> Timestamp {
         Timestamp::from_micros(self.clock.load(Acquire))

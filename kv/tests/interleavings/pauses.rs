@@ -12,7 +12,7 @@ use kv::{
         time::Timestamp,
         types::{RequestId, Value},
     },
-    node::locks::atomic::Ordering::AcqRel,
+    node::sync::locks::atomic::Ordering::AcqRel,
 };
 
 /// Longer than a request may take.

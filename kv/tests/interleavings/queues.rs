@@ -12,8 +12,8 @@ use kv::{
         types::{NodeId, RequestId},
     },
     node::{
-        delivery::{Directory, SessionRequest, Sessions},
-        queue::Queue,
+        io::delivery::{Directory, SessionRequest, Sessions},
+        sync::queue::Queue,
     },
 };
 

@@ -16,14 +16,16 @@ use harness::{
     random::Random,
     world::World,
 };
-use kv::core::{
-    env::Entry,
-    node_map::NodeMap,
-    quorum::Level,
-    ring::{Change, ChangeError, Joiner, MemberState, Ring},
-    types::{Epoch, Key, NodeId},
+use kv::{
+    core::{
+        env::Entry,
+        node_map::NodeMap,
+        quorum::Level,
+        ring::{Change, ChangeError, Joiner, MemberState, Ring},
+        types::{Epoch, Key, NodeId},
+    },
+    node::durability::recovery::Recovered,
 };
-use kv::node::recover::Recovered;
 
 use self::evictions::{can_evict, is_joiner};
 use crate::{

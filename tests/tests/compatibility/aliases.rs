@@ -18,14 +18,14 @@ fn old_paths_name_the_same_types() {
         clock => core::clock: [HybridClock, ClockGuard];
         clock => core::time: [Timestamp];
         config => node::config: [NodeConfig];
-        delivery => node::delivery: [Peer, Peers, Answers, SessionRequest, Directory, Delivery, Sessions];
+        delivery => node::io::delivery: [Peer, Peers, Answers, SessionRequest, Directory, Delivery, Sessions];
         detector => core::detector: [DetectorConfig, DetectorInput, Health, Detector];
         env => core::env: [Entry, Request, Reply, Failure, Note];
         message => core::message: [Message, Body, Offer, Want, Part];
         quorum => core::quorum: [Level, UnknownLevel, Tally];
         quorum => core::ring: [NodeSet];
         record => core::record: [Version, Record];
-        recover => node::recover: [Recovered];
+        recover => node::durability::recovery: [Recovered];
         ring => core::ring: [Acceptor, Change, ChangeError, MemberState, Member, ClusterId, RingError, Owners, Ring];
         seen => core::session: [Seen];
         shard => core::shard: [ShardConfig, Input, Shard];
@@ -34,8 +34,8 @@ fn old_paths_name_the_same_types() {
         types => core::time: [Micros];
         types => core::types: [NodeId, NotANode, Epoch, Ballot, Slot, RequestId, OpId, Incarnation, Limits, LimitError, Key, Value];
     }
-    assert_eq!(TypeId::of::<kv::locks::Mutex<u8>>(), TypeId::of::<node::locks::Mutex<u8>>());
-    assert_eq!(TypeId::of::<kv::queue::Queue<u8>>(), TypeId::of::<node::queue::Queue<u8>>());
+    assert_eq!(TypeId::of::<kv::locks::Mutex<u8>>(), TypeId::of::<node::sync::locks::Mutex<u8>>());
+    assert_eq!(TypeId::of::<kv::queue::Queue<u8>>(), TypeId::of::<node::sync::queue::Queue<u8>>());
 }
 
 #[test]

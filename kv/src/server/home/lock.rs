@@ -15,7 +15,7 @@ use std::{
 use anyhow::{Result, bail};
 use tracing::warn;
 
-use crate::{journal::folder::is_at, node::locks::Mutex, server::machine::watch};
+use crate::{journal::folder::is_at, node::sync::locks::Mutex, server::machine::watch};
 
 /// The name of the lock file.
 pub const LOCK: &str = "lock";

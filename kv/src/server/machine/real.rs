@@ -26,7 +26,7 @@ pub use crate::journal::folder::Folder;
 use crate::{
     core::record::RecordRef,
     journal::{folder::is_at, format::Pending, log::Settings},
-    node::commit::{Commit, Taken, Wait},
+    node::durability::group_commit::{Commit, Taken, Wait},
 };
 
 /// What was sent and is not confirmed for so long breaks a link. The system alone would try for a quarter of an

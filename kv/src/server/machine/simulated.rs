@@ -20,7 +20,7 @@ use crate::{
         types::Key,
     },
     journal::{format::Pending, log::Settings},
-    node::commit::{Commit, Taken, Wait},
+    node::durability::group_commit::{Commit, Taken, Wait},
 };
 
 /// The simulated network always notices.

@@ -9,7 +9,7 @@ use crate::{
         ring::{ClusterId, Ring},
         types::Limits,
     },
-    node::recover::Recovered,
+    node::durability::recovery::Recovered,
     server::{
         forming,
         home::{Found, Home, Kept},

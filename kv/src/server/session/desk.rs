@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::{
     core::types::Limits,
-    node::{Batch, Era, delivery::Answers},
+    node::{Batch, Era, io::delivery::Answers},
     server::{hops::Hops, state::Server},
 };
 

@@ -12,7 +12,7 @@ use crate::{
         shard::{Done, Local},
         types::{Key, Slot, Value},
     },
-    node::{Ran, delivery::SessionRequest},
+    node::{Ran, io::delivery::SessionRequest},
     resp::{client::Replies, command::Command, frame::Parser, reply},
     server::{
         admission::Admission,

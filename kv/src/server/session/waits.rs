@@ -14,7 +14,7 @@ use tokio::{
 
 use crate::{
     core::{env::Reply, record::Record},
-    node::delivery::Answers,
+    node::io::delivery::Answers,
     server::memory::Share,
 };
 

@@ -3,28 +3,33 @@
 use std::{ops::RangeInclusive, sync::Arc};
 
 use super::{
-    config::NodeConfig,
-    eras::{Era, Pauses},
-    gate::Leaving,
-    held::Gate,
-    locks::{
-        Lock,
-        atomic::{AtomicU64, Ordering},
-    },
-    outbox::{Batch, Outbox},
-    ports::{Alarm, Ports},
-    recover::Recovered,
-    state::{Guarded, Node, Wrote},
-    step::{OfDetector, OfShard, OfTopology, Step},
+    env::{OfDetector, OfShard, OfTopology, Step},
+    step::Leaving,
 };
-use crate::core::{
-    detector::{Detector, DetectorInput},
-    env::{Clients as _, Entry, Failure, Note, Reply, Request, Trace as _},
-    message::{Body, Message},
-    ring::{Change, Ring},
-    shard::{Input, Shard},
-    topology::TopologyInput,
-    types::{NodeId, RequestId, Slot},
+use crate::{
+    core::{
+        detector::{Detector, DetectorInput},
+        env::{Clients as _, Entry, Failure, Note, Reply, Request, Trace as _},
+        message::{Body, Message},
+        ring::{Change, Ring},
+        shard::{Input, Shard},
+        topology::TopologyInput,
+        types::{NodeId, RequestId, Slot},
+    },
+    node::{
+        config::NodeConfig,
+        durability::{barrier::Gate, recovery::Recovered},
+        io::{
+            outbox::{Batch, Outbox},
+            ports::{Alarm, Ports},
+        },
+        pause::era::{Era, Pauses},
+        state::{Guarded, Node, Wrote},
+        sync::locks::{
+            Lock,
+            atomic::{AtomicU64, Ordering},
+        },
+    },
 };
 
 impl<P: Ports> Node<P> {

@@ -2,40 +2,44 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{
-    eras::Era,
-    outbox::Outbox,
-    ports::{Alarm, Ports},
-    state::Wrote,
-};
-use crate::core::{
-    detector::Advise,
-    env::{
-        Clients, Clock, DetectorTimer, Entry, Journal, Network, Note, Progress, Publish, Reply,
-        ShardTimer, Timers, TopologyTimer, Trace,
+use crate::{
+    core::{
+        detector::Advise,
+        env::{
+            Clients, Clock, DetectorTimer, Entry, Journal, Network, Note, Progress, Publish, Reply,
+            ShardTimer, Timers, TopologyTimer, Trace,
+        },
+        message::Message,
+        record::RecordRef,
+        ring::Ring,
+        time::{Micros, Timestamp},
+        types::{Epoch, NodeId, RequestId},
     },
-    message::Message,
-    record::RecordRef,
-    ring::Ring,
-    time::{Micros, Timestamp},
-    types::{Epoch, NodeId, RequestId},
+    node::{
+        io::{
+            outbox::Outbox,
+            ports::{Alarm, Ports},
+        },
+        pause::era::Era,
+        state::Wrote,
+    },
 };
 
 /// The step of a shard, by its number.
-pub(super) struct OfShard(pub(super) u16);
+pub(crate) struct OfShard(pub(crate) u16);
 /// The step of the topology.
-pub(super) struct OfTopology;
+pub(crate) struct OfTopology;
 /// The step of the detector.
-pub(super) struct OfDetector;
+pub(crate) struct OfDetector;
 
 /// The environment of one step: effects go to the outbox, entries and timers straight to the world.
-pub(super) struct Step<'a, P, N> {
-    pub(super) ports: &'a P,
-    pub(super) name: N,
-    pub(super) now: Timestamp,
-    pub(super) uptime: Micros,
-    pub(super) outbox: &'a mut Outbox,
-    pub(super) wrote: &'a mut Wrote,
+pub(crate) struct Step<'a, P, N> {
+    pub(crate) ports: &'a P,
+    pub(crate) name: N,
+    pub(crate) now: Timestamp,
+    pub(crate) uptime: Micros,
+    pub(crate) outbox: &'a mut Outbox,
+    pub(crate) wrote: &'a mut Wrote,
 }
 
 impl<P: Ports, N> Clock for Step<'_, P, N> {

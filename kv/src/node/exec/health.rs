@@ -1,7 +1,13 @@
 //! The conditions under which a node rejects requests, whatever their keys.
 
-use super::{gate::Leaving, outbox::Outbox, ports::Ports, state::Node, step::OfShard};
-use crate::core::env::Failure;
+use super::{env::OfShard, step::Leaving};
+use crate::{
+    core::env::Failure,
+    node::{
+        io::{outbox::Outbox, ports::Ports},
+        state::Node,
+    },
+};
 
 impl<P: Ports> Node<P> {
     /// Checks that this node would coordinate a write now.

@@ -2,12 +2,14 @@
 
 use std::ops::RangeInclusive;
 
-use super::{ports::Ports, state::Node};
-use crate::core::{
-    record::Record,
-    ring::slot_of,
-    store::Room,
-    types::{Epoch, Key, Slot},
+use crate::{
+    core::{
+        record::Record,
+        ring::slot_of,
+        store::Room,
+        types::{Epoch, Key, Slot},
+    },
+    node::{io::ports::Ports, state::Node},
 };
 
 /// Bytes of keys and values in a page, about: its answer is built at once.

@@ -1,12 +1,12 @@
 //! The eras of a node: the time between two of its pauses.
 
-use super::{
-    locks::atomic::{AtomicU64, Ordering},
-    pulse::{Pulse, Times},
-};
-use crate::core::{
-    time::Micros,
-    types::{Epoch, Incarnation},
+use super::detector::{Pulse, Times};
+use crate::{
+    core::{
+        time::Micros,
+        types::{Epoch, Incarnation},
+    },
+    node::sync::locks::atomic::{AtomicU64, Ordering},
 };
 
 /// The time of a node between two of its pauses. No two of a node are the same, whatever its incarnation.
@@ -32,16 +32,16 @@ pub struct Pause {
 }
 
 /// The eras of a node.
-pub(super) struct Pauses {
-    pub(super) pulse: Pulse,
-    pub(super) era: AtomicU64,
+pub(crate) struct Pauses {
+    pub(crate) pulse: Pulse,
+    pub(crate) era: AtomicU64,
     /// The era in which a majority said that this node's ring is the newest, and the epoch of that ring.
-    pub(super) confirmed: AtomicU64,
-    pub(super) confirmed_at: AtomicU64,
+    pub(crate) confirmed: AtomicU64,
+    pub(crate) confirmed_at: AtomicU64,
 }
 
 impl Pauses {
-    pub(super) fn new(after: Micros, incarnation: Incarnation, times: Times) -> Self {
+    pub(crate) fn new(after: Micros, incarnation: Incarnation, times: Times) -> Self {
         let first = u64::from(incarnation.0) << Era::PAUSES_BITS;
         Self {
             pulse: Pulse::new(after, times),
@@ -53,13 +53,13 @@ impl Pauses {
     }
 
     #[inline]
-    pub(super) fn era(&self) -> Era {
+    pub(crate) fn era(&self) -> Era {
         Era(self.era.load(Ordering::Acquire))
     }
 
     /// Whether requests of an era may still be coordinated, at a shard's epoch.
     #[inline]
-    pub(super) fn lets_through(&self, era: Era, epoch: Epoch) -> bool {
+    pub(crate) fn lets_through(&self, era: Era, epoch: Epoch) -> bool {
         era == self.era()
             && era.0 == self.confirmed.load(Ordering::Acquire)
             && epoch.0 >= self.confirmed_at.load(Ordering::Acquire)

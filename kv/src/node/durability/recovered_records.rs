@@ -11,7 +11,7 @@ use crate::core::{
 
 /// Records, of each key the newest.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Records {
+pub(crate) enum Records {
     /// By their keys.
     Sorted(BTreeMap<Key, Record>),
     /// Where the shards of a node will have them: a server then reads a journal once, and is done.
@@ -26,11 +26,11 @@ impl Default for Records {
 
 impl Records {
     /// None yet, for so many shards, whose stores have this seed, in a ring of the usual size.
-    pub(super) fn of_shards(shards: u16, seed: u64) -> Self {
+    pub(crate) fn of_shards(shards: u16, seed: u64) -> Self {
         Self::OfShards((0..shards.max(1)).map(|_| Store::new(seed, RING_SIZE)).collect())
     }
 
-    pub(super) fn merge(&mut self, key: Key, record: Record) {
+    pub(crate) fn merge(&mut self, key: Key, record: Record) {
         match self {
             Self::Sorted(records) => {
                 let merged = match records.remove(&key) {
@@ -47,7 +47,7 @@ impl Records {
         }
     }
 
-    pub(super) fn remove(&mut self, key: &Key) {
+    pub(crate) fn remove(&mut self, key: &Key) {
         match self {
             Self::Sorted(records) => drop(records.remove(key)),
             Self::OfShards(stores) => {
@@ -59,7 +59,7 @@ impl Records {
     }
 
     /// How many there are, and how many are not tombstones.
-    pub(super) fn counts(&self) -> (usize, usize) {
+    pub(crate) fn counts(&self) -> (usize, usize) {
         match self {
             Self::Sorted(records) => {
                 let live = records.values().filter(|record| record.value.is_some());
@@ -72,7 +72,7 @@ impl Records {
     }
 
     /// All of them.
-    pub(super) fn each(&self, mut take: impl FnMut(Key, Record)) {
+    pub(crate) fn each(&self, mut take: impl FnMut(Key, Record)) {
         match self {
             Self::Sorted(records) => {
                 records.iter().for_each(|(key, record)| take(key.clone(), record.clone()));

@@ -2,15 +2,17 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::eras::Era;
-use crate::core::{
-    detector::DetectorInput,
-    env::Reply,
-    message::Message,
-    ring::Ring,
-    shard::Input,
-    topology::TopologyInput,
-    types::{Epoch, NodeId, RequestId},
+use crate::{
+    core::{
+        detector::DetectorInput,
+        env::Reply,
+        message::Message,
+        ring::Ring,
+        shard::Input,
+        topology::TopologyInput,
+        types::{Epoch, NodeId, RequestId},
+    },
+    node::pause::era::Era,
 };
 
 /// Effects that wait to leave a node.
@@ -21,24 +23,24 @@ pub struct Outbox {
     /// Replies to clients.
     pub replies: Vec<(RequestId, Reply)>,
     /// Seldom there, and an outbox is made and moved for each step.
-    pub(super) told: Option<Box<Told>>,
+    pub(crate) told: Option<Box<Told>>,
 }
 
 /// What the node's own machines tell each other.
 #[derive(Debug, Default)]
-pub(super) struct Told {
+pub(crate) struct Told {
     /// Rings for the shards.
-    pub(super) rings: Vec<Arc<Ring>>,
+    pub(crate) rings: Vec<Arc<Ring>>,
     /// Shards that have done what a ring asks of them, for the topology.
-    pub(super) synced: Vec<(u16, Epoch)>,
+    pub(crate) synced: Vec<(u16, Epoch)>,
     /// Who did not answer lately, for the shards: what the detector said last.
-    pub(super) silent: Option<BTreeSet<NodeId>>,
+    pub(crate) silent: Option<BTreeSet<NodeId>>,
     /// Who seems to be gone, for the topology: what the detector said last.
-    pub(super) gone: Option<BTreeSet<NodeId>>,
+    pub(crate) gone: Option<BTreeSet<NodeId>>,
     /// The joiners that the detector last reported as dead, for the topology.
-    pub(super) dead_joiners: Option<BTreeSet<NodeId>>,
+    pub(crate) dead_joiners: Option<BTreeSet<NodeId>>,
     /// In which era a majority said that the ring of which epoch is the newest.
-    pub(super) confirmed: Option<(Era, Epoch)>,
+    pub(crate) confirmed: Option<(Era, Epoch)>,
 }
 
 impl Told {
@@ -56,19 +58,19 @@ impl Outbox {
     }
 
     /// What the machines tell each other, to be added to.
-    pub(super) fn told(&mut self) -> &mut Told {
+    pub(crate) fn told(&mut self) -> &mut Told {
         self.told.get_or_insert_default()
     }
 
     #[inline]
-    pub(super) fn marks(&self) -> [usize; 4] {
+    pub(crate) fn marks(&self) -> [usize; 4] {
         let told = self.told.as_ref().map(|told| [told.rings.len(), told.synced.len()]);
         let [rings, synced] = told.unwrap_or_default();
         [self.messages.len(), self.replies.len(), rings, synced]
     }
 
     /// Takes out what was added since and rests on no record.
-    pub(super) fn take_requests(
+    pub(crate) fn take_requests(
         &mut self,
         [messages, ..]: [usize; 4],
         into: &mut Vec<(NodeId, Message)>,
@@ -78,7 +80,7 @@ impl Outbox {
     }
 
     /// Moves what was added since to another outbox.
-    pub(super) fn move_behind(
+    pub(crate) fn move_behind(
         &mut self,
         [messages, replies, rings, synced]: [usize; 4],
         to: &mut Self,
@@ -95,7 +97,7 @@ impl Outbox {
     }
 
     /// Adds what another outbox has.
-    pub(super) fn append(&mut self, mut other: Self) {
+    pub(crate) fn append(&mut self, mut other: Self) {
         self.messages.append(&mut other.messages);
         self.replies.append(&mut other.replies);
         let Some(mut other) = other.told else { return };
@@ -112,13 +114,13 @@ impl Outbox {
 /// Inputs, sorted by the machine that they are for. Kept and used again by whoever feeds a node.
 #[derive(Debug)]
 pub struct Batch {
-    pub(super) shards: Vec<Vec<Input>>,
-    pub(super) topology: Vec<TopologyInput>,
-    pub(super) detector: Vec<DetectorInput>,
+    pub(crate) shards: Vec<Vec<Input>>,
+    pub(crate) topology: Vec<TopologyInput>,
+    pub(crate) detector: Vec<DetectorInput>,
     /// Of which era the clients' requests in it are.
-    pub(super) era: Era,
+    pub(crate) era: Era,
     /// Empty between two runs: only its room is kept.
-    pub(super) outbox: Outbox,
+    pub(crate) outbox: Outbox,
 }
 
 impl Batch {

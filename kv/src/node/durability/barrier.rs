@@ -2,28 +2,32 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::{
-    locks::Mutex,
-    outbox::Outbox,
-    ports::{Ports, Position},
-};
-use crate::core::{
-    env::{Failure, Reply},
-    time::Micros,
-    types::RequestId,
+use crate::{
+    core::{
+        env::{Failure, Reply},
+        time::Micros,
+        types::RequestId,
+    },
+    node::{
+        io::{
+            outbox::Outbox,
+            ports::{Ports, Position},
+        },
+        sync::locks::Mutex,
+    },
 };
 
 /// What waits for the journal.
-pub(super) struct Gate {
+pub(crate) struct Gate {
     /// Two threads that step one machine may come here in the other order: nothing rests on the order, for each waits
     /// for all that its machine wrote.
     waiting: Mutex<Waiting>,
     /// [`Gate::waits_since`], plus one. Zero: nothing waits. No promise rests on it, so loom does not look at it.
     since: std::sync::atomic::AtomicU64,
     /// A disk that takes longer hangs.
-    pub(super) patience: Micros,
+    pub(crate) patience: Micros,
     /// The entry that says that the node started.
-    pub(super) opened: Position,
+    pub(crate) opened: Position,
 }
 
 #[derive(Default)]
@@ -46,19 +50,19 @@ const LEAST: Micros = Micros::from_millis(1_000);
 
 impl Gate {
     /// Nothing waits. Whoever asks gives up after this long; and this entry says that the node started.
-    pub(super) fn new(request_timeout: Micros, opened: Position) -> Self {
+    pub(crate) fn new(request_timeout: Micros, opened: Position) -> Self {
         let patience = Micros(request_timeout.0.saturating_mul(2)).max(LEAST);
         Self { waiting: Mutex::default(), since: Default::default(), patience, opened }
     }
 
     /// Since when the journal has not moved though something waits for it, by the monotonic clock. None: nothing waits.
     #[inline]
-    pub(super) fn waits_since(&self) -> Option<Micros> {
+    pub(crate) fn waits_since(&self) -> Option<Micros> {
         self.since.load(Relaxed).checked_sub(1).map(Micros)
     }
 
     /// Keeps an outbox until the journal is that far, or hands it back if it is.
-    pub(super) fn hold(
+    pub(crate) fn hold(
         &self,
         upto: Position,
         mut held: Outbox,
@@ -83,7 +87,7 @@ impl Gate {
 
     /// Takes out the answers that clients wait for: each learns that it took too long, for what it asked for may still be
     /// done.
-    pub(super) fn give_up_answers(&self) -> Vec<(RequestId, Reply)> {
+    pub(crate) fn give_up_answers(&self) -> Vec<(RequestId, Reply)> {
         let mut waiting = self.waiting.lock();
         let answers = waiting.outboxes.iter_mut().flat_map(|(_, outbox)| outbox.replies.drain(..));
         let too_late = |reply| match reply {
@@ -96,7 +100,7 @@ impl Gate {
     }
 
     /// The journal is that far now: what need not wait any longer.
-    pub(super) fn open(&self, upto: Position, now: Micros) -> Vec<Outbox> {
+    pub(crate) fn open(&self, upto: Position, now: Micros) -> Vec<Outbox> {
         let mut waiting = self.waiting.lock();
         let ready = waiting.outboxes.extract_if(.., |(at, _)| *at <= upto);
         let ready: Vec<Outbox> = ready.map(|(_, outbox)| outbox).collect();

@@ -6,17 +6,20 @@
 //! looks at the clocks first, and who finds a pause begins the next era before it feeds anything.
 
 use super::{
-    eras::{Era, Pause},
-    gate::Leaving,
-    outbox::Outbox,
-    ports::Ports,
-    pulse::Times,
-    state::Node,
-    step::{OfShard, OfTopology},
+    env::{OfShard, OfTopology},
+    step::Leaving,
 };
 use crate::{
     core::{shard::Input, time::Micros, topology::TopologyInput, types::Epoch},
-    node::locks::atomic::Ordering,
+    node::{
+        io::{outbox::Outbox, ports::Ports},
+        pause::{
+            detector::Times,
+            era::{Era, Pause},
+        },
+        state::Node,
+        sync::locks::atomic::Ordering,
+    },
 };
 
 impl<P: Ports> Node<P> {
@@ -40,7 +43,7 @@ impl<P: Ports> Node<P> {
 
     /// The clocks. A pause is noticed before whoever reads them goes on.
     #[inline]
-    pub(super) fn times(&self) -> Times {
+    pub(crate) fn times(&self) -> Times {
         let read = || (self.ports.now(), self.ports.uptime());
         let mut noticed = None;
         let times = self.pauses.pulse.look(read, |length| noticed = Some(self.begin_era(length)));
@@ -69,7 +72,7 @@ impl<P: Ports> Node<P> {
     }
 
     /// A majority said, in this era, that the ring of this epoch is the newest.
-    pub(super) fn confirm(&self, era: Era, epoch: Epoch) {
+    pub(crate) fn confirm(&self, era: Era, epoch: Epoch) {
         self.pauses.confirmed_at.fetch_max(epoch.0, Ordering::AcqRel);
         self.pauses.confirmed.fetch_max(era.0, Ordering::AcqRel);
         self.ports.confirmed(era, epoch);
@@ -93,7 +96,7 @@ mod tests {
             time::Timestamp,
             types::{Key, NodeId, RequestId, Value},
         },
-        node::{Alarm, Position, config::NodeConfig, recover::Recovered},
+        node::{Alarm, Position, config::NodeConfig, durability::recovery::Recovered},
     };
 
     /// A world whose clocks the test sets.

@@ -2,21 +2,25 @@
 
 use std::sync::Arc;
 
-use super::{
-    locks::{Lock as _, atomic::Ordering},
-    outbox::{Outbox, Told},
-    ports::{Ports, Position},
-    state::{Guarded, Node},
-    step::{OfTopology, Step},
-};
-use crate::core::{
-    detector::DetectorInput,
-    message::Message,
-    ring::Ring,
-    shard::Input,
-    time::{Micros, Timestamp},
-    topology::TopologyInput,
-    types::NodeId,
+use super::env::{OfTopology, Step};
+use crate::{
+    core::{
+        detector::DetectorInput,
+        message::Message,
+        ring::Ring,
+        shard::Input,
+        time::{Micros, Timestamp},
+        topology::TopologyInput,
+        types::NodeId,
+    },
+    node::{
+        io::{
+            outbox::{Outbox, Told},
+            ports::{Ports, Position},
+        },
+        state::{Guarded, Node},
+        sync::locks::{Lock as _, atomic::Ordering},
+    },
 };
 
 impl<P: Ports> Node<P> {
@@ -99,7 +103,7 @@ impl<P: Ports> Node<P> {
     }
 
     /// Runs `act` on a machine under its lock. What it did leaves with [`Self::pass`].
-    pub(super) fn step<T, N>(
+    pub(crate) fn step<T, N>(
         &self,
         name: N,
         (now, uptime): (Timestamp, Micros),
@@ -137,7 +141,7 @@ impl<P: Ports> Node<P> {
 
     /// Lets what was held back through to the caller's outbox if the journal is far enough; else keeps it.
     #[inline]
-    pub(super) fn pass(&self, leaving: Leaving<'_>) {
+    pub(crate) fn pass(&self, leaving: Leaving<'_>) {
         let Some(Held { outbox, mut requests, upto }) = leaving.held else { return };
         leaving.at_once.messages.append(&mut requests);
         if !outbox.is_empty()
@@ -163,7 +167,7 @@ impl<P: Ports> Node<P> {
 
     /// Whether the disk hangs: then nothing is taken in that would wait for it, or memory would grow for as long as that
     /// lasts. Whoever asked has given up by then.
-    pub(super) fn is_stuck(&self, uptime: Micros) -> bool {
+    pub(crate) fn is_stuck(&self, uptime: Micros) -> bool {
         let is_long = |since: Micros| uptime.0.saturating_sub(since.0) > self.gate.patience.0;
         // Before the node's start is durable it says nothing at all.
         self.gate.waits_since().is_some_and(is_long)
@@ -174,7 +178,7 @@ impl<P: Ports> Node<P> {
 
 /// What the steps of a batch did. All that has to wait for the journal waits for the last of its entries: whoever asked
 /// is then answered once, and not once for each shard.
-pub(super) struct Leaving<'a> {
+pub(crate) struct Leaving<'a> {
     at_once: &'a mut Outbox,
     /// None in most batches: they write nothing.
     held: Option<Held>,
@@ -192,7 +196,7 @@ struct Held {
 
 impl<'a> Leaving<'a> {
     /// Nothing yet. What need not wait is added to this outbox.
-    pub(super) fn new(at_once: &'a mut Outbox) -> Self {
+    pub(crate) fn new(at_once: &'a mut Outbox) -> Self {
         Self { at_once, held: None }
     }
 }

@@ -4,17 +4,20 @@
 //! is told at once only if the journal has all that its shard wrote.
 
 use super::{
-    eras::Era,
-    gate::Leaving,
-    outbox::Outbox,
-    ports::Ports,
-    state::Node,
-    step::{OfShard, Step},
+    env::{OfShard, Step},
+    step::Leaving,
 };
-use crate::core::{
-    env::{Clients as _, Reply},
-    shard::{Done, Local, Shard},
-    types::RequestId,
+use crate::{
+    core::{
+        env::{Clients as _, Reply},
+        shard::{Done, Local, Shard},
+        types::RequestId,
+    },
+    node::{
+        io::{outbox::Outbox, ports::Ports},
+        pause::era::Era,
+        state::Node,
+    },
 };
 
 /// The most requests of one call of [`Node::run_local`].

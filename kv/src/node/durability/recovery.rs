@@ -2,16 +2,19 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{config::NodeConfig, records::Records};
-use crate::core::{
-    env::Entry,
-    record::Hint,
-    ring::{Acceptor, RING_SIZE, Ring},
-    shard::{Shard, ShardConfig},
-    store::Store,
-    time::Timestamp,
-    topology::{Topology, TopologyConfig},
-    types::{Epoch, Incarnation, Key, NodeId, Slot},
+use super::recovered_records::Records;
+use crate::{
+    core::{
+        env::Entry,
+        record::Hint,
+        ring::{Acceptor, RING_SIZE, Ring},
+        shard::{Shard, ShardConfig},
+        store::Store,
+        time::Timestamp,
+        topology::{Topology, TopologyConfig},
+        types::{Epoch, Incarnation, Key, NodeId, Slot},
+    },
+    node::config::NodeConfig,
 };
 
 /// What a journal holds of a node.

@@ -1,12 +1,17 @@
 //! What a peer's shard says, sorted to our shards.
 
-use super::{outbox::Batch, ports::Ports, state::Node};
-use crate::core::{
-    message::{Message, Offer, ShardBody, SlotsRequest},
-    record::Record,
-    ring::slot_of,
-    shard::{Input, may_share},
-    types::{Epoch, Key, NodeId, Slot},
+use crate::{
+    core::{
+        message::{Message, Offer, ShardBody, SlotsRequest},
+        record::Record,
+        ring::slot_of,
+        shard::{Input, may_share},
+        types::{Epoch, Key, NodeId, Slot},
+    },
+    node::{
+        io::{outbox::Batch, ports::Ports},
+        state::Node,
+    },
 };
 
 /// Who says something, and at which epoch.
@@ -14,7 +19,7 @@ type Sender = (NodeId, Epoch);
 
 impl<P: Ports> Node<P> {
     /// Hands what a peer's shard says to those of our shards that it is for.
-    pub(super) fn sort(&self, batch: &mut Batch, from: NodeId, message: Message<ShardBody>) {
+    pub(crate) fn sort(&self, batch: &mut Batch, from: NodeId, message: Message<ShardBody>) {
         let Message { epoch, body } = message;
         let shard = match body {
             ShardBody::SlotsRequest { shard, request } => {

@@ -6,7 +6,7 @@
 
 use crate::{
     core::time::{Micros, Timestamp},
-    node::locks::{
+    node::sync::locks::{
         Mutex,
         atomic::{AtomicU64, Ordering},
     },

@@ -19,11 +19,13 @@ use crate::{
     },
     node::{
         Outbox,
-        locks::{
-            Mutex,
-            atomic::{AtomicU64, Ordering},
+        sync::{
+            locks::{
+                Mutex,
+                atomic::{AtomicU64, Ordering},
+            },
+            queue::Queue,
         },
-        queue::Queue,
     },
 };
 

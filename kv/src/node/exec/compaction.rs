@@ -2,17 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use super::{
-    locks::Lock as _,
-    ports::Ports,
-    state::{HINT_ON_DISK, MORE_ON_DISK, Node},
-};
-use crate::core::{
-    env::Entry,
-    record::{Hint, Version},
-    ring::slot_of,
-    shard::Shard,
-    types::{Key, Slot},
+use crate::{
+    core::{
+        env::Entry,
+        record::{Hint, Version},
+        ring::slot_of,
+        shard::Shard,
+        types::{Key, Slot},
+    },
+    node::{
+        io::ports::Ports,
+        state::{HINT_ON_DISK, MORE_ON_DISK, Node},
+        sync::locks::Lock as _,
+    },
 };
 
 impl<P: Ports> Node<P> {

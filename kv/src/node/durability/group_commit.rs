@@ -10,14 +10,17 @@ use std::{
     time::Duration,
 };
 
-use super::{
-    locks::{
-        Condvar, Mutex, MutexGuard,
-        atomic::{AtomicU64, Ordering},
+use crate::{
+    core::env::Entry,
+    journal::format::Pending,
+    node::{
+        io::ports::Position,
+        sync::locks::{
+            Condvar, Mutex, MutexGuard,
+            atomic::{AtomicU64, Ordering},
+        },
     },
-    ports::Position,
 };
-use crate::{core::env::Entry, journal::format::Pending};
 
 /// What waits for the disk, between the machines that append and the thread that writes.
 #[derive(Debug, Default)]

@@ -2,17 +2,19 @@
 
 use std::{fmt, sync::Arc};
 
-use super::{
-    eras::{Era, Pause},
-    locks::Lock,
-    outbox::Outbox,
-};
-use crate::core::{
-    env::{Entry, Note, ShardTimer, TopologyTimer},
-    record::RecordRef,
-    ring::Ring,
-    time::{Micros, Timestamp},
-    types::Epoch,
+use super::outbox::Outbox;
+use crate::{
+    core::{
+        env::{Entry, Note, ShardTimer, TopologyTimer},
+        record::RecordRef,
+        ring::Ring,
+        time::{Micros, Timestamp},
+        types::Epoch,
+    },
+    node::{
+        pause::era::{Era, Pause},
+        sync::locks::Lock,
+    },
 };
 
 /// A place in the journal: after that many entries.
@@ -55,14 +57,14 @@ impl fmt::Display for Alarm {
 
 /// What a node is plugged into: the world's side of the traits in [`crate::core::env`].
 pub trait Ports {
-    /// What guards each machine: [`super::locks::Mutex`] where threads share the node.
+    /// What guards each machine: [`crate::node::sync::locks::Mutex`] where threads share the node.
     type Lock<T>: Lock<T>;
 
     /// The wall clock.
     fn now(&self) -> Timestamp;
     /// The monotonic clock.
     fn uptime(&self) -> Micros;
-    /// Arms a timer: [`super::Node::timer`] is to be called after this long, or later.
+    /// Arms a timer: [`crate::node::Node::timer`] is to be called after this long, or later.
     fn set_timer(&self, alarm: Alarm, after: Micros);
     /// Appends to the commit buffer. Called under a machine's lock: no I/O.
     fn append(&self, entry: Entry) -> Position;
@@ -70,7 +72,7 @@ pub trait Ports {
     fn append_record(&self, record: &RecordRef<'_>) -> Position {
         self.append(Entry::from(record))
     }
-    /// Up to where the journal is durable. When it moves, [`super::Node::durable`] is to be called.
+    /// Up to where the journal is durable. When it moves, [`crate::node::Node::durable`] is to be called.
     fn durable(&self) -> Position;
     /// Counts something that seldom happens.
     fn note(&self, note: Note);

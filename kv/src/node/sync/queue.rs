@@ -6,7 +6,7 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use crate::node::locks::Mutex;
+use super::locks::Mutex;
 
 /// Items that weigh more leave a few at a time, and others overtake them: on a link, a small message does not wait until
 /// megabytes have left.

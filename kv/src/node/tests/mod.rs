@@ -1,6 +1,6 @@
 //! Nodes by hand: the journal is durable as far as the test says.
 
-mod local;
+mod fast_path;
 mod nonce;
 
 use std::{
@@ -9,7 +9,11 @@ use std::{
     sync::Arc,
 };
 
-use super::{commit::Commit, config::NodeConfig, recover::Recovered, *};
+use super::{
+    config::NodeConfig,
+    durability::{group_commit::Commit, recovery::Recovered},
+    *,
+};
 use crate::core::{
     env::{Entry, Failure, Note, Reply, Request, ShardTimer},
     message::{Body, KeyRequest, Message, ShardBody, SlotsRequest, TopologyBody},
@@ -34,7 +38,7 @@ struct Slow {
 }
 
 impl Ports for &Slow {
-    type Lock<T> = super::locks::Mutex<T>;
+    type Lock<T> = super::sync::locks::Mutex<T>;
 
     fn now(&self) -> Timestamp {
         Timestamp::from_micros(1)

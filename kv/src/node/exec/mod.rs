@@ -1,0 +1,11 @@
+//! Execution of inputs under the state machines' locks.
+
+pub(super) mod after_pause;
+pub(super) mod compaction;
+pub(super) mod dispatch;
+pub(super) mod env;
+pub(super) mod export;
+pub(super) mod fast_path;
+pub(super) mod health;
+pub(super) mod route;
+pub(super) mod step;

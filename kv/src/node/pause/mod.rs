@@ -1,0 +1,4 @@
+//! Detection of process pauses.
+
+pub mod detector;
+pub(super) mod era;

@@ -1,0 +1,4 @@
+//! Synchronization primitives, which loom explores.
+
+pub mod locks;
+pub mod queue;
