@@ -79,7 +79,7 @@ impl Client {
         let mut out = Vec::new();
         for words in commands {
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
-            kv::resp::reply::command(&mut out, &words);
+            kv::resp::codec::reply::command(&mut out, &words);
         }
         Ok(self.0.get_mut().write_all(&out)?)
     }

@@ -30,4 +30,23 @@ macro_rules! released_names {
         pub mod queue { pub use crate::node::sync::queue::*; }
         pub mod recover { pub use crate::node::durability::recovery::*; }
     } };
+    (resp) => { hidden! {
+        pub mod answer { pub use crate::resp::codec::reply_parser::*; }
+        pub mod args { pub use crate::resp::codec::args::*; }
+        pub mod client { pub use crate::resp::command::client::*; }
+        pub mod cluster { pub use crate::resp::command::cluster::*; }
+        pub mod docs { pub use crate::resp::table::introspection::*; }
+        pub mod entry { pub use crate::resp::table::spec::*; }
+        pub mod expiry { pub use crate::resp::ttl::*; }
+        pub mod facet { pub use crate::resp::command::value_query::*; }
+        pub mod frame { pub use crate::resp::codec::frame::*; }
+        pub mod glob { pub use crate::resp::command::glob::*; }
+        pub mod http { pub use crate::resp::codec::http_guard::*; }
+        pub mod inline { pub use crate::resp::codec::inline::*; }
+        pub mod plain { pub use crate::resp::codec::fast_path::*; }
+        pub mod refused { pub use crate::resp::table::unsupported::*; }
+        pub mod reply { pub use crate::resp::codec::reply::*; }
+        pub mod scan { pub use crate::resp::command::scan::*; }
+        pub mod slow { pub use crate::resp::command::slowlog::*; }
+    } };
 }

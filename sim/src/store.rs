@@ -26,7 +26,7 @@ use kv::{
         types::{Epoch, Incarnation, Key, NodeId, RequestId, Slot, Value},
     },
     node::{Alarm, Batch, Era, Node, Outbox, Ports as _, durability::recovery::Recovered},
-    resp::expiry::Until,
+    resp::ttl::Until,
 };
 
 use crate::{

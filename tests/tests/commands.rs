@@ -2,10 +2,10 @@
 
 use std::{fmt::Write as _, fs, path::Path};
 
-use kv::resp::{
-    entry::{Argument, Entry},
-    refused::REFUSED,
-    table::{COMMANDS, REDIS_LEVEL},
+use kv::resp::table::{
+    COMMANDS, REDIS_LEVEL,
+    spec::{Argument, Entry},
+    unsupported::REFUSED,
 };
 
 /// How people read an argument.
@@ -39,7 +39,7 @@ fn line(entry: &Entry) -> String {
 fn document() -> String {
     let mut text = format!(
         "# Commands\n\nNames, options and replies are those of Redis {REDIS_LEVEL}, with [some differences](redis-differences.md).\n\
-         This page is generated from the table in `kv/src/resp/entries.rs`, which COMMAND also uses.\n\n\
+         This page is generated from the table in `kv/src/resp/table/commands.rs`, which COMMAND also uses.\n\n\
          | Command | Summary |\n| --- | --- |\n"
     );
     for entry in COMMANDS {

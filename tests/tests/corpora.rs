@@ -235,8 +235,8 @@ fn what_peers_say_is_decoded_or_refused_whatever_byte_is_wrong() {
 #[test]
 fn what_clients_say_is_a_command_or_an_error_whatever_byte_is_wrong() {
     let mut bytes = vec![7];
-    kv::resp::reply::command(&mut bytes, &["SET", "key", "value"]);
-    kv::resp::reply::command(&mut bytes, &["CONSISTENCY", "READ", "one"]);
+    kv::resp::codec::reply::command(&mut bytes, &["SET", "key", "value"]);
+    kv::resp::codec::reply::command(&mut bytes, &["CONSISTENCY", "READ", "one"]);
     bytes.extend_from_slice(b"get key\r\n");
     for place in 0..bytes.len() {
         tests::fuzz::resp(&bytes[..place]);

@@ -11,7 +11,7 @@ use kv::{
         ring::{RING_SIZE, Ring},
         types::NodeId,
     },
-    resp::reply,
+    resp::codec::reply,
     wire::{self, Greeting, Hello, PROTOCOL, Purpose, Refusal, Welcome},
 };
 use redis::{Commands as _, Connection};

@@ -195,7 +195,7 @@ fn a_node_that_is_asked_to_end_under_load_answers_what_it_took_and_exits_with_0(
     let mut stream = cluster.stream(0);
     let mut bytes = Vec::new();
     for number in 0..20_000 {
-        kv::resp::reply::command(&mut bytes, &["SET", &format!("k{number}"), "v"]);
+        kv::resp::codec::reply::command(&mut bytes, &["SET", &format!("k{number}"), "v"]);
     }
     let mut writer = stream.try_clone().unwrap();
     // Its end may come before everything is written.

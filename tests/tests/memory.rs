@@ -5,7 +5,7 @@ use std::{
     net::TcpStream,
 };
 
-use kv::resp::reply;
+use kv::resp::codec::reply;
 use redis::{Commands as _, Connection, RedisResult};
 use tests::{
     cluster::{Cluster, write_until_stuck},

@@ -31,7 +31,7 @@ fn write_on(connection: &mut Connection, key: &str, mut more: impl FnMut(u64) ->
 
 fn send(mut stream: &TcpStream, words: &[&str]) {
     let mut bytes = Vec::new();
-    kv::resp::reply::command(&mut bytes, words);
+    kv::resp::codec::reply::command(&mut bytes, words);
     stream.write_all(&bytes).expect("the system takes what a stopped process does not");
 }
 

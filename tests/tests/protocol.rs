@@ -2,7 +2,7 @@
 
 use std::{io::Write as _, net::Shutdown};
 
-use kv::resp::reply;
+use kv::resp::codec::reply;
 use redis::{Commands as _, Connection, Value};
 use tests::{
     cluster::{Cluster, read_all},

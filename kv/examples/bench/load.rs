@@ -47,11 +47,11 @@ impl Batch {
             let begin = batch.bytes.len();
             let answer = match (protocol, load.is_get) {
                 (Protocol::Redis, false) => {
-                    kv::resp::reply::command(&mut batch.bytes, &["SET", &key, &value]);
+                    kv::resp::codec::reply::command(&mut batch.bytes, &["SET", &key, &value]);
                     "+OK\r\n".to_string()
                 }
                 (Protocol::Redis, true) => {
-                    kv::resp::reply::command(&mut batch.bytes, &["GET", &key]);
+                    kv::resp::codec::reply::command(&mut batch.bytes, &["GET", &key]);
                     format!("${}\r\n{value}\r\n", load.value)
                 }
                 (Protocol::Memcached, false) => {

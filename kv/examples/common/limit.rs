@@ -1,6 +1,6 @@
 //! A server that parses commands and answers, and does nothing else: how fast one can be that keeps records, too.
 
-use kv::resp::{
+use kv::resp::codec::{
     frame::{Parsed, Parser},
     reply,
 };

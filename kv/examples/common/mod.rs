@@ -184,7 +184,7 @@ impl Client {
     /// Sends commands in one piece.
     pub fn send(&mut self, commands: &[Vec<String>]) -> Result<()> {
         let mut out = Vec::new();
-        commands.iter().for_each(|words| kv::resp::reply::command(&mut out, words));
+        commands.iter().for_each(|words| kv::resp::codec::reply::command(&mut out, words));
         Ok(self.0.get_mut().write_all(&out)?)
     }
 

@@ -116,7 +116,7 @@ impl Connection {
             return Ok(Self::Etcd(grpc::Connection::new(stream, port).await?));
         }
         let mut out = Vec::new();
-        kv::resp::reply::command(&mut out, &["CONSISTENCY", "READ", level, "WRITE", level]);
+        kv::resp::codec::reply::command(&mut out, &["CONSISTENCY", "READ", level, "WRITE", level]);
         exchange(&mut stream, &out, b"+OK\r\n").await?;
         Ok(Self::Ours(stream))
     }
@@ -130,12 +130,12 @@ impl Connection {
                 (Self::Etcd(etcd), Request::Put) => etcd.put(&key, &value).await?,
                 (Self::Etcd(etcd), Request::Get) => etcd.get(&key, &value).await?,
                 (Self::Ours(_), Request::Put) => {
-                    kv::resp::reply::command(&mut out, &["SET", &key, &value]);
-                    kv::resp::reply::simple(&mut wanted, "OK");
+                    kv::resp::codec::reply::command(&mut out, &["SET", &key, &value]);
+                    kv::resp::codec::reply::simple(&mut wanted, "OK");
                 }
                 (Self::Ours(_), Request::Get) => {
-                    kv::resp::reply::command(&mut out, &["GET", &key]);
-                    kv::resp::reply::bulk(&mut wanted, value.as_bytes());
+                    kv::resp::codec::reply::command(&mut out, &["GET", &key]);
+                    kv::resp::codec::reply::bulk(&mut wanted, value.as_bytes());
                 }
             }
         }

@@ -29,7 +29,7 @@ use crate::{
         types::{Key, Slot, Value},
     },
     log::Escaped,
-    resp::{answer::Answer, command::MOST_LISTED},
+    resp::{codec::reply_parser::Answer, command::MOST_LISTED},
 };
 
 /// Who waits for so long is told why.

@@ -21,7 +21,7 @@ use super::{
 use crate::{
     core::types::MAX_VALUE_BYTES,
     log,
-    resp::{answer::Answer, reply},
+    resp::codec::{reply, reply_parser::Answer},
 };
 
 /// How long a node may take: more than its own timeout.

@@ -15,7 +15,7 @@ use super::{
     client::{Connection, reason, say, tell},
     view::{MemberView, View},
 };
-use crate::{core::types::NodeId, resp::answer::Answer, server::NO_PLACE_YET};
+use crate::{core::types::NodeId, resp::codec::reply_parser::Answer, server::NO_PLACE_YET};
 
 /// Between two looks at the ring, and between two requests for a change: a node that heard one may have
 /// died.

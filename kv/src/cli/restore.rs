@@ -32,7 +32,7 @@ use crate::{
         time::Timestamp,
         types::{Key, Limits, Value, length},
     },
-    resp::answer::Answer,
+    resp::codec::reply_parser::Answer,
 };
 
 /// Records under way at once.

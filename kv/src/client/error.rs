@@ -1,6 +1,6 @@
 //! What became of an operation that was not answered as asked.
 
-use crate::resp::answer::Answer;
+use crate::resp::codec::reply_parser::Answer;
 
 /// Why an operation was not done, or may not have been.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

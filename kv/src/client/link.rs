@@ -19,7 +19,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::resp::{answer::Answer, reply};
+use crate::resp::codec::{reply, reply_parser::Answer};
 
 /// How long it may take to connect, and to agree on the levels.
 const PATIENCE: Duration = Duration::from_secs(1);

@@ -63,7 +63,7 @@ use crate::{
         types::Slot,
     },
     node::sync::locks::Mutex,
-    resp::{answer::Answer, reply},
+    resp::codec::{reply, reply_parser::Answer},
 };
 
 /// How long a first node has for a read; then another one is asked. Each further one has twice as long.

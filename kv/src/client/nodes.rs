@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{core::types::Slot, resp::answer::Answer};
+use crate::{core::types::Slot, resp::codec::reply_parser::Answer};
 
 /// What a node said of the others.
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
 //! What an answer means for whoever asked.
 
 use super::{error::ClientError, link::Lost};
-use crate::resp::{answer::Answer, error::TOO_MANY};
+use crate::resp::{codec::reply_parser::Answer, error::TOO_MANY};
 
 /// What was asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::machine::{TcpListener, TcpStream};
-use crate::resp::reply;
+use crate::resp::codec::reply;
 
 /// After a connection could not be taken. One that is told why, by the spare descriptor, costs less.
 const BACKOFF: Duration = Duration::from_millis(100);

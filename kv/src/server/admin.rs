@@ -5,23 +5,20 @@ use super::{
     slow::{MOST, SLOW},
 };
 use crate::resp::{
-    command::CommandsAbout,
-    docs,
-    entry::Entry,
-    glob,
-    reply::{self, Dialect},
-    table::{COMMANDS, REDIS_LEVEL},
+    codec::reply::{self, Dialect},
+    command::{CommandsAbout, glob},
+    table::{COMMANDS, REDIS_LEVEL, introspection, spec::Entry},
 };
 
 /// The answer to `COMMAND`.
 pub fn commands(out: &mut Vec<u8>, dialect: Dialect, about: &CommandsAbout<'_>) {
     match about {
-        CommandsAbout::All => docs::all(out, dialect),
+        CommandsAbout::All => introspection::all(out, dialect),
         CommandsAbout::Count => reply::integer(out, COMMANDS.len()),
-        CommandsAbout::List => docs::names(out),
-        CommandsAbout::Info(entries) if entries.is_empty() => docs::all(out, dialect),
-        CommandsAbout::Info(entries) => docs::some(out, dialect, entries),
-        CommandsAbout::Docs(entries) => docs::docs(out, dialect, entries.as_deref()),
+        CommandsAbout::List => introspection::names(out),
+        CommandsAbout::Info(entries) if entries.is_empty() => introspection::all(out, dialect),
+        CommandsAbout::Info(entries) => introspection::some(out, dialect, entries),
+        CommandsAbout::Docs(entries) => introspection::docs(out, dialect, entries.as_deref()),
         CommandsAbout::Keys(keys) => reply::command(out, keys),
     }
 }

@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use crate::resp::{
-    client::ClientCommand,
-    command::{Command, RingCommand},
-};
+use crate::resp::command::{Command, RingCommand, client::ClientCommand};
 
 /// What is refused while no node serves. Nothing was done.
 pub const LOADING: &str = "LOADING this node does not serve now: it is starting, joining a ring, or ending; nothing \

@@ -11,8 +11,8 @@ use super::{
 use crate::{
     core::{detector::Health, types::NodeId},
     resp::{
-        cluster::ClusterCommand,
-        reply::{self, Dialect},
+        codec::reply::{self, Dialect},
+        command::cluster::ClusterCommand,
     },
 };
 

@@ -22,12 +22,14 @@ use crate::{
     },
     node::Ports as _,
     resp::{
-        client::{ClientCommand, Replies},
-        cluster::ClusterCommand,
-        command::{Command, RingCommand},
-        facet::Facet,
-        glob::{MAX_PATTERN_BYTES, PatternTooLong},
-        reply::{self, Dialect},
+        codec::reply::{self, Dialect},
+        command::{
+            Command, RingCommand,
+            client::{ClientCommand, Replies},
+            cluster::ClusterCommand,
+            glob::{MAX_PATTERN_BYTES, PatternTooLong},
+            value_query::Facet,
+        },
     },
 };
 

@@ -11,8 +11,8 @@ use std::{
 use crate::{
     node::sync::locks::Mutex,
     resp::{
-        client::{Filter, USER},
-        reply::Dialect,
+        codec::reply::Dialect,
+        command::client::{Filter, USER},
     },
 };
 

@@ -18,7 +18,7 @@ use crate::{
         env::{Failure, Reply},
         types::{Key, Value},
     },
-    resp::reply::{self, Dialect},
+    resp::codec::reply::{self, Dialect},
 };
 
 /// The commands under way.
@@ -369,7 +369,7 @@ mod tests {
     }
 
     fn all_keys() -> Shape {
-        Shape::Keys(Box::new(crate::resp::glob::Pattern::new(b"*").unwrap()))
+        Shape::Keys(Box::new(crate::resp::command::glob::Pattern::new(b"*").unwrap()))
     }
 
     fn written() -> Reply {

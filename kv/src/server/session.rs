@@ -48,7 +48,10 @@ use crate::{
         types::{Limits, RequestId, Slot},
     },
     node::{Outbox, io::delivery::SessionRequest},
-    resp::{client::Replies, frame::Parser, reply::Dialect},
+    resp::{
+        codec::{frame::Parser, reply::Dialect},
+        command::client::Replies,
+    },
 };
 
 /// Bytes of values that the requests of a connection may have.
@@ -499,7 +502,7 @@ mod tests {
             types::{Key, NodeId, Value},
         },
         node::config::NodeConfig,
-        resp::{client::Filter, reply},
+        resp::{codec::reply, command::client::Filter},
         server::{
             alone::{self, connect},
             recall::MOST_KEYS,

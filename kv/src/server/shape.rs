@@ -2,7 +2,7 @@
 
 use crate::{
     core::types::{Key, Slot},
-    resp::{facet::Facet, glob::Pattern, scan::Scan},
+    resp::command::{glob::Pattern, scan::Scan, value_query::Facet},
 };
 
 /// What a command's answer looks like.

@@ -7,7 +7,7 @@ use std::{
 
 use crate::{
     node::sync::locks::Mutex,
-    resp::{reply, slow::SlowCommand},
+    resp::{codec::reply, command::slowlog::SlowCommand},
 };
 
 /// A command is slow whose answer comes so long after it: as in Redis, where nobody sets anything else.

@@ -9,8 +9,8 @@ use crate::{
         types::{Key, Slot, Value},
     },
     resp::{
-        reply::{self, Dialect},
-        scan::{Cursor, Scan},
+        codec::reply::{self, Dialect},
+        command::scan::{Cursor, Scan},
     },
 };
 

@@ -5,8 +5,8 @@
 
 use super::session::{Block, Session};
 use crate::resp::{
+    codec::reply,
     command::{Command, Transaction},
-    reply,
 };
 
 impl Session {

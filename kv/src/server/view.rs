@@ -11,7 +11,7 @@ use crate::{
         ring::{ClusterId, Owners, Ring},
         types::{Epoch, NodeId, Slot},
     },
-    resp::reply::{self, Dialect},
+    resp::codec::reply::{self, Dialect},
 };
 
 /// A node as clients know it.

@@ -17,7 +17,7 @@ use crate::{
         ring::RING_SIZE,
         types::{Key, Slot, Value},
     },
-    resp::{glob::Pattern, scan::Scan},
+    resp::command::{glob::Pattern, scan::Scan},
 };
 
 /// What SCAN looks at while nobody knows how many keys a slot has.

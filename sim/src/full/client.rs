@@ -12,7 +12,7 @@ use kv::{
         quorum::Level,
         ring::{RING_SIZE, slot_of},
     },
-    resp::scan::Cursor,
+    resp::command::scan::Cursor,
 };
 use madsim::{
     rand::{Rng as _, thread_rng},

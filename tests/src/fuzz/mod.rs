@@ -17,8 +17,8 @@ use kv::{
         types::{Key, Limits, NodeId, Value},
     },
     resp::{
+        codec::frame::{Parsed, Parser},
         command::Command,
-        frame::{Parsed, Parser},
     },
     wire,
 };

@@ -9,7 +9,7 @@ use std::{
 use kv::{
     core::time::Micros,
     node::config::NodeConfig,
-    resp::reply::{self, Dialect},
+    resp::codec::reply::{self, Dialect},
     server::Alone,
 };
 use tokio::{

@@ -14,7 +14,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use kv::resp::{answer::Answer, inline};
+use kv::resp::codec::{inline, reply_parser::Answer};
 use tests::{
     cluster::{Cluster, local, ports_in_a_row, stream},
     process::eventually,

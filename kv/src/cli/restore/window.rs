@@ -11,7 +11,7 @@ use crate::{
         time::Timestamp,
         types::{Key, Value},
     },
-    resp::answer::Answer,
+    resp::codec::reply_parser::Answer,
 };
 
 /// Error codes that pass by themselves: the node is busy, starts, or cannot reach enough of the others.

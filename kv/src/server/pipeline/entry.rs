@@ -5,7 +5,7 @@ use crate::{
         env::Reply,
         types::{Key, Slot, Value},
     },
-    resp::reply::{self, Dialect},
+    resp::codec::reply::{self, Dialect},
     server::{
         shape::{Next, Shape},
         told::{TOO_MANY_KEYS, TOO_MUCH, Told, bulk_or_null, held_of, scanned},

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{resp::frame, server::slow::SLOW};
+use crate::{resp::codec::frame, server::slow::SLOW};
 
 /// What is kept of a command's bytes.
 const KEPT: usize = 220;

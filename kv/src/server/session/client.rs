@@ -3,8 +3,8 @@
 use super::Session;
 use crate::{
     resp::{
-        client::{ClientCommand, Filter, Library, Replies},
-        reply,
+        codec::reply,
+        command::client::{ClientCommand, Filter, Library, Replies},
     },
     server::connections::{Buffers, Connection},
 };

@@ -9,13 +9,14 @@ use super::{MOST_OUTPUT, MOST_VALUES_IN_FLIGHT, Session, Stop, reads::SMALL_READ
 use crate::{
     core::{quorum::Level, types::Key},
     resp::{
-        client::Replies,
-        command::Command,
-        entry::Entry,
+        codec::{
+            fast_path,
+            frame::{FrameError, Parsed, TooMuch},
+            reply,
+        },
+        command::{Command, client::Replies},
         error::{CommandError, TOO_MANY},
-        frame::{FrameError, Parsed, TooMuch},
-        plain, reply,
-        table::Found,
+        table::{Found, spec::Entry},
     },
     server::{
         admission::{self, Admission, Concern},
@@ -85,7 +86,7 @@ impl Session {
                 break Stop::NeedsInput;
             }
             if let Some(at) = self.take_local(&mut parser, &input, used) {
-                (last, *at_once) = (Some((at, [plain::NAME, 0..0])), *at_once + LOCAL_WEIGHT);
+                (last, *at_once) = (Some((at, [fast_path::NAME, 0..0])), *at_once + LOCAL_WEIGHT);
                 continue;
             }
             let parsed = match self.found.take() {

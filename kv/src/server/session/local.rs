@@ -13,7 +13,10 @@ use crate::{
         types::{Key, Slot, Value},
     },
     node::{Ran, io::delivery::SessionRequest},
-    resp::{client::Replies, command::Command, frame::Parser, reply},
+    resp::{
+        codec::{frame::Parser, reply},
+        command::{Command, client::Replies},
+    },
     server::{
         admission::Admission,
         pipeline::{Access, Shape},

@@ -3,18 +3,18 @@
 //! Where Redis has a command of the same name, flags, categories, tips and keys are those of Redis 7.0.
 
 use super::{
-    entry::{Argument, Entry, Word},
-    expiry::Unit,
-    groups::{
+    common::{
         ADMIN, ALL_SHARDS_OK, ALL_SHARDS_SUM, EVEN_LOADING, FAST_CONNECTION, FAST_TRANSACTION,
         FLUSHES, HANDSHAKE, KEY, OF_RING, OF_TRANSACTION, PART, READS, READS_STRINGS, SHARDS_OK,
         SHARDS_SUM, SLOW_CONNECTION, SLOW_STRINGS, UNORDERED, UNTIL, VALUE, WRITES, WRITES_STRINGS,
     },
-    subentries::{
+    spec::{Argument, Entry, Word},
+    subcommands::{
         LEVELS, OF_CLIENT, OF_CLUSTER, OF_COMMAND, OF_CONFIG, OF_LATENCY, OF_MEMORY, OF_OBJECT,
         OF_RECORDS, OF_RING_ITSELF, OF_SLOWLOG,
     },
 };
+use crate::resp::ttl::Unit;
 
 /// All commands. Those that are used most come first: names are looked up from the front.
 pub const COMMANDS: &[Entry] = &[

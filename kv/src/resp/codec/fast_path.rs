@@ -72,7 +72,7 @@ mod tests {
     use proptest::{collection::vec, prelude::*, sample::Index};
 
     use super::*;
-    use crate::resp::{
+    use crate::resp::codec::{
         frame::{Parsed, Parser},
         reply,
     };

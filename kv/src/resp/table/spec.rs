@@ -1,6 +1,6 @@
 //! What the table of commands says of each.
 
-use super::expiry::Unit;
+use crate::resp::ttl::Unit;
 
 /// What the parser makes of a command's arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -254,7 +254,7 @@ pub struct Argument {
 }
 
 impl Entry {
-    pub(super) const fn new(
+    pub(crate) const fn new(
         word: Word,
         name: &'static str,
         arity: i8,
@@ -278,38 +278,38 @@ impl Entry {
     }
 
     /// What Redis tells of its command of this name.
-    pub(super) const fn redis(mut self, since: &'static str, group: &'static str) -> Self {
+    pub(crate) const fn redis(mut self, since: &'static str, group: &'static str) -> Self {
         (self.since, self.group) = (since, group);
         self
     }
 
-    pub(super) const fn is(mut self, flags: Strings, categories: Strings, tips: Strings) -> Self {
+    pub(crate) const fn is(mut self, flags: Strings, categories: Strings, tips: Strings) -> Self {
         (self.flags, self.categories, self.tips) = (flags, categories, tips);
         self
     }
 
-    pub(super) const fn keys(mut self, last: i8, step: u8, access: Strings) -> Self {
+    pub(crate) const fn keys(mut self, last: i8, step: u8, access: Strings) -> Self {
         self.keys = Some(Keys { first: 1, last, step, access });
         self
     }
 
     /// One key, behind the name of a subcommand.
-    pub(super) const fn second_is_key(mut self, access: Strings) -> Self {
+    pub(crate) const fn second_is_key(mut self, access: Strings) -> Self {
         self.keys = Some(Keys { first: 2, last: 2, step: 1, access });
         self
     }
 
-    pub(super) const fn costs(mut self, complexity: &'static str) -> Self {
+    pub(crate) const fn costs(mut self, complexity: &'static str) -> Self {
         self.complexity = complexity;
         self
     }
 
-    pub(super) const fn takes(mut self, arguments: &'static [Argument]) -> Self {
+    pub(crate) const fn takes(mut self, arguments: &'static [Argument]) -> Self {
         self.arguments = arguments;
         self
     }
 
-    pub(super) const fn with(mut self, subcommands: &'static [Entry]) -> Self {
+    pub(crate) const fn with(mut self, subcommands: &'static [Entry]) -> Self {
         self.subcommands = subcommands;
         self
     }
@@ -333,32 +333,32 @@ impl Entry {
 }
 
 impl Argument {
-    pub(super) const fn new(name: &'static str, kind: &'static str) -> Self {
+    pub(crate) const fn new(name: &'static str, kind: &'static str) -> Self {
         let (token, is_optional, is_multiple, parts) = (None, false, false, &[] as &[Self]);
         Self { name, kind, token, is_optional, is_multiple, parts }
     }
 
-    pub(super) const fn of(name: &'static str, kind: &'static str, parts: &'static [Self]) -> Self {
+    pub(crate) const fn of(name: &'static str, kind: &'static str, parts: &'static [Self]) -> Self {
         let mut argument = Self::new(name, kind);
         argument.parts = parts;
         argument
     }
 
-    pub(super) const fn after(mut self, token: &'static str) -> Self {
+    pub(crate) const fn after(mut self, token: &'static str) -> Self {
         self.token = Some(token);
         self
     }
 
-    pub(super) const fn optional(mut self) -> Self {
+    pub(crate) const fn optional(mut self) -> Self {
         self.is_optional = true;
         self
     }
 
-    pub(super) const fn multiple(mut self) -> Self {
+    pub(crate) const fn multiple(mut self) -> Self {
         self.is_multiple = true;
         self
     }
 }
 
 /// Words of the table.
-pub(super) type Strings = &'static [&'static str];
+pub(crate) type Strings = &'static [&'static str];

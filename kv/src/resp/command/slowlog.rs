@@ -1,9 +1,9 @@
 //! `SLOWLOG` and `LATENCY`: what took long.
 
-use super::{
-    args::Args,
-    entry::SlowWord,
+use crate::resp::{
+    codec::args::Args,
     error::{CommandError, integer},
+    table::spec::SlowWord,
 };
 
 /// What `SLOWLOG` and `LATENCY` are asked.
@@ -25,7 +25,7 @@ pub enum SlowCommand<'a> {
 
 impl<'a> SlowCommand<'a> {
     /// Takes the arguments of a subcommand. There are as many as its entry says.
-    pub(super) fn parse(word: SlowWord, args: Args<'a>) -> Result<Self, CommandError> {
+    pub(crate) fn parse(word: SlowWord, args: Args<'a>) -> Result<Self, CommandError> {
         Ok(match word {
             SlowWord::Commands if args.len() > 3 => return Err(CommandError::Arity("slowlog|get")),
             SlowWord::Commands => Self::Commands(match args.from(2).next().map(integer) {

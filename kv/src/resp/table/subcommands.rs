@@ -1,14 +1,14 @@
 //! The subcommands of those commands that have some.
 
 use super::{
-    entry::{Argument, ClientWord, ClusterWord, Entry, SlowWord, Strings, Word},
-    groups::{
+    common::{
         ADMIN, ADMIN_CONNECTION, EVEN_LOADING, KEY, NAMES, NODE, OF_CONNECTION, OF_CONNECTIONS,
         OF_RING, SLOW_CONNECTION, UNORDERED, VALUE,
     },
+    spec::{Argument, ClientWord, ClusterWord, Entry, SlowWord, Strings, Word},
 };
 
-pub(super) const LEVELS: &[Argument] = &[
+pub(crate) const LEVELS: &[Argument] = &[
     Argument::new("one", "pure-token").after("ONE"),
     Argument::new("session", "pure-token").after("SESSION"),
     Argument::new("quorum", "pure-token").after("QUORUM"),
@@ -22,7 +22,7 @@ const COMMAND_FILTERS: &[Argument] = &[
     Argument::new("pattern", "pattern").after("PATTERN"),
 ];
 
-pub(super) const OF_COMMAND: &[Entry] = &[
+pub(crate) const OF_COMMAND: &[Entry] = &[
     Entry::new(Word::CommandCount, "command|count", 2, "Get total number of commands")
         .redis("2.8.13", "server")
         .is(EVEN_LOADING, SLOW_CONNECTION, &[]),
@@ -52,7 +52,7 @@ pub(super) const OF_COMMAND: &[Entry] = &[
         .takes(&[Argument::of("filterby", "oneof", COMMAND_FILTERS).after("FILTERBY").optional()]),
 ];
 
-pub(super) const OF_CLIENT: &[Entry] = &[
+pub(crate) const OF_CLIENT: &[Entry] = &[
     about_client(
         ClientWord::Deadline,
         "client|deadline",
@@ -132,7 +132,7 @@ const fn about_client(
 const ON: Argument = Argument::new("on", "pure-token").after("ON");
 const OFF: Argument = Argument::new("off", "pure-token").after("OFF");
 
-pub(super) const OF_OBJECT: &[Entry] = &[Entry::new(
+pub(crate) const OF_OBJECT: &[Entry] = &[Entry::new(
     Word::ObjectEncoding,
     "object|encoding",
     3,
@@ -143,7 +143,7 @@ pub(super) const OF_OBJECT: &[Entry] = &[Entry::new(
 .second_is_key(&["RO"])
 .takes(&[KEY])];
 
-pub(super) const OF_MEMORY: &[Entry] =
+pub(crate) const OF_MEMORY: &[Entry] =
     &[Entry::new(Word::MemoryUsage, "memory|usage", -3, "Estimate the memory usage of a key")
         .redis("4.0.0", "server")
         .is(&["readonly"], &["@read", "@slow"], &[])
@@ -153,7 +153,7 @@ pub(super) const OF_MEMORY: &[Entry] =
 const OF_LOG: Strings = &["admin", "loading", "stale"];
 const OF_EVENTS: Strings = &["admin", "noscript", "loading", "stale"];
 
-pub(super) const OF_SLOWLOG: &[Entry] = &[
+pub(crate) const OF_SLOWLOG: &[Entry] = &[
     about_slow(SlowWord::Commands, "slowlog|get", -2, "Get the slow log's entries")
         .is(OF_LOG, ADMIN, &["request_policy:all_nodes", "nondeterministic_output"])
         .costs("O(N) where N is the number of entries returned")
@@ -170,7 +170,7 @@ pub(super) const OF_SLOWLOG: &[Entry] = &[
     ),
 ];
 
-pub(super) const OF_LATENCY: &[Entry] = &[
+pub(crate) const OF_LATENCY: &[Entry] = &[
     about_slow(SlowWord::History, "latency|history", 3, "Tell when one kind of event took long")
         .takes(&[Argument::new("event", "string")]),
     about_slow(SlowWord::Latest, "latency|latest", 2, "Tell what took long last, of each kind"),
@@ -194,14 +194,14 @@ const fn about_slow(word: SlowWord, name: &'static str, arity: i8, summary: &'st
     )
 }
 
-pub(super) const OF_CONFIG: &[Entry] =
+pub(crate) const OF_CONFIG: &[Entry] =
     &[Entry::new(Word::ConfigGet, "config|get", -3, "Get the values of configuration parameters")
         .redis("2.0.0", "server")
         .is(&["admin", "noscript", "loading", "stale"], ADMIN, &[])
         .costs("O(N) when N is the number of configuration parameters provided")
         .takes(&[Argument::new("parameter", "string").multiple()])];
 
-pub(super) const OF_RING_ITSELF: &[Entry] = &[
+pub(crate) const OF_RING_ITSELF: &[Entry] = &[
     Entry::new(
         Word::RingCancel,
         "ring|cancel",
@@ -226,7 +226,7 @@ pub(super) const OF_RING_ITSELF: &[Entry] = &[
         .takes(&[NODE]),
 ];
 
-pub(super) const OF_RECORDS: &[Entry] = &[
+pub(crate) const OF_RECORDS: &[Entry] = &[
     Entry::new(
         Word::RecordsList,
         "records|list",
@@ -261,7 +261,7 @@ pub(super) const OF_RECORDS: &[Entry] = &[
     ]),
 ];
 
-pub(super) const OF_CLUSTER: &[Entry] = &[
+pub(crate) const OF_CLUSTER: &[Entry] = &[
     about_cluster(ClusterWord::Slots, "cluster|slots", 2, "Get array of slot to node mappings").is(
         &["stale"],
         &["@slow"],

@@ -1,13 +1,15 @@
 //! What clients of Redis Cluster ask.
 
-use super::{
-    args::Args,
-    entry::ClusterWord,
-    error::{CommandError, integer},
-};
-use crate::core::{
-    ring::RING_SIZE,
-    types::{Key, Limits, Slot},
+use crate::{
+    core::{
+        ring::RING_SIZE,
+        types::{Key, Limits, Slot},
+    },
+    resp::{
+        codec::args::Args,
+        error::{CommandError, integer},
+        table::spec::ClusterWord,
+    },
 };
 
 /// How many keys `CLUSTER GETKEYSINSLOT` lists at most: its answer is built at once.
@@ -38,7 +40,7 @@ pub enum ClusterCommand<'a> {
 
 impl<'a> ClusterCommand<'a> {
     /// Takes the arguments of a subcommand. There are as many as its entry says.
-    pub(super) fn parse(
+    pub(crate) fn parse(
         word: ClusterWord,
         args: Args<'a>,
         limits: &Limits,

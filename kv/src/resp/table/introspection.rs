@@ -1,12 +1,16 @@
 //! What COMMAND and its subcommands answer, from the table.
 
 use super::{
-    args::Args,
-    entry::{Argument, Entry, Keys},
+    COMMANDS,
+    spec::{Argument, Entry, Keys},
+};
+use crate::resp::{
+    codec::{
+        args::Args,
+        reply::{self, Dialect},
+    },
+    command::glob::{MAX_PATTERN_BYTES, Pattern},
     error::CommandError,
-    glob::{MAX_PATTERN_BYTES, Pattern},
-    reply::{self, Dialect},
-    table::COMMANDS,
 };
 
 /// The answer to `COMMAND`, and to `COMMAND INFO` without names.
@@ -33,7 +37,7 @@ pub fn names(out: &mut Vec<u8>) {
 }
 
 /// The names that `COMMAND LIST FILTERBY kind argument` selects. Case is ignored.
-pub(super) fn filtered_names(args: Args<'_>) -> Result<Vec<&'static [u8]>, CommandError> {
+pub(crate) fn filtered_names(args: Args<'_>) -> Result<Vec<&'static [u8]>, CommandError> {
     let is = |at: usize, word: &str| args.get(at).eq_ignore_ascii_case(word.as_bytes());
     if args.len() != 5 || !is(2, "FILTERBY") {
         return Err(CommandError::Syntax);

@@ -1,8 +1,15 @@
 //! The commands, once: what the parser accepts, and what COMMAND and its like tell of them.
 //! The list itself is in `entries.rs`.
 
-pub use super::entries::COMMANDS;
-use super::entry::Entry;
+pub(super) mod commands;
+pub(super) mod common;
+pub mod introspection;
+pub mod spec;
+pub(super) mod subcommands;
+pub mod unsupported;
+
+pub use self::commands::COMMANDS;
+use self::spec::Entry;
 
 /// The version of Redis that clients and tools are told: the level of the protocol, and of what COMMAND, HELLO
 /// and INFO answer. Those who look at it refuse versions below 5 or 6.2 (queues), or choose how to ask for

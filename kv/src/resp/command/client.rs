@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::{
-    args::Args,
-    entry::ClientWord,
+use crate::resp::{
+    codec::args::Args,
     error::{CommandError, integer, shown},
+    table::spec::ClientWord,
 };
 
 /// What `CLIENT` is asked.
@@ -77,7 +77,7 @@ pub const USER: &str = "default";
 
 impl<'a> ClientCommand<'a> {
     /// Takes the arguments of a subcommand. There are as many as its entry says.
-    pub(super) fn parse(word: ClientWord, args: Args<'a>) -> Result<Self, CommandError> {
+    pub(crate) fn parse(word: ClientWord, args: Args<'a>) -> Result<Self, CommandError> {
         Ok(match word {
             ClientWord::SetName => Self::SetName(args.get(2)),
             ClientWord::GetName => Self::GetName,

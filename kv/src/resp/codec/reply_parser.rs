@@ -144,7 +144,7 @@ fn lossy(text: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::resp::reply::{self, Dialect};
+    use crate::resp::codec::reply::{self, Dialect};
 
     fn text(text: &str) -> Answer {
         Answer::Bytes(text.into())

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use super::{
     args::Args,
-    http, inline,
-    plain::{self, Plain},
+    fast_path::{self, Plain},
+    http_guard, inline,
 };
 
 /// The most arguments of a command.
@@ -154,7 +154,7 @@ impl Parser {
         if matches!(self.state, State::Skips { .. }) {
             return None;
         }
-        let plain = plain::parse(buffer).filter(|plain| plain.size <= self.most_bytes)?;
+        let plain = fast_path::parse(buffer).filter(|plain| plain.size <= self.most_bytes)?;
         (self.at, self.state) = (0, State::Begins);
         Some(plain)
     }
@@ -226,7 +226,7 @@ impl Parser {
             self.at = end + 2;
             missing -= 1;
         }
-        if http::is_forbidden(&buffer[self.args[0].clone()]) {
+        if http_guard::is_forbidden(&buffer[self.args[0].clone()]) {
             return Err(FrameError::Http);
         }
         Ok(Parsed::Command(self.at))
@@ -298,14 +298,16 @@ impl Parser {
         };
         let line = &buffer[..end];
         let line = line.strip_suffix(b"\r").unwrap_or(line);
-        if http::is_request(line) {
+        if http_guard::is_request(line) {
             return Err(FrameError::Http);
         }
         let split = inline::split(line, &mut self.line, &mut self.args);
         split.map_err(|inline::Unbalanced| FrameError::Quotes)?;
         match self.args.first() {
             None => Ok(Parsed::Nothing(end + 1)),
-            Some(name) if http::is_forbidden(&self.line[name.clone()]) => Err(FrameError::Http),
+            Some(name) if http_guard::is_forbidden(&self.line[name.clone()]) => {
+                Err(FrameError::Http)
+            }
             Some(_) => Ok(Parsed::Command(end + 1)),
         }
     }
@@ -563,7 +565,7 @@ mod tests {
         ) {
             let mut bytes = Vec::new();
             for args in &sent {
-                crate::resp::reply::command(&mut bytes, args);
+                crate::resp::codec::reply::command(&mut bytes, args);
             }
             let pieces: Vec<&[u8]> = bytes.chunks(size).collect();
             prop_assert_eq!(commands(&[&bytes]), commands(&pieces));
@@ -576,7 +578,7 @@ mod tests {
         ) {
             let mut bytes = Vec::new();
             for args in &sent {
-                crate::resp::reply::command(&mut bytes, args);
+                crate::resp::codec::reply::command(&mut bytes, args);
             }
             prop_assert_eq!(commands_of(Parser::default(), &[&bytes]), Ok(sent));
         }

@@ -1,10 +1,12 @@
 //! What can be asked of a value beside the value itself.
 
-use super::{
-    expiry::Unit,
-    reply::{self, Dialect},
+use crate::{
+    core::{time::Deadline, types::Value},
+    resp::{
+        codec::reply::{self, Dialect},
+        ttl::Unit,
+    },
 };
-use crate::core::{time::Deadline, types::Value};
 
 /// What a record takes in memory beside its key and its value, about: its version, two lengths, and its place.
 const OVERHEAD: usize = 20;

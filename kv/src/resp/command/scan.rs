@@ -1,11 +1,13 @@
 //! SCAN: where a client is among the keys, and which ones it wants.
 
-use super::{
-    args::Args,
-    error::{CommandError, integer},
-    glob::{Pattern, PatternTooLong},
+use super::glob::{Pattern, PatternTooLong};
+use crate::{
+    core::{ring::RING_SIZE, types::Slot},
+    resp::{
+        codec::args::Args,
+        error::{CommandError, integer},
+    },
 };
-use crate::core::{ring::RING_SIZE, types::Slot};
 
 /// What a SCAN asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]

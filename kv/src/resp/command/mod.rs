@@ -1,20 +1,28 @@
 //! From arguments to commands.
 
+pub mod client;
+pub mod cluster;
+pub mod glob;
+pub mod scan;
+pub mod slowlog;
+pub mod value_query;
+
 use std::ops::RangeInclusive;
 
+use self::{
+    client::ClientCommand, cluster::ClusterCommand, scan::Scan, slowlog::SlowCommand,
+    value_query::Facet,
+};
 use super::{
-    args::Args,
-    client::ClientCommand,
-    cluster::ClusterCommand,
-    docs::filtered_names,
-    entry::{Entry, Word},
+    codec::args::Args,
     error::{CommandError, beginning, integer, shown},
-    expiry::{Unit, Until},
-    facet::Facet,
-    refused,
-    scan::Scan,
-    slow::SlowCommand,
-    table::Found,
+    table::{
+        Found,
+        introspection::filtered_names,
+        spec::{Entry, Word},
+        unsupported,
+    },
+    ttl::{Unit, Until},
 };
 use crate::core::{
     quorum::Level,
@@ -181,7 +189,7 @@ impl<'a> Command<'a> {
                 return Err(CommandError::Subcommand { command, subcommand });
             }
             Found::Nothing => {
-                return Err(match refused::why(name) {
+                return Err(match unsupported::why(name) {
                     Some(why) => CommandError::Refused(shown(name), why),
                     None => CommandError::Unknown(shown(name), beginning(args.from(1))),
                 });
