@@ -49,4 +49,7 @@ macro_rules! released_names {
         pub mod scan { pub use crate::resp::command::scan::*; }
         pub mod slow { pub use crate::resp::command::slowlog::*; }
     } };
+    (server) => { hidden! {
+        pub mod places { pub use crate::server::config::connection_limits::*; }
+    } };
 }

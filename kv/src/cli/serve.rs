@@ -17,7 +17,8 @@ use crate::{
     log::{self, Lines, Lost},
     node::config::NodeConfig,
     server::{
-        self, Durability, Ended, Options, Settings, Start, USUAL_REPLICATION, places::Places,
+        self, Durability, Ended, Options, Settings, Start, USUAL_REPLICATION,
+        config::connection_limits::Places,
     },
 };
 

@@ -63,7 +63,7 @@ impl Nodes {
     }
 }
 
-/// The cluster that the node of a range is of: its id begins with that (`server/view.rs`).
+/// The cluster that the node of a range is of: its id begins with that (`server/state/slot_map.rs`).
 fn cluster(range: &Answer) -> Option<String> {
     const DIGITS: usize = 16;
     let Answer::All(range) = range else { return None };

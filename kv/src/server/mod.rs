@@ -3,76 +3,36 @@
 //! A process may live several times: one that its peers know as another process, or that finds itself
 //! evicted, joins anew as another member, with the same ports.
 
-mod accept;
 pub mod admin;
-mod admission;
-mod alone;
-mod clients;
-mod clocks;
 mod cluster;
-mod commands;
-mod connections;
-mod damaged;
-mod dialer;
-mod door;
-mod duplicates;
-mod forming;
-mod frames;
-mod handshake;
-mod health;
-mod home;
-mod hops;
-mod identity;
-mod info;
-mod join;
-mod known;
-mod life;
-mod lineage;
-mod links;
-mod machine;
-mod memory;
-mod memory_limit;
-mod moves;
-mod options;
-mod outcomes;
-mod pauses;
-mod peers;
-mod pipeline;
-pub mod places;
-mod ports;
-mod process;
-mod rate;
-mod reach;
-mod recall;
-mod rest;
-mod rings;
-mod running;
-mod serve;
+pub mod config;
+mod host;
+mod lifecycle;
+mod net;
+mod platform;
 mod session;
-mod settings;
-mod shape;
-mod slow;
 mod state;
-mod status;
-mod timers;
-mod told;
-mod transactions;
-mod view;
-mod waiting;
-mod waves;
-mod write_guard;
-mod writer;
+mod stats;
+mod storage;
 
 #[cfg(madsim)]
-pub use self::machine::{Folder, Written, lose_power, set_journal, written};
+pub use self::platform::{Folder, Written, lose_power, set_journal, written};
 pub use self::{
-    alone::Alone,
-    damaged::only_owner,
-    duplicates::DuplicateMember,
-    home::{files_in, is_in_use, members_in},
-    identity::secret_seed,
-    options::Options,
-    running::Running,
-    serve::{serve, serve_with},
-    settings::{Durability, Ended, NO_PLACE_YET, Settings, Start, USUAL_REPLICATION},
+    config::{
+        identity::secret_seed,
+        options::Options,
+        settings::{Durability, Ended, NO_PLACE_YET, Settings, Start, USUAL_REPLICATION},
+    },
+    lifecycle::{
+        embedded::Running,
+        serve::{serve, serve_with},
+        socketless::Alone,
+    },
+    state::duplicates::DuplicateMember,
+    storage::{
+        data_dir::{files_in, is_in_use, members_in},
+        salvage::only_owner,
+    },
 };
+
+released_names!(server);

@@ -16,7 +16,7 @@ use std::{
 use harness::{violation::Violation, world::INVARIANT};
 use kv::{
     core::{quorum::Level, types::NodeId},
-    server::{Durability, Ended, Settings, Start, places::Places, serve},
+    server::{Durability, Ended, Settings, Start, config::connection_limits::Places, serve},
 };
 use madsim::{
     runtime::{Handle, NodeHandle},

@@ -377,7 +377,7 @@ impl Operator<Store> for StoreOperator {
         self.can_do_without(NodeId(node))
     }
 
-    /// As the server does (`kv/src/server/home.rs`): the process asks for a place as another member, and begins with
+    /// As the server does (`kv/src/server/storage/data_dir/mod.rs`): the process asks for a place as another member, and begins with
     /// the records that can be read.
     fn damaged(&mut self, world: &mut World<Store>, node: u32, readable: Vec<Entry>) {
         let id = NodeId(node);

@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::BytesMut;
 use tracing::warn;
 
-use super::{MOST_OUTPUT, MOST_VALUES_IN_FLIGHT, Session, Stop, reads::SMALL_READ};
+use super::{MOST_OUTPUT, MOST_VALUES_IN_FLIGHT, Session, Stop, socket::SMALL_READ};
 use crate::{
     core::{quorum::Level, types::Key},
     resp::{
@@ -18,9 +18,9 @@ use crate::{
         error::{CommandError, TOO_MANY},
         table::{Found, spec::Entry},
     },
-    server::{
+    server::session::{
         admission::{self, Admission, Concern},
-        rest::MOST_IN_FLIGHT,
+        pipeline::unsent::MOST_IN_FLIGHT,
         write_guard,
     },
 };

@@ -1,0 +1,108 @@
+//! Answers what clients of Redis Cluster ask.
+
+use std::sync::Arc;
+
+use super::health;
+use crate::{
+    core::{detector::Health, types::NodeId},
+    resp::{
+        codec::reply::{self, Dialect},
+        command::cluster::ClusterCommand,
+    },
+    server::state::{
+        Server,
+        slot_map::{Reach, View, id_of, masters},
+        status::Condition,
+    },
+};
+
+/// The cluster as this server sees it now.
+fn view(server: &Server) -> Arc<View> {
+    let (ring, me) = (server.node.ring(), server.node.id());
+    let liveness = server.node.health();
+    let own = match health::condition(server) {
+        Condition::Ok => Reach::Serving,
+        Condition::NoQuorum => Reach::Silent,
+        Condition::Loading | Condition::Paused | Condition::DiskStalled | Condition::ClockSkew => {
+            Reach::NotServing
+        }
+    };
+    let reach = |node| if node == me { own } else { reach_of(server, node, liveness.get(&node)) };
+    let masters = masters(&ring, me, reach);
+    let mut kept = server.view.lock();
+    match &*kept {
+        Some(view) if view.epoch == ring.epoch() && view.masters == masters => view.clone(),
+        _ => kept.insert(Arc::new(View::of(&ring, me, &server.client, masters))).clone(),
+    }
+}
+
+/// Whether a peer can serve, by its link, its last status and the failure detector.
+fn reach_of(server: &Server, peer: NodeId, liveness: Option<&Health>) -> Reach {
+    match server.links.status(peer) {
+        None if server.links.is_stopped(peer) => Reach::NotServing,
+        None => Reach::Silent,
+        Some(_) if matches!(liveness, Some(Health::Suspect | Health::Down)) => Reach::Silent,
+        Some(status) if status.condition == Condition::Ok => Reach::Serving,
+        Some(_) => Reach::NotServing,
+    }
+}
+
+/// How many keys this node has. Clients of Redis Cluster add up what all nodes say, so it counts those that it is told to be
+/// asked for.
+pub fn keys(server: &Server) -> usize {
+    let node = &server.node;
+    match server.settings.cluster_clients {
+        true => view(server).mine().map(|slot| node.live_in(slot)).sum(),
+        false => node.counts().1,
+    }
+}
+
+/// How many of those keys have a TTL.
+pub fn expiring_keys(server: &Server) -> usize {
+    let node = &server.node;
+    match server.settings.cluster_clients {
+        true => view(server).mine().map(|slot| node.expiring_in(slot)).sum(),
+        false => node.expiry().0,
+    }
+}
+
+/// Answers what clients of Redis Cluster ask.
+pub fn answer(server: &Server, command: &ClusterCommand<'_>, out: &mut Vec<u8>, dialect: Dialect) {
+    let view = view(server);
+    let node = &server.node;
+    match command {
+        ClusterCommand::Slots => view.slots(out, dialect),
+        ClusterCommand::Shards => view.shards(out, dialect),
+        ClusterCommand::Nodes => reply::verbatim(out, &view.nodes(), dialect),
+        ClusterCommand::MyId => reply::bulk(out, view.my_id().as_bytes()),
+        ClusterCommand::Info => {
+            let members = node.ring().members().len();
+            let is_serving = health::condition(server) == Condition::Ok;
+            let text = view.info(members, is_serving, health::unavailable_slots(server));
+            reply::verbatim(out, &text, dialect);
+        }
+        ClusterCommand::KeySlot(key) => {
+            reply::integer(out, node.ring().slot_of(key.as_bytes()).0.into());
+        }
+        ClusterCommand::Count(slot) => reply::integer(out, node.live_in(*slot)),
+        ClusterCommand::Keys(slot, most) => {
+            let keys = node.keys_in(*slot, *most);
+            reply::array(out, keys.len());
+            keys.iter().for_each(|key| reply::bulk(out, key.as_bytes()));
+        }
+        ClusterCommand::FailureReports(id) => {
+            let ring = node.ring();
+            let is_it = |node: &NodeId| id_of(ring.cluster(), *node).as_bytes() == *id;
+            match ring.members().keys().find(|node| is_it(node)) {
+                Some(of) => {
+                    let seems_down = node.health().get(of) == Some(&Health::Down);
+                    reply::integer(out, seems_down.into());
+                }
+                None => {
+                    let id = String::from_utf8_lossy(&id[..id.len().min(64)]);
+                    reply::error(out, &format!("ERR Unknown node {id}"));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Health: whether this node can serve requests, as PING, INFO, CLUSTER and its peers report it.
+
+use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
+
+use crate::{
+    core::{
+        detector::Health,
+        env::Failure,
+        quorum::Level,
+        ring::{Owners, Ring},
+        types::{NodeId, Slot},
+    },
+    server::{
+        session::admission::LOADING,
+        state::{Server, status::Condition},
+    },
+};
+
+/// How often the status that peers receive is refreshed.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Why a node cannot serve. It displays as the error reply to PING.
+#[derive(Clone, Copy, Debug)]
+pub enum Unhealthy {
+    Loading,
+    DirectoryLost,
+    /// The node rejects every request, or every write, with this failure.
+    Rejecting(Failure),
+    /// No slot has enough reachable replicas for this level.
+    NoQuorum(Level),
+}
+
+impl fmt::Display for Unhealthy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Loading => f.write_str(LOADING),
+            Self::DirectoryLost => f.write_str(
+                "BUSY the data directory is lost, and this node may hold the only copy of some keys; run `orrery backup` \
+                 before stopping it",
+            ),
+            Self::Rejecting(failure) => failure.fmt(f),
+            Self::NoQuorum(level) => write!(
+                f,
+                "UNAVAILABLE this node reaches too few replicas to serve any key at level {level}; try another node"
+            ),
+        }
+    }
+}
+
+/// Checks that this node can serve some key at a level.
+pub fn check(server: &Server, level: Level) -> Result<(), Unhealthy> {
+    if !server.serves() {
+        return Err(Unhealthy::Loading);
+    }
+    if server.has_lost_directory() {
+        return Err(Unhealthy::DirectoryLost);
+    }
+    server.node.check_coordinator().map_err(Unhealthy::Rejecting)?;
+    let ring = server.node.ring();
+    let down = unreachable(server, &ring);
+    match down.is_empty() || ring.owner_sets().any(|owners| can_meet(level, owners, &down)) {
+        true => Ok(()),
+        false => Err(Unhealthy::NoQuorum(level)),
+    }
+}
+
+/// This node's condition for clients that use the default levels.
+pub fn condition(server: &Server) -> Condition {
+    match check(server, server.settings.default_read.weaker(server.settings.default_write)) {
+        Ok(()) => Condition::Ok,
+        Err(Unhealthy::Loading) => Condition::Loading,
+        Err(Unhealthy::Rejecting(Failure::Paused)) => Condition::Paused,
+        Err(Unhealthy::Rejecting(Failure::Clock(_))) => Condition::ClockSkew,
+        Err(Unhealthy::DirectoryLost | Unhealthy::Rejecting(_)) => Condition::DiskStalled,
+        Err(Unhealthy::NoQuorum(_)) => Condition::NoQuorum,
+    }
+}
+
+/// The number of slots with too few reachable replicas for reads or for writes at the default levels.
+pub fn unavailable_slots(server: &Server) -> usize {
+    let ring = server.node.ring();
+    let down = unreachable(server, &ring);
+    let levels = [server.settings.default_read, server.settings.default_write];
+    let fails =
+        |slot: &u16| !levels.iter().all(|of| can_meet(*of, ring.owners(Slot(*slot)), &down));
+    if down.is_empty() { 0 } else { (0..ring.size()).filter(fails).count() }
+}
+
+/// The members that do not answer as replicas.
+fn unreachable(server: &Server, ring: &Ring) -> BTreeSet<NodeId> {
+    let (me, liveness) = (server.node.id(), server.node.health());
+    let answers = |peer: &NodeId| {
+        let status = server.links.status(*peer);
+        status.is_some_and(|status| status.condition != Condition::DiskStalled)
+            && liveness.get(peer) != Some(&Health::Down)
+    };
+    ring.members().keys().copied().filter(|peer| *peer != me && !answers(peer)).collect()
+}
+
+/// Whether the owners that are not down are enough for a level, in the old and in the new owner set.
+fn can_meet(level: Level, owners: &Owners, down: &BTreeSet<NodeId>) -> bool {
+    let up = owners.positions(|owner| !down.contains(owner));
+    [owners.old(), owners.new_set()]
+        .iter()
+        .all(|set| set.and(up).len() >= level.count_of(set.len()))
+}
+
+/// Keeps the status that peers receive up to date.
+pub async fn monitor(server: Arc<Server>) {
+    loop {
+        server.set_condition(condition(&server));
+        server.count_memory();
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::ring::RING_SIZE;
+
+    #[test]
+    fn level_is_met_only_with_enough_reachable_owners() {
+        let ring = Ring::form(&["a:1", "b:1", "c:1"].map(String::from), 3, RING_SIZE).unwrap();
+        let met = |down: &[u32]| {
+            let down = down.iter().copied().map(NodeId).collect();
+            [Level::One, Level::Quorum, Level::All]
+                .map(|of| can_meet(of, ring.owners(Slot(0)), &down))
+        };
+        assert_eq!(met(&[]), [true, true, true]);
+        assert_eq!(met(&[2]), [true, true, false]);
+        assert_eq!(met(&[2, 3]), [true, false, false]);
+    }
+}

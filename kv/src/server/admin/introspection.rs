@@ -1,0 +1,121 @@
+//! What a server tells of itself: COMMAND, CONFIG and HELLO.
+
+use crate::{
+    resp::{
+        codec::reply::{self, Dialect},
+        command::{CommandsAbout, glob},
+        table::{COMMANDS, REDIS_LEVEL, introspection, spec::Entry},
+    },
+    server::{
+        config::settings::{Durability, Settings},
+        stats::slowlog::{MOST, SLOW},
+    },
+};
+
+/// The answer to `COMMAND`.
+pub fn commands(out: &mut Vec<u8>, dialect: Dialect, about: &CommandsAbout<'_>) {
+    match about {
+        CommandsAbout::All => introspection::all(out, dialect),
+        CommandsAbout::Count => reply::integer(out, COMMANDS.len()),
+        CommandsAbout::List => introspection::names(out),
+        CommandsAbout::Info(entries) if entries.is_empty() => introspection::all(out, dialect),
+        CommandsAbout::Info(entries) => introspection::some(out, dialect, entries),
+        CommandsAbout::Docs(entries) => introspection::docs(out, dialect, entries.as_deref()),
+        CommandsAbout::Keys(keys) => reply::command(out, keys),
+    }
+}
+
+/// The answer to `HELP` behind a command: its subcommands, in the layout of Redis.
+pub fn help(out: &mut Vec<u8>, entry: &Entry) {
+    let name = entry.name.to_uppercase();
+    reply::array(out, 2 * entry.subcommands.len() + 3);
+    let heading = format!("{name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:");
+    reply::simple(out, &heading);
+    for sub in entry.subcommands {
+        reply::simple(out, &sub.own_name().to_uppercase());
+        reply::simple(out, &format!("    {}.", sub.summary.trim_end_matches('.')));
+    }
+    reply::simple(out, "HELP");
+    reply::simple(out, "    Print this help.");
+}
+
+/// The answer to `CONFIG GET`: what benchmarks, tools and clients ask for, as it is here.
+pub fn config(out: &mut Vec<u8>, dialect: Dialect, patterns: &[&[u8]], settings: &Settings) {
+    config_with(out, dialect, patterns, settings, 0);
+}
+
+/// Like [`config`], for a node with a memory limit.
+pub(crate) fn config_with(
+    out: &mut Vec<u8>,
+    dialect: Dialect,
+    patterns: &[&[u8]],
+    settings: &Settings,
+    max_memory: u64,
+) {
+    let is_kept = if settings.data.is_some() { "yes" } else { "no" };
+    let sync = if settings.durability == Durability::Always { "always" } else { "everysec" };
+    let clients = settings.places.clients.to_string();
+    let known = [
+        ("save", ""),
+        ("appendonly", is_kept),
+        ("appendfsync", sync),
+        ("databases", "1"),
+        ("maxclients", &clients),
+        ("maxmemory", &max_memory.to_string()),
+        ("maxmemory-policy", "noeviction"),
+        ("timeout", "0"),
+        ("cluster-require-full-coverage", "no"),
+        ("slowlog-log-slower-than", &SLOW.as_micros().to_string()),
+        ("slowlog-max-len", &MOST.to_string()),
+    ];
+    let patterns: Vec<Vec<u8>> =
+        patterns.iter().map(|pattern| pattern.to_ascii_lowercase()).collect();
+    let is_for = |name: &str, pattern: &Vec<u8>| glob::matches(pattern, name.as_bytes());
+    let wanted = |name: &str| patterns.iter().any(|pattern| is_for(name, pattern));
+    let found: Vec<_> = known.iter().filter(|(name, _)| wanted(name)).collect();
+    reply::map(out, found.len(), dialect);
+    for (name, value) in found {
+        reply::bulk(out, name.as_bytes());
+        reply::bulk(out, value.as_bytes());
+    }
+}
+
+/// The answer to `HELLO`. Clients take the server and its version for what they can ask for: that is what
+/// Redis of that version has. INFO tells the version of Orrery.
+pub fn hello(out: &mut Vec<u8>, dialect: Dialect, connection: u64, mode: &str) {
+    let text = |out: &mut Vec<u8>, name: &str, value: &str| {
+        reply::bulk(out, name.as_bytes());
+        reply::bulk(out, value.as_bytes());
+    };
+    reply::map(out, 7, dialect);
+    text(out, "server", "redis");
+    text(out, "version", REDIS_LEVEL);
+    reply::bulk(out, b"proto");
+    reply::integer(out, if dialect == Dialect::Resp3 { 3 } else { 2 });
+    reply::bulk(out, b"id");
+    reply::integer(out, usize::try_from(connection).unwrap_or(usize::MAX));
+    text(out, "mode", mode);
+    text(out, "role", "master");
+    reply::bulk(out, b"modules");
+    reply::array(out, 0);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn help_names_each_subcommand() {
+        for entry in COMMANDS.iter().filter(|entry| !entry.subcommands.is_empty()) {
+            let mut out = Vec::new();
+            help(&mut out, entry);
+            let text = String::from_utf8(out).unwrap();
+            let lines: Vec<&str> = text.lines().collect();
+            assert_eq!(lines[0], format!("*{}", lines.len() - 1));
+            assert!(lines[1].starts_with(&format!("+{} <subcommand>", entry.name.to_uppercase())));
+            for sub in entry.subcommands {
+                assert!(lines.contains(&format!("+{}", sub.own_name().to_uppercase()).as_str()));
+            }
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! The outgoing side of peer links: dials each peer, sends it the queued messages, and reads its status.
+//!
+//! Delivery is not guaranteed: a full queue drops messages, and a broken connection loses those in flight.
+
+use std::{future::poll_fn, sync::Arc, time::Duration};
+
+use anyhow::{Context as _, Result, anyhow};
+use bytes::BytesMut;
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::{
+    io::AsyncWriteExt as _,
+    time::{sleep, timeout},
+};
+use tracing::{error, info, warn};
+
+use super::handshake::{self, LinkReply};
+use crate::{
+    core::{message::Message, types::NodeId},
+    node::{Outbox, Ports as _, io::delivery::Peer, sync::queue::Queue},
+    server::{
+        net::{
+            dial,
+            framing::{HANDSHAKE, read_frame},
+        },
+        platform::{TcpStream, notice_silence},
+        state::{Server, status::Status},
+    },
+    wire::{self, Greeting, PROTOCOL, Purpose, Refusal, Welcome},
+};
+
+const FIRST_BACKOFF: Duration = Duration::from_millis(50);
+const LONGEST_BACKOFF: Duration = Duration::from_secs(1);
+
+/// Sends frames without delay, and detects links that the network broke. A link works without these options too.
+pub fn set_options(stream: &TcpStream) {
+    let _ = stream.set_nodelay(true);
+    let _ = notice_silence(stream);
+}
+
+/// Runs a sender for each peer.
+pub async fn manage(server: Arc<Server>) {
+    loop {
+        let directory = server.node.ports().directory();
+        for (id, peer) in poll_fn(|cx| directory.poll_new(cx)).await {
+            server.spawn(send(server.clone(), id, peer));
+        }
+    }
+}
+
+/// Probes a member's clock as soon as a link to or from it is up.
+///
+/// Earlier probes were lost, and shards that know enough clocks probe again only later. A member that joined meanwhile
+/// would leave them with too few measurements, and they would reject writes.
+pub fn ask_time(server: &Server, peer: NodeId) {
+    let (node, ring) = (&server.node, server.node.ring());
+    if !ring.members().contains_key(&peer) {
+        return;
+    }
+    let (epoch, uptime) = (ring.epoch(), node.ports().uptime());
+    let body = node.inspect(0, |shard| shard.probe_at(uptime)).into();
+    let mut outbox = Outbox::default();
+    outbox.messages.push((peer, Message { epoch, body }));
+    node.flush(&mut outbox);
+}
+
+/// Keeps a link to a peer: for ever to a member, and to a non-member until several dials in a row have failed.
+async fn send(server: Arc<Server>, id: NodeId, peer: Arc<Peer>) {
+    let mut backoff = FIRST_BACKOFF;
+    let mut last = String::new();
+    let address = &peer.address;
+    loop {
+        let linked = connect(&server, id, address).await;
+        // These messages are stale: their senders have retried or timed out.
+        peer.queue.clear();
+        match linked {
+            Ok(link) => {
+                (backoff, last) = (FIRST_BACKOFF, String::new());
+                info!(protocol = link.version, "connected to {id} at {address}");
+                server.links.connected(id, link.version, link.status);
+                server.node.cut(id, false);
+                server.refused(id, false);
+                ask_time(&server, id);
+                let ended = send_all(&server, id, link, &peer.queue).await;
+                server.links.disconnected(id);
+                server.node.cut(id, true);
+                info!("the connection to {id} ended: {ended:#}");
+            }
+            Err(Failed::Fenced) => return server.fenced(id),
+            Err(Failed::Lost) => {
+                let why = format!("{id} refuses this process: {}", Refusal::Restarted);
+                if why != last {
+                    error!("{why}");
+                }
+                last = why;
+                server.refused(id, true);
+            }
+            Err(Failed::Other(why)) => {
+                server.refused(id, false);
+                server.links.dial_failed(id, &why);
+                let why = format!("{why:#}");
+                // Once for each reason: a peer that is down is dialed for a long time.
+                if why != last {
+                    warn!("cannot connect to {id} at {address}: {why}; retrying");
+                }
+                last = why;
+                // Not at the first failure, nor when a link ends: a member that leaves while the network is bad waits
+                // for our reply, and we may be the only node that still owes it one.
+                let is_far = backoff == LONGEST_BACKOFF;
+                if is_far && server.node.ports().directory().forget(id, &peer) {
+                    server.links.forget(id, &server.node.ring());
+                    info!("{id} at {address} is no member and cannot be reached: it is left alone");
+                    return;
+                }
+            }
+        }
+        // Peers that lost each other at the same moment should not all reconnect at the same moment.
+        let spread = Duration::from_millis(u64::from(server.node.id().0 * 7 + id.0 * 3) % 20);
+        sleep(backoff + spread).await;
+        backoff = (backoff * 2).min(LONGEST_BACKOFF);
+    }
+}
+
+enum Failed {
+    /// The peer knows another instance as this member.
+    Lost,
+    /// The peer has seen another process run from a copy of this data directory.
+    Fenced,
+    Other(anyhow::Error),
+}
+
+impl<E: Into<anyhow::Error>> From<E> for Failed {
+    fn from(error: E) -> Self {
+        Failed::Other(error.into())
+    }
+}
+
+/// An established outgoing link.
+struct Link {
+    stream: TcpStream,
+    /// Bytes that followed the handshake.
+    input: BytesMut,
+    version: u16,
+    status: Status,
+}
+
+/// Connects to a process and sends it a greeting in protocol 16. Returns the connection and the reply.
+///
+/// # Errors
+///
+/// It cannot be reached, or does not answer as a node does.
+pub async fn greet(address: &str, purpose: Purpose) -> Result<(TcpStream, Welcome)> {
+    let mut greeting = Vec::new();
+    wire::encode(&Greeting::new(purpose), &mut greeting);
+    exchange(address, &greeting, &mut BytesMut::new()).await
+}
+
+async fn exchange<Reply: Serialize + DeserializeOwned>(
+    address: &str,
+    greeting: &[u8],
+    input: &mut BytesMut,
+) -> Result<(TcpStream, Reply)> {
+    let mut stream = dial::connect(address).await?;
+    set_options(&stream);
+    stream.write_all(greeting).await?;
+    let answer = timeout(HANDSHAKE, read_frame(&mut stream, input, wire::MAX_GREETING));
+    let answer = answer.await.context("it does not greet")??;
+    let answer = answer.ok_or_else(|| anyhow!("it closed the connection"))?;
+    Ok((stream, wire::decode(&answer)?))
+}
+
+/// Dials a peer at the newest version that both speak, and checks which process answers.
+async fn connect(server: &Server, peer: NodeId, address: &str) -> Result<Link, Failed> {
+    let links = &server.links;
+    let claims = links.claims(peer);
+    let mut version = handshake::NEWEST;
+    let (stream, input, reply) = loop {
+        let (mut greeting, mut input) = (Vec::new(), BytesMut::new());
+        handshake::encode_hello(version, links.hello(peer), links.lineage(), &mut greeting);
+        let (stream, reply) = exchange(address, &greeting, &mut input).await?;
+        match handshake::fallback(version, &reply) {
+            Some(older) => version = older,
+            None => break (stream, input, reply),
+        }
+    };
+    let (instance, lineage, status) = match reply {
+        LinkReply::Accepted(instance) => (instance, None, Status::default()),
+        LinkReply::Linked { instance, lineage, status } => (instance, Some(lineage), status),
+        LinkReply::Fenced => return Err(Failed::Fenced),
+        LinkReply::Refused(Refusal::Restarted) => return Err(Failed::Lost),
+        LinkReply::Refused(refusal) => return Err(anyhow!("it refuses us: {refusal}").into()),
+        LinkReply::Member(_) | LinkReply::Wait => {
+            return Err(anyhow!("its answer is invalid").into());
+        }
+    };
+    if !links.admit(&server.node.ring(), peer, instance) {
+        return Err(anyhow!("{}", Refusal::Restarted).into());
+    }
+    links.save_instances().await;
+    if links.answered(peer, instance, lineage.as_ref(), claims).is_err() {
+        return Err(
+            anyhow!("the process there runs on an outdated copy of its data directory").into()
+        );
+    }
+    Ok(Link { stream, input, version, status })
+}
+
+/// Sends until the link ends, and returns why it did.
+async fn send_all(
+    server: &Server,
+    peer: NodeId,
+    Link { mut stream, mut input, version, .. }: Link,
+    queue: &Queue<Message>,
+) -> anyhow::Error {
+    let (mut messages, mut out) = (Vec::new(), Vec::new());
+    let mut claimed = std::pin::pin!(server.links.claimed(peer));
+    loop {
+        tokio::select! {
+            biased;
+            // First: replies to that process must not go to the one at this end of the link.
+            () = &mut claimed => return anyhow!("another process connected as {peer}"),
+            // Before the queue, which is never empty under load.
+            frame = read_frame(&mut stream, &mut input, wire::MAX_GREETING) => {
+                match frame.map(|frame| frame.map(|frame| wire::decode(&frame))) {
+                    Ok(Some(Ok(status))) if version > PROTOCOL => server.links.reported(peer, status),
+                    Ok(Some(_)) => return anyhow!("the peer said something unexpected"),
+                    Ok(None) => return anyhow!("the peer closed it"),
+                    Err(why) => return why,
+                }
+                continue;
+            }
+            _ = poll_fn(|cx| queue.poll_take(cx, &mut messages)) => {}
+        }
+        wire::encode_messages(&messages, &mut out);
+        messages.clear();
+        if let Err(why) = stream.write_all(&out).await {
+            return why.into();
+        }
+        out.clear();
+        out.shrink_to(256 * 1024);
+    }
+}

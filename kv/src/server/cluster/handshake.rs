@@ -1,0 +1,151 @@
+//! The handshake of a peer link, and the negotiation of its protocol version.
+//!
+//! The dialer greets with its newest version. A node that does not speak it refuses with the newest version that it has
+//! in common, and the dialer connects again with that one. Every release speaks [`PROTOCOL`] 16, which is also the version
+//! of join and bootstrap requests.
+//!
+//! | version | adds |
+//! | --- | --- |
+//! | 16 | the handshake and the messages of [`wire`] |
+//! | 17 | each side's [`Lineage`]; [`Status`] frames from the acceptor to the dialer |
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    core::{canonical, ring::Ring},
+    server::{state::status::Status, storage::lineage::Lineage},
+    wire::{self, Greeting, Hello, PROTOCOL, Purpose, Refusal},
+};
+
+/// The newest version of the peer protocol.
+pub const NEWEST: u16 = 17;
+
+/// The answer to a link's greeting. The first four variants are those of [`wire::Welcome`], byte for byte.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub enum LinkReply {
+    /// Protocol 16, with the acceptor's instance.
+    Accepted(u64),
+    Refused(Refusal),
+    Member(Arc<Ring>),
+    Wait,
+    /// Protocol 17. A frame with a [`Status`] follows whenever it changes.
+    Linked {
+        instance: u64,
+        lineage: Lineage,
+        status: Status,
+    },
+    /// Protocol 17: the dialer is a duplicate.
+    Fenced,
+}
+
+/// Encodes the greeting for a link in a version from [`PROTOCOL`] to [`NEWEST`].
+pub fn encode_hello(version: u16, hello: Hello, lineage: &Lineage, out: &mut Vec<u8>) {
+    let mut greeting = Greeting::new(Purpose::Link(hello));
+    greeting.protocol = version;
+    match version {
+        PROTOCOL => wire::encode(&greeting, out),
+        _ => wire::encode(&(greeting, lineage), out),
+    }
+}
+
+/// Decodes a greeting of any supported version. Protocol 16 has no lineage.
+pub fn decode_greeting(frame: &[u8]) -> Result<(Purpose, Option<Lineage>), Refusal> {
+    match wire::version_of(frame)? {
+        ..=PROTOCOL => Ok((wire::decode_greeting(frame)?.purpose, None)),
+        NEWEST => {
+            let (greeting, lineage): (Greeting, Lineage) =
+                canonical::decode(frame).map_err(|_| Refusal::NotOrrery)?;
+            greeting.purpose.check_addresses()?;
+            Ok((greeting.purpose, Some(lineage)))
+        }
+        _ => Err(Refusal::Protocol(NEWEST)),
+    }
+}
+
+/// The version to try after a greeting in version `tried` got this reply, if there is one.
+pub fn fallback(tried: u16, reply: &LinkReply) -> Option<u16> {
+    let LinkReply::Refused(Refusal::Protocol(offered)) = reply else { return None };
+    (PROTOCOL..tried).contains(offered).then_some(*offered)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        core::types::NodeId,
+        server::state::status::{Condition, Pressure},
+        wire::{MAX_ADDRESS, MAX_GREETING, Welcome},
+    };
+
+    fn hello(address: &str) -> Hello {
+        let cluster = canonical::decode(&[9]).unwrap();
+        let (address, client) = (address.to_string(), address.to_string());
+        Hello { cluster, from: NodeId(1), to: NodeId(2), instance: 7, address, client }
+    }
+
+    fn greeting(version: u16, address: &str, lineage: &Lineage) -> Vec<u8> {
+        let mut out = Vec::new();
+        encode_hello(version, hello(address), lineage, &mut out);
+        out.split_off(4)
+    }
+
+    fn bytes(value: &impl Serialize) -> Vec<u8> {
+        let mut out = Vec::new();
+        wire::encode(value, &mut out);
+        out.split_off(4)
+    }
+
+    #[test]
+    fn protocol_17_keeps_its_bytes() {
+        let lineage = Lineage::sample();
+        let frame = greeting(17, "a:1", &lineage);
+        assert_eq!(frame, b"ORRY\x11\x00\x09\x01\x02\x07\x03a:1\x03a:1\x01\x02\x03\x01\x04");
+        let decoded = (Purpose::Link(hello("a:1")), Some(lineage.clone()));
+        assert_eq!(decode_greeting(&frame), Ok(decoded));
+
+        let status = Status { condition: Condition::ClockSkew, memory: Pressure::Full };
+        let linked = LinkReply::Linked { instance: 7, lineage, status };
+        assert_eq!(bytes(&linked), [4, 7, 1, 2, 3, 1, 4, 4, 1]);
+        assert_eq!(bytes(&LinkReply::Fenced), [5]);
+        use Condition::{ClockSkew, DiskStalled, Loading, NoQuorum, Paused};
+        assert_eq!(
+            bytes(&[Condition::Ok, Loading, Paused, DiskStalled, ClockSkew, NoQuorum]),
+            [0, 1, 2, 3, 4, 5]
+        );
+        assert_eq!(bytes(&[Pressure::Normal, Pressure::Full, Pressure::Exhausted]), [0, 1, 2]);
+    }
+
+    #[test]
+    fn dialer_falls_back_to_16_when_a_released_node_refuses() {
+        // `wire::decode_greeting` and `Welcome` are what the previous release runs.
+        let refusal = wire::decode_greeting(&greeting(NEWEST, "a:1", &Lineage::first()));
+        let reply = wire::decode(&bytes(&Welcome::Refused(refusal.unwrap_err()))).unwrap();
+        assert_eq!(fallback(NEWEST, &reply), Some(16));
+        assert_eq!(fallback(16, &reply), None, "each retry is at an older version");
+
+        let frame = greeting(16, "a:1", &Lineage::first());
+        assert_eq!(wire::decode_greeting(&frame).unwrap().purpose, Purpose::Link(hello("a:1")));
+        assert_eq!(decode_greeting(&frame), Ok((Purpose::Link(hello("a:1")), None)));
+        assert_eq!(bytes(&LinkReply::Accepted(7)), bytes(&Welcome::Accepted(7)));
+    }
+
+    #[test]
+    fn acceptor_offers_the_nearest_version_that_it_speaks() {
+        for (asked, offered) in [(15, 16), (18, 17), (u16::MAX, 17)] {
+            let frame = greeting(asked, "a:1", &Lineage::first());
+            assert_eq!(decode_greeting(&frame), Err(Refusal::Protocol(offered)));
+        }
+        assert_eq!(fallback(NEWEST, &LinkReply::Refused(Refusal::Protocol(15))), None);
+    }
+
+    #[test]
+    fn longest_greeting_fits_the_limit_of_a_released_node() {
+        let lineage = (0..100).fold(Lineage::first(), |lineage, _| lineage.next());
+        let address = format!("{}:1", "a".repeat(MAX_ADDRESS - 2));
+        assert!(greeting(NEWEST, &address, &lineage).len() + 64 < MAX_GREETING);
+        let too_long = greeting(NEWEST, &format!("a{address}"), &lineage);
+        assert!(matches!(decode_greeting(&too_long), Err(Refusal::Address(_))));
+    }
+}

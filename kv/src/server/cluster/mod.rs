@@ -1,0 +1,10 @@
+//! Peer transport and membership.
+
+pub(super) mod advertise;
+pub(super) mod bootstrap;
+pub(super) mod clock_skew;
+pub(super) mod dialer;
+pub(super) mod handshake;
+pub(super) mod join;
+pub(super) mod membership_log;
+pub(super) mod transport;

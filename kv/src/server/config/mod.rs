@@ -1,0 +1,6 @@
+//! Server settings and limits.
+
+pub mod connection_limits;
+pub(super) mod identity;
+pub(super) mod options;
+pub(super) mod settings;

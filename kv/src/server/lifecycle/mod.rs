@@ -1,0 +1,8 @@
+//! A server process, from startup to exit.
+
+pub(super) mod embedded;
+pub(super) mod listener;
+pub(super) mod member;
+pub(super) mod serve;
+pub(super) mod socketless;
+pub(super) mod watchdog;

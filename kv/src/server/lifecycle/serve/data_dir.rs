@@ -1,0 +1,109 @@
+//! The choice of a data directory at startup: the one that is given, or one of its own for each process that shares a
+//! working directory.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, bail, ensure};
+use tracing::info;
+
+use crate::server::{
+    config::{options::Options, settings::Settings},
+    storage::data_dir::{Home, InUse, last_journal, owner_of},
+};
+
+/// Characters of a host name that go into a directory's name, which may have 255 bytes.
+const MAX_HOST_CHARS: usize = 200;
+
+impl Options {
+    /// Picks the data directory of a process that was given none: `shared`, unless that belongs to a member at another peer
+    /// address. Changes nothing on disk.
+    ///
+    /// # Errors
+    ///
+    /// Both `shared` and the process's own directory hold a member at its address.
+    #[allow(dead_code, reason = "only the command line calls it, and the simulation builds none")]
+    pub(crate) fn pick_data_dir(&mut self, shared: &Path, peer: &str) -> Result<PathBuf> {
+        let own = own_dir(shared, peer);
+        match (owner_of(shared).map(|owner| owner == peer), last_journal(&own).is_some()) {
+            (Some(true), true) => bail!(
+                "both {} and {} hold a member at {peer}; nothing was changed; choose one with --data",
+                shared.display(),
+                own.display()
+            ),
+            (Some(true), false) => Ok(shared.to_path_buf()),
+            (Some(false), false) => {
+                info!(dir = ?own, "default data directory belongs to another peer address; using a new one");
+                Ok(own)
+            }
+            (Some(false) | None, true) => Ok(own),
+            // Processes that start together all get here. The lock decides between them.
+            (None, false) => {
+                self.fallback_data = Some(own);
+                Ok(shared.to_path_buf())
+            }
+        }
+    }
+}
+
+/// `orrery-data-127.0.0.1-17002` for `orrery-data` and `127.0.0.1:17002`.
+fn own_dir(shared: &Path, peer: &str) -> PathBuf {
+    let (host, port) = peer.rsplit_once(':').unwrap_or((peer, ""));
+    let safe = |c: char| if c.is_ascii_alphanumeric() || ".-".contains(c) { c } else { '_' };
+    let host: String = host.chars().take(MAX_HOST_CHARS).map(safe).collect();
+    let mut name = shared.as_os_str().to_owned();
+    name.push(format!("-{host}-{port}"));
+    name.into()
+}
+
+/// Whether the data directory holds the journal of a member. Changes nothing on disk.
+///
+/// # Errors
+///
+/// It does not, and it is required to.
+pub fn has_journal(data: Option<&Path>, options: &Options) -> Result<bool> {
+    let has_journal = data.and_then(last_journal).is_some();
+    ensure!(has_journal || !options.require_data, missing(data));
+    Ok(has_journal)
+}
+
+/// The error for required data that is not there.
+pub fn missing(data: Option<&Path>) -> String {
+    let Some(data) = data else { return "data is required, but no data directory is set".into() };
+    let cause = std::fs::read_dir(data).err().map(|why| format!(" ({why})")).unwrap_or_default();
+    format!(
+        "--require-data: {} holds no member's data{cause}; nothing was changed. Check that its volume is mounted and that \
+         --data is right; to start as a new node, omit --require-data",
+        data.display()
+    )
+}
+
+/// Locks the data directory, or the fallback if another process has it.
+///
+/// # Errors
+///
+/// See [`Home::take`].
+pub fn take(settings: &mut Settings, options: &Options) -> Result<Option<Home>> {
+    let Some(data) = &mut settings.data else { return Ok(None) };
+    match (Home::take(data), &options.fallback_data) {
+        (Err(why), Some(fallback)) if why.is::<InUse>() && !options.require_data => {
+            info!(dir = ?fallback, "default data directory is in use; using a new one");
+            data.clone_from(fallback);
+            Home::take(data).map(Some)
+        }
+        (taken, _) => taken.map(Some),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn own_directory_is_one_path_component_named_after_the_address() {
+        let name = |peer| own_dir(Path::new("data"), peer).into_os_string();
+        assert_eq!(name("127.0.0.1:17002"), "data-127.0.0.1-17002");
+        assert_eq!(name("[::1]:7"), "data-___1_-7");
+        assert_eq!(name("../up:7"), "data-.._up-7");
+        assert!(name(format!("{}:7", "h".repeat(300)).leak()).len() <= 255);
+    }
+}

@@ -1,0 +1,102 @@
+//! A node that is alone, in memory and without sockets: clients speak to it over streams within the process. For tests of
+//! clients, and for fuzzers.
+
+use std::{net::SocketAddr, sync::Arc};
+
+use anyhow::Result;
+use tokio::io::{DuplexStream, duplex};
+
+use crate::{
+    core::{
+        quorum::Level,
+        ring::{RING_SIZE, Ring},
+        types::NodeId,
+    },
+    log::Lost,
+    node::config::NodeConfig,
+    server::{
+        config::{
+            connection_limits::Places,
+            identity::Identity,
+            options::Options,
+            settings::{Durability, Settings, Start},
+        },
+        host::timers::Timers,
+        session::{Session, admission::Admission},
+        state::{Door, Server},
+    },
+};
+
+/// What fits into a stream before who writes has to wait, in bytes.
+const ROOM: usize = 64 * 1024;
+
+/// A node that is alone, in memory.
+pub struct Alone(Arc<Server>);
+
+impl Alone {
+    /// Starts it, as a task of the caller's runtime.
+    ///
+    /// # Errors
+    ///
+    /// The settings make no sense.
+    pub fn start(config: NodeConfig) -> Result<Self> {
+        let (server, timers) = first_of(1, 1, config)?;
+        tokio::spawn(timers.run(server.node.clone()));
+        Ok(Self(server))
+    }
+
+    /// A connection that speaks the Redis protocol, as one to the port of a server.
+    pub fn connect(&self) -> DuplexStream {
+        connect(&self.0)
+    }
+}
+
+impl Drop for Alone {
+    fn drop(&mut self) {
+        // The door and the server hold each other.
+        self.0.door.close();
+    }
+}
+
+/// The first node of a cluster whose other nodes are not there.
+pub(crate) fn first_of(
+    nodes: u16,
+    replication: usize,
+    config: NodeConfig,
+) -> Result<(Arc<Server>, Arc<Timers>)> {
+    let members: Vec<String> = (1..=nodes).map(|n| format!("host{n}:1")).collect();
+    let ring = Arc::new(Ring::form(&members, replication, RING_SIZE)?.with_limits(config.limits)?);
+    let settings = Settings {
+        client: String::new(),
+        peer: members[0].clone(),
+        advertise_client: "host1:2".into(),
+        advertise_peer: members[0].clone(),
+        start: Start::Form { members, replication, name: String::new() },
+        data: None,
+        durability: Durability::Always,
+        accept_loss: false,
+        places: Places { clients: 1, operators: 1, greetings: 1 },
+        lost_lines: Lost::default(),
+        most_client_memory: 64 * 1024 * 1024,
+        default_read: Level::Quorum,
+        default_write: Level::Quorum,
+        cluster_clients: false,
+        allow_flush: true,
+        node: config,
+        clock_offset_ms: 0,
+    };
+    let door =
+        Arc::new(Door::new(settings, &Options::default(), SocketAddr::from(([127, 0, 0, 1], 0))));
+    let (server, timers, _) =
+        Server::new(door.clone(), Identity { ring, me: NodeId(1), instance: 1 }, None)?;
+    server.set_serves(true);
+    door.set_node(Some(server.clone()));
+    Ok((server, timers))
+}
+
+pub(crate) fn connect(server: &Arc<Server>) -> DuplexStream {
+    let (client, mut io) = duplex(ROOM);
+    let mut session = Session::new(server.door.clone(), Admission::Client);
+    tokio::spawn(async move { session.serve(&mut io).await });
+    client
+}

@@ -1,0 +1,84 @@
+//! Name resolution, and connections to other processes at whichever address their names stand for.
+
+use std::{
+    io,
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, anyhow};
+use tokio::time::timeout;
+use tracing::warn;
+
+use super::framing::HANDSHAKE;
+use crate::server::platform::{TcpStream, lookup_host};
+
+/// Time limit of a lookup. By default glibc tries three name servers twice, for 5 s each: a shorter limit would discard
+/// every answer for as long as the first name server is down.
+pub const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);
+/// A lookup that takes longer is logged.
+const SLOW_LOOKUP: Duration = Duration::from_secs(2);
+/// Minimum time for each address of a name to accept a connection.
+const MIN_CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// Resolves `host:port`.
+///
+/// # Errors
+///
+/// The lookup fails, or takes longer than [`RESOLVE_TIMEOUT`].
+pub async fn resolve(address: &str) -> Result<Vec<SocketAddr>> {
+    await_lookup(address, lookup_host(address.to_string())).await
+}
+
+async fn await_lookup(
+    address: &str,
+    lookup: impl Future<Output = io::Result<impl Iterator<Item = SocketAddr>>>,
+) -> Result<Vec<SocketAddr>> {
+    let started = Instant::now();
+    let found =
+        timeout(RESOLVE_TIMEOUT, lookup).await.ok().context("hostname lookup timed out")??;
+    let elapsed = started.elapsed();
+    if elapsed >= SLOW_LOOKUP {
+        warn!(
+            cause = "slow lookup",
+            address,
+            ?elapsed,
+            "slow hostname lookup; check the name servers"
+        );
+    }
+    Ok(found.collect())
+}
+
+/// Connects to an address. A name may stand for several, of which one may be silent: each has its share of the time.
+///
+/// # Errors
+///
+/// The name does not resolve, or none of its addresses accepts in time.
+pub async fn connect(address: &str) -> Result<TcpStream> {
+    let found = resolve(address).await?;
+    let share = HANDSHAKE / u32::try_from(found.len().max(1)).unwrap_or(u32::MAX);
+    let mut why = anyhow!("its name stands for no address");
+    for at in found {
+        match timeout(share.max(MIN_CONNECT_TIMEOUT), TcpStream::connect(at.to_string())).await {
+            Ok(Ok(stream)) => return Ok(stream),
+            Ok(Err(error)) => why = error.into(),
+            Err(_) => why = anyhow!("it does not answer"),
+        }
+    }
+    Err(why)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn lookup_outlasts_the_timeout_of_a_dead_name_server() {
+        let address = SocketAddr::from(([127, 0, 0, 1], 1));
+        let lookup = async {
+            tokio::time::sleep(Duration::from_millis(5_100)).await;
+            Ok([address].into_iter())
+        };
+        assert_eq!(await_lookup("h1:1", lookup).await.unwrap(), [address]);
+    }
+}

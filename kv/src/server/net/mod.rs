@@ -1,0 +1,5 @@
+//! Socket helpers.
+
+pub(super) mod accept;
+pub(super) mod dial;
+pub(super) mod framing;

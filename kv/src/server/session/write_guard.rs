@@ -1,0 +1,68 @@
+//! Rejects writes while an owner of their keys is above its memory limit.
+//!
+//! Every write goes to all owners, whatever its level, so one full owner is enough to reject it. The coordinator decides
+//! before it sends anything: `OOM` always means that nothing was written.
+
+use std::fmt;
+
+use crate::{
+    core::types::{Key, NodeId},
+    resp::command::Command,
+    server::state::{Server, status::Pressure},
+};
+
+/// The reply to a write that a member has no room for. It begins with the text that Redis sends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OutOfMemory(pub NodeId);
+
+impl fmt::Display for OutOfMemory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "OOM command not allowed when used memory > 'maxmemory'. Member {} is full and nothing was written; delete \
+             keys, add nodes or raise --max-memory",
+            self.0
+        )
+    }
+}
+
+/// Checks that every owner has room for the values that a command writes.
+#[inline]
+pub fn check(server: &Server, command: &Command<'_>) -> Result<(), OutOfMemory> {
+    if !server.is_any_member_full() {
+        return Ok(());
+    }
+    match command {
+        Command::Set(key, ..) => check_keys(server, [key], Pressure::Full),
+        Command::Mset(pairs) => {
+            check_keys(server, pairs.iter().map(|(key, _)| key), Pressure::Full)
+        }
+        Command::RecordsRestore(key, _) => check_keys(server, [key], Pressure::Full),
+        _ => Ok(()),
+    }
+}
+
+/// Checks that every owner has room for tombstones of keys that turn out to have no value.
+pub fn check_tombstones(server: &Server, keys: &[Key]) -> Result<(), OutOfMemory> {
+    match server.is_any_member_full() {
+        true => check_keys(server, keys, Pressure::Exhausted),
+        false => Ok(()),
+    }
+}
+
+#[cold]
+fn check_keys<'a>(
+    server: &Server,
+    keys: impl IntoIterator<Item = &'a Key>,
+    rejects_from: Pressure,
+) -> Result<(), OutOfMemory> {
+    let mut full = server.links.peers_at(rejects_from);
+    // Counted again, so that a write succeeds right after a delete has made room.
+    if server.is_full() && server.count_memory() >= rejects_from {
+        full.push(server.node.id());
+    }
+    let ring = server.node.ring();
+    let mut owners =
+        keys.into_iter().flat_map(|key| ring.owners(ring.slot_of(key.as_bytes())).all());
+    owners.find(|owner| full.contains(owner)).map_or(Ok(()), |owner| Err(OutOfMemory(*owner)))
+}

@@ -1,0 +1,104 @@
+//! The limit on a node's dataset (`--max-memory`).
+//!
+//! The dataset is counted, not read from the operating system: the resident size lags behind deletes, and includes the
+//! host program of an embedded node. Counting locks every shard, so it is repeated only when enough input has arrived
+//! to use up a part of the remaining headroom.
+
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+
+use super::status::Pressure;
+use crate::server::host::ports::ServerNode;
+
+const MIB: u64 = 1 << 20;
+/// Memory that the default limit leaves for client buffers, peer queues and the journal's buffers.
+const RESERVED: u64 = 512 * MIB;
+/// Bytes of index for each record, with the slack of growing tables.
+const INDEX_BYTES: usize = 10;
+/// A record takes at most this many times the bytes that it took on the wire.
+const MAX_EXPANSION: u64 = 4;
+/// Bytes of input between two counts, at least.
+const MIN_BUDGET: u64 = 4 * 1024;
+
+/// The default limit for a process that may use `available` bytes.
+pub fn default_limit(available: u64) -> u64 {
+    (available / 4 * 3).saturating_sub(RESERVED).max(available / 4)
+}
+
+/// Bytes of records, their index, and hints.
+pub fn dataset_bytes(node: &ServerNode) -> u64 {
+    let of_shard = |index| {
+        node.inspect(index, |shard| {
+            shard.record_bytes() + INDEX_BYTES * shard.counts().0 + shard.hint_bytes()
+        })
+    };
+    (0..node.shards()).map(of_shard).sum::<usize>() as u64
+}
+
+/// A limit, and the input that may arrive before the dataset has to be counted again.
+#[derive(Debug)]
+pub struct MemoryLimit {
+    /// Zero: no limit.
+    max: u64,
+    budget: AtomicI64,
+}
+
+impl MemoryLimit {
+    /// A limit of `max` bytes, or none if `max` is zero.
+    pub fn new(max: u64) -> Self {
+        Self { max, budget: AtomicI64::new(0) }
+    }
+
+    /// Accounts for input from a client or a peer. Returns whether the dataset has to be counted again.
+    #[inline]
+    pub fn charge(&self, bytes: usize) -> bool {
+        let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
+        self.max > 0 && bytes > 0 && self.budget.fetch_sub(bytes, Relaxed) <= bytes
+    }
+
+    /// Takes a new count of the dataset.
+    pub fn counted(&self, used: u64) -> Pressure {
+        // Above the limit writes are rejected, so the dataset grows slowly.
+        let distance = self.max.checked_sub(used).unwrap_or(self.max / 64);
+        let budget = (distance / MAX_EXPANSION).max(MIN_BUDGET);
+        self.budget.store(i64::try_from(budget).unwrap_or(i64::MAX), Relaxed);
+        match used {
+            _ if self.max == 0 || used <= self.max => Pressure::Normal,
+            _ if used - self.max <= self.max / 8 => Pressure::Full,
+            _ => Pressure::Exhausted,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_limit_leaves_room_for_buffers() {
+        assert_eq!(default_limit(400 * MIB), 100 * MIB);
+        assert_eq!(default_limit(2_048 * MIB), 1_024 * MIB);
+        assert_eq!(default_limit(16_384 * MIB), 11_776 * MIB);
+    }
+
+    #[test]
+    fn dataset_is_recounted_before_input_can_fill_the_headroom() {
+        let limit = MemoryLimit::new(9 * MIB);
+        assert_eq!(limit.counted(MIB), Pressure::Normal);
+        assert!(!limit.charge(2 * MIB as usize - 1));
+        assert!(limit.charge(1));
+    }
+
+    #[test]
+    fn pressure_rises_above_the_limit_and_again_an_eighth_later() {
+        let limit = MemoryLimit::new(800);
+        let found = [800, 801, 900, 901].map(|used| limit.counted(used));
+        assert_eq!(found, [Pressure::Normal, Pressure::Full, Pressure::Full, Pressure::Exhausted]);
+    }
+
+    #[test]
+    fn zero_limit_never_counts_or_rejects() {
+        let limit = MemoryLimit::new(0);
+        assert!(!limit.charge(usize::MAX));
+        assert_eq!(limit.counted(u64::MAX), Pressure::Normal);
+    }
+}

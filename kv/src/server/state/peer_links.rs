@@ -1,0 +1,352 @@
+//! What is known of the links between nodes: which of them stand, and who may have which id.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
+
+use tokio::sync::Notify;
+
+use super::{
+    duplicates::{Claimants, Claims, Fenced},
+    status::{Pressure, Status},
+};
+use crate::{
+    core::{
+        ring::{ClusterId, Ring},
+        types::NodeId,
+    },
+    node::sync::locks::Mutex,
+    server::{
+        host::ports::ServerNode,
+        platform::blocking,
+        storage::{lineage::Lineage, peer_instances},
+    },
+    wire::{Hello, Refusal},
+};
+
+/// What is known of the links.
+#[derive(Debug)]
+pub struct Links {
+    /// What this node says of itself.
+    hello: Hello,
+    lineage: Lineage,
+    inner: Mutex<Inner>,
+    /// Where it is kept which process a first member is, if it is.
+    folder: Option<PathBuf>,
+    /// Whether a connected peer is above its memory limit. Every write reads this, so it is outside the lock.
+    is_any_full: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct Inner {
+    /// The process that was first seen behind each id that the ring tells nothing of.
+    instances: BTreeMap<NodeId, u64>,
+    /// Those that are not on disk yet.
+    unsaved: Vec<(NodeId, u64)>,
+    /// The outgoing links that are up.
+    connected: BTreeMap<NodeId, Connected>,
+    /// Peers whose machines refused the last dial: their processes are down, not merely cut off.
+    stopped: BTreeSet<NodeId>,
+    processes: BTreeMap<NodeId, Processes>,
+    /// Members that came as another process than the one that was known.
+    others: BTreeSet<NodeId>,
+    /// Where clients reach the peers, as they say.
+    clients: BTreeMap<NodeId, String>,
+}
+
+#[derive(Debug)]
+struct Connected {
+    version: u16,
+    status: Status,
+}
+
+/// The processes that have run as one instance of a peer.
+#[derive(Debug, Default)]
+struct Processes {
+    instance: u64,
+    claimants: Claimants,
+    /// Wakes the peer's dialer when there is a claim to verify.
+    claimed: Arc<Notify>,
+}
+
+impl Inner {
+    /// Only starts of the same instance are compared: another instance has another data directory.
+    fn processes_of(&mut self, peer: NodeId, instance: u64) -> &mut Processes {
+        let processes = self.processes.entry(peer).or_default();
+        if std::mem::replace(&mut processes.instance, instance) != instance {
+            processes.claimants = Claimants::default();
+        }
+        processes
+    }
+}
+
+impl Links {
+    /// The links of a process that has none yet, and knows its peers from the folder of its journal, if it has one.
+    /// Records this start there.
+    pub fn new(hello: Hello, folder: Option<PathBuf>) -> Self {
+        let lineage = folder.as_deref().map_or_else(Lineage::first, Lineage::record_start);
+        let instances = folder.as_deref().map(peer_instances::read).unwrap_or_default();
+        let inner = Mutex::new(Inner { instances, ..Inner::default() });
+        Self { hello, lineage, inner, folder, is_any_full: AtomicBool::new(false) }
+    }
+
+    /// The starts that led to this process.
+    pub fn lineage(&self) -> &Lineage {
+        &self.lineage
+    }
+
+    /// Whether this node belongs to a cluster.
+    pub fn judge_cluster(&self, cluster: ClusterId) -> Result<(), Refusal> {
+        match cluster == self.hello.cluster {
+            true => Ok(()),
+            false => Err(Refusal::Cluster(self.hello.cluster)),
+        }
+    }
+
+    /// Where peers reach this node.
+    pub fn address(&self) -> &str {
+        &self.hello.address
+    }
+
+    /// What tells this process from others that had or will have this node's identity.
+    pub fn instance(&self) -> u64 {
+        self.hello.instance
+    }
+
+    /// What this node says of itself to a peer.
+    pub fn hello(&self, to: NodeId) -> Hello {
+        Hello { to, ..self.hello.clone() }
+    }
+
+    /// Whether our connection to a peer stands.
+    pub fn is_up(&self, peer: NodeId) -> bool {
+        self.inner.lock().connected.contains_key(&peer)
+    }
+
+    /// The members that came as another process than the one that was known.
+    pub fn others(&self) -> Vec<String> {
+        self.inner.lock().others.iter().map(NodeId::to_string).collect()
+    }
+
+    /// A word for INFO.
+    pub fn state(&self, peer: NodeId) -> &'static str {
+        match self.is_up(peer) {
+            true => "up",
+            false => "down",
+        }
+    }
+
+    /// How many of the members that decide about the next ring are there, this node among them, and how many there are.
+    /// One that joins may never come.
+    pub fn deciding(&self, ring: &Ring) -> (usize, usize) {
+        let inner = self.inner.lock();
+        let is_there =
+            |peer: &NodeId| *peer == self.hello.from || inner.connected.contains_key(peer);
+        let deciding = ring.members().iter().filter(|(_, member)| member.state.is_old());
+        deciding.fold((0, 0), |(there, all), (id, _)| (there + usize::from(is_there(id)), all + 1))
+    }
+
+    /// Where clients reach the members, as each of them says, this node among them.
+    pub fn clients(&self, ring: &Ring) -> BTreeMap<NodeId, String> {
+        let mut clients = self.inner.lock().clients.clone();
+        clients.insert(self.hello.from, self.hello.client.clone());
+        clients.retain(|id, _| ring.members().contains_key(id));
+        clients
+    }
+
+    /// Records that the link to a peer is up.
+    pub fn connected(&self, peer: NodeId, version: u16, status: Status) {
+        self.update(|inner| {
+            inner.stopped.remove(&peer);
+            inner.connected.insert(peer, Connected { version, status });
+        });
+    }
+
+    /// Records that the link to a peer is down. Its status goes with it: a full member that dies must not block writes.
+    pub fn disconnected(&self, peer: NodeId) {
+        self.update(|inner| _ = inner.connected.remove(&peer));
+    }
+
+    /// Records a new status of a connected peer.
+    pub fn reported(&self, peer: NodeId, status: Status) {
+        self.update(|inner| {
+            inner.connected.get_mut(&peer).into_iter().for_each(|of| of.status = status)
+        });
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Inner)) {
+        let mut inner = self.inner.lock();
+        change(&mut inner);
+        let is_any_full = inner.connected.values().any(|of| of.status.memory >= Pressure::Full);
+        self.is_any_full.store(is_any_full, Relaxed);
+    }
+
+    /// Records why a dial failed.
+    pub fn dial_failed(&self, peer: NodeId, why: &anyhow::Error) {
+        let stopped = &mut self.inner.lock().stopped;
+        match why.downcast_ref().map(io::Error::kind) {
+            Some(io::ErrorKind::ConnectionRefused) => stopped.insert(peer),
+            _ => stopped.remove(&peer),
+        };
+    }
+
+    /// Drops the state of a peer that is no longer dialed, unless it is a member at another address.
+    pub fn forget(&self, peer: NodeId, ring: &Ring) {
+        if !ring.members().contains_key(&peer) {
+            let mut inner = self.inner.lock();
+            inner.stopped.remove(&peer);
+            inner.processes.remove(&peer);
+        }
+    }
+
+    /// The last status of a peer, if the link to it is up.
+    pub fn status(&self, peer: NodeId) -> Option<Status> {
+        self.inner.lock().connected.get(&peer).map(|of| of.status)
+    }
+
+    /// The protocol version of the link to a peer, if it is up.
+    pub fn version(&self, peer: NodeId) -> Option<u16> {
+        self.inner.lock().connected.get(&peer).map(|of| of.version)
+    }
+
+    /// Whether a peer's machine is reachable and no process listens there.
+    pub fn is_stopped(&self, peer: NodeId) -> bool {
+        self.inner.lock().stopped.contains(&peer)
+    }
+
+    /// Whether a connected peer is above its memory limit.
+    #[inline]
+    pub fn is_any_full(&self) -> bool {
+        self.is_any_full.load(Relaxed)
+    }
+
+    /// The connected peers under at least this memory pressure.
+    pub fn peers_at(&self, pressure: Pressure) -> Vec<NodeId> {
+        let inner = self.inner.lock();
+        let found = inner.connected.iter().filter(|(_, of)| of.status.memory >= pressure);
+        found.map(|(peer, _)| *peer).collect()
+    }
+
+    /// A process connects to us as a peer. See [`Claimants::claim`].
+    pub fn claim(&self, hello: &Hello, lineage: &Lineage) -> Result<(), Fenced> {
+        let mut inner = self.inner.lock();
+        let processes = inner.processes_of(hello.from, hello.instance);
+        processes.claimants.claim(lineage)?;
+        processes.claimed.notify_one();
+        Ok(())
+    }
+
+    /// The claims that a dial which begins now will decide.
+    pub fn claims(&self, peer: NodeId) -> Claims {
+        self.inner.lock().processes.get(&peer).map(|of| of.claimants.claims()).unwrap_or_default()
+    }
+
+    /// Waits until a process connects as this peer that is not the one at its address.
+    pub async fn claimed(&self, peer: NodeId) {
+        loop {
+            let claimed = {
+                let mut inner = self.inner.lock();
+                let processes = inner.processes.entry(peer).or_default();
+                if processes.claimants.has_claims() {
+                    return;
+                }
+                processes.claimed.clone()
+            };
+            claimed.notified().await;
+        }
+    }
+
+    /// A process answered at a peer's address. See [`Claimants::answered`].
+    pub fn answered(
+        &self,
+        peer: NodeId,
+        instance: u64,
+        lineage: Option<&Lineage>,
+        before: Claims,
+    ) -> Result<(), Fenced> {
+        self.inner.lock().processes_of(peer, instance).claimants.answered(lineage, before)
+    }
+
+    /// Records where clients reach a member, once its process is known to be the one at the member's address. A duplicate's
+    /// address must not get into the ring. Returns whether it was recorded.
+    pub fn learn_client(&self, ring: &Ring, hello: &Hello, lineage: Option<&Lineage>) -> bool {
+        let mut inner = self.inner.lock();
+        let processes = inner.processes.get(&hello.from);
+        let is_verified =
+            lineage.is_none_or(|it| processes.is_some_and(|of| of.claimants.is_verified(it)));
+        if !is_verified || !ring.members().contains_key(&hello.from) {
+            return false;
+        }
+        inner.clients.retain(|id, _| ring.members().contains_key(id));
+        inner.clients.insert(hello.from, hello.client.clone());
+        true
+    }
+
+    /// Whether a process that connected to us may still speak for a peer.
+    pub fn is_current(&self, peer: NodeId, lineage: &Lineage) -> bool {
+        self.inner.lock().processes.get(&peer).is_none_or(|of| of.claimants.check(lineage).is_ok())
+    }
+
+    /// Whether a process may have this id: the one that the ring names, or the first one that is seen,
+    /// and no other. The first one that is seen is remembered.
+    pub fn admit(&self, ring: &Ring, peer: NodeId, instance: u64) -> bool {
+        let member = ring.members().get(&peer);
+        if let Some(member) = member.filter(|member| member.instance != 0) {
+            return member.instance == instance;
+        }
+        let mut inner = self.inner.lock();
+        let before = inner.instances.get(&peer).copied();
+        inner.instances.entry(peer).or_insert(instance);
+        // Non-members come and go, and are not persisted.
+        if before.is_none() && member.is_some() && self.folder.is_some() {
+            inner.unsaved.push((peer, instance));
+        }
+        before.is_none_or(|known| known == instance)
+    }
+
+    /// Persists the instances that [`Links::admit`] has seen for the first time. Call it before a link is used.
+    pub async fn save_instances(&self) {
+        let unsaved = std::mem::take(&mut self.inner.lock().unsaved);
+        if let Some(folder) = self.folder.clone().filter(|_| !unsaved.is_empty()) {
+            let keep = move |(peer, instance)| peer_instances::keep(&folder, peer, instance);
+            blocking(|| unsaved.into_iter().for_each(keep)).await;
+        }
+    }
+
+    /// Whether this is another process than the one that is known to have this id.
+    fn is_another(&self, ring: &Ring, peer: NodeId, instance: u64) -> bool {
+        match ring.members().get(&peer).map_or(0, |member| member.instance) {
+            0 => self.inner.lock().instances.get(&peer).is_some_and(|known| *known != instance),
+            named => named != instance,
+        }
+    }
+
+    /// Whether a connection is accepted. Of one who is no member too: it may be one of a newer ring, or
+    /// of an older one and have to learn that it is none any more. Who started again is told so first: by
+    /// the list that it was started with it may take us for one who was here before.
+    pub fn judge(&self, node: &ServerNode, hello: &Hello) -> Result<(), Refusal> {
+        let ring = node.ring();
+        let at = |address: &String| *address == hello.address;
+        let is_there = ring.members().get(&hello.from).is_none_or(|member| at(&member.address));
+        let is_another = || self.is_another(&ring, hello.from, hello.instance);
+        self.judge_cluster(hello.cluster)?;
+        if hello.from != self.hello.from && is_there && is_another() {
+            self.inner.lock().others.insert(hello.from);
+            Err(Refusal::Restarted)
+        } else if hello.to != self.hello.from || hello.from == self.hello.from || !is_there {
+            Err(Refusal::Identity)
+        } else if !node.ports().directory().meet(hello.from, &hello.address) {
+            Err(Refusal::Full("too many non-members connect to this node".into()))
+        } else if !self.admit(&ring, hello.from, hello.instance) {
+            Err(Refusal::Restarted)
+        } else {
+            Ok(())
+        }
+    }
+}

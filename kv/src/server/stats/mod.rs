@@ -1,0 +1,6 @@
+//! Counters and measurements.
+
+pub(super) mod ops_per_sec;
+pub(super) mod process;
+pub(super) mod requests;
+pub(super) mod slowlog;

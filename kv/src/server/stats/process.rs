@@ -1,0 +1,98 @@
+//! What the system says of this process.
+
+use std::{fs, path::Path, time::Duration};
+
+use rustix::process::{Resource, getrlimit};
+
+use crate::server::platform::read_proc;
+
+/// The memory that the process has now, and the most that it ever had, in bytes. Zeros, where the system
+/// does not tell.
+pub fn memory() -> (u64, u64) {
+    let status = read_proc("self/status");
+    (size_in(&status, "VmRSS:").unwrap_or(0), size_in(&status, "VmHWM:").unwrap_or(0))
+}
+
+/// The bytes on a line such as `VmRSS: 12 kB`.
+fn size_in(text: &str, name: &str) -> Option<u64> {
+    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
+    Some(line.split_whitespace().next()?.parse::<u64>().ok()? * 1024)
+}
+
+/// The bytes that this process may use: the smallest of RAM, its cgroup limits and its resource limits. `None`
+/// without `/proc`.
+pub fn available_memory() -> Option<u64> {
+    let ram = size_in(&read_proc("meminfo"), "MemTotal:")?;
+    let limits = [
+        Some(ram),
+        cgroup_limit(&read_proc("self/cgroup"), Path::new("/sys/fs/cgroup")),
+        // Allocators reserve address space that they never touch: glibc takes 64 MiB for each thread.
+        getrlimit(Resource::As).current.map(|limit| limit / 2),
+        getrlimit(Resource::Data).current,
+    ];
+    limits.into_iter().flatten().min()
+}
+
+/// The smallest memory limit of the cgroups in `membership` and their ancestors, in cgroup v2 or v1 (cgroups(7)).
+fn cgroup_limit(membership: &str, mount: &Path) -> Option<u64> {
+    let of_line = |line: &str| {
+        let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
+        let (root, file) = match controllers {
+            "" => (mount.to_path_buf(), "memory.max"),
+            _ if controllers.split(',').any(|name| name == "memory") => {
+                (mount.join("memory"), "memory.limit_in_bytes")
+            }
+            _ => return None,
+        };
+        // A container may see its own group as the root, so groups that do not exist are skipped.
+        let groups = Path::new(group.trim_start_matches('/')).ancestors();
+        let read =
+            |group| fs::read_to_string(root.join(group).join(file)).ok()?.trim().parse().ok();
+        groups.filter_map(read).min()
+    };
+    membership.lines().filter_map(of_line).min()
+}
+
+/// The CPU time that the process took itself, and that the system took for it.
+pub fn cpu() -> (Duration, Duration) {
+    /// Linux counts in hundredths of a second for programs, whatever it does within.
+    const TICK: Duration = Duration::from_millis(10);
+    let stat = read_proc("self/stat");
+    // The program's name is in parentheses, and may have spaces.
+    let fields = stat.rsplit(')').next().unwrap_or_default();
+    let mut ticks = fields.split_whitespace().skip(11).map(|field| field.parse().unwrap_or(0));
+    (TICK * ticks.next().unwrap_or(0), TICK * ticks.next().unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_process_has_memory_and_took_time() {
+        let (now, most) = memory();
+        assert!(now > 0 && most >= now, "{now} {most}");
+        while cpu().0.is_zero() {
+            std::hint::black_box((0..100_000u64).sum::<u64>());
+        }
+    }
+
+    #[test]
+    fn cgroup_limit_is_the_smallest_along_the_path() {
+        let mount = tempfile::tempdir().unwrap();
+        for (file, limit) in [
+            ("pod/memory.max", "1000"),
+            ("pod/app/memory.max", "max"),
+            ("free/memory.max", "max"),
+            ("memory/memory.limit_in_bytes", "2000"),
+        ] {
+            let path = mount.path().join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, format!("{limit}\n")).unwrap();
+        }
+        let limit = |membership| cgroup_limit(membership, mount.path());
+        assert_eq!(limit("0::/pod/app\n"), Some(1_000));
+        assert_eq!(limit("0::/free\n"), None);
+        assert_eq!(limit("5:cpu:/pod\n4:blkio,memory:/docker/abc\n"), Some(2_000));
+    }
+}

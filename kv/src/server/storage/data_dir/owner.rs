@@ -1,0 +1,47 @@
+//! The owner of a data directory: the peer address of the member whose journal it holds.
+//!
+//! A member's address never changes, so the file `address` beside its journal caches it. Without that file, as in a
+//! directory of an earlier release, the journal is read. Neither needs the directory's lock.
+
+use std::{collections::BTreeMap, fs, path::Path};
+
+use crate::{
+    core::env::Entry,
+    journal::{folder::Folder, scan::scan},
+    server::config::identity::Identity,
+};
+
+const ADDRESS: &str = "address";
+
+/// Caches a member's address in its directory. Neither a failure nor a crash does harm.
+pub fn record(member_dir: &Path, Identity { ring, me, .. }: &Identity) {
+    if let Some(member) = ring.members().get(me).filter(|_| cached(member_dir).is_none()) {
+        let _ = fs::write(member_dir.join(ADDRESS), format!("{}\n", member.address));
+    }
+}
+
+/// The peer address of the member in this directory, unless its journal is too damaged to name it.
+pub fn address(member_dir: &Path) -> Option<String> {
+    cached(member_dir).or_else(|| from_journal(member_dir))
+}
+
+fn cached(member_dir: &Path) -> Option<String> {
+    let text = fs::read_to_string(member_dir.join(ADDRESS)).ok()?;
+    // A torn write lacks the newline.
+    text.strip_suffix('\n').map(String::from)
+}
+
+fn from_journal(member_dir: &Path) -> Option<String> {
+    let mut scan = scan(&Folder::open_to_read(member_dir).ok()?).ok()?;
+    let (mut me, mut addresses) = (None, BTreeMap::new());
+    // If the member is running, segments may change under the scan. The entries read until then still count.
+    let _ = scan.entries(|entry| match entry {
+        Entry::Member(id) => me = Some(id),
+        Entry::Ring(ring) => {
+            addresses
+                .extend(ring.members().iter().map(|(id, member)| (*id, member.address.clone())));
+        }
+        _ => {}
+    });
+    addresses.remove(&me?)
+}

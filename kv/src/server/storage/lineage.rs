@@ -1,0 +1,178 @@
+//! The lineage of a data directory: a random id for each of the last starts from it.
+//!
+//! A copy of a directory has the member's id and instance, but once both the copy and the original have started, neither
+//! lineage contains the other's latest start. Peers use that to tell a restart from a copy (`duplicates.rs`).
+
+use std::{
+    fs::{File, OpenOptions},
+    io,
+    os::unix::fs::{FileExt as _, OpenOptionsExt as _},
+    path::Path,
+};
+
+use serde::{Deserialize, Serialize};
+use tracing::warn;
+
+use crate::{core::canonical, server::config::identity::random};
+
+/// The file in a member's directory.
+const FILE: &str = "lineage";
+/// The file has a fixed size and is overwritten in place, so a start on a full disk needs no new block.
+const FILE_BYTES: usize = 256;
+/// Starts that are remembered.
+const MAX_STARTS: usize = 16;
+
+/// Identifies one start of a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BootId(u64);
+
+/// The starts that led to a running process. Part of peer protocol 17.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lineage {
+    /// The first start. Lineages with different origins cannot be compared.
+    origin: BootId,
+    /// The number of starts before this one.
+    generation: u64,
+    boot: BootId,
+    /// The starts before this one, newest first.
+    ancestors: Vec<BootId>,
+}
+
+impl Lineage {
+    /// A process without a past.
+    pub fn first() -> Self {
+        let boot = BootId(random());
+        Self { origin: boot, generation: 0, boot, ancestors: Vec::new() }
+    }
+
+    /// The next start from the same directory.
+    pub fn next(&self) -> Self {
+        let ancestors = [&self.boot].into_iter().chain(&self.ancestors);
+        Self {
+            origin: self.origin,
+            generation: self.generation.saturating_add(1),
+            boot: BootId(random()),
+            ancestors: ancestors.copied().take(MAX_STARTS).collect(),
+        }
+    }
+
+    /// The latest start.
+    pub fn boot(&self) -> BootId {
+        self.boot
+    }
+
+    /// Whether this directory certainly lacks the latest start of `other`, and with it whatever that process
+    /// acknowledged. False if the lineages cannot be compared, or that start is too long ago.
+    pub fn lacks(&self, other: &Self) -> bool {
+        if self.origin != other.origin {
+            return false;
+        }
+        let Some(back) = self.generation.checked_sub(other.generation) else { return true };
+        let mut starts = [&self.boot].into_iter().chain(&self.ancestors);
+        starts.nth(back.try_into().unwrap_or(usize::MAX)).is_some_and(|boot| *boot != other.boot)
+    }
+
+    /// Records a start from a member's directory, durably, before any peer learns of it.
+    ///
+    /// A file that is missing, torn or cannot be written begins a new lineage, which peers do not hold against the
+    /// process. To announce a start that is not on the disk would make the next start look like a copy.
+    pub fn record_start(directory: &Path) -> Self {
+        let lineage = read(directory).map_or_else(Self::first, |before| before.next());
+        match write(directory, &lineage) {
+            Ok(()) => lineage,
+            Err(error) => {
+                warn!(dir = ?directory, %error, "failed to record this start; peers cannot detect older copies of the directory");
+                Self::first()
+            }
+        }
+    }
+}
+
+fn read(directory: &Path) -> Option<Lineage> {
+    let mut bytes = [0; FILE_BYTES];
+    File::open(directory.join(FILE)).ok()?.read_exact_at(&mut bytes, 0).ok()?;
+    let (content, sum) = bytes.split_last_chunk()?;
+    let (lineage, _padding) = canonical::take(content).ok()?;
+    (crc32c::crc32c(content) == u32::from_le_bytes(*sum)).then_some(lineage)
+}
+
+fn write(directory: &Path, lineage: &Lineage) -> io::Result<()> {
+    let mut bytes = Vec::new();
+    canonical::append(lineage, &mut bytes).map_err(io::Error::other)?;
+    bytes.resize(FILE_BYTES - 4, 0);
+    bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
+    let mut options = OpenOptions::new();
+    let file = options.write(true).create(true).mode(0o600).open(directory.join(FILE))?;
+    file.write_all_at(&bytes, 0)?;
+    file.sync_all()?;
+    File::open(directory)?.sync_all()
+}
+
+#[cfg(test)]
+impl Lineage {
+    /// A lineage with fixed ids, for golden bytes.
+    pub fn sample() -> Self {
+        Self { origin: BootId(1), generation: 2, boot: BootId(3), ancestors: vec![BootId(4)] }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    fn after(starts: usize, lineage: &Lineage) -> Lineage {
+        (0..starts).fold(lineage.clone(), |lineage, _| lineage.next())
+    }
+
+    #[test]
+    fn restarts_never_lack_an_earlier_start() {
+        let first = Lineage::first();
+        for starts in 0..3 * MAX_STARTS {
+            assert!(!after(starts, &first).lacks(&first), "{starts} starts");
+        }
+    }
+
+    #[test]
+    fn copy_lacks_the_start_of_the_original_however_often_either_restarts() {
+        let copied = after(3, &Lineage::first());
+        for (of_original, of_copy) in [(1, 0), (1, 1), (40, 1), (1, MAX_STARTS + 1)] {
+            assert!(after(of_copy, &copied).lacks(&after(of_original, &copied)));
+        }
+    }
+
+    #[test]
+    fn recorded_starts_continue_the_lineage_and_fit_the_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut last = Lineage::record_start(directory.path());
+        for _ in 0..2 * MAX_STARTS {
+            let next = Lineage::record_start(directory.path());
+            assert!(last.lacks(&next) && !next.lacks(&last));
+            last = next;
+        }
+    }
+
+    #[test]
+    fn corrupt_or_unwritable_file_is_not_held_against_a_restart() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(FILE);
+        Lineage::record_start(directory.path());
+        let mut bytes = fs::read(&path).unwrap();
+        let seen = Lineage::record_start(directory.path());
+        bytes[100] ^= 1;
+        fs::write(&path, bytes).unwrap();
+        assert!(!Lineage::record_start(directory.path()).lacks(&seen));
+        assert!(!Lineage::record_start(&directory.path().join("missing")).lacks(&seen));
+    }
+
+    #[test]
+    fn stored_file_keeps_its_format() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut bytes = vec![1, 2, 3, 1, 4];
+        bytes.resize(252, 0);
+        bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
+        fs::write(directory.path().join("lineage"), bytes).unwrap();
+        assert_eq!(read(directory.path()), Some(Lineage::sample()));
+    }
+}
