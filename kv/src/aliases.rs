@@ -18,6 +18,9 @@ macro_rules! released_names {
         pub mod quorum { pub use crate::core::{quorum::*, ring::NodeSet}; }
         pub mod types { pub use crate::core::{time::Micros, types::*}; }
     } };
+    (cli) => { hidden! {
+        pub mod plot { pub use crate::cli::ring::svg::*; }
+    } };
     (core) => { hidden! {
         pub mod exact { pub use crate::core::canonical::*; }
         pub mod seen { pub use crate::core::session::*; }

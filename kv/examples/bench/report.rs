@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use kv::cli::plot::{Axis, Curve, Panel, svg};
+use kv::cli::ring::svg::{Axis, Curve, Panel, svg};
 use serde_json::json;
 
 use crate::common::Result;

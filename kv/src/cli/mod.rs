@@ -1,30 +1,18 @@
 //! The command line.
 
+mod args;
 mod backup;
-mod check;
 mod client;
-mod dev;
-mod members;
-mod parts;
-pub mod plot;
-mod restore;
-mod ring;
-mod serve;
-mod view;
-mod written;
+mod node;
+pub mod ring;
+mod signals;
 
 use std::{ffi::OsString, os::unix::ffi::OsStrExt as _, process::ExitCode};
 
-use anyhow::Result;
-use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use crate::{
-    core::{
-        quorum::Level,
-        types::{NodeId, is_address},
-    },
-    log,
-};
+use self::args::{ChangeArgs, ClientArgs};
+use crate::{core::types::NodeId, log};
 
 /// A leaderless, replicated key-value store that speaks the Redis protocol.
 #[derive(Parser)]
@@ -37,9 +25,9 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     /// Run a node.
-    Serve(serve::ServeArgs),
+    Serve(node::serve::ServeArgs),
     /// Run a cluster on this machine, each node a process of its own. Ctrl-C ends all.
-    Dev(dev::DevArgs),
+    Dev(node::dev::DevArgs),
     /// Print the value of a key. Exits with 1 if there is none.
     Get {
         /// The key.
@@ -78,15 +66,15 @@ enum Command {
         client: ClientArgs,
     },
     /// Print the ring: its members, and their shares of it.
-    Ring(ring::RingArgs),
+    Ring(ring::plan::RingArgs),
     /// Examine the data folder of a node that does not run, and say what it holds and whether it is whole. Writes nothing.
     /// Exits with 1 if something is damaged.
-    Check(check::CheckArgs),
+    Check(node::check::CheckArgs),
     /// Back up the cluster into a folder, or resume a backup. The cluster serves meanwhile.
-    Backup(backup::BackupArgs),
+    Backup(backup::create::BackupArgs),
     /// Write a backup into a cluster of any size. Each record keeps its version: what is newer in the cluster stays,
     /// deletes included, unless --undelete or --overwrite is given.
-    Restore(restore::RestoreArgs),
+    Restore(backup::restore::RestoreArgs),
     /// Let a member hand over what it holds, and leave the ring. Its process ends with 0.
     Leave {
         /// The member. By default, the connected node.
@@ -146,50 +134,14 @@ impl Command {
     }
 }
 
-/// How a command reaches a node.
-#[derive(Args)]
-struct ClientArgs {
-    /// The node's address for clients.
-    #[arg(long, default_value = "127.0.0.1:7001", value_parser = client_address)]
-    connect: String,
-    /// What to wait for: one, session (here the same as one: this connection ends at once), quorum, all or
-    /// linearizable. By default, what the node uses.
-    #[arg(long)]
-    level: Option<Level>,
-    /// Print JSON.
-    #[arg(long)]
-    json: bool,
-}
-
-/// How an operator reaches a node.
-#[derive(Args)]
-struct NodeArgs {
-    /// The node's address for clients.
-    #[arg(long, default_value = "127.0.0.1:7001", value_parser = client_address)]
-    connect: String,
-    /// Print JSON.
-    #[arg(long)]
-    json: bool,
-}
-
-/// How an operator changes the ring.
-#[derive(Args)]
-struct ChangeArgs {
-    #[command(flatten)]
-    node: NodeArgs,
-    /// Do not wait until the ring shows it.
-    #[arg(long)]
-    no_wait: bool,
-}
-
 /// Runs the command line. Exit codes: 0 done, 1 absent or failed, 2 wrong usage.
 pub fn main() -> ExitCode {
     let matches = taking_negative_numbers(Cli::command()).get_matches();
     let command = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command;
     let wants_json = command.wants_json();
     let done = match command {
-        Command::Serve(args) => serve::run(args),
-        Command::Dev(args) => dev::run(&args),
+        Command::Serve(args) => node::serve::run(args),
+        Command::Dev(args) => node::dev::run(&args),
         Command::Get { key, raw, client } => client::get(&client, key.as_bytes(), raw),
         Command::Put { key, value, ttl, client } => {
             let value = value.as_ref().map(|value| value.as_bytes());
@@ -197,16 +149,16 @@ pub fn main() -> ExitCode {
         }
         Command::Del { key, client } => client::delete(&client, key.as_bytes()),
         Command::Status { watch, client } => client::status(&client, watch),
-        Command::Ring(args) => ring::run(&args),
-        Command::Check(args) => check::run(&args),
-        Command::Backup(args) => backup::run(&args),
-        Command::Restore(args) => restore::run(&args),
-        Command::Leave { node, change } => members::leave(node, &change),
+        Command::Ring(args) => ring::plan::run(&args),
+        Command::Check(args) => node::check::run(&args),
+        Command::Backup(args) => backup::create::run(&args),
+        Command::Restore(args) => backup::restore::run(&args),
+        Command::Leave { node, change } => ring::membership::leave(node, &change),
         Command::Evict { nodes, force, accept_loss, change } => {
-            members::evict(&nodes, force, accept_loss, &change)
+            ring::membership::evict(&nodes, force, accept_loss, &change)
         }
-        Command::Cancel { change } => members::cancel(&change),
-        Command::Join { member, change } => members::join(&member, &change),
+        Command::Cancel { change } => ring::membership::cancel(&change),
+        Command::Join { member, change } => ring::membership::join(&member, &change),
     };
     let code = match done {
         Err(error) if wants_json => {
@@ -234,58 +186,4 @@ fn taking_negative_numbers(command: clap::Command) -> clap::Command {
     command.mut_args(take).mut_subcommands(taking_negative_numbers)
 }
 
-/// Ends this process as clap does where arguments make no sense.
-fn wrong_usage(why: impl std::fmt::Display) -> ! {
-    clap::Error::raw(clap::error::ErrorKind::ValueValidation, format!("{why}\n")).exit()
-}
-
-/// Why a text is no address that could be used.
-#[derive(Debug, thiserror::Error)]
-enum AddressError {
-    #[error("expected a host and a port, such as 127.0.0.1:7001")]
-    OfClients,
-    #[error("expected a host and a port, such as 10.0.0.1:17001; peers cannot use port 0")]
-    OfPeers,
-    #[error("others connect to it: give one address of this machine, not all of them")]
-    Wildcard,
-}
-
-/// An address at which somebody listens.
-fn client_address(text: &str) -> Result<String, AddressError> {
-    match is_address(text) {
-        true => Ok(text.to_string()),
-        false => Err(AddressError::OfClients),
-    }
-}
-
-/// Acts, on a thread of its own, at the first signal that asks this process to end. From its return on no such
-/// signal ends the process otherwise.
-fn on_signal(act: impl FnOnce() + Send + 'static) -> Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (mut interrupt, mut terminate, mut hangup) = {
-        let _inside = runtime.enter();
-        let hangup = (!ignores_hangup()).then(|| signal(SignalKind::hangup())).transpose()?;
-        (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?, hangup)
-    };
-    std::thread::spawn(move || {
-        runtime.block_on(async {
-            tokio::select! {
-                biased;
-                _ = interrupt.recv() => {}
-                _ = terminate.recv() => {}
-                Some(_) = async { hangup.as_mut()?.recv().await } => {}
-            }
-        });
-        act();
-    });
-    Ok(())
-}
-
-/// Whether this process is to outlive its terminal, as with nohup. Where that is not known, it is.
-fn ignores_hangup() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    ignored.is_none_or(|mask| mask & 1 != 0)
-}
+released_names!(cli);

@@ -13,8 +13,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use crc32c::crc32c_append;
 use serde::{Deserialize, Serialize};
 
-use super::written::Written;
 use crate::{
+    cli::client::escape::Written,
     core::{
         record::{Record, Version},
         ring::RING_SIZE,

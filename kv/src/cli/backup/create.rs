@@ -16,12 +16,12 @@ use clap::Args;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{
-    NodeArgs,
-    client::{Connection, Progress, reason, say, tell},
-    parts::Parts,
-};
+use super::format::Parts;
 use crate::{
+    cli::{
+        args::NodeArgs,
+        client::{Connection, Progress, reason, say, tell},
+    },
     core::{
         record::{Record, Version},
         ring::{RING_SIZE, slot_of},

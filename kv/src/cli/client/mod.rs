@@ -1,5 +1,7 @@
 //! `orrery get`, `put`, `del` and `status`: a small client of the Redis protocol.
 
+pub(super) mod escape;
+
 use std::{
     borrow::Cow,
     collections::BTreeMap,
@@ -14,10 +16,8 @@ use bytes::{Buf as _, BytesMut};
 use rustix::net::sockopt;
 use serde_json::{Map, Number, Value, json};
 
-use super::{
-    ClientArgs, on_signal,
-    written::{Written, shown},
-};
+use self::escape::{Written, shown};
+use super::{args::ClientArgs, signals::on_signal};
 use crate::{
     core::types::MAX_VALUE_BYTES,
     log,

@@ -8,14 +8,15 @@ use comfy_table::{CellAlignment, Table, presets::UTF8_BORDERS_ONLY};
 use serde_json::{Value, json};
 
 use super::{
-    NodeArgs,
-    client::say,
-    members,
-    plot::{self, Axis, Curve, Panel},
+    membership,
+    svg::{self, Axis, Curve, Panel},
 };
-use crate::core::ring::{
-    RING_SIZE,
-    plan::{self, PlanStep},
+use crate::{
+    cli::{args::NodeArgs, client::say},
+    core::ring::{
+        RING_SIZE,
+        plan::{self, PlanStep},
+    },
 };
 
 /// Tokens of the random rings that are measured beside ours.
@@ -123,7 +124,7 @@ pub fn run(args: &RingArgs) -> Result<bool> {
         Some(RingCommand::Plan(args)) => plan(args),
         None => {
             let timeout = Duration::from_secs(u64::from(args.timeout));
-            members::show(&args.node, args.wait.then_some(timeout))
+            membership::show(&args.node, args.wait.then_some(timeout))
         }
     }
 }
@@ -131,7 +132,7 @@ pub fn run(args: &RingArgs) -> Result<bool> {
 fn plan(args: &PlanArgs) -> Result<bool> {
     let plans = measure(args)?;
     if let Some(path) = &args.svg {
-        let text = plot::svg(&panels(&plans), plans.len());
+        let text = svg::svg(&panels(&plans), plans.len());
         fs::write(path, text).with_context(|| format!("{} cannot be written", path.display()))?;
     }
     if args.json {

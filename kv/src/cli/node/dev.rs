@@ -19,8 +19,9 @@ use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use tempfile::TempDir;
 
-use super::{check::last_member, client::tell, on_signal, serve::LimitArgs};
+use super::{check::last_member, serve::LimitArgs};
 use crate::{
+    cli::{client::tell, signals::on_signal},
     core::ring::{Member, MemberState, Ring},
     log::{Escaped, Lines},
     server::USUAL_REPLICATION,

@@ -20,12 +20,12 @@ use self::{
     report::Report,
     window::{Failed, Policy, Window, is_from_the_future},
 };
-use super::{
-    NodeArgs,
-    client::{Connection, Progress, reason, say},
-    parts::Parts,
-};
+use super::format::Parts;
 use crate::{
+    cli::{
+        args::NodeArgs,
+        client::{Connection, Progress, reason, say},
+    },
     core::{
         quorum::Level,
         record::Record,

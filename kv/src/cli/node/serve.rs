@@ -7,8 +7,8 @@ use clap::Args;
 use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::AddressError;
 use crate::{
+    cli::args::AddressError,
     core::{
         quorum::Level,
         time::Micros,
@@ -189,7 +189,7 @@ fn is_wildcard(address: &str) -> bool {
 fn advertised(said: Option<String>, listens: &str, name: &str, who: &str) -> String {
     match said {
         Some(said) => said,
-        None if is_wildcard(listens) => super::wrong_usage(format_args!(
+        None if is_wildcard(listens) => crate::cli::args::wrong_usage(format_args!(
             "--{name} {listens} listens at all addresses of this machine, and {who} have to be told one of \
              them: add --advertise-{name} HOST:PORT, at which they reach this node"
         )),
@@ -201,7 +201,7 @@ fn advertised(said: Option<String>, listens: &str, name: &str, who: &str) -> Str
 fn listening_address(text: &str) -> Result<String, AddressError> {
     match text.strip_suffix(":0").filter(|host| is_address(&format!("{host}:1"))) {
         Some(_) => Ok(text.to_string()),
-        None => super::client_address(text),
+        None => crate::cli::args::client_address(text),
     }
 }
 
@@ -223,7 +223,7 @@ pub fn run(mut args: ServeArgs) -> Result<bool> {
     // A command is its value and a little more.
     let needed = 8 * (args.limits.value_bytes() + 64 * 1024);
     if args.max_client_memory < needed {
-        super::wrong_usage(format_args!(
+        crate::cli::args::wrong_usage(format_args!(
             "--max-client-memory {} is too little for values as long as --max-value {} allows: {needed} is needed",
             args.max_client_memory, args.limits.max_value
         ));

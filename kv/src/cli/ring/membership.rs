@@ -10,12 +10,16 @@ use anyhow::{Result, anyhow, bail, ensure};
 use comfy_table::{CellAlignment, Table, presets::UTF8_BORDERS_ONLY};
 use serde_json::{Value, json};
 
-use super::{
-    ChangeArgs, NodeArgs,
-    client::{Connection, reason, say, tell},
-    view::{MemberView, View},
+use super::status::{MemberView, View};
+use crate::{
+    cli::{
+        args::{ChangeArgs, NodeArgs},
+        client::{Connection, reason, say, tell},
+    },
+    core::types::NodeId,
+    resp::codec::reply_parser::Answer,
+    server::NO_PLACE_YET,
 };
-use crate::{core::types::NodeId, resp::codec::reply_parser::Answer, server::NO_PLACE_YET};
 
 /// Between two looks at the ring, and between two requests for a change: a node that heard one may have
 /// died.

@@ -9,8 +9,8 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::client::say;
 use crate::{
+    cli::client::say,
     journal::{
         damage::Damage,
         folder::Folder,
