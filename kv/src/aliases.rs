@@ -25,6 +25,10 @@ macro_rules! released_names {
         pub mod exact { pub use crate::core::canonical::*; }
         pub mod seen { pub use crate::core::session::*; }
     } };
+    (journal) => { hidden! {
+        pub mod damage { pub use crate::journal::corruption::*; }
+        #[cfg(feature = "server")] pub mod folder { pub use crate::journal::directory::*; }
+    } };
     (node) => { hidden! {
         pub mod commit { pub use crate::node::durability::group_commit::*; }
         pub mod delivery { pub use crate::node::io::delivery::*; }

@@ -36,10 +36,10 @@
 //! # }
 //! ```
 
+mod connection;
 mod error;
-mod link;
-mod nodes;
-mod verdict;
+mod outcome;
+mod routing;
 
 use std::{
     collections::BTreeMap,
@@ -52,9 +52,9 @@ use tokio::time::{sleep, timeout};
 
 pub use self::error::ClientError;
 use self::{
-    link::{Greeting, Link, Lost},
-    nodes::Nodes,
-    verdict::{Kind, Verdict},
+    connection::{Greeting, Link, Lost},
+    outcome::{Kind, Verdict},
+    routing::Nodes,
 };
 use crate::{
     core::{

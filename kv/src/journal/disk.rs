@@ -1,6 +1,6 @@
 //! What a journal asks of a disk: a folder of files, and to be told when they are safe.
 //!
-//! The server has real files ([`super::folder`]); the simulation has a disk that loses what was not synced, tears,
+//! The server has real files ([`super::directory`]); the simulation has a disk that loses what was not synced, tears,
 //! rots, fills up and fails. Both pass [`super::contract`].
 
 use std::io;

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::damage::{Damage, name_of};
+use super::corruption::{Damage, name_of};
 
 /// Why a journal cannot be opened, or not be written.
 #[derive(Debug, thiserror::Error)]

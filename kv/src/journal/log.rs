@@ -3,13 +3,13 @@
 use std::collections::VecDeque;
 
 use super::{
-    damage::number_of,
+    corruption::number_of,
     disk::{Disk, DiskFile},
     error::{At as _, Error, Place},
     format::{BatchHead, PAGE, Pending, VERSION, pages, size_of, write_batch},
     mark::{self, Mark},
+    metadata::States,
     scan::{Scan, Segment, scan},
-    states::States,
 };
 use crate::core::env::Entry;
 
@@ -391,7 +391,7 @@ impl<D: Disk> Log<D> {
     ) -> Option<String> {
         let segments = self.used.iter().map(|used| &used.segment).chain(&self.free);
         let mut named =
-            segments.map(|segment| (super::damage::name_of(segment.number), &segment.file));
+            segments.map(|segment| (super::corruption::name_of(segment.number), &segment.file));
         named.find(|(name, file)| !is_in_place(&self.disk, name, file)).map(|(name, _)| name)
     }
 

@@ -1,23 +1,25 @@
 //! What a node must not forget, on a disk: a journal of entries in segments, which are cleaned and used again.
 
-mod clean;
+mod compaction;
 pub mod contract;
-pub mod damage;
+pub mod corruption;
+#[cfg(feature = "server")]
+pub mod directory;
 pub mod disk;
 mod error;
-#[cfg(feature = "server")]
-pub mod folder;
 pub mod format;
 pub mod log;
 pub mod mark;
-mod room;
+mod metadata;
 pub mod scan;
-mod states;
+mod segments;
 
 pub use self::{
-    clean::{CLEANED_BYTES, Tidied},
+    compaction::{CLEANED_BYTES, Tidied},
     error::{Error, Place},
 };
 
 #[cfg(all(test, feature = "server"))]
 mod tests;
+
+released_names!(journal);

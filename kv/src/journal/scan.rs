@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    damage::{Damage, name_of, number_of},
+    corruption::{Damage, name_of, number_of},
     disk::{Disk, DiskFile, is_damage},
     error::{At as _, Error, Place},
     format::{

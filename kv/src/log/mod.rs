@@ -2,8 +2,8 @@
 
 mod escape;
 mod filter;
-mod lines;
-mod seldom;
+mod rate_limit;
+mod writer;
 
 use std::{
     io::{self, IsTerminal as _},
@@ -20,8 +20,8 @@ use tracing_subscriber::{
 };
 
 pub(crate) use self::escape::Escaped;
-pub use self::lines::{Lines, Lost};
-use self::{filter::Filter, seldom::Seldom};
+pub use self::writer::{Lines, Lost};
+use self::{filter::Filter, rate_limit::Seldom};
 
 /// How long a process that ends waits for what it has said to be written.
 const LAST_WORDS: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ pub fn start() -> Result<Lines> {
     let lines = lines.context("a thread cannot be started")?;
     let to_people = tracing_subscriber::fmt::layer()
         .with_writer(ToLines(lines.clone()))
-        .fmt_fields(format::debug_fn(seldom::write_field))
+        .fmt_fields(format::debug_fn(rate_limit::write_field))
         // A file has no colours.
         .with_ansi(io::stderr().is_terminal() && allows_color());
     let _ = tracing_subscriber::registry().with(to_people).with(seldom).with(filter).try_init();

@@ -10,7 +10,7 @@ use std::{
 
 use kv::{
     core::env::Entry,
-    journal::{folder::Folder, scan::scan},
+    journal::{directory::Folder, scan::scan},
 };
 use redis::{Commands as _, Connection, RedisResult};
 use serde_json::Value;

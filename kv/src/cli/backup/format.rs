@@ -21,7 +21,7 @@ use crate::{
         time::{Deadline, Timestamp},
         types::{Key, NodeId, Value},
     },
-    journal::folder::create_private_dir,
+    journal::directory::create_private_dir,
 };
 
 /// The version of the format. Version 1 had texts only, and version 2 no deadlines; they are read as they are.

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use crate::{
     cli::client::say,
     journal::{
-        damage::Damage,
-        folder::Folder,
+        corruption::Damage,
+        directory::Folder,
         log::{Settings, is_there},
         scan::scan,
     },

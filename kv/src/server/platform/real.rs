@@ -22,10 +22,10 @@ pub use tokio::{
 };
 use tracing::error;
 
-pub use crate::journal::folder::Folder;
+pub use crate::journal::directory::Folder;
 use crate::{
     core::record::RecordRef,
-    journal::{folder::is_at, format::Pending, log::Settings},
+    journal::{directory::is_at, format::Pending, log::Settings},
     node::durability::group_commit::{Commit, Taken, Wait},
 };
 

@@ -13,8 +13,8 @@ use std::{
 };
 
 use crate::journal::{
+    directory,
     disk::{Disk, DiskFile},
-    folder,
 };
 
 const SECTOR: u64 = 512;
@@ -65,7 +65,7 @@ pub fn lose_power(folder: &Path, mut is_lost: impl FnMut() -> bool) -> io::Resul
 /// A folder of real files.
 #[derive(Debug)]
 pub struct Folder {
-    real: folder::Folder,
+    real: directory::Folder,
     path: PathBuf,
 }
 
@@ -76,7 +76,7 @@ impl Folder {
     ///
     /// There is none, it is no folder, or it may not be read.
     pub fn open(path: &Path) -> io::Result<Self> {
-        Ok(Self { real: folder::Folder::open(path)?, path: path.to_path_buf() })
+        Ok(Self { real: directory::Folder::open(path)?, path: path.to_path_buf() })
     }
 
     fn file(&self, file: File) -> io::Result<OpenFile> {
@@ -116,7 +116,7 @@ impl Disk for Folder {
 
 /// Whether an open file still has this name in the directory.
 pub fn is_in_place(folder: &Folder, name: &str, file: &OpenFile) -> bool {
-    folder::is_at(&file.file, &folder.path.join(name))
+    directory::is_at(&file.file, &folder.path.join(name))
 }
 
 fn has_room(is_needed: bool) -> io::Result<()> {

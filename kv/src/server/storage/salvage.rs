@@ -10,7 +10,7 @@ use crate::{
         ring::Ring,
         types::{NodeId, Slot},
     },
-    journal::{self, damage::Damage},
+    journal::{self, corruption::Damage},
     node::durability::recovery::Recovered,
 };
 

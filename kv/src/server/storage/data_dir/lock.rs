@@ -15,7 +15,7 @@ use std::{
 use anyhow::{Result, bail};
 use tracing::warn;
 
-use crate::{journal::folder::is_at, node::sync::locks::Mutex, server::platform::watch};
+use crate::{journal::directory::is_at, node::sync::locks::Mutex, server::platform::watch};
 
 /// The name of the lock file.
 pub const LOCK: &str = "lock";

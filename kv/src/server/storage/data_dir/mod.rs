@@ -29,7 +29,7 @@ use crate::{
         time::Timestamp,
         types::{Epoch, NodeId},
     },
-    journal::{self, folder::create_private_dir, format::Pending, log::Log},
+    journal::{self, directory::create_private_dir, format::Pending, log::Log},
     node::{config::NodeConfig, durability::recovery::Recovered},
     server::{
         config::identity::Identity,

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, fs, path::Path};
 
 use crate::{
     core::env::Entry,
-    journal::{folder::Folder, scan::scan},
+    journal::{directory::Folder, scan::scan},
     server::config::identity::Identity,
 };
 

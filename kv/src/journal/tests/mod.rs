@@ -1,13 +1,15 @@
 //! The journal on real files: what is written is read, and what is damaged is told.
 
+mod compaction;
+
 use std::{collections::BTreeMap, fs, path::Path};
 
 use proptest::prelude::*;
 
 use super::{
     Error, Tidied,
-    damage::{Damage, name_of},
-    folder::Folder,
+    corruption::{Damage, name_of},
+    directory::Folder,
     format::{PAGE, Pending},
     log::{self, Log, Settings},
     mark::{self, MARK, Marked},
@@ -19,8 +21,6 @@ use crate::core::{
     time::Timestamp,
     types::{Incarnation, Key, NodeId, Slot, Value},
 };
-
-mod clean;
 
 const FOLDER: u64 = 0xf01d;
 const SEGMENT_PAGES: u64 = 8;

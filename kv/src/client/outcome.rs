@@ -1,6 +1,6 @@
 //! What an answer means for whoever asked.
 
-use super::{error::ClientError, link::Lost};
+use super::{connection::Lost, error::ClientError};
 use crate::resp::{codec::reply_parser::Answer, error::TOO_MANY};
 
 /// What was asked.

@@ -1,7 +1,7 @@
 //! Room for what is written: segments are made ready beside writing, and used again.
 
 use super::{
-    damage::name_of,
+    corruption::name_of,
     disk::{Disk, DiskFile as _},
     error::{At as _, Error, Place},
     format::{PAGE, SegmentHead, VERSION, pages, segment_head},

@@ -3,7 +3,7 @@
 //! Implementation of a Log-Structured File System", 1992).
 
 use super::{
-    damage::Damage,
+    corruption::Damage,
     disk::{Disk, DiskFile},
     error::{At as _, Error, Place},
     format::{BATCH_HEAD, BatchHead, PAGE, Pending, pages, read_batch_head, read_records},
