@@ -1,9 +1,9 @@
 #![no_main]
-//! The body is in `sim::fuzz`, where stable Rust replays the corpus. Simulations are built with `--cfg madsim`:
+//! The body is in `sim::commands::fuzz`, where stable Rust replays the corpus. Simulations are built with `--cfg madsim`:
 //! `RUSTFLAGS='--cfg madsim' cargo fuzz run scenario`.
 
 #[cfg(madsim)]
-libfuzzer_sys::fuzz_target!(|data: &[u8]| sim::fuzz::scenario(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| sim::commands::fuzz::scenario(data));
 
 #[cfg(not(madsim))]
 libfuzzer_sys::fuzz_target!(|_data: &[u8]| {

@@ -4,7 +4,7 @@
 //! storage. Clients are no actors: a request arrives, and its answer is seen, within the step that
 //! causes it, which leaves the least freedom to the store.
 
-use sim::texts::AsText as _;
+use sim::text::as_text::AsText as _;
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use kv::{

@@ -4,7 +4,7 @@ use kv::core::{
     env::{Failure, Reply},
     quorum::Level,
 };
-use sim::texts::AsText as _;
+use sim::text::as_text::AsText as _;
 
 use crate::world::{Ask, Budget, ClusterModel, ModelState, Setup, get, put};
 

@@ -15,10 +15,10 @@ use kv::{
     core::{env::Request, ring::RING_SIZE, time::Micros, types::Key},
     node::config::NodeConfig,
 };
-use sim::texts::AsText as _;
 use sim::{
     scenario::{self, Operation, Scenario},
-    store::Store,
+    system::Store,
+    text::as_text::AsText as _,
 };
 use stateright::Model as _;
 

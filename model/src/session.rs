@@ -1,7 +1,7 @@
 //! SESSION: a client that goes from node to node reads what it wrote and what it read before.
 
 use kv::core::{env::Reply, quorum::Level};
-use sim::texts::AsText as _;
+use sim::text::as_text::AsText as _;
 
 use crate::world::{Budget, ClusterModel, ModelState, Setup, get, put};
 

@@ -24,7 +24,7 @@ use kv::{
     },
     node::{Alarm, config::NodeConfig, durability::recovery::Recovered},
 };
-use sim::trace::{Effects, Given, Moved};
+use sim::system::trace::{Effects, Given, Moved};
 
 use crate::actor::{Event, State};
 

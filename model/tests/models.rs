@@ -17,11 +17,11 @@ use model::{
     shortest::{Until, shortest},
     world::{Action, Budget, ClusterModel, Envelope, Hashed, Outcome, Setup, get, put},
 };
-use sim::texts::AsText as _;
 use sim::{
-    run,
+    runner::nodes,
     scenario::Scenario,
-    store::{self, Answer, Done, of_failure},
+    system::{self, Answer, Done, of_failure},
+    text::as_text::AsText as _,
 };
 
 fn all() -> Vec<Explored> {
@@ -34,11 +34,11 @@ fn all() -> Vec<Explored> {
 /// Whether the simulation ended an operation as the model did.
 fn is_same(modelled: &Outcome, simulated: &Done) -> bool {
     let Outcome::Answered { reply, .. } = modelled else {
-        return simulated.outcome == store::Outcome::Unknown("node crashed");
+        return simulated.outcome == system::Outcome::Unknown("node crashed");
     };
     match (reply, &simulated.outcome) {
-        (Reply::Written(_), store::Outcome::Ok(Answer::Written(_))) => true,
-        (Reply::Found(found), store::Outcome::Ok(Answer::Found(record))) => {
+        (Reply::Written(_), system::Outcome::Ok(Answer::Written(_))) => true,
+        (Reply::Found(found), system::Outcome::Ok(Answer::Found(record))) => {
             let value =
                 |record: &Option<Record>| record.as_ref().map(|record| record.value.clone());
             value(found) == value(record)
@@ -56,7 +56,7 @@ fn is_replayed(setup: &Setup, path: &ModelPath) -> bool {
         return false;
     };
     let scenario = Scenario::parse(&written.text()).unwrap_or_else(|why| panic!("{name}: {why}"));
-    let verdict = run::run(&scenario, true);
+    let verdict = nodes::run(&scenario, true);
     assert_eq!(verdict.violation, None, "{name}");
     for (client, modelled) in (0..).zip(path.last.clients.iter()) {
         let of_client = verdict.history.iter().filter(|done| done.client == client);

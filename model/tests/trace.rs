@@ -6,11 +6,11 @@ use harness::operator::Operator as _;
 use kv::core::{ring::Ring, time::Micros};
 use model::trace::{follow, tamper_with_clock, tamper_with_message};
 use sim::{
+    generate::{self, Fixed},
     operator::StoreOperator,
-    run,
+    runner::nodes,
     scenario::Scenario,
-    swarm::{self, Fixed},
-    trace::{Given, Moved},
+    system::trace::{Given, Moved},
 };
 
 const SEEDS: u64 = 200;
@@ -19,7 +19,7 @@ const SEEDS: u64 = 200;
 fn scenario(seed: u64) -> Scenario {
     let fixed =
         Fixed { nodes: Some(3), replication: Some(3), operations: Some(60), ..Fixed::default() };
-    let mut scenario = swarm::scenario(seed, &fixed);
+    let mut scenario = generate::scenario(seed, &fixed);
     scenario.cluster.config.shards = 1;
     scenario.cluster.shards.clear();
     // No model has a detector: nothing rests on it.
@@ -39,7 +39,7 @@ fn ring(scenario: &Scenario) -> Arc<Ring> {
 /// What the run broke is for the simulation to say: here its steps are looked at.
 fn recorded(seed: u64) -> (Scenario, Vec<Moved>) {
     let scenario = scenario(seed);
-    let trace = run::run_recorded(&scenario);
+    let trace = nodes::run_recorded(&scenario);
     (scenario, trace)
 }
 

@@ -12,44 +12,27 @@ compile_error!(
      variable in the environment overrides what they pass)"
 );
 
-pub mod answers;
-pub mod bench;
-pub mod bytes;
-pub mod check;
-pub mod cost;
-pub mod disk;
-pub mod entries;
-pub mod evidence;
-pub mod failed;
-pub mod files;
-pub mod full;
-pub mod fuzz;
-pub mod gates;
-pub mod hints;
-pub mod history;
-pub mod hunt;
-pub mod journal;
-mod names;
-mod narrator;
+#[macro_use]
+mod aliases;
+
+pub mod adapter;
+pub mod commands;
+pub mod coverage;
+pub mod generate;
+pub mod invariants;
+pub mod judge;
 pub mod operator;
-pub mod owners;
-pub mod ports;
-pub mod rings;
-pub mod run;
-mod says;
+pub mod properties;
+pub mod runner;
 pub mod scenario;
-pub mod shown;
-pub mod shrink;
-mod simpler;
-pub mod store;
-pub mod swarm;
-pub mod texts;
-pub mod trace;
-pub mod watch;
-mod words;
-pub mod world;
+pub mod servers;
+mod story;
+pub mod system;
+pub mod text;
 
 /// Runs and models are made of small pieces of memory. (A fuzzer brings an allocator of its own.)
 #[cfg(not(fuzzing))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+released_names!(crate);

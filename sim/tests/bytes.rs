@@ -7,7 +7,7 @@ use proptest::{
     prelude::any,
     test_runner::{Config, RngSeed, TestCaseError, TestError, TestRunner},
 };
-use sim::{bytes, fuzz, run::run_caught};
+use sim::{commands::fuzz, generate::from_bytes, runner::nodes::run_caught};
 
 /// proptest makes the bytes of one that fails fewer. What is left ends as the file of a scenario, as any failure does.
 #[test]
@@ -16,7 +16,7 @@ fn whatever_the_bytes_say_the_store_keeps_its_promises() {
     let config = Config { cases: 300, failure_persistence: None, rng_seed, ..Config::default() };
     let run = Cell::new(0);
     let ran = TestRunner::new(config).run(&vec(any::<u8>(), 1..600), |input| {
-        let Some(scenario) = bytes::scenario(&input) else { return Ok(()) };
+        let Some(scenario) = from_bytes::scenario(&input) else { return Ok(()) };
         run.set(run.get() + 1);
         let violation = run_caught(&scenario, false).violation;
         violation.map_or(Ok(()), |what| Err(TestCaseError::fail(what.to_string())))
@@ -50,7 +50,7 @@ fn the_corpus_of_clusters_is_of_scenarios() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus/cluster");
     for entry in fs::read_dir(corpus).unwrap() {
         let file = entry.unwrap().path();
-        let scenario = bytes::scenario(&fs::read(&file).unwrap());
+        let scenario = from_bytes::scenario(&fs::read(&file).unwrap());
         assert!(scenario.is_some_and(|scenario| !scenario.operations.is_empty()), "{file:?}");
     }
 }

@@ -24,14 +24,22 @@ use kv::{
     node::config::NodeConfig,
 };
 use sim::{
-    check::{
-        p0, p1, p3, p4, p5, p6, p7, p8, p9, p10, p10::AllCrashed, p11::Collected, p13, p14, p16,
-        property::Property,
+    properties::{
+        Property, clock_causality,
+        consistency::{
+            linearizability, monotonic_reads, one_all_overlap, quorum_visibility,
+            session_guarantees, write_order,
+        },
+        convergence,
+        durability::{self, AllCrashed},
+        evidence::Evidence,
+        indeterminate_writes, no_delayed_writes,
+        no_resurrection::Collected,
+        read_validity, unique_versions,
     },
-    evidence::Evidence,
     scenario::Action,
-    shown::true_time,
-    store::{Answer, Done, Outcome},
+    system::{Answer, Done, Outcome},
+    text::versions::true_time,
 };
 use strum::VariantArray as _;
 
@@ -74,7 +82,7 @@ use Level::{All, Linearizable, One, Quorum, Session};
 
 #[test]
 fn p0_is_violated_by_values_that_nobody_wrote_or_that_failed_or_came_later() {
-    let violated = |history: &[Done]| p0::check(history, &mut Tally::default()).is_err();
+    let violated = |history: &[Done]| read_validity::check(history, &mut Tally::default()).is_err();
     assert!(!violated(&[put(Quorum, 1, 1, 2), get(One, 1, 3, 4), get(One, 0, 5, 6)]));
     assert!(violated(&[get(One, 1, 3, 4)]), "nobody wrote it");
     assert!(
@@ -89,7 +97,7 @@ fn p0_is_violated_by_values_that_nobody_wrote_or_that_failed_or_came_later() {
 
 #[test]
 fn p3_is_violated_when_a_quorum_read_misses_a_quorum_write_that_was_over() {
-    let violated = |history: &[Done]| p3::check(&history.into()).is_err();
+    let violated = |history: &[Done]| quorum_visibility::check(&history.into()).is_err();
     assert!(violated(&[put(Quorum, 2, 1, 2), get(Quorum, 1, 3, 4)]));
     assert!(violated(&[put(All, 2, 1, 2), get(Quorum, 0, 3, 4)]));
     assert!(!violated(&[put(Quorum, 2, 1, 5), get(Quorum, 1, 3, 4)]), "they overlap");
@@ -100,7 +108,7 @@ fn p3_is_violated_when_a_quorum_read_misses_a_quorum_write_that_was_over() {
 
 #[test]
 fn p4_is_violated_when_a_quorum_read_goes_back() {
-    let violated = |history: &[Done]| p4::check(&history.into()).is_err();
+    let violated = |history: &[Done]| monotonic_reads::check(&history.into()).is_err();
     assert!(violated(&[get(Quorum, 2, 1, 2), get(Quorum, 1, 3, 4)]));
     assert!(violated(&[get(All, 2, 1, 2), get(Quorum, 0, 3, 4)]));
     assert!(!violated(&[get(Quorum, 2, 1, 4), get(Quorum, 1, 2, 3)]), "they overlap");
@@ -109,7 +117,7 @@ fn p4_is_violated_when_a_quorum_read_goes_back() {
 
 #[test]
 fn p6_is_violated_when_the_later_of_two_ok_quorum_writes_has_the_lower_version() {
-    let violated = |history: &[Done]| p6::check(&history.into()).is_err();
+    let violated = |history: &[Done]| write_order::check(&history.into()).is_err();
     assert!(violated(&[put(Quorum, 2, 1, 2), put(Quorum, 1, 3, 4)]));
     assert!(violated(&[put(All, 2, 1, 2), put(Linearizable, 1, 3, 4)]));
     assert!(violated(&[put(Quorum, 2, 1, 2), put(Quorum, 2, 3, 4)]), "the same is not greater");
@@ -126,7 +134,8 @@ fn p6_is_violated_when_the_later_of_two_ok_quorum_writes_has_the_lower_version()
 
 #[test]
 fn p8_is_violated_when_all_and_one_miss_each_other_on_a_ring_that_does_not_change() {
-    let violated = |history: &[Done], rings| p8::check(&history.into(), rings).is_err();
+    let violated =
+        |history: &[Done], rings| one_all_overlap::check(&history.into(), rings).is_err();
     let all_then_one = [put(All, 2, 1, 2), get(One, 1, 3, 4)];
     let one_then_all = [put(One, 2, 1, 2), get(All, 1, 3, 4)];
     assert!(violated(&all_then_one, false));
@@ -140,16 +149,23 @@ fn p9_is_violated_when_a_version_names_two_values_and_counts_what_is_not_promise
     let mut tally = Tally::default();
     let other = Record { version: version(1), value: Some(Value::trusted("other")) };
     let torn = with(get(One, 1, 3, 4), Outcome::Ok(Answer::Found(Some(other))));
-    assert!(p9::check(&vec![put(One, 1, 1, 2), torn].into(), &mut tally).is_err());
-    assert!(p9::check(&vec![put(One, 2, 1, 2), get(One, 1, 3, 4)].into(), &mut tally).is_ok());
+    assert!(unique_versions::check(&vec![put(One, 1, 1, 2), torn].into(), &mut tally).is_err());
+    assert!(
+        unique_versions::check(&vec![put(One, 2, 1, 2), get(One, 1, 3, 4)].into(), &mut tally)
+            .is_ok()
+    );
     assert_eq!(tally.count(Topic::Event, "stale read at one"), 1);
-    assert!(p9::check(&vec![put(One, 2, 1, 2), put(One, 1, 3, 4)].into(), &mut tally).is_ok());
+    assert!(
+        unique_versions::check(&vec![put(One, 2, 1, 2), put(One, 1, 3, 4)].into(), &mut tally)
+            .is_ok()
+    );
     assert_eq!(tally.count(Topic::Event, "lost update between coordinators"), 1);
 }
 
 #[test]
 fn p14_is_violated_when_a_coordinator_issues_an_older_version_than_it_answered_with() {
-    let violated = |history: &[Done]| p14::check(&history.into(), &BTreeMap::new()).is_err();
+    let violated =
+        |history: &[Done]| clock_causality::check(&history.into(), &BTreeMap::new()).is_err();
     assert!(violated(&[get(One, 2, 1, 2), put(One, 1, 3, 4)]));
     assert!(!violated(&[get(One, 2, 1, 2), put(One, 3, 3, 4)]));
     let mut elsewhere = put(One, 1, 3, 4);
@@ -157,12 +173,14 @@ fn p14_is_violated_when_a_coordinator_issues_an_older_version_than_it_answered_w
     assert!(!violated(&[get(One, 2, 1, 2), elsewhere]), "another coordinator did not see it");
     // Found by seed 16073: what was deleted elsewhere and forgotten while the read was under way.
     let told = BTreeMap::from([(0, None)]);
-    assert!(p14::check(&vec![get(One, 2, 1, 2), put(One, 1, 3, 4)].into(), &told).is_ok());
+    assert!(
+        clock_causality::check(&vec![get(One, 2, 1, 2), put(One, 1, 3, 4)].into(), &told).is_ok()
+    );
 }
 
 #[test]
 fn p7_is_violated_by_a_session_read_older_than_what_its_client_saw() {
-    let violated = |history: &[Done]| p7::check(&history.into()).is_err();
+    let violated = |history: &[Done]| session_guarantees::check(&history.into()).is_err();
     let of = |client, done: Done| Done { client, ..done };
     let newer = [put(One, 2, 1, 2), get(Session, 2, 3, 4), get(Session, 3, 5, 6)];
     assert!(!violated(&newer));
@@ -199,7 +217,7 @@ fn unknown(done: Done) -> Done {
 }
 
 fn p13_violation(history: &[Done]) -> Option<Violation> {
-    p13::check(&history.into(), &mut Tally::default()).err()
+    linearizability::check(&history.into(), &mut Tally::default()).err()
 }
 
 fn p13_violated(history: &[Done]) -> bool {
@@ -273,7 +291,7 @@ fn p1_is_violated_where_what_is_found_in_the_end_is_older_than_an_ok_write_at_an
     let written = [put(One, 1, 1, 2), put(One, 3, 3, 4), unknown];
     let found = |time| {
         let history = [&written[..], &[get(Quorum, time, 9, 10)]].concat();
-        p1::check_audit(&history.into(), written.len()).is_ok()
+        convergence::check_audit(&history.into(), written.len()).is_ok()
     };
     assert!(found(3) && found(7));
     assert!(!found(1) && !found(0));
@@ -350,7 +368,7 @@ fn p13_shows_what_was_over_what_began_and_the_writes_of_both() {
 fn p13_counts_contention_and_unknown_writes_that_were_read() {
     let counted = |history: &[Done]| {
         let mut tally = Tally::default();
-        p13::check(&history.into(), &mut tally).unwrap();
+        linearizability::check(&history.into(), &mut tally).unwrap();
         let of = |name| tally.count(Topic::Event, name);
         (of("linearizable key contended"), of("unknown linearizable write read later"))
     };
@@ -381,7 +399,7 @@ fn is_late(asked: &[(Action, u64)], ms: u64) -> bool {
         Action::PutFor(..) | Action::Delete(..) | Action::Get(..) | Action::List(_) => None,
     };
     let written = BTreeMap::from([((Key::trusted("k"), version), value)]);
-    p16::check(&history, &written, &config).is_err()
+    no_delayed_writes::check(&history, &written, &config).is_err()
 }
 
 #[test]
@@ -428,7 +446,8 @@ fn evidence(history: &[Done], ends: &[Option<u64>]) -> Evidence {
 
 #[test]
 fn p1_is_violated_when_owners_differ_or_an_ok_write_is_gone() {
-    let violated = |evidence: &Evidence| p1::check(evidence, &mut Tally::default()).is_err();
+    let violated =
+        |evidence: &Evidence| convergence::check(evidence, &mut Tally::default()).is_err();
     let written = [put(Quorum, 2, 1, 2)];
     assert!(!violated(&evidence(&written, &[Some(2), Some(2), Some(2)])));
     assert!(!violated(&evidence(&written, &[Some(3), Some(3), Some(3)])), "newer is fine");
@@ -449,7 +468,7 @@ fn p1_is_violated_when_owners_differ_or_an_ok_write_is_gone() {
 
 #[test]
 fn p5_is_violated_when_what_a_quorum_read_found_is_gone_in_the_end() {
-    let violated = |evidence: &Evidence| p5::check(evidence).is_err();
+    let violated = |evidence: &Evidence| indeterminate_writes::check(evidence).is_err();
     let read = [unknown(put(Quorum, 2, 1, 2)), get(Quorum, 2, 3, 4)];
     assert!(!violated(&evidence(&read, &[Some(2)])));
     assert!(violated(&evidence(&read, &[Some(1)])));
@@ -476,7 +495,7 @@ fn p10_is_violated_when_fewer_have_an_ok_write_after_a_crash_of_all_than_acknowl
     let violated = |evidence: &Evidence| {
         let Evidence { history, all_crashed, disks_lost, least_owners, .. } = evidence;
         let lost = (disks_lost, &BTreeMap::new());
-        p10::check(history, all_crashed, lost, *least_owners).is_err()
+        durability::check(history, all_crashed, lost, *least_owners).is_err()
     };
     let had = |level, had: &[Option<u64>]| violated(&all_crashed(level, had, &[]));
     assert!(!had(Quorum, &[Some(1), Some(1), None]));

@@ -8,17 +8,17 @@ use harness::{
 };
 use kv::core::quorum::Level;
 use sim::{
-    run::run,
+    generate::{self, Fixed},
+    runner::nodes::run,
     scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario},
-    store::{Store, Verdict},
-    swarm::{self, Fixed},
+    system::{Store, Verdict},
 };
 
 /// So many nodes with R = 3 and the settings and clients of a seed, on a quick network. Nothing goes wrong.
 fn quiet(seed: u64, nodes: u32, operations: usize) -> Scenario {
     let (replication, operations) = (Some(3), Some(operations));
     let fixed = Fixed { nodes: Some(nodes), replication, operations, ..Fixed::default() };
-    let mut scenario = swarm::scenario(seed, &fixed);
+    let mut scenario = generate::scenario(seed, &fixed);
     scenario.cluster.slots = 256;
     scenario
         .operations

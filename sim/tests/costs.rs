@@ -14,11 +14,11 @@ use harness::{
 };
 use kv::core::{quorum::Level, shard::Bounds, time::Micros};
 use sim::{
-    cost::{Meter, idle},
-    run::run_metered,
+    commands::traffic::{Meter, idle},
+    generate::{self, Fixed},
+    runner::nodes::run_metered,
     scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario},
-    store::Verdict,
-    swarm::{self, Fixed},
+    system::Verdict,
 };
 
 /// So many seeds are run under load and faults.
@@ -158,7 +158,7 @@ fn clusters_under_load_and_faults_do_no_more_than_before() {
     let (all, fixed) = (Mutex::new(Counts::new()), Fixed::default());
     let what = Sweep { from: 0, seeds: SEEDS, jobs: 2, stop_at_first: false, logs: None };
     let run = |seed, _| {
-        let (verdict, mut counts) = counted(&swarm::scenario(seed, &fixed), 0);
+        let (verdict, mut counts) = counted(&generate::scenario(seed, &fixed), 0);
         let converged = verdict.converged_us.unwrap_or_default() / 1_000;
         counts.insert("milliseconds until all had converged".into(), converged);
         let mut all = all.lock().unwrap();

@@ -5,14 +5,14 @@ use std::{fs, process::Command, thread};
 
 use harness::log::first_difference;
 use sim::{
-    run::run,
-    swarm::{self, Fixed},
+    generate::{self, Fixed},
+    runner::nodes::run,
 };
 
 const SEEDS: u64 = 50;
 
 fn log(seed: u64) -> String {
-    run(&swarm::scenario(seed, &Fixed::default()), true).text.unwrap()
+    run(&generate::scenario(seed, &Fixed::default()), true).text.unwrap()
 }
 
 /// Fails with the first event that differs.
@@ -44,12 +44,12 @@ fn fifty_seeds_give_the_same_log_in_one_process_and_in_another() {
 
 #[test]
 fn logs_differ_where_seeds_differ_and_hashes_tell() {
-    let verdict = |seed| run(&swarm::scenario(seed, &Fixed::default()), true);
+    let verdict = |seed| run(&generate::scenario(seed, &Fixed::default()), true);
     let (one, other) = (verdict(1), verdict(2));
     assert_ne!(one.text, other.text);
     assert_ne!(one.hash, other.hash);
     // The hash is of the same events, whether the text is kept or not.
-    let silent = run(&swarm::scenario(1, &Fixed::default()), false);
+    let silent = run(&generate::scenario(1, &Fixed::default()), false);
     assert_eq!(silent.hash, one.hash);
     assert_eq!(silent.events, one.events);
 }

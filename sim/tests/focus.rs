@@ -8,10 +8,10 @@ use harness::{
     violation::Violation,
 };
 use sim::{
-    run::run,
+    generate::focus::{self, Focus},
+    runner::nodes::run,
     scenario::Scenario,
-    store::Store,
-    swarm::focus::{self, Focus},
+    system::Store,
 };
 use strum::VariantArray as _;
 

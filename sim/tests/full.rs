@@ -12,8 +12,8 @@ use kv::{
 use madsim::runtime::Runtime;
 use pipes::{Link, Network};
 use sim::{
-    swarm::{self, Fixed},
-    world::World,
+    generate::{self, Fixed},
+    runner::World,
 };
 
 use crate::determinism::same;
@@ -21,7 +21,7 @@ use crate::determinism::same;
 const SEEDS: u64 = 20;
 
 fn log(seed: u64) -> String {
-    let scenario = World::Full.fit(swarm::scenario(seed, &Fixed::default()));
+    let scenario = World::Full.fit(generate::scenario(seed, &Fixed::default()));
     World::Full.run(&scenario, true).text.unwrap()
 }
 

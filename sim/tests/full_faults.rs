@@ -13,17 +13,17 @@ use kv::{
     node::config::NodeConfig,
 };
 use sim::{
+    generate::{self, Fixed},
+    runner::World,
     scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario},
-    store::{Happened, Store, Verdict},
-    swarm::{self, Fixed},
-    world::World,
+    system::{Happened, Store, Verdict},
 };
 
 /// Three replicas on a fast network, with these faults. At each of the given times, in milliseconds, a new client writes at ALL
 /// through n1.
 fn scenario(faults: &[(Range<u64>, FaultKind)], writes_ms: &[u64]) -> Scenario {
     let fixed = Fixed { nodes: Some(3), replication: Some(3), ..Fixed::default() };
-    let mut scenario = World::Full.fit(swarm::scenario(0, &fixed));
+    let mut scenario = World::Full.fit(generate::scenario(0, &fixed));
     let cluster = &mut scenario.cluster;
     cluster.config = NodeConfig { shards: 1, evict_after: Micros(0), ..NodeConfig::default() };
     (cluster.sync_us, cluster.clocks, cluster.shards) = ((50, 50), Vec::new(), Vec::new());

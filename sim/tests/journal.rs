@@ -17,7 +17,7 @@ use kv::{
         log::{Log, Settings},
     },
 };
-use sim::disk::SimDisk;
+use sim::adapter::disk::SimDisk;
 
 const FOLDER: u64 = 0xf01d;
 const KEYS: u64 = 12;

@@ -5,7 +5,10 @@ use harness::{
     journal::Sometimes,
     tally::Topic,
 };
-use sim::{journal::JournalSpec, run::run, scenario::Scenario, store::Verdict, swarm};
+use sim::{
+    adapter::journal::JournalSpec, generate, runner::nodes::run, scenario::Scenario,
+    system::Verdict,
+};
 
 /// The smallest segments that there may be, on disks that do not fail.
 const SPEC: JournalSpec = JournalSpec {
@@ -21,7 +24,7 @@ fn count(verdict: &Verdict, what: Sometimes) -> u64 {
 }
 
 fn with_journals(seed: u64, spec: JournalSpec) -> Scenario {
-    let mut scenario = swarm::standard(seed);
+    let mut scenario = generate::standard(seed);
     scenario.cluster.journal = Some(spec);
     scenario
 }
@@ -97,7 +100,7 @@ fn slow_disks_hold_back_what_waits_for_them_and_no_more() {
 
 #[test]
 fn a_scenario_without_disks_is_one_whose_journals_are_lists() {
-    let text = swarm::standard(1).text();
+    let text = generate::standard(1).text();
     assert!(!text.contains("journal"), "{text}");
     let read = Scenario::parse(&text).unwrap();
     assert_eq!(read.cluster.journal, None);

@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use harness::story::story;
-use sim::{scenario::Scenario, store::Store};
+use sim::{scenario::Scenario, system::Store};
 
 #[test]
 fn scenarios_that_once_violated_a_property_hold_now() {

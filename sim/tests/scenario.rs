@@ -8,22 +8,22 @@ use harness::{
 };
 use kv::core::{quorum::Level, time::Micros};
 use sim::{
-    run::run,
+    generate::{self, Fixed},
+    runner::nodes::run,
     scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario},
-    swarm::{self, Fixed},
 };
 
 #[test]
 fn a_scenario_survives_its_text() {
     for seed in 0..100 {
-        let scenario = swarm::scenario(seed, &Fixed::default());
+        let scenario = generate::scenario(seed, &Fixed::default());
         assert_eq!(Scenario::parse(&scenario.text()).unwrap(), scenario, "seed {seed}");
     }
 }
 
 #[test]
 fn a_file_of_another_version_is_refused_by_its_version() {
-    let scenario = swarm::scenario(3, &Fixed::default());
+    let scenario = generate::scenario(3, &Fixed::default());
     let text = scenario.text();
     let other = text.replacen("version: 1,", "version: 2, unheard_of: true,", 1);
     let why = Scenario::parse(&other).unwrap_err().to_string();
@@ -33,7 +33,7 @@ fn a_file_of_another_version_is_refused_by_its_version() {
 
 #[test]
 fn a_scenario_from_a_file_runs_as_from_its_seed() {
-    let scenario = swarm::scenario(3, &Fixed::default());
+    let scenario = generate::scenario(3, &Fixed::default());
     let read = Scenario::parse(&scenario.text()).unwrap();
     assert_eq!(run(&read, false).hash, run(&scenario, false).hash);
 }
@@ -41,7 +41,7 @@ fn a_scenario_from_a_file_runs_as_from_its_seed() {
 #[test]
 fn a_bad_text_is_rejected_with_line_and_column() {
     let fixed = Fixed { nodes: Some(4), operations: Some(5), ..Fixed::default() };
-    let good = swarm::scenario(0, &fixed).text();
+    let good = generate::scenario(0, &fixed).text();
     let wrong = |from: &str, to: &str| {
         let text = good.replacen(from, to, 1);
         assert!(text != good, "{from:?} is in the text");
@@ -59,7 +59,7 @@ fn a_bad_text_is_rejected_with_line_and_column() {
 
 #[test]
 fn numbers_of_no_sense_are_refused_by_name() {
-    let good = swarm::scenario(3, &Fixed { operations: Some(5), ..Fixed::default() });
+    let good = generate::scenario(3, &Fixed { operations: Some(5), ..Fixed::default() });
     let refused = |spoil: &dyn Fn(&mut Scenario)| {
         let mut bad = good.clone();
         spoil(&mut bad);
@@ -104,7 +104,7 @@ fn numbers_of_no_sense_are_refused_by_name() {
 #[test]
 fn what_makes_a_verdict_worthless_is_refused_where_it_is() {
     let fixed = Fixed { nodes: Some(3), operations: Some(5), ..Fixed::default() };
-    let good = Scenario { changes: Vec::new(), ..swarm::scenario(3, &fixed) };
+    let good = Scenario { changes: Vec::new(), ..generate::scenario(3, &fixed) };
     let ask_n1 = |operation| Operation { node: 1, ..operation };
     let operations = good.operations.into_iter().map(ask_n1).collect();
     let good = Scenario { operations, stale: None, cut_off: Vec::new(), ..good };
@@ -143,7 +143,7 @@ fn a_script_that_cannot_fit_is_refused_or_told_as_such() {
         changes: Vec::new(),
         stale: None,
         cut_off: Vec::new(),
-        ..swarm::scenario(1, &fixed)
+        ..generate::scenario(1, &fixed)
     };
     let refused = |script| {
         let why = Scenario::parse(&scripted(script).text()).unwrap_err().to_string();
@@ -165,11 +165,11 @@ fn a_script_that_cannot_fit_is_refused_or_told_as_such() {
 
 #[test]
 fn a_clock_that_is_further_off_than_allowed_is_no_mistake_of_the_store() {
-    let mut scenario = swarm::scenario(7, &Fixed::default());
-    assert_eq!(swarm::unfair(&scenario), None);
+    let mut scenario = generate::scenario(7, &Fixed::default());
+    assert_eq!(generate::unfair(&scenario), None);
     let most = i64::try_from(scenario.cluster.config.max_clock_drift.0).unwrap();
     scenario.cluster.clocks[0].offset_us = 3 * most;
-    assert!(swarm::unfair(&scenario).unwrap().starts_with("a clock is further off than"));
+    assert!(generate::unfair(&scenario).unwrap().starts_with("a clock is further off than"));
 }
 
 /// A failure of whole servers seemed mended when its file was replayed with nodes.
@@ -229,7 +229,7 @@ fn the_others_can_do_without_one_of_three_and_not_without_two() {
     let fixed =
         Fixed { nodes: Some(3), replication: Some(3), operations: Some(60), ..Fixed::default() };
     for seed in 0..10 {
-        let base = fitting(swarm::scenario(seed, &fixed), Vec::new());
+        let base = fitting(generate::scenario(seed, &fixed), Vec::new());
         let violated = |cut_off| {
             let scenario = Scenario { cut_off, faults: Vec::new(), ..base.clone() };
             run(&scenario, false).violation.map(|violation| violation.property)
@@ -266,7 +266,7 @@ fn odd_changes_of_the_ring_hold_too() {
         let asked = |kind: &ChangeKind| ChangeAsked { at_ms: 100, kind: *kind };
         let changes: Vec<ChangeAsked> = kinds.iter().map(asked).collect();
         for seed in 0..if nodes == 100 { 2 } else { 20 } {
-            let base = swarm::scenario(seed, &fixed);
+            let base = generate::scenario(seed, &fixed);
             let verdict = run(&fitting(base, changes.clone()), false);
             let failed = verdict.violation;
             assert!(
@@ -284,7 +284,7 @@ fn a_replay_says_what_it_cannot_do_of_a_file() {
     let file = folder.path().join("edited.ron");
     let replay = |world: &str, edit: &dyn Fn(&mut Scenario)| {
         let fixed = Fixed { nodes: Some(3), operations: Some(1), ..Fixed::default() };
-        let mut scenario = fitting(swarm::scenario(0, &fixed), Vec::new());
+        let mut scenario = fitting(generate::scenario(0, &fixed), Vec::new());
         (scenario.faults, scenario.operations[0].node) = (Vec::new(), 1);
         scenario.network.links.clear();
         edit(&mut scenario);

@@ -11,10 +11,10 @@ use harness::{
 };
 use kv::core::quorum::Level;
 use sim::{
-    run::run_caught,
+    generate,
+    runner::nodes::run_caught,
     scenario::{Action, Scenario},
-    store::{Store, Verdict},
-    swarm,
+    system::{Store, Verdict},
 };
 
 const PLENTY: Budget = Budget { time: Duration::from_secs(3_600), jobs: 1 };
@@ -40,7 +40,7 @@ fn part_of(scenario: &mut Scenario, random: &mut Random) {
 fn a_part_of_a_scenario_that_is_fair_holds_too() {
     let (mut run, mut random) = (0, Random::new(0, "parts"));
     for seed in 0..150 {
-        let mut scenario = swarm::scenario(seed, &swarm::Fixed::default());
+        let mut scenario = generate::scenario(seed, &generate::Fixed::default());
         assert!(Store::is_fair(&scenario), "seed {seed} is not fair itself");
         part_of(&mut scenario, &mut random);
         // As from a file: what makes no sense is not run.
@@ -56,7 +56,7 @@ fn a_part_of_a_scenario_that_is_fair_holds_too() {
 /// Found with planted bugs: the budget went into settings and the times of faults, and hundreds of operations stayed.
 #[test]
 fn operations_that_have_no_part_in_a_failure_go_within_the_first_runs() {
-    let mut all = (0..).map(|seed| swarm::scenario(seed, &swarm::Fixed::default()));
+    let mut all = (0..).map(|seed| generate::scenario(seed, &generate::Fixed::default()));
     let large = all.find(|it| it.operations.len() > 500 && it.faults.len() > 5).unwrap();
     let written = large.operations[300..].iter().find(|it| it.action.written().flatten().is_some());
     let culprit = &written.unwrap().action;
@@ -77,7 +77,7 @@ fn operations_that_have_no_part_in_a_failure_go_within_the_first_runs() {
 
 #[test]
 fn keys_and_values_become_short_and_deadlines_go() {
-    let mut scenario = swarm::scenario(0, &swarm::Fixed::default());
+    let mut scenario = generate::scenario(0, &generate::Fixed::default());
     let (key, value) = ("{tag}a long key".to_string(), format!("culprit{}", ".".repeat(99)));
     scenario.operations[0].action = Action::PutFor(key, value, 7, Level::Quorum);
     let run = |scenario: &Scenario, _| {
@@ -106,7 +106,7 @@ fn the_story_of_a_shrunk_run_fits_a_screen() {
             }
             verdict
         };
-        let mut all = (0..1_000).map(swarm::focus::scenario);
+        let mut all = (0..1_000).map(generate::focus::scenario);
         let large = all.find(|it| it.changes.is_empty() && run(it, false).violation.is_some());
         let small = shrink::<Store>(&large.unwrap(), PLENTY, run, |_| {}).unwrap();
         let told = story::<Store>(&small.scenario, &run(&small.scenario, true), 100);

@@ -17,12 +17,12 @@ use kv::core::{
     types::{Epoch, Key, NodeId, OpId, Value},
 };
 use sim::{
-    check::Held,
-    run::run,
+    generate::{self, Fixed},
+    judge::Held,
+    runner::nodes::run,
     scenario::{Action, Scenario},
-    shown::true_time,
-    store::{Answer, Done, Happened, Outcome, Store, Verdict, version as version_of},
-    swarm::{self, Fixed},
+    system::{Answer, Done, Happened, Outcome, Store, Verdict, version as version_of},
+    text::versions::true_time,
 };
 
 const WIDTH: usize = 90;
@@ -54,7 +54,7 @@ fn missed_write() -> (Scenario, Verdict) {
     let key = || Key::trusted("k");
     let (old, new) = (record(1_000, 2, "v0"), record(20_000, 1, "v1"));
     let storm = FaultKind::Storm { loss: 116, duplicate: 0, reorder: 30 };
-    let mut scenario = swarm::scenario(0, &Fixed { nodes: Some(3), ..Fixed::default() });
+    let mut scenario = generate::scenario(0, &Fixed { nodes: Some(3), ..Fixed::default() });
     scenario.cluster.replication = 3;
     (scenario.stale, scenario.changes, scenario.operations) = (None, Vec::new(), Vec::new());
     scenario.faults = vec![Fault { at_ms: 10, for_ms: 1_250, kind: storm.clone() }];
@@ -183,7 +183,7 @@ fn what_happens_to_processes_that_nobody_has_started_is_not_told() {
 
 #[test]
 fn a_program_is_told_of_what_was_asked_and_answered_as_data() {
-    let scenario = swarm::scenario(7, &Fixed::default());
+    let scenario = generate::scenario(7, &Fixed::default());
     let verdict = run(&scenario, true);
     let told = json::<Store>(&scenario, &verdict);
     let history = told["history"].as_array().unwrap();
@@ -218,7 +218,7 @@ fn moments(text: &str) -> Vec<f64> {
 fn a_story_of_any_run_fits_is_in_order_and_has_no_notation_of_ours() {
     let mut with_faults = 0;
     for seed in 0..20 {
-        let scenario = swarm::scenario(seed, &Fixed::default());
+        let scenario = generate::scenario(seed, &Fixed::default());
         let mut verdict = run(&scenario, true);
         let ok: Vec<(usize, &Done)> = verdict
             .history

@@ -4,15 +4,16 @@
 use harness::sweep::{Sweep, sweep};
 use kv::core::{quorum::Level, time::Micros};
 use sim::{
-    gates::gates,
-    run::run,
-    swarm::{self, Fixed},
+    coverage::gates,
+    generate::{self, Fixed},
+    runner::nodes::run,
 };
 
 fn holds_and_passes_every_gate(level: Option<Level>) {
     let fixed = Fixed { level, ..Fixed::default() };
     let what = Sweep { from: 0, seeds: 400, jobs: 2, stop_at_first: false, logs: None };
-    let swept = sweep(&what, |seed, _| run(&swarm::scenario(seed, &fixed), false), |_| {}).unwrap();
+    let swept =
+        sweep(&what, |seed, _| run(&generate::scenario(seed, &fixed), false), |_| {}).unwrap();
     assert_eq!(swept.seeds, 400);
     assert!(swept.failed.is_empty(), "{:?}", swept.failed);
     assert_eq!(swept.tally.missing(&gates(level)), Vec::<String>::new());
@@ -41,7 +42,7 @@ fn odd_sizes_hold_too() {
             ..Fixed::default()
         };
         for seed in 0..if nodes == 100 { 1 } else { 10 } {
-            let mut scenario = swarm::scenario(seed, &fixed);
+            let mut scenario = generate::scenario(seed, &fixed);
             if replication == 100 {
                 // Each of the owners compares what it holds with each of the others, shard by shard.
                 let config = &mut scenario.cluster.config;

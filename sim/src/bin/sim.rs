@@ -20,12 +20,12 @@ use harness::{
 use indicatif::{ProgressBar, ProgressStyle};
 use kv::core::quorum::Level;
 use sim::{
-    bench, cost, failed, files, full, hunt,
-    scenario::Scenario,
-    shrink,
-    store::Store,
-    swarm::{self, Fixed},
-    world::World,
+    commands::{bench, failed_seeds, hunt, shrink, traffic},
+    generate::{self, Fixed},
+    runner::World,
+    scenario::{Scenario, file},
+    servers,
+    system::Store,
 };
 
 /// Simulates clusters of Orrery under faults, each decided by a seed, and checks what the store promises.
@@ -148,8 +148,8 @@ impl WhichArgs {
     /// The scenario, and what it runs on.
     fn scenario(&self) -> Result<(World, Scenario)> {
         let scenario = match (self.seed, &self.file) {
-            (Some(seed), _) => swarm::scenario(seed, &self.fixed.fixed()),
-            (None, Some(path)) => files::read(path)?,
+            (Some(seed), _) => generate::scenario(seed, &self.fixed.fixed()),
+            (None, Some(path)) => file::read(path)?,
             (None, None) => anyhow::bail!("give a seed or a scenario file"),
         };
         let world = self.world.world.unwrap_or(scenario.cluster.world);
@@ -158,7 +158,7 @@ impl WhichArgs {
             "a script needs --world node: whole servers take no steps one by one"
         );
         if world == World::Full {
-            full::check_commands(&scenario)?;
+            servers::check_commands(&scenario)?;
         }
         let parts = |of: &Scenario| {
             of.faults.len() + of.changes.len() + of.cut_off.len() + usize::from(of.stale.is_some())
@@ -268,7 +268,7 @@ fn main() -> ExitCode {
         Some(Command::Shrink { which, budget, jobs, save, json }) => {
             let budget = Budget { time: Duration::from_secs(budget), jobs: jobs_or_cores(jobs) };
             which.scenario().and_then(|(world, scenario)| {
-                if let Some(why) = swarm::unfair(&scenario) {
+                if let Some(why) = generate::unfair(&scenario) {
                     anyhow::bail!("the store promises nothing in this scenario: {why}");
                 }
                 shrink::command(world, &scenario, budget, save, json)
@@ -282,7 +282,7 @@ fn main() -> ExitCode {
         Some(Command::Bugs { only, hunts, anew, json, check: false }) => {
             planted::command(&only, hunts, anew, json)
         }
-        Some(Command::Cost { json }) => cost::command(json),
+        Some(Command::Cost { json }) => traffic::command(json),
         Some(Command::Bench { json }) => bench::command(json),
     };
     match done {
@@ -328,7 +328,7 @@ fn sweep_seeds(args: &SweepArgs) -> Result<bool> {
     // A seed may take seconds: the clock goes on meanwhile.
     bar.enable_steady_tick(TICK);
     let run_seed = |seed, keep_text| {
-        let verdict = world.run(&world.fit(swarm::scenario(seed, &fixed)), keep_text);
+        let verdict = world.run(&world.fit(generate::scenario(seed, &fixed)), keep_text);
         if let Some(violation) = &verdict.violation {
             // At once: whoever stops the sweep knows of it.
             bar.suspend(|| text::tell(&format!("seed {seed} fails: {}", violation.property)));
@@ -369,11 +369,11 @@ fn tell_failed(args: &SweepArgs, all: &[Failed]) -> Result<()> {
     let world = args.world.world.unwrap_or_default();
     let flags = args.fixed.flags() + world.flag();
     if let Some(first) = all.first() {
-        let list = failed::file("failed-seeds.tsv")?;
-        failed::keep(&list, all, &flags, SystemTime::now())?;
+        let list = failed_seeds::file("failed-seeds.tsv")?;
+        failed_seeds::keep(&list, all, &flags, SystemTime::now())?;
         text::tell(&format!("the seeds that failed were added to {}", list.display()));
         let budget = Budget { time: SHRINK_FOR, jobs: jobs_or_cores(args.jobs) };
-        let scenario = world.fit(swarm::scenario(first.seed, &args.fixed.fixed()));
+        let scenario = world.fit(generate::scenario(first.seed, &args.fixed.fixed()));
         shrink::command(world, &scenario, budget, None, false)?;
     }
     for (place, Failed { seed, violation }) in all.iter().take(20).enumerate() {
@@ -381,7 +381,7 @@ fn tell_failed(args: &SweepArgs, all: &[Failed]) -> Result<()> {
         if place > 0 {
             text::print(&violation.to_string())?;
         }
-        text::print(&format!("  {}", failed::replay(*seed, &flags)))?;
+        text::print(&format!("  {}", failed_seeds::replay(*seed, &flags)))?;
     }
     Ok(())
 }
@@ -408,18 +408,18 @@ fn replay(
     json: bool,
 ) -> Result<bool> {
     if let Some(path) = save {
-        files::write(path, &scenario.text())?;
+        file::write(path, &scenario.text())?;
     }
     let verdict = world.run(scenario, true);
     if let (Some(path), Some(text)) = (log, &verdict.text) {
-        files::write(path, text)?;
+        file::write(path, text)?;
     }
     if json {
         text::print(&format!("{:#}", story::json::<Store>(scenario, &verdict)))?;
     } else {
         text::print(&story::story::<Store>(scenario, &verdict, text::width()))?;
     }
-    if let Some(why) = swarm::unfair(scenario) {
+    if let Some(why) = generate::unfair(scenario) {
         text::tell(&format!("but the store promises nothing in this scenario: {why}"));
     }
     Ok(verdict.violation.is_none())

@@ -1,9 +1,9 @@
 //! The operators of the simulation: they ask members for changes of the ring, start the processes that
 //! join, and stop those that learn that they are members no more. What is decided the nodes decide.
 
-mod deaths;
+mod convergence;
 mod evictions;
-mod settled;
+mod permanent_failures;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,11 +29,13 @@ use kv::{
 
 use self::evictions::{can_evict, is_joiner};
 use crate::{
-    entries::{OnDisk, newest},
-    evidence,
-    gates::Sometimes,
+    coverage::Sometimes,
+    properties::evidence,
     scenario::{Action, ChangeKind, Cluster, Scenario},
-    store::{Done, Store, inspect},
+    system::{
+        Done, Store, inspect,
+        journal_view::{OnDisk, newest},
+    },
 };
 
 /// How often the operators look, in microseconds.

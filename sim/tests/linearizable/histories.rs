@@ -11,7 +11,7 @@ use kv::core::{
 use proptest::prelude::*;
 use sim::{
     scenario::Action,
-    store::{Answer, Done, Outcome, found_at, version},
+    system::{Answer, Done, Outcome, found_at, version},
 };
 
 /// How an operation of a plan ends for its client.

@@ -6,7 +6,7 @@
 mod histories;
 mod testers;
 
-use sim::texts::AsText as _;
+use sim::text::as_text::AsText as _;
 use std::{cell::Cell, collections::BTreeMap};
 
 use harness::tally::Tally;
@@ -17,16 +17,16 @@ use proptest::{
     test_runner::{Config, RngAlgorithm, TestRng, TestRunner},
 };
 use sim::{
-    check::p13,
+    properties::consistency::linearizability,
     scenario::Action,
-    store::{Answer, Done, Outcome},
+    system::{Answer, Done, Outcome},
 };
 
 /// Histories that are judged twice.
 const CASES: u32 = 20_000;
 
 fn p13_holds(history: &[Done]) -> bool {
-    p13::check(&history.into(), &mut Tally::default()).is_ok()
+    linearizability::check(&history.into(), &mut Tally::default()).is_ok()
 }
 
 /// Histories as P13 and stateright are to judge alike, and how they judge them.

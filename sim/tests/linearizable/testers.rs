@@ -4,10 +4,10 @@ use kv::core::{
     record::{Record, Version},
     types::{NodeId, Value},
 };
-use sim::texts::AsText as _;
 use sim::{
     scenario::Action,
-    store::{Answer, Done, Outcome},
+    system::{Answer, Done, Outcome},
+    text::as_text::AsText as _,
 };
 use stateright::semantics::{
     ConsistencyTester, LinearizabilityTester, SequentialSpec,

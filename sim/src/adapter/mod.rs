@@ -1,0 +1,5 @@
+//! The store's traits, implemented on the harness's simulated I/O.
+
+pub mod disk;
+pub mod journal;
+pub mod ports;

@@ -1,0 +1,134 @@
+//! The simulation's speed, beside that of the runtime alone.
+//!
+//! Both deliver equally many messages, in turns, on one thread, measured in CPU time: on a machine that others use too,
+//! only the ratio means something, and of some turns the middle one.
+
+use std::{net::SocketAddr, time::Duration};
+
+use anyhow::{Result, ensure};
+use comfy_table::{Table, presets::UTF8_BORDERS_ONLY};
+use harness::{
+    sweep::thread_cpu,
+    tally::{Tally, Topic},
+    text,
+};
+use madsim::{net::Endpoint, runtime::Runtime};
+use serde_json::json;
+
+use crate::{generate, runner::nodes::run};
+
+/// Turns of both.
+const TURNS: u64 = 9;
+/// Runs of the standard scenario in each turn: enough for most of a second of CPU time.
+const RUNS: u64 = 100;
+/// The tag of the bare loop's messages.
+const TAG: u64 = 1;
+
+/// What a turn took.
+struct Turn {
+    messages: u64,
+    simulated: Duration,
+    cpu: Duration,
+    bare_cpu: Duration,
+}
+
+/// Measures and prints. The scenario must hold, or the figures are worth nothing.
+pub fn command(as_json: bool) -> Result<bool> {
+    let turns = measure()?;
+    let rate = |count: f64, cpu: Duration| count / cpu.as_secs_f64();
+    let middle = |of: &dyn Fn(&Turn) -> f64| median(turns.iter().map(of).collect());
+    let ours = middle(&|turn| rate(turn.messages as f64, turn.cpu));
+    let bare = middle(&|turn| rate(turn.messages as f64, turn.bare_cpu));
+    let ratio = middle(&|turn| turn.bare_cpu.as_secs_f64() / turn.cpu.as_secs_f64());
+    let simulated = middle(&|turn| rate(turn.simulated.as_secs_f64(), turn.cpu));
+    let messages: u64 = turns.iter().map(|turn| turn.messages).sum();
+    if as_json {
+        let json = json!({
+            "turns": TURNS,
+            "runs": TURNS * RUNS,
+            "messages": messages,
+            "messages_per_cpu_second": ours,
+            "bare_messages_per_cpu_second": bare,
+            "ratio": ratio,
+            "simulated_seconds_per_cpu_second": simulated,
+        });
+        text::print(&format!("{json:#}"))?;
+        return Ok(true);
+    }
+    let mut table = Table::new();
+    table.load_style(UTF8_BORDERS_ONLY);
+    table.set_header(["", "messages per CPU s"]);
+    let mut row = |name: &str, rate: f64| {
+        table.add_row([name.into(), format!("{rate:.0}")]);
+    };
+    row("the standard scenario: 5 nodes, R = 3, 4 clients, faults", ours);
+    row("a bare loop over the runtime's endpoints", bare);
+    text::print(&table.to_string())?;
+    text::print(&format!("ratio of the rates: {ratio:.2}"))?;
+    text::print(&format!("simulated seconds per CPU second: {simulated:.0}"))?;
+    text::print(&format!("medians of {TURNS} turns, {messages} messages each way"))?;
+    Ok(true)
+}
+
+/// The middle one.
+fn median(mut all: Vec<f64>) -> f64 {
+    all.sort_by(f64::total_cmp);
+    all[all.len() / 2]
+}
+
+/// Measures on a fresh thread, as a sweep runs its seeds.
+fn measure() -> Result<Vec<Turn>> {
+    let thread = std::thread::spawn(|| (0..TURNS).map(|turn| measure_once(turn * RUNS)).collect());
+    thread.join().map_err(|_| anyhow::anyhow!("the measurement panicked"))?
+}
+
+/// The standard scenario with the seeds from one on, and then the bare loop.
+fn measure_once(from: u64) -> Result<Turn> {
+    let mut tally = Tally::default();
+    let mut simulated_us = 0;
+    let before = thread_cpu();
+    for seed in from..from + RUNS {
+        let verdict = run(&generate::standard(seed), false);
+        let failed = verdict.violation;
+        ensure!(failed.is_none(), "the standard scenario failed at seed {seed}: {failed:?}");
+        tally.merge(&verdict.tally);
+        simulated_us += verdict.simulated_us;
+    }
+    let cpu = thread_cpu().saturating_sub(before);
+    let messages = tally.count(Topic::Message, "delivered");
+    let before = thread_cpu();
+    bare_loop(messages)?;
+    let bare_cpu = thread_cpu().saturating_sub(before);
+    Ok(Turn { messages, simulated: Duration::from_micros(simulated_us), cpu, bare_cpu })
+}
+
+/// Two nodes, one that sends and one that receives.
+fn bare_loop(messages: u64) -> Result<()> {
+    let runtime = Runtime::with_seed_and_config(0, madsim::Config::default());
+    let from: SocketAddr = "10.0.0.1:1".parse()?;
+    let to: SocketAddr = "10.0.0.2:1".parse()?;
+    let sender = runtime.create_node().ip(from.ip()).build();
+    let receiver = runtime.create_node().ip(to.ip()).build();
+    runtime.block_on(async move {
+        let receiving = receiver.spawn(async move {
+            let endpoint = Endpoint::bind(to).await?;
+            let mut buffer = [0; 64];
+            for _ in 0..messages {
+                endpoint.recv_from(TAG, &mut buffer).await?;
+            }
+            Ok::<(), std::io::Error>(())
+        });
+        let sending = sender.spawn(async move {
+            let endpoint = Endpoint::bind(from).await?;
+            // The receiver is bound before the first message arrives.
+            madsim::time::sleep(Duration::from_secs(1)).await;
+            for _ in 0..messages {
+                endpoint.send_to(to, TAG, &[0; 40]).await?;
+            }
+            Ok::<(), std::io::Error>(())
+        });
+        sending.await??;
+        receiving.await??;
+        Ok::<(), anyhow::Error>(())
+    })
+}

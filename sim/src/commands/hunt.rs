@@ -1,0 +1,63 @@
+//! `cargo sim hunt`: a search that learns from what it saw.
+
+use anyhow::{Context as _, Result};
+use harness::{
+    hunt::{Hunt, hunt},
+    shrink::Budget,
+    text,
+    violation::Violation,
+};
+use indicatif::{ProgressBar, ProgressStyle};
+use serde_json::json;
+
+use super::shrink;
+use crate::{
+    generate::focus,
+    runner::{World, nodes::run_caught},
+    system::Store,
+};
+
+/// Hunts, and shrinks the first scenario that fails. Whether nothing does.
+///
+/// # Errors
+///
+/// The smallest scenario cannot be written.
+pub fn command(what: Hunt, budget: Budget, json: bool) -> Result<bool> {
+    let bar = if json { ProgressBar::hidden() } else { ProgressBar::new(what.runs) };
+    let style = "{elapsed_precise} {wide_bar} {pos}/{len} runs, {msg}";
+    bar.set_style(ProgressStyle::with_template(style).context("the progress bar's template")?);
+    let hunted = hunt::<Store>(what, focus::scenario, run_caught, |runs, seen| {
+        bar.set_position(runs);
+        bar.set_message(format!("{seen} things seen"));
+    });
+    bar.finish_and_clear();
+    let cpu_s = hunted.cpu.as_secs_f64();
+    if json {
+        let failed = hunted.failed.as_ref();
+        text::print(&format!(
+            "{:#}",
+            json!({
+                "runs": hunted.runs,
+                "things": hunted.kept.len(),
+                "cpu_seconds": cpu_s,
+                "failed": failed.map(|(_, run, violation)| {
+                    let Violation { property, also, what, .. } = violation;
+                    json!({ "run": run, "property": property, "also": also, "what": what })
+                }),
+            })
+        ))?;
+        return Ok(hunted.failed.is_none());
+    }
+    text::print(&format!(
+        "{} scenarios in {cpu_s:.1} s of CPU; they showed {} different things",
+        hunted.runs,
+        hunted.kept.len(),
+    ))?;
+    match &hunted.failed {
+        None => text::print("verdict: all properties held")?,
+        Some((scenario, ..)) => {
+            shrink::command(World::Node, scenario, budget, None, false)?;
+        }
+    }
+    Ok(hunted.failed.is_none())
+}

@@ -1,0 +1,129 @@
+//! `cargo sim shrink`: a scenario that fails, as small as it can be.
+
+use std::{
+    hash::BuildHasher as _,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result};
+use harness::{
+    shrink::{Budget, Shrunk, shrink},
+    story,
+    text::{self, count},
+};
+use indicatif::{ProgressBar, ProgressStyle};
+use rustc_hash::FxBuildHasher;
+
+use super::failed_seeds;
+use crate::{
+    runner::World,
+    scenario::{Scenario, file},
+    system::Store,
+};
+
+/// How often the clock beside the progress moves.
+const TICK: Duration = Duration::from_millis(200);
+
+/// Shrinks a scenario, writes the smallest one to a file, and tells its story. Whether nothing is violated.
+///
+/// # Errors
+///
+/// The file cannot be written.
+pub fn command(
+    world: World,
+    scenario: &Scenario,
+    budget: Budget,
+    save: Option<PathBuf>,
+    json: bool,
+) -> Result<bool> {
+    let save = save.map_or_else(|| failed_seeds::file(&file_name(scenario)), Ok)?;
+    let bar = if json { ProgressBar::hidden() } else { ProgressBar::new_spinner() };
+    let style = ProgressStyle::with_template("{elapsed_precise} {spinner} shrinking: {wide_msg}");
+    bar.set_style(style.context("the progress bar's template")?);
+    bar.enable_steady_tick(TICK);
+    let commit =
+        failed_seeds::commit().map(|commit| format!("// at {commit}\n")).unwrap_or_default();
+    let shrunk = shrink::<Store>(
+        scenario,
+        budget,
+        |of, keep| world.run(of, keep),
+        |shrunk| {
+            // Whenever it is stopped, the best so far is kept.
+            let _ = file::replace(&save, &file(shrunk, &commit));
+            let (runs, size) = (count(shrunk.runs, "run"), size(&shrunk.scenario));
+            bar.set_message(format!("{runs}, {size}; the smallest is in {}", save.display()));
+        },
+    );
+    bar.finish_and_clear();
+    let Some(shrunk) = shrunk else {
+        text::tell("nothing is violated: there is nothing to shrink");
+        if json {
+            text::print(r#"{ "violation": null }"#)?;
+        }
+        return Ok(true);
+    };
+    file::replace(&save, &file(&shrunk, &commit))?;
+    let verdict = world.run(&shrunk.scenario, true);
+    if json {
+        let mut json = story::json::<Store>(&shrunk.scenario, &verdict);
+        json["runs"] = shrunk.runs.into();
+        json["is_done"] = shrunk.is_done.into();
+        json["operations"] = shrunk.scenario.operations.len().into();
+        json["faults"] = shrunk.scenario.faults.len().into();
+        json["changes"] = shrunk.scenario.changes.len().into();
+        json["file"] = save.display().to_string().into();
+        text::print(&format!("{json:#}"))?;
+    } else {
+        text::print(&story::story::<Store>(&shrunk.scenario, &verdict, text::width()))?;
+        text::print(&told(world, scenario, &shrunk, &save))?;
+    }
+    Ok(false)
+}
+
+/// What is kept of a scenario that fails: what it violates, and in which code.
+fn file(shrunk: &Shrunk<Scenario>, commit: &str) -> String {
+    let violation = shrunk.violation.to_string().replace(['\n', '\r'], " ");
+    format!("// {violation}\n{commit}{}\n", shrunk.scenario.text())
+}
+
+fn told(world: World, scenario: &Scenario, shrunk: &Shrunk<Scenario>, save: &Path) -> String {
+    format!(
+        "shrunk from {}\n  to {}, in {}: {}\n  cargo sim replay{} {}",
+        size(scenario),
+        size(&shrunk.scenario),
+        count(shrunk.runs, "run"),
+        if shrunk.is_done { "nothing more can be taken away" } else { "time is up" },
+        world.flag(),
+        save.display()
+    )
+}
+
+/// A seed has many scenarios: plain and focused ones, and others with each flag of a sweep.
+fn file_name(scenario: &Scenario) -> String {
+    let digest = FxBuildHasher.hash_one(scenario.text()) >> 40;
+    format!("seed-{}-{digest:06x}.ron", scenario.seed)
+}
+
+/// How large a scenario is, in words.
+fn size(scenario: &Scenario) -> String {
+    let parts = [
+        count(scenario.operations.len(), "operation"),
+        count(scenario.faults.len(), "fault"),
+        count(scenario.changes.len(), "ring change"),
+        count(scenario.cluster.nodes as usize, "node"),
+    ];
+    parts.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::generate::{self, Fixed, focus};
+
+    #[test]
+    fn the_plain_and_the_focused_scenario_of_a_seed_do_not_share_a_file() {
+        let plain = generate::scenario(7, &Fixed::default());
+        assert_ne!(file_name(&plain), file_name(&focus::scenario(7)));
+    }
+}

@@ -1,0 +1,214 @@
+//! What membership and comparisons cost as a cluster grows: the messages and bytes of nodes that hold records
+//! and serve nobody, counted in the simulation.
+
+use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
+
+use anyhow::{Result, anyhow};
+use comfy_table::{CellAlignment, Table, presets::UTF8_BORDERS_ONLY};
+use harness::{
+    scenario::version::FileVersion,
+    sweep::thread_cpu,
+    text,
+    world::network::{Link, Network},
+};
+use kv::{
+    core::{message::Message, quorum::Level, ring::RING_SIZE, time::Micros},
+    node::config::NodeConfig,
+    wire,
+};
+use serde_json::json;
+
+use crate::{
+    runner::nodes::run_metered,
+    scenario::{Action, Cluster, Operation, Scenario, World},
+};
+
+/// The sizes that are measured.
+const SIZES: [u32; 4] = [3, 10, 30, 100];
+/// R.
+const REPLICATION: usize = 3;
+/// The first seconds are left out: nodes that start have more to say.
+const WARM_UP_S: u64 = 20;
+/// So many seconds are measured.
+const MEASURED_S: u64 = 60;
+/// Written before the measurement, by so many clients. Each step looks at all records of a shard: more take long.
+const RECORDS: u32 = 2_000;
+const CLIENTS: u32 = 20;
+/// With which message a shard begins to compare with a peer.
+const COMPARISON: &str = "compare";
+
+/// Counts messages and their bytes, by kind, from some time on.
+#[derive(Clone, Debug, Default)]
+pub struct Meter {
+    from_us: u64,
+    counts: BTreeMap<&'static str, (u64, u64)>,
+    buffer: Vec<u8>,
+}
+
+impl Meter {
+    /// A meter that counts from so many microseconds of a run on.
+    pub fn new(from_us: u64) -> Self {
+        Self { from_us, ..Self::default() }
+    }
+
+    /// A message leaves a node.
+    pub fn count(&mut self, at: u64, message: &Message) {
+        if at < self.from_us {
+            return;
+        }
+        self.buffer.clear();
+        wire::encode(message, &mut self.buffer);
+        let (messages, bytes) = self.counts.entry(message.body.name()).or_default();
+        *messages += 1;
+        *bytes += self.buffer.len() as u64;
+    }
+
+    /// How many messages there were of each kind, and how many bytes.
+    pub fn counts(&self) -> &BTreeMap<&'static str, (u64, u64)> {
+        &self.counts
+    }
+}
+
+/// What the messages of a kind are for.
+fn purpose(kind: &str) -> &'static str {
+    match kind {
+        "gossip" => "detector",
+        "probe" | "probe-reply" => "clocks",
+        COMPARISON | "digest" | "groups" | "differ" | "versions" | "newer" | "delta" => {
+            "anti-entropy"
+        }
+        _ => "other",
+    }
+}
+
+/// The records that the cluster gets.
+fn writes(nodes: u32) -> Vec<Operation> {
+    let write = |number: u32| {
+        let action = Action::Put(format!("key{number}"), "v".into(), Level::All);
+        // Before, the nodes' clocks are not compared yet.
+        let after_us = if number < CLIENTS { 5_000_000 } else { 0 };
+        Operation { client: number % CLIENTS, after_us, node: number % nodes + 1, action }
+    };
+    (0..RECORDS).map(write).collect()
+}
+
+/// A cluster that nobody uses once it has its records.
+pub fn idle(nodes: u32) -> Scenario {
+    let usual = Link { latency_us: (200, 1_000), loss: 0, duplicate: 0, reorder: 0 };
+    Scenario {
+        version: FileVersion,
+        seed: u64::from(nodes),
+        cluster: Cluster {
+            world: World::default(),
+            nodes,
+            replication: REPLICATION,
+            slots: RING_SIZE,
+            config: NodeConfig {
+                max_clock_drift: Micros::from_millis(1_000),
+                ..NodeConfig::default()
+            },
+            sync_us: (50, 500),
+            clocks: Vec::new(),
+            journal: None,
+            opened: 0,
+            drill: None,
+            shards: Vec::new(),
+        },
+        network: Network::of(usual),
+        changes: Vec::new(),
+        stale: None,
+        cut_off: Vec::new(),
+        operations: writes(nodes),
+        faults: Vec::new(),
+        script: Vec::new(),
+        heal_at_ms: (WARM_UP_S + MEASURED_S) * 1_000,
+        converge_within_ms: 60_000,
+    }
+}
+
+/// What a node sends for a purpose, per second.
+#[derive(Clone, Copy, Debug, Default)]
+struct Rate {
+    messages: f64,
+    bytes: f64,
+}
+
+/// What was measured of a cluster.
+struct Measured {
+    rates: BTreeMap<&'static str, Rate>,
+    /// Bytes of all messages of a comparison of a shard with a replica that is equal.
+    comparison: f64,
+    cpu: f64,
+}
+
+fn measure(nodes: u32) -> Result<Measured> {
+    let measure = move || {
+        let before = thread_cpu();
+        let meter = Rc::new(RefCell::new(Meter::new(WARM_UP_S * 1_000_000)));
+        let counting = meter.clone();
+        let verdict = run_metered(&idle(nodes), move |at, message| {
+            counting.borrow_mut().count(at, message);
+        });
+        let cpu = (thread_cpu() - before).as_secs_f64();
+        (verdict.violation, meter.take().counts, cpu)
+    };
+    let (failed, counts, cpu) =
+        std::thread::spawn(measure).join().map_err(|_| anyhow!("the measurement panicked"))?;
+    anyhow::ensure!(failed.is_none(), "an idle cluster of {nodes} nodes failed: {failed:?}");
+    let mut rates: BTreeMap<&'static str, Rate> = BTreeMap::new();
+    let comparisons = counts.get(COMPARISON).map_or(0, |(messages, _)| *messages);
+    anyhow::ensure!(comparisons > 0, "{nodes} nodes compared nothing");
+    let node_seconds = f64::from(nodes) * MEASURED_S as f64;
+    for (kind, (messages, bytes)) in counts {
+        let rate = rates.entry(purpose(kind)).or_default();
+        rate.messages += messages as f64 / node_seconds;
+        rate.bytes += bytes as f64 / node_seconds;
+    }
+    let comparison = rates["anti-entropy"].bytes * node_seconds / comparisons as f64;
+    Ok(Measured { rates, comparison, cpu })
+}
+
+/// Measures and prints.
+pub fn command(as_json: bool) -> Result<bool> {
+    let mut table = Table::new();
+    table.load_style(UTF8_BORDERS_ONLY);
+    let purposes = ["detector", "clocks", "anti-entropy", "other"];
+    let mut header = vec!["nodes".to_string()];
+    for name in purposes.iter().chain([&"all"]) {
+        header.extend([format!("{name}: messages"), "bytes".to_string()]);
+    }
+    table.set_header(header);
+    let (mut rows, mut most) = (Vec::new(), 0f64);
+    for nodes in SIZES {
+        let Measured { rates, comparison, cpu } = measure(nodes)?;
+        most = most.max(comparison);
+        let mut all = Rate::default();
+        let mut cells = vec![nodes.to_string()];
+        let mut costs = serde_json::Map::new();
+        let listed =
+            purposes.iter().map(|name| (*name, rates.get(name).copied().unwrap_or_default()));
+        for (name, rate) in listed {
+            all.messages += rate.messages;
+            all.bytes += rate.bytes;
+            cells.extend([format!("{:.1}", rate.messages), format!("{:.0}", rate.bytes)]);
+            costs.insert(name.into(), json!({ "messages": rate.messages, "bytes": rate.bytes }));
+        }
+        cells.extend([format!("{:.1}", all.messages), format!("{:.0}", all.bytes)]);
+        costs.insert("all".into(), json!({ "messages": all.messages, "bytes": all.bytes }));
+        rows.push(json!({ "nodes": nodes, "per_node_and_second": costs, "cpu_seconds": cpu, "bytes_per_comparison": comparison }));
+        table.add_row(cells);
+    }
+    if as_json {
+        text::print(&format!("{:#}", serde_json::Value::Array(rows)))?;
+        return Ok(true);
+    }
+    table.column_iter_mut().for_each(|column| column.set_cell_alignment(CellAlignment::Right));
+    text::print(&format!(
+        "Sent per node and second by a cluster that holds {RECORDS} records and that nobody uses, R = {REPLICATION}"
+    ))?;
+    text::print(&table.to_string())?;
+    text::print(&format!(
+        "A shard and an equal replica compare all that they share in {most:.0} bytes at most."
+    ))?;
+    Ok(true)
+}

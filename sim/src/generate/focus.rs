@@ -1,0 +1,414 @@
+//! Scenarios with a focus: each stresses one or two mechanisms of the store, and leaves the others idle.
+//!
+//! A scenario of the swarm has a little of everything. Most of its time goes into mechanisms that have nothing to do with a
+//! given bug, and these often hide it: hints repair what anti-entropy missed, and later writes replace what was lost. A
+//! focused scenario begins as a small, quiet cluster, and each focus adds the load and the faults that make its mechanism
+//! work hard.
+//!
+//! Source: Groce et al., "Swarm Testing" (2012), on features that suppress bugs.
+
+use harness::{
+    fault::{Fault, FaultKind},
+    random::Random,
+    scenario::version::FileVersion,
+    swarm::{crash_point_and_long_tail, faults, pick, subset},
+    world::network::{Link, Network},
+};
+use kv::{
+    core::{quorum::Level, time::Micros},
+    node::config::NodeConfig,
+};
+use strum::VariantArray;
+
+use super::{
+    bounds, clocks, disk_faults,
+    fault_budget::{is_fair, needed_us},
+    hints, ring_changes,
+    workload::{self, MANY_KEYS},
+};
+use crate::{
+    adapter::journal::JournalSpec,
+    scenario::{Action, ChangeAsked, ChangeKind, Cluster, Operation, Scenario, World},
+};
+
+/// A mechanism of the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, VariantArray)]
+pub enum Focus {
+    /// Joins, leaves and evictions. It comes first, for it decides how many nodes there are.
+    RingChanges,
+    /// The fence between epochs: a coordinator goes on with a ring that the others have left behind.
+    Fence,
+    /// Writes that race each other, on clocks that differ.
+    Writes,
+    /// Reads of all kinds, from replicas that lag.
+    Reads,
+    /// Anti-entropy and hints.
+    Repair,
+    /// Deletes, and the collection of their tombstones.
+    Tombstones,
+    /// Repair below the horizon: a replica lacks a record that is older than the tombstones that it has collected.
+    Horizon,
+    /// Nodes that start again while messages of their earlier lives are under way.
+    Restarts,
+    /// Journals on disks that fail.
+    Journals,
+    /// The failure detector.
+    Detector,
+    /// Clocks that jump, and nodes that stand still.
+    Time,
+}
+
+/// What the scenario of a seed is about: one mechanism, or two that meet.
+pub fn of(seed: u64) -> Vec<Focus> {
+    let random = &mut Random::new(seed, "focus");
+    let mut chosen = vec![pick(Focus::VARIANTS, random)];
+    if random.random_bool(0.5) {
+        // A change of the ring reaches into all other mechanisms.
+        let other = pick(Focus::VARIANTS, random);
+        chosen.push(pick(&[Focus::RingChanges, other], random));
+    }
+    chosen.sort_unstable();
+    chosen.dedup();
+    chosen
+}
+
+/// Makes the focused scenario of a seed.
+pub fn scenario(seed: u64) -> Scenario {
+    let random = &mut Random::new(seed, "focused scenario");
+    let draw = || {
+        let mut draft = Draft::quiet(seed, random);
+        of(seed).into_iter().for_each(|focus| draft.stress(focus, random));
+        draft.finish(random)
+    };
+    std::iter::repeat_with(draw).find(is_fair).expect("most drafts are fair")
+}
+
+/// A scenario that is being made.
+struct Draft {
+    cluster: Cluster,
+    link: Link,
+    changes: Vec<ChangeAsked>,
+    stale: Option<u32>,
+    faults: Vec<Fault>,
+    operations: Vec<Operation>,
+    /// For how long clients are busy.
+    load_ms: u64,
+}
+
+/// Clients that do the same kind of work.
+struct Clients {
+    count: u32,
+    operations: usize,
+    /// How many keys they use. All clients begin with the same ones.
+    keys: usize,
+    levels: Vec<Level>,
+    /// The weights of puts, deletes and gets.
+    kinds: (u32, u32, u32),
+}
+
+impl Draft {
+    /// Three nodes that nobody asks, to which nothing happens.
+    fn quiet(seed: u64, random: &mut Random) -> Self {
+        let mut config = NodeConfig {
+            shards: pick(&[1, 1, 1, 2], random),
+            seed,
+            hedge_after: Micros::from_millis(pick(&[20, 100], random)),
+            detect_every: Micros(0),
+            evict_after: Micros(0),
+            page: pick(&[1, 2, 256, 256], random),
+            ..NodeConfig::default()
+        };
+        let slots = 32;
+        bounds(&mut config, slots, random);
+        hints(&mut config, random);
+        let cluster = Cluster {
+            world: World::default(),
+            nodes: 3,
+            replication: 3,
+            slots,
+            opened: 0,
+            drill: None,
+            config,
+            shards: if random.random_bool(0.1) { vec![1, 2, 3] } else { Vec::new() },
+            sync_us: pick(&[(50, 500), (50, 500), (1_000, 10_000)], random),
+            clocks: Vec::new(),
+            journal: None,
+        };
+        let latency_us = pick(&[(500, 5_000), (100, 20_000)], random);
+        let duplicate = pick(&[0, 0, 100], random);
+        let link = Link { latency_us, loss: 0, duplicate, reorder: 0 };
+        let (changes, faults, operations) = Default::default();
+        let load_ms = pick(&[600, 1_200], random);
+        Self { cluster, link, changes, stale: None, faults, operations, load_ms }
+    }
+
+    fn stress(&mut self, focus: Focus, random: &mut Random) {
+        match focus {
+            Focus::RingChanges => self.ring_changes(random),
+            Focus::Fence => self.fence(random),
+            Focus::Writes => self.writes(random),
+            Focus::Reads => self.reads(random),
+            Focus::Repair => self.repair(random),
+            Focus::Tombstones => self.tombstones(random),
+            Focus::Horizon => self.horizon(random),
+            Focus::Restarts => self.restarts(random),
+            Focus::Journals => self.journals(random),
+            Focus::Detector => self.detector(random),
+            Focus::Time => self.time(random),
+        }
+    }
+
+    fn ring_changes(&mut self, random: &mut Random) {
+        // Few replicas hide little of what a change loses.
+        let sizes = [(2, 1), (3, 1), (2, 2), (3, 2), (3, 3), (4, 3)];
+        (self.cluster.nodes, self.cluster.replication) = pick(&sizes, random);
+        (self.changes, self.stale) = ring_changes(&self.cluster, self.load_ms, random);
+        self.changes.truncate(pick(&[1, 2, 3, usize::MAX], random));
+        // A small ring changes within a few round trips. Here the change lasts, or messages outlast it.
+        let config = &mut self.cluster.config;
+        config.pull_every = Micros::from_millis(pick(&[20, 100, 400], random));
+        config.bounds.slots_pulled = pick(&[4, config.bounds.slots_pulled], random);
+        if random.random_bool(0.5) {
+            let kind = FaultKind::Slow(self.node(random), random.random_range(50_000..300_000));
+            self.fault(kind, 2 * self.load_ms, random);
+        }
+        self.load_ms *= pick(&[1, 2], random);
+        self.lag(random);
+        let levels = vec![Level::Quorum, pick(&Level::EVERY, random)];
+        self.add(&Clients { count: 6, operations: 60, keys: 8, levels, kinds: (3, 1, 2) }, random);
+    }
+
+    fn fence(&mut self, random: &mut Random) {
+        // A join needs a majority, and does not wait for a member that only loses slots by it.
+        (self.cluster.nodes, self.cluster.replication) =
+            (self.cluster.nodes.max(3), pick(&[1, 2, 2, 3], random));
+        self.cluster.config.pull_every = Micros::from_millis(pick(&[20, 100, 400], random));
+        self.changes.insert(0, ChangeAsked { at_ms: 0, kind: ChangeKind::Join });
+        let stale = random.random_range(1..=self.cluster.nodes);
+        self.stale = Some(stale);
+        let levels = vec![Level::Quorum, Level::One];
+        let clients = Clients { count: 8, operations: 60, keys: 4, levels, kinds: (4, 1, 2) };
+        for operation in self.add(&clients, random) {
+            operation.node = pick(&[stale, operation.node], random);
+        }
+    }
+
+    fn writes(&mut self, random: &mut Random) {
+        self.lag(random);
+        self.cluster.clocks = clocks(self.cluster.nodes, &self.cluster.config, 0.8, random);
+        let levels = pick(&[Level::Quorum, Level::Quorum, Level::Linearizable], random);
+        let levels = vec![levels, pick(&[levels, Level::One, Level::All], random)];
+        let count = random.random_range(3..=10);
+        let clients = Clients { count, operations: 80, keys: 1, levels, kinds: (6, 1, 1) };
+        // A coordinator that is no owner learns of other writes only from the answers to its own.
+        if self.changes.is_empty() {
+            self.cluster.replication = pick(&[1, 2, 3], random);
+        }
+        // The writes of one coordinator race each other, too.
+        let (busy, share) = (self.node(random), pick(&[0.0, 0.7, 0.7], random));
+        for operation in self.add(&clients, random) {
+            if random.random_bool(share) {
+                operation.node = busy;
+            }
+        }
+    }
+
+    fn reads(&mut self, random: &mut Random) {
+        self.lag(random);
+        let (keys, levels) = (pick(&[1, 2, 4], random), subset(&Level::EVERY, random));
+        let clients = Clients { count: 4, operations: 100, keys, levels, kinds: (1, 1, 6) };
+        let lists = pick(&[0.0, 0.5], random);
+        for Operation { action, .. } in self.add(&clients, random) {
+            if let Action::Get(key, _) = action
+                && random.random_bool(lists)
+            {
+                *action = Action::List(std::mem::take(key));
+            }
+        }
+    }
+
+    /// Nobody reads, and few keys are written twice: either would repair them.
+    fn repair(&mut self, random: &mut Random) {
+        self.cluster.config.max_hints = pick(&[0, 0, 2, 1_024], random);
+        self.cluster.config.sync_every = Micros::from_millis(pick(&[200, 1_000], random));
+        self.link.loss = random.random_range(100..500);
+        self.cut_off(self.load_ms, random);
+        let levels = vec![Level::One, pick(&[Level::One, Level::Quorum], random)];
+        let clients = Clients { count: 4, operations: 16, keys: 8, levels, kinds: (4, 1, 0) };
+        self.add(&clients, random);
+    }
+
+    fn tombstones(&mut self, random: &mut Random) {
+        let config = &mut self.cluster.config;
+        config.gc_grace = Micros::from_millis(pick(&[50, 200], random));
+        config.sync_every = Micros::from_millis(pick(&[100, 200], random));
+        self.cut_off(self.load_ms, random);
+        let levels = vec![Level::One, Level::Quorum];
+        self.add(&Clients { count: 4, operations: 30, keys: 8, levels, kinds: (2, 3, 1) }, random);
+    }
+
+    /// One slot has all keys, few are written twice, and tombstones go as soon as they may.
+    fn horizon(&mut self, random: &mut Random) {
+        let config = &mut self.cluster.config;
+        (config.max_hints, config.gc_grace) = (0, Micros::from_millis(pick(&[10, 50], random)));
+        config.sync_every = Micros::from_millis(pick(&[100, 200], random));
+        self.lag(random);
+        let levels = vec![Level::One, pick(&[Level::One, Level::Quorum], random)];
+        let clients = Clients { count: 4, operations: 30, keys: 24, levels, kinds: (1, 1, 0) };
+        workload::gather(self.add(&clients, random), 1.0, random);
+    }
+
+    fn restarts(&mut self, random: &mut Random) {
+        self.link.reorder = random.random_range(100..400);
+        let node = self.node(random);
+        let mut at_ms = 0;
+        for _ in 0..random.random_range(3..=10) {
+            at_ms += random.random_range(10..self.load_ms / 6);
+            let kind = FaultKind::Crash(vec![node]);
+            self.faults.push(Fault { at_ms, for_ms: random.random_range(1..=5), kind });
+        }
+        let levels = vec![Level::Quorum, pick(&Level::EVERY, random)];
+        let clients = Clients { count: 6, operations: 80, keys: 3, levels, kinds: (3, 1, 4) };
+        for operation in self.add(&clients, random) {
+            operation.node = pick(&[node, node, operation.node], random);
+        }
+    }
+
+    fn journals(&mut self, random: &mut Random) {
+        // A journal needs no peers.
+        if self.operations.is_empty() && random.random_bool(0.7) {
+            self.cluster.nodes = 1;
+        }
+        self.cluster.journal = Some(JournalSpec {
+            segment_pages: pick(&[3, 6, 12, 24], random),
+            sector_bytes: pick(&[512, 4_096], random),
+            sync_fails: pick(&[0, 1, 3], random),
+            sync_fails_one_in: Some(10),
+            cut_starts: pick(&[0, 3], random),
+        });
+        self.faults.extend(disk_faults(&self.cluster, &self.changes, self.load_ms));
+        for _ in 0..random.random_range(2..=8) {
+            let kind =
+                pick(&[FaultKind::CrashAll, FaultKind::Crash(vec![self.node(random)])], random);
+            self.fault(kind, 20, random);
+        }
+        // Only a start after a loss of power shows what a journal has.
+        self.faults.push(Fault {
+            at_ms: self.load_ms + 1_000,
+            for_ms: 1,
+            kind: FaultKind::CrashAll,
+        });
+        let levels = subset(&Level::EVERY, random);
+        self.add(&Clients { count: 4, operations: 50, keys: 4, levels, kinds: (6, 1, 1) }, random);
+    }
+
+    fn detector(&mut self, random: &mut Random) {
+        let period_ms = pick(&[100, 200], random);
+        self.cluster.config.detect_every = Micros::from_millis(period_ms);
+        self.cluster.config.evict_after =
+            Micros::from_millis(pick(&[0, 5, 20], random) * period_ms);
+        for _ in 0..random.random_range(1..=3) {
+            self.cut_off(15 * period_ms, random);
+        }
+        // An eviction needs something to lose.
+        let levels = vec![Level::One, Level::Quorum];
+        self.add(&Clients { count: 2, operations: 8, keys: 8, levels, kinds: (1, 0, 0) }, random);
+    }
+
+    fn time(&mut self, random: &mut Random) {
+        let by_us = pick(&[-1, 1], random) * random.random_range(1..10_000_000);
+        let kinds =
+            [FaultKind::ClockJump(self.node(random), by_us), FaultKind::Stall(self.node(random))];
+        for kind in subset(&kinds, random) {
+            self.fault(kind, 3_000, random);
+        }
+        let levels = subset(&Level::EVERY, random);
+        self.add(&Clients { count: 3, operations: 20, keys: 2, levels, kinds: (4, 1, 2) }, random);
+    }
+
+    /// How many nodes there are in the end, with those that join.
+    fn nodes(&self) -> u32 {
+        let joins = self.changes.iter().filter(|change| change.kind == ChangeKind::Join).count();
+        self.cluster.nodes + u32::try_from(joins).expect("few changes")
+    }
+
+    fn node(&self, random: &mut Random) -> u32 {
+        random.random_range(1..=self.nodes())
+    }
+
+    /// Replicas miss writes, or get them late.
+    fn lag(&mut self, random: &mut Random) {
+        (self.link.loss, self.link.reorder) = pick(&[(300, 0), (0, 400), (150, 200)], random);
+    }
+
+    /// A fault that begins under load, and lasts for up to so long. Where the ring changes, half of them begin with a change.
+    fn fault(&mut self, kind: FaultKind, most_ms: u64, random: &mut Random) {
+        let at_ms = match self.changes.first() {
+            Some(change) if random.random_bool(0.5) => change.at_ms + random.random_range(0..100),
+            _ => random.random_range(0..self.load_ms),
+        };
+        self.faults.push(Fault { at_ms, for_ms: random.random_range(most_ms / 4..=most_ms), kind });
+    }
+
+    fn cut_off(&mut self, most_ms: u64, random: &mut Random) {
+        self.fault(FaultKind::Partition(vec![self.node(random)]), most_ms, random);
+    }
+
+    /// Adds clients: their operations.
+    fn add(&mut self, clients: &Clients, random: &mut Random) -> &mut [Operation] {
+        let Clients { count, operations, keys, ref levels, kinds } = *clients;
+        let first = self.operations.iter().map(|operation| operation.client + 1).max().unwrap_or(0);
+        let nodes = self.nodes();
+        let pause_us = self.load_ms * 1_000 * u64::from(count) / operations as u64;
+        let before = self.operations.len();
+        self.operations.extend((before..before + operations).map(|number| Operation {
+            client: first + random.random_range(0..count),
+            // Half of them follow the one before at once.
+            after_us: pick(&[0, 3], random) * random.random_range(0..=pause_us),
+            node: random.random_range(1..=nodes),
+            action: workload::action(number, &MANY_KEYS[..keys], levels, kinds, random),
+        }));
+        &mut self.operations[before..]
+    }
+
+    /// Adds what any scenario may have: keys of one slot, deadlines, long values, and a fault of any kind.
+    fn finish(self, random: &mut Random) -> Scenario {
+        let nodes = self.nodes();
+        let Self { mut cluster, link, changes, stale, faults: mut all, mut operations, load_ms } =
+            self;
+        workload::gather(&mut operations, 0.3, random);
+        workload::expire(&mut operations, load_ms, random);
+        if let Some(longest) = workload::enlarge(&mut operations, random) {
+            cluster.config.limits.value = longest;
+            cluster.config.bounds.bytes_sent = pick(&[100, 1_000, 10_000], random);
+        }
+        if random.random_bool(0.3) {
+            all.extend(faults(cluster.nodes, nodes, load_ms, random).pop());
+        }
+        all.extend(crash_point_and_long_tail(nodes, load_ms, random));
+        // A link goes on holding messages back after healing. With so many late ones, no request is sure to be in time.
+        let (usual, storm) = (
+            Link { reorder: 0, ..link },
+            FaultKind::Storm { loss: 0, duplicate: 0, reorder: link.reorder },
+        );
+        all.extend((link.reorder > 0).then_some(Fault { at_ms: 0, for_ms: load_ms, kind: storm }));
+        let network = Network::of(usual);
+        let timeout = Micros(needed_us(&cluster, &network)).max(Micros::from_millis(150));
+        (cluster.config.request_timeout, cluster.config.pause_after) = (timeout, timeout);
+        let ends = all.iter().map(|fault| fault.at_ms + fault.for_ms);
+        Scenario {
+            version: FileVersion,
+            seed: cluster.config.seed,
+            heal_at_ms: ends.fold(load_ms, u64::max) + 100,
+            converge_within_ms: 120_000,
+            cluster,
+            network,
+            changes,
+            stale,
+            cut_off: Vec::new(),
+            operations,
+            faults: all,
+            script: Vec::new(),
+        }
+    }
+}

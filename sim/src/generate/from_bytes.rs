@@ -1,0 +1,148 @@
+//! Scenarios from bytes, for fuzzers. Each byte decides one little thing, so that a small change of an input is a small
+//! change of a run; and any bytes are a scenario, if perhaps none in which the store promises anything.
+
+use harness::{
+    fault::{Fault, FaultKind, FaultName},
+    shrink::Simpler as _,
+};
+use kv::core::quorum::Level;
+use strum::VariantArray as _;
+
+use super::focus;
+use crate::{
+    scenario::{Action, ChangeAsked, ChangeKind, ChangeName, Operation, Scenario},
+    system::Store,
+};
+
+/// Further bytes are not looked at: a run should be over soon.
+const MOST_BYTES: usize = 600;
+/// Inputs with more changes of the ring are passed over, for the same reason.
+const MOST_CHANGES: usize = 8;
+const KEYS: [&str; 4] = ["a", "b", "{tag}x", "{tag}y"];
+/// How long clients are busy and faults may begin, in milliseconds.
+const LOAD_MS: u64 = 2_000;
+
+/// Reads bytes one after the other: behind the end there are zeros.
+struct Bytes<'a>(&'a [u8]);
+
+impl Bytes<'_> {
+    fn next(&mut self) -> u8 {
+        let (first, rest) = self.0.split_first().unwrap_or((&0, &[]));
+        self.0 = rest;
+        *first
+    }
+
+    fn below(&mut self, count: u32) -> u32 {
+        u32::from(self.next()) % count.max(1)
+    }
+
+    /// One of these nodes.
+    fn node(&mut self, nodes: u32) -> u32 {
+        1 + self.below(nodes)
+    }
+
+    fn pick<T: Clone>(&mut self, from: &[T]) -> T {
+        from[usize::from(self.next()) % from.len()].clone()
+    }
+
+    /// A moment of the load.
+    fn at_ms(&mut self) -> u64 {
+        u64::from(self.next()) * LOAD_MS / 256
+    }
+
+    /// Short ones are as likely as long ones.
+    fn pause_us(&mut self) -> u64 {
+        u64::from(self.next()).pow(2) * 4
+    }
+}
+
+/// The scenario of an input. Its first two bytes choose the cluster and the network of a focused scenario: those are small, and a
+/// fuzzer learns only from many runs. The rest are operations of clients, faults and changes. None: the store promises nothing
+/// there.
+pub fn scenario(input: &[u8]) -> Option<Scenario> {
+    let mut bytes = Bytes(&input[..input.len().min(MOST_BYTES)]);
+    let seed = u16::from_le_bytes([bytes.next(), bytes.next()]);
+    let mut scenario = focus::scenario(seed.into());
+    (scenario.stale, scenario.heal_at_ms) = (None, LOAD_MS + 500);
+    scenario.operations.clear();
+    scenario.faults.clear();
+    scenario.changes.clear();
+    // With those that join.
+    let mut nodes = scenario.cluster.nodes;
+    while !bytes.0.is_empty() {
+        match bytes.next() % 32 {
+            0 | 1 => scenario.faults.push(fault(nodes, &mut bytes)),
+            2 => {
+                let change = change(nodes, &mut bytes);
+                nodes += u32::from(change.kind == ChangeKind::Join);
+                scenario.changes.push(change);
+            }
+            3 => scenario.stale = Some(bytes.node(nodes)),
+            client => {
+                let number = scenario.operations.len();
+                let operation = operation(number, u32::from(client) % 4, nodes, &mut bytes);
+                scenario.operations.push(operation);
+            }
+        }
+    }
+    scenario.changes.sort_by_key(|change| change.at_ms);
+    let is_small = scenario.changes.len() <= MOST_CHANGES;
+    (is_small && scenario.check().is_ok() && Store::is_fair(&scenario)).then_some(scenario)
+}
+
+fn operation(number: usize, client: u32, nodes: u32, bytes: &mut Bytes<'_>) -> Operation {
+    let (key, level) = (bytes.pick(&KEYS).to_string(), bytes.pick(&Level::EVERY));
+    // Values name their writes.
+    let value = format!("v{number}");
+    let action = match bytes.next() % 8 {
+        0 | 1 => Action::Put(key, value, level),
+        2 => Action::PutFor(key, value, 1 + bytes.at_ms(), level),
+        3 => Action::Delete(key, level),
+        4 => Action::List(key),
+        _ => Action::Get(key, level),
+    };
+    Operation { client, after_us: bytes.pause_us(), node: bytes.node(nodes), action }
+}
+
+fn fault(nodes: u32, bytes: &mut Bytes<'_>) -> Fault {
+    let (at_ms, for_ms, node) = (bytes.at_ms(), bytes.at_ms() / 2, bytes.node(nodes));
+    let kind = match bytes.pick(FaultName::VARIANTS) {
+        FaultName::Crash => FaultKind::Crash(vec![node]),
+        FaultName::CrashAll => FaultKind::CrashAll,
+        FaultName::CrashPoint => {
+            FaultKind::CrashPoint { node, steps: bytes.below(32), outputs: bytes.below(4) }
+        }
+        FaultName::Rot => FaultKind::Rot(node),
+        FaultName::FullDisk => FaultKind::FullDisk(node),
+        FaultName::SlowDisk => FaultKind::SlowDisk(node, bytes.pause_us()),
+        FaultName::Pause => FaultKind::Pause(node),
+        FaultName::Stall => FaultKind::Stall(node),
+        FaultName::Slow => FaultKind::Slow(node, bytes.pause_us()),
+        FaultName::Partition => FaultKind::Partition(vec![node]),
+        FaultName::OneWay => FaultKind::OneWay(vec![node], vec![bytes.node(nodes)]),
+        FaultName::Flapping => FaultKind::Flapping(vec![node], 50 + u64::from(bytes.next())),
+        FaultName::Storm => {
+            FaultKind::Storm { loss: 3 * u32::from(bytes.next()), duplicate: 100, reorder: 100 }
+        }
+        FaultName::LongTail => FaultKind::LongTail,
+        FaultName::ClockJump => {
+            FaultKind::ClockJump(node, i64::from(bytes.next().cast_signed()).pow(3) * 8)
+        }
+    };
+    Fault { at_ms, for_ms, kind }
+}
+
+fn change(nodes: u32, bytes: &mut Bytes<'_>) -> ChangeAsked {
+    let (at_ms, node) = (bytes.at_ms(), bytes.node(nodes));
+    let kind = match bytes.pick(ChangeName::VARIANTS) {
+        ChangeName::Join => ChangeKind::Join,
+        ChangeName::Leave => ChangeKind::Leave(node),
+        ChangeName::Kill => ChangeKind::Kill(node),
+        ChangeName::Replace => ChangeKind::Replace(node),
+        ChangeName::KillJoiner => ChangeKind::KillJoiner,
+        ChangeName::Accuse => ChangeKind::Accuse(node),
+        ChangeName::Cancel => ChangeKind::Cancel,
+        ChangeName::Client => ChangeKind::Client(node),
+    };
+    ChangeAsked { at_ms, kind }
+}

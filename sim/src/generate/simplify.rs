@@ -1,0 +1,107 @@
+//! Scenarios of the store that are simpler than others, and what keeps those that are bred sound.
+
+use std::collections::BTreeSet;
+
+use harness::{breed::Bred, shrink::Simpler};
+use kv::{
+    core::{ring::RING_SIZE, time::Micros},
+    node::config::NodeConfig,
+};
+
+use crate::{
+    generate,
+    scenario::{Action, Cluster, Drill, Operation, Scenario},
+    system::Store,
+};
+
+const SHORT_KEYS: [&str; 3] = ["a", "b", "c"];
+
+impl Bred for Store {
+    fn make_unique(action: &mut Action, number: usize) {
+        action.value_mut().into_iter().for_each(|value| *value = format!("v{number}"));
+    }
+}
+
+impl Simpler for Store {
+    fn is_fair(scenario: &Scenario) -> bool {
+        generate::is_fair(scenario)
+    }
+
+    fn simpler_clusters(cluster: &Cluster, named: u32) -> Vec<Cluster> {
+        let mut all = Vec::new();
+        let mut with = |change: &dyn Fn(&mut Cluster)| {
+            let mut simpler = cluster.clone();
+            change(&mut simpler);
+            all.push(simpler);
+        };
+        with(&|c| c.drill = None);
+        let named = named.max(cluster.drill.map_or(0, Drill::node));
+        if cluster.nodes > named.max(1) {
+            with(&|c| {
+                c.nodes = named;
+                c.clocks.truncate(named as usize);
+            });
+            with(&|c| {
+                c.nodes -= 1;
+                c.clocks.truncate(c.nodes as usize);
+            });
+        }
+        with(&|c| c.journal = None);
+        with(&|c| c.clocks.clear());
+        with(&|c| c.opened = 0);
+        if cluster.replication > cluster.nodes as usize {
+            with(&|c| c.replication = c.nodes as usize);
+        }
+        if cluster.replication > 1 {
+            with(&|c| c.replication -= 1);
+        }
+        with(&|c| c.slots = RING_SIZE);
+        with(&|c| c.sync_us = (c.sync_us.0, c.sync_us.0));
+        // Operators wait for members that evict others as long as those may take.
+        let never = Micros(0);
+        with(&|c| (c.config.detect_every, c.config.evict_after) = (never, never));
+        let usual = NodeConfig::default();
+        with(&|c| c.shards.clear());
+        with(&|c| c.config.shards = 1);
+        with(&|c| (c.config.page, c.config.max_in_flight) = (usual.page, usual.max_in_flight));
+        with(&|c| (c.config.max_hints, c.config.hint_for) = (usual.max_hints, usual.hint_for));
+        with(&|c| c.config.gc_grace = usual.gc_grace);
+        with(&|c| c.config.bounds = usual.bounds);
+        with(&|c| c.config.sync_every = usual.sync_every);
+        all
+    }
+
+    fn simpler_operations(all: &[Operation]) -> Vec<Vec<Operation>> {
+        let with = |change: &dyn Fn(&mut Action)| {
+            let mut simpler = all.to_vec();
+            simpler.iter_mut().for_each(|operation| change(&mut operation.action));
+            simpler
+        };
+        let mut simpler = vec![with(&shorten_value), with(&drop_deadline)];
+        let keys: BTreeSet<&str> = all.iter().map(|operation| operation.action.key()).collect();
+        // Keys differ in their owners, so several short ones are tried.
+        for long in keys.iter().filter(|key| key.len() > 1) {
+            for short in SHORT_KEYS.into_iter().filter(|short| !keys.contains(short)) {
+                simpler.push(with(&|action| {
+                    if action.key() == *long {
+                        *action.key_mut() = short.into();
+                    }
+                }));
+            }
+        }
+        simpler
+    }
+}
+
+/// Long values are padded with dots.
+fn shorten_value(action: &mut Action) {
+    if let Some(value) = action.value_mut() {
+        value.truncate(value.trim_end_matches('.').len());
+    }
+}
+
+fn drop_deadline(action: &mut Action) {
+    if let Action::PutFor(key, value, _, level) = action {
+        *action = Action::Put(std::mem::take(key), std::mem::take(value), *level);
+    }
+}

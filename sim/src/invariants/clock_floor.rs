@@ -1,0 +1,88 @@
+//! P14 for a clock that is behind a journal: its node acknowledges no write, and no other node takes it for the right time.
+//!
+//! Both hold while it is the only wrong clock, in a cluster that has others to compare it with.
+
+use std::collections::BTreeMap;
+
+use harness::{violation::Violation, watch::Scene};
+use kv::core::{clock::HybridClock, env::Entry, time::Seconds, types::NodeId};
+
+use super::ring_history::Rings;
+use crate::{
+    coverage::Sometimes,
+    system::{Done, Store, inspect},
+};
+
+/// The clock floor that each node found in its journal when it last started, in microseconds since the Unix epoch.
+#[derive(Debug, Default)]
+pub struct Floors(BTreeMap<NodeId, u64>);
+
+impl Floors {
+    /// A node starts with these entries.
+    pub fn started(&mut self, node: NodeId, entries: &[Entry]) {
+        let floor = |entry: &Entry| match entry {
+            Entry::ClockFloor(floor) => Some(floor.micros()),
+            _ => None,
+        };
+        self.0.insert(node, entries.iter().filter_map(floor).max().unwrap_or(0));
+    }
+
+    /// How far a clock is behind a node's journal, if that is more than the errors of correct clocks add up to.
+    fn lag(&self, scene: &Scene<'_, Store>, node: NodeId, wall_us: u64) -> Option<Seconds> {
+        let drift = scene.setup.config.max_clock_drift.0;
+        let lag = self.0.get(&node)?.checked_sub(wall_us)?;
+        (drift > 0 && lag > 4 * drift + 2 * HybridClock::FLOOR_STEP.0).then_some(Seconds(lag))
+    }
+
+    /// A node acknowledged a write.
+    pub fn check_write(
+        &self,
+        scene: &Scene<'_, Store>,
+        rings: &Rings,
+        done: &Done,
+    ) -> Result<(), Violation> {
+        let node = NodeId(done.node);
+        // A clock that jumped since the request may have been right when the version was issued.
+        let wall_us = |at| scene.hosts.wall_us(done.node, at);
+        let lag = wall_us(done.invoked_us).and(wall_us(scene.at_us));
+        match lag.and_then(|wall_us| self.lag(scene, node, wall_us)) {
+            Some(lag) if rings.always_had_peers() && is_only_wrong_clock(scene, node) => {
+                let what =
+                    format!("{node} acknowledges a write with a clock {lag} behind its journal");
+                Err(Violation::new("P14", what).about(done.action.key()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// A node measured a peer's clock.
+    pub fn check_measurement(
+        &self,
+        scene: &mut Scene<'_, Store>,
+        node: NodeId,
+        (peer, ahead_us): (NodeId, i64),
+    ) -> Result<(), Violation> {
+        let ours = scene.hosts.wall_us(node.0, scene.at_us);
+        let lag = ours.and_then(|ours| self.lag(scene, node, ours.saturating_add_signed(ahead_us)));
+        let Some(lag) = lag.filter(|_| is_only_wrong_clock(scene, peer)) else { return Ok(()) };
+        let verdict = inspect(scene.hosts, node, |node| {
+            node.inspect(0, |shard| (shard.clocks().offsets().len(), shard.clocks().ahead_us()))
+        });
+        let Some((measured, own_ahead_us)) = verdict else { return Ok(()) };
+        if measured == 1 {
+            scene.tally.sometimes(Sometimes::JournalBrokeClockTie);
+        }
+        if own_ahead_us.unsigned_abs() <= 3 * scene.setup.config.max_clock_drift.0 {
+            return Ok(());
+        }
+        let what = format!(
+            "{node} distrusts its own clock for {peer}'s, which is {lag} behind its journal"
+        );
+        Err(Violation::new("P14", what))
+    }
+}
+
+/// Whether no other node's clock has ever jumped.
+fn is_only_wrong_clock(scene: &Scene<'_, Store>, node: NodeId) -> bool {
+    scene.hosts.nodes().all(|other| other == node.0 || scene.hosts.wall_us(other, 0).is_some())
+}

@@ -1,0 +1,105 @@
+//! The properties of the store, one file each. P2, P14, P17 and the owners of each slot are looked at after
+//! each step too, by the watch; the rest when a run is over.
+//!
+//! To add one: name it in `property.rs`, and judge it in a file of its own. The compiler asks for the judgement, and
+//! `tests/checks.rs` for a history that holds and one that violates it.
+
+use std::sync::Arc;
+
+use harness::{
+    property::{Judged, Property as Properties},
+    tally::Tally,
+    violation::Violation,
+    world::World,
+};
+use kv::core::{
+    record::Record,
+    ring::Ring,
+    types::{Key, NodeId},
+};
+
+use crate::{
+    operator::StoreOperator,
+    properties::{Property, evidence::Evidence},
+    scenario::Scenario,
+    system::{Done, Store, inspect},
+};
+
+impl Properties<Evidence> for Property {
+    fn judge(self, evidence: &Evidence, tally: &mut Tally) -> Result<(), Violation> {
+        let history = &evidence.history;
+        match self {
+            Self::P0 => crate::properties::read_validity::check(history, tally),
+            Self::P1 => crate::properties::convergence::check(evidence, tally),
+            Self::P3 => crate::properties::consistency::quorum_visibility::check(history),
+            Self::P4 => crate::properties::consistency::monotonic_reads::check(history),
+            Self::P5 => crate::properties::indeterminate_writes::check(evidence),
+            Self::P6 => crate::properties::consistency::write_order::check(history),
+            Self::P7 => crate::properties::consistency::session_guarantees::check(history),
+            Self::P8 => crate::properties::consistency::one_all_overlap::check(
+                history,
+                evidence.ring_changes,
+            ),
+            Self::P9 => crate::properties::unique_versions::check(history, tally),
+            Self::P10 => {
+                let (crashed, lost) = (&evidence.all_crashed, &evidence.disks_lost);
+                crate::properties::durability::check(
+                    history,
+                    crashed,
+                    (lost, &evidence.collected),
+                    evidence.least_owners,
+                )
+            }
+            Self::P11 => crate::properties::no_resurrection::check(history),
+            Self::P13 => crate::properties::consistency::linearizability::check(history, tally),
+            Self::P14 => crate::properties::clock_causality::check(history, &evidence.told),
+            Self::P16 => crate::properties::no_delayed_writes::check(
+                history,
+                &evidence.written,
+                &evidence.config,
+            ),
+            Self::P18 => {
+                crate::properties::scan_completeness::check(history, &evidence.written, tally)
+            }
+        }
+    }
+}
+
+/// What a node holds of a key in the end.
+#[derive(Clone, Debug)]
+pub struct Held {
+    /// Whether it owns the key's slot.
+    pub is_owner: bool,
+    /// What it holds.
+    pub record: Option<Record>,
+}
+
+impl Judged for Store {
+    type Evidence = Evidence;
+    type Property = Property;
+    type Held = Held;
+
+    fn evidence(
+        _: &Scenario,
+        world: &World<Self>,
+        operator: &StoreOperator,
+        history: &[Done],
+    ) -> Evidence {
+        let rings: (&Arc<Ring>, &Arc<Ring>) = (operator.first(), operator.current());
+        Evidence::of(world, history, rings, operator.disks_lost(world))
+    }
+
+    fn held(world: &World<Self>, operator: &StoreOperator, key: &str) -> Vec<(u32, Held)> {
+        let ring = operator.current();
+        let owners = ring.owners(ring.slot_of(key));
+        let of_key = Key::trusted(key);
+        let nodes = world.hosts.nodes().filter_map(|node| {
+            let is_owner = owners.position(NodeId(node)).is_some();
+            let record = inspect(&world.hosts, NodeId(node), |n| {
+                n.inspect_key(&of_key, |shard| shard.record(key))
+            });
+            record.map(|record| (node, Held { is_owner, record }))
+        });
+        nodes.collect()
+    }
+}

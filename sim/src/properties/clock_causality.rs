@@ -1,0 +1,63 @@
+//! P14 Clocks: a write issued after its coordinator saw a version of that key is newer. (That no stored
+//! version exceeds true time plus the drift bound is looked at in each step, by the cluster.)
+
+use std::collections::BTreeMap;
+
+use harness::{order::overtaken, violation::Violation};
+use kv::core::record::Version;
+
+use super::{
+    Property,
+    observations::{Begun, Seen},
+};
+use crate::{
+    system::{Done, history::History, version, written_at},
+    text::versions::shown,
+};
+
+/// Looks at each write, and at what its coordinator had answered about the key before. Some reads told another version
+/// than they count for.
+///
+/// # Errors
+///
+/// A write is not newer.
+pub fn check(history: &History, told: &BTreeMap<usize, Option<Version>>) -> Result<(), Violation> {
+    for (key, places) in history.by_key() {
+        let mut by_node: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
+        for &place in places {
+            by_node.entry(history[place].node).or_default().push(place);
+        }
+        for (node, places) in by_node {
+            if let Some((write, (_, seen, before))) = older_write(history, told, &places) {
+                let (got, version) = (shown(version(&history[write])), shown(seen));
+                let what = format!(
+                    "op {write} got {got}, though n{node} had answered op {before} with {version}"
+                );
+                return Err(Violation::new(Property::P14, what).shown_by(key, &[before, write]));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn older_write(
+    history: &[Done],
+    told: &BTreeMap<usize, Option<Version>>,
+    places: &[usize],
+) -> Option<(usize, Seen)> {
+    let seen: Vec<Seen> = places
+        .iter()
+        .filter_map(|place| {
+            let done = &history[*place];
+            let told = told.get(place).copied().unwrap_or_else(|| version(done));
+            done.returned.zip(told).map(|(at, version)| (at, version, *place))
+        })
+        .collect();
+    let writes = places.iter().filter(|place| written_at(&history[**place]).is_some());
+    let begun = writes.map(|place| {
+        let done = &history[*place];
+        Begun { at: done.invoked, version: version(done), place: *place, is_write: true }
+    });
+    let (write, seen) = overtaken(seen, begun.collect())?;
+    Some((write.place, seen))
+}

@@ -1,0 +1,8 @@
+//! The guarantees of the consistency levels.
+
+pub mod linearizability;
+pub mod monotonic_reads;
+pub mod one_all_overlap;
+pub mod quorum_visibility;
+pub mod session_guarantees;
+pub mod write_order;

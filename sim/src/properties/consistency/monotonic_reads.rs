@@ -1,0 +1,29 @@
+//! P4 Quorum reads are monotonic, across clients: what one found, a later one finds too, or newer.
+
+use harness::violation::Violation;
+
+use crate::{
+    properties::{
+        Property,
+        observations::{Seen, is_quorum, missed, reads, stale_read},
+    },
+    system::{found_at, history::History},
+};
+
+/// Looks at all reads at QUORUM and above.
+pub fn check(history: &History) -> Result<(), Violation> {
+    for (key, places) in history.by_key() {
+        let reads = reads(history, places, is_quorum);
+        let seen: Vec<Seen> = reads
+            .iter()
+            .filter_map(|place| {
+                let (at, record) = found_at(&history[*place])?;
+                record.map(|record| (at, record.version, *place))
+            })
+            .collect();
+        if let Some((read, seen)) = stale_read(history, seen, &reads) {
+            return Err(missed(Property::P4, key, read, &seen, history));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,24 @@
+//! P3 Quorum reads see quorum writes: a write that was ok before a read began, both at least at
+//! QUORUM, is found, or a newer one.
+
+use harness::violation::Violation;
+
+use crate::{
+    properties::{
+        Property,
+        observations::{is_quorum, missed, reads, stale_read, writes},
+    },
+    system::history::History,
+};
+
+/// Looks at all reads at QUORUM and above.
+pub fn check(history: &History) -> Result<(), Violation> {
+    for (key, places) in history.by_key() {
+        let seen = writes(history, places, is_quorum);
+        let reads = reads(history, places, is_quorum);
+        if let Some((read, seen)) = stale_read(history, seen, &reads) {
+            return Err(missed(Property::P3, key, read, &seen, history));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,38 @@
+//! P7 SESSION: a read at SESSION finds what its client wrote or read before, or something newer, or it
+//! fails: read your writes, and monotonic reads.
+
+use std::collections::BTreeMap;
+
+use harness::{run::clients::AUDITOR, violation::Violation};
+use kv::core::quorum::Level;
+
+use crate::{
+    properties::{
+        Property,
+        observations::{Seen, missed, reads, stale_read},
+    },
+    system::{history::History, version},
+};
+
+/// Looks at the reads at SESSION, client by client.
+pub fn check(history: &History) -> Result<(), Violation> {
+    for (key, places) in history.by_key() {
+        let mut by_client: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
+        // The auditor remembers nothing: each of its questions is a session of its own.
+        for place in places.iter().copied().filter(|place| history[*place].client != AUDITOR) {
+            by_client.entry(history[place].client).or_default().push(place);
+        }
+        for places in by_client.into_values() {
+            let ended = |place: &usize| {
+                let done = &history[*place];
+                Some((done.returned?, version(done)?, *place))
+            };
+            let seen: Vec<Seen> = places.iter().filter_map(ended).collect();
+            let reads = reads(history, &places, |level| level == Level::Session);
+            if let Some((read, seen)) = stale_read(history, seen, &reads) {
+                return Err(missed(Property::P7, key, read, &seen, history));
+            }
+        }
+    }
+    Ok(())
+}

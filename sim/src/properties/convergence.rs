@@ -1,0 +1,100 @@
+//! P1 Convergence: once faults are healed, all owners of a slot hold equal records, for each key the
+//! greatest version that survived, and never one older than an ok write, unless as many disks as
+//! acknowledged it were lost. What one node alone acknowledged is lost, too, if that node is an owner no more, and hands
+//! it over only when its owners have forgotten newer deletes.
+
+use crate::text::as_text::AsText as _;
+use std::collections::{BTreeMap, BTreeSet};
+
+use harness::{tally::Tally, violation::Violation};
+use kv::core::{
+    record::Record,
+    time::Timestamp,
+    types::{Key, NodeId},
+};
+
+use super::{Property, durability::copies, evidence::Evidence};
+use crate::{
+    coverage::Sometimes,
+    system::{history::History, journal_view::OnDisk, version, written_at},
+    text::versions::shown,
+};
+
+/// Looks at what the owners hold in the end.
+pub fn check(evidence: &Evidence, tally: &mut Tally) -> Result<(), Violation> {
+    owners_agree(evidence)?;
+    let held = evidence.last_versions();
+    for (key, places) in evidence.history.by_key() {
+        for &place in places {
+            let done = &evidence.history[place];
+            let Some((_, version)) = written_at(done) else { continue };
+            let last = held.get(key).copied();
+            if last < Some(version) {
+                let key = Key::trusted(key);
+                let had_it = |disk: &&OnDisk| disk.get(&key) >= Some(&version);
+                let lost = evidence.disks_lost.values().filter(had_it).count();
+                if lost >= copies(done.action.level(), evidence.ring.replication()) {
+                    tally.sometimes(Sometimes::LostWithDisks);
+                    continue;
+                }
+                // Only a node that had lost the slot had it, for longer than deletes are remembered.
+                let is_alone = !done.action.level().is_majority();
+                if is_alone && evidence.is_beyond_horizon(key.as_str(), version) {
+                    tally.sometimes(Sometimes::BroughtTooLate);
+                    continue;
+                }
+                let key = key.as_str();
+                let (version, last) = (shown(version), shown(last));
+                let what = format!("op {place} wrote {version}, the owners end with {last}");
+                return Err(Violation::new(Property::P1, what).shown_by(key, &[place]));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The same, as clients can see it: all that was asked for from this place on, once all was healed, finds the newest ok
+/// write of its key, or a newer one, at whatever level it was written.
+pub fn check_audit(history: &History, audit: usize) -> Result<(), Violation> {
+    for (key, places) in history.by_key() {
+        let written = places.iter().filter(|place| **place < audit);
+        let written = written.filter_map(|at| Some((written_at(&history[*at])?.1, *at)));
+        let Some((newest, by)) = written.max() else { continue };
+        for place in places.iter().filter(|place| **place >= audit) {
+            if history[*place].outcome.answer().is_none() {
+                continue;
+            }
+            let found = version(&history[*place]);
+            if found < Some(newest) {
+                let (newest, found) = (shown(Some(newest)), shown(found));
+                let what = format!(
+                    "op {by} wrote {newest}; after all was healed op {place} finds {found}"
+                );
+                return Err(Violation::new(Property::P1, what).shown_by(key, &[by, *place]));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// All owners of a key hold the same record of it.
+fn owners_agree(evidence: &Evidence) -> Result<(), Violation> {
+    let keys: BTreeSet<&Key> = evidence.held.values().flat_map(BTreeMap::keys).collect();
+    for key in keys {
+        let of = |node: &NodeId| evidence.held.get(node)?.get(key);
+        let owners = evidence.ring.owners(evidence.ring.slot_of(key.as_str())).all();
+        let Some((first, others)) = owners.split_first() else { continue };
+        // One may have made a tombstone of a value that is over, and another one not yet.
+        let in_the_end =
+            |node: &NodeId| of(node).map(|record| record.clone().at(Timestamp(u64::MAX)));
+        let differs =
+            |other: &&NodeId| of(other) != of(first) && in_the_end(other) != in_the_end(first);
+        if let Some(other) = others.iter().find(differs) {
+            let version = |record: Option<&Record>| shown(record.map(|record| record.version));
+            let (one, two) = (version(of(first)), version(of(other)));
+            let what = format!("{first} ends with {one}, and {other} with {two}");
+            return Err(Violation::new(Property::P1, what).about(key.as_str()));
+        }
+    }
+    Ok(())
+}

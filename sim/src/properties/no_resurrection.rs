@@ -1,0 +1,169 @@
+//! P11 No resurrection: after a delete of version `t` was ok, a key's value returns only with versions greater than `t`.
+//!
+//! At QUORUM and above, for reads at these levels: it is a part of P3 with a name of its own. And for all owners,
+//! once the tombstone was collected: from then on nobody says that an older value was deleted, so none may hold one.
+
+use crate::text::as_text::AsText as _;
+use std::collections::BTreeMap;
+
+use harness::{order::overtaken, violation::Violation, world::host::Hosts};
+use kv::core::{
+    record::{Record, Version},
+    ring::Ring,
+    time::Timestamp,
+    types::{Key, NodeId, Slot},
+};
+
+use super::{
+    Property,
+    observations::{Begun, is_quorum, missed, reads, writes},
+};
+use crate::{
+    scenario::Action,
+    system::{Answer, Done, Outcome, Store, found_at, history::History, inspect, version},
+    text::versions::shown,
+};
+
+/// How a story says that an owner forgot a tombstone.
+pub const COLLECTED: &str = "collected";
+
+/// Looks at reads at QUORUM and above that found a value after a delete was ok.
+pub fn check(history: &History) -> Result<(), Violation> {
+    for (key, places) in history.by_key() {
+        let is_delete = |place: &usize| matches!(history[*place].action, Action::Delete(..));
+        let deletes: Vec<usize> = places.iter().copied().filter(is_delete).collect();
+        let has_value = |place: &usize| {
+            let found = found_at(&history[*place]).and_then(|(_, record)| record);
+            found.is_some_and(|record| record.value.is_some())
+        };
+        let begun = reads(history, places, is_quorum).into_iter().filter(has_value).map(|place| {
+            let done = &history[place];
+            Begun { at: done.invoked, version: version(done), place, is_write: false }
+        });
+        let deleted = writes(history, &deletes, is_quorum);
+        if let Some((read, seen)) = overtaken(deleted, begun.collect()) {
+            return Err(missed(Property::P11, key, read.place, &seen, history));
+        }
+    }
+    Ok(())
+}
+
+/// The tombstones that were collected: of each key, when the first owner forgot which version.
+#[derive(Clone, Debug, Default)]
+pub struct Collected(BTreeMap<Key, Vec<(u64, Version)>>, Horizons);
+
+/// When the first owner of a slot had forgotten tombstones up to which time.
+type Horizons = BTreeMap<Slot, Vec<(u64, Timestamp)>>;
+
+impl Collected {
+    /// An owner forgot a tombstone.
+    pub fn note(&mut self, at_us: u64, key: &Key, version: Version) {
+        let versions = self.0.entry(key.clone()).or_default();
+        if versions.iter().all(|(at, known)| *known < version || *at > at_us) {
+            versions.push((at_us, version));
+        }
+    }
+
+    /// Whether an owner forgot a tombstone of a key that is no older than this version.
+    pub fn has(&self, key: &Key, version: Version) -> bool {
+        self.0.get(key).is_some_and(|all| all.iter().any(|(_, known)| *known >= version))
+    }
+
+    /// The last one of each key.
+    pub fn last(&self) -> BTreeMap<Key, Version> {
+        let last =
+            |versions: &Vec<(u64, Version)>| versions.iter().map(|(_, version)| *version).max();
+        self.0.iter().filter_map(|(key, all)| Some((key.clone(), last(all)?))).collect()
+    }
+
+    /// An owner of a slot has forgotten tombstones up to this time, or took over that they are forgotten.
+    pub fn rose(&mut self, at_us: u64, slot: Slot, horizon: Timestamp) {
+        let horizons = self.1.entry(slot).or_default();
+        if horizons.iter().all(|(_, known)| *known < horizon) {
+            horizons.push((at_us, horizon));
+        }
+    }
+
+    /// Since when an owner may have forgotten a tombstone of this version, or never have had it.
+    pub fn since(&self, slot: Slot, version: Version) -> Option<u64> {
+        let horizons = self.1.get(&slot)?;
+        horizons.iter().find(|(_, horizon)| *horizon >= version.timestamp).map(|(at, _)| *at)
+    }
+
+    /// The same operation; but where it found no value although there had been a later tombstone that was collected, it
+    /// found that one. It may have found an earlier tombstone: one owner answered before it had the later one, and
+    /// another one after it had forgotten it.
+    pub fn as_found(&self, done: &Done) -> Done {
+        let mut done = done.clone();
+        let Some(returned) = done.returned_us else { return done };
+        let Outcome::Ok(Answer::Found(found)) = &mut done.outcome else { return done };
+        let version = found.as_ref().map(|record| record.version);
+        if found.as_ref().is_none_or(|record| record.value.is_none())
+            && let Some(versions) = self.0.get(&Key::trusted(done.action.key()))
+        {
+            let before = versions.iter().filter(|(at, _)| *at <= returned);
+            let later = before.map(|(_, collected)| *collected).max();
+            if let Some(version) = later.filter(|collected| Some(*collected) > version) {
+                *found = Some(Record { version, value: None });
+            }
+        }
+        done
+    }
+
+    /// No owner holds a value that is older than a tombstone which was collected. Who is behind the newest ring may take
+    /// itself for one.
+    ///
+    /// # Errors
+    ///
+    /// One does.
+    pub fn check(
+        &self,
+        (hosts, ring): (&Hosts<Store>, &Ring),
+        id: NodeId,
+        key: &Key,
+        holds: Option<Version>,
+    ) -> Result<(), Violation> {
+        let last = self.0.get(key).and_then(|all| all.iter().map(|(_, version)| *version).max());
+        let is_at = || inspect(hosts, id, |node| node.ring().epoch()) == Some(ring.epoch());
+        if holds.is_none() || holds >= last || !is_at() || !is_old_owner(hosts, id, key) {
+            return Ok(());
+        }
+        let what = format!(
+            "{id} holds {} though {} was collected, a tombstone",
+            shown(holds),
+            shown(last)
+        );
+        Err(Violation::new(Property::P11, what).about(key.as_str()))
+    }
+}
+
+/// Whether a node owns a key on its ring, and is not only to own it.
+pub fn is_old_owner(hosts: &Hosts<Store>, id: NodeId, key: &Key) -> bool {
+    let is_old = inspect(hosts, id, |node| {
+        let ring = node.ring();
+        ring.owners(ring.slot_of(key.as_str())).is_old(id)
+    });
+    is_old.unwrap_or(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A read that found an older tombstone counted as having found one that was forgotten much later: the next read, which
+    /// found what was there, seemed to go back.
+    #[test]
+    fn a_tombstone_may_be_forgotten_only_once_one_of_its_slot_was_that_is_as_new() {
+        let version = |time| Version { timestamp: Timestamp(time), node: NodeId(1) };
+        let mut collected = Collected::default();
+        collected.rose(50, Slot(2), Timestamp(20));
+        collected.rose(100, Slot(1), Timestamp(5));
+        collected.rose(150, Slot(1), Timestamp(4));
+        collected.rose(200, Slot(1), Timestamp(10));
+        let since = |time| collected.since(Slot(1), version(time));
+        assert_eq!(
+            [4, 5, 6, 10, 11].map(since),
+            [Some(100), Some(100), Some(200), Some(200), None]
+        );
+    }
+}

@@ -1,0 +1,157 @@
+//! What SCAN tells at each node, once the cluster has converged.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    sync::Arc,
+};
+
+use harness::violation::Violation;
+use kv::{
+    core::{
+        quorum::Level,
+        ring::{RING_SIZE, slot_of},
+    },
+    resp::command::scan::Cursor,
+};
+use madsim::time::sleep;
+
+use crate::{
+    properties::Property,
+    scenario::Action,
+    servers::{
+        LOOK_EVERY, Run, WRITTEN,
+        client::{Connection, reply_parser::Reply},
+        coverage::Sometimes,
+        recorder::Notes,
+    },
+};
+
+/// A node that is well lists its keys before it was asked so often.
+const TRIES: u32 = 50;
+
+/// The keys that SCAN returned at one node for a range of slots.
+struct Listing {
+    node: u32,
+    slots: Range<u16>,
+    keys: BTreeSet<String>,
+}
+
+impl Listing {
+    /// P18, given the values that QUORUM reads found before and after the scan. Values with an expiry time are exempt,
+    /// because each node judges expiry by its own clock.
+    fn check(
+        &self,
+        before: &BTreeMap<String, String>,
+        after: &BTreeMap<String, String>,
+        expiring: &BTreeSet<(&str, &str)>,
+    ) -> Result<(), Violation> {
+        let violation = |what: &str, key: &str| {
+            Err(Violation::new(Property::P18, format!("SCAN at n{} {what}", self.node)).about(key))
+        };
+        for (key, value) in after {
+            let is_scanned = self.slots.contains(&slot_of(key.as_str(), RING_SIZE).0);
+            if is_scanned && !expiring.contains(&(key, value)) && !self.keys.contains(key) {
+                return violation("omits a key that exists", key);
+            }
+        }
+        for key in &self.keys {
+            if !before.contains_key(key) && !expiring.iter().any(|(of, _)| of == key) {
+                return violation("returns a key that does not exist", key);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Run<'_> {
+    /// Each node lists the keys of some slots: those that have a value, and no others.
+    pub(crate) async fn check_lists(&self) -> Result<(), Violation> {
+        let mut keys = self.keys();
+        keys.push(WRITTEN.into());
+        let with_deadline = self.scenario.operations.iter().filter_map(|of| match &of.action {
+            Action::PutFor(key, value, ..) => Some((key.as_str(), value.as_str())),
+            _ => None,
+        });
+        let with_deadline: BTreeSet<(&str, &str)> = with_deadline.collect();
+        'nodes: for node in self.cluster.nodes() {
+            let live = async || {
+                let values = self.ask(node, &keys, Level::Quorum).await?;
+                let live = keys.iter().zip(values).filter_map(|(key, value)| Some((key, value?)));
+                Some(live.map(|(key, value)| (key.clone(), value)).collect::<BTreeMap<_, _>>())
+            };
+            let mut tries = 0;
+            let (before, (slots, listed), after) = loop {
+                // Where messages take long, and the key is gone, to find the next one may take too long.
+                let first = if tries % 2 == 0 { &*keys[0] } else { WRITTEN };
+                // In this order: values end meanwhile, and none comes.
+                let (before, listed, after) =
+                    (live().await, self.list(node, first).await, live().await);
+                if let (Some(before), Some(listed), Some(after)) = (before, listed, after) {
+                    break (before, listed, after);
+                }
+                // One that leaves has still answered for a while.
+                if self.cluster.server(node).is_none() {
+                    continue 'nodes;
+                }
+                tries += 1;
+                // SCAN asks for several slots at a time.
+                if self.scenario.cluster.config.max_in_flight == 1 {
+                    return Ok(());
+                }
+                if tries == TRIES {
+                    return Err(Violation::new("liveness", format!("n{node} lists no keys")));
+                }
+                sleep(LOOK_EVERY).await;
+            };
+            Listing { node, slots, keys: listed }.check(&before, &after, &with_deadline)?;
+            self.notes.sometimes(Sometimes::Listed);
+        }
+        Ok(())
+    }
+
+    /// What a node answers to SCAN from a key's slot on, and of which slots that is.
+    async fn list(&self, node: u32, key: &str) -> Option<(Range<u16>, BTreeSet<String>)> {
+        let apart = Arc::new(Notes::new(false));
+        let mut connection =
+            Connection::open(self.cluster.server(node)?, &apart, self.patience).await?;
+        let slot = slot_of(key, RING_SIZE);
+        let cursor = Cursor { slot, from: 0 }.number().to_string();
+        let told = connection.ask(&["SCAN", &cursor, "COUNT", "1"]).await;
+        apart.take().violation.into_iter().for_each(|violation| self.notes.violated(violation));
+        let Reply::Many(told) = told? else {
+            return None;
+        };
+        let [Reply::Value(next), Reply::Many(keys)] = &told[..] else { return None };
+        let keys = keys.iter().map(|key| match key {
+            Reply::Value(key) => Some(key.clone()),
+            _ => None,
+        });
+        let upto = match next.parse::<u64>().ok()? >> 32 {
+            0 => RING_SIZE,
+            next => u16::try_from(next).ok()?,
+        };
+        Some((slot.0..upto, keys.collect::<Option<_>>()?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scan_that_omits_or_invents_a_key_violates_p18() {
+        let violated = |stored: &[&str], listed: &[&str]| {
+            let stored = stored.iter().map(|key| (key.to_string(), "v".to_string())).collect();
+            let keys = listed.iter().map(ToString::to_string).collect();
+            let listing = Listing { node: 1, slots: 0..RING_SIZE, keys };
+            let checked = listing.check(&stored, &stored, &[("expiring", "v")].into());
+            checked.err().map(|violation| (violation.property, violation.key))
+        };
+        assert_eq!(violated(&["a"], &["a"]), None);
+        assert_eq!(violated(&["a", "b"], &["a"]), Some(("P18", Some("b".into()))));
+        assert_eq!(violated(&["a"], &["a", "c"]), Some(("P18", Some("c".into()))));
+        assert_eq!(violated(&["expiring"], &[]), None);
+        assert_eq!(violated(&[], &["expiring"]), None);
+    }
+}

@@ -1,0 +1,127 @@
+//! Outages of a node: crashes, pauses, shutdowns and disk corruption.
+//!
+//! Faults overlap, so each node counts the faults that keep it down or paused, and recovers when the last one ends.
+
+use std::{sync::Arc, time::Duration};
+
+use kv::server::lose_power;
+use madsim::{
+    rand::{Rng as _, thread_rng},
+    runtime::Handle,
+    time::{Instant, sleep, sleep_until},
+};
+
+use super::{Cluster, Outages};
+use crate::{
+    servers::{bit_rot::rot, coverage::Sometimes},
+    system::Happened,
+};
+
+/// Interval between checks for the exit of a process.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+impl Cluster {
+    pub(super) fn outages<T>(&self, node: u32, change: impl FnOnce(&mut Outages) -> T) -> T {
+        change(
+            self.outages.lock().expect("nobody panics while it is held").entry(node).or_default(),
+        )
+    }
+
+    /// Kills a node's process and cuts its power: unsynced writes survive in full, in part or not at all.
+    pub fn kill(&self, node: u32) {
+        let killed = self.with(|processes| {
+            let process = processes.get_mut(&node)?;
+            Some((process.runs.take()?, process.settings.data.clone()?))
+        });
+        let Some((runs, data)) = killed else { return };
+        self.notes.say(format!("n{node} is killed"));
+        if self.network.runs(&runs) {
+            self.notes.tell(Happened::Stopped(node, 0));
+        }
+        self.network.kill(&runs);
+        let lost = [0.0, 0.5, 1.0][thread_rng().gen_range(0..3)];
+        let lost = lose_power(&data, || thread_rng().gen_bool(lost));
+        lost.expect("the files of a node can be written");
+    }
+
+    /// Kills a node and keeps it down until [`Cluster::release`].
+    pub fn crash(&self, node: u32) {
+        self.outages(node, |outages| outages.down += 1);
+        self.kill(node);
+    }
+
+    /// Ends one fault that keeps a node down, and starts the node if that was the last one.
+    pub fn release(&self, node: u32) {
+        self.outages(node, |outages| outages.down -= 1);
+        self.start(node);
+    }
+
+    /// Asks a node's process to shut down gracefully, if it runs.
+    pub fn terminate(&self, node: u32) {
+        let is_signalled = self.with(|processes| {
+            let Some(process) = processes.get(&node) else { return false };
+            let runs = process.runs.as_ref().is_some_and(|runs| self.network.runs(runs));
+            runs && !process.stop.send_replace(true)
+        });
+        if is_signalled {
+            self.notes.sometimes(Sometimes::Terminated);
+            self.notes.narrate("fault", format!("n{node} receives SIGTERM"));
+        }
+    }
+
+    /// Begins or ends one fault that pauses a node.
+    pub fn pause(&self, node: u32, begins: bool) {
+        let pauses = self.outages(node, |outages| {
+            outages.paused = if begins { outages.paused + 1 } else { outages.paused - 1 };
+            outages.paused
+        });
+        let runs = self.with(|processes| Some(processes.get(&node)?.runs.as_ref()?.id()));
+        match (runs, pauses) {
+            (Some(runs), 0) => {
+                self.notes.say(format!("n{node} goes on"));
+                Handle::current().resume(runs);
+            }
+            (Some(runs), 1) if begins => {
+                self.notes.say(format!("n{node} stands still"));
+                Handle::current().pause(runs);
+            }
+            _ => {}
+        }
+    }
+
+    /// Shuts a node down gracefully, corrupts its journal, and restarts it no earlier than `until`.
+    pub async fn damage(self: Arc<Self>, node: u32, until: Instant) {
+        self.outages(node, |outages| outages.down += 1);
+        match self.damage_after_exit(node).await {
+            Ok(()) => self.notes.sometimes(Sometimes::Damaged),
+            Err(why) => self.notes.narrate("fault", format!("n{node}'s disk stays intact: {why}")),
+        }
+        sleep_until(until).await;
+        self.release(node);
+    }
+
+    async fn damage_after_exit(&self, node: u32) -> Result<(), &'static str> {
+        // Corruption after a power failure can be indistinguishable from a torn write.
+        const NO_SHUTDOWN: &str = "the node did not shut down gracefully";
+        let runs = self.with(|processes| {
+            let process = processes.get_mut(&node)?;
+            process.stop.send_replace(true);
+            process.runs.clone()
+        });
+        let runs = runs.ok_or(NO_SHUTDOWN)?;
+        while self.network.runs(&runs) {
+            sleep(POLL_INTERVAL).await;
+        }
+        let data = self.with(|processes| {
+            let process = processes.get_mut(&node)?;
+            // Another fault may have killed it meanwhile.
+            process.runs.take_if(|now| now.id() == runs.id())?;
+            process.settings.data.clone()
+        });
+        let is_damaged = rot(&data.ok_or(NO_SHUTDOWN)?);
+        match is_damaged.expect("the files of a node can be read and written") {
+            true => Ok(()),
+            false => Err("it has no synced batch of records only"),
+        }
+    }
+}

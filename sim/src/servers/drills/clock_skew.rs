@@ -1,0 +1,42 @@
+//! A member's clock jumps an hour ahead, so that it rejects all writes.
+//!
+//! Invariant: the member stops answering PONG, and no node's slot table sends clients to it.
+
+use harness::violation::Violation;
+
+use super::expect;
+use crate::servers::{
+    Run,
+    cluster::{client_of, machine},
+};
+
+const HOUR_US: i64 = 3_600_000_000;
+
+impl Run<'_> {
+    pub(super) async fn skew_clock(&self, node: u32) -> Result<(), Violation> {
+        self.notes.narrate("fault", format!("the clock of n{node} jumps an hour ahead"));
+        self.network.move_clock(machine(node), HOUR_US);
+        let address = format!(" {}@", client_of(node));
+        expect(async || {
+            let pong = self.text(node, &["PING"]).await;
+            if !pong.starts_with("CLOCK ") {
+                return Some(format!("n{node} rejects all writes, and answers PING with {pong:?}"));
+            }
+            for other in self.cluster.nodes() {
+                let table = self.text(other, &["CLUSTER", "NODES"]).await;
+                let has_slots =
+                    |line: &str| line.contains(&address) && !line.ends_with("connected");
+                if !table.contains("myself") || table.lines().any(has_slots) {
+                    return Some(format!(
+                        "n{node} rejects all writes, and n{other} sends clients to it"
+                    ));
+                }
+            }
+            None
+        })
+        .await?;
+        self.notes.narrate("fault", format!("the clock of n{node} is set right"));
+        self.network.move_clock(machine(node), -HOUR_US);
+        self.await_full_mesh().await
+    }
+}

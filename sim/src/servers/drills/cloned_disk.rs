@@ -1,0 +1,116 @@
+//! A copy of a member's data directory runs on a second machine.
+//!
+//! Invariant: exactly one of the two processes is fenced, and no read returns the value of another key.
+
+use std::{cell::RefCell, fs, io, path::Path};
+
+use harness::violation::Violation;
+use kv::server::{Options, Settings};
+
+use super::{expect, process::DrillProcess, violated};
+use crate::servers::{
+    Run,
+    client::reply_parser::Reply,
+    cluster::{client_of, machine, peer_of},
+};
+
+/// The machine of the copy. No scenario has this many nodes.
+const SPARE: u32 = 1_000;
+/// One key for the clients of each copy. Each key is its own value.
+const KEYS: [&str; 2] = ["read at the original", "read at the copy"];
+
+fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        match entry.file_type()?.is_dir() {
+            true => copy_directory(&entry.path(), &to.join(entry.file_name()))?,
+            false => drop(fs::copy(entry.path(), to.join(entry.file_name()))?),
+        }
+    }
+    Ok(())
+}
+
+impl Run<'_> {
+    pub(super) async fn clone_disk(
+        &self,
+        node: u32,
+        while_running: bool,
+        takes_address: bool,
+    ) -> Result<(), Violation> {
+        for key in KEYS {
+            let is_written = async || self.text(node, &["SET", key, key]).await == "OK";
+            expect(async || (!is_written().await).then(|| format!("n{node} does not write")))
+                .await?;
+        }
+        let settings = self.cluster.take(node);
+        let data = settings.data.clone().expect("simulated servers have data directories");
+        let copied = data.with_extension("copy");
+        let take_copy = || {
+            self.notes.narrate("fault", format!("the data directory of n{node} is copied"));
+            copy_directory(&data, &copied).expect("the files of a node can be copied");
+        };
+        if !while_running {
+            take_copy();
+        }
+        let original =
+            DrillProcess::start(&self.network, node, settings.clone(), Options::default());
+        self.notes.narrate("node", format!("n{node} starts from the original directory"));
+        self.await_full_mesh().await?;
+        if while_running {
+            take_copy();
+        }
+        let (client, peer) = (client_of(SPARE), peer_of(SPARE));
+        let settings = Settings { client, peer, data: Some(copied), ..settings };
+        let copy = DrillProcess::start(&self.network, SPARE, settings, Options::default());
+        self.notes
+            .narrate("fault", format!("the copy of n{node} starts on the machine of n{SPARE}"));
+        if takes_address {
+            self.notes.narrate("fault", format!("the address of n{node} leads to the copy"));
+            self.network.redirect(peer_of(node).parse().expect("an address"), machine(SPARE));
+            for peer in self.cluster.nodes() {
+                self.network.break_streams(machine(peer), machine(node));
+            }
+        }
+        // Only a snapshot of the latest run is as recent as the original, and it wins only at the member's address.
+        let (winner, loser, name) = match while_running && takes_address {
+            true => (&copy, &original, "original"),
+            false => (&original, &copy, "copy"),
+        };
+        self.await_fence(node, loser, name).await?;
+        match winner.is_running() {
+            true => Ok(()),
+            false => Err(violated(format!("both processes that ran as n{node} exited"))),
+        }
+    }
+
+    /// Reads through both processes until one is fenced.
+    async fn await_fence(
+        &self,
+        node: u32,
+        loser: &DrillProcess,
+        name: &str,
+    ) -> Result<(), Violation> {
+        let mixed_up = RefCell::new(None);
+        let fenced = expect(async || {
+            let (at_original, at_copy) =
+                tokio::join!(biased; self.misread(node, KEYS[0]), self.misread(SPARE, KEYS[1]));
+            if let Some(violation) = at_original.or(at_copy) {
+                mixed_up.borrow_mut().get_or_insert(violation);
+            }
+            (!loser.is_fenced())
+                .then(|| format!("two processes run as n{node}, and the {name} is not fenced"))
+        })
+        .await;
+        mixed_up.into_inner().map_or(fenced, Err)
+    }
+
+    /// Reads a key that is its own value. Returns a violation if the reply is another value.
+    async fn misread(&self, node: u32, key: &str) -> Option<Violation> {
+        let Some(Reply::Value(found)) = self.command(node, &["GET", key]).await else {
+            return None;
+        };
+        let what = format!("n{node} returns {found:?}, the value of another key");
+        (found != key).then(|| Violation::new("P0", what).about(key))
+    }
+}

@@ -1,0 +1,86 @@
+//! A member restarts with a small memory limit, and another node coordinates writes until it is full.
+//!
+//! Invariant: writes get OOM before the dataset is far above the limit, a rejected write leaves no value, and reads and
+//! deletes still work and make room.
+
+use harness::violation::Violation;
+use kv::server::Options;
+
+use super::{expect, process::DrillProcess, violated};
+use crate::servers::{Run, client::reply_parser::Reply};
+
+/// The member's limit is this many bytes above its dataset.
+const HEADROOM: u64 = 8 * 1024;
+/// The bytes of the writes that may be accepted before the coordinator learns that the member is full.
+const OVERSHOOT: u64 = 16 * 1024;
+/// Enough to fill a member that owns a tenth of the slots several times.
+const MAX_WRITES: u32 = 2_000;
+
+fn key(number: u32) -> String {
+    format!("filler {number}")
+}
+
+impl Run<'_> {
+    pub(super) async fn fill_memory(&self, node: u32) -> Result<(), Violation> {
+        let limit = self.dataset(node).await? + HEADROOM;
+        let mut options = Options::default();
+        options.max_memory = Some(limit);
+        let _process = DrillProcess::start(&self.network, node, self.cluster.take(node), options);
+        self.notes.narrate("fault", format!("n{node} restarts with --max-memory {limit}"));
+        self.await_full_mesh().await?;
+
+        let (via, value) = (node % self.scenario.cluster.nodes + 1, "v".repeat(200));
+        let mut rejected = None;
+        for number in 0..MAX_WRITES {
+            if self.text(via, &["SET", &key(number), &value]).await.starts_with("OOM ") {
+                rejected = Some(number);
+                break;
+            }
+            if number % 16 == 0 && self.dataset(node).await? > limit + OVERSHOOT {
+                break;
+            }
+        }
+        let used = self.dataset(node).await?;
+        let Some(rejected) = rejected.filter(|_| used <= limit + OVERSHOOT) else {
+            return Err(violated(format!(
+                "n{via} fills n{node} to {used} bytes; its limit is {limit}"
+            )));
+        };
+        self.notes.narrate("fault", format!("n{via} rejects a write with OOM"));
+
+        let is_absent = |reply: &Reply| matches!(reply, Reply::Nothing(_));
+        self.expect_reply(via, &["GET", &key(rejected)], is_absent).await?;
+        for number in 0..rejected {
+            // A key whose write timed out may be absent, and its delete rejected.
+            let is_done = |reply: &Reply| match reply {
+                Reply::Error(why) => why.starts_with("OOM "),
+                other => matches!(other, Reply::Number(_)),
+            };
+            self.expect_reply(via, &["DEL", &key(number)], is_done).await?;
+        }
+        let is_ok = |reply: &Reply| matches!(reply, Reply::Word(_));
+        self.expect_reply(via, &["SET", &key(rejected), "v"], is_ok).await
+    }
+
+    /// Repeats a command until it gets the expected reply.
+    async fn expect_reply(
+        &self,
+        node: u32,
+        words: &[&str],
+        is_expected: impl Fn(&Reply) -> bool,
+    ) -> Result<(), Violation> {
+        expect(async || {
+            let reply = self.command(node, words).await;
+            (!reply.as_ref().is_some_and(&is_expected))
+                .then(|| format!("n{node} answers {words:?} with {reply:?}"))
+        })
+        .await
+    }
+
+    async fn dataset(&self, node: u32) -> Result<u64, Violation> {
+        let info = self.text(node, &["INFO", "memory"]).await;
+        let bytes =
+            info.lines().find_map(|line| line.strip_prefix("used_memory_dataset:")?.parse().ok());
+        bytes.ok_or_else(|| violated(format!("n{node} does not report its dataset")))
+    }
+}

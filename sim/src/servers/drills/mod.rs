@@ -1,0 +1,94 @@
+//! Drills: faults that are injected into the healed cluster at the end of a run, each with its own invariant.
+//!
+//! The guarantees that they check hold only while nothing else goes wrong. For example, a member that has just restarted
+//! cannot recognize an outdated copy of a peer.
+
+mod clock_skew;
+mod cloned_disk;
+mod full_memory;
+mod process;
+
+use std::{sync::Arc, time::Duration};
+
+use harness::{tally::Topic, violation::Violation, world::INVARIANT};
+use madsim::time::{Instant, sleep};
+
+use super::{
+    LOOK_EVERY, Run,
+    client::{Connection, reply_parser::Reply},
+    cluster::client_of,
+    eligibility::is_possible,
+    recorder::Notes,
+};
+use crate::scenario::Drill;
+
+/// How long the cluster may take to react to a drill.
+const REACTION_TIMEOUT: Duration = Duration::from_secs(30);
+
+fn violated(what: String) -> Violation {
+    Violation::new(INVARIANT, what)
+}
+
+/// Waits until `missing` has no complaint.
+async fn expect(missing: impl AsyncFn() -> Option<String>) -> Result<(), Violation> {
+    let deadline = Instant::now() + REACTION_TIMEOUT;
+    while let Some(complaint) = missing().await {
+        if Instant::now() >= deadline {
+            return Err(violated(complaint));
+        }
+        sleep(LOOK_EVERY).await;
+    }
+    Ok(())
+}
+
+impl Run<'_> {
+    /// Runs the scenario's drill, if it has one.
+    pub(super) async fn drill(&self) -> Result<(), Violation> {
+        // Shrinking, or an edit of the file, may have left a cluster to which the drill does not apply.
+        let drill = self.scenario.cluster.drill.filter(|of| is_possible(*of, self.scenario));
+        let Some(drill) = drill else { return Ok(()) };
+        self.phase("drill");
+        self.notes.count(Topic::Fault, <&str>::from(drill));
+        self.await_full_mesh().await?;
+        match drill {
+            Drill::ClonedDisk { node, while_running, takes_address } => {
+                self.clone_disk(node, while_running, takes_address).await
+            }
+            Drill::FullMemory(node) => self.fill_memory(node).await,
+            Drill::ClockSkew(node) => self.skew_clock(node).await,
+        }
+    }
+
+    /// Sends one command to a node on a new connection. It is not part of the history.
+    async fn command(&self, node: u32, words: &[&str]) -> Option<Reply> {
+        let (server, apart) = (client_of(node), Arc::new(Notes::new(false)));
+        Connection::open((server, node), &apart, self.patience).await?.ask(words).await
+    }
+
+    /// The text that a node replies with, or an empty one.
+    async fn text(&self, node: u32, words: &[&str]) -> String {
+        match self.command(node, words).await {
+            Some(Reply::Value(text) | Reply::Word(text) | Reply::Error(text)) => text,
+            _ => String::new(),
+        }
+    }
+
+    /// Waits until every node answers PONG and reports every peer as healthy.
+    async fn await_full_mesh(&self) -> Result<(), Violation> {
+        let nodes = self.scenario.cluster.nodes;
+        expect(async || {
+            for node in 1..=nodes {
+                let pong = self.text(node, &["PING"]).await;
+                let peers = self.text(node, &["INFO", "peers"]).await;
+                let healthy = peers.matches("health=ok").count();
+                if pong != "PONG" || healthy + 1 != nodes as usize {
+                    return Some(format!(
+                        "n{node} of a healthy cluster answers PING with {pong:?}, and has {healthy} healthy peers"
+                    ));
+                }
+            }
+            None
+        })
+        .await
+    }
+}

@@ -1,0 +1,273 @@
+//! Fault injection for whole servers.
+//!
+//! A story describes each fault with [`FaultKind::beginning`], so each fault does here what that text says. Anything else that
+//! happens to a node gets a line of its own. Faults overlap: the state of links and disks is computed from all active faults.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
+
+use harness::{
+    fault::{Fault, FaultKind},
+    tally::Topic,
+};
+use madsim::{
+    rand::{Rng as _, random, thread_rng},
+    task::{JoinHandle, spawn},
+    time::Instant,
+};
+use pipes::{Link, Network, OUTSIDE};
+
+use super::{
+    cluster::{Cluster, machine},
+    recorder::Notes,
+    stalls::Stalls,
+};
+use crate::{
+    scenario::{ChangeKind, Scenario},
+    system::Happened,
+};
+
+/// The share of crashing nodes that receive SIGTERM first.
+const SIGTERM_SHARE: f64 = 0.25;
+/// The longest time from SIGTERM to the crash. Some shutdowns finish within it, and the crash interrupts the others.
+const MAX_SIGTERM_LEAD_MS: u64 = 500;
+
+/// A fault that has begun and not ended.
+struct Active<'a> {
+    fault: &'a Fault,
+    /// The nodes that it keeps down or paused. A node that is added later is not affected.
+    struck: Vec<u32>,
+    /// False while a flapping partition is off.
+    is_on: bool,
+}
+
+/// The fault injector of a run.
+pub struct Faults<'a> {
+    scenario: &'a Scenario,
+    cluster: Arc<Cluster>,
+    network: Arc<Network>,
+    notes: Arc<Notes>,
+    /// Shared with the clients.
+    pub stalls: Arc<Stalls>,
+    active: Mutex<Vec<Active<'a>>>,
+    /// The tasks of [`Cluster::damage`].
+    damaged: Mutex<Vec<JoinHandle<()>>>,
+}
+
+impl<'a> Faults<'a> {
+    /// An injector without active faults.
+    pub fn new(
+        scenario: &'a Scenario,
+        cluster: Arc<Cluster>,
+        network: Arc<Network>,
+        notes: Arc<Notes>,
+    ) -> Self {
+        let (stalls, active, damaged) = Default::default();
+        let faults = Self { scenario, cluster, network, notes, stalls, active, damaged };
+        faults.update();
+        faults
+    }
+
+    fn active(&self) -> MutexGuard<'_, Vec<Active<'a>>> {
+        self.active.lock().expect("nobody panics while it is held")
+    }
+
+    /// Begins a fault of the scenario.
+    pub fn begin(&self, fault: &'a Fault) {
+        self.notes.count(Topic::Fault, fault.kind.name());
+        self.notes.say(fault.kind.beginning());
+        self.notes.tell(Happened::FaultBegan(fault.kind.clone()));
+        let struck = self.targets(&fault.kind);
+        self.apply(fault, &struck, true);
+        self.active().push(Active { fault, struck, is_on: true });
+        self.update();
+    }
+
+    /// Ends a fault of the scenario. Overlapping faults stay in force.
+    pub fn end(&self, fault: &Fault) {
+        self.notes.tell(Happened::FaultEnded(fault.kind.clone()));
+        let ended = self.active().extract_if(.., |of| std::ptr::eq(of.fault, fault)).next();
+        self.update();
+        self.apply(fault, &ended.expect("a fault begins before it ends").struck, false);
+    }
+
+    /// Switches a flapping partition off or on.
+    pub fn flap(&self, fault: &Fault, is_on: bool) {
+        for active in self.active().iter_mut().filter(|of| std::ptr::eq(of.fault, fault)) {
+            active.is_on = is_on;
+        }
+        self.update();
+    }
+
+    /// Ends all faults, and waits for the nodes that are shutting down to have their disks damaged.
+    pub async fn heal(&self) {
+        let ended = std::mem::take(&mut *self.active());
+        self.network.heal();
+        self.update();
+        // `Network::heal` has reset the clocks.
+        for of in ended.iter().filter(|of| !matches!(of.fault.kind, FaultKind::ClockJump(..))) {
+            self.apply(of.fault, &of.struck, false);
+        }
+        let tasks =
+            std::mem::take(&mut *self.damaged.lock().expect("nobody panics while it is held"));
+        for task in tasks {
+            task.await.expect("damaging does not panic");
+        }
+    }
+
+    /// Begins or ends a partition of a healed cluster.
+    pub fn isolate(&self, side: &[u32], begins: bool) {
+        let kind = FaultKind::Partition(side.to_vec());
+        self.set_links(begins.then_some(&kind).as_slice());
+        let happened = if begins { Happened::FaultBegan } else { Happened::FaultEnded };
+        self.notes.tell(happened(kind));
+    }
+
+    /// The existing nodes among those that a fault names.
+    fn targets(&self, kind: &FaultKind) -> Vec<u32> {
+        let mut nodes = self.cluster.nodes();
+        nodes.retain(|node| *kind == FaultKind::CrashAll || kind.nodes().contains(node));
+        nodes
+    }
+
+    /// Does what happens once when a fault begins or ends.
+    fn apply(&self, fault: &Fault, struck: &[u32], begins: bool) {
+        let struck = struck.iter().copied();
+        match &fault.kind {
+            FaultKind::Crash(_) | FaultKind::CrashAll => match begins {
+                true => struck.for_each(|node| self.cluster.crash(node)),
+                false => struck.for_each(|node| self.cluster.release(node)),
+            },
+            FaultKind::Pause(_) => struck.for_each(|node| self.cluster.pause(node, begins)),
+            FaultKind::Stall(_) => struck.for_each(|node| {
+                self.cluster.pause(node, begins);
+                if begins { self.stalls.begin(node) } else { self.stalls.end(node) }
+            }),
+            FaultKind::Storm { .. } if begins => self.reset_connections(),
+            // The process may have exited for lack of space.
+            FaultKind::FullDisk(node) if !begins => self.cluster.start(*node),
+            FaultKind::ClockJump(node, by_us) => {
+                self.network.move_clock(machine(*node), if begins { *by_us } else { -by_us });
+            }
+            FaultKind::Rot(_) if begins => struck.for_each(|node| {
+                let lasts_ms = fault.for_ms.min(self.scenario.heal_at_ms - fault.at_ms);
+                let until = Instant::now() + Duration::from_millis(lasts_ms);
+                let task = spawn(self.cluster.clone().damage(node, until));
+                self.damaged.lock().expect("nobody panics while it is held").push(task);
+            }),
+            // `update` applies these.
+            FaultKind::Partition(_)
+            | FaultKind::Flapping(..)
+            | FaultKind::OneWay(..)
+            | FaultKind::Slow(..)
+            | FaultKind::Storm { .. }
+            | FaultKind::FullDisk(_)
+            | FaultKind::SlowDisk(..) => {}
+            // `Cluster::damage` restarts the node, and `fit` removes the other two.
+            FaultKind::Rot(_) | FaultKind::CrashPoint { .. } | FaultKind::LongTail => {}
+        }
+    }
+
+    /// All nodes of the run, including those that have yet to join.
+    fn machines(&self) -> impl Iterator<Item = u32> + use<> {
+        let joins = self.scenario.changes.iter().filter(|of| of.kind == ChangeKind::Join);
+        1..=joins.fold(self.scenario.cluster.nodes, |nodes, _| nodes + 1)
+    }
+
+    /// Sets links and disks to the state that the active faults give them.
+    fn update(&self) {
+        let kinds: Vec<&FaultKind> =
+            self.active().iter().filter(|of| of.is_on).map(|of| &of.fault.kind).collect();
+        self.set_links(&kinds);
+        for node in self.machines() {
+            let delay_us = kinds.iter().map(|kind| match kind {
+                FaultKind::SlowDisk(of, by_us) if *of == node => *by_us,
+                _ => 0,
+            });
+            let sync_us = self.scenario.cluster.sync_us.1 + delay_us.sum::<u64>();
+            self.network.change_disk(machine(node), |disk| {
+                disk.sync_time = Duration::from_micros(sync_us);
+                disk.is_full = kinds.contains(&&FaultKind::FullDisk(node));
+                disk.had_faults |= disk.is_full;
+            });
+        }
+    }
+
+    fn set_links(&self, kinds: &[&FaultKind]) {
+        let usual = Link { latency_us: self.scenario.network.usual.latency_us, ..Link::default() };
+        for from in self.machines() {
+            for to in self.machines().filter(|to| *to != from) {
+                let wanted = kinds.iter().fold(usual, |link, kind| degrade(link, kind, from, to));
+                if self.network.link(machine(from), machine(to)) != wanted {
+                    self.network.change(machine(from), machine(to), |link| *link = wanted);
+                }
+            }
+        }
+    }
+
+    /// Resets half of the connections when a storm begins. Packet loss alone rarely breaks one.
+    fn reset_connections(&self) {
+        let nodes = self.cluster.nodes();
+        let mut reset = Vec::new();
+        for (place, one) in nodes.iter().enumerate() {
+            if random() {
+                self.network.break_streams(OUTSIDE, machine(*one));
+                reset.push(format!("clients-n{one}"));
+            }
+            for other in nodes[place + 1..].iter().filter(|_| random()) {
+                self.network.break_streams(machine(*one), machine(*other));
+                reset.push(format!("n{one}-n{other}"));
+            }
+        }
+        let reset = if reset.is_empty() { "none".into() } else { reset.join(", ") };
+        let text = format!(
+            "TCP retransmits lost segments, waits for reordered ones and discards duplicates; \
+             connections reset: {reset}"
+        );
+        self.notes.narrate("fault", text);
+    }
+
+    /// The graceful shutdowns that precede a crash: when, in milliseconds of the load, and of which node.
+    pub fn sigterms(&self, fault: &Fault) -> Vec<(u64, u32)> {
+        let nodes = match &fault.kind {
+            FaultKind::Crash(nodes) => nodes.clone(),
+            FaultKind::CrashAll => self.machines().collect(),
+            _ => Vec::new(),
+        };
+        let lead_ms = || thread_rng().gen_range(1..=MAX_SIGTERM_LEAD_MS);
+        let nodes = nodes.into_iter().filter(|_| thread_rng().gen_bool(SIGTERM_SHARE));
+        nodes.map(|node| (fault.at_ms.saturating_sub(lead_ms()), node)).collect()
+    }
+}
+
+/// Adds the effect of one fault to the link from one node to another.
+fn degrade(mut link: Link, kind: &FaultKind, from: u32, to: u32) -> Link {
+    match kind {
+        FaultKind::Partition(side) | FaultKind::Flapping(side, _) => {
+            link.is_cut |= side.contains(&from) != side.contains(&to);
+        }
+        FaultKind::OneWay(senders, receivers) => {
+            link.is_cut |= senders.contains(&from) && receivers.contains(&to);
+        }
+        FaultKind::Slow(node, by_us) if [from, to].contains(node) => {
+            link.latency_us = (link.latency_us.0 + by_us, link.latency_us.1 + by_us);
+        }
+        // A receiver discards duplicate segments, so a stream does not show them.
+        FaultKind::Storm { loss, duplicate: _, reorder } => {
+            link.loss += loss;
+            link.reorder += reorder;
+        }
+        _ => {}
+    }
+    link
+}
+
+/// The switches of a flapping partition: when, in milliseconds of the load, and whether it is on afterwards.
+pub fn flaps(fault: &Fault) -> Vec<(u64, bool)> {
+    let FaultKind::Flapping(_, period_ms) = &fault.kind else { return Vec::new() };
+    let turns = (1_u64..).map(|turn| (turn * (*period_ms).max(1), turn.is_multiple_of(2)));
+    let turns = turns.take_while(|(after, _)| *after < fault.for_ms);
+    turns.map(|(after, is_on)| (fault.at_ms + after, is_on)).collect()
+}

@@ -1,0 +1,64 @@
+//! The lines that servers write into their logs: for the story of a run.
+
+use std::{
+    fmt::{Debug, Write as _},
+    sync::Arc,
+};
+
+use tracing::{
+    Event, Level, Metadata, Subscriber,
+    field::{Field, Visit},
+    span::{Attributes, Id, Record},
+    subscriber::{DefaultGuard, set_default},
+};
+
+use super::{cluster::node_on, recorder::Notes};
+
+/// Takes the lines of all servers of this thread.
+struct Lines(Arc<Notes>);
+
+/// Notes what servers write into their logs, until the guard is dropped.
+pub fn noted_in(notes: &Arc<Notes>) -> DefaultGuard {
+    set_default(Lines(notes.clone()))
+}
+
+/// The message of a log line, and its other fields as ` name=value`.
+#[derive(Default)]
+struct Message {
+    text: String,
+    fields: String,
+}
+
+impl Visit for Message {
+    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+        let _ = match field.name() {
+            "message" => write!(self.text, "{value:?}"),
+            name => write!(self.fields, " {name}={value:?}"),
+        };
+    }
+}
+
+impl Subscriber for Lines {
+    fn enabled(&self, of: &Metadata<'_>) -> bool {
+        of.is_event() && *of.level() <= Level::INFO && of.target().starts_with("kv")
+    }
+
+    fn new_span(&self, _: &Attributes<'_>) -> Id {
+        Id::from_u64(1)
+    }
+
+    fn record(&self, _: &Id, _: &Record<'_>) {}
+
+    fn record_follows_from(&self, _: &Id, _: &Id) {}
+
+    fn event(&self, event: &Event<'_>) {
+        let who = node_on(pipes::machine()).map_or_else(String::new, |node| format!("n{node}: "));
+        let mut message = Message::default();
+        event.record(&mut message);
+        self.0.logged(&format!("{who}{}{}", message.text, message.fields));
+    }
+
+    fn enter(&self, _: &Id) {}
+
+    fn exit(&self, _: &Id) {}
+}

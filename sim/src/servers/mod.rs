@@ -1,0 +1,491 @@
+//! Whole servers in the simulation: sessions that speak the Redis protocol, links between peers, group commit and
+//! journals, over pipes that are slow, cut anywhere and break.
+//!
+//! The server is that of `kv`, unchanged. madsim runs its tasks, and [`pipes`] is the network. A scenario is the same as
+//! for nodes alone; [`fit`] leaves out what has no part here yet.
+
+mod adapt_scenario;
+mod bit_rot;
+mod checks;
+mod client;
+mod cluster;
+mod coverage;
+mod drills;
+mod eligibility;
+mod faults;
+mod log_capture;
+mod operator;
+mod recorder;
+mod stalls;
+mod temp_dir;
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    path::Path,
+    sync::{Arc, atomic::Ordering},
+    thread,
+    time::{Duration, SystemTime},
+};
+
+use harness::{
+    fault::{Fault, FaultKind},
+    history::Outcome,
+    sweep::{caught, thread_cpu},
+    tally::{Tally, Topic},
+    violation::Violation,
+};
+use kv::{
+    core::{
+        quorum::Level,
+        record::{Record, Version},
+        types::{Key, Value},
+    },
+    node::config::NodeConfig,
+    server::Written,
+};
+use madsim::{
+    runtime::Runtime,
+    task::{JoinHandle, spawn},
+    time::{Instant, sleep, sleep_until},
+};
+use pipes::{Link, Network};
+use strum::VariantArray as _;
+
+pub use self::{
+    adapt_scenario::{check_commands, fit},
+    coverage::gates,
+};
+use self::{
+    checks::version_inference::{Nothing, Time, Versions},
+    client::{Connection, behavior::Manner},
+    cluster::Cluster,
+    coverage::Sometimes,
+    faults::Faults,
+    operator::Operator,
+    recorder::{ANSWERED, Notes},
+};
+use crate::{
+    properties::{
+        clock_causality,
+        consistency::{
+            linearizability, monotonic_reads, one_all_overlap, quorum_visibility,
+            session_guarantees, write_order,
+        },
+        convergence, read_validity, scan_completeness, unique_versions,
+    },
+    scenario::{Action, ChangeKind, Operation, Scenario},
+    system::{Done, Happened, Verdict, history::History},
+};
+
+/// A cluster that is started or healed has to serve within this time.
+const SERVES_WITHIN: Duration = Duration::from_secs(60);
+/// What each node writes in the end. No client does.
+const WRITTEN: &str = "written in the end";
+/// Between two looks.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// A client that hears nothing for this many request timeouts gives its connection up.
+const PATIENCE: u32 = 3;
+
+/// Runs a scenario with whole servers, in a thread of its own: the standard library's hash maps take their order from
+/// the first one of a thread. A panic is a violated invariant. `keep_text`: keep the log's text, and what a story tells.
+pub fn run_caught(scenario: &Scenario, keep_text: bool) -> Verdict {
+    thread::scope(|scope| {
+        let run = scope.spawn(|| {
+            let verdict = caught(|| run(scenario, keep_text));
+            Verdict { cpu_beside: thread_cpu(), ..verdict }
+        });
+        run.join().expect("panics are caught")
+    })
+}
+
+fn run(scenario: &Scenario, keep_text: bool) -> Verdict {
+    let folder = temp_dir::new().expect("there can be a folder for the journals");
+    let runtime = Runtime::with_seed_and_config(scenario.seed, madsim::Config::default());
+    runtime.block_on(whole(scenario, folder.path(), keep_text))
+}
+
+async fn whole(scenario: &Scenario, folder: &Path, keep_text: bool) -> Verdict {
+    let latency_us = scenario.network.usual.latency_us;
+    let network = Network::install(Link { latency_us, ..Link::default() });
+    kv::server::set_journal(scenario.cluster.journal.map(|spec| spec.settings()));
+    let notes = Arc::new(Notes::new(keep_text));
+    let _lines = keep_text.then(|| log_capture::noted_in(&notes));
+    let patience = Duration::from_micros(scenario.cluster.config.request_timeout.0) * PATIENCE;
+    let cluster = Cluster::new(scenario, network.clone(), notes.clone(), folder.into());
+    let cluster = Arc::new(cluster);
+    let operator = Operator::new(cluster.clone(), notes.clone(), patience, scenario.cluster.nodes);
+    let run = Run {
+        scenario,
+        started: Instant::now(),
+        wall_us: wall_us(),
+        patience,
+        faults: Faults::new(scenario, cluster.clone(), network.clone(), notes.clone()),
+        operator: Arc::new(operator),
+        network,
+        notes,
+        cluster,
+    };
+    let converged = run.go().await.map_err(|violation| run.notes.violated(violation)).ok();
+    let verdict = run.verdict(converged);
+    // The runtime forgets tasks without an end, and their files would stay open.
+    for node in run.cluster.nodes() {
+        run.cluster.kill(node);
+    }
+    sleep(LOOK_EVERY).await;
+    verdict
+}
+
+/// What a true clock says, in microseconds.
+fn wall_us() -> u64 {
+    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_micros()).expect("a run is in this age")
+}
+
+struct Run<'a> {
+    scenario: &'a Scenario,
+    started: Instant,
+    /// What a true clock said then, in microseconds.
+    wall_us: u64,
+    patience: Duration,
+    network: Arc<Network>,
+    notes: Arc<Notes>,
+    cluster: Arc<Cluster>,
+    operator: Arc<Operator>,
+    faults: Faults<'a>,
+}
+
+/// The nodes agreed in the end.
+struct Converged {
+    /// How long that took, once all was healed.
+    took_us: u64,
+    /// How many operations there were before: the others find what is there.
+    audit: usize,
+}
+
+/// What happens in the load.
+enum Event<'a> {
+    Fault(&'a Fault, bool),
+    /// A partition is healed for a moment, or is there again.
+    Flap(&'a Fault, bool),
+    /// A node is asked to shut down, ahead of a crash.
+    Sigterm(u32),
+    Change(ChangeKind),
+}
+
+impl<'a> Run<'a> {
+    /// Load under faults, then healing, convergence and service.
+    async fn go(&self) -> Result<Converged, Violation> {
+        self.phase("start");
+        for node in 1..=self.scenario.cluster.nodes {
+            self.cluster.add(node, false);
+        }
+        self.until("serve after its start", || self.what_does_not_serve()).await?;
+        self.phase("load");
+        let (load, clients) = (Instant::now(), self.clients());
+        let operator = spawn(self.operator.clone().run());
+        for (at_ms, event) in self.events() {
+            sleep_until(load + Duration::from_millis(at_ms)).await;
+            match event {
+                Event::Fault(fault, true) => self.faults.begin(fault),
+                Event::Fault(fault, false) => self.faults.end(fault),
+                Event::Flap(fault, is_on) => self.faults.flap(fault, is_on),
+                Event::Sigterm(node) => self.cluster.terminate(node),
+                Event::Change(change) => self.operator.begin(change),
+            }
+        }
+        sleep_until(load + Duration::from_millis(self.scenario.heal_at_ms)).await;
+        self.phase("heal");
+        self.notes.is_over.store(true, Ordering::Relaxed);
+        self.faults.heal().await;
+        for node in self.cluster.nodes() {
+            self.cluster.heal(node);
+        }
+        for client in clients {
+            client.await.expect("a client does not panic");
+        }
+        self.serve_without_some().await?;
+        let healed = Instant::now();
+        self.until("end its changes", || self.operator.what_is_missing()).await?;
+        operator.abort();
+        self.until("serve after it was healed", || self.what_does_not_serve()).await?;
+        self.until("converge", || self.what_differs()).await?;
+        self.until("take writes", || self.what_refuses(&[])).await?;
+        let took_us = u64::try_from(healed.elapsed().as_micros()).expect("a run is short");
+        self.phase("converged");
+        let audit = self.notes.operations();
+        for node in self.cluster.nodes() {
+            self.until("answer at QUORUM", || self.audit(node)).await?;
+        }
+        self.until("answer clients of all manners", || self.what_is_not_answered()).await?;
+        self.check_lists().await?;
+        self.drill().await?;
+        Ok(Converged { took_us, audit })
+    }
+
+    /// While a minority is cut off, the others read and write.
+    async fn serve_without_some(&self) -> Result<(), Violation> {
+        let away = &self.scenario.cut_off;
+        if away.is_empty() {
+            return Ok(());
+        }
+        self.until("serve after it was healed", || self.what_does_not_serve()).await?;
+        self.faults.isolate(away, true);
+        self.until("serve without those who are cut off", || self.what_refuses(away)).await?;
+        self.faults.isolate(away, false);
+        self.notes.sometimes(Sometimes::ServedWithoutSome);
+        Ok(())
+    }
+
+    /// How far a clock may be off, in microseconds: at first, and by all that it was set.
+    fn off_us(&self) -> u64 {
+        let clocks =
+            self.scenario.cluster.clocks.iter().map(|clock| clock.offset_us.unsigned_abs());
+        let jumps = self.scenario.faults.iter().map(|fault| match fault.kind {
+            FaultKind::ClockJump(_, by_us) => by_us.unsigned_abs(),
+            _ => 0,
+        });
+        // Offsets are told in milliseconds.
+        clocks.max().unwrap_or(0) + jumps.sum::<u64>() + 1_000
+    }
+
+    fn phase(&self, name: &'static str) {
+        self.notes.say(format!("--- {name}"));
+        self.notes.tell(Happened::Phase(name));
+    }
+
+    /// Waits until nothing is missing.
+    async fn until<W: Future<Output = Option<String>>>(
+        &self,
+        does: &str,
+        missing: impl Fn() -> W,
+    ) -> Result<(), Violation> {
+        let until = Instant::now()
+            + SERVES_WITHIN
+            + Duration::from_millis(self.scenario.converge_within_ms);
+        while let Some(missing) = missing().await {
+            if Instant::now() >= until {
+                let what = format!("the cluster does not {does}: {missing}");
+                return Err(Violation::new("liveness", what));
+            }
+            // A process may end for its disk was full although there is room again by now.
+            self.cluster.nodes().into_iter().for_each(|node| self.cluster.start(node));
+            sleep(LOOK_EVERY).await;
+        }
+        Ok(())
+    }
+
+    fn clients(&self) -> Vec<JoinHandle<()>> {
+        let operations = &self.scenario.operations;
+        let count = operations.iter().map(|of| of.client + 1).max().unwrap_or(0);
+        let of = |client: u32| -> VecDeque<Operation> {
+            operations.iter().filter(|of| of.client == client).cloned().collect()
+        };
+        let run = |client| {
+            let (cluster, notes) = (self.cluster.clone(), self.notes.clone());
+            spawn(client::run(
+                cluster,
+                notes,
+                self.faults.stalls.clone(),
+                self.patience,
+                of(client),
+            ))
+        };
+        (0..count).map(run).collect()
+    }
+
+    /// What goes wrong and what is changed, by time.
+    fn events(&self) -> Vec<(u64, Event<'a>)> {
+        let mut events = Vec::new();
+        for fault in self.scenario.faults.iter().filter(|of| of.at_ms < self.scenario.heal_at_ms) {
+            let sigterms = self.faults.sigterms(fault).into_iter();
+            events.extend(sigterms.map(|(at, node)| (at, Event::Sigterm(node))));
+            events.push((fault.at_ms, Event::Fault(fault, true)));
+            events.push((fault.at_ms + fault.for_ms, Event::Fault(fault, false)));
+            let flaps = faults::flaps(fault).into_iter();
+            events.extend(flaps.map(|(at, is_on)| (at, Event::Flap(fault, is_on))));
+        }
+        let changes = self.scenario.changes.iter();
+        events.extend(changes.map(|change| (change.at_ms, Event::Change(change.kind))));
+        events.retain(|(at, _)| *at < self.scenario.heal_at_ms);
+        events.sort_by_key(|(at, _)| *at);
+        events
+    }
+
+    /// What a node answers for some keys, where it answers for all of them. It is no part of the history.
+    async fn ask(&self, node: u32, keys: &[String], level: Level) -> Option<Vec<Option<String>>> {
+        let apart = Arc::new(Notes::new(false));
+        let server = self.cluster.server(node)?;
+        let mut connection = Connection::open(server, &apart, self.patience).await?;
+        let is_whole = self.read(&mut connection, keys, level).await;
+        let told = apart.take();
+        told.violation.into_iter().for_each(|violation| self.notes.violated(violation));
+        let is_answered = |done: &Done| done.outcome == Outcome::Unknown(ANSWERED);
+        (is_whole && told.history.iter().all(is_answered)).then_some(told.values)
+    }
+
+    /// Reads keys, so many at a time that no node is too busy.
+    async fn read(&self, connection: &mut Connection, keys: &[String], level: Level) -> bool {
+        for some in keys.chunks(self.scenario.cluster.config.max_in_flight.min(8)) {
+            some.iter().for_each(|key| connection.add(&Action::Get(key.clone(), level)));
+            if !connection.go().await {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// A node that does not answer at ALL, if there is one.
+    async fn what_does_not_serve(&self) -> Option<String> {
+        for node in self.cluster.nodes() {
+            if self.ask(node, &["is it there?".into()], Level::All).await.is_none() {
+                return Some(format!("n{node} does not answer"));
+            }
+        }
+        None
+    }
+
+    /// Two nodes that answer differently at ONE, if there are such.
+    async fn what_differs(&self) -> Option<String> {
+        let keys = self.keys();
+        let mut first = None;
+        for node in self.cluster.nodes() {
+            let Some(values) = self.ask(node, &keys, Level::One).await else {
+                return Some(format!("n{node} does not answer"));
+            };
+            let (other, expected) = first.get_or_insert_with(|| (node, values.clone()));
+            let mut all = keys.iter().zip(values.iter().zip(&*expected));
+            if let Some((key, (found, expected))) = all.find(|(_, (found, held))| found != held) {
+                return Some(format!(
+                    "{key:?} is {found:?} at n{node}, and {expected:?} at n{other}"
+                ));
+            }
+        }
+        None
+    }
+
+    fn keys(&self) -> Vec<String> {
+        let keys = self.scenario.operations.iter().map(|of| of.action.key().to_string());
+        keys.collect::<BTreeSet<String>>().into_iter().collect()
+    }
+
+    /// A node that does not write at ALL, if there is one; at QUORUM, while some are away. These need not.
+    async fn what_refuses(&self, away: &[u32]) -> Option<String> {
+        let level = if away.is_empty() { Level::All } else { Level::Quorum };
+        for node in self.cluster.nodes().into_iter().filter(|node| !away.contains(node)) {
+            let apart = Arc::new(Notes::new(false));
+            let opened = match self.cluster.server(node) {
+                Some(server) => Connection::open(server, &apart, self.patience).await,
+                None => None,
+            };
+            if let Some(mut connection) = opened {
+                connection.add(&Action::Put(WRITTEN.into(), format!("by n{node}"), level));
+                connection.go().await;
+            }
+            let told = apart.take();
+            told.violation.into_iter().for_each(|violation| self.notes.violated(violation));
+            let outcome = told.history.first().map(|done| done.outcome.clone());
+            if outcome != Some(Outcome::Unknown(ANSWERED)) {
+                return Some(format!("n{node} does not write: {outcome:?}"));
+            }
+        }
+        None
+    }
+
+    /// A manner of clients whose commands are not all answered, if there is one. Under load, nobody can tell such a failure from
+    /// a fault.
+    async fn what_is_not_answered(&self) -> Option<String> {
+        let server = self.cluster.nodes().into_iter().find_map(|node| self.cluster.server(node))?;
+        // The answer often wins the race against the end of the stream, so one success says little.
+        for manner in Manner::VARIANTS.iter().chain(&[Manner::HalfClosed; 10]) {
+            let (apart, mut is_answered) = (Arc::new(Notes::new(false)), false);
+            if let Some(mut open) = Connection::open(server.clone(), &apart, self.patience).await {
+                open.add(&Action::Get(WRITTEN.into(), Level::Quorum));
+                is_answered = open.go_in(*manner).await;
+            }
+            apart.take().violation.into_iter().for_each(|violation| self.notes.violated(violation));
+            if !is_answered {
+                return Some(format!("n{} does not answer one that is {manner:?}", server.1));
+            }
+        }
+        None
+    }
+
+    /// What is there in the end is part of the history. Tells whether a node does not answer.
+    async fn audit(&self, node: u32) -> Option<String> {
+        let before = self.notes.operations();
+        let server = self.cluster.server(node)?;
+        if let Some(mut connection) = Connection::open(server, &self.notes, self.patience).await {
+            self.read(&mut connection, &self.keys(), Level::Quorum).await;
+        }
+        let answered = self.notes.answered_since(before);
+        (answered < self.keys().len()).then(|| format!("n{node} answers {answered} reads"))
+    }
+
+    fn verdict(&self, converged: Option<Converged>) -> Verdict {
+        let simulated_us = self.notes.at_us();
+        let mut told = self.notes.take();
+        let hash = told.hash() ^ self.network.digest();
+        let time = Time { started: self.started, wall_us: self.wall_us, off_us: self.off_us() };
+        let written = kv::server::written();
+        let versions = Versions::of(&written, time);
+        let history =
+            |nothing| History::from(versions.history(&told.history, &told.values, nothing));
+        let (newest, certain) = (history(Nothing::Newest), history(Nothing::Unknown));
+        let config = &self.scenario.cluster.config;
+        let audit = converged.as_ref().filter(|_| keeps_all(config, &told.tally));
+        let over = versions.check_deadlines(&told.history, &told.values);
+        let expired = *over.as_ref().unwrap_or(&0);
+        told.tally.add_many(Topic::Event, <&str>::from(Sometimes::Expired), expired);
+        let judged = over
+            .and_then(|_| versions.check_writes(&told.history))
+            .and_then(|()| judge(&newest, &certain, &mut told.tally))
+            .and_then(|()| {
+                scan_completeness::check(&certain, &by_version(written), &mut told.tally)
+            })
+            .and_then(|()| one_all_overlap::check(&newest, !self.cluster.ring_stays()))
+            .and_then(|()| audit.map_or(Ok(()), |of| convergence::check_audit(&newest, of.audit)))
+            .and_then(|()| checks::pipeline_order::check(&certain, &told.connections));
+        Verdict {
+            violation: told.violation.or(judged.err()),
+            hash,
+            text: told.text,
+            told: told.told,
+            events: told.events,
+            tally: told.tally,
+            history: newest.into_vec(),
+            simulated_us,
+            converged_us: converged.map(|converged| converged.took_us),
+            ..Verdict::default()
+        }
+    }
+}
+
+/// What was written, by key and version. A value that is over becomes a tombstone of its version: the value counts.
+fn by_version(written: Vec<Written>) -> BTreeMap<(Key, Version), Option<Value>> {
+    let mut all: BTreeMap<(Key, Version), Option<Value>> = BTreeMap::new();
+    for Written { key, record: Record { version, value }, .. } in written {
+        let known = all.entry((key, version)).or_default();
+        *known = value.or(known.take());
+    }
+    all
+}
+
+/// Whether every ok write has to be there in the end: no disk was lost or damaged, and no tombstone was collected so early
+/// that owners refuse what is handed over later.
+fn keeps_all(config: &NodeConfig, tally: &Tally) -> bool {
+    let disks_lost = [Sometimes::Died, Sometimes::LostItsDisk, Sometimes::Damaged];
+    let was_seen = |of: Sometimes| tally.count(Topic::Event, of.into()) > 0;
+    config.gc_grace >= NodeConfig::default().gc_grace && !disks_lost.into_iter().any(was_seen)
+}
+
+/// `newest` has reads that are as new as they may be, `certain` only what is certain.
+fn judge(newest: &History, certain: &History, tally: &mut Tally) -> Result<(), Violation> {
+    read_validity::check(newest, tally)?;
+    quorum_visibility::check(newest)?;
+    monotonic_reads::check(certain)?;
+    write_order::check(certain)?;
+    session_guarantees::check(certain)?;
+    unique_versions::check(certain, tally)?;
+    linearizability::check(certain, tally)?;
+    clock_causality::check(certain, &BTreeMap::new())
+}

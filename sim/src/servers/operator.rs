@@ -1,0 +1,188 @@
+//! Sees to it that the ring becomes what the scenario wants, with the commands that an operator has.
+
+use std::{
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use kv::core::types::NodeId;
+use madsim::time::sleep;
+use serde_json::Value;
+
+use super::{
+    client::{Connection, reply_parser::Reply},
+    cluster::Cluster,
+    coverage::Sometimes,
+    recorder::Notes,
+};
+use crate::scenario::ChangeKind;
+
+/// Between two looks at the ring.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+/// A member that is to go.
+#[derive(Clone, Copy, Debug)]
+struct Leaver {
+    member: u32,
+    /// It is gone already, or is taken for gone: it is evicted.
+    is_gone: bool,
+}
+
+/// Who changes the ring.
+pub struct Operator {
+    cluster: Arc<Cluster>,
+    notes: Arc<Notes>,
+    patience: Duration,
+    leavers: Mutex<Vec<Leaver>>,
+    /// The number of the next node that joins.
+    next: Mutex<u32>,
+    /// A change is to be given up.
+    cancels: AtomicBool,
+}
+
+impl Operator {
+    /// Nobody is to go yet, and those who join have numbers beyond those of the first nodes.
+    pub fn new(cluster: Arc<Cluster>, notes: Arc<Notes>, patience: Duration, first: u32) -> Self {
+        let (leavers, next) = (Mutex::default(), Mutex::new(first + 1));
+        Self { cluster, notes, patience, leavers, next, cancels: AtomicBool::new(false) }
+    }
+
+    fn with<T>(&self, change: impl FnOnce(&mut Vec<Leaver>) -> T) -> T {
+        change(&mut self.leavers.lock().expect("nobody panics while it is held"))
+    }
+
+    fn leavers(&self) -> Vec<Leaver> {
+        self.with(|leavers| leavers.clone())
+    }
+
+    fn must_go(&self, member: u32, is_gone: bool) {
+        self.with(|leavers| match leavers.iter_mut().find(|leaver| leaver.member == member) {
+            // It was about to leave, and dies.
+            Some(leaver) => leaver.is_gone |= is_gone,
+            None => leavers.push(Leaver { member, is_gone }),
+        });
+    }
+
+    /// Begins a change.
+    pub fn begin(&self, change: ChangeKind) {
+        let what = match change {
+            ChangeKind::Join => {
+                let mut next = self.next.lock().expect("nobody panics while it is held");
+                self.cluster.add(*next, true);
+                *next += 1;
+                Sometimes::Joins
+            }
+            ChangeKind::Leave(member) => {
+                let Some(node) = self.cluster.node_of(member) else { return };
+                self.cluster.must_leave(node);
+                self.must_go(member, false);
+                Sometimes::Leaves
+            }
+            ChangeKind::Kill(member) => {
+                let Some(node) = self.cluster.node_of(member) else { return };
+                self.cluster.lose(node, false);
+                self.must_go(member, true);
+                Sometimes::Died
+            }
+            ChangeKind::Replace(member) => {
+                let Some(node) = self.cluster.node_of(member) else { return };
+                self.cluster.lose(node, true);
+                Sometimes::LostItsDisk
+            }
+            ChangeKind::Accuse(member) => {
+                self.must_go(member, true);
+                Sometimes::Accused
+            }
+            ChangeKind::Cancel => {
+                self.cancels.store(true, Ordering::Relaxed);
+                return;
+            }
+            // `fit` leaves them out.
+            ChangeKind::KillJoiner | ChangeKind::Client(_) => return,
+        };
+        self.notes.sometimes(what);
+    }
+
+    /// Sees to all that was begun, for ever.
+    pub async fn run(self: Arc<Self>) {
+        loop {
+            sleep(LOOK_EVERY).await;
+            self.cluster.start_again();
+            self.cluster.help_joiners();
+            if self.cancels.swap(false, Ordering::Relaxed) {
+                self.cancel().await;
+            }
+            for leaver in self.leavers() {
+                for node in self.cluster.nodes() {
+                    if self.tell(node, leaver).await {
+                        break;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Gives up the change that is under way, if there is one.
+    async fn cancel(&self) {
+        for node in self.cluster.nodes() {
+            if let Some(answer) = self.ask(node, &["RING", "CANCEL"]).await {
+                self.notes.say(format!("n{node} answers {answer:?} to RING CANCEL"));
+                if let Reply::Word(_) = answer {
+                    return self.notes.sometimes(Sometimes::Cancelled);
+                }
+            }
+        }
+    }
+
+    /// Asks a node that somebody may go. Whether it sees to it.
+    async fn tell(&self, node: u32, Leaver { member, is_gone }: Leaver) -> bool {
+        let id = NodeId(member).to_string();
+        let parts: &[&str] =
+            if is_gone { &["RING", "EVICT", &id, "FORCE"] } else { &["RING", "LEAVE", &id] };
+        let Some(answer) = self.ask(node, parts).await else { return false };
+        self.notes.say(format!("n{node} answers {answer:?} to {}", parts.join(" ")));
+        let is_refused = |why: &str| why.contains("would stay") || why.contains("the last member");
+        if matches!(&answer, Reply::Error(why) if is_refused(why)) {
+            self.notes.sometimes(Sometimes::Refused);
+            self.with(|leavers| leavers.retain(|leaver| leaver.member != member));
+            self.cluster.may_leave(member, false);
+        }
+        let is_done = !matches!(answer, Reply::Error(_));
+        // Who is evicted may come back as another member.
+        if is_done && !is_gone {
+            self.cluster.may_leave(member, true);
+        }
+        is_done
+    }
+
+    async fn ask(&self, node: u32, parts: &[&str]) -> Option<Reply> {
+        let server = self.cluster.server(node)?;
+        Connection::open(server, &self.notes, self.patience).await?.ask(parts).await
+    }
+
+    /// Why the ring is not what it is to be, as far as a node knows.
+    pub async fn what_is_missing(&self) -> Option<String> {
+        let mut epochs = Vec::new();
+        for node in self.cluster.nodes() {
+            let told = match self.ask(node, &["RING"]).await {
+                Some(Reply::Value(text)) => serde_json::from_str::<Value>(&text).ok(),
+                _ => None,
+            };
+            let Some(ring) = told else { return Some(format!("n{node} tells no ring")) };
+            if ring["joint"] != Value::Bool(false) {
+                return Some(format!("n{node} is on a joint ring: {}", ring["epoch"]));
+            }
+            let members = ring["members"].as_array().cloned().unwrap_or_default();
+            let is_there = |id: u32| members.iter().any(|of| of["id"] == NodeId(id).to_string());
+            if let Some(leaver) = self.leavers().iter().find(|of| is_there(of.member)) {
+                return Some(format!("n{} is still a member, says n{node}", leaver.member));
+            }
+            epochs.push(ring["epoch"].clone());
+        }
+        let is_same = epochs.windows(2).all(|two| two[0] == two[1]);
+        (!is_same).then(|| format!("the nodes are on rings {epochs:?}"))
+    }
+}
