@@ -4,22 +4,15 @@
 //! [`actor`] lets stateright run a [`kv::core::shard::Shard`] with its [`kv::core::topology::Topology`]; no protocol
 //! logic is written twice. [`world`] says what may happen, and each model has a file of its own.
 
+#[macro_use]
+mod aliases;
+
 pub mod actor;
-pub mod convergence;
-pub mod expiry;
-pub mod hints;
+pub mod models;
 pub mod path;
-pub mod paxos;
-pub mod put_get;
-pub mod quorum;
-pub mod register;
 pub mod replay;
 pub mod report;
-pub mod restart;
-pub mod ring_change;
-pub mod session;
 pub mod shortest;
-pub mod tombstones;
 pub mod trace;
 pub mod world;
 
@@ -28,32 +21,34 @@ use kv::core::quorum::Level;
 /// All models: first those on one ring, whose paths the simulation can take too.
 pub fn all() -> Vec<world::ClusterModel> {
     vec![
-        put_get::model(Level::Quorum),
-        session::model(),
-        restart::model(),
-        quorum::again(),
-        quorum::model(),
-        convergence::model(),
-        hints::model(),
-        register::model(),
-        register::lossy(),
-        tombstones::model(),
-        expiry::over(),
-        expiry::late(),
-        paxos::joint(),
-        paxos::model(),
-        ring_change::shrunk(),
-        ring_change::dead(),
-        ring_change::later(),
-        ring_change::crash(),
-        ring_change::cancelled(),
-        ring_change::left(),
-        ring_change::replaced(),
-        ring_change::stale(),
-        ring_change::register(),
-        ring_change::again(),
-        ring_change::both(),
-        ring_change::paged(),
-        ring_change::deleted(),
+        models::put_get::model(Level::Quorum),
+        models::session::model(),
+        models::restart::model(),
+        models::quorum::again(),
+        models::quorum::model(),
+        models::convergence::model(),
+        models::hints::model(),
+        models::register::model(),
+        models::register::lossy(),
+        models::tombstones::model(),
+        models::expiry::over(),
+        models::expiry::late(),
+        models::paxos::joint(),
+        models::paxos::model(),
+        models::ring_change::shrunk(),
+        models::ring_change::dead(),
+        models::ring_change::later(),
+        models::ring_change::crash(),
+        models::ring_change::cancelled(),
+        models::ring_change::left(),
+        models::ring_change::replaced(),
+        models::ring_change::stale(),
+        models::ring_change::register(),
+        models::ring_change::again(),
+        models::ring_change::both(),
+        models::ring_change::paged(),
+        models::ring_change::deleted(),
     ]
 }
+
+released_names!(crate);

@@ -11,8 +11,9 @@ use kv::core::{
     types::NodeId,
 };
 use model::{
+    models::{put_get, register},
     path::ModelPath,
-    put_get, register, replay,
+    replay,
     report::{Explored, Options, explore},
     shortest::{Until, shortest},
     world::{Action, Budget, ClusterModel, Envelope, Hashed, Outcome, Setup, get, put},
