@@ -8,7 +8,7 @@ use strum::{EnumDiscriminants, IntoStaticStr, VariantArray};
 
 use crate::{
     scenario::sense::{MAX_MS, MAX_US, Sense, thousandths, within},
-    text::{TIED, count, length, nodes},
+    util::text::{TIED, count, length, nodes},
 };
 
 /// Something that goes wrong for a while.

@@ -12,7 +12,7 @@
 
 use strum::{IntoStaticStr, VariantArray};
 
-use crate::tally::{Gate, Tally, Topic};
+use crate::record::tally::{Gate, Tally, Topic};
 
 /// A journal that is open.
 pub trait OwnJournal<E> {

@@ -38,41 +38,31 @@
 //! then each node has to serve. What a run violates is told with the seed, a story, and the command that
 //! replays it.
 
-pub mod breed;
+mod check;
 pub mod disk;
+mod explore;
 pub mod fault;
-pub mod history;
-pub mod hunt;
 pub mod journal;
-pub mod log;
-pub mod novelty;
 pub mod operator;
-pub mod order;
-pub mod panics;
-pub mod property;
-pub mod random;
+mod record;
 pub mod register;
-pub mod report;
 pub mod run;
 pub mod scenario;
-pub mod search;
-pub mod shrink;
 pub mod story;
-pub mod swarm;
-pub mod sweep;
 pub mod system;
-pub mod tally;
-pub mod text;
-pub mod trace;
-pub mod violation;
-pub mod watch;
+mod util;
 pub mod world;
+
+pub use self::check::{order, property, violation, watch};
+pub use self::explore::{breed, hunt, novelty, report, search, shrink, swarm, sweep};
+pub use self::record::{history, log, tally, trace};
+pub use self::util::{panics, random, text};
 
 /// What a test of a register needs.
 pub mod prelude {
     pub use crate::{
+        explore::search::search,
         register::{self, Action, Protocol, Register},
-        search::search,
         system::Io,
     };
 }

@@ -1,9 +1,9 @@
 //! The operators of a run: they ask nodes for changes, start further processes, and say what is unsettled.
 
 use crate::{
+    check::watch::Watched,
     fault::FaultKind,
     system::{DoneOf, ScenarioOf, System},
-    watch::Watched,
     world::World,
 };
 

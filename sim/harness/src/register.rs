@@ -9,18 +9,21 @@ use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantArray};
 
 use crate::{
-    history::{Done, Outcome},
+    check::{
+        order::{Begun, overtaken},
+        property::{Judged, Property},
+        violation::Violation,
+        watch::Watched,
+    },
+    explore::{shrink::Simpler, swarm},
     operator::{Idle, Operated},
-    order::{Begun, overtaken},
-    property::{Judged, Property},
+    record::{
+        history::{Done, Outcome},
+        tally::Tally,
+    },
     scenario::{self, Plain, Scenario},
-    shrink::Simpler,
     story::narrator::{self, Narrated},
-    swarm,
     system::{DoneOf, Input, Io, ScenarioOf, System},
-    tally::Tally,
-    violation::Violation,
-    watch::Watched,
     world::World,
 };
 

@@ -10,10 +10,12 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     disk::Disk,
-    history::{Done, Outcome},
     journal::{Opened, Unopened},
+    record::{
+        history::{Done, Outcome},
+        tally::Tally,
+    },
     scenario::{Action, Scenario, Setup},
-    tally::Tally,
     world::disk::Journal,
 };
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use crate::random::Random;
+use crate::util::random::Random;
 
 /// How many contents of a sector are kept between two syncs: those before the last four are not tried.
 const MOST_VERSIONS: usize = 4;

@@ -8,7 +8,7 @@ use super::{
     names::Id,
     state::State,
 };
-use crate::random::Random;
+use crate::util::random::Random;
 
 /// A sector of a file.
 type Sector = (Id, usize);

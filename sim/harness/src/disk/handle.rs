@@ -8,7 +8,7 @@ use super::{
     names::Id,
     state::State,
 };
-use crate::random::Random;
+use crate::util::random::Random;
 
 /// The bytes of one sector of most disks.
 const USUAL_SECTOR_BYTES: usize = 512;

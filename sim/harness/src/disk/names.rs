@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, io};
 
-use crate::random::Random;
+use crate::util::random::Random;
 
 /// A file, whatever its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,8 +2,10 @@
 
 use super::{Phase, Run, clients::AUDITOR};
 use crate::{
-    history::Outcome, operator::Operator as _, property::Judged, tally::Sometimes,
-    violation::Violation, world::Wake,
+    check::{property::Judged, violation::Violation},
+    operator::Operator as _,
+    record::{history::Outcome, tally::Sometimes},
+    world::Wake,
 };
 
 /// How often the cluster is looked at while it converges, in microseconds.

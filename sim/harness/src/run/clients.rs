@@ -2,14 +2,14 @@
 
 use super::{Phase, Run};
 use crate::{
-    history::{Done, Outcome, TIMEOUT},
-    log::{Event, Happened},
+    check::{property::Judged, violation::Violation, watch::Watch as _},
     operator::Operator as _,
-    property::Judged,
+    record::{
+        history::{Done, Outcome, TIMEOUT},
+        log::{Event, Happened},
+    },
     scenario::Action as _,
     system::DoneOf,
-    violation::Violation,
-    watch::Watch as _,
     world::{INVARIANT, Wake},
 };
 

@@ -2,12 +2,10 @@
 
 use super::{Phase, Run};
 use crate::{
+    check::property::Judged,
     fault::FaultKind,
-    history::Outcome,
-    log::Event,
     operator::Operator as _,
-    property::Judged,
-    tally::Topic,
+    record::{history::Outcome, log::Event, tally::Topic},
     world::{Ending, Wake, host::CrashPoint},
 };
 

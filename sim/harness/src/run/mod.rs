@@ -10,13 +10,17 @@ use std::{collections::VecDeque, time::Duration};
 use derive_where::derive_where;
 
 use crate::{
-    log::{Event, Log, Told},
+    check::{
+        property::{self, Judged},
+        violation::Violation,
+    },
     operator::Operator as _,
-    property::{self, Judged},
+    record::{
+        log::{Event, Log, Told},
+        tally::{Tally, Topic},
+        trace::RecordedStep,
+    },
     system::{DoneOf, ScenarioOf},
-    tally::{Tally, Topic},
-    trace::RecordedStep,
-    violation::Violation,
     world::{Turn, Wake, World, network::Sent},
 };
 

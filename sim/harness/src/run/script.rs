@@ -2,10 +2,9 @@
 
 use super::{Phase, Run};
 use crate::{
-    log::Event,
-    property::Judged,
+    check::{property::Judged, violation::Violation},
+    record::log::Event,
     scenario::{Operation, script::ScriptStep},
-    violation::Violation,
     world::{Ending, Wake},
 };
 

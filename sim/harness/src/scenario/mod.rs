@@ -1,6 +1,6 @@
 //! Everything that decides a run, as a value and as a text that people read and edit (RON).
 
-pub mod place;
+pub mod location;
 pub mod script;
 pub mod sense;
 pub mod version;
@@ -222,7 +222,7 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
             column: error.span.end.col,
             why: error.code.to_string(),
         })?;
-        scenario.check().map_err(|why| match place::place(text, &why.path) {
+        scenario.check().map_err(|why| match location::place(text, &why.path) {
             Some((line, column)) if !why.path.is_empty() => {
                 ScenarioError::Text { line, column, why: why.what }
             }

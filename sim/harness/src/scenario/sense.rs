@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use super::place::Step;
+use super::location::Step;
 
 /// The longest time of a scenario, in milliseconds: one hour.
 pub const MAX_MS: u64 = 3_600_000;

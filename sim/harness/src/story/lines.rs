@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::narrator::{Message, Narrated, Narrator as _, is_about};
 use crate::{
     fault::{Fault, FaultKind, FaultName},
-    history::Outcome,
-    log::Happened,
+    record::{history::Outcome, log::Happened},
     run::{Verdict, clients::AUDITOR},
     scenario::script::ScriptStep,
     system::ScenarioOf,
-    text::{length, ms},
+    util::text::{length, ms},
     world::network::Fate,
 };
 

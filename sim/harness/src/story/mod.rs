@@ -13,12 +13,12 @@ use self::{
     narrator::{Narrated, Narrator as _},
 };
 use crate::{
-    history::Outcome,
+    check::violation::Violation,
+    record::history::Outcome,
     run::{Verdict, clients::AUDITOR},
     scenario::Setup as _,
     system::ScenarioOf,
-    text::{TIED, ms, nodes, wrapped},
-    violation::Violation,
+    util::text::{TIED, ms, nodes, wrapped},
 };
 
 /// Where the texts of lines begin.

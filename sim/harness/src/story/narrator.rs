@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::{property::Judged, run::Verdict, scenario::Action as _, system::DoneOf};
+use crate::{check::property::Judged, run::Verdict, scenario::Action as _, system::DoneOf};
 
 /// A system whose runs are told as stories.
 pub trait Narrated: Judged {

@@ -8,20 +8,23 @@ use std::{
 use strum::VariantArray as _;
 
 use crate::{
-    log::{Event, Log},
-    panics::panic_text,
-    random::Random,
+    check::{
+        violation::Violation,
+        watch::{Scene, Watch as _, Watched},
+    },
+    record::{
+        log::{Event, Log},
+        tally::{Frequent, Sometimes, Tally, Topic},
+        trace::{Given, RecordedStep},
+    },
     scenario::Setup as _,
     system::{Effects, Input, ScenarioOf, System},
-    tally::{Frequent, Sometimes, Tally, Topic},
-    trace::{Given, RecordedStep},
-    violation::Violation,
-    watch::{Scene, Watch as _, Watched},
+    util::{panics::panic_text, random::Random},
     world::{
         clock::NodeClock,
         host::{CrashPoint, Host, Hosts},
         network::{Counted, Fate, SimNetwork},
-        own::{DiskFaults, Ending, Own},
+        own_disk::{DiskFaults, Ending, Own},
         queue::{Due, Queue, Wake},
         waiting::Waiting,
     },

@@ -5,7 +5,7 @@ use std::cell::Ref;
 use crate::{
     journal::Disks,
     system::{Io, System},
-    world::{clock::NodeClock, own::Own, queue::Due},
+    world::{clock::NodeClock, own_disk::Own, queue::Due},
 };
 
 /// Where in its steps a node will lose power. It need not have started yet.

@@ -1,13 +1,15 @@
 //! Nodes that bring journals along: their processes open them, write, sync and clean, and end when the disk fails.
 
 use crate::{
+    check::{
+        violation::Violation,
+        watch::{Watch as _, Watched},
+    },
     journal::{Failed, Opened, Sometimes, Unopened},
-    log::Event,
-    violation::Violation,
-    watch::{Watch as _, Watched},
+    record::log::Event,
     world::{
         cluster::World,
-        own::{DiskFaults, Ending, Own},
+        own_disk::{DiskFaults, Ending, Own},
         queue::Due,
     },
 };

@@ -6,7 +6,7 @@ pub mod disk;
 pub mod host;
 mod journals;
 pub mod network;
-mod own;
+mod own_disk;
 mod power;
 mod queue;
 mod schedule;
@@ -14,7 +14,7 @@ mod script;
 mod waiting;
 mod wheel;
 
-pub(crate) use self::own::Ending;
+pub(crate) use self::own_disk::Ending;
 pub use self::{
     cluster::{INVARIANT, Turn, World},
     queue::Wake,

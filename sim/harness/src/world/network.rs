@@ -10,7 +10,7 @@ use strum::{IntoStaticStr, VariantArray};
 
 use super::schedule::Schedule;
 pub use super::schedule::{Fate, Sent};
-use crate::random::Random;
+use crate::util::random::Random;
 
 /// A long tail makes a message take up to so many times as long.
 const LONGEST_TAIL: u64 = 1_024;

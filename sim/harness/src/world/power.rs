@@ -1,17 +1,15 @@
 //! Nodes that start, stop, stand still, and whose clocks jump.
 
 use crate::{
-    log::Event,
+    check::watch::{Watch as _, Watched},
+    record::{log::Event, tally::Sometimes, trace::Given},
     scenario::Setup as _,
     system::Effects,
-    tally::Sometimes,
-    trace::Given,
-    watch::{Watch as _, Watched},
     world::{
         clock::NodeClock,
         cluster::World,
         host::{CrashPoint, Host},
-        own::Ending,
+        own_disk::Ending,
     },
 };
 

@@ -1,9 +1,9 @@
 //! A world in which a script decides which message arrives and which timer fires.
 
 use crate::{
-    log::Event,
+    check::watch::Watched,
+    record::log::Event,
     scenario::script::{ScriptStep, Unfit},
-    watch::Watched,
     world::{cluster::World, queue::Due, waiting::Waiting},
 };
 

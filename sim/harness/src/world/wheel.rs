@@ -170,7 +170,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::{random::Random, swarm::pick};
+    use crate::{explore::swarm::pick, util::random::Random};
 
     fn pop<T>(wheel: &mut Wheel<T>) -> Option<(u64, T)> {
         Some((wheel.next_at()?, wheel.take()))

@@ -6,7 +6,7 @@ mod power;
 mod reference;
 
 use super::{Disk, File};
-use crate::random::Random;
+use crate::util::random::Random;
 
 fn random(seed: u64) -> Random {
     Random::new(seed, "disk")

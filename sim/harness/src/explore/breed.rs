@@ -1,6 +1,7 @@
 //! New scenarios from two others: parts of one go into the other, and things are made to happen at the same time.
 
-use crate::{random::Random, scenario::Operation, shrink::Simpler, system::ScenarioOf};
+use super::shrink::Simpler;
+use crate::{scenario::Operation, system::ScenarioOf, util::random::Random};
 
 /// How often a child is tried that makes sense, before the parent is taken as it is, with other dice.
 const TRIES: usize = 20;

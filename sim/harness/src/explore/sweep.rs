@@ -17,9 +17,13 @@ use std::{
 use rustix::time::{ClockId, clock_gettime};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::novelty::Novelty;
 use crate::{
-    novelty::Novelty, panics::panic_text, property::Judged, run::Verdict, tally::Tally,
-    violation::Violation, world::INVARIANT,
+    check::{property::Judged, violation::Violation},
+    record::tally::Tally,
+    run::Verdict,
+    util::panics::panic_text,
+    world::INVARIANT,
 };
 
 /// What to sweep.

@@ -1,11 +1,11 @@
 //! A machine's disk with the journal that its node brings along, and what is known of what should be on it.
 
+use super::disk::Journal;
 use crate::{
     disk::Disk,
     journal::{Disks, Failed, Opened, OwnJournal, Sometimes},
-    random::Random,
-    tally::Tally,
-    world::disk::Journal,
+    record::tally::Tally,
+    util::random::Random,
 };
 
 /// One in so many starts is cut off, as long as any may be.

@@ -3,10 +3,10 @@
 use comfy_table::{Table, presets::UTF8_BORDERS_ONLY};
 use serde_json::{Value, json};
 
+use super::sweep::Swept;
 use crate::{
-    sweep::Swept,
-    tally::{Tally, Topic},
-    text,
+    record::tally::{Tally, Topic},
+    util::text,
 };
 
 /// The names of the rows.

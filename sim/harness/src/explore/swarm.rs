@@ -9,8 +9,8 @@ use strum::VariantArray as _;
 
 use crate::{
     fault::{Fault, FaultKind, FaultName},
-    random::Random,
     scenario::{Operation, Plain, Scenario, version::FileVersion},
+    util::random::Random,
     world::network::{Link, Network},
 };
 

@@ -2,11 +2,11 @@
 
 use strum::VariantArray;
 
+use super::violation::Violation;
 use crate::{
     operator::Operated,
+    record::tally::Tally,
     system::{DoneOf, ScenarioOf},
-    tally::Tally,
-    violation::Violation,
     world::World,
 };
 

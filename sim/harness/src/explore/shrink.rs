@@ -15,13 +15,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use super::sweep::caught;
 use crate::{
-    property::Judged,
+    check::{property::Judged, violation::Violation},
     run::{Verdict, clients::AUDITOR},
     scenario::{Action as _, Operation, Scenario},
-    sweep::caught,
     system::{DoneOf, ScenarioOf, System},
-    violation::Violation,
     world::{
         INVARIANT,
         network::{Fate, Sent},

@@ -11,15 +11,16 @@ use std::{
     time::Duration,
 };
 
-use crate::{
+use super::{
     breed::{Bred, breed},
-    property::Judged,
-    random::Random,
-    run::Verdict,
     sweep::{caught, thread_cpu},
+};
+use crate::{
+    check::{property::Judged, violation::Violation},
+    record::tally::Tally,
+    run::Verdict,
     system::ScenarioOf,
-    tally::Tally,
-    violation::Violation,
+    util::random::Random,
 };
 
 /// So many scenarios are made before the next ones can learn from them.

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, hash_map::Entry};
 
 use rustc_hash::FxHashMap;
 
-use crate::tally::Tally;
+use crate::record::tally::Tally;
 
 /// The pairs that runs showed.
 #[derive(Clone, Debug, Default)]
@@ -63,7 +63,7 @@ impl Novelty {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::random::Random;
+    use crate::util::random::Random;
 
     #[test]
     fn what_was_seen_together_is_new_once() {

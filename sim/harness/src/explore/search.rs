@@ -2,12 +2,12 @@
 
 use std::{io, ops::Range};
 
+use super::sweep::{Sweep, sweep};
 use crate::{
     run::run,
     story::{narrator::Narrated, story},
-    sweep::{Sweep, sweep},
     system::ScenarioOf,
-    text::{print, width},
+    util::text::{print, width},
 };
 
 /// Runs seeds until one fails, all cores at it, and prints its story and the command that replays it: `replay`

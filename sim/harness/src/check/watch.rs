@@ -1,10 +1,9 @@
 //! What looks at each step of a run, and says at once what it violates.
 
+use super::violation::Violation;
 use crate::{
-    log::Log,
+    record::{log::Log, tally::Tally},
     system::{DoneOf, System},
-    tally::Tally,
-    violation::Violation,
     world::host::Hosts,
 };
 

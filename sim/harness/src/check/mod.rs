@@ -1,0 +1,6 @@
+//! Checks: step invariants, history properties, and their violations.
+
+pub mod order;
+pub mod property;
+pub mod violation;
+pub mod watch;

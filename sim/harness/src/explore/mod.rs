@@ -1,0 +1,10 @@
+//! Exploration: generates scenarios, runs many of them, and shrinks those that fail.
+
+pub mod breed;
+pub mod hunt;
+pub mod novelty;
+pub mod report;
+pub mod search;
+pub mod shrink;
+pub mod swarm;
+pub mod sweep;
