@@ -3,8 +3,8 @@
 //!
 //! Source: Untch, Offutt and Harrold, "Mutation Analysis Using Mutant Schemata" (1993).
 
-mod judges;
-mod kept;
+mod cache;
+mod checkers;
 mod mutants;
 mod report;
 mod sites;
@@ -29,8 +29,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 use planted::tree::{digest, root};
 
 use self::{
-    judges::Judge,
-    kept::Kept,
+    cache::Kept,
+    checkers::Judge,
     report::{Fate, LEAST_CAUGHT, Matrix},
 };
 
@@ -82,7 +82,7 @@ fn run(cli: &Cli) -> Result<bool> {
     bar.set_style(ProgressStyle::with_template(style).context("the progress bar's template")?);
     bar.enable_steady_tick(Duration::from_millis(200));
     let mutants = mutants::plant(&root, &tree, draw, |doing| bar.set_message(doing))?;
-    let judges = judges::all(&tree, |doing| bar.set_message(doing))?;
+    let judges = checkers::all(&tree, |doing| bar.set_message(doing))?;
     bar.set_length(mutants.len() as u64);
     let reasons = root.join("sim/mutants/survivors.txt");
     let reasons = fs::read_to_string(&reasons).with_context(|| reasons.display().to_string())?;

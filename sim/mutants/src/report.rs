@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 use serde_json::{Value, json};
 
 use crate::{
-    judges::{SEEDS, Word},
+    checkers::{SEEDS, Word},
     mutants::Mutant,
 };
 

@@ -8,8 +8,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::{
+    bug_trees::Nursery,
     engine::{self, Engine, MOST_SEEDS},
-    nursery::Nursery,
     patch::{Bug, Kind},
 };
 

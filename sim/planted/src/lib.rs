@@ -1,11 +1,11 @@
 //! Planted bugs: real mistakes of others, as patches of our code. Each is planted in a copy of the tree, and each engine
 //! that must find it looks for it: after it found nothing in the copy without any.
 
+mod bug_trees;
+mod cache;
 mod combine;
 mod engine;
 mod hunts;
-mod kept;
-mod nursery;
 mod patch;
 mod report;
 pub mod tree;
@@ -17,9 +17,9 @@ use harness::text;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use self::{
+    bug_trees::Nursery,
+    cache::{Kept, Search},
     engine::Engine,
-    kept::{Kept, Search},
-    nursery::Nursery,
     patch::{Bug, Kind},
     report::{Came, Fate},
     tree::root,

@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
 
-use super::{
+use crate::{
     engine::{Engine, Found},
     patch::Bug,
     tree,

@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::{judges::Word, mutants::Mutant};
+use crate::{checkers::Word, mutants::Mutant};
 
 /// What earlier runs were told.
 pub struct Kept {
