@@ -1,6 +1,6 @@
 //! Every command that the documents show is run, as it stands or in a small size.
 //!
-//! `cargo test -p tests --test written -- --nocapture` prints what was run, and what was changed and why. What
+//! `cargo test -p tests --test walkthrough -- --nocapture` prints what was run, and what was changed and why. What
 //! needs programs that are not here says SKIPPED.
 //!
 //! Its name makes it one of the last to run: some of the commands wait for builds of the simulation, which `cargo verify`

@@ -2,18 +2,18 @@
 
 use std::{fs, path::Path};
 
-mod bytes;
-mod checks;
-mod corners;
+mod corner_cases;
 mod determinism;
 mod focus;
-mod full;
-mod full_faults;
-mod journal;
-mod journals;
+mod from_bytes;
+mod journal_clusters;
+mod journal_faults;
 mod linearizable;
+mod properties;
 mod regressions;
 mod scenario;
+mod server_faults;
+mod servers;
 mod shrink;
 mod story;
 mod sweep;
@@ -21,13 +21,13 @@ mod sweep;
 #[test]
 fn every_file_of_tests_is_run() {
     let (here, folder) =
-        (include_str!("all.rs"), Path::new(env!("CARGO_MANIFEST_DIR")).join("tests"));
+        (include_str!("main.rs"), Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/all"));
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_stem().unwrap().to_str().unwrap();
         let is_tests = path.extension().is_some_and(|extension| extension == "rs");
-        if is_tests && !["all", "costs"].contains(&name) {
-            assert!(here.contains(&format!("\nmod {name};\n")), "all.rs does not name {name}");
+        if is_tests && name != "main" {
+            assert!(here.contains(&format!("\nmod {name};\n")), "main.rs does not name {name}");
         }
     }
 }

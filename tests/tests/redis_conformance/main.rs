@@ -1,7 +1,7 @@
 //! What a node answers, beside what Redis answers to the same. `cases.txt` has both. A case that begins with `raw:` is
 //! sent as these bytes; of one that begins with `whole:`, all keys are compared that the server tells.
 //!
-//! Where a redis-server is installed, it is asked too. `RENEW_ANSWERS=1 cargo test -p tests --test beside_redis` writes
+//! Where a redis-server is installed, it is asked too. `RENEW_ANSWERS=1 cargo test -p tests --test redis_conformance` writes
 //! its answers anew.
 
 use std::{
@@ -182,7 +182,7 @@ fn is_case(line: &&str) -> bool {
 }
 
 fn table() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/beside_redis/cases.txt")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/redis_conformance/cases.txt")
 }
 
 #[test]

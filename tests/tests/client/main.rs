@@ -1,0 +1,4 @@
+//! Rust clients against real clusters.
+
+mod failover;
+mod redis_cluster;

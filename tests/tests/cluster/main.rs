@@ -1,0 +1,14 @@
+//! Clusters of real processes: replication, membership changes and faults.
+
+mod addresses;
+mod clock_skew;
+mod concurrent_changes;
+mod consistency_levels;
+mod deletes;
+mod expiry;
+mod kill;
+mod membership;
+mod membership_changes;
+mod pause;
+mod rejoin;
+mod scan;

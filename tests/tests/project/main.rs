@@ -1,0 +1,4 @@
+//! The repository itself: its layering and its manual.
+
+mod layering;
+mod manual;
