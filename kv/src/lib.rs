@@ -99,6 +99,9 @@ pub mod resp;
 #[cfg(feature = "server")]
 #[allow(clippy::disallowed_types)]
 pub mod server;
+#[cfg(all(feature = "server", madsim))]
+#[allow(clippy::disallowed_types)]
+pub mod simnet;
 pub mod wire;
 
 released_names!(crate);

@@ -1,36 +1,7 @@
-//! A simulated network of byte streams, for servers that run within madsim's runtime.
+//! Simulated byte streams for servers that run under madsim.
 //!
-//! madsim has streams of its own. Theirs stay silent for ever when a link was broken, and neither cut what is written
-//! nor close one side; these do. A server uses [`TcpListener`] and [`TcpStream`] as it would use tokio's. Who runs the
-//! simulation gives each process a machine ([`Network::start`]), and makes links slow, cuts and heals them.
-//!
-//! What is random comes from madsim's generator: a seed decides it all.
+//! The implementation is `kv::simnet`, because the server itself uses it under `--cfg madsim` and `kv` depends on
+//! nothing in `sim/`. Without that flag this crate is empty.
 
 #[cfg(madsim)]
-mod backlog;
-#[cfg(madsim)]
-mod disk;
-#[cfg(madsim)]
-mod join_set;
-#[cfg(madsim)]
-mod links;
-#[cfg(madsim)]
-mod listener;
-#[cfg(madsim)]
-mod network;
-#[cfg(madsim)]
-mod pipe;
-#[cfg(madsim)]
-mod stream;
-#[cfg(madsim)]
-pub mod watch;
-
-#[cfg(madsim)]
-pub use self::{
-    disk::Disk,
-    join_set::JoinSet,
-    links::Link,
-    listener::TcpListener,
-    network::{Network, OUTSIDE, disk, end_process, lookup_host, machine, sync_fails, wall_clock},
-    stream::TcpStream,
-};
+pub use kv::simnet::*;

@@ -7,13 +7,13 @@ use std::{
 };
 
 use anyhow::Result;
-pub use pipes::{JoinSet, TcpListener, TcpStream, lookup_host, wall_clock, watch};
 use tokio::{
     task::JoinHandle,
     time::{sleep, timeout},
 };
 
 pub use super::simulated_disk::{Folder, is_in_place, lose_power};
+pub use crate::simnet::{JoinSet, TcpListener, TcpStream, lookup_host, wall_clock, watch};
 use crate::{
     core::{
         record::{Record, RecordRef},
@@ -21,6 +21,7 @@ use crate::{
     },
     journal::{format::Pending, log::Settings},
     node::durability::group_commit::{Commit, Taken, Wait},
+    simnet,
 };
 
 /// The simulated network always notices.
@@ -109,7 +110,7 @@ pub async fn take(commit: &Commit, into: &mut Pending, wait: Wait) -> Taken {
 
 /// A disk takes its time between a write and its sync: the power may fail there.
 pub async fn disk_works() {
-    sleep(pipes::disk().sync_time).await;
+    sleep(simnet::disk().sync_time).await;
 }
 
 /// Waits.
@@ -159,7 +160,7 @@ pub fn written() -> Vec<Written> {
 
 /// Ends the process at once.
 pub async fn exit() {
-    pipes::end_process();
+    simnet::end_process();
     pending().await
 }
 

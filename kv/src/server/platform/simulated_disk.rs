@@ -12,9 +12,12 @@ use std::{
     sync::Arc,
 };
 
-use crate::journal::{
-    directory,
-    disk::{Disk, DiskFile},
+use crate::{
+    journal::{
+        directory,
+        disk::{Disk, DiskFile},
+    },
+    simnet,
 };
 
 const SECTOR: u64 = 512;
@@ -93,7 +96,7 @@ impl Disk for Folder {
     }
 
     fn create(&self, name: &str) -> io::Result<OpenFile> {
-        has_room(pipes::disk().is_full)?;
+        has_room(simnet::disk().is_full)?;
         self.file(self.real.create(name)?)
     }
 
@@ -142,7 +145,7 @@ impl DiskFile for OpenFile {
 
     fn write_at(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
         let grows = at + bytes.len() as u64 > self.length()?;
-        has_room(grows && pipes::disk().is_full)?;
+        has_room(grows && simnet::disk().is_full)?;
         let mut before = vec![0; bytes.len()];
         self.file.read_at(at, &mut before)?;
         let Self { folder, number, file } = self;
@@ -154,7 +157,7 @@ impl DiskFile for OpenFile {
 
     /// Costs nothing: the files are in memory, and it is said here what is safe.
     fn sync(&self) -> io::Result<()> {
-        if pipes::sync_fails() {
+        if simnet::sync_fails() {
             return Err(io::Error::other("a simulated disk that fails"));
         }
         UNSYNCED.with_borrow_mut(|all| all.retain(|of| of.number != self.number));

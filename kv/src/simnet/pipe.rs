@@ -11,9 +11,9 @@ use std::{
 };
 
 use madsim::time::{Instant, Sleep, sleep_until};
-use tokio_io::io::ReadBuf;
+use tokio::io::ReadBuf;
 
-use crate::links::{Link, Links, Machine};
+use super::links::{Link, Links, Machine};
 
 /// So many bytes may be under way: who writes more waits for the reader, as with a real socket.
 const WINDOW: usize = 64 * 1024;

@@ -8,7 +8,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use crate::{backlog::Backlog, network::Network, stream::TcpStream};
+use super::{backlog::Backlog, network::Network, stream::TcpStream};
 
 /// Listens for connections, as tokio's of the same name.
 #[derive(Debug)]

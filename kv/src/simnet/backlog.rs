@@ -7,7 +7,7 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use crate::stream::TcpStream;
+use super::stream::TcpStream;
 
 /// Connections that nobody has taken yet.
 #[derive(Debug, Default)]

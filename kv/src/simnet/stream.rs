@@ -8,9 +8,9 @@ use std::{
 };
 
 use madsim::time::Sleep;
-use tokio_io::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::pipe::Pipe;
+use super::pipe::Pipe;
 
 /// A stream between two machines, as tokio's of the same name.
 pub struct TcpStream {

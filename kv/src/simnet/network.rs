@@ -18,7 +18,7 @@ use madsim::{
     time::sleep,
 };
 
-use crate::{
+use super::{
     backlog::Backlog,
     disk::Disk,
     links::{Link, Links, Machine},
