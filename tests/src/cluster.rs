@@ -1,4 +1,4 @@
-//! Clusters of real `orrery` processes, and ways to talk to them.
+//! Clusters of real `orrery` processes, and client helpers for them.
 
 use std::{
     io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _},
@@ -14,17 +14,17 @@ use tempfile::TempDir;
 
 use crate::process::{PATIENCE, Process, binary, eventually};
 
-/// A port that is free now may be taken a moment later: how often to try with others.
+/// Number of attempts to start a cluster. Another program may take a free port before a node binds it.
 const ATTEMPTS: usize = 5;
 
-/// Free ports in a row, and those 10,000 above them too. They lie below those that the system gives
-/// to outgoing connections: a node that is not there yet cannot be met by a connection to itself.
+/// Returns the first of `count` consecutive free ports. The ports 10,000 above them are free too. All are below the
+/// ephemeral range, so dialing a node that is not listening yet cannot cause a TCP self-connect.
 pub fn ports_in_a_row(count: u16) -> u16 {
     const FIRST: u32 = 10_000;
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
     eventually("free ports", || {
-        // Test programs that run at the same time begin at different places.
+        // Concurrent test binaries start at different offsets.
         let place = NEXT.fetch_add(u32::from(count), Ordering::Relaxed)
             + std::process::id().wrapping_mul(131) % 10_000;
         let first = u16::try_from(FIRST + place % (FIRST - u32::from(count))).expect("a port");
@@ -32,7 +32,7 @@ pub fn ports_in_a_row(count: u16) -> u16 {
     })
 }
 
-/// A cluster of processes. Clients of n1, n2, … connect at ports in a row, peers 10,000 above.
+/// A cluster of processes. Nodes n1, n2, … have consecutive client ports; each peer port is 10,000 higher.
 pub struct Cluster {
     /// The nodes: n1, n2, …
     pub nodes: Vec<Process>,
@@ -41,38 +41,38 @@ pub struct Cluster {
     /// The build that new processes run.
     program: PathBuf,
     more: Vec<String>,
-    /// Where the nodes keep their data, if they do.
+    /// The parent of the nodes' data directories, or `None` if the nodes run in memory.
     data: Option<TempDir>,
 }
 
-/// Ports that are kept for nodes that join a cluster.
+/// Number of ports reserved for joining nodes.
 const SPARE: u16 = 8;
 
 impl Cluster {
-    /// Starts nodes with these further arguments, and waits until all serve.
+    /// Starts `size` in-memory nodes with extra arguments, and waits until all are ready.
     pub fn start(size: u16, more: &[&str]) -> Self {
         let started = (0..ATTEMPTS).find_map(|_| Self::try_start(binary(), size, more, None));
-        started.expect("ports that were free stay free for a moment")
+        started.expect("every attempt lost a port to another program")
     }
 
-    /// The same, and each node keeps its data in a folder of its own.
+    /// Like [`Cluster::start`], but gives each node its own data directory.
     pub fn start_with_data(size: u16, more: &[&str]) -> Self {
-        Self::start_with_data_in(size, more, || tempfile::tempdir().expect("a temporary folder"))
+        Self::start_with_data_in(size, more, || tempfile::tempdir().expect("a temporary directory"))
     }
 
-    /// The same: `n1` and its like in this folder are where the nodes keep their data, and may be there already. Each
-    /// attempt has a new one.
+    /// Like [`Cluster::start_with_data`], under the directory that `data` returns. The nodes use its subdirectories
+    /// `n1`, `n2`, …, which may already exist. Calls `data` once per attempt.
     pub fn start_with_data_in(size: u16, more: &[&str], mut data: impl FnMut() -> TempDir) -> Self {
         let started =
             (0..ATTEMPTS).find_map(|_| Self::try_start(binary(), size, more, Some(data())));
-        started.expect("ports that were free stay free for a moment")
+        started.expect("every attempt lost a port to another program")
     }
 
-    /// As [`Cluster::start_with_data`], with another build of `orrery`.
+    /// Like [`Cluster::start_with_data`], with another build of `orrery`.
     pub fn start_program(program: &Path, size: u16, more: &[&str]) -> Self {
-        let data = || Some(tempfile::tempdir().expect("a temporary folder"));
+        let data = || Some(tempfile::tempdir().expect("a temporary directory"));
         let started = (0..ATTEMPTS).find_map(|_| Self::try_start(program, size, more, data()));
-        started.expect("ports that were free stay free for a moment")
+        started.expect("every attempt lost a port to another program")
     }
 
     /// Sets the build that its processes run from their next start.
@@ -80,42 +80,42 @@ impl Cluster {
         self.program = program.to_path_buf();
     }
 
-    /// Where a node keeps its data.
+    /// Returns a node's data directory.
     pub fn data(&self, node: u16) -> PathBuf {
-        let data = self.data.as_ref().expect("the nodes keep data");
+        let data = self.data.as_ref().expect("the cluster has data directories");
         data.path().join(format!("n{}", node + 1))
     }
 
-    /// None: another program took one of the ports.
+    /// Returns `None` if another program took one of the ports.
     fn try_start(program: &Path, size: u16, more: &[&str], data: Option<TempDir>) -> Option<Self> {
         let more = more.iter().map(ToString::to_string).collect();
         let first_port = ports_in_a_row(size + SPARE);
         let program = program.to_path_buf();
         let mut cluster = Self { nodes: Vec::new(), size, first_port, program, more, data };
         cluster.nodes = (0..cluster.size).map(|node| cluster.process(node)).collect();
-        let all_serve = eventually("all nodes serve", || {
+        let all_serve = eventually("all nodes are ready", || {
             let ended = cluster.nodes.iter_mut().any(Process::has_ended);
             let all = cluster.nodes.iter_mut().all(|node| node.printed("ready ").is_some());
             (ended || all).then_some(all && !ended)
         });
         if !all_serve {
             let lost_port = cluster.nodes.iter().any(|node| node.log().contains("cannot listen"));
-            assert!(lost_port, "a node ended before all served");
+            assert!(lost_port, "a node exited during startup");
         }
         all_serve.then_some(cluster)
     }
 
-    /// From now on its processes are started with these further arguments.
+    /// Replaces the extra arguments of processes that start from now on.
     pub fn start_with(&mut self, more: &[&str]) {
         self.more = more.iter().map(ToString::to_string).collect();
     }
 
-    /// Another process with the identity of a node.
+    /// Starts a new process with the addresses and data directory of `node`.
     pub fn process(&self, node: u16) -> Process {
         self.process_of(0..self.size, node)
     }
 
-    /// The same, told that these nodes are the first members.
+    /// Like [`Cluster::process`], with `members` as the initial cluster.
     pub fn process_of(&self, members: Range<u16>, node: u16) -> Process {
         let peers: Vec<String> = members.map(|n| self.peer_address(n).to_string()).collect();
         let mut args = vec!["serve".into(), "--client".into(), self.address(node).to_string()];
@@ -128,8 +128,8 @@ impl Cluster {
         Process::start_program(&format!("n{}", node + 1), &self.program, &args)
     }
 
-    /// A new process that joins through this member. Its ports are in the place of `number`, beyond
-    /// those of the first nodes.
+    /// Starts a process that joins via the member `through`. It uses the ports of node index `number`, which lies
+    /// beyond the initial nodes.
     pub fn joiner(&self, number: u16, through: u16) -> Process {
         Process::start_program(
             &format!("joiner {number}"),
@@ -138,7 +138,7 @@ impl Cluster {
         )
     }
 
-    /// The arguments of a process that joins through this member.
+    /// Returns the arguments of a process that joins via the member `through`.
     pub fn joiner_args(&self, number: u16, through: u16) -> Vec<String> {
         let mut args = vec!["serve".into(), "--client".into(), self.address(number).to_string()];
         args.extend(["--peer".into(), self.peer_address(number).to_string()]);
@@ -146,71 +146,71 @@ impl Cluster {
         args
     }
 
-    /// How many nodes it was started with.
+    /// Returns the number of initial nodes.
     pub fn size(&self) -> u16 {
         self.size
     }
 
-    /// Where clients of a node connect.
+    /// Returns a node's client address.
     pub fn address(&self, node: u16) -> SocketAddr {
         local(self.first_port + node)
     }
 
-    /// Where peers of a node connect.
+    /// Returns a node's peer address.
     pub fn peer_address(&self, node: u16) -> SocketAddr {
         local(self.first_port + 10_000 + node)
     }
 
-    /// A connection to a node.
+    /// Opens a Redis client connection to a node.
     pub fn connect(&self, node: u16) -> Connection {
         connect(self.address(node))
     }
 
-    /// A bare connection to a node.
+    /// Opens a raw TCP connection to a node.
     pub fn stream(&self, node: u16) -> TcpStream {
         stream(self.address(node))
     }
 }
 
-/// An address on this machine.
+/// Returns the loopback address with this port.
 pub fn local(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
 }
 
-/// A connection of the redis client.
+/// Opens a Redis client connection.
 pub fn connect(address: SocketAddr) -> Connection {
     let client = redis::Client::open(format!("redis://{address}")).expect("an address");
-    // A node that stood still, as it may on a busy machine, ends the connections that it had.
+    // A node closes its connections after a pause, which can happen on a busy machine.
     let connection =
         eventually("a connection", || match client.get_connection_with_timeout(PATIENCE) {
             Ok(connection) => Some(connection),
             Err(why) if why.is_connection_dropped() => None,
-            Err(why) => panic!("the node is there: {why}"),
+            Err(why) => panic!("failed to connect: {why}"),
         });
     connection.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     connection.set_write_timeout(Some(PATIENCE)).expect("a timeout");
     connection
 }
 
-/// A bare connection.
+/// Opens a raw TCP connection.
 pub fn stream(address: SocketAddr) -> TcpStream {
-    let stream = TcpStream::connect_timeout(&address, PATIENCE).expect("the node is there");
+    let stream = TcpStream::connect_timeout(&address, PATIENCE).expect("the node is listening");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     stream.set_write_timeout(Some(PATIENCE)).expect("a timeout");
     stream
 }
 
-/// The answers to commands that are one line each, and to as many as there are.
+/// Sends inline commands, one per line, and returns one reply for each.
 pub fn ask(mut stream: &TcpStream, commands: &str) -> Vec<String> {
-    stream.write_all(commands.as_bytes()).expect("the node takes commands");
+    stream.write_all(commands.as_bytes()).expect("the node accepts commands");
     let mut reader = BufReader::new(stream);
     let answer = || {
         let mut line = String::new();
-        reader.read_line(&mut line).expect("the node answers");
+        reader.read_line(&mut line).expect("the node replies");
         assert!(!line.is_empty(), "the node closed the connection");
         if let Some(Ok(size)) = line.trim_end().strip_prefix('$').map(str::parse::<usize>) {
             let mut bytes = vec![0; size + 2];
-            reader.read_exact(&mut bytes).expect("the node answers");
+            reader.read_exact(&mut bytes).expect("the node replies");
             line = String::from_utf8(bytes).expect("text");
         }
         line.trim_end().to_string()
@@ -218,21 +218,21 @@ pub fn ask(mut stream: &TcpStream, commands: &str) -> Vec<String> {
     std::iter::repeat_with(answer).take(commands.lines().count()).collect()
 }
 
-/// All that comes until the other side closes. Panics when it does not close.
+/// Reads until the node closes the connection. Panics if the connection stays open.
 pub fn read_all(mut stream: &TcpStream) -> Vec<u8> {
     let (mut bytes, mut chunk) = (Vec::new(), [0; 64 * 1024]);
     loop {
         match stream.read(&mut chunk) {
             Ok(0) => return bytes,
             Ok(size) => bytes.extend_from_slice(&chunk[..size]),
-            // A node that closes before it read everything resets the connection.
+            // Closing a socket with unread input resets the connection.
             Err(why) if why.kind() == ErrorKind::ConnectionReset => return bytes,
-            Err(why) => panic!("the node does not close the connection: {why}"),
+            Err(why) => panic!("the node did not close the connection: {why}"),
         }
     }
 }
 
-/// Writes as much as the other side takes while nobody reads its answers: how much that is.
+/// Writes without reading replies until the node stops accepting input. Returns the number of bytes written.
 pub fn write_until_stuck(mut stream: &TcpStream, bytes: &[u8]) -> usize {
     const STUCK: Duration = Duration::from_millis(500);
     stream.set_write_timeout(Some(STUCK)).expect("a timeout");
@@ -241,7 +241,7 @@ pub fn write_until_stuck(mut stream: &TcpStream, bytes: &[u8]) -> usize {
         match stream.write(&bytes[written..]) {
             Ok(size) => written += size,
             Err(why) if matches!(why.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => break,
-            Err(why) => panic!("the node closes the connection: {why}"),
+            Err(why) => panic!("the node closed the connection: {why}"),
         }
     }
     written

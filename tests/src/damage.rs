@@ -1,4 +1,4 @@
-//! Journals of members, from outside: where their files are, and how to damage them.
+//! Journal corruption helpers: locate a member's segment files and corrupt them.
 
 use std::{
     fs,
@@ -7,10 +7,10 @@ use std::{
 
 use kv::journal::format::{BATCH_HEAD, PAGE, read_batch_head};
 
-/// The segments of a member's journal.
+/// Lists the segment files of the newest member in a data directory, in order.
 pub fn segments(data: &Path) -> Vec<PathBuf> {
     let members = fs::read_dir(data).unwrap().map(|entry| entry.unwrap().path());
-    let member = members.filter(|path| path.is_dir()).max().expect("it was a member");
+    let member = members.filter(|path| path.is_dir()).max().expect("a member directory");
     let files = fs::read_dir(member).unwrap().map(|entry| entry.unwrap().path());
     let is_segment =
         |path: &PathBuf| path.file_name().unwrap().to_string_lossy().starts_with("segment-");
@@ -19,8 +19,8 @@ pub fn segments(data: &Path) -> Vec<PathBuf> {
     segments
 }
 
-/// A segment, and where in it the middle is of the longest batch of those that were safe for sure: what is lost there is
-/// never a torn tail.
+/// Returns the segment and offset of the middle of the longest batch known to be durable. Recovery cannot mistake
+/// corruption there for a torn tail.
 pub fn middle(data: &Path) -> (PathBuf, usize) {
     let mut found = Vec::new();
     for segment in segments(data) {
@@ -29,15 +29,14 @@ pub fn middle(data: &Path) -> (PathBuf, usize) {
         found.extend(heads.map(|head| (head, segment.clone())));
     }
     let synced = found.iter().map(|(head, _)| head.synced).max().expect("a batch");
-    // The first one says which member it is: without it nothing can go on.
+    // Skip the first batch: it identifies the member, and nothing can be salvaged without it.
     let safe = found.into_iter().filter(|(head, _)| (2..=synced).contains(&head.number));
-    let (longest, segment) =
-        safe.max_by_key(|(head, _)| head.length).expect("a batch that was safe");
+    let (longest, segment) = safe.max_by_key(|(head, _)| head.length).expect("a durable batch");
     let entries = longest.page as usize * PAGE + BATCH_HEAD;
     (segment, entries + usize::try_from(longest.length).unwrap() / 2)
 }
 
-/// The segment with the last batch.
+/// Returns the segment that holds the last batch.
 pub fn last_written(data: &Path) -> PathBuf {
     let last = |segment: &PathBuf| {
         let bytes = fs::read(segment).unwrap();
@@ -46,7 +45,7 @@ pub fn last_written(data: &Path) -> PathBuf {
     segments(data).into_iter().max_by_key(last).expect("a segment")
 }
 
-/// Overwrites some bytes there.
+/// Inverts ten bytes at the offset that [`middle`] returns.
 pub fn damage(data: &Path) {
     let (segment, middle) = middle(data);
     let mut bytes = fs::read(&segment).unwrap();

@@ -6,17 +6,18 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What a command begins with, as it is written in a document.
+/// The programs whose invocations count as documented commands.
 const PROGRAMS: [&str; 4] = ["cargo", "orrery", "target/release/orrery", "redis-cli"];
-/// How the documents name a trial in a word: `--example NAME`.
+/// Prefix of the manual's shorthand for running a benchmark: `--example NAME`.
 const EXAMPLE: &str = "--example ";
 
-/// The root of the repository.
+/// Returns the root of the repository.
 pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// The text of every page of the manual, by its path from the root: the Markdown files there, and all under `docs/`.
+/// Returns the text of every manual page, keyed by its path from the root: the top-level Markdown files and all under
+/// `docs/`.
 pub fn pages() -> BTreeMap<PathBuf, String> {
     let mut pages = BTreeMap::new();
     let mut directories = vec![PathBuf::new()];
@@ -34,22 +35,22 @@ pub fn pages() -> BTreeMap<PathBuf, String> {
     pages
 }
 
-/// Every command that the manual shows, with single spaces and without comments.
+/// Returns every command that the manual shows, with single spaces and without comments.
 pub fn commands() -> BTreeSet<String> {
     pages().values().flat_map(|text| commands_of(text)).collect()
 }
 
-/// The text between backquotes, outside code blocks.
+/// Returns the inline code spans outside code blocks.
 pub fn code_spans(text: &str) -> Vec<String> {
     prose(text).split('`').skip(1).step_by(2).map(String::from).collect()
 }
 
-/// A page without its code blocks.
+/// Returns a page without its code blocks.
 pub fn prose(text: &str) -> String {
     split(text).1
 }
 
-/// The commands of a text: those in indented and in fenced blocks, and those between backquotes.
+/// Returns the commands in a page's indented blocks, fenced blocks and inline code spans.
 pub fn commands_of(text: &str) -> Vec<String> {
     let (blocks, _) = split(text);
     let spans = code_spans(text).into_iter().map(|span| tidy(&span));
@@ -62,18 +63,18 @@ pub fn commands_of(text: &str) -> Vec<String> {
 
 fn is_command(text: &str) -> bool {
     let first = text.split(' ').next().unwrap_or_default();
-    // A name alone is a word for the program.
+    // A bare program name is a mention, not a command.
     PROGRAMS.contains(&first) && text != first
 }
 
-/// Single spaces, and no shell prompt or comment.
+/// Collapses white space, and strips the shell prompt and any comment.
 fn tidy(text: &str) -> String {
     let text = text.strip_prefix("$ ").unwrap_or(text);
     let words = text.split_whitespace().take_while(|word| *word != "#");
     words.collect::<Vec<_>>().join(" ")
 }
 
-/// The lines of code blocks, those that go on with a backslash joined; and all the rest.
+/// Splits a page into code lines, with backslash continuations joined, and prose.
 fn split(text: &str) -> (Vec<String>, String) {
     let (mut blocks, mut prose, mut is_fenced) = (Vec::new(), String::new(), false);
     let mut goes_on = false;

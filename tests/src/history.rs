@@ -1,51 +1,51 @@
-//! What one client knows of the key that it alone writes, always through the same node, at QUORUM or at
-//! LINEARIZABLE. (At ONE the same holds of reads at QUORUM once the owners have compared what they hold.)
+//! History checker for a key with a single writer, which always uses the same coordinator, at QUORUM or LINEARIZABLE.
+//! (For writes at ONE, it applies to QUORUM reads once anti-entropy has run.)
 //!
-//! Such writes have growing versions. So a QUORUM read that begins after an ok write returns that write's
-//! value or a later one (P3), never one that failed (P0); and what a QUORUM read returned stays (P4, P5).
+//! Such writes have increasing versions. So a QUORUM read that starts after an acknowledged write returns that value or
+//! a later one (P3), never that of a failed write (P0); and QUORUM reads never go back (P4, P5).
 
-/// An answer that breaks a promise.
+/// A read that violates a consistency guarantee.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Broken {
-    /// It is older than what the client knows, or nobody wrote it.
-    #[error("a read found {found:?}, and its client knows of {history:?}")]
+    /// The value is stale or was never written.
+    #[error("read returned {found:?}, which contradicts {history:?}")]
     Read {
-        /// What was found.
+        /// The value that the read returned.
         found: Option<u64>,
-        /// What the client knew.
+        /// The client's history at that time.
         history: History,
     },
-    /// It is of the future.
-    #[error("a read found {0:?} before it was written")]
+    /// The value had not been written yet.
+    #[error("read returned {0:?} before it was written")]
     Early(Option<u64>),
 }
 
 /// The history of a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
-    /// The newest value that is known to be there.
+    /// The newest value that was acknowledged or read.
     known: Option<u64>,
-    /// Values after it whose writes may or may not have taken effect, oldest first.
+    /// Values of later indeterminate writes, oldest first.
     unknown: Vec<u64>,
 }
 
 impl History {
-    /// A write was answered with OK.
+    /// Records an acknowledged write.
     pub fn written(&mut self, value: u64) {
         self.known = Some(value);
         self.unknown.clear();
     }
 
-    /// A write was answered with TIMEOUT, or not at all.
+    /// Records an indeterminate write: one that got TIMEOUT or no reply.
     pub fn perhaps_written(&mut self, value: u64) {
         self.unknown.push(value);
     }
 
-    /// A read that began after all of this was answered.
+    /// Checks and records a read that started after all recorded operations ended.
     ///
     /// # Errors
     ///
-    /// The answer breaks a promise.
+    /// The value is stale or was never written.
     pub fn read(&mut self, found: Option<u64>) -> Result<(), Broken> {
         if found == self.known {
             return Ok(());
@@ -79,7 +79,7 @@ mod tests {
             assert_eq!(history.read(found).is_ok(), is_good, "{found:?}");
         }
         assert!(history(None, &[1]).read(None).is_ok());
-        assert!(history(None, &[]).read(Some(1)).is_err(), "nobody wrote it");
+        assert!(history(None, &[]).read(Some(1)).is_err(), "never written");
     }
 
     #[test]

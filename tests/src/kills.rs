@@ -1,4 +1,4 @@
-//! Writes that go on while nodes are killed: what was acknowledged must be there afterwards.
+//! Crash workload: clients write while all nodes are killed, and every acknowledged write must survive.
 
 use std::{
     net::SocketAddr,
@@ -13,31 +13,31 @@ use crate::{
     process::{Process, eventually},
 };
 
-/// How long a writer waits for an answer.
+/// Timeout for a writer's connect and replies.
 const ANSWER: Duration = Duration::from_secs(2);
 
-/// A key that one client writes, ever higher numbers.
+/// A key to which one client writes increasing numbers.
 #[derive(Clone, Debug)]
 pub struct Written {
     key: String,
-    /// The highest number that was acknowledged, and the highest that was asked for.
+    /// The highest number acknowledged, and the highest sent.
     acknowledged: u64,
     asked: u64,
 }
 
 impl Written {
-    /// Keys that nobody wrote yet.
+    /// Returns `count` unwritten keys.
     pub fn keys(count: usize) -> Vec<Self> {
         let key = |n| Self { key: format!("counter {n}"), acknowledged: 0, asked: 0 };
         (0..count).map(key).collect()
     }
 
-    /// The highest number that was acknowledged.
+    /// Returns the highest number that was acknowledged.
     pub fn acknowledged(&self) -> u64 {
         self.acknowledged
     }
 
-    /// Writes to a node until that fails or is to end. Says how many writes were acknowledged.
+    /// Writes to a node until a write fails or `stop` is set. Returns the number of acknowledged writes.
     fn write(&mut self, at: SocketAddr, ends: &AtomicBool) -> u64 {
         let client = redis::Client::open(format!("redis://{at}"));
         let client = client.expect("an address");
@@ -57,23 +57,23 @@ impl Written {
         count
     }
 
-    /// Reads it: whether what is found was written, and is not older than what was acknowledged.
+    /// Reads the key, and checks that its value was written and is no older than the last acknowledged one.
     fn is_there(&self, cluster: &Cluster, node: u16) -> Result<(), String> {
         let mut connection = cluster.connect(node);
-        // A majority may not be there yet.
+        // Retry, because a majority may not be up yet.
         let found: Option<u64> = eventually("a read", || connection.get(&self.key).ok());
         match found.unwrap_or(0) {
             found if (self.acknowledged..=self.asked).contains(&found) => Ok(()),
             found => Err(format!(
-                "{:?}: {found} was found, {} was acknowledged and {} asked for",
+                "{:?}: read {found}, last acknowledged {}, last sent {}",
                 self.key, self.acknowledged, self.asked
             )),
         }
     }
 }
 
-/// Writes all keys, each by a client of its own, and kills all nodes after so long. Says how many writes were
-/// acknowledged.
+/// Writes each key from its own client, and kills all nodes once `after` has elapsed. Returns the number of
+/// acknowledged writes.
 pub fn write_and_kill(cluster: &mut Cluster, keys: &mut [Written], after: Duration) -> u64 {
     let ends = AtomicBool::new(false);
     let addresses: Vec<SocketAddr> =
@@ -91,16 +91,16 @@ pub fn write_and_kill(cluster: &mut Cluster, keys: &mut [Written], after: Durati
     })
 }
 
-/// Starts all nodes again, and waits until they serve.
+/// Restarts all nodes, and waits until they are ready.
 pub fn start_again(cluster: &mut Cluster) {
     cluster.nodes.clear();
     cluster.nodes = (0..cluster.size()).map(|node| cluster.process(node)).collect();
     for node in &mut cluster.nodes {
-        assert!(node.line("ready ").is_some(), "a node ends: {}", node.log());
+        assert!(node.line("ready ").is_some(), "a node exited: {}", node.log());
     }
 }
 
-/// Reads all keys, through all nodes in turn: what is missing.
+/// Reads all keys, rotating through the nodes. Returns a description of each lost write.
 pub fn missing(cluster: &Cluster, keys: &[Written]) -> Vec<String> {
     let looks = (0..).zip(keys).map(|(n, key): (u16, _)| key.is_there(cluster, n % cluster.size()));
     looks.filter_map(Result::err).collect()

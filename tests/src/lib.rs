@@ -1,7 +1,11 @@
-//! What the tests of real processes share: processes, clusters of them, and histories, and load
-//! under which the ring changes; and the bodies of the fuzz targets.
+//! Support library for the end-to-end tests: processes, clusters, client histories and load during membership changes.
+//! Also holds the bodies of the fuzz targets.
 
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "the runner of the tests takes it")]
+#![allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "the test runner captures the output"
+)]
 
 pub mod cluster;
 pub mod damage;

@@ -1,7 +1,8 @@
-//! Clients that go on while the ring changes, and what they may see of that.
+//! Client load that runs during membership changes, and the checks on what its clients observe.
 //!
-//! Each client alone writes its keys, through one node at a time, at one level. No ok write may be lost, a
-//! request may fail only as its level promises, and a node goes away only if it was told to leave.
+//! Each client is the only writer of its keys, and uses one coordinator at a time and one consistency level. No
+//! acknowledged write may be lost, a request may fail only in the ways its level allows, and a node may disconnect only
+//! if it is leaving.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,12 +23,12 @@ use crate::{
     process::{PATIENCE, eventually},
 };
 
-/// The levels of the clients.
+/// The consistency level of each client.
 const CLIENTS: [Level; 8] = {
     use Level::{Linearizable, One, Quorum};
     [Quorum, One, Linearizable, Quorum, Quorum, One, Linearizable, Quorum]
 };
-/// Keys of each client.
+/// Number of keys per client.
 const KEYS: usize = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,28 +48,28 @@ impl Level {
     }
 }
 
-/// What clients share: which nodes they may ask is said by the test, and how they fared by them.
+/// State shared by the test and its clients: the test sets the nodes to use, and the clients count outcomes.
 pub struct Load {
     addresses: Vec<SocketAddr>,
     stop: AtomicBool,
     nodes: Mutex<Vec<u16>>,
-    /// Nodes that were told to leave: they may go away.
+    /// Nodes that are leaving, and so may disconnect.
     leaving: Mutex<BTreeSet<u16>>,
     done: AtomicU64,
-    /// How requests failed, by the word that the error begins with.
+    /// The number of failed requests, by error code.
     failed: Mutex<BTreeMap<String, u64>>,
 }
 
-/// What a request that failed did.
+/// The outcome of a failed request.
 enum Failure {
     Nothing,
     Perhaps,
-    /// Perhaps something, and the connection is no more.
+    /// Indeterminate, and the connection is closed.
     Closed,
 }
 
 impl Load {
-    /// A load for these nodes of a cluster.
+    /// Creates a load for these nodes of a cluster.
     pub fn new(cluster: &Cluster, nodes: &[u16]) -> Self {
         Self {
             addresses: (0..10).map(|node| cluster.address(node)).collect(),
@@ -80,20 +81,20 @@ impl Load {
         }
     }
 
-    /// A node serves now: clients go there too.
+    /// Adds a node that has joined to those the clients use.
     pub fn joined(&self, node: u16) {
         self.nodes.lock().unwrap().insert(0, node);
     }
 
-    /// A node is about to be told to leave. Its clients stay as long as it answers.
+    /// Marks a node as about to leave. Its clients keep using it for as long as it replies.
     pub fn leaves(&self, node: u16) {
         self.leaving.lock().unwrap().insert(node);
     }
 
-    /// Waits until the clients have done so much more.
+    /// Waits until the clients have completed `count` more operations.
     pub fn goes_on(&self, by: u64) {
         let goal = self.done.load(Ordering::Relaxed) + by;
-        eventually("operations under way", || {
+        eventually("client operations complete", || {
             (self.done.load(Ordering::Relaxed) >= goal).then_some(())
         });
     }
@@ -107,15 +108,15 @@ impl Load {
         *self.failed.lock().unwrap().entry(word.to_string()).or_default() += 1;
     }
 
-    /// A node refused a connection or closed one.
+    /// Handles a node refusing or closing a connection. Panics unless the node is leaving.
     fn gone(&self, node: u16, why: &RedisError) {
         let was_told = self.leaving.lock().unwrap().contains(&node);
-        assert!(was_told, "the node at place {node} was not told to leave, and went away: {why}");
+        assert!(was_told, "node index {node} disconnected but is not leaving: {why}");
         self.failed("gone");
         self.nodes.lock().unwrap().retain(|other| *other != node);
     }
 
-    /// What came of a request that failed. Panics when it may not fail so.
+    /// Classifies a failed request. Panics if the error is not allowed at this level.
     fn failure(&self, node: u16, level: Level, why: &RedisError) -> Failure {
         let Some(word) = why.code() else {
             assert!(why.is_io_error() || why.is_connection_dropped(), "{why}");
@@ -127,12 +128,12 @@ impl Load {
             "BUSY" => Failure::Nothing,
             "TIMEOUT" => Failure::Perhaps,
             "UNAVAILABLE" if level == Level::Linearizable => Failure::Nothing,
-            _ => panic!("at {} through place {node}: {why}", level.word()),
+            _ => panic!("at {} via node index {node}: {why}", level.word()),
         }
     }
 }
 
-/// A client. It writes through one node, and reads through another.
+/// A client that writes through one node and reads through another.
 struct Client<'a> {
     number: usize,
     level: Level,
@@ -197,7 +198,7 @@ impl<'a> Client<'a> {
         }
     }
 
-    /// Reads the key that was just written, as this value or not.
+    /// Reads and checks the key to which `value` was just sent, whether or not that write succeeded.
     fn read(&mut self, value: u64) {
         let held = self.reader.take();
         self.reader = self.connection(1, held);
@@ -206,7 +207,7 @@ impl<'a> Client<'a> {
         match connection.get::<_, Option<u64>>(key(self.number, at)) {
             Ok(found) => {
                 let judged = match self.level {
-                    // It may be stale: what it may not be is something that nobody wrote.
+                    // The value may be stale, but must have been written to this key.
                     Level::One => {
                         match found.is_none_or(|f| f <= value && f % KEYS as u64 == at as u64) {
                             true => Ok(()),
@@ -216,7 +217,7 @@ impl<'a> Client<'a> {
                     Level::Quorum | Level::Linearizable => self.histories[at].read(found),
                 };
                 judged.unwrap_or_else(|why| {
-                    panic!("{} through place {node}: {why}", key(self.number, at));
+                    panic!("{} via node index {node}: {why}", key(self.number, at));
                 });
                 self.load.done.fetch_add(1, Ordering::Relaxed);
             }
@@ -229,7 +230,7 @@ impl<'a> Client<'a> {
     }
 }
 
-/// A connection at a level. Without `expect`: the node may be one that leaves.
+/// Opens a connection at a consistency level. Returns errors, because the node may be leaving.
 fn open(address: SocketAddr, level: Level) -> RedisResult<Connection> {
     let client = redis::Client::open(format!("redis://{address}"))?;
     let mut connection = client.get_connection_with_timeout(PATIENCE)?;
@@ -244,13 +245,13 @@ fn key(client: usize, at: usize) -> String {
     format!("c{client}-{at}")
 }
 
-/// Runs clients while `act` changes the ring; then all that they know is read through these nodes.
+/// Runs the clients while `act` changes the ring, then checks every key's history through each node in `last`.
 pub fn under_load(cluster: &Cluster, load: &Load, last: &[u16], act: impl FnOnce()) {
     let mut histories: Vec<Vec<History>> = thread::scope(|scope| {
         let clients: Vec<_> = (0..CLIENTS.len())
             .map(|number| scope.spawn(move || Client::new(number, load).run()))
             .collect();
-        // The clients end even if something fails here.
+        // The scope waits for the clients, so they must stop after a panic too.
         let acted = catch_unwind(AssertUnwindSafe(|| {
             load.goes_on(200);
             act();
@@ -258,13 +259,13 @@ pub fn under_load(cluster: &Cluster, load: &Load, last: &[u16], act: impl FnOnce
         }));
         load.stop.store(true, Ordering::Relaxed);
         let histories: Vec<_> =
-            clients.into_iter().map(|client| client.join().expect("a promise was kept")).collect();
+            clients.into_iter().map(|client| client.join().expect("no client panics")).collect();
         acted.expect("the ring changed");
         histories
     });
     let (done, failed) = (load.done.load(Ordering::Relaxed), load.failed.lock().unwrap());
     println!("{done} operations, failed: {failed:?}");
-    // A cluster that refuses everything loses nothing.
+    // Require progress: a cluster that rejects everything trivially loses nothing.
     assert!(done >= failed.values().sum(), "{done} operations, failed: {failed:?}");
     for node in last {
         let mut connection = cluster.connect(*node);
@@ -276,8 +277,8 @@ pub fn under_load(cluster: &Cluster, load: &Load, last: &[u16], act: impl FnOnce
     }
 }
 
-/// What is found in the end is what the client knows of: at once, but for what was written at ONE, which a
-/// majority has only once the owners have compared what they hold.
+/// Checks that a key's final value agrees with its history. It must agree at once, except for writes at ONE, which may
+/// reach a majority only after anti-entropy.
 fn settles(connection: &mut Connection, number: usize, at: usize, history: &mut History) {
     let key = key(number, at);
     let is_at_once = CLIENTS[number] != Level::One;

@@ -12,25 +12,24 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// How long anything may take before a test gives up. Long: machines are shared.
+/// Timeout of every wait in a test. Generous, because test machines are shared.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Between two looks at what is waited for.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// Waits until something holds. Panics with `what` when it takes too long.
+/// Polls until `poll` returns a value. Panics with `what` after [`TEST_TIMEOUT`].
 pub fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let until = Instant::now() + PATIENCE;
     loop {
         if let Some(found) = look() {
             return found;
         }
-        assert!(Instant::now() < until, "{what}: not within {PATIENCE:?}");
+        assert!(Instant::now() < until, "timed out after {PATIENCE:?} waiting for: {what}");
         std::thread::sleep(PAUSE);
     }
 }
 
-/// As many open files as the system allows: a test may open a connection for each of many clients.
+/// Raises the soft limit on open files to the hard limit, for tests that open many connections.
 pub fn raise_file_limit() {
     use rustix::process::{Resource, getrlimit, setrlimit};
     let mut limit = getrlimit(Resource::Nofile);
@@ -38,7 +37,7 @@ pub fn raise_file_limit() {
     setrlimit(Resource::Nofile, limit).expect("the soft limit may be raised");
 }
 
-/// The `orrery` binary: that of the variable ORRERY_BIN, or built once by cargo.
+/// Returns the path of the `orrery` binary: ORRERY_BIN if set, or else one that cargo builds on first use.
 pub fn binary() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     BINARY.get_or_init(|| match std::env::var_os("ORRERY_BIN") {
@@ -50,8 +49,8 @@ pub fn binary() -> &'static Path {
 fn build() -> PathBuf {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
-        // All of the workspace and a small example are meant, too: else what the binary rests on would be built anew, with
-        // fewer features than the tests have turned on.
+        // Select the entire workspace and a small example too. Otherwise cargo would rebuild the binary's dependencies
+        // with fewer features than the tests enable.
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))
         .args(["build", "--quiet", "--bin", "orrery", "--example", "syncs"])
         .arg("--message-format=json")
@@ -69,7 +68,8 @@ fn build() -> PathBuf {
     executable.expect("cargo names the executable")
 }
 
-/// The same arguments, but a node keeps nothing on disk where they do not say where. Tests of the default say it.
+/// Adds `--in-memory` to a `serve` command that has neither it nor `--data`. Tests of the default data directory use
+/// [`Process::run`].
 fn in_memory_unless_said(args: &[String]) -> Vec<String> {
     let says = |arg: &String| ["--data", "--in-memory"].contains(&arg.as_str());
     let is_said = args.first().is_none_or(|first| first != "serve") || args.iter().any(says);
@@ -77,24 +77,24 @@ fn in_memory_unless_said(args: &[String]) -> Vec<String> {
     args.iter().cloned().chain(more).collect()
 }
 
-/// Runs `orrery` to its end: exit code, output, log.
+/// Runs `orrery` to completion. Returns its exit code, standard output and standard error.
 pub fn orrery(args: &[&str]) -> (Option<i32>, String, String) {
     let args: Vec<String> = args.iter().map(ToString::to_string).collect();
     let args = in_memory_unless_said(&args);
     let done = Command::new(binary()).args(args).stdin(Stdio::null()).output();
     let done = done.expect("orrery starts");
-    let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("it prints text");
+    let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("the output is UTF-8");
     (done.status.code(), text(done.stdout), text(done.stderr))
 }
 
-/// Runs a command that exits with 1: why.
+/// Runs `orrery`, asserts that it exits with 1, and returns its standard error.
 pub fn refused(args: &[&str]) -> String {
     let (code, _, why) = orrery(args);
     assert_eq!(code, Some(1), "{why}");
     why
 }
 
-/// A process of `orrery`. Killed when it is dropped; its log is shown when a test fails.
+/// A running `orrery` process. Dropping it kills the process, and prints its log if the test is failing.
 pub struct Process {
     name: String,
     child: Child,
@@ -116,7 +116,7 @@ impl Process {
         Self::run(name, command)
     }
 
-    /// Starts `orrery` with at most so many open files.
+    /// Starts `orrery` with a limit of `files` open files.
     pub fn start_with_files(name: &str, files: u32, args: &[String]) -> Self {
         let mut command = Command::new("sh");
         command.args(["-c", "ulimit -n \"$0\" && exec \"$@\"", &files.to_string()]);
@@ -124,14 +124,14 @@ impl Process {
         Self::run(name, command)
     }
 
-    /// Starts `orrery` with these arguments and this as its standard error: there is no log to look at.
+    /// Starts `orrery` with its standard error redirected to `errors`. [`Process::log`] stays empty.
     pub fn start_with_errors_to(name: &str, args: &[String], errors: Stdio) -> Self {
         let mut command = Command::new(binary());
         command.args(in_memory_unless_said(args));
         Self::run_to(name, command, tempfile::tempfile().expect("a temporary file"), errors)
     }
 
-    /// Starts a command as it is.
+    /// Starts a command without adding arguments.
     pub fn run(name: &str, command: Command) -> Self {
         let log = tempfile::tempfile().expect("a temporary file");
         let errors = log.try_clone().expect("a file can be shared").into();
@@ -160,29 +160,29 @@ impl Process {
         Self { name: name.to_string(), child, log, lines, printed: Vec::new() }
     }
 
-    /// The id of the process.
+    /// Returns the process id.
     pub fn id(&self) -> Pid {
         let id = Pid::from_raw(i32::try_from(self.child.id()).expect("ids are small"));
         id.expect("an id is not 0")
     }
 
-    /// All lines of its output so far.
+    /// Returns all lines of standard output so far.
     pub fn all_printed(&mut self) -> Vec<String> {
         self.printed.extend(self.lines.try_iter());
         self.printed.clone()
     }
 
-    /// The first line of its output so far that begins so.
+    /// Returns the first line of standard output so far that starts with `prefix`.
     pub fn printed(&mut self, beginning: &str) -> Option<String> {
         self.printed.extend(self.lines.try_iter());
         self.printed.iter().find(|line| line.starts_with(beginning)).cloned()
     }
 
-    /// Waits for a line of its output that begins so. None: it ended without one.
+    /// Waits for a line of standard output that starts with `prefix`. Returns `None` if the process exits without one.
     pub fn line(&mut self, beginning: &str) -> Option<String> {
         let what = format!("{} prints {beginning:?}", self.name);
         eventually(&what, || {
-            // In this order: a process that has ended prints nothing more.
+            // Check for exit first: a process that has exited prints nothing more.
             let has_ended = self.has_ended();
             match self.printed(beginning) {
                 Some(line) => Some(Some(line)),
@@ -191,13 +191,13 @@ impl Process {
         })
     }
 
-    /// Whether it has ended.
+    /// Returns whether the process has exited.
     pub fn has_ended(&mut self) -> bool {
-        self.child.try_wait().expect("it is a child").is_some()
+        self.child.try_wait().expect("the child can be polled").is_some()
     }
 
-    /// What it logged so far. Reads at a place: the file's position is the process's, and to move it
-    /// would make the process write over its own log.
+    /// Returns the log so far. Uses positional reads, because the file offset is shared with the process, which would
+    /// overwrite its own log if the offset moved.
     pub fn log(&self) -> String {
         let (mut text, mut chunk) = (Vec::new(), [0; 64 * 1024]);
         loop {
@@ -209,7 +209,7 @@ impl Process {
         }
     }
 
-    /// Waits until its log has this text.
+    /// Waits until the log contains `text`.
     pub fn logs(&self, text: &str) {
         let what = format!("{} logs {text:?}", self.name);
         eventually(&what, || self.log().contains(text).then_some(()));
@@ -217,51 +217,51 @@ impl Process {
 
     /// Sends a signal.
     pub fn signal(&self, signal: Signal) {
-        kill_process(self.id(), signal).expect("the process is there");
+        kill_process(self.id(), signal).expect("the process exists");
         if signal == Signal::STOP {
-            // It stops some time later, and could answer until then.
+            // SIGSTOP is asynchronous, and the node could reply until it takes effect.
             eventually("a stopped process", || self.is_stopped().then_some(()));
         }
     }
 
     fn is_stopped(&self) -> bool {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id()));
-        let stat = stat.expect("the process is there");
+        let stat = stat.expect("the process exists");
         // The state follows the name, which is in parentheses.
         stat.rsplit(") ").next().is_some_and(|rest| rest.starts_with('T'))
     }
 
-    /// Kills it at once.
+    /// Sends SIGKILL.
     pub fn kill_without_waiting(&mut self) {
         let _ = self.child.kill();
     }
 
-    /// Kills it at once, and waits for its end.
+    /// Sends SIGKILL, and waits for the process to exit.
     pub fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub fn wait(&mut self) -> ExitStatus {
-        let what = format!("{} ends", self.name);
-        eventually(&what, || self.child.try_wait().expect("it is a child"))
+        let what = format!("{} exits", self.name);
+        eventually(&what, || self.child.try_wait().expect("the child can be polled"))
     }
 
-    /// Its resident memory now, in bytes.
+    /// Returns the current resident memory, in bytes.
     pub fn memory(&self) -> u64 {
         self.status("VmRSS:")
     }
 
-    /// The most resident memory that it ever had, in bytes.
+    /// Returns the peak resident memory, in bytes.
     pub fn peak_memory(&self) -> u64 {
         self.status("VmHWM:")
     }
 
     fn status(&self, name: &str) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()));
-        let status = status.expect("the process is there");
-        let line = status.lines().find(|line| line.starts_with(name)).expect("it has memory");
+        let status = status.expect("the process exists");
+        let line = status.lines().find(|line| line.starts_with(name)).expect("the field exists");
         let kib: u64 = line.split_whitespace().nth(1).expect("a number").parse().expect("a number");
         kib * 1024
     }

@@ -1,4 +1,4 @@
-//! Clusters whose ring changes: what they say of it, and what they hold.
+//! Helpers for membership tests: query a node's ring, and write and verify bulk data.
 
 use redis::{Commands as _, Connection};
 use serde_json::Value;
@@ -8,7 +8,7 @@ use crate::{
     process::{Process, eventually, orrery},
 };
 
-/// What a node says of its ring. None: it cannot be asked.
+/// Returns a node's RING reply, or `None` if the query fails.
 pub fn ring(node: u16, cluster: &Cluster) -> Option<Value> {
     let client = redis::Client::open(format!("redis://{}", cluster.address(node))).ok()?;
     let mut connection =
@@ -17,9 +17,9 @@ pub fn ring(node: u16, cluster: &Cluster) -> Option<Value> {
     serde_json::from_str(&text).ok()
 }
 
-/// The members of a ring with their states.
+/// Returns the id and state of each member of a ring.
 pub fn members(ring: &Value) -> Vec<(String, String)> {
-    let text = |value: &Value| value.as_str().expect("a text").to_string();
+    let text = |value: &Value| value.as_str().expect("a string").to_string();
     let all = ring["members"].as_array().expect("members");
     all.iter().map(|member| (text(&member["id"]), text(&member["state"]))).collect()
 }
@@ -34,7 +34,7 @@ pub fn has_members(cluster: &Cluster, node: u16, ids: &[&str]) {
     });
 }
 
-/// Runs `orrery` against a node, and expects success.
+/// Runs `orrery` against a node, asserts success, and returns its standard output.
 pub fn ask(cluster: &Cluster, node: u16, words: &[&str]) -> String {
     let at = cluster.address(node).to_string();
     let (code, out, why) = orrery(&[words, &["--connect", &at]].concat());
@@ -42,19 +42,19 @@ pub fn ask(cluster: &Cluster, node: u16, words: &[&str]) -> String {
     out
 }
 
-/// Waits until a process serves: the id that it has.
+/// Waits for a process's `ready` line, and returns its node id.
 pub fn serves(process: &mut Process) -> String {
-    let line = process.line("ready ").expect("it serves");
-    line.rsplit_once("node=").expect("it says its id").1.to_string()
+    let line = process.line("ready ").expect("the node becomes ready");
+    line.rsplit_once("node=").expect("the ready line has a node id").1.to_string()
 }
 
-/// Writes many keys, so that members have something to move.
+/// Writes `count` keys, so that a membership change has data to move.
 pub fn fill(cluster: &Cluster, node: u16, count: usize) {
     let mut connection = cluster.connect(node);
     for first in (0..count).step_by(500) {
         let pairs: Vec<(String, usize)> =
             (first..count.min(first + 500)).map(|n| (format!("k{n}"), n)).collect();
-        // A busy machine may need more than one try; what is written twice is the same.
+        // A busy machine may need retries, which are safe because the writes are idempotent.
         eventually("a write", || match connection.mset::<_, _, ()>(&pairs) {
             Ok(()) => Some(()),
             Err(why) if why.is_io_error() => {
@@ -69,7 +69,7 @@ pub fn fill(cluster: &Cluster, node: u16, count: usize) {
     }
 }
 
-/// All of them are there, through a node.
+/// Asserts that the `count` keys written by [`fill`] are readable through this connection.
 pub fn has_all(connection: &mut Connection, count: usize) {
     for first in (0..count).step_by(500) {
         let numbers = first..count.min(first + 500);

@@ -1,5 +1,5 @@
-//! A cluster whose nodes are started again one after the other while clients write, exactly as
-//! docs/operating/deploy.md describes: end one, start it again, wait for `orrery ring --wait`, go on. Nobody looks at anything else.
+//! Rolling restart under write load, exactly as docs/operating/deploy.md describes: stop a node, start it, wait for
+//! `orrery ring --wait`, and move on to the next. No other signal gates a step.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,40 +22,40 @@ use crate::{
     rings::{fill, ring},
 };
 
-/// Keys of each writer: it writes them again and again, each time a greater number.
+/// Number of keys per writer. It overwrites them in turn with increasing numbers.
 const KEYS: u64 = 500;
-/// How long a writer waits for a node before it takes the next one.
+/// How long a writer waits for a node before it fails over to the next.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// What is tried.
+/// The parameters of a rolling restart.
 #[derive(Clone, Copy, Debug)]
 pub struct Trial {
-    /// Nodes that are started again.
+    /// The number of node restarts.
     pub rounds: usize,
-    /// Clients that write at QUORUM all the while.
+    /// The number of clients that write at QUORUM throughout.
     pub writers: usize,
-    /// Records that are there from the beginning.
+    /// The number of records to preload.
     pub records: usize,
-    /// How long `ring --wait` may take.
+    /// The timeout of `ring --wait`, in seconds.
     pub timeout_s: u64,
 }
 
-/// What came of it.
+/// The result of a rolling restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
-    /// Writes that were answered with OK.
+    /// The number of acknowledged writes.
     pub acknowledged: u64,
-    /// Keys whose last acknowledged write, or a later one, is not found in the end.
+    /// The number of keys that end up missing, or older than their last acknowledged write.
     pub lost: usize,
-    /// Rounds whose `ring --wait` did not end with 0.
+    /// The number of rounds in which `ring --wait` failed.
     pub wedged: usize,
-    /// How many slots more or less all members have.
+    /// The absolute change in each member's slot count, summed over all members.
     pub moved: u64,
-    /// Writes that were answered with an error, by its first word.
+    /// The number of error replies to writes, by error code.
     pub refused: BTreeMap<String, u64>,
 }
 
-/// What the writers of [`with_writers`] did.
+/// The results of the writers of [`with_writers`].
 #[derive(Debug)]
 pub struct Written {
     /// The last acknowledged value of each key.
@@ -101,7 +101,7 @@ pub fn with_writers(
         let acted = catch_unwind(AssertUnwindSafe(|| act(&progress)));
         progress.stop.store(true, Ordering::Relaxed);
         acted.unwrap_or_else(|panic| resume_unwind(panic));
-        writers.into_iter().flat_map(|writer| writer.join().expect("a writer ends")).collect()
+        writers.into_iter().flat_map(|writer| writer.join().expect("no writer panics")).collect()
     });
     let refused = progress.refused.into_inner().expect("no writer panicked");
     Written { last, acknowledged: progress.acknowledged.into_inner(), refused }
@@ -115,7 +115,7 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    /// Writes until it is stopped: the last number of each key that was acknowledged.
+    /// Writes until stopped. Returns the last acknowledged value of each key.
     fn run(&self) -> BTreeMap<String, u64> {
         let (mut held, mut next) = (None, self.number);
         let mut last = BTreeMap::new();
@@ -124,7 +124,7 @@ impl Writer<'_> {
                 break;
             }
             let Some(mut connection) = held.take().or_else(|| self.open(&mut next)) else {
-                // Whoever is there may be as busy as this machine.
+                // Leave the CPU to the nodes before retrying.
                 thread::yield_now();
                 continue;
             };
@@ -135,7 +135,7 @@ impl Writer<'_> {
                     self.progress.acknowledged.fetch_add(1, Ordering::Relaxed);
                     held = Some(connection);
                 }
-                // It may have been written or not: only a greater number may be found in its place.
+                // The write is indeterminate. If it was applied, it only raised the key's value.
                 Err(why) if why.is_io_error() || why.is_connection_dropped() => {}
                 Err(why) => {
                     let code = why.code().unwrap_or("other").to_string();
@@ -168,7 +168,7 @@ fn open(node: &str) -> redis::RedisResult<Connection> {
     Ok(connection)
 }
 
-/// How many slots each member has.
+/// Returns the slot count of each member.
 fn slots(cluster: &Cluster) -> BTreeMap<String, u64> {
     let ring = eventually("a ring", || ring(0, cluster));
     let members = ring["members"].as_array().expect("members").iter();
@@ -182,8 +182,8 @@ fn moved(before: &BTreeMap<String, u64>, after: &BTreeMap<String, u64>) -> u64 {
     ids.into_iter().map(|id| of(before, id).abs_diff(of(after, id))).sum()
 }
 
-/// Starts all nodes of a cluster again, one after the other, as often as is wanted. `tell` hears of each round:
-/// its number, how long `ring --wait` took, and what it said if it failed.
+/// Restarts the nodes of a cluster in turn, `trial.rounds` times in total. Calls `on_round` after each restart with the
+/// round number, the duration of `ring --wait`, and its standard error if it failed.
 pub fn restart_all(
     cluster: &mut Cluster,
     trial: Trial,
@@ -211,7 +211,7 @@ pub fn restart_all(
     });
     let mut connection = cluster.connect(0);
     let mut found = |key: &str| -> Option<u64> {
-        eventually("an answer", || connection.get::<_, Option<u64>>(key).ok())
+        eventually("a reply", || connection.get::<_, Option<u64>>(key).ok())
     };
     let mut lost = 0;
     for (key, number) in &last {

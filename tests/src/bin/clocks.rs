@@ -1,6 +1,6 @@
-//! `cargo run --release -p tests --bin clocks`: all clocks of a cluster are ahead, and are set right; another node joins.
-//! What is acknowledged from then on must be read back, though what was written before has later timestamps. Exits with 1
-//! if it is not.
+//! `cargo run --release -p tests --bin clocks`: clock step test. A cluster runs with all clocks ahead, the clocks are
+//! corrected, and a new node joins. Every write acknowledged after that must be read back, even though older records
+//! have later timestamps. Exits with 1 otherwise.
 
 use std::{
     fmt::Arguments,
@@ -23,10 +23,10 @@ struct Args {
     /// How far the clocks are ahead, in milliseconds.
     #[arg(long, default_value_t = 20_000)]
     ahead: u32,
-    /// How many keys are written meanwhile.
+    /// Number of keys written while the clocks are ahead.
     #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u32).range(1..))]
     keys: u32,
-    /// How many writes have to be acknowledged afterwards, and read back.
+    /// Number of writes to acknowledge and read back after the correction.
     #[arg(long, default_value_t = 10_000)]
     writes: u32,
 }
@@ -43,21 +43,21 @@ fn main() -> ExitCode {
     start_again(&mut cluster);
     let mut joiner = cluster.joiner(3, 0);
     let joined = serves(&mut joiner);
-    say(format_args!("{keys} keys were written {ahead} ms ahead of time; then {joined} joined"));
+    say(format_args!("wrote {keys} keys with clocks {ahead} ms ahead; then {joined} joined"));
     let mut lost = 0;
     for write in 0..writes {
         let node = u16::try_from(write % 4).expect("four nodes");
         let (mut connection, key) = (cluster.connect(node), format!("k{}", write % keys));
-        // Who started again refuses writes until its clock has come to where it was.
+        // A restarted node rejects writes until its clock passes the persisted high-water mark.
         eventually("a write", || connection.set::<_, _, ()>(&key, write).ok());
         let found: Option<u32> = eventually("a read", || connection.get(&key).ok());
         lost += u32::from(found != Some(write));
     }
-    say(format_args!("{writes} writes acknowledged since: not read back {lost}"));
+    say(format_args!("{writes} writes acknowledged after the correction: lost {lost}"));
     ExitCode::from(u8::from(lost > 0))
 }
 
-/// A line for people. Whoever does not read it has the exit code.
+/// Prints a line, ignoring write errors: the exit code also carries the result.
 fn say(line: Arguments<'_>) {
     let _ = writeln!(io::stdout(), "{line}");
 }

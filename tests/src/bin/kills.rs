@@ -1,5 +1,5 @@
-//! `cargo run --release -p tests --bin kills -- --rounds 200`: kills all nodes of a cluster at once in the middle of a
-//! load, starts them again, and reads all that was acknowledged; again and again. Exits with 1 if anything is missing.
+//! `cargo run --release -p tests --bin kills -- --rounds 200`: crash soak test. Each round kills all nodes at once
+//! under load, restarts them, and reads back every acknowledged write. Exits with 1 if any is lost.
 
 use std::{
     fmt::Arguments,
@@ -16,13 +16,13 @@ use tests::{
 
 #[derive(Parser)]
 struct Args {
-    /// How often all nodes are killed.
+    /// Number of times to kill all nodes.
     #[arg(long, default_value_t = 200)]
     rounds: u32,
-    /// Nodes of the cluster.
+    /// Number of nodes.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
-    /// Clients, each with a key of its own.
+    /// Number of clients, each writing its own key.
     #[arg(long, default_value_t = 12)]
     writers: usize,
 }
@@ -32,7 +32,7 @@ fn main() -> ExitCode {
     let mut cluster = Cluster::start_with_data(nodes, &[]);
     let (mut keys, mut acknowledged, mut lost) = (Written::keys(writers), 0, 0);
     for round in 1..=rounds {
-        // At another moment of the load in each round.
+        // Vary the time of the kill from round to round.
         let load = Duration::from_millis(50 + u64::from(round * 37 % 400));
         acknowledged += write_and_kill(&mut cluster, &mut keys, load);
         let began = Instant::now();
@@ -47,7 +47,7 @@ fn main() -> ExitCode {
     ExitCode::from(u8::from(lost > 0 || acknowledged == 0))
 }
 
-/// A line for people. Whoever does not read it has the exit code.
+/// Prints a line, ignoring write errors: the exit code also carries the result.
 fn say(line: Arguments<'_>) {
     let _ = writeln!(io::stdout(), "{line}");
 }

@@ -1,6 +1,6 @@
-//! `cargo run --release -p tests --bin rolling -- --rounds 100`: starts the nodes of a loaded cluster again, one
-//! after the other, as docs/operating/deploy.md describes, and counts what was lost and which rounds did not end. Exits with 1
-//! if there is any. ORRERY_BIN names another build to try.
+//! `cargo run --release -p tests --bin rolling -- --rounds 100`: rolling restart soak test. Restarts the nodes of a
+//! cluster one at a time under load, as docs/operating/deploy.md describes, and counts lost writes and rounds that did
+//! not settle. Exits with 1 if there are any. Set ORRERY_BIN to test another build.
 
 use std::{
     fmt::Arguments,
@@ -16,22 +16,22 @@ use tests::{
 
 #[derive(Parser)]
 struct Args {
-    /// Nodes that are started again.
+    /// Number of node restarts.
     #[arg(long, default_value_t = 100)]
     rounds: usize,
-    /// Nodes of the cluster.
+    /// Number of nodes.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(3..=9))]
     nodes: u16,
-    /// Clients that write all the while.
+    /// Number of clients that write throughout the run.
     #[arg(long, default_value_t = 4)]
     writers: usize,
-    /// Records that are there from the beginning.
+    /// Number of records to preload.
     #[arg(long, default_value_t = 50_000)]
     records: usize,
-    /// Each node keeps its data in a folder, so that it starts again as the member that it was.
+    /// Give each node a data directory, so that it restarts as the same member.
     #[arg(long)]
     data: bool,
-    /// How long `orrery ring --wait` may take, in seconds.
+    /// Timeout of `orrery ring --wait`, in seconds.
     #[arg(long, default_value_t = 120)]
     timeout: u64,
 }
@@ -59,7 +59,7 @@ fn main() -> ExitCode {
     ExitCode::from(u8::from(has_failed))
 }
 
-/// A line for people. Whoever does not read it has the exit code.
+/// Prints a line, ignoring write errors: the exit code also carries the result.
 fn say(line: Arguments<'_>) {
     let _ = writeln!(io::stdout(), "{line}");
 }

@@ -1,6 +1,7 @@
-//! Recovery: a journal is written, damaged in any way, and opened. Nothing is handed out that was not written, opening
-//! it again gives the same, and what is appended afterwards is kept. Where something was forged with the right checksum
-//! (it takes the number of the folder, which no client knows) it may be handed out; recovery ends all the same.
+//! Journal recovery fuzz target: writes a journal, corrupts it arbitrarily, and opens it. Recovery must return only
+//! entries that were written, a second recovery must return the same, and later appends must survive. Recovery may
+//! return a forged batch with a valid checksum (forging one needs the directory id, which no client knows), but must
+//! still terminate.
 
 use std::collections::BTreeSet;
 
@@ -21,10 +22,10 @@ use kv::{
 use super::memory::{Bytes, Memory};
 
 const FOLDER: u64 = 0xf0;
-/// A fuzzer is to reach much in a short time.
+/// Keeps each run short, so that the fuzzer covers more inputs.
 const MOST_STEPS: usize = 64;
 
-/// What a fuzzer says, byte by byte; zeros behind its end.
+/// The fuzzer's input, consumed byte by byte. Yields zeros once exhausted.
 struct Says<'a>(&'a [u8]);
 
 impl Says<'_> {
@@ -49,7 +50,7 @@ fn open(disk: &Memory, settings: Settings) -> (Result<Log<Memory>, Error>, Vec<E
     (log, found)
 }
 
-/// First how the journal is written, then how it is damaged, each in so many steps.
+/// Fuzzes journal recovery. The input encodes a sequence of writes, then a sequence of corruptions.
 pub fn journal(data: &[u8]) {
     let mut says = Says(data);
     let (disk, settings) = (Memory::default(), settings(says.byte()));
@@ -68,9 +69,9 @@ pub fn journal(data: &[u8]) {
     assert_eq!(
         (second.is_err(), &again),
         (is_refused, &found),
-        "another start finds something else"
+        "the second recovery differs from the first"
     );
-    // What was forged may lie in the middle of a batch, and come to light when that is cut off.
+    // A forged batch may lie inside another batch, and surface when that one is truncated.
     let Some(mut log) = second.ok().filter(|_| !is_forged) else { return };
     let mut all = found;
     let mut pending = Pending::default();
@@ -87,7 +88,7 @@ pub fn journal(data: &[u8]) {
     }
 }
 
-/// A record that was not written before.
+/// Creates a unique record and adds it to `written`.
 fn record(written: &mut BTreeSet<String>) -> Entry {
     let number = written.len() as u64;
     let version = Version { timestamp: Timestamp(number), node: NodeId(1) };
@@ -98,10 +99,10 @@ fn record(written: &mut BTreeSet<String>) -> Entry {
     entry
 }
 
-/// Writes a journal in some openings: all entries that were ever appended.
+/// Writes a journal, reopening it at times. Returns every entry that was appended.
 fn write(disk: &Memory, settings: Settings, says: &mut Says<'_>) -> BTreeSet<String> {
     let (mut written, mut pending) = (BTreeSet::new(), Pending::default());
-    let mut log = open(disk, settings).0.expect("an empty folder can be opened");
+    let mut log = open(disk, settings).0.expect("an empty directory can be opened");
     for _ in 0..says.below(MOST_STEPS) {
         match says.byte() % 8 {
             0..=2 => (0..says.byte() % 40).for_each(|_| pending.push(&record(&mut written))),
@@ -111,9 +112,9 @@ fn write(disk: &Memory, settings: Settings, says: &mut Says<'_>) -> BTreeSet<Str
                 log.sync().expect("a disk that does not fail");
             }
             6 => {
-                // All that is in the segment still counts.
+                // Treat every entry of the segment as live.
                 let mut entries = Vec::new();
-                match log.clean(|entry| entries.push(entry)).expect("nothing is damaged yet") {
+                match log.clean(|entry| entries.push(entry)).expect("nothing is corrupt yet") {
                     None => {}
                     Some(is_last) => {
                         entries.iter().for_each(|entry| pending.push(entry));
@@ -125,14 +126,14 @@ fn write(disk: &Memory, settings: Settings, says: &mut Says<'_>) -> BTreeSet<Str
             }
             _ => {
                 pending.clear();
-                log = open(disk, settings).0.expect("nothing is damaged yet");
+                log = open(disk, settings).0.expect("nothing is corrupt yet");
             }
         }
     }
     written
 }
 
-/// Damages it. True: something was forged, with a checksum that is right.
+/// Applies one corruption. Returns whether it forged a batch with a valid checksum.
 fn damage(disk: &Memory, says: &mut Says<'_>) -> bool {
     let names: Vec<String> = disk.0.borrow().keys().cloned().collect();
     let kind = says.byte() % 8;
@@ -156,7 +157,7 @@ fn damage(disk: &Memory, says: &mut Says<'_>) -> bool {
             one.iter_mut().skip(from).take(PAGE).for_each(|byte| *byte = 0);
         }
         3 => {
-            // A page that was written to a wrong place.
+            // A misdirected page write.
             let other = other.try_borrow().map_or_else(|_| one.clone(), |other| other.clone());
             let (from, to) = (page(&other, says), page(&one, says));
             let moved = other.iter().skip(from).take(PAGE);
@@ -182,7 +183,7 @@ fn damage(disk: &Memory, says: &mut Says<'_>) -> bool {
     false
 }
 
-/// A batch that nobody wrote, with numbers that may make no sense.
+/// Encodes a forged batch whose header fields may be inconsistent.
 fn forged(name: &str, at: usize, says: &mut Says<'_>) -> Vec<u8> {
     let mut number = || match says.byte() {
         small @ 0..=99 => u64::from(small),

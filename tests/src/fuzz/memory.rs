@@ -1,4 +1,4 @@
-//! A disk in memory that never fails, so that a fuzzer's every run is short.
+//! An in-memory disk that never fails, to keep fuzz runs short.
 
 use std::{
     cell::RefCell,
@@ -12,7 +12,7 @@ use kv::journal::disk::{Disk, DiskFile};
 /// The bytes of a file.
 pub type Bytes = Rc<RefCell<Vec<u8>>>;
 
-/// A folder in memory. Its clones are the same folder.
+/// An in-memory directory. Clones share its files.
 #[derive(Clone, Debug, Default)]
 pub struct Memory(pub Rc<RefCell<BTreeMap<String, Bytes>>>);
 

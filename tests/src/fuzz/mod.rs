@@ -1,5 +1,4 @@
-//! The bodies of the fuzz targets: what a target does with bytes, so that stable Rust can replay the
-//! corpora.
+//! The bodies of the fuzz targets. They live here so that stable Rust can replay the corpora.
 
 mod journal;
 mod memory;
@@ -38,15 +37,15 @@ pub const TARGETS: [(&str, Body); 6] = [
     ("ring", ring),
 ];
 
-/// A client's bytes: cut in two anywhere, they give the same commands, and none panics.
+/// Fuzzes the RESP parser: splitting the input anywhere must yield the same commands, without a panic.
 pub fn resp(data: &[u8]) {
     let Some((cut, data)) = data.split_first() else { return };
     let cut = usize::from(*cut).min(data.len());
-    assert_eq!(commands(&[data]), commands(&[&data[..cut], &data[cut..]]), "a cut at {cut}");
+    assert_eq!(commands(&[data]), commands(&[&data[..cut], &data[cut..]]), "split at {cut}");
 }
 
 fn commands(pieces: &[&[u8]]) -> Vec<String> {
-    // So that a fuzzer reaches the bound.
+    // A small limit, so that the fuzzer reaches it.
     let (mut parser, mut buffer, mut found) = (Parser::new(4_096), Vec::new(), Vec::new());
     for piece in pieces {
         buffer.extend_from_slice(piece);
@@ -73,7 +72,7 @@ fn commands(pieces: &[&[u8]]) -> Vec<String> {
     found
 }
 
-/// A peer's bytes: whatever is taken as a greeting, as messages or as a ring is what we would have encoded.
+/// Fuzzes the peer codec: any input that decodes as a handshake, messages or a ring must re-encode to the same bytes.
 pub fn wire(data: &[u8]) {
     if let Ok(greeting) = wire::decode_greeting(data) {
         let mut bytes = Vec::new();
@@ -83,12 +82,12 @@ pub fn wire(data: &[u8]) {
     if let Ok(messages) = wire::messages(data) {
         let mut bytes = Vec::new();
         wire::encode_messages(&messages, &mut bytes);
-        // What is that long is cut into frames, each with its checksum.
+        // Skip long inputs, which are split into several frames, each with its own checksum.
         if let Ok(Some((content, used))) = wire::frame(&bytes)
             && used == bytes.len()
         {
             assert_eq!(content[..content.len() - 4], *data);
-            assert_eq!(wire::decode_messages(content).expect("it is what was sent"), messages);
+            assert_eq!(wire::decode_messages(content).expect("encoded messages decode"), messages);
         }
     }
     if let Ok(ring) = wire::decode::<Ring>(data) {
@@ -100,11 +99,11 @@ pub fn wire(data: &[u8]) {
     }
 }
 
-/// The contents of frames, together.
+/// Concatenates the payloads of frames.
 fn contents(mut frames: &[u8]) -> Vec<u8> {
     let mut contents = Vec::new();
     while let Some((content, used)) =
-        wire::frame(frames).expect("we encode no frame that is too long")
+        wire::frame(frames).expect("encoded frames are within the limit")
     {
         contents.extend_from_slice(content);
         frames = &frames[used..];
@@ -112,7 +111,7 @@ fn contents(mut frames: &[u8]) -> Vec<u8> {
     contents
 }
 
-/// Operations on a store, four bytes each: it is a map of the newest records.
+/// Fuzzes the store against a last-writer-wins map. Each operation takes four bytes of input.
 pub fn store(data: &[u8]) {
     const SIZE: u16 = 8;
     let mut store = Store::new(1, SIZE);
@@ -123,7 +122,7 @@ pub fn store(data: &[u8]) {
             timestamp: Timestamp(u64::from(step[1])),
             node: NodeId(u32::from(step[2] % 4)),
         };
-        // A version names one write: the value is a function of it.
+        // A version identifies one write, so derive the value from the version.
         let is_tombstone = step[1] % 5 == 0;
         let text = format!("{version}{}", "v".repeat(usize::from(step[1])));
         let value = (!is_tombstone).then(|| Value::trusted(&text));

@@ -1,5 +1,5 @@
-//! Rings, one after the other: whatever is asked for, and whoever has reported, each ring may follow the one before, and
-//! each slot has the owners that it should have.
+//! Ring transition fuzz target: for any requested changes and sync state, each ring must be a valid successor of the
+//! previous one, and each slot must have the right number of replicas.
 
 use std::collections::BTreeSet;
 
@@ -13,20 +13,20 @@ use kv::{
 
 const MOST_STEPS: usize = 60;
 
-/// A byte; zeros behind the end.
+/// Takes the next input byte, or zero once the input is exhausted.
 fn next(data: &mut &[u8]) -> u8 {
     let (first, rest) = data.split_first().unwrap_or((&0, &[]));
     *data = rest;
     *first
 }
 
-/// First a cluster, then what is asked for in each ring.
+/// Fuzzes ring transitions. The input encodes an initial cluster, then the changes requested at each step.
 pub fn ring(mut data: &[u8]) {
     let data = &mut data;
     let (members, replication) = (1 + next(data) % 9, 1 + usize::from(next(data) % 6));
     let size = u16::from(members) + u16::from(next(data)) % 60;
     let addresses: Vec<String> = (0..members).map(|n| format!("h{n}:1")).collect();
-    let mut ring = Ring::form(&addresses, replication, size).expect("it makes sense");
+    let mut ring = Ring::form(&addresses, replication, size).expect("the parameters are valid");
     check(&ring);
     for step in 0..MOST_STEPS {
         if data.is_empty() {
@@ -42,7 +42,7 @@ pub fn ring(mut data: &[u8]) {
     }
 }
 
-/// One of the members, or perhaps nobody.
+/// Picks a member, or sometimes an unknown id.
 fn node(ring: &Ring, data: &mut &[u8]) -> NodeId {
     let at = usize::from(next(data)) % (ring.members().len() + 1);
     ring.members().keys().nth(at).copied().unwrap_or(NodeId(999))
@@ -51,7 +51,7 @@ fn node(ring: &Ring, data: &mut &[u8]) -> NodeId {
 fn change(ring: &Ring, step: usize, data: &mut &[u8]) -> Change {
     match next(data) % 6 {
         0 | 1 => {
-            // Now and then another process of an address that is taken.
+            // Addresses repeat, so a new process sometimes joins from an address in use.
             let address = format!("h{}:1", next(data) % 40);
             Change::Join(Joiner::new(address, 1 + step as u64))
         }
@@ -62,7 +62,7 @@ fn change(ring: &Ring, step: usize, data: &mut &[u8]) -> Change {
     }
 }
 
-/// The next ring, if one is due.
+/// Returns the next ring, if one is due.
 fn follow(ring: &Ring, changes: &BTreeSet<Change>, is_synced: bool) -> Option<Ring> {
     let next = ring.after(changes, is_synced);
     assert_eq!(ring.is_due(changes, is_synced), next.is_some(), "{ring:?}\n{changes:?}");
@@ -72,7 +72,7 @@ fn follow(ring: &Ring, changes: &BTreeSet<Change>, is_synced: bool) -> Option<Ri
     Some(next)
 }
 
-/// Without some members that are gone for good.
+/// Forces a ring without some permanently failed members.
 fn force(ring: &Ring, data: &mut &[u8]) -> Option<Ring> {
     let gone: BTreeSet<NodeId> = (0..next(data) % 4).map(|_| node(ring, data)).collect();
     let me = ring.members().keys().find(|member| !gone.contains(member))?;
@@ -83,7 +83,8 @@ fn force(ring: &Ring, data: &mut &[u8]) -> Option<Ring> {
     Some(next)
 }
 
-/// Each slot has as many distinct owners as there should be, old and new ones; and peers read the ring as it is.
+/// Asserts that each slot has the right number of distinct old and new replicas, and that the ring survives a wire
+/// round trip.
 fn check(ring: &Ring) {
     let count = |is: fn(&Member) -> bool| {
         ring.members().values().filter(|member| is(member)).count().min(ring.replication())
@@ -101,6 +102,7 @@ fn check(ring: &Ring) {
     }
     let mut bytes = Vec::new();
     wire::encode(ring, &mut bytes);
-    let (content, _) = wire::frame(&bytes).expect("it is short").expect("a frame");
-    assert_eq!(&wire::decode::<Ring>(content).expect("it is a ring"), ring);
+    let (content, _) =
+        wire::frame(&bytes).expect("the frame is within the limit").expect("a frame");
+    assert_eq!(&wire::decode::<Ring>(content).expect("the ring decodes"), ring);
 }

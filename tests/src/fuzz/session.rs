@@ -1,5 +1,5 @@
-//! Pipelines through a connection and a node that is alone, cut anywhere: they are answered byte for byte as by a map that
-//! takes one command after the other.
+//! Session fuzz target: sends a pipeline, split arbitrarily, to a single socketless node. The replies must match, byte
+//! for byte, those of a map that runs the commands in order.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,10 +19,10 @@ use tokio::{
     time::timeout,
 };
 
-/// Long: machines are shared.
+/// Generous, because test machines are shared.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Keys by numbers. The first ones are few, so that commands meet.
+/// Maps a number to a key. Most commands use the first few, so that they conflict.
 fn key(number: u16) -> String {
     match number {
         0 => String::new(),
@@ -42,11 +42,11 @@ enum Asked {
     Mset(Vec<u16>, String),
     Ping,
     Echo(String),
-    /// No such command.
+    /// An unknown command.
     Wrong,
 }
 
-/// Takes bytes one after the other: behind the end there are zeros.
+/// The fuzzer's input, consumed byte by byte. Yields zeros once exhausted.
 struct Bytes<'a>(&'a [u8]);
 
 impl Bytes<'_> {
@@ -66,7 +66,7 @@ impl Bytes<'_> {
     fn keys(&mut self) -> Vec<u16> {
         match self.next() {
             few @ 0..=240 => (0..=few % 6).map(|_| self.key()).collect(),
-            // More than may be under way at a time.
+            // Enough keys to exceed the limit on requests in flight.
             many => {
                 let from = self.key();
                 (from..from + u16::from(many - 240) * 60).collect()
@@ -100,7 +100,7 @@ impl Bytes<'_> {
 }
 
 impl Asked {
-    /// As a client sends it.
+    /// Returns the command's arguments as a client sends them.
     fn words(&self) -> Vec<String> {
         let with = |name: &str, keys: &[u16]| {
             [name.to_string()].into_iter().chain(keys.iter().map(|n| key(*n))).collect()
@@ -122,7 +122,7 @@ impl Asked {
         }
     }
 
-    /// What a map answers to it.
+    /// Applies the command to the model, and appends the expected reply to `out`.
     fn run(&self, map: &mut BTreeMap<u16, String>, out: &mut Vec<u8>) {
         let value =
             |map: &BTreeMap<u16, String>, number: &u16, out: &mut Vec<u8>| match map.get(number) {
@@ -164,7 +164,7 @@ impl Asked {
     }
 }
 
-/// Commands of which each byte decides a little, sent in pieces.
+/// Fuzzes a client session. The input encodes two chunk sizes, then a pipeline of commands.
 pub fn session(data: &[u8]) {
     let mut bytes = Bytes(data);
     let pieces = [1 + usize::from(bytes.next()), 1 + usize::from(bytes.next()) * 80];
@@ -180,12 +180,12 @@ pub fn session(data: &[u8]) {
     assert_eq!(shown(&found), shown(&expected));
 }
 
-/// Sends the bytes in pieces of these lengths, and reads all that is answered.
+/// Sends the bytes in chunks of these lengths, and returns all replies.
 async fn answers(sent: &[u8], pieces: &[usize]) -> Vec<u8> {
-    // A node that stood still closes its connections, and a busy machine lets any process stand still.
+    // Disable pause detection: a node closes its connections after a pause, and a busy machine can pause any process.
     let never = Micros::from_millis(3_600_000);
     let config = NodeConfig { request_timeout: never, pause_after: never, ..NodeConfig::default() };
-    let node = Alone::start(config).expect("a node alone can start");
+    let node = Alone::start(config).expect("the node starts");
     let (mut reader, mut writer) = tokio::io::split(node.connect());
     let mut found = Vec::new();
     let write = async {
@@ -198,7 +198,7 @@ async fn answers(sent: &[u8], pieces: &[usize]) -> Vec<u8> {
         }
         writer.shutdown().await
     };
-    let both = async { tokio::try_join!(write, reader.read_to_end(&mut found)).expect("memory") };
-    timeout(PATIENCE, both).await.expect("all answers");
+    let both = async { tokio::try_join!(write, reader.read_to_end(&mut found)).expect("no error") };
+    timeout(PATIENCE, both).await.expect("all replies arrive");
     found
 }
