@@ -1,4 +1,4 @@
-//! Which lines of the store do its tests and simulations run? All of them run once more, with counters in the code.
+//! Line coverage of the store: reruns its tests and simulations with instrumented builds.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,18 +12,18 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::{MADSIM, OVERRIDES, say};
 
-/// Whose lines are counted.
+/// The source directory that is measured.
 const SOURCES: &str = "kv/src/";
-/// What is there for tests only: files, and what stands behind this in the others.
+/// Test code, which is excluded: files with these path fragments, and everything from `TESTS_BEGIN` on in the others.
 const FOR_TESTS: [&str; 2] = ["/tests/", "/tests.rs"];
 const TESTS_BEGIN: &str = "#[cfg(test)]\nmod tests {";
-/// Why some lines need not run.
+/// The reasons why some files have uncovered lines.
 const REASONS: &str = include_str!("../uncovered.txt");
 
-/// One that runs the store.
+/// A test suite or simulation that exercises the store.
 struct Engine {
     name: &'static str,
-    /// How its programs are built, and how they run.
+    /// The cargo arguments that build it, and those that run it.
     build: &'static [&'static str],
     run: &'static [&'static str],
     is_simulated: bool,
@@ -39,7 +39,7 @@ const ENGINES: [Engine; 5] = [
     Engine {
         name: "real processes",
         build: &["test", "--no-run", "-p", "tests"],
-        // Those that build and run other programs show nothing of the store.
+        // Skip the tests that build and run other programs, which add no coverage.
         run: &[
             "test",
             "--no-fail-fast",
@@ -75,14 +75,14 @@ const ENGINES: [Engine; 5] = [
     },
 ];
 
-/// Lines of a file, and whether they ran.
+/// Whether each line ran, by file and line number.
 type Lines = BTreeMap<String, BTreeMap<usize, bool>>;
 
-/// Runs all engines, and writes the page.
+/// Runs all engines, and writes the coverage report.
 ///
 /// # Errors
 ///
-/// Something cannot be built, or the compiler's tools cannot be had.
+/// A build fails, or the LLVM tools cannot be installed.
 pub fn run(root: &Path) -> Result<()> {
     let root = &root.canonicalize().context("the workspace")?;
     let target = root.join("target/coverage");
@@ -92,7 +92,7 @@ pub fn run(root: &Path) -> Result<()> {
     let tools = tools()?;
     let counting = Counting { root, target: &target, wrapper: wrapper(&target)? };
     let orrery = counting.programs(&["build", "-p", "kv", "--bin", "orrery"], false, "build")?;
-    let orrery = orrery.first().context("cargo names the program")?.clone();
+    let orrery = orrery.first().context("cargo reported no executable")?.clone();
     let (mut all, mut objects) = (Lines::new(), BTreeSet::from([orrery.clone()]));
     let mut rows = Vec::new();
     for (at, engine) in ENGINES.iter().enumerate() {
@@ -103,7 +103,7 @@ pub fn run(root: &Path) -> Result<()> {
         let mut command = counting.cargo(engine.run, engine.is_simulated, &name);
         let ended = command.env("ORRERY_BIN", &orrery).stdout(Stdio::null()).status()?;
         if !ended.success() {
-            say(&format!("{}: something failed; what ran counts all the same", engine.name));
+            say(&format!("{}: failed; its coverage is still counted", engine.name));
         }
         let lines = counting.lines(&tools, &name, &objects)?;
         rows.push((engine.name, count(&lines)));
@@ -120,7 +120,7 @@ pub fn run(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Where the compiler's own tools for profiles are.
+/// Returns the directory of the toolchain's LLVM tools, installing them if needed.
 fn tools() -> Result<PathBuf> {
     let said = |of: &str| -> Result<String> {
         let out = Command::new("rustc").args(["--print", of]).output().context("rustc")?;
@@ -136,14 +136,14 @@ fn tools() -> Result<PathBuf> {
     Ok(folder)
 }
 
-/// A compiler that puts counters into the packages of the workspace, and into no others.
+/// Writes a rustc wrapper that instruments only the workspace's packages, and returns its path.
 fn wrapper(target: &Path) -> Result<PathBuf> {
     let path = target.join("rustc");
-    // Counters in shared memory: what a process counted is there although it was killed.
+    // Memory-map the counters, so that they survive a killed process.
     let flags = "-Cinstrument-coverage -Cllvm-args=-runtime-counter-relocation";
     fs::write(&path, format!("#!/bin/sh\nexec \"$@\" {flags}\n"))?;
     let ended = Command::new("chmod").arg("+x").arg(&path).status().context("chmod")?;
-    ensure!(ended.success(), "{} cannot be made a program", path.display());
+    ensure!(ended.success(), "failed to make {} executable", path.display());
     Ok(path)
 }
 
@@ -159,7 +159,7 @@ impl Counting<'_> {
         let mut command = Command::new(cargo);
         command.current_dir(self.root).stdin(Stdio::null()).arg(args[0]);
         if is_simulated {
-            // Soon built: nobody measures how fast it is.
+            // Favor build time: this run is not a benchmark.
             let sooner = ["--release", "--config", "profile.release.opt-level=1"];
             command.args(["--config", MADSIM[1]]).args(sooner);
             for package in ["kv", "harness", "sim"] {
@@ -179,11 +179,11 @@ impl Counting<'_> {
         command
     }
 
-    /// Builds, and tells the programs.
+    /// Runs a build, and returns the paths of its executables.
     fn programs(&self, args: &[&str], is_simulated: bool, profile: &str) -> Result<Vec<PathBuf>> {
         let args = [args, &["--message-format=json"]].concat();
         let built = self.cargo(&args, is_simulated, profile).stderr(Stdio::inherit()).output()?;
-        ensure!(built.status.success(), "cargo {} fails", args.join(" "));
+        ensure!(built.status.success(), "cargo {} failed", args.join(" "));
         let said = String::from_utf8_lossy(&built.stdout);
         let program = |line: &str| {
             let said: serde_json::Value = serde_json::from_str(line).ok()?;
@@ -192,7 +192,7 @@ impl Counting<'_> {
         Ok(said.lines().filter_map(program).collect())
     }
 
-    /// The lines of the store, and whether an engine ran them.
+    /// Returns the store's lines, and whether `engine` ran each.
     fn lines(&self, tools: &Path, engine: &str, objects: &BTreeSet<PathBuf>) -> Result<Lines> {
         let profiles = self.target.join("profiles");
         let merged = profiles.join(format!("{engine}.profdata"));
@@ -205,18 +205,18 @@ impl Counting<'_> {
                 merge.arg(path);
             }
         }
-        ensure!(merge.status().context("llvm-profdata")?.success(), "llvm-profdata fails");
+        ensure!(merge.status().context("llvm-profdata")?.success(), "llvm-profdata failed");
         let mut export = Command::new(tools.join("llvm-cov"));
         export.args(["export", "--format=lcov", "--instr-profile"]).arg(&merged);
         for object in objects {
             export.arg("-object").arg(object);
         }
         let out = export.stderr(Stdio::null()).output().context("llvm-cov")?;
-        ensure!(out.status.success(), "llvm-cov fails");
+        ensure!(out.status.success(), "llvm-cov failed");
         self.parse(&String::from_utf8_lossy(&out.stdout))
     }
 
-    /// Reads `SF:file` and `DA:line,count`.
+    /// Parses the LCOV records `SF:file` and `DA:line,count`.
     fn parse(&self, exported: &str) -> Result<Lines> {
         let mut lines = Lines::new();
         let mut file = None;
@@ -232,7 +232,7 @@ impl Counting<'_> {
             } else if let (Some((name, end)), Some(counted)) = (&file, line.strip_prefix("DA:"))
                 && let Some((line, count)) = counted.split_once(',')
             {
-                let line: usize = line.parse().context("a line's number")?;
+                let line: usize = line.parse().context("invalid line number")?;
                 if line <= *end {
                     *lines.entry(name.clone()).or_default().entry(line).or_default() |=
                         count != "0";
@@ -243,12 +243,12 @@ impl Counting<'_> {
     }
 }
 
-/// How many lines a file has before its tests.
+/// Returns the number of lines before a file's test module.
 fn before_tests(text: &str) -> usize {
     text.find(TESTS_BEGIN).map_or(usize::MAX, |at| text[..at].lines().count())
 }
 
-/// How many lines ran, and how many there are.
+/// Returns the number of lines that ran, and the total.
 fn count(lines: &Lines) -> (usize, usize) {
     let all = lines.values().flat_map(BTreeMap::values);
     (all.clone().filter(|ran| **ran).count(), all.count())
@@ -283,7 +283,7 @@ fn page(all: &Lines, rows: &[(&str, (usize, usize))]) -> String {
     page
 }
 
-/// `3-5, 9`.
+/// Formats line numbers as ranges: `3-5, 9`.
 fn ranges(lines: &[usize]) -> String {
     let mut ranges: Vec<(usize, usize)> = Vec::new();
     for line in lines {

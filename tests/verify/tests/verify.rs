@@ -1,4 +1,4 @@
-//! `cargo verify` itself, with a stand-in for cargo.
+//! `cargo verify` itself, with a stub for cargo.
 
 use std::{
     fs,
@@ -6,12 +6,12 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// Runs verify with a shell script as cargo: exit code, output, news.
+/// Runs verify with a shell script as cargo. Returns the exit code, standard output and standard error.
 fn verify(script: &str, args: &[&str], env: &[(&str, &str)]) -> (Option<i32>, String, String) {
     let folder = tempfile::tempdir().unwrap();
     let cargo = folder.path().join("cargo");
-    // Written by another process: a script that this one has open for writing while another thread
-    // forks could not be run.
+    // Write the script from a child process. If this process had it open for writing while another thread forked,
+    // running it would fail with ETXTBSY.
     let made = Command::new("sh")
         .args(["-c", "printf '%s' \"$1\" > \"$0\""])
         .arg(&cargo)
@@ -49,7 +49,7 @@ fn a_step_that_fails_is_named_and_does_not_stop_the_others() {
     let (code, out, news) = verify(script, &[], &[]);
     assert_eq!(code, Some(1));
     assert_eq!(last_line(&out), format!("{} passed, 1 failed", all - 1));
-    assert!(news.contains("why \u{fffd}"), "what it printed is shown: {news}");
+    assert!(news.contains("why \u{fffd}"), "the step's output is shown: {news}");
     let how = "doctest failed; to run just that: cargo test --quiet --no-fail-fast --doc";
     assert!(out.lines().any(|line| line == how), "{out}");
 }
@@ -63,7 +63,7 @@ fn all_steps_pass_without_variables_that_override_their_flags_and_without_input(
     assert!(news.contains("RUSTFLAGS is set; the steps run without it"), "{news}");
 }
 
-/// Found in review: flags of his own took the place of ours, and no test was there to fail.
+/// User flags can override ours, so that no test is built and none can fail.
 #[test]
 fn a_step_that_does_nothing_fails() {
     let (code, ..) = verify("true", &["--only", "loom"], &[]);
@@ -107,7 +107,7 @@ fn what_a_step_that_passes_skipped_is_told_and_is_no_failure() {
     assert_eq!(result["steps"][1]["skipped"][0], "SKIPPED: no network");
 }
 
-/// A stand-in for cargo whose ignored tests pass.
+/// A stub for cargo whose ignored tests pass.
 const LONG_STEPS_PASS: &str =
     r#"case "$*" in *--ignored*) echo 'test result: ok. 1 passed';; esac"#;
 
