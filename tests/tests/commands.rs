@@ -1,4 +1,4 @@
-//! `docs/reference/commands.md` is written from the table of the commands.
+//! Generates `docs/reference/commands.md` from the command table, and checks that the page is current.
 
 use std::{fmt::Write as _, fs, path::Path};
 
@@ -8,7 +8,7 @@ use kv::resp::table::{
     unsupported::REFUSED,
 };
 
-/// How people read an argument.
+/// Formats an argument in the syntax of the Redis documentation.
 fn argument(argument: &Argument) -> String {
     let parts: Vec<String> = argument.parts.iter().map(self::argument).collect();
     let mut text = match (parts.is_empty(), argument.kind) {
@@ -32,7 +32,7 @@ fn line(entry: &Entry) -> String {
     let name = entry.name.replace('|', " ").to_uppercase();
     let words: Vec<String> =
         [name].into_iter().chain(entry.arguments.iter().map(argument)).collect();
-    // A bar would end the cell.
+    // An unescaped bar would end the table cell.
     format!("| `{}` | {} |\n", words.join(" ").replace('|', "\\|"), entry.summary)
 }
 
@@ -43,7 +43,7 @@ fn document() -> String {
          | Command | Summary |\n| --- | --- |\n"
     );
     for entry in COMMANDS {
-        // Some names mean nothing without more.
+        // Skip container commands that require a subcommand.
         if entry.subcommands.is_empty() || entry.arity == -1 {
             text += &line(entry);
         }
@@ -65,5 +65,8 @@ fn the_page_of_commands_is_what_the_table_says() {
         fs::write(&path, &document).unwrap();
     }
     let written = fs::read_to_string(path).unwrap_or_default();
-    assert!(written == document, "RENEW_DOCS=1 cargo test -p tests --test commands writes it anew");
+    assert!(
+        written == document,
+        "stale page: run RENEW_DOCS=1 cargo test -p tests --test commands"
+    );
 }

@@ -1,4 +1,4 @@
-//! The fuzz corpora, replayed without a fuzzer, and what is near to our own encodings.
+//! The fuzz targets without a fuzzer: corpus replay, random inputs, and mutations of valid encodings.
 
 use std::{fs, path::Path};
 
@@ -34,13 +34,13 @@ fn every_file_of_every_corpus_passes_its_target() {
     }
 }
 
-/// What a fuzzer would try for a moment, in every run the same.
+/// Runs a target on `runs` random inputs from a fixed seed.
 fn try_some(target: fn(&[u8]), runs: u32) {
     let mut random = ChaCha8Rng::seed_from_u64(14);
     for _ in 0..runs {
         let mut data = vec![0; random.random_range(1..400)];
         random.fill_bytes(&mut data);
-        // Where it fails, this is the corpus' next file.
+        // Print a failing input, so that it can be added to the corpus.
         let shown = std::panic::catch_unwind(|| target(&data));
         assert!(shown.is_ok(), "{data:?}");
     }
@@ -61,7 +61,7 @@ fn a_pipeline_is_answered_as_one_command_after_the_other() {
     try_some(tests::fuzz::session, 300);
 }
 
-/// The content of the one frame that something is encoded as.
+/// Returns the payload of the single frame that `encode` produces.
 fn content(encode: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut bytes = Vec::new();
     encode(&mut bytes);
@@ -70,7 +70,7 @@ fn content(encode: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     content.to_vec()
 }
 
-/// The same of messages, without the checksum.
+/// Returns the frame payload of these messages, without the checksum.
 fn said(messages: &[Message]) -> Vec<u8> {
     let sealed = content(|out| wire::encode_messages(messages, out));
     sealed[..sealed.len() - 4].to_vec()
@@ -155,7 +155,7 @@ fn messages() -> Vec<Message> {
     bodies.into_iter().map(|body| Message { epoch: Epoch(1), body }).collect()
 }
 
-/// What nodes say, and what is near to it, by the names of the files from which a fuzzer starts.
+/// Returns the seed corpus of the wire target, by file name: valid encodings and near misses.
 fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     let address = "h1:7000".to_string();
     let (cluster, from, to) = (ring().cluster(), NodeId(1), NodeId(2));
@@ -168,7 +168,7 @@ fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     let record = Record { version: latest, value: Some(Value::trusted("v")) };
     let write =
         said(KeyRequest::Write { op, again: false, key, record, sure_upto: Timestamp(0) }.into());
-    // A number of one byte, made two: after the magic bytes the version of the protocol, and an epoch.
+    // Re-encodes a one-byte varint in two bytes. Used on the protocol version after the magic bytes, and on an epoch.
     let longer =
         |bytes: &[u8], at: usize| [&bytes[..at], &[bytes[at] | 0x80, 0], &bytes[at + 1..]].concat();
     vec![
@@ -183,7 +183,7 @@ fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     ]
 }
 
-/// `RENEW_SEEDS=1` writes them anew, after a change of the protocol.
+/// After a protocol change, run with `RENEW_SEEDS=1` to regenerate the files.
 #[test]
 fn a_fuzzer_of_the_peers_protocol_starts_from_what_is_said_today() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus/wire");
@@ -192,7 +192,7 @@ fn a_fuzzer_of_the_peers_protocol_starts_from_what_is_said_today() {
         if std::env::var_os("RENEW_SEEDS").is_some() {
             fs::write(&file, &bytes).unwrap();
         }
-        assert_eq!(fs::read(&file).unwrap(), bytes, "{name} is old: run this with RENEW_SEEDS=1");
+        assert_eq!(fs::read(&file).unwrap(), bytes, "{name} is stale: rerun with RENEW_SEEDS=1");
     }
 }
 

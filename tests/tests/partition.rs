@@ -1,4 +1,4 @@
-//! A partition of the network itself: each node in a network namespace of its own, and the cable pulled.
+//! A real network partition: each node runs in its own network namespace, and the test takes one link down.
 
 use std::{
     io::Write as _,
@@ -9,7 +9,7 @@ use tests::process::{binary, eventually};
 
 const NODES: usize = 3;
 
-/// Runs `ip`: its errors as text.
+/// Runs `ip`, and returns any error as text.
 fn ip(args: &[&str]) -> Result<(), String> {
     let done = Command::new("ip").args(args).output().map_err(|why| format!("ip: {why}"))?;
     match done.status.success() {
@@ -18,7 +18,7 @@ fn ip(args: &[&str]) -> Result<(), String> {
     }
 }
 
-/// Namespaces with a node each, and one with the switch between them. They end with the test.
+/// One network namespace per node, and one for the bridge between them. Dropping this deletes them.
 struct Net {
     name: String,
     nodes: Vec<Child>,
@@ -49,7 +49,7 @@ impl Net {
         format!("10.77.0.{}:17001", node + 1)
     }
 
-    /// The namespaces and the cables between them.
+    /// Creates the namespaces and the veth pairs that connect them.
     fn make() -> Result<Self, String> {
         let net = Self { name: format!("orrery-{}", std::process::id()), nodes: Vec::new() };
         let hub = net.hub();
@@ -88,10 +88,10 @@ impl Net {
         }
     }
 
-    /// Pulls a node's cable, or plugs it in again.
+    /// Sets a node's link up or down.
     fn plug(&self, node: usize, on: bool) {
         let (port, state) = (format!("port{node}"), if on { "up" } else { "down" });
-        ip(&["-n", &self.hub(), "link", "set", &port, state]).expect("a cable can be pulled");
+        ip(&["-n", &self.hub(), "link", "set", &port, state]).expect("the link state can be set");
     }
 
     fn run(&self, node: usize, args: &[&str]) -> Output {
@@ -107,10 +107,10 @@ impl Net {
         }
     }
 
-    /// Whether a node takes its link to another one for one that stands.
+    /// Returns whether a node considers its link to `peer_field` to be up.
     fn is_linked(&self, node: usize, far: &str) -> bool {
         let told = self.run(node, &["status", "--json"]).stdout;
-        let status: serde_json::Value = serde_json::from_slice(&told).expect("it tells");
+        let status: serde_json::Value = serde_json::from_slice(&told).expect("the status is JSON");
         status[far].as_str().expect("a member").contains("link=up")
     }
 
@@ -128,7 +128,7 @@ fn a_majority_goes_on_without_the_one_that_is_cut_off_and_that_one_catches_up() 
     let mut net = match Net::make() {
         Ok(net) => net,
         Err(why) => {
-            // Past the test runner, which keeps what passing tests print to itself.
+            // Write to stderr directly, because the test runner captures the output of passing tests.
             let told = format!("SKIPPED: no network namespaces here, so no real partition: {why}");
             writeln!(std::io::stderr(), "{told}").expect("an output");
             return;
@@ -149,12 +149,12 @@ fn a_majority_goes_on_without_the_one_that_is_cut_off_and_that_one_catches_up() 
         ["error: TIMEOUT ", "error: CLOCK "].iter().any(|why| unknown.starts_with(why)),
         "{unknown}"
     );
-    // A link that was not found broken would be used on, and seldom tried, long after the network healed.
+    // A link not detected as broken would stay in use, in TCP retransmission backoff, long after the network heals.
     for (node, far) in [(0, "peer_n3"), (1, "peer_n3"), (2, "peer_n1"), (2, "peer_n2")] {
-        eventually("the broken links are given up", || (!net.is_linked(node, far)).then_some(()));
+        eventually("the broken links are detected", || (!net.is_linked(node, far)).then_some(()));
     }
     net.plug(2, true);
-    // The write that timed out is the newest, if it was made: all agree on one of the two.
+    // The write that timed out is the newest if it was applied, so the nodes may converge on either value.
     let settled = eventually("all nodes agree", || {
         let found: Vec<_> = (0..NODES).map(|node| net.get(node, "one")).collect();
         let first = found[0].clone().ok().filter(|value| value != "before")?;

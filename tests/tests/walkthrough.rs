@@ -1,12 +1,12 @@
-//! Every command that the documents show is run, as it stands or in a small size.
+//! Runs every command that the manual shows, either as written or scaled down.
 //!
-//! `cargo test -p tests --test walkthrough -- --nocapture` prints what was run, and what was changed and why. What
-//! needs programs that are not here says SKIPPED.
+//! `cargo test -p tests --test walkthrough -- --nocapture` prints each command, and how and why it was changed.
+//! Commands that need a program that is not installed are reported as SKIPPED.
 //!
-//! Its name makes it one of the last to run: some of the commands wait for builds of the simulation, which `cargo verify`
-//! makes beside these tests.
+//! This file's name sorts late on purpose: some commands wait for simulation builds, which `cargo verify` runs in
+//! parallel with these tests.
 
-#![allow(clippy::print_stdout, reason = "the runner of the tests takes it")]
+#![allow(clippy::print_stdout, reason = "the test runner captures the output")]
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,29 +29,30 @@ use tests::{
     process::{PATIENCE, Process, binary},
 };
 
-/// A command of the documents, and what is run here in its place. In braces: addresses, ports and folders.
+/// A documented command, and the commands that run in its place. Braces mark placeholders for addresses, ports and
+/// directories.
 struct Entry {
     documented: &'static str,
     runs: &'static [&'static str],
     how: How,
-    /// What is different here, and why.
+    /// How this run differs from the documented command, and why.
     changed: &'static str,
 }
 
-/// What comes of a command.
+/// The expected behavior of a command.
 #[derive(Clone, Copy)]
 enum How {
-    /// It ends so.
+    /// Exits with this code.
     Ends(i32),
-    /// It succeeds, and this is its entire output.
+    /// Succeeds with exactly this output.
     Outputs(&'static str),
-    /// It is a node, which serves until it is killed or the scene ends.
+    /// Runs a node, which serves until it is killed or the scene ends.
     Serves,
-    /// It goes on, and prints this; then it is asked to end.
+    /// Keeps running and prints this text, and is then interrupted.
     Prints(&'static str),
-    /// It goes on beside the rest of the scene, and prints this.
+    /// Prints this text, and keeps running in the background until the scene ends.
     Stays(&'static str),
-    /// Not run, for that reason.
+    /// Is not run. `changed` gives the reason.
     Not,
 }
 
@@ -67,13 +68,13 @@ const fn entry(
 const PORTS: &str = "other ports";
 const FEWER: &str = "fewer seeds";
 
-/// A cluster for development, and the command-line client.
+/// The development cluster and the command-line client.
 const DEVELOPMENT: &[Entry] = &[
     entry(
         "cargo build --release -p kv",
         &["cargo check -p kv"],
         How::Ends(0),
-        "whether it builds alone: a release build takes minutes",
+        "only checks that it compiles alone: a release build takes minutes",
     ),
     entry(
         "target/release/orrery dev --nodes 3",
@@ -81,7 +82,7 @@ const DEVELOPMENT: &[Entry] = &[
         How::Stays("Ctrl-C ends all"),
         PORTS,
     ),
-    entry("orrery dev --nodes 3", &[], How::Not, "it is the command above"),
+    entry("orrery dev --nodes 3", &[], How::Not, "same as the command above"),
     entry(
         "target/release/orrery put greeting hello",
         &["orrery put greeting hello --connect {n1}"],
@@ -109,7 +110,7 @@ const DEVELOPMENT: &[Entry] = &[
     ),
 ];
 
-/// Members that come and go. In the order in which they can.
+/// Membership changes. Each entry depends on those before it.
 const MEMBERS: &[Entry] = &[
     entry(
         "orrery serve --client 10.0.0.1:7001 --peer 10.0.0.1:17001 --data /var/lib/orrery --initial-cluster \
@@ -120,7 +121,7 @@ const MEMBERS: &[Entry] = &[
             "orrery serve --client {n3} --peer {p3} --initial-cluster {p1},{p2},{p3} --replication 3",
         ],
         How::Serves,
-        "addresses of this machine, and no data directory",
+        "local addresses, and no data directory",
     ),
     entry(
         "orrery serve --join 10.0.0.1:17001,10.0.0.2:17001 --client 10.0.0.4:7001 --peer 10.0.0.4:17001",
@@ -129,7 +130,7 @@ const MEMBERS: &[Entry] = &[
             "orrery serve --join {p1},{p2} --client {n5} --peer {p5}",
         ],
         How::Serves,
-        "addresses of this machine",
+        "local addresses",
     ),
     entry("orrery ring", &["orrery ring --connect {n1}"], How::Ends(0), PORTS),
     entry(
@@ -144,7 +145,7 @@ const MEMBERS: &[Entry] = &[
         "orrery ring --wait --connect 10.0.0.1:7001",
         &["orrery ring --wait --connect {n5}"],
         How::Ends(0),
-        "an address",
+        "a local address",
     ),
     entry(
         "orrery status --watch",
@@ -156,7 +157,7 @@ const MEMBERS: &[Entry] = &[
         "orrery cancel",
         &["orrery cancel --connect {n1}"],
         How::Ends(1),
-        "no change is under way here: it says so, and ends with 1",
+        "no change is in progress, so it exits with 1",
     ),
     entry("orrery evict n2", &["kill n2", "orrery evict n2 --connect {n1}"], How::Ends(0), PORTS),
     entry("orrery leave n3", &["orrery leave n3 --connect {n1}"], How::Ends(0), PORTS),
@@ -174,7 +175,7 @@ const STRAY: &[Entry] = &[
         "orrery serve",
         &["orrery serve --client {n1} --peer {p1}", "orrery serve --client {n2} --peer {p2}"],
         How::Serves,
-        "two of them, on other ports",
+        "two nodes, on other ports",
     ),
     entry("orrery join 10.0.0.1:17001", &["orrery join {p1} --connect {n2}"], How::Ends(0), PORTS),
 ];
@@ -185,7 +186,7 @@ const ALONE: &[Entry] = &[
         "cargo verify --long",
         &["cargo verify --long --list"],
         How::Ends(0),
-        "its list of steps",
+        "only lists the steps",
     ),
     entry("cargo verify --only unit", &[], How::Not, "it is a step of cargo verify"),
     entry("cargo verify --only processes", &[], How::Not, "this test is part of it"),
@@ -193,13 +194,13 @@ const ALONE: &[Entry] = &[
         "orrery ring plan --nodes 1..100 --replication 3 --svg plan.svg",
         &["orrery ring plan --nodes 1..20 --replication 3 --svg {dir}/plan.svg"],
         How::Ends(0),
-        "20 nodes, and a folder of its own",
+        "20 nodes, and a temporary directory",
     ),
     entry(
         "cargo verify",
         &["cargo verify --list"],
         How::Ends(0),
-        "its list: these tests are one of its steps, and the others would take an hour",
+        "only lists the steps: these tests are one of its steps, and the others would take an hour",
     ),
     entry(
         "cargo verify --only simulation",
@@ -218,7 +219,7 @@ const ALONE: &[Entry] = &[
         "cargo fuzz run --sanitizer none resp",
         &[],
         How::Not,
-        "it needs cargo-fuzz, and has no end; the tests of the corpora run its body",
+        "it needs cargo-fuzz, and never exits; the corpus tests run its body",
     ),
 ];
 
@@ -228,31 +229,31 @@ const DATA: &[Entry] = &[
         "orrery serve --data /var/lib/orrery --durability always",
         &["orrery serve --client {n1} --peer {p1} --data {dir}/orrery --durability always"],
         How::Serves,
-        "a folder of its own, and other ports",
+        "a temporary directory, and other ports",
     ),
     entry(
         "orrery check /var/lib/orrery",
         &["kill n1", "orrery check {dir}/orrery", "start n1"],
         How::Ends(0),
-        "a folder of its own, whose node does not run",
+        "a temporary directory, with its node stopped",
     ),
     entry(
         "orrery backup /backups/monday",
         &["orrery backup {dir}/monday --connect {n1}"],
         How::Ends(0),
-        "another port, and a folder of its own",
+        "another port, and a temporary directory",
     ),
     entry(
         "orrery restore /backups/monday",
         &["orrery restore {dir}/monday --connect {n1}"],
         How::Ends(0),
-        "another port, and a folder of its own",
+        "another port, and a temporary directory",
     ),
     entry(
         "orrery restore /backups/monday --undelete",
         &["orrery restore {dir}/monday --undelete --connect {n1}"],
         How::Ends(0),
-        "another port, and a folder of its own",
+        "another port, and a temporary directory",
     ),
 ];
 
@@ -261,19 +262,19 @@ const HARNESS: &[Entry] = &[
         "cargo test -p harness",
         &["cargo check -p harness --tests --examples"],
         How::Ends(0),
-        "whether it builds alone: its tests are in a step of cargo verify",
+        "only checks that it compiles alone: its tests are in a step of cargo verify",
     ),
     entry(
         "cargo doc -p harness",
         &["cargo check -p harness --tests --examples"],
         How::Ends(0),
-        "whether it builds alone: its pages are in a step of cargo verify",
+        "only checks that it compiles alone: its docs are built in a step of cargo verify",
     ),
     entry(
         "cargo run -p harness --example register",
         &["cargo run --example register"],
         How::Ends(0),
-        "the build that the tests have anyway",
+        "reuses the test build",
     ),
 ];
 
@@ -314,7 +315,7 @@ const SIMULATIONS: &[Entry] = &[
         "cargo sim bugs --check",
         &["cargo sim bugs --check --help"],
         How::Ends(0),
-        "its help: it is a step of cargo verify",
+        "help only: it is a step of cargo verify",
     ),
     entry("cargo sim --seeds 5000 --fresh", &["cargo sim --seeds 20 --fresh"], How::Ends(0), FEWER),
     entry(
@@ -327,53 +328,53 @@ const SIMULATIONS: &[Entry] = &[
         "cargo sim replay --seed 7 --log a.log --save seven.ron",
         &["cargo sim replay --seed 7 --log {dir}/a.log --save {dir}/seven.ron"],
         How::Ends(0),
-        "a folder of its own",
+        "a temporary directory",
     ),
     entry(
         "cargo sim replay seven.ron",
         &["cargo sim replay {dir}/seven.ron"],
         How::Ends(0),
-        "a folder of its own",
+        "a temporary directory",
     ),
-    entry("cargo sim hunt --runs 5000", &["cargo sim hunt --runs 40"], How::Ends(0), "a short one"),
+    entry("cargo sim hunt --runs 5000", &["cargo sim hunt --runs 40"], How::Ends(0), "fewer runs"),
     entry("cargo sim shrink --seed 7", &["cargo sim shrink --seed 7"], How::Ends(0), ""),
     entry(
         "cargo sim bugs",
         &["cargo sim bugs --help"],
         How::Ends(0),
-        "its help: it builds the store anew for each bug, which takes an hour",
+        "help only: it rebuilds the store for each bug, which takes an hour",
     ),
     entry(
         "cargo sim bugs --hunts 5 --only 06,15,27,30,62,91,96",
         &["cargo sim bugs --help"],
         How::Ends(0),
-        "its help: it builds the store anew for each bug",
+        "help only: it rebuilds the store for each bug",
     ),
     entry(
         "cargo run --release -p mutants",
         &["program mutants --help"],
         How::Ends(0),
-        "its help: each mutant takes seconds, and there are a thousand",
+        "help only: each mutant takes seconds, and there are a thousand",
     ),
     entry(
         "cargo verify --coverage",
         &["cargo verify --help"],
         How::Ends(0),
-        "its help: all tests are built and run once more",
+        "help only: it rebuilds and reruns all tests",
     ),
     entry("cargo sim bench", &["cargo sim bench"], How::Ends(0), ""),
     entry(
         "cargo sim cost",
         &["cargo sim cost --help"],
         How::Ends(0),
-        "its help: clusters of up to 100 nodes take minutes",
+        "help only: clusters of up to 100 nodes take minutes",
     ),
     entry("cargo model", &["cargo model session"], How::Ends(0), "the smallest of the models"),
     entry(
         "cargo model quorum --write paths",
         &["cargo model session --write {dir}/paths"],
         How::Ends(0),
-        "a smaller model, and a folder of its own",
+        "a smaller model, and a temporary directory",
     ),
     entry(
         "cargo model explore quorum",
@@ -385,11 +386,11 @@ const SIMULATIONS: &[Entry] = &[
         "cargo loom",
         &["cargo loom --list"],
         How::Ends(0),
-        "its list: exploring all interleavings takes minutes, and is a step of cargo verify",
+        "list only: exploring all interleavings takes minutes, and is a step of cargo verify",
     ),
 ];
 
-const DEBUG: &str = "a small size, and the build that the tests need anyway";
+const DEBUG: &str = "scaled down, and reuses the test build";
 
 const TRIALS: &[Entry] = &[
     entry("cargo run --release -p tests --bin kills", &["kills --rounds 2"], How::Ends(0), DEBUG),
@@ -491,10 +492,9 @@ const TRIALS: &[Entry] = &[
     ),
 ];
 
-/// Between two looks at what a command printed.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Trials that need programs of Redis.
+/// Benchmarks that need redis-server and redis-benchmark.
 const NEED_REDIS: [&str; 4] =
     ["redis_pairs", "redis_memory", "live_change", "disk_pairs -- recovery"];
 
@@ -504,13 +504,16 @@ fn each_command_of_the_documents_has_an_entry_here_and_each_entry_is_in_the_docu
     let shown = commands();
     let missing: Vec<_> = shown.difference(&entries).collect();
     let too_many: Vec<_> = entries.difference(&shown).collect();
-    assert!(missing.is_empty(), "the documents show commands that nobody runs: {missing:#?}");
-    assert!(too_many.is_empty(), "no document shows these any more: {too_many:#?}");
+    assert!(missing.is_empty(), "documented commands without an entry: {missing:#?}");
+    assert!(
+        too_many.is_empty(),
+        "entries for commands that are no longer documented: {too_many:#?}"
+    );
     for entry in all() {
         let is_same = entry.runs == [entry.documented];
         assert!(
             is_same || !entry.changed.is_empty(),
-            "{} is changed without a word",
+            "{} is changed without a reason",
             entry.documented
         );
     }
@@ -560,23 +563,24 @@ fn what_is_said_of_trials_works() {
     Scene::new(4).play(TRIALS);
 }
 
-/// Where commands are run: a folder, ports, and what goes on beside them.
+/// The environment of a sequence of commands: a directory, ports and background processes.
 struct Scene {
     folder: tempfile::TempDir,
     first_port: u16,
     nodes: Vec<Process>,
-    /// How each of them was started.
+    /// The command line of each node.
     started: Vec<Vec<String>>,
     beside: Vec<Running>,
 }
 
-/// A command that goes on. Asked to end with the scene.
+/// A background command. Dropping it sends SIGINT.
 struct Running(std::process::Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
         let _ = kill_process(Pid::from_child(&self.0), Signal::INT);
-        // A shell that runs these tests in the background lets them ignore that signal, and their children too.
+        // Fall back to SIGKILL: a shell that runs these tests in the background makes them and their children ignore
+        // SIGINT.
         let until = Instant::now() + PATIENCE;
         while matches!(self.0.try_wait(), Ok(None)) && Instant::now() < until {
             thread::sleep(PAUSE);
@@ -601,8 +605,8 @@ impl Scene {
                 continue;
             }
             if let Some(program) = missing_program(documented) {
-                // What a test prints is not shown where it passes.
-                let told = format!("SKIPPED: {documented}, for {program} is not installed\n");
+                // Write to stderr directly, because the test runner captures the output of passing tests.
+                let told = format!("SKIPPED: {documented}, because {program} is not installed\n");
                 std::io::Write::write_all(&mut std::io::stderr(), told.as_bytes()).unwrap();
                 continue;
             }
@@ -611,19 +615,19 @@ impl Scene {
                 println!("{documented}\n    as {}{changed}", words.join(" "));
                 self.run(&words, *how);
             }
-            // Those that are started together wait for each other.
+            // Wait only after starting all nodes of an entry, because they wait for each other.
             for node in self.nodes.iter_mut().filter(|_| matches!(how, How::Serves)) {
-                assert!(node.line("ready ").is_some(), "{documented}: it ended");
+                assert!(node.line("ready ").is_some(), "{documented}: the node exited");
             }
         }
     }
 
-    /// The words of a command, with this scene's ports and folders.
+    /// Splits a command into words, and fills in this scene's ports and directories.
     fn words(&self, text: &str) -> Vec<String> {
         let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let mut text = text
-            .replace("{dir}", self.folder.path().to_str().expect("a path that is text"))
-            .replace("{orrery}", binary().to_str().expect("a path that is text"))
+            .replace("{dir}", self.folder.path().to_str().expect("a UTF-8 path"))
+            .replace("{orrery}", binary().to_str().expect("a UTF-8 path"))
             .replace("{port}", &self.first_port.to_string())
             .replace("{free}", &free.to_string());
         for node in 0..9 {
@@ -644,7 +648,7 @@ impl Scene {
             let number: usize = words[1].trim_start_matches('n').parse().expect("a number");
             let words = self.started[number - 1].clone();
             let mut node = Process::start(&words.join(" "), &words[1..]);
-            assert!(node.line("ready ").is_some(), "{shown}: it ended");
+            assert!(node.line("ready ").is_some(), "{shown}: the node exited");
             self.nodes[number - 1] = node;
             return;
         }
@@ -655,14 +659,14 @@ impl Scene {
                 let (done, out, why) = loop {
                     let done = command(words).output().unwrap();
                     let (out, why) = (text(&done.stdout), text(&done.stderr));
-                    // A node hears of the end of another one a moment later: one is to ask again, it says.
+                    // The failure detector takes a moment to notice a killed node, so retry, as the error advises.
                     if !why.contains("seems alive") || Instant::now() > until {
                         break (done, out, why);
                     }
                     thread::sleep(PAUSE);
                 };
                 assert_eq!(done.status.code(), Some(code), "{shown}\n{out}\n{why}");
-                assert!(!(out.is_empty() && why.is_empty()), "{shown} says nothing");
+                assert!(!(out.is_empty() && why.is_empty()), "{shown} printed nothing");
             }
             How::Outputs(expected) => {
                 let done = command(words).output().unwrap();
@@ -675,12 +679,12 @@ impl Scene {
             }
             How::Prints(text) => drop(start(words, text)),
             How::Stays(text) => self.beside.push(start(words, text)),
-            How::Not => unreachable!("it is not run"),
+            How::Not => unreachable!("skipped entries are not run"),
         }
     }
 }
 
-/// The program that a command needs and that is not here.
+/// Returns a program that the command needs but that is not installed.
 fn missing_program(documented: &str) -> Option<&'static str> {
     let needs_redis = NEED_REDIS.iter().any(|trial| documented.ends_with(trial));
     let needed: &[&str] = match needs_redis {
@@ -696,13 +700,13 @@ fn cargo() -> Command {
     Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
 }
 
-/// An example or a program of the workspace, built with all others: `cargo run` would build all that it rests on anew, for
-/// its package alone turns on fewer features.
+/// Returns the path of a workspace example or binary, all of which are built together. `cargo run` would rebuild the
+/// dependencies, because a single package enables fewer features.
 fn built(name: &str) -> &'static Path {
     static BUILT: OnceLock<BTreeMap<String, PathBuf>> = OnceLock::new();
     let built = BUILT.get_or_init(|| {
         let built = cargo()
-            // In the package's folder it would be about this package alone.
+            // In the package's directory, cargo would build only that package.
             .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))
             .args(["build", "--quiet", "--bins", "--examples", "--message-format=json"])
             .stdin(Stdio::null())
@@ -716,10 +720,10 @@ fn built(name: &str) -> &'static Path {
         };
         String::from_utf8_lossy(&built.stdout).lines().filter_map(program).collect()
     });
-    built.get(name).unwrap_or_else(|| panic!("cargo names no {name}"))
+    built.get(name).unwrap_or_else(|| panic!("cargo built no executable named {name}"))
 }
 
-/// A command that can be run from here.
+/// Builds a command that runs in the workspace root.
 fn command(words: &[String]) -> Command {
     let (mut command, rest) = match words[0].as_str() {
         "orrery" => (Command::new(binary()), 1),
@@ -731,7 +735,7 @@ fn command(words: &[String]) -> Command {
         other => (Command::new(other), 1),
     };
     command.args(&words[rest..]).current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
-    // They would override the flags of the aliases.
+    // These variables would override the flags of the cargo aliases.
     for name in ["RUSTFLAGS", "CARGO_ENCODED_RUSTFLAGS"] {
         command.env_remove(name);
     }
@@ -739,12 +743,12 @@ fn command(words: &[String]) -> Command {
     command
 }
 
-/// Starts a command, and waits until it prints a text.
+/// Starts a command, and waits until it prints `text`.
 fn start(words: &[String], text: &'static str) -> Running {
     let (reader, writer) = std::io::pipe().unwrap();
     let mut command = command(words);
     let child = command.stdout(writer.try_clone().unwrap()).stderr(writer).spawn().unwrap();
-    // It holds the pipe's other end.
+    // `command` holds the write end of the pipe.
     drop(command);
     let mut running = Running(child);
     let is_printed = Arc::new(AtomicBool::new(false));
@@ -756,10 +760,10 @@ fn start(words: &[String], text: &'static str) -> Running {
             }
         }
     });
-    // However long it takes: a build may come first.
+    // No timeout: the command may have to build first.
     while !is_printed.load(Ordering::Acquire) {
         let ended = running.0.try_wait().unwrap();
-        assert!(ended.is_none(), "{} ended without {text:?}", words.join(" "));
+        assert!(ended.is_none(), "{} exited without printing {text:?}", words.join(" "));
         thread::sleep(PAUSE);
     }
     running

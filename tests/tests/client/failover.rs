@@ -1,4 +1,4 @@
-//! The library's own client, while nodes of a cluster die, stand still and come back.
+//! Failover of the `kv` client while nodes are killed, paused and restarted.
 
 use std::{
     sync::{
@@ -16,20 +16,20 @@ use kv::{
 use rustix::process::Signal;
 use tests::{cluster::Cluster, history::History, process::eventually};
 
-/// Each has a task that alone writes it.
+/// Number of keys. Each has a single writer task.
 const KEYS: usize = 8;
 
-/// What the writers have seen so far.
+/// State shared by the test and the writers.
 #[derive(Default)]
 struct Seen {
-    /// Writes that were answered with OK.
+    /// The number of acknowledged writes.
     done: AtomicU64,
-    /// Writes that may or may not have taken effect.
+    /// The number of indeterminate writes.
     unknown: AtomicU64,
     is_over: AtomicBool,
 }
 
-/// Writes growing values, reads each back, and checks what it finds.
+/// Writes increasing values, and checks a read against the history after each.
 async fn write(client: Client, key: String, seen: Arc<Seen>) {
     let mut history = History::default();
     for value in 1.. {
@@ -59,7 +59,7 @@ async fn write(client: Client, key: String, seen: Arc<Seen>) {
 fn the_client_goes_on_while_nodes_die_and_says_what_became_of_each_write() {
     let mut cluster = Cluster::start_with_data(3, &[]);
     let seen = Arc::new(Seen::default());
-    // The order of writes through different nodes is certain at this level alone.
+    // Only this level orders writes that go through different coordinators.
     let level = Some(Level::Linearizable);
     let config = ClientConfig { read: level, write: level, ..ClientConfig::default() };
     let nodes = [0, 1, 2].map(|node| cluster.address(node));
@@ -81,25 +81,29 @@ fn the_client_goes_on_while_nodes_die_and_says_what_became_of_each_write() {
     let goes_on = |what: &str| {
         let before = seen.done.load(Relaxed);
         eventually(what, || {
-            assert!(!writers.is_finished(), "a writer ended: {what}");
+            assert!(!writers.is_finished(), "a writer exited: {what}");
             (seen.done.load(Relaxed) > before + 200).then_some(())
         });
     };
-    goes_on("with all nodes");
+    goes_on("writes with all nodes up");
     for node in 0..3 {
         let killed = usize::from(node);
         cluster.nodes[killed].kill();
-        goes_on("with one node killed");
+        goes_on("writes with one node killed");
         cluster.nodes[killed] = cluster.process(node);
-        goes_on("while it comes back");
+        goes_on("writes while the node restarts");
     }
     cluster.nodes[0].signal(Signal::STOP);
-    goes_on("with one node standing still");
+    goes_on("writes with one node paused");
     cluster.nodes[0].signal(Signal::CONT);
-    goes_on("with all nodes again");
+    goes_on("writes after the node resumes");
     seen.is_over.store(true, Relaxed);
     writers.join().unwrap();
-    println!("{} writes done, {} unknown", seen.done.load(Relaxed), seen.unknown.load(Relaxed));
+    println!(
+        "{} writes acknowledged, {} indeterminate",
+        seen.done.load(Relaxed),
+        seen.unknown.load(Relaxed)
+    );
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Clients of Redis Cluster, which look for the nodes themselves.
+//! Redis Cluster clients, which discover the nodes themselves.
 
 use std::{
     collections::BTreeMap,
@@ -8,7 +8,7 @@ use std::{
 use redis::{Commands as _, cluster::ClusterClient};
 use tests::{cluster::Cluster, process::eventually};
 
-/// What a node tells: a line for each node that clients may ask.
+/// Returns a node's CLUSTER NODES reply, one line per available node.
 fn told(cluster: &Cluster, node: u16) -> Vec<String> {
     let mut connection = cluster.connect(node);
     let text: String = redis::cmd("CLUSTER").arg("NODES").query(&mut connection).unwrap();
@@ -23,8 +23,8 @@ fn client(cluster: &Cluster, node: u16) -> redis::cluster::ClusterConnection {
 #[test]
 fn a_client_of_redis_cluster_finds_each_node_and_misses_none_that_is_dead() {
     let mut cluster = Cluster::start(3, &["--evict-after", "0"]);
-    // The first members tell each other where their clients are.
-    eventually("all nodes are told", || (told(&cluster, 0).len() == 3).then_some(()));
+    // Wait for the initial members to advertise their client addresses.
+    eventually("all nodes are listed", || (told(&cluster, 0).len() == 3).then_some(()));
     let mut connection = client(&cluster, 0);
     for key in 0..100 {
         let () = connection.set(format!("k{key}"), key).unwrap();
@@ -33,12 +33,14 @@ fn a_client_of_redis_cluster_finds_each_node_and_misses_none_that_is_dead() {
         let counts: String =
             redis::cmd("INFO").arg("stats").query(&mut cluster.connect(node)).unwrap();
         let commands = counts.lines().find_map(|l| l.strip_prefix("total_commands_processed:"));
-        // All others are asked for a few, too: each key goes to its first owner.
+        // Every node gets some commands, because the client sends each key to its first replica.
         let commands: u64 = commands.unwrap().parse().unwrap();
         assert!(commands > 10, "n{} had {commands} commands", node + 1);
     }
     cluster.nodes[2].kill();
-    eventually("the dead node is not told", || (told(&cluster, 0).len() == 2).then_some(()));
+    eventually("the dead node is no longer listed", || {
+        (told(&cluster, 0).len() == 2).then_some(())
+    });
     let mut connection = client(&cluster, 0);
     for key in 0..100 {
         let found: u32 = connection.get(format!("k{key}")).unwrap();
@@ -54,7 +56,7 @@ fn a_client_of_redis_cluster_finds_each_node_and_misses_none_that_is_dead() {
 #[test]
 fn the_sizes_of_all_nodes_of_a_cluster_add_up() {
     let cluster = Cluster::start(3, &["--evict-after", "0", "--cluster-clients"]);
-    eventually("all nodes are told", || (told(&cluster, 0).len() == 3).then_some(()));
+    eventually("all nodes are listed", || (told(&cluster, 0).len() == 3).then_some(()));
     let mut connection = cluster.connect(0);
     let () = redis::cmd("CONSISTENCY").arg("WRITE").arg("ALL").query(&mut connection).unwrap();
     for key in 0..100 {
@@ -68,8 +70,8 @@ fn the_sizes_of_all_nodes_of_a_cluster_add_up() {
 #[test]
 fn shards_have_each_slot_once_and_name_all_nodes() {
     let cluster = Cluster::start(3, &["--evict-after", "0"]);
-    eventually("all nodes are told", || (told(&cluster, 0).len() == 3).then_some(()));
-    // As `CLUSTER SHARDS` says it in RESP2: names, and what they stand for.
+    eventually("all nodes are listed", || (told(&cluster, 0).len() == 3).then_some(()));
+    // A `CLUSTER SHARDS` entry in RESP2: alternating field names and values.
     type Shard = (String, Vec<u32>, String, Vec<Vec<redis::Value>>);
     let shards: Vec<Shard> =
         redis::cmd("CLUSTER").arg("SHARDS").query(&mut cluster.connect(0)).unwrap();
@@ -85,7 +87,7 @@ fn shards_have_each_slot_once_and_name_all_nodes() {
             members[0].chunks(2).map(|pair| (text(&pair[0]), text(&pair[1]))).collect();
         assert_eq!((&*fields["role"], &*fields["health"]), ("master", "online"));
         let line = format!("{} {}:{}@0 ", fields["id"], fields["ip"], fields["port"]);
-        assert!(told(&cluster, 0).iter().any(|told| told.starts_with(&line)), "{line}");
+        assert!(told(&cluster, 0).iter().any(|entry| entry.starts_with(&line)), "{line}");
     }
     assert!(seen.iter().all(|times| *times == 1));
 }

@@ -1,4 +1,4 @@
-//! Where clients and peers are told to connect, which may be elsewhere than where a node listens.
+//! Advertised client and peer addresses, which may differ from the listen addresses.
 
 use std::net::{SocketAddr, ToSocketAddrs as _};
 
@@ -10,13 +10,13 @@ use tests::{
     rings::{ask, fill, has_all, has_members, ring, serves},
 };
 
-/// What a ring says of where clients reach its members.
+/// Returns the advertised client address of each member of a ring.
 fn clients(ring: &Value) -> Vec<Option<String>> {
     let members = ring["members"].as_array().expect("members");
     members.iter().map(|member| member["client"].as_str().map(String::from)).collect()
 }
 
-/// Waits until a node's ring says where clients reach all of them.
+/// Waits until a node's ring has exactly these client addresses.
 fn has_clients(node: u16, cluster: &Cluster, wanted: &[String]) {
     let mut found = Vec::new();
     eventually(&format!("clients at {wanted:?}"), || {
@@ -35,7 +35,7 @@ fn the_ring_says_where_clients_reach_first_members_and_those_that_join() {
     for node in 0..3 {
         has_clients(node, &cluster, &first);
     }
-    // One change was enough for all of them, and it moved nothing.
+    // A single ring change published all addresses, and moved no data.
     let now = ring(0, &cluster).unwrap();
     assert_eq!((&now["epoch"], &now["joint"]), (&2.into(), &false.into()), "{now}");
     let mut joiner = cluster.joiner(3, 1);
@@ -75,18 +75,18 @@ fn a_node_that_listens_everywhere_tells_others_where_it_is_reached() {
     let args: Vec<String> = args.into_iter().map(String::from).collect();
     let mut first = Process::start("first", &args);
     assert_eq!(serves(&mut first), "n1");
-    // It listens at other addresses of the machine too.
+    // The node also listens on the machine's other addresses.
     let () = connect(SocketAddr::from(([127, 0, 0, 2], port))).set("a", 1).unwrap();
-    // A name is told as it is given, and the port that was free.
+    // Port 0 cannot be advertised. By default a node advertises its hostname as given, with the port that it bound.
     let own = local(port + 10_001).to_string();
     let args = ["serve", "--client", "127.0.0.1:0", "--advertise-client", "localhost:0"];
     let refused = orrery(&[&args[..], &["--peer", &own, "--join", &advertised[1]]].concat());
     assert_eq!(refused.0, Some(2), "{refused:?}");
     let args = ["serve", "--client", "localhost:0", "--peer", &own, "--join", &advertised[1]];
     let mut second = Process::start("second", &args.map(String::from));
-    let ready = second.line("ready ").expect("it serves");
+    let ready = second.line("ready ").expect("the node becomes ready");
     let second_port = ready.split_once(" peer=").unwrap().0.rsplit_once(':').unwrap().1.to_string();
-    eventually("both say where clients reach them", || {
+    eventually("both nodes advertise a client address", || {
         let (_, text, _) = orrery(&["ring", "--json", "--connect", &advertised[0]]);
         let ring: Value = serde_json::from_str(&text).ok()?;
         let wanted = [Some(advertised[0].clone()), Some(format!("localhost:{second_port}"))];
@@ -101,7 +101,10 @@ fn a_process_that_comes_back_under_another_name_of_its_address_takes_the_place_o
     fill(&cluster, 0, 1_000);
     let peer = cluster.peer_address(2);
     let other = format!("localhost:{}", peer.port());
-    assert!(other.to_socket_addrs().unwrap().any(|address| address == peer), "another name");
+    assert!(
+        other.to_socket_addrs().unwrap().any(|address| address == peer),
+        "localhost is an alias"
+    );
     cluster.nodes[2].kill();
     let client = cluster.address(2).to_string();
     let through = cluster.peer_address(0).to_string();
@@ -110,7 +113,7 @@ fn a_process_that_comes_back_under_another_name_of_its_address_takes_the_place_o
     assert_eq!(serves(&mut again), "n4");
     has_members(&cluster, 0, &["n1", "n2", "n4"]);
     has_all(&mut cluster.connect(2), 1_000);
-    // Nor does it take the place of the one that it asks.
+    // A joiner cannot replace the member that it joins through.
     let own = format!("localhost:{}", cluster.peer_address(1).port());
     let free = ports_in_a_row(1);
     let (client, peer) = (local(free).to_string(), local(free + 10_000).to_string());
@@ -140,7 +143,7 @@ fn a_process_that_says_it_is_at_the_address_of_a_living_member_does_not_take_its
         process.logs("--advertise-peer");
         let now = ring(0, &cluster).unwrap();
         assert_eq!((&now["epoch"], &now["joint"]), (&epoch, &false.into()), "{now}");
-        assert!(!process.has_ended(), "the member may be about to end: it asks on");
+        assert!(!process.has_ended(), "the joiner must retry: the member may be stopping");
         process.kill();
     }
     has_all(&mut cluster.connect(0), 100);

@@ -1,5 +1,5 @@
-//! A node whose clock is off refuses writes, and says so: in its log, in those of its peers, in RING and INFO, and
-//! to the client.
+//! Clock skew: a skewed node rejects writes, and the skew shows in its log, its peers' logs, RING, INFO and the error
+//! reply.
 
 use redis::Commands as _;
 use serde_json::Value;
@@ -11,12 +11,12 @@ use tests::{
 
 const HOUR_US: i64 = 3_600_000_000;
 
-/// Whether an offset is about this one.
+/// Returns `Some` if an offset is within 0.5 s of the expected one.
 fn is_about(found: Option<i64>, expected: i64) -> Option<()> {
     (found?.abs_diff(expected) < 500_000).then_some(())
 }
 
-/// How far a node says that a member's clock is off.
+/// Returns the clock offset that a ring reports for a member, in microseconds.
 fn shown(ring: &Value, id: &str) -> Option<i64> {
     let members = ring["members"].as_array()?;
     members.iter().find(|member| member["id"] == id)?["clock_offset_us"].as_i64()
@@ -40,8 +40,10 @@ fn a_node_whose_clock_is_an_hour_off_says_so_everywhere() {
         assert!(!node.log().contains("this node's clock is off"), "{}", node.log());
     }
     for node in [1, 3] {
-        eventually("RING shows it", || is_about(shown(&ring(node, &cluster)?, "n4"), HOUR_US));
-        eventually("RING shows the others'", || is_about(shown(&ring(node, &cluster)?, "n1"), 0));
+        eventually("RING shows the skew", || {
+            is_about(shown(&ring(node, &cluster)?, "n4"), HOUR_US)
+        });
+        eventually("RING shows no skew on n1", || is_about(shown(&ring(node, &cluster)?, "n1"), 0));
     }
     let own = ring(3, &cluster).unwrap()["clock_offset_us"].as_i64();
     assert_eq!(is_about(own, HOUR_US), Some(()), "{own:?}");
@@ -50,12 +52,12 @@ fn a_node_whose_clock_is_an_hour_off_says_so_everywhere() {
     let offset = peer.split(',').find_map(|field| field.strip_prefix("clock_offset_us="));
     let offset = offset.expect("an offset").parse().ok();
     assert_eq!(is_about(offset, HOUR_US), Some(()), "{peer}");
-    // The others do not mind.
+    // The other nodes are unaffected.
     let () = cluster.connect(1).set("key", "value").unwrap();
     assert_eq!(cluster.connect(3).get::<_, String>("key").unwrap(), "value");
 }
 
-/// Three members with data, stopped after a write.
+/// Returns a cluster of three durable members, killed after a write.
 fn stopped_cluster(flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::start_with_data(3, flags);
     let write = |node| cluster.connect(node).set::<_, _, ()>("key", "old").ok();
@@ -78,8 +80,8 @@ fn clock_behind_its_journal_refuses_writes_and_its_peer_serves() {
         serves(&mut cluster.nodes[node]);
     }
     eventually("a write", || cluster.connect(0).set::<_, _, ()>("key", "new").ok());
-    // For the first second a restarted node refuses writes in any case.
-    eventually("the verdict on the clock", || {
+    // A restarted node rejects writes for the first second regardless of skew.
+    eventually("the skew is detected", || {
         let why = cluster.connect(2).set::<_, _, ()>("key", "wrong").unwrap_err();
         why.to_string().contains("behind its peers'").then_some(())
     });

@@ -1,4 +1,4 @@
-//! Several who want something of one ring at once.
+//! Concurrent membership changes and operator commands on one ring.
 
 use std::thread;
 
@@ -20,7 +20,7 @@ fn five_processes_join_through_the_only_member_at_once() {
     eventually("all have joined", || {
         let members = members(&ring(0, &cluster)?);
         let joining = members.iter().filter(|(_, state)| state == "Joining").count();
-        assert!(joining <= 1, "joins take turns: {members:?}");
+        assert!(joining <= 1, "concurrent joins: {members:?}");
         (members.len() == 6).then_some(())
     });
     let mut ids: Vec<String> = joiners.iter_mut().map(serves).collect();
@@ -50,14 +50,14 @@ fn operators_that_contradict_each_other_are_each_told_what_came_of_it() {
             scope.spawn(move || {
                 let (code, out, why) = orrery(&[words, &["--connect", &at]].concat());
                 match code {
-                    Some(0) => assert!(!out.is_empty(), "{words:?} says what it did"),
-                    Some(1) => assert!(!why.is_empty(), "{words:?} says why not"),
-                    other => panic!("{words:?} ended with {other:?}: {out}{why}"),
+                    Some(0) => assert!(!out.is_empty(), "{words:?} succeeded without output"),
+                    Some(1) => assert!(!why.is_empty(), "{words:?} failed without an error"),
+                    other => panic!("{words:?} exited with {other:?}: {out}{why}"),
                 }
             });
         }
     });
-    // Whatever came of it, all who are members agree, and have everything.
+    // Whatever the outcome, the remaining members agree on the ring and have all keys.
     let agreed = eventually("one final ring on three members", || {
         let rings: Vec<_> = (0..3).filter_map(|node| ring(node, &cluster)).collect();
         let is_agreed = rings.len() == 3
@@ -78,7 +78,7 @@ fn first_members_that_start_again_and_again_join_anew_and_form_no_second_cluster
     let mut cluster = Cluster::start(3, &[]);
     fill(&cluster, 0, 1_000);
     let mut latest = 3;
-    // In the second round no peer has the id that the list of first members gives it.
+    // By the second round, no peer has the id that `--initial-cluster` implies.
     for node in [0, 1, 2, 0, 1] {
         cluster.nodes[usize::from(node)].signal(Signal::KILL);
         cluster.nodes[usize::from(node)].wait();
@@ -112,7 +112,7 @@ fn where_too_many_owners_of_some_keys_are_gone_an_operator_forces_the_ring() {
         );
     };
     names_the_remedy();
-    // A majority of the members decides, but nobody has all that two of three owners had.
+    // A majority of the members commits the eviction, but it cannot finish: some slots lost two of three replicas.
     ask(&cluster, 0, &["evict", "n4", "n5", "--no-wait"]);
     eventually("a joint ring", || ring(0, &cluster).filter(|ring| ring["joint"] == true));
     names_the_remedy();
@@ -120,9 +120,9 @@ fn where_too_many_owners_of_some_keys_are_gone_an_operator_forces_the_ring() {
     assert!(told.contains("n4, n5") && told.contains("is lost"), "{told}");
     has_members(&cluster, 2, &["n1", "n2", "n3"]);
     assert!(ring(2, &cluster).unwrap()["blocked"].is_null());
-    // What the others held is there.
+    // The data of the surviving replicas is intact.
     let mut connection = cluster.connect(1);
-    eventually("all that one of three held", || {
+    eventually("all keys of the surviving replicas", || {
         let keys: Vec<String> = (0..1_000).map(|n| format!("k{n}")).collect();
         let found: Vec<Option<usize>> = connection.mget(&keys).ok()?;
         found.iter().enumerate().all(|(n, found)| *found == Some(n)).then_some(())
@@ -167,11 +167,11 @@ fn a_cluster_grows_from_one_under_load_and_loses_nothing() {
 fn a_leave_is_done_only_when_who_leaves_said_so() {
     let mut cluster = Cluster::start(5, &["--replication", "4", "--evict-after", "0"]);
     fill(&cluster, 0, 1_000);
-    // All who stay gain slots. While one of them is stopped, the leave does not end.
+    // Every remaining member gains slots, so the leave cannot finish while one is paused.
     cluster.nodes[4].signal(Signal::STOP);
     let at = cluster.address(0).to_string();
     let operator = thread::spawn(move || orrery(&["leave", "--connect", &at]));
-    eventually("n1 is on its way", || {
+    eventually("n1 is leaving", || {
         let ring = ring(1, &cluster)?;
         members(&ring).contains(&("n1".into(), "Leaving".into())).then_some(())
     });
@@ -191,8 +191,8 @@ fn a_leave_is_done_only_when_who_leaves_said_so() {
 fn who_leaves_by_its_own_word_says_so_before_it_ends() {
     let mut cluster = Cluster::start(4, &[]);
     fill(&cluster, 0, 1_000);
-    // Which one to ask from then on is known once the ring says where clients reach the first members.
-    eventually("the ring says where clients reach all", || {
+    // The output can name another member only once the initial members have advertised their client addresses.
+    eventually("all members advertise a client address", || {
         let ring = ring(1, &cluster)?;
         let members = ring["members"].as_array()?;
         members.iter().all(|member| member["client"].is_string()).then_some(())
@@ -238,18 +238,18 @@ fn who_waits_for_a_node_that_does_not_listen_yet_waits_until_it_has_everything()
     fill(&cluster, 0, 10_000);
     cluster.nodes[2].kill();
     let at = cluster.address(2).to_string();
-    // Nobody is there: it gives up after its time, and says why.
+    // With no node listening, the command times out and reports the cause.
     let (code, out, why) = orrery(&["ring", "--wait", "--timeout", "1", "--connect", &at]);
     assert_eq!((code, out.as_str()), (Some(1), ""), "{why}");
     assert!(why.contains("is not settled after 1 s (--timeout)"), "{why}");
     assert!(why.contains("is a node there?"), "{why}");
-    // It waits before there is anybody to wait for.
+    // Start waiting before the node starts.
     let args = ["ring", "--wait", "--json", "--connect", &at].map(String::from);
     let mut wait = Process::start("wait", &args);
     wait.logs("is a node there?");
     cluster.nodes[2] = cluster.process(2);
     assert_eq!(wait.wait().code(), Some(0), "{}", wait.log());
-    eventually("the end of what it prints", || wait.printed("}"));
+    eventually("the end of the output", || wait.printed("}"));
     let told = wait.all_printed().join("\n");
     let ring: serde_json::Value = serde_json::from_str(&told).unwrap();
     assert_eq!((&ring["node"], &ring["joint"]), (&"n4".into(), &false.into()), "{ring}");
@@ -260,17 +260,17 @@ fn who_waits_for_a_node_that_does_not_listen_yet_waits_until_it_has_everything()
     assert_eq!(records(&cluster, 2), records(&cluster, 0));
 }
 
-/// How many records a node says that it holds.
+/// Returns the number of live records that a node reports.
 fn records(cluster: &Cluster, node: u16) -> u64 {
     let at = cluster.address(node).to_string();
-    // A node that stood still ends the connections that it had.
-    eventually("its status", || {
+    // Retry, because a node closes its connections after a pause.
+    eventually("the node's status", || {
         let (_, text, _) = orrery(&["status", "--json", "--connect", &at]);
         serde_json::from_str::<serde_json::Value>(&text).ok()?["live_records"].as_u64()
     })
 }
 
-/// A stopped process takes what its sockets have room for: more than that is written.
+/// Writes more than the paused process's socket buffers can hold.
 #[test]
 fn who_waits_for_a_node_that_stood_still_waits_until_it_has_what_was_written_meanwhile() {
     const WRITTEN: usize = 100_000;
@@ -281,11 +281,11 @@ fn who_waits_for_a_node_that_stood_still_waits_until_it_has_what_was_written_mea
     for first in (0..WRITTEN).step_by(500) {
         let pairs: Vec<(String, &str)> =
             (first..first + 500).map(|n| (format!("late{n}"), value.as_str())).collect();
-        // A busy machine may need more than one try.
+        // A busy machine may need retries.
         eventually("a write", || connection.mset::<_, _, ()>(&pairs).ok());
     }
     cluster.nodes[2].signal(Signal::CONT);
     ask(&cluster, 2, &["ring", "--wait"]);
     let (held, all) = (records(&cluster, 2), records(&cluster, 0));
-    assert_eq!((held, all), (all, 1_000 + WRITTEN as u64), "what n3 holds, of all");
+    assert_eq!((held, all), (all, 1_000 + WRITTEN as u64), "records on n3 and on n1");
 }

@@ -1,10 +1,10 @@
-//! Levels, as clients of real processes choose them.
+//! Consistency levels, as selected by clients of real processes.
 
 use redis::{Commands as _, Connection, FromRedisValue, RedisResult};
 use rustix::process::Signal;
 use tests::{cluster::Cluster, process::eventually};
 
-/// A connection to a node, with these words of CONSISTENCY.
+/// Connects to a node, and sends CONSISTENCY with these arguments.
 fn connect(cluster: &Cluster, node: u16, words: &[&str]) -> Connection {
     let mut connection = cluster.connect(node);
     let () = redis::cmd("CONSISTENCY").arg(words).query(&mut connection).unwrap();
@@ -15,9 +15,9 @@ fn info(connection: &mut Connection) -> String {
     redis::cmd("INFO").query(connection).unwrap()
 }
 
-/// The error of something that cannot be done.
+/// Returns the error code of a command that must fail.
 fn code<T: FromRedisValue>(done: RedisResult<T>) -> String {
-    let why = done.err().expect("it cannot be done");
+    let why = done.err().expect("the command fails");
     why.code().unwrap_or_default().to_string()
 }
 
@@ -51,8 +51,8 @@ fn linearizable_goes_on_with_a_majority_and_writes_nothing_without_one() {
     cluster.nodes[1..].iter().for_each(|node| node.signal(Signal::CONT));
     for node in 0..3 {
         let mut connection = connect(&cluster, node, &["READ", "all"]);
-        let found: Vec<Option<String>> = eventually("all owners answer", || {
-            // They may be busy with what came while they were stopped.
+        let found: Vec<Option<String>> = eventually("all replicas reply", || {
+            // The resumed nodes may still be working through their backlog.
             connection.mget(&["a", "b"]).ok()
         });
         assert_eq!(found, [Some("with two nodes".into()), None]);

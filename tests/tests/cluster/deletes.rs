@@ -1,4 +1,4 @@
-//! What is deleted does not come back, and is not remembered for ever.
+//! Tombstone GC: deleted keys are not resurrected, and their tombstones are eventually purged.
 
 use redis::Commands as _;
 use serde_json::Value;
@@ -8,14 +8,14 @@ use tests::{
     rings::{fill, has_all},
 };
 
-/// What INFO says under a name.
+/// Returns the value of an INFO field.
 fn said(cluster: &Cluster, node: u16, name: &str) -> String {
     let info: String = redis::cmd("INFO").query(&mut cluster.connect(node)).unwrap();
     let line = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     line.unwrap_or_else(|| panic!("no {name} in {info}")).to_string()
 }
 
-/// Runs a command about a cluster: how it ended, and what it printed.
+/// Runs `orrery --json` against the first node. Returns the exit code and the parsed output.
 fn run(cluster: &Cluster, args: &[&str]) -> (Option<i32>, Value) {
     let address = cluster.address(0).to_string();
     let all = [args, &["--json", "--connect", &address]].concat();
@@ -40,7 +40,9 @@ fn deletes_are_forgotten_by_all_nodes_and_a_backup_of_before_says_so() {
     assert_eq!(run(&cluster, &["backup", &shown]).0, Some(0));
     delete_all(&cluster, COUNT);
     for node in 0..3 {
-        eventually("no record is left", || (said(&cluster, node, "records") == "0").then_some(()));
+        eventually("all tombstones are purged", || {
+            (said(&cluster, node, "records") == "0").then_some(())
+        });
     }
     let (code, told) = run(&cluster, &["restore", &shown]);
     assert_eq!((code, &told["too_late"]), (Some(1), &COUNT.into()), "{told}");
@@ -60,6 +62,8 @@ fn a_member_that_is_away_keeps_deletes_from_being_forgotten_and_hears_of_them() 
     assert_eq!(said(&cluster, 0, "records"), COUNT.to_string());
     cluster.nodes[2] = cluster.process(2);
     for node in 0..3 {
-        eventually("no record is left", || (said(&cluster, node, "records") == "0").then_some(()));
+        eventually("all tombstones are purged", || {
+            (said(&cluster, node, "records") == "0").then_some(())
+        });
     }
 }

@@ -1,4 +1,4 @@
-//! Values that have a deadline are gone after it, on all nodes, whatever happened to these meanwhile.
+//! Expiry: values with a TTL expire on all nodes, across crashes, joins and backups.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -8,7 +8,7 @@ use tests::{
     process::{eventually, orrery},
 };
 
-/// What INFO says under a name.
+/// Returns the value of an INFO field.
 fn said(cluster: &Cluster, node: u16, name: &str) -> String {
     let info: String = cmd("INFO").query(&mut cluster.connect(node)).unwrap();
     let line = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
@@ -36,19 +36,19 @@ fn a_value_is_gone_after_its_deadline_on_every_node_and_its_memory_is_used_again
     }
     all.exec(&mut connection).unwrap();
     let found: Option<String> = connection.get("k7").unwrap();
-    // The machine may have been busy for longer than that.
+    // On a busy machine the TTL may already have passed.
     if begun.elapsed() < Duration::from_secs(2) {
         assert_eq!(found.as_deref(), Some("v"));
     }
     for node in 0..3 {
         let mut connection = cluster.connect(node);
-        eventually("all of them are over", || {
+        eventually("all keys expire", || {
             let keys: Vec<String> = (0..COUNT).map(|key| format!("k{key}")).collect();
             let left: usize = cmd("EXISTS").arg(keys).query(&mut connection).unwrap();
             (left == 0).then_some(())
         });
-        assert!(begun.elapsed() >= Duration::from_secs(2), "they went too early");
-        eventually("nothing is left of them", || {
+        assert!(begun.elapsed() >= Duration::from_secs(2), "the keys expired too early");
+        eventually("the expired keys are purged", || {
             (said(&cluster, node, "records") == "1").then_some(())
         });
         assert_ne!(said(&cluster, node, "expired_keys"), "0");
@@ -95,7 +95,7 @@ fn a_deadline_survives_a_crash_a_join_and_a_backup() {
     }
 }
 
-/// Two times of three the node that is asked has no place for the key, and passes the value on.
+/// For two keys in three the coordinator is not a replica, and forwards the value.
 #[test]
 fn a_deadline_goes_with_its_value_to_the_owner_of_the_key() {
     let cluster = Cluster::start(3, &["--replication", "1"]);

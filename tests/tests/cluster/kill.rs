@@ -1,4 +1,4 @@
-//! Nodes that are killed or asked to end, under load.
+//! SIGKILL and SIGTERM under load.
 
 use std::{
     io::{Read as _, Write as _},
@@ -14,22 +14,22 @@ use tests::{
     process::eventually,
 };
 
-/// The node that is killed: n3. The others stay.
+/// The index of the node that is killed: n3.
 const KILLED: u16 = 2;
 const CLIENTS: u16 = 6;
 const KEYS: usize = 4;
 
-/// What the clients share.
+/// State shared by the test and its clients.
 #[derive(Default)]
 struct Load {
     stop: AtomicBool,
     killed: AtomicBool,
-    /// Writes and reads that were ok, through nodes that stay.
+    /// Successful writes and reads through the surviving nodes.
     written: AtomicU64,
     read: AtomicU64,
 }
 
-/// A client that writes its own keys through one node, and reads them through another one that stays.
+/// A client that writes its own keys through one node, and reads them through another, surviving node.
 struct Client {
     name: String,
     through: u16,
@@ -54,7 +54,7 @@ impl Client {
         format!("{}-{key}", self.name)
     }
 
-    /// Writes and reads until it is told to stop, or until its node is gone.
+    /// Writes and reads until stopped, or until its node is killed.
     fn run(mut self, load: &Load) -> Self {
         for value in 0.. {
             if load.stop.load(Ordering::Relaxed) || !self.write(value, load) {
@@ -65,7 +65,7 @@ impl Client {
         self
     }
 
-    /// Whether its node is still there.
+    /// Returns whether the client's node is still up.
     fn write(&mut self, value: u64, load: &Load) -> bool {
         let key = self.key(value as usize % KEYS);
         let history = &mut self.histories[value as usize % KEYS];
@@ -77,7 +77,7 @@ impl Client {
                 load.written.fetch_add(stays, Ordering::Relaxed);
             }
             Err(why) if why.code() == Some("TIMEOUT") => history.perhaps_written(value),
-            // Nothing was done.
+            // Not applied.
             Err(why) if why.code() == Some("BUSY") => {}
             Err(why) => {
                 let was_killed = self.through == KILLED && load.killed.load(Ordering::Relaxed);
@@ -119,7 +119,7 @@ fn quorum_goes_on_when_a_node_is_killed_and_no_ok_write_is_lost() {
             let count =
                 || load.written.load(Ordering::Relaxed).min(load.read.load(Ordering::Relaxed));
             let goal = count() + by;
-            // A client that panics makes the test fail at once, not when patience ends.
+            // Fail at once if a client panics, rather than at the timeout.
             eventually(what, || (count() >= goal || load_ended(&clients, &load)).then_some(()));
         };
         progress("operations before the kill", 1_000);
@@ -127,20 +127,20 @@ fn quorum_goes_on_when_a_node_is_killed_and_no_ok_write_is_lost() {
         cluster.nodes[usize::from(KILLED)].kill();
         progress("operations after the kill", 3_000);
         load.stop.store(true, Ordering::Relaxed);
-        clients.into_iter().map(|client| client.join().expect("a promise was kept")).collect()
+        clients.into_iter().map(|client| client.join().expect("no client panics")).collect()
     });
     for node in 0..2 {
         let mut connection = cluster.connect(node);
         for client in &mut clients {
             for key in 0..KEYS {
-                let found = connection.get(client.key(key)).expect("QUORUM goes on");
+                let found = connection.get(client.key(key)).expect("QUORUM is available");
                 client.check(key, found);
             }
         }
     }
 }
 
-/// Whether a client that should still run has ended.
+/// Returns whether a client has exited unexpectedly.
 fn load_ended(clients: &[thread::ScopedJoinHandle<'_, Client>], load: &Load) -> bool {
     let of_killed = |number: usize| number % 3 == usize::from(KILLED);
     let may_have_ended = |number| of_killed(number) && load.killed.load(Ordering::Relaxed);
@@ -160,7 +160,7 @@ fn without_a_majority_quorum_fails_honestly_and_one_goes_on() {
     assert_eq!(connection.get::<_, String>("a").unwrap_err().code(), Some("TIMEOUT"));
     let one = ["READ", "one", "WRITE", "one"];
     let () = redis::cmd("CONSISTENCY").arg(&one).query(&mut connection).unwrap();
-    // The write that timed out did take effect here, on the node that was asked: it said so.
+    // The write that timed out did take effect on its coordinator, as the error allowed.
     assert_eq!(connection.get::<_, String>("a").unwrap(), "after");
     let () = connection.set("a", "last").unwrap();
     assert_eq!(connection.get::<_, String>("a").unwrap(), "last");
@@ -176,7 +176,7 @@ fn a_node_that_is_asked_to_end_answers_the_request_that_waits_for_its_peers() {
     };
     peers(&cluster, Signal::STOP);
     stream.write_all(b"SET a b\r\n").unwrap();
-    eventually("a request under way", || {
+    eventually("a request in flight", || {
         let info: String = redis::cmd("INFO").query(&mut observer).unwrap();
         info.contains("requests_in_flight:1\r\n").then_some(())
     });
@@ -185,7 +185,7 @@ fn a_node_that_is_asked_to_end_answers_the_request_that_waits_for_its_peers() {
     peers(&cluster, Signal::CONT);
     let answer = String::from_utf8(read_all(&stream)).unwrap();
     assert_eq!(cluster.nodes[0].wait().code(), Some(0));
-    // On a machine so busy that the peers come back too late, the honest answer is the other one.
+    // On a very busy machine the peers resume too late, and TIMEOUT is correct.
     assert!(answer == "+OK\r\n" || answer.starts_with("-TIMEOUT "), "{answer:?}");
 }
 
@@ -198,7 +198,7 @@ fn a_node_that_is_asked_to_end_under_load_answers_what_it_took_and_exits_with_0(
         kv::resp::codec::reply::command(&mut bytes, &["SET", &format!("k{number}"), "v"]);
     }
     let mut writer = stream.try_clone().unwrap();
-    // Its end may come before everything is written.
+    // The node may exit before everything is written.
     let writing = thread::spawn(move || drop(writer.write_all(&bytes)));
     let mut first = [0; 5];
     stream.read_exact(&mut first).unwrap();
@@ -209,8 +209,8 @@ fn a_node_that_is_asked_to_end_under_load_answers_what_it_took_and_exits_with_0(
 
     let answers = String::from_utf8(answers).unwrap();
     let count = answers.len() / 5;
-    assert_eq!(answers, "+OK\r\n".repeat(count), "whole answers, each of them OK");
-    // What was answered is there.
+    assert_eq!(answers, "+OK\r\n".repeat(count), "every reply is a complete OK");
+    // Every acknowledged write is readable.
     let keys: Vec<String> = (0..count).map(|number| format!("k{number}")).collect();
     let mut connection = cluster.connect(1);
     for keys in keys.chunks(1_000) {

@@ -1,4 +1,4 @@
-//! Rings that change while real processes serve real clients.
+//! Membership changes while real processes serve clients.
 
 use std::{
     io::{Read as _, Write as _},
@@ -99,7 +99,7 @@ fn a_node_that_is_killed_and_started_again_joins_anew_as_another_member() {
         has_members(&cluster, node, &["n1", "n2", "n4"]);
     }
     has_all(&mut cluster.connect(2), 1_000);
-    // Again, and with the member's arguments of a join.
+    // The same, restarted with `--join`.
     again.kill();
     let mut again = cluster.joiner(2, 0);
     assert_eq!(serves(&mut again), "n5");
@@ -113,7 +113,7 @@ fn a_live_node_that_is_evicted_joins_anew() {
     ask(&cluster, 0, &["evict", "n4", "--force", "--no-wait"]);
     has_members(&cluster, 0, &["n1", "n2", "n3", "n5"]);
     cluster.nodes[3].logs("n4 was evicted");
-    eventually("it serves again", || {
+    eventually("the node serves again", || {
         cluster.nodes[3].log().contains("n5 serves clients").then_some(())
     });
     has_all(&mut cluster.connect(3), 1_000);
@@ -124,7 +124,7 @@ fn a_paused_node_that_was_evicted_learns_it_and_joins_anew() {
     let cluster = Cluster::start(4, &[]);
     fill(&cluster, 0, 1_000);
     cluster.nodes[3].signal(Signal::STOP);
-    // For some seconds it still seems alive.
+    // Needs `--force`: the failure detector reports the node alive for a few more seconds.
     ask(&cluster, 0, &["evict", "n4", "--force"]);
     has_members(&cluster, 1, &["n1", "n2", "n3"]);
     has_all(&mut cluster.connect(1), 1_000);
@@ -138,7 +138,7 @@ fn a_paused_node_that_was_evicted_learns_it_and_joins_anew() {
 fn a_join_that_comes_to_no_end_is_given_up_at_an_operators_word() {
     let cluster = Cluster::start(3, &[]);
     fill(&cluster, 0, 1_000);
-    // Somebody listens there, and never speaks.
+    // A listener that never responds.
     let mute = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = mute.local_addr().unwrap().to_string();
     let mut bytes = Vec::new();
@@ -150,13 +150,13 @@ fn a_join_that_comes_to_no_end_is_given_up_at_an_operators_word() {
     let mut asks = stream(cluster.peer_address(0));
     asks.write_all(&bytes).unwrap();
     eventually("a joint ring", || ring(1, &cluster).filter(|ring| ring["joint"] == true));
-    // All is served meanwhile.
+    // The cluster keeps serving meanwhile.
     has_all(&mut cluster.connect(1), 1_000);
     assert!(ask(&cluster, 1, &["ring"]).contains("Joining"));
     ask(&cluster, 2, &["cancel"]);
     has_members(&cluster, 0, &["n1", "n2", "n3"]);
     let () = cluster.connect(0).set("after", 1).unwrap();
-    // An address that nobody reaches is not taken at all.
+    // A joiner with an unreachable address is rejected outright.
     drop(mute);
     let nobody = local(ports_in_a_row(1)).to_string();
     let mut bytes = Vec::new();
@@ -197,7 +197,7 @@ fn what_makes_no_sense_is_refused_with_advice() {
     assert_eq!(run(&["leave", "x"]).0, Some(2));
     let why = error(&mut connection, &["RING", "EVICT", "FORCE", "ACCEPT-LOSS"]);
     assert!(why.contains("wrong number of arguments"), "{why}");
-    // A port for clients, and one where nobody is.
+    // Join via a client port, and later via an address with no listener.
     let free = ports_in_a_row(1);
     let (client, peer) = (local(free).to_string(), local(free + 10_000).to_string());
     let serve = ["serve", "--client", &client, "--peer", &peer, "--join"];
@@ -205,7 +205,7 @@ fn what_makes_no_sense_is_refused_with_advice() {
     assert_eq!(code, Some(1), "{why}");
     assert!(why.contains(&format!("{at} is no port for peers")), "{why}");
     assert_eq!(orrery(&[&serve[..], &[&at, "--replication", "3"]].concat()).0, Some(2));
-    // The address of a live member.
+    // Listen on the peer address of a live member.
     let taken = ["serve", "--client", &client, "--peer", &peer_at, "--join", &peer];
     let (code, _, why) = orrery(&taken);
     assert_eq!(code, Some(1), "{why}");
@@ -215,7 +215,7 @@ fn what_makes_no_sense_is_refused_with_advice() {
         [&serve[..], &[&nobody]].concat().iter().map(|a| a.to_string()).collect();
     let mut lonely = Process::start("lonely", &args);
     lonely.logs(&format!("cannot join at {nobody}"));
-    // Members that look whether it can be reached are not left in a queue, which would fill.
+    // A waiting joiner accepts and closes reachability probes, which would otherwise fill its listen backlog.
     let mut bytes = Vec::new();
     stream(local(free + 10_000)).read_to_end(&mut bytes).unwrap();
     assert!(bytes.is_empty());
@@ -231,7 +231,7 @@ fn an_empty_node_joins_at_an_operators_word_and_stays_when_it_cannot() {
     let (code, _, why) = orrery(&["join", &cluster.address(0).to_string(), "--connect", &at]);
     assert_eq!(code, Some(1), "{why}");
     assert!(why.contains("is no port for peers"), "{why}");
-    eventually("it serves on", || ring(0, &alone));
+    eventually("the node keeps serving", || ring(0, &alone));
     ask(&alone, 0, &["join", &cluster.peer_address(1).to_string()]);
     has_members(&cluster, 0, &["n1", "n2", "n3"]);
     has_all(&mut alone.connect(0), 500);
@@ -259,7 +259,7 @@ fn where_a_majority_is_gone_for_good_an_operator_forces_the_ring() {
     let mut connection = cluster.connect(2);
     assert_eq!(connection.get::<_, usize>("everywhere").unwrap(), 1);
     let () = connection.set("after", 1).unwrap();
-    // New processes join, at the addresses of those that are gone too.
+    // New processes can join, even at the addresses of the lost members.
     let mut again = cluster.joiner(0, 2);
     assert_eq!(serves(&mut again), "n4");
     has_members(&cluster, 0, &["n3", "n4"]);
@@ -273,7 +273,7 @@ fn a_cluster_of_one_moves_to_another_process() {
     let mut second = cluster.joiner(1, 0);
     assert_eq!(serves(&mut second), "n2");
     has_members(&cluster, 1, &["n1", "n2"]);
-    // Asked of the node that goes.
+    // Send the command to the leaving node itself.
     ask(&cluster, 0, &["leave"]);
     assert_eq!(cluster.nodes[0].wait().code(), Some(0));
     has_members(&cluster, 1, &["n2"]);
@@ -288,7 +288,7 @@ fn a_node_that_is_killed_is_evicted_by_its_peers_and_all_that_was_ok_is_there() 
     let mut cluster = Cluster::start(4, &["--evict-after", "3"]);
     fill(&cluster, 0, 2_000);
     cluster.nodes[3].kill();
-    // Another one that a busy machine kept silent may have been evicted too, and be there anew.
+    // On a busy machine another node may have been evicted too, and rejoined under a new id.
     eventually("a final ring without n4", || {
         let ring = ring(0, &cluster)?;
         let is_there = members(&ring).iter().any(|(id, _)| id == "n4");
@@ -297,9 +297,9 @@ fn a_node_that_is_killed_is_evicted_by_its_peers_and_all_that_was_ok_is_there() 
     for node in 0..3 {
         has_all(&mut cluster.connect(node), 2_000);
     }
-    // Whoever looks for the reason later finds it in the log of any other member.
+    // The eviction is logged by a remaining member, so that an operator can find the cause later.
     let told = "is evicted: others take over what it held";
-    eventually("a log that tells of it", || {
+    eventually("the eviction is logged", || {
         cluster.nodes[..3].iter().any(|node| node.log().contains(told)).then_some(())
     });
 }
@@ -335,7 +335,7 @@ fn of_two_members_the_one_that_stays_is_told_why_nothing_happens_and_how_to_go_o
     assert!(told.contains("its members: n1"), "{told}");
     assert!(told.contains("What only n2 held is lost"), "{told}");
     assert!(told.contains("Never start n2 again"), "{told}");
-    // Whoever waited sees it too.
+    // The pending `evict` command completes too.
     assert_eq!(evict.wait().code(), Some(0));
     has_members(&cluster, 0, &["n1"]);
     has_all(&mut cluster.connect(0), 500);
@@ -347,7 +347,7 @@ fn of_two_members_the_one_that_stays_is_told_why_nothing_happens_and_how_to_go_o
 fn a_leave_while_a_join_is_under_way_comes_after_it() {
     let mut cluster = Cluster::start(5, &["--evict-after", "0"]);
     fill(&cluster, 0, 500);
-    // Of some slots two of three owners are silent: the join does not end.
+    // Some slots have two of three replicas paused, so the join cannot finish.
     cluster.nodes[3].signal(Signal::STOP);
     cluster.nodes[4].signal(Signal::STOP);
     let mut joiner = cluster.joiner(5, 0);

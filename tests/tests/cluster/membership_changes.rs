@@ -1,5 +1,5 @@
-//! What an operator asked for holds: a join that was given up does not happen after all, a member that is alive
-//! is not evicted by mistake, and who joins does not wait for one of several members that is paused.
+//! Operator intent in membership changes: a cancelled join never completes, a live member is not evicted by mistake,
+//! and a joiner does not wait for a paused seed.
 
 use rustix::process::Signal;
 use tests::{
@@ -17,18 +17,18 @@ fn a_join_that_is_given_up_as_soon_as_it_begins_does_not_happen_after_all() {
         let mut joiner = cluster.joiner(3, 0);
         let mut connection = cluster.connect(round % 3);
         let mut heard = 0;
-        // The first one that is heard may be about what is left of the round before.
-        eventually("the end of the joiner", || {
+        // Keep cancelling: the first accepted CANCEL may hit a leftover of the previous round.
+        eventually("the joiner exits", || {
             let answer = redis::cmd("RING").arg("CANCEL").query::<String>(&mut connection);
             heard += u32::from(answer.is_ok());
             joiner.has_ended().then_some(())
         });
         assert_eq!(joiner.wait().code(), Some(1));
         joiner.logs("start it again to try anew");
-        assert!(heard > 0, "round {round}: it ended by itself");
+        assert!(heard > 0, "round {round}: the joiner exited without a cancel");
         has_members(&cluster, 0, &["n1", "n2", "n3"]);
     }
-    // A new process is another matter.
+    // A new process can still join.
     let mut joiner = cluster.joiner(3, 0);
     let id = serves(&mut joiner);
     has_members(&cluster, 3, &["n1", "n2", "n3", &id]);
@@ -38,7 +38,7 @@ fn a_join_that_is_given_up_as_soon_as_it_begins_does_not_happen_after_all() {
 #[test]
 fn a_join_that_waits_for_its_turn_is_given_up_too() {
     let cluster = Cluster::start(3, &["--evict-after", "0"]);
-    // Without a majority nothing is decided.
+    // Without a majority, the join stays pending.
     cluster.nodes[1].signal(Signal::STOP);
     cluster.nodes[2].signal(Signal::STOP);
     let mut joiner = cluster.joiner(3, 0);
@@ -56,13 +56,13 @@ fn a_join_that_waits_for_its_turn_is_given_up_too() {
     assert!(why.contains("has no change under way that could be given up"), "{why}");
     cluster.nodes[1].signal(Signal::CONT);
     cluster.nodes[2].signal(Signal::CONT);
-    // Were it decided after all, it would be before the next one.
+    // Had the cancelled join been committed, it would precede this one.
     let mut joiner = cluster.joiner(4, 0);
     let id = serves(&mut joiner);
     has_members(&cluster, 0, &["n1", "n2", "n3", &id]);
 }
 
-/// It was told to start again, and then refused its own folder.
+/// The log advises a restart, so the node must accept its own data directory.
 #[test]
 fn who_had_its_join_given_up_may_start_again_in_the_same_folder() {
     let cluster = Cluster::start(3, &[]);
@@ -84,12 +84,12 @@ fn who_had_its_join_given_up_may_start_again_in_the_same_folder() {
     has_all(&mut cluster.connect(3), 20_000);
 }
 
-/// It ended once more, and had to be started a second time.
+/// One restart must be enough: the process must not exit again.
 #[test]
 fn who_was_killed_while_it_joined_and_comes_back_later_joins_anew() {
     let cluster = Cluster::start(3, &[]);
     fill(&cluster, 0, 1_000);
-    // No change ends without it.
+    // No change can finish while this node is paused.
     cluster.nodes[1].signal(Signal::STOP);
     let folder = tempfile::tempdir().unwrap();
     let data = ["--data".to_string(), folder.path().display().to_string()];
@@ -100,7 +100,7 @@ fn who_was_killed_while_it_joined_and_comes_back_later_joins_anew() {
     ask(&cluster, 0, &["cancel"]);
     cluster.nodes[1].signal(Signal::CONT);
     has_members(&cluster, 0, &["n1", "n2", "n3"]);
-    // It may serve for a moment as who it was, until it hears of the newer ring. It must not end then either.
+    // The node may briefly serve under its old id, until it learns of the newer ring. It must not exit then either.
     let joiner = Process::start("joiner", &args);
     joiner.logs("n5 serves clients");
     has_members(&cluster, 0, &["n1", "n2", "n3", "n5"]);
@@ -115,7 +115,7 @@ fn who_ends_before_its_join_is_decided_is_not_taken() {
     let mut joiner = cluster.joiner(3, 0);
     cluster.nodes[0].logs("asks to join");
     joiner.kill();
-    eventually("nobody asks any more", || {
+    eventually("no join is pending", || {
         let status = ask(&cluster, 0, &["status", "--json"]);
         let status: serde_json::Value = serde_json::from_str(&status).unwrap();
         (status["joins_waiting"] == 0).then_some(())
@@ -131,7 +131,7 @@ fn who_ends_before_its_join_is_decided_is_not_taken() {
 fn a_member_that_is_alive_is_evicted_only_by_force() {
     let mut cluster = Cluster::start(4, &[]);
     fill(&cluster, 0, 1_000);
-    eventually("n4 seems alive", || {
+    eventually("n4 is reported alive", || {
         let ring = ring(0, &cluster)?;
         let all = ring["members"].as_array()?;
         (all[3]["seems"] == "alive").then_some(())
@@ -145,10 +145,10 @@ fn a_member_that_is_alive_is_evicted_only_by_force() {
     assert_eq!(code, Some(1));
     assert!(why.contains("n1 seems alive"), "{why}");
     has_members(&cluster, 0, &["n1", "n2", "n3", "n4"]);
-    // It joins anew.
+    // The evicted node rejoins as n5.
     ask(&cluster, 0, &["evict", "n4", "--force", "--no-wait"]);
     has_members(&cluster, 0, &["n1", "n2", "n3", "n5"]);
-    // One that is gone needs no force, at once.
+    // A node that has just died needs no `--force`.
     cluster.nodes[3].kill();
     ask(&cluster, 0, &["evict", "n5"]);
     has_members(&cluster, 0, &["n1", "n2", "n3"]);
@@ -158,7 +158,7 @@ fn a_member_that_is_alive_is_evicted_only_by_force() {
 #[test]
 fn what_is_decided_alone_needs_force_too_where_somebody_seems_alive() {
     let mut cluster = Cluster::start(3, &["--evict-after", "0"]);
-    eventually("n2 seems alive", || {
+    eventually("n2 is reported alive", || {
         let ring = ring(0, &cluster)?;
         (ring["members"].as_array()?[1]["seems"] == "alive").then_some(())
     });
@@ -178,17 +178,18 @@ fn who_joins_does_not_need_a_member_that_is_paused() {
     let cluster = Cluster::start(3, &["--evict-after", "0"]);
     cluster.nodes[0].signal(Signal::STOP);
     let (client, peer) = (cluster.address(3).to_string(), cluster.peer_address(3).to_string());
-    // One list for all: it has the joiner, too.
+    // One seed list for all nodes, so it includes the joiner itself.
     let all = [0, 1, 3].map(|node| cluster.peer_address(node).to_string()).join(",");
     let args = ["serve", "--client", &client, "--peer", &peer, "--join", &all];
     let mut joiner = Process::start("joiner", &args.map(String::from));
     serves(&mut joiner);
-    let ring = ring(3, &cluster).expect("it serves");
+    let ring = ring(3, &cluster).expect("the joiner replies");
     assert!(members(&ring).iter().any(|(id, _)| id == "n4"), "{ring}");
     cluster.nodes[0].signal(Signal::CONT);
 }
 
-/// A cluster that evicts no member, and a join that cannot finish: n3 is paused, and is the only owner of its slots.
+/// Returns a cluster with eviction off, and a joiner that cannot finish: n3 is paused, and is the only replica of its
+/// slots.
 fn stalled_join() -> (Cluster, Process) {
     let cluster = Cluster::start(3, &["--replication", "1", "--evict-after", "0"]);
     cluster.nodes[2].signal(Signal::STOP);

@@ -1,5 +1,5 @@
-//! Nodes that stand still (SIGSTOP here; a paused virtual machine, or a suspended one) while clients' requests
-//! lie in their sockets: what is old when they wake is not run.
+//! Process pauses (SIGSTOP here, a paused or suspended VM in production): a node that resumes must not run the stale
+//! requests buffered in its sockets.
 
 use std::{
     io::{ErrorKind, Write as _},
@@ -16,14 +16,14 @@ use tests::{
     rings::{members, ring},
 };
 
-/// Longer than a request may take.
+/// Longer than the request timeout.
 const PAUSE: Duration = Duration::from_millis(2_500);
 
-/// Writes a key on, and says what was acknowledged last.
+/// Writes increasing values to a key, at least once and while `keep_going` holds. Returns the last acknowledged value.
 fn write_on(connection: &mut Connection, key: &str, mut more: impl FnMut(u64) -> bool) -> u64 {
     let mut last = 0;
     while last == 0 || more(last) {
-        let () = connection.set(key, last + 1).expect("the others go on");
+        let () = connection.set(key, last + 1).expect("the other nodes keep serving");
         last += 1;
     }
     last
@@ -32,10 +32,10 @@ fn write_on(connection: &mut Connection, key: &str, mut more: impl FnMut(u64) ->
 fn send(mut stream: &TcpStream, words: &[&str]) {
     let mut bytes = Vec::new();
     kv::resp::codec::reply::command(&mut bytes, words);
-    stream.write_all(&bytes).expect("the system takes what a stopped process does not");
+    stream.write_all(&bytes).expect("the kernel buffers the request");
 }
 
-/// What a client is told that asks until the node serves it again.
+/// Retries a write on new connections until the node serves again.
 fn set_eventually(cluster: &Cluster, node: u16, key: &str) {
     eventually("the node serves again", || {
         let client = redis::Client::open(format!("redis://{}", cluster.address(node))).ok()?;
@@ -48,7 +48,7 @@ fn set_eventually(cluster: &Cluster, node: u16, key: &str) {
 fn info(cluster: &Cluster, node: u16, name: &str) -> u64 {
     let info: String = redis::cmd("INFO").query(&mut cluster.connect(node)).unwrap();
     let line = info.lines().find_map(|line| line.strip_prefix(&format!("{name}:")));
-    line.unwrap_or_else(|| panic!("INFO has {name}: {info}")).parse().expect("a number")
+    line.unwrap_or_else(|| panic!("no {name} in {info}")).parse().expect("a number")
 }
 
 #[test]
@@ -56,12 +56,12 @@ fn what_lay_in_the_sockets_of_a_stopped_node_is_not_run_when_it_wakes() {
     let cluster = Cluster::start(4, &[]);
     let mut others = cluster.connect(1);
     let () = others.set("early", 0).unwrap();
-    // Asked once, so that the node has taken it.
+    // One round trip ensures that the node has accepted these connections.
     let old = cluster.stream(0);
     let mut taken = cluster.connect(0);
     let () = taken.set("taken", "before").unwrap();
     cluster.nodes[0].signal(Signal::STOP);
-    // The system takes a connection for a process that is stopped, and what comes over it.
+    // The kernel accepts connections and buffers data for a stopped process.
     let meanwhile = cluster.stream(0);
     let operator = cluster.stream(0);
     send(&old, &["SET", "early", "zombie"]);
@@ -72,15 +72,15 @@ fn what_lay_in_the_sockets_of_a_stopped_node_is_not_run_when_it_wakes() {
     let () = others.set("late", last).unwrap();
     cluster.nodes[0].signal(Signal::CONT);
     let answers = [&old, &meanwhile, &operator]
-        .map(|stream| String::from_utf8(read_all_or_answer(stream)).expect("a text"));
+        .map(|stream| String::from_utf8(read_all_or_answer(stream)).expect("UTF-8"));
     set_eventually(&cluster, 0, "new");
     for node in 0..4 {
         let mut connection = cluster.connect(node);
         let found = ["early", "late"].map(|key| connection.get::<_, String>(key).unwrap());
-        assert_eq!(found, [last.to_string(), last.to_string()], "answers: {answers:?}");
+        assert_eq!(found, [last.to_string(), last.to_string()], "replies: {answers:?}");
     }
-    assert_eq!(answers, ["", "", ""], "the connections are closed, and nothing is answered");
-    let ring = ring(1, &cluster).expect("it says");
+    assert_eq!(answers, ["", "", ""], "the connections are closed without a reply");
+    let ring = ring(1, &cluster).expect("a ring");
     assert!(members(&ring).iter().all(|(_, state)| state == "Active"), "{ring}");
     assert!(taken.get::<_, String>("taken").is_err(), "this connection is closed too");
     cluster.nodes[0].logs("was paused for");
@@ -89,10 +89,10 @@ fn what_lay_in_the_sockets_of_a_stopped_node_is_not_run_when_it_wakes() {
     assert!(info(&cluster, 0, "connections_closed_after_pauses") >= 2);
 }
 
-/// All that comes until the other side closes, or the first answer.
+/// Returns the first reply, or nothing if the node closes the connection without one.
 fn read_all_or_answer(stream: &TcpStream) -> Vec<u8> {
     let mut first = [0; 1];
-    let there = eventually("an end, or an answer", || match stream.peek(&mut first) {
+    let there = eventually("a close or a reply", || match stream.peek(&mut first) {
         Ok(size) => Some(size),
         Err(why) => (why.kind() == ErrorKind::ConnectionReset).then_some(0),
     });
@@ -100,7 +100,7 @@ fn read_all_or_answer(stream: &TcpStream) -> Vec<u8> {
         0 => read_all(stream),
         _ => {
             let mut answer = vec![0; 256];
-            let size = stream.peek(&mut answer).expect("it is there");
+            let size = stream.peek(&mut answer).expect("the reply is buffered");
             answer.truncate(size);
             answer
         }
@@ -118,39 +118,39 @@ fn a_node_that_was_evicted_while_it_was_stopped_does_not_run_what_lay_in_its_soc
     send(&old, &["SET", "key", "zombie"]);
     send(&meanwhile, &["SET", "key", "zombie"]);
     let is_evicted = || {
-        let ring = ring(1, &cluster).expect("the others go on");
+        let ring = ring(1, &cluster).expect("the other nodes keep serving");
         ring["joint"] == false && members(&ring).iter().all(|(id, _)| id != "n1")
     };
     let begun = Instant::now();
     let last = write_on(&mut others, "key", |_| {
-        assert!(begun.elapsed() < tests::process::PATIENCE, "it is not evicted");
+        assert!(begun.elapsed() < tests::process::PATIENCE, "n1 was not evicted in time");
         !is_evicted()
     });
     cluster.nodes[0].signal(Signal::CONT);
     let answers =
         [&old, &meanwhile].map(|stream| String::from_utf8(read_all_or_answer(stream)).unwrap());
-    eventually("it joins anew", || {
+    eventually("the node rejoins", || {
         let ring = ring(1, &cluster)?;
         (ring["joint"] == false && members(&ring).len() == 4).then_some(())
     });
     for node in 0..4 {
         let found: String = cluster.connect(node).get("key").unwrap();
-        assert_eq!(found, last.to_string(), "answers: {answers:?}");
+        assert_eq!(found, last.to_string(), "replies: {answers:?}");
     }
     assert_eq!(answers, ["", ""]);
     assert!(!cluster.nodes[0].has_ended());
 }
 
-/// What waits is closed when the pause is noticed, and not when the next client comes.
+/// The node closes queued connections when it detects the pause, not when the next client connects.
 #[test]
 fn who_connects_first_after_a_pause_that_was_noticed_is_served() {
     let cluster = Cluster::start(1, &[]);
-    // A machine that is very busy makes the process stand still once more: such a try says nothing.
+    // A very busy machine can pause the process again, which makes an attempt inconclusive.
     let is_served = (1..=5).any(|pauses| {
         cluster.nodes[0].signal(Signal::STOP);
         sleep(PAUSE);
         cluster.nodes[0].signal(Signal::CONT);
-        eventually("the pause is noticed", || {
+        eventually("the pause is detected", || {
             (cluster.nodes[0].log().matches("was paused for").count() >= pauses).then_some(())
         });
         let client = redis::Client::open(format!("redis://{}", cluster.address(0))).unwrap();

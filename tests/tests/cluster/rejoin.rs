@@ -1,5 +1,5 @@
-//! Processes that come back, or come late: to a cluster that grew, over a network that was broken, to a node
-//! that is about to go.
+//! Rejoins and late joins: into a cluster that has grown, over a broken network, and via a node that is about to join
+//! another cluster.
 
 use std::{
     io::{ErrorKind, Read as _, Write as _},
@@ -21,10 +21,10 @@ use tests::{
     rings::{ask, fill, has_all, has_members, serves},
 };
 
-/// What processes that are none tell clients.
+/// The client address that mock peers advertise.
 const CLIENT: &str = "127.0.0.1:1";
 
-/// Writes frames.
+/// Writes the frames that `encode` produces.
 fn write(mut to: &TcpStream, encode: impl FnOnce(&mut Vec<u8>)) {
     let mut bytes = Vec::new();
     encode(&mut bytes);
@@ -39,7 +39,7 @@ fn welcome(to: &TcpStream, welcome: &Welcome) {
     write(to, |bytes| wire::encode(welcome, bytes));
 }
 
-/// The bytes of the next frame.
+/// Reads the payload of the next frame.
 fn frame(mut from: &TcpStream) -> Vec<u8> {
     let mut header = [0; 4];
     from.read_exact(&mut header).unwrap();
@@ -48,17 +48,17 @@ fn frame(mut from: &TcpStream) -> Vec<u8> {
     content
 }
 
-/// What somebody connects for.
+/// Reads a handshake, and returns its purpose.
 fn purpose(from: &TcpStream) -> Purpose {
     wire::decode_greeting(&frame(from)).unwrap().purpose
 }
 
-/// What a greeting is answered with.
+/// Reads the reply to a handshake.
 fn answer(from: &TcpStream) -> Welcome {
     wire::decode(&frame(from)).unwrap()
 }
 
-/// Asks a member for a place, as a process at this address would: the answer.
+/// Sends a member a join request for a process at `address`. Returns the member's decision.
 fn ask_for_a_place(member: SocketAddr, address: &str, instance: u64) -> Welcome {
     let link = stream(member);
     let address = address.to_string();
@@ -68,7 +68,7 @@ fn ask_for_a_place(member: SocketAddr, address: &str, instance: u64) -> Welcome 
     answer(&link)
 }
 
-/// The next connection.
+/// Waits for the next connection.
 fn accept(listener: &TcpListener) -> TcpStream {
     listener.set_nonblocking(true).unwrap();
     let (stream, _) = eventually("a connection", || match listener.accept() {
@@ -81,7 +81,7 @@ fn accept(listener: &TcpListener) -> TcpStream {
     stream
 }
 
-/// The next link, as a node of the previous release accepts it: it refuses newer protocol versions.
+/// Accepts the next link as a node of the previous release would, rejecting newer protocol versions.
 fn accept_link(listener: &TcpListener) -> TcpStream {
     eventually("a link at protocol 16", || {
         let link = accept(listener);
@@ -95,7 +95,7 @@ fn accept_link(listener: &TcpListener) -> TcpStream {
     })
 }
 
-/// Listens where somebody listened before.
+/// Binds an address, retrying while its previous listener still holds it.
 fn listen_again(address: &str) -> TcpListener {
     eventually("the address is free", || TcpListener::bind(address).ok())
 }
@@ -109,11 +109,11 @@ fn the_only_first_member_of_a_cluster_that_grew_joins_anew_when_it_is_started_ag
     fill(&cluster, 0, 1_000);
     cluster.nodes[0].kill();
     let mut again = cluster.process(0);
-    // Who asks it for a place while it knows nothing comes into the cluster, not into a ring of two strangers.
+    // A process that joins via the restarted node must end up in the real cluster, not in a new ring of the two.
     let mut late = cluster.joiner(3, 0);
     let mut ids = [serves(&mut again), serves(&mut late)];
     ids.sort_unstable();
-    assert_eq!(ids, ["n4", "n5"], "it did not serve as n1");
+    assert_eq!(ids, ["n4", "n5"], "the restarted node must not serve as n1");
     let log = again.log();
     assert!(log.contains("n1 is alone in its first ring"), "{log}");
     assert!(!log.contains("n1 serves clients"), "{log}");
@@ -129,17 +129,17 @@ fn an_address_that_a_member_cannot_reach_now_is_refused_for_now_and_one_of_its_o
     let member = cluster.peer_address(0);
     let address = local(ports_in_a_row(1)).to_string();
     let Welcome::Refused(refusal) = ask_for_a_place(member, &address, 7) else {
-        panic!("nobody is there");
+        panic!("an address with no listener was accepted");
     };
     assert!(matches!(&refusal, Refusal::Unreachable(why) if why.contains(&address)), "{refusal:?}");
     assert!(!refusal.is_final());
     let Welcome::Refused(refusal) = ask_for_a_place(member, &member.to_string(), 7) else {
-        panic!("the member is there itself");
+        panic!("the member's own address was accepted");
     };
     assert!(matches!(refusal, Refusal::Address(_)) && refusal.is_final(), "{refusal:?}");
     let _here = listen_again(&address);
     let Welcome::Member(ring) = ask_for_a_place(member, &address, 7) else {
-        panic!("it can be reached");
+        panic!("a reachable address was rejected");
     };
     assert!(ring.members().values().any(|member| member.address == address));
 }
@@ -172,7 +172,7 @@ fn who_joins_asks_all_at_the_same_time_and_waits_for_none_that_is_paused() {
     let all = members.each_ref().map(|member| member.local_addr().unwrap().to_string()).join(",");
     let args = ["serve", "--client", &client, "--peer", &peer, "--join", &all];
     let mut process = Process::start("joiner", &args.map(String::from));
-    // The first one does not say a word.
+    // The first member never replies.
     let paused = accept(&members[0]);
     assert!(matches!(purpose(&paused), Purpose::Join(_)));
     let link = accept(&members[1]);
@@ -180,13 +180,13 @@ fn who_joins_asks_all_at_the_same_time_and_waits_for_none_that_is_paused() {
     paused.set_nonblocking(true).unwrap();
     let more = (&paused).read(&mut [0; 64]);
     let is_asked = more.as_ref().is_err_and(|why| why.kind() == ErrorKind::WouldBlock);
-    assert!(is_asked, "it had given the first one up before: {more:?}");
+    assert!(is_asked, "the joiner had already abandoned the first member: {more:?}");
     welcome(&link, &Welcome::Refused(Refusal::Full("there is no place".into())));
     assert_eq!(process.wait().code(), Some(1));
     assert!(process.log().contains("there is no place"), "{}", process.log());
 }
 
-/// Says what a member answers to anybody.
+/// Sends a ring request, which a member answers even for non-members.
 fn ask_for_the_ring(link: &TcpStream) {
     let message = Message { epoch: Epoch(0), body: TopologyBody::RingRequest.into() };
     write(link, |bytes| wire::encode_messages([&message], bytes));
@@ -200,7 +200,7 @@ fn one_who_is_no_member_and_could_not_be_reached_is_answered_when_it_speaks_agai
     let first = Ring::form(&addresses, 3, RING_SIZE).unwrap();
     let address = local(ports_in_a_row(1)).to_string();
     let listener = listen_again(&address);
-    // What it says goes over this link all the while.
+    // The non-member sends over this link throughout.
     let link = stream(cluster.peer_address(0));
     let hello = Hello {
         cluster: first.cluster(),
@@ -217,8 +217,8 @@ fn one_who_is_no_member_and_could_not_be_reached_is_answered_when_it_speaks_agai
         let answers = accept_link(listener);
         welcome(&answers, &Welcome::Accepted(INSTANCE));
         answers.set_read_timeout(Some(PATIENCE / 100)).unwrap();
-        // What waited for the connection may be old, and is dropped.
-        eventually("an answer", || {
+        // Keep sending: messages queued before the connection was up may be dropped as stale.
+        eventually("a reply", || {
             ask_for_the_ring(&link);
             answers.peek(&mut [0]).ok()
         });
@@ -249,9 +249,9 @@ fn nobody_is_taken_into_the_ring_of_a_node_that_is_about_to_join_another_cluster
     let address = listener.local_addr().unwrap().to_string();
     let late = || ask_for_a_place(alone.peer_address(0), &address, 7);
     assert_eq!(late(), Welcome::Wait);
-    // There is no place for it, and so it stays.
+    // The other cluster rejects the node, so it stays in its own ring.
     welcome(&asked, &Welcome::Refused(Refusal::Full("there is no place".into())));
     alone.nodes[0].logs("there is no place");
     let () = alone.connect(0).set("a", "b").unwrap();
-    eventually("a place", || matches!(late(), Welcome::Member(_)).then_some(()));
+    eventually("the join is accepted", || matches!(late(), Welcome::Member(_)).then_some(()));
 }

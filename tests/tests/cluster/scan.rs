@@ -1,4 +1,4 @@
-//! SCAN at real processes: every key that is there throughout is told, whatever the ring does meanwhile.
+//! SCAN on real processes: it returns every key that exists throughout the scan, even across ring changes.
 
 use std::collections::BTreeSet;
 
@@ -9,14 +9,14 @@ use tests::{
     rings::{ask, fill, serves},
 };
 
-/// The next keys, and the next cursor. A node may be told to try again.
+/// Runs one SCAN call, retrying on errors. Returns the next cursor and the keys.
 fn scan(connection: &mut Connection, cursor: u64, options: &[&str]) -> (u64, Vec<String>) {
     eventually("keys", || {
         redis::cmd("SCAN").arg(cursor).arg(options).query::<(u64, Vec<String>)>(connection).ok()
     })
 }
 
-/// All keys, as a client finds them: how many answers it took, too.
+/// Runs a full scan. Returns the keys and the number of calls.
 fn all(connection: &mut Connection, options: &[&str]) -> (BTreeSet<String>, usize) {
     let (mut found, mut cursor, mut calls) = (BTreeSet::new(), 0, 0);
     loop {
@@ -35,7 +35,7 @@ fn every_key_is_told_by_any_node_and_options_choose_among_them() {
     let cluster = Cluster::start(5, &[]);
     fill(&cluster, 0, KEYS);
     let mut connection = cluster.connect(0);
-    // Many keys of one slot.
+    // Many keys in one slot.
     let tagged: Vec<(String, usize)> = (0..1_000).map(|n| (format!("{{tag}}{n}"), n)).collect();
     let () = connection.mset(&tagged).unwrap();
     let () = connection.del("k7").unwrap();
@@ -79,7 +79,7 @@ fn keys_that_are_there_throughout_are_told_though_the_ring_changes() {
     fill(&cluster, 0, KEYS);
     let mut connection = cluster.connect(0);
     let (mut cursor, mut found) = scan(&mut connection, 0, &["COUNT", "100"]);
-    // Each change comes in the middle of the scan.
+    // Both ring changes happen in the middle of the scan.
     let mut joiner = Process::start("joiner", &cluster.joiner_args(3, 0));
     serves(&mut joiner);
     for _ in 0..8 {
@@ -87,7 +87,7 @@ fn keys_that_are_there_throughout_are_told_though_the_ring_changes() {
         (cursor, found) = (next, [found, keys].concat());
     }
     ask(&cluster, 1, &["leave"]);
-    // Another node goes on where the first one stopped.
+    // Continue from the same cursor on another node.
     connection = cluster.connect(2);
     while cursor != 0 {
         let (next, keys) = scan(&mut connection, cursor, &["COUNT", "100"]);

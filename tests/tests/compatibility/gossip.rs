@@ -33,7 +33,7 @@ impl Timers<DetectorTimer> for Recorder {
 
 impl Network for Recorder {
     fn send(&mut self, to: NodeId, message: Message) {
-        let Body::Gossip(bytes) = message.body else { panic!("{message:?} is no gossip") };
+        let Body::Gossip(bytes) = message.body else { panic!("{message:?} is not gossip") };
         self.0.push(format!("{to} {}", hex(&bytes)));
     }
 }
@@ -50,7 +50,7 @@ impl Advise for Recorder {
     fn gone(&mut self, _: BTreeSet<NodeId>) {}
 }
 
-/// What a new detector of n2 sends when it gets these messages from n1.
+/// Returns the messages that a new detector on n2 sends in reply to these from n1.
 fn replies(messages: &[&str]) -> Vec<String> {
     /// The sender's id, incarnation, revivals and SWIM incarnation, then the receiver's id, incarnation and revivals.
     const HEADER: &str = "01 05 06 07  02 08 00";

@@ -2,7 +2,7 @@
 //!
 //! The ignored tests build that release from the git history. `cargo verify --long` runs them.
 
-#![allow(clippy::print_stdout, reason = "the runner of the tests takes it")]
+#![allow(clippy::print_stdout, reason = "the test runner captures the output")]
 
 mod aliases;
 mod golden;

@@ -35,7 +35,8 @@ fn run(command: &mut Command) {
     assert!(command.status().is_ok_and(|status| status.success()), "{command:?} failed");
 }
 
-/// Exports the sources unless they are there. Without the commit, it reports `check` as skipped and returns `None`.
+/// Exports the sources if needed, and returns their path. If git lacks the commit, reports `check` as skipped and
+/// returns `None`.
 pub fn sources(check: &str) -> Option<PathBuf> {
     let sources = directory().join("sources");
     if sources.is_dir() {

@@ -13,7 +13,7 @@ const TOOL_VERSION: &str = "0.51.0";
 const PACKAGES: [&str; 2] = ["kv", "harness"];
 const CHECK: &str = "API comparison";
 
-/// Installs the tool into `target/tools` unless it is there. If that fails, it reports the check as skipped.
+/// Installs the tool into `target/tools` if needed, and returns its path. If that fails, reports the check as skipped.
 fn tool() -> Option<PathBuf> {
     let root = workspace().join("target/tools");
     let tool = root.join("bin").join(TOOL);

@@ -52,7 +52,7 @@ fn replace(cluster: &mut Cluster, node: u16, program: &Path, progress: &Progress
     progress.wait_for(WRITES_PER_STEP);
 }
 
-/// The keys that a node serves with a wrong value at a read level.
+/// Returns the keys for which a node serves a wrong value at a read level.
 fn wrong_keys<'a>(
     cluster: &Cluster,
     node: u16,

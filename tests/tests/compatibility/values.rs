@@ -86,7 +86,7 @@ fn key_hashes_match_the_release() {
     assert_eq!(hashes, [(3008, 102479639), (8338, 2821678527), (8338, 2241435471), (0, 755400709)]);
 }
 
-/// Members whose digests differ for equal data would repair each other for ever.
+/// Members whose digests differ for equal data would repair each other forever.
 #[test]
 fn anti_entropy_digests_match_the_release() {
     let mut store = Store::new(1, RING_SIZE);
@@ -126,7 +126,7 @@ fn replica_placement_matches_the_release() {
     );
 }
 
-/// Each of the first members computes the initial ring by itself.
+/// Each initial member computes the initial ring independently.
 #[test]
 fn initial_ring_matches_the_release() {
     let formed = Ring::form(&["a:1", "b:1", "c:1"].map(String::from), 3, RING_SIZE).unwrap();

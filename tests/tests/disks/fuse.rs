@@ -1,8 +1,9 @@
-//! The harness's simulated disk as a file system of this machine: a real process keeps its data on it, and its power can
-//! be cut.
+//! A FUSE file system backed by the harness's simulated disk, so that a real process can suffer a simulated power
+//! failure.
 //!
-//! The disk has one folder of files. A path is a name there, with `>` for `/`; a folder is an empty file whose name ends
-//! so. All names are safe together, whichever folder is synced, as on file systems that journal their metadata.
+//! The disk has a flat namespace. A path is stored as a file name with `>` for `/`, and a directory as an empty file
+//! whose name ends in `>`. An fsync of any directory makes all names durable, as on file systems that journal their
+//! metadata.
 
 use std::{
     collections::BTreeMap,
@@ -25,34 +26,34 @@ use harness::{
 };
 use tempfile::TempDir;
 
-/// Between the names of a path.
+/// The path separator in the disk's file names.
 const IN: char = '>';
-/// As most disks have them, and few enough to be quick.
+/// The common sector size, and large enough to keep the simulation fast.
 const SECTOR_BYTES: usize = 4_096;
-/// The system asks again each time: after a loss of power much is different.
+/// Disables the kernel's entry and attribute caches, which a power failure would make stale.
 const KNOWN_FOR: Duration = Duration::ZERO;
 
-/// Something that is done where the files are.
+/// A closure to run on the thread that owns the files.
 type Job = Box<dyn FnOnce(&mut Files) + Send>;
 
-/// A machine's disk, under a folder of this machine.
+/// A simulated host's disk, mounted on a temporary directory.
 pub struct Machine {
-    // In this order: the folder goes when nothing is mounted there.
+    // Drop order matters: unmount before the directory is removed.
     session: Option<BackgroundSession>,
     place: TempDir,
     files: Handle,
 }
 
 impl Machine {
-    /// An empty disk. What it loses depends on the seed.
+    /// Mounts an empty disk. The seed determines what a power failure loses.
     ///
     /// # Errors
     ///
-    /// This machine does not let us mount.
+    /// This machine does not allow FUSE mounts.
     pub fn new(seed: u64) -> io::Result<Self> {
         let (jobs, to_do) = mpsc::channel::<Job>();
         std::thread::spawn(move || {
-            // The simulated disk belongs to one thread.
+            // The simulated disk is not `Send`, so one thread owns it.
             let mut files = Files::new(seed);
             to_do.into_iter().for_each(|job| job(&mut files));
         });
@@ -61,7 +62,7 @@ impl Machine {
         Ok(machine)
     }
 
-    /// Where its files are.
+    /// Returns the mount point.
     pub fn path(&self) -> &Path {
         self.place.path()
     }
@@ -73,19 +74,19 @@ impl Machine {
         Ok(())
     }
 
-    /// The power fails, and is there again: all processes that had files open have to be dead.
+    /// Simulates a power failure, and remounts. Every process with open files must already be dead.
     pub fn cut_power(&mut self) {
-        let session = self.session.take().expect("it is mounted");
-        session.umount_and_join().expect("nobody has a file open");
+        let session = self.session.take().expect("the disk is mounted");
+        session.umount_and_join().expect("no file is open");
         self.files.run(|files| {
             files.disk.power_off(&mut files.random);
             files.open.clear();
             files.paths.truncate(1);
         });
-        self.mount().expect("it was mounted before");
+        self.mount().expect("the remount succeeds");
     }
 
-    /// Does something with the disk.
+    /// Runs `act` on the simulated disk.
     pub fn disk<T: Send + 'static>(
         &self,
         act: impl FnOnce(&Disk, &mut Random) -> T + Send + 'static,
@@ -94,11 +95,11 @@ impl Machine {
     }
 }
 
-/// The files, as what is mounted has them.
+/// The state of the mounted file system.
 struct Files {
     disk: Disk,
     random: Random,
-    /// The path of each number that was given out, from 1, the root, on. None: it has another number, or is gone.
+    /// The path of each inode, starting with the root (inode 1). `None` if the file was removed or replaced.
     paths: Vec<Option<String>>,
     open: BTreeMap<u64, File>,
     opened: u64,
@@ -120,12 +121,12 @@ impl Files {
         self.paths.get(place).and_then(Option::as_deref).ok_or(ErrorKind::NotFound.into())
     }
 
-    /// The name of something in a folder, as a file has it.
+    /// Returns the disk file name of an entry of the directory `parent`.
     fn name(&self, parent: INodeNo, name: &str) -> io::Result<String> {
         Ok(format!("{}{name}", self.path(parent)?))
     }
 
-    /// What a path is, by its number.
+    /// Returns a path's attributes, assigning it an inode number on first use.
     fn attributes(&mut self, path: &str) -> io::Result<FileAttr> {
         let is_folder = path.is_empty() || path.ends_with(IN);
         let size = if path.is_empty() { 0 } else { self.disk.open(path)?.length()? };
@@ -172,7 +173,7 @@ impl Files {
         self.open.get(&handle.0).ok_or(ErrorKind::InvalidInput.into())
     }
 
-    /// What is in a folder: the names there, and whether each is a folder.
+    /// Lists the names in a directory, and whether each is a directory.
     fn list(&self, folder: INodeNo) -> io::Result<Vec<(String, bool)>> {
         let within = self.path(folder)?;
         let names = self.disk.names()?.into_iter();
@@ -204,7 +205,7 @@ impl Files {
         });
     }
 
-    /// Files only: no folder of ours gets another name.
+    /// Renames a file. The server never renames directories.
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
         self.disk.rename(from, to)?;
         self.forget(to);
@@ -216,15 +217,15 @@ impl Files {
     }
 }
 
-/// The way to the thread that has the files.
+/// A handle to the thread that owns the files.
 #[derive(Clone)]
 struct Handle(mpsc::Sender<Job>);
 
 impl Handle {
     fn run<T: Send + 'static>(&self, act: impl FnOnce(&mut Files) -> T + Send + 'static) -> T {
         let (done, answer) = mpsc::channel();
-        let job: Job = Box::new(move |files| done.send(act(files)).expect("somebody waits"));
-        self.0.send(job).expect("the thread goes on for as long as anybody can ask");
+        let job: Job = Box::new(move |files| done.send(act(files)).expect("the caller is waiting"));
+        self.0.send(job).expect("the thread outlives all handles");
         answer.recv().expect("no job panics")
     }
 
@@ -278,7 +279,7 @@ impl Filesystem for Handle {
         }
     }
 
-    /// Nobody here cuts a file off, and the rest is not kept.
+    /// Rejects truncation, which the server does not use, and ignores all other attributes.
     fn setattr(
         &self,
         request: &Request,
@@ -392,7 +393,7 @@ impl Filesystem for Handle {
             Ok(files.opened(file))
         };
         match self.ask(open) {
-            // What the system kept of a file would outlive a loss of power.
+            // Bypass the page cache, which would survive a simulated power failure.
             Ok(handle) => reply.opened(handle, FopenFlags::FOPEN_DIRECT_IO),
             Err(why) => reply.error(why),
         }
@@ -435,7 +436,7 @@ impl Filesystem for Handle {
     ) {
         let (bytes, length) = (bytes.to_vec(), bytes.len());
         match self.ask(move |files| files.file(handle)?.write_at(at, &bytes)) {
-            Ok(()) => reply.written(u32::try_from(length).expect("the system writes less")),
+            Ok(()) => reply.written(u32::try_from(length).expect("a FUSE write fits in u32")),
             Err(why) => reply.error(why),
         }
     }
@@ -483,7 +484,7 @@ impl Filesystem for Handle {
         let own = [".", ".."].map(|name| (name.to_string(), true));
         for (place, (name, is_folder)) in (1_u64..).zip(own.into_iter().chain(entries)) {
             let kind = if is_folder { FileType::Directory } else { FileType::RegularFile };
-            // A number that nobody asks for: the system looks each name up.
+            // The inode number is a placeholder: the kernel looks up each name.
             if place > from && reply.add(INodeNo(u64::MAX), place, kind, name) {
                 break;
             }

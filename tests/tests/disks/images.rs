@@ -1,5 +1,4 @@
-//! File systems of this machine, each in a file that is mounted: it takes root, loop devices, and the program that makes
-//! the file system.
+//! Real file systems in loop-mounted image files. They need root, loop devices and each file system's `mkfs`.
 
 use std::{
     fs::File,
@@ -10,26 +9,27 @@ use std::{
 
 use tempfile::TempDir;
 
-/// No file system that is tried here wants more.
+/// The image size: enough for every file system tested here.
 const BYTES: u64 = 320 << 20;
 
-/// A file system.
+/// A file system type.
 #[derive(Clone, Copy, Debug)]
 pub struct Kind {
-    /// Its name.
+    /// The file system's name.
     pub name: &'static str,
-    /// How to make one without a word.
+    /// The quiet `mkfs` command.
     make: &'static [&'static str],
-    /// How to have it take nothing more while files are open, before its folder. None: there is no way.
+    /// The command that makes the file system fail all writes while files are open, or `None` if there is none. The
+    /// mount point is appended to it.
     stop: Option<&'static [&'static str]>,
 }
 
-/// Those that are tried.
+/// The file systems to test.
 pub const KINDS: [Kind; 3] = [
     Kind {
         name: "ext4",
         make: &["mkfs.ext4", "-q"],
-        // As after an error on the disk. A plain remount is refused while a file is open to be written.
+        // Abort as after a disk error. A plain read-only remount fails while a file is open for writing.
         stop: Some(&["mount", "-o", "remount,abort"]),
     },
     Kind {
@@ -40,13 +40,13 @@ pub const KINDS: [Kind; 3] = [
     Kind { name: "btrfs", make: &["mkfs.btrfs", "-q"], stop: None },
 ];
 
-/// A file system that is mounted.
+/// A mounted file system image.
 pub struct Image {
     kind: Kind,
     folder: TempDir,
 }
 
-/// Runs a command to its end: why it fails.
+/// Runs a command with `last` as its last argument, and returns any error as text.
 fn run(command: &[&str], last: &Path) -> Result<(), String> {
     let (program, args) = command.split_first().expect("a program");
     let done = Command::new(program).args(args).arg(last).output();
@@ -59,11 +59,11 @@ fn run(command: &[&str], last: &Path) -> Result<(), String> {
 }
 
 impl Image {
-    /// An empty file system.
+    /// Creates and mounts an empty file system.
     ///
     /// # Errors
     ///
-    /// Why this machine cannot have one.
+    /// This machine cannot create or mount it.
     pub fn new(kind: Kind) -> Result<Self, String> {
         let image = Self { kind, folder: tempfile::tempdir().map_err(|why| why.to_string())? };
         let file = image.folder.path().join("image");
@@ -80,32 +80,32 @@ impl Image {
         run(&["mount", "-o", "loop", &file], &self.path())
     }
 
-    /// Where it is mounted.
+    /// Returns the mount point.
     pub fn path(&self) -> PathBuf {
         self.folder.path().join("mounted")
     }
 
-    /// What makes it take nothing more, though files are open.
+    /// Returns a closure that makes the file system fail all writes, even to open files.
     ///
     /// # Errors
     ///
-    /// Nothing does.
+    /// The file system has no such command.
     pub fn to_stop(&self) -> Result<impl FnOnce() + Send + use<>, String> {
-        let stop = self.kind.stop.ok_or("nothing makes it fail while files are open")?;
+        let stop = self.kind.stop.ok_or("no command forces it to fail while files are open")?;
         let path = self.path();
-        Ok(move || run(stop, &path).expect("who can make and mount it can do this"))
+        Ok(move || run(stop, &path).expect("the shutdown command succeeds"))
     }
 
-    /// It is mounted anew, and takes what is written.
+    /// Remounts the file system, so that it accepts writes again.
     pub fn repair(&self) {
-        run(&["umount"], &self.path()).expect("nobody has a file open");
-        self.mount().expect("it was mounted before");
+        run(&["umount"], &self.path()).expect("no file is open");
+        self.mount().expect("the remount succeeds");
     }
 }
 
 impl Drop for Image {
     fn drop(&mut self) {
-        // It is not mounted where it could not be made.
+        // Fails if the image was never mounted.
         let _ = run(&["umount"], &self.path());
     }
 }

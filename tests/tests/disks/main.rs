@@ -1,4 +1,4 @@
-//! Real servers on disks that lose power, fill up and fail: nothing that was acknowledged is lost.
+//! Real servers on disks that lose power, fill up and fail. No acknowledged write may be lost.
 
 mod fuse;
 mod images;
@@ -23,26 +23,25 @@ use self::{
     images::{Image, KINDS},
 };
 
-/// Says, past the test runner, which keeps what passing tests print to itself, that this machine cannot do something.
+/// Reports that this machine lacks a capability. Writes to stderr directly, because the test runner captures the output
+/// of passing tests.
 fn skipped(what: &str, why: &str) {
     writeln!(std::io::stderr(), "SKIPPED: no {what} here: {why}").expect("an output");
 }
 
-/// Machines with disks of their own. None: it was told why not.
+/// Mounts `count` simulated disks. Without FUSE, reports the test as skipped and returns `None`.
 fn machines(count: u64) -> Option<Vec<Machine>> {
     let machines: Result<Vec<Machine>, _> = (0..count).map(Machine::new).collect();
     machines
-        .map_err(|why| {
-            skipped("file system of our own (FUSE), so no loss of power", &why.to_string())
-        })
+        .map_err(|why| skipped("FUSE mounts (needed to simulate power failures)", &why.to_string()))
         .ok()
 }
 
-/// A cluster whose nodes keep their data in these folders.
+/// Starts a cluster with these data directories.
 fn cluster_in(folders: &[PathBuf]) -> Cluster {
     let size = u16::try_from(folders.len()).expect("few nodes");
     Cluster::start_with_data_in(size, &[], || {
-        let data = tempfile::tempdir().expect("a temporary folder");
+        let data = tempfile::tempdir().expect("a temporary directory");
         for (number, folder) in (1..).zip(folders) {
             symlink(folder, data.path().join(format!("n{number}"))).expect("a link");
         }
@@ -54,12 +53,12 @@ fn paths(machines: &[Machine]) -> Vec<PathBuf> {
     machines.iter().map(|machine| machine.path().to_path_buf()).collect()
 }
 
-/// The value of a key, long enough to fill a disk soon.
+/// Returns the value of key `n`, long enough to fill a disk quickly.
 fn value(n: u32) -> String {
     format!("{n:0200}")
 }
 
-/// Writes keys from this one on until the node ends: the first that was not acknowledged.
+/// Writes keys from `n` on until the node exits. Returns the first key that was not acknowledged.
 fn write_until_it_ends(cluster: &mut Cluster, mut n: u32) -> u32 {
     let mut connection = cluster.connect(0);
     while connection.set::<_, _, ()>(format!("key {n}"), value(n)).is_ok() {
@@ -72,13 +71,13 @@ fn write_until_it_ends(cluster: &mut Cluster, mut n: u32) -> u32 {
 fn has_all(cluster: &Cluster, count: u32) {
     let mut connection = cluster.connect(0);
     for n in 0..count {
-        let found: Option<String> = connection.get(format!("key {n}")).expect("an answer");
+        let found: Option<String> = connection.get(format!("key {n}")).expect("a reply");
         assert_eq!(found, Some(value(n)), "key {n} of {count}");
     }
 }
 
-/// A node whose disk is full ends, cannot start while it is, and has everything when there is room: also the keys before
-/// the first one. What it logged.
+/// Asserts that a node exits on a full disk, cannot start until space is freed, and then has every key, including those
+/// before `first`. Returns the log of the process that hit the full disk.
 fn outlives_a_full_disk(cluster: &mut Cluster, first: u32, make_room: impl FnOnce()) -> String {
     let count = write_until_it_ends(cluster, first);
     let log = cluster.nodes[0].log();
@@ -89,7 +88,7 @@ fn outlives_a_full_disk(cluster: &mut Cluster, first: u32, make_room: impl FnOnc
     make_room();
     start_again(cluster);
     has_all(cluster, count);
-    let () = cluster.connect(0).set("more", "").expect("there is room");
+    let () = cluster.connect(0).set("more", "").expect("the disk has space");
     log
 }
 
@@ -100,7 +99,7 @@ fn losses_of_power_in_the_middle_of_a_load_lose_nothing_that_was_acknowledged() 
         let mut cluster = cluster_in(&paths(&machines));
         let mut keys = Written::keys(6);
         let (mut rounds, mut acknowledged) = (0, 0);
-        // Until some of them hit what was not safe yet.
+        // Repeat until a power failure has destroyed some unsynced data.
         let lost = loop {
             rounds += 1;
             let after = Duration::from_millis(100 + 37 * rounds);
@@ -116,7 +115,7 @@ fn losses_of_power_in_the_middle_of_a_load_lose_nothing_that_was_acknowledged() 
             assert!(rounds < 50, "{acknowledged} writes, {lost} sectors lost");
         };
         println!(
-            "{size} nodes: {rounds} losses of power, {lost} sectors that were not safe, {acknowledged} writes that were"
+            "{size} nodes: {rounds} power failures, {lost} unsynced sectors lost, {acknowledged} acknowledged writes kept"
         );
     }
 }
@@ -128,7 +127,7 @@ fn a_full_disk_ends_the_node_and_loses_nothing() {
     machines[0].disk(|disk, _| disk.set_capacity(Some(disk.used_bytes())));
     let make_room = || machines[0].disk(|disk, _| disk.set_capacity(None));
     let log = outlives_a_full_disk(&mut cluster, 0, make_room);
-    assert!(log.contains("the disk is full: make room;"), "it was not told before: {log}");
+    assert!(log.contains("the disk is full: make room;"), "no early warning: {log}");
 }
 
 #[test]
@@ -145,10 +144,10 @@ fn a_start_on_a_full_disk_says_what_to_do_and_leaves_nothing() {
     let why = start(0);
     let named = format!("the data folder {} cannot be used: ", data.display());
     assert!(why.contains(&named) && why.contains("; make room there, or choose another"), "{why}");
-    assert_eq!(std::fs::read_dir(data).expect("a folder").count(), 0);
+    assert_eq!(std::fs::read_dir(data).expect("a directory").count(), 0);
     let why = start(1 << 20);
     assert!(why.contains("the disk is full: there is no room for segment-00000001;"), "{why}");
-    let left = std::fs::read_dir(data).expect("a folder");
+    let left = std::fs::read_dir(data).expect("a directory");
     let left: Vec<_> = left.map(|entry| entry.expect("an entry").file_name()).collect();
     assert_eq!(left, ["lock"]);
 }
@@ -166,21 +165,22 @@ fn a_sync_that_fails_ends_the_node_and_loses_nothing() {
             log.contains("the journal cannot be written, and the process ends at once: "),
             "{log}"
         );
-        // What the system took for clean is not on the disk, whatever a later sync says.
+        // After a failed fsync the kernel marks the pages clean, so they never reach the disk, even if a later fsync
+        // succeeds.
         if round % 2 == 1 {
             machines[0].cut_power();
         }
         start_again(&mut cluster);
         let mut connection = cluster.connect(0);
         for n in count..count + 50 {
-            let () = connection.set(format!("key {n}"), value(n)).expect("it serves");
+            let () = connection.set(format!("key {n}"), value(n)).expect("the node serves");
         }
         count += 50;
         has_all(&cluster, count);
     }
 }
 
-/// Runs a trial on each file system that this machine can have.
+/// Runs a test on each file system that this machine supports.
 fn on_each_file_system(trial: impl Fn(&Image) -> Result<(), String>) {
     for kind in KINDS {
         if let Err(why) = Image::new(kind).and_then(|image| trial(&image)) {
@@ -189,14 +189,14 @@ fn on_each_file_system(trial: impl Fn(&Image) -> Result<(), String>) {
     }
 }
 
-/// A node alone, in a folder of a file system.
+/// Starts a single node with its data directory on this file system.
 fn node_on(image: &Image) -> Cluster {
     let folder = image.path().join("data");
     std::fs::create_dir(&folder).expect("an empty file system");
     cluster_in(&[folder])
 }
 
-/// Takes all room that there is.
+/// Grows a file until the file system is full.
 fn fill(path: &Path) {
     let mut file = File::create(path).expect("a file");
     for size in [8 << 20, 4_096] {
@@ -212,11 +212,11 @@ fn a_node_on_a_file_system_that_is_full_ends_and_loses_nothing() {
         let mut connection = cluster.connect(0);
         let first = 100;
         for n in 0..first {
-            let () = connection.set(format!("key {n}"), value(n)).expect("there is room");
+            let () = connection.set(format!("key {n}"), value(n)).expect("the disk has space");
         }
         let ballast = image.path().join("ballast");
         fill(&ballast);
-        let make_room = || std::fs::remove_file(&ballast).expect("it is there");
+        let make_room = || std::fs::remove_file(&ballast).expect("the ballast exists");
         outlives_a_full_disk(&mut cluster, first, make_room);
         Ok(())
     });

@@ -1,5 +1,5 @@
-//! The manual against the code: its links and paths resolve, and its reference pages are complete.
-//! `written.rs` runs its commands.
+//! The manual against the code: its links and paths resolve, and its reference pages are complete. `walkthrough.rs`
+//! runs its commands.
 
 use std::{collections::BTreeSet, fs, path::Path};
 

@@ -1,4 +1,5 @@
-//! What frameworks do with a node, and where they stop.
+//! Framework compatibility: which features of each framework work against a node, and which need an unsupported
+//! command.
 
 use std::{
     collections::BTreeMap,
@@ -10,17 +11,17 @@ use tests::cluster::Cluster;
 
 use super::{installed::INSTALLED, page};
 
-/// What came of a framework.
+/// The results for one framework, as its test program prints them.
 #[derive(Deserialize)]
 struct Came {
     version: String,
-    /// What it is.
+    /// A short description of the framework.
     is: String,
-    /// What it did: each by its name, and the error where there was one.
+    /// The outcome of each step by name: `ok`, or the error.
     steps: BTreeMap<String, String>,
 }
 
-/// What was refused, by the error.
+/// Extracts the rejected command or option from an error.
 fn refused(error: &str) -> String {
     let quoted = |before: &str| error.split_once(before)?.1.split('\'').next();
     match (quoted("unknown command '"), quoted("has no option '")) {
@@ -33,16 +34,17 @@ fn refused(error: &str) -> String {
 
 #[test]
 fn the_document_says_what_frameworks_do_and_where_they_stop() {
-    // Sessions have keys of more than 50 characters, and cached pages are long.
+    // Session keys exceed 50 characters, and cached pages are large.
     let more = ["--max-key", "512", "--max-value", "1048576", "--allow-flush"];
     let cluster = Cluster::start(1, &more);
     let mut rows = Vec::new();
-    // None of those in Rust stands for a server's sessions or cache.
+    // No Rust session or cache framework is tested.
     for runtime in INSTALLED.runtimes().iter().filter(|runtime| **runtime != "rust") {
         let mut running = INSTALLED.run(runtime, "frameworks", &[], cluster.address(0));
         let lines = BufReader::new(running.0.stdout.take().expect("an output")).lines();
         let told = lines.map_while(Result::ok).last().expect("a line");
-        let told: BTreeMap<String, Came> = serde_json::from_str(&told).expect("what came of each");
+        let told: BTreeMap<String, Came> =
+            serde_json::from_str(&told).expect("results by framework");
         for (name, Came { version, is, steps }) in told {
             let (works, fails): (Vec<_>, Vec<_>) =
                 steps.iter().partition(|(_, came)| *came == "ok");

@@ -1,4 +1,4 @@
-//! The clients, below `target/`.
+//! Installation of third-party clients under `target/`.
 
 use std::{
     fs,
@@ -9,18 +9,18 @@ use std::{
     sync::LazyLock,
 };
 
-/// A client, and how it is told to speak.
+/// A client library and the protocol version that it is to use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Client {
-    /// What runs it: `python`, `node` or `rust`.
+    /// The runtime: `python`, `node` or `rust`.
     pub runtime: &'static str,
-    /// Its name in its registry.
+    /// The package name in its registry.
     pub name: &'static str,
-    /// The version of the protocol.
+    /// The RESP version.
     pub resp: u8,
 }
 
-/// All of them, with the versions of the protocol that they speak.
+/// All clients, with the RESP versions that each supports.
 const ALL: [(&str, &str, &[u8]); 11] = [
     ("python", "coredis", &[3]),
     ("python", "redis", &[3, 2]),
@@ -35,7 +35,7 @@ const ALL: [(&str, &str, &[u8]); 11] = [
     ("rust", "rustis", &[3]),
 ];
 
-/// How they are installed: for what runs them, the files that say which, and the command.
+/// For each runtime: the files that specify its clients, and the command that installs them.
 const LISTS: [(&str, &[&str], &str); 3] = [
     (
         "python",
@@ -51,28 +51,28 @@ const LISTS: [(&str, &[&str], &str); 3] = [
     ),
 ];
 
-/// Those that could be installed.
+/// The clients that could be installed.
 pub struct Installed {
     folder: PathBuf,
     runtimes: Vec<&'static str>,
 }
 
-/// They are installed once for all tests.
+/// Installs the clients once for all tests.
 pub static INSTALLED: LazyLock<Installed> = LazyLock::new(Installed::new);
 
 impl Installed {
     fn new() -> Self {
         let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients");
-        fs::create_dir_all(&folder).expect("a folder");
+        fs::create_dir_all(&folder).expect("a directory");
         let from = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients");
-        for file in fs::read_dir(from).expect("the clients' folder") {
+        for file in fs::read_dir(from).expect("the clients' directory") {
             let file = file.expect("a file").path();
             fs::copy(&file, folder.join(file.file_name().expect("a name"))).expect("a copy");
         }
         let there = LISTS.into_iter().filter(|(runtime, files, command)| {
             let installed = install(&folder, runtime, files, command);
             if let Err(why) = &installed {
-                // Past the test runner, which keeps what passing tests print to itself.
+                // Write to stderr directly, because the test runner captures the output of passing tests.
                 let said = format!("SKIPPED: no clients of {runtime} can be installed here: {why}");
                 writeln!(std::io::stderr(), "{said}").expect("an output");
             }
@@ -82,12 +82,12 @@ impl Installed {
         Self { folder, runtimes }
     }
 
-    /// Whether all are there.
+    /// Returns whether all clients are installed.
     pub fn is_complete(&self) -> bool {
         self.runtimes.len() == LISTS.len()
     }
 
-    /// The clients that are there, with each version of the protocol that they speak, the newest first.
+    /// Returns each installed client once per RESP version that it supports, newest first.
     pub fn clients(&self) -> impl Iterator<Item = Client> {
         let there = ALL.into_iter().filter(|(runtime, ..)| self.runtimes.contains(runtime));
         there.flat_map(|(runtime, name, resps)| {
@@ -95,18 +95,18 @@ impl Installed {
         })
     }
 
-    /// What runs those that are there.
+    /// Returns the runtimes whose clients are installed.
     pub fn runtimes(&self) -> &[&'static str] {
         &self.runtimes
     }
 
-    /// Starts a client, which does something at an address.
+    /// Starts a client that runs the workload `mode` against an address.
     pub fn start(&self, client: Client, what: &str, at: SocketAddr) -> Running {
         let resp = client.resp.to_string();
         self.run(client.runtime, "clients", &[client.name, &resp, what], at)
     }
 
-    /// Runs a program that is written for each of the runtimes.
+    /// Starts a runtime's version of a test program.
     pub fn run(&self, runtime: &str, program: &str, args: &[&str], at: SocketAddr) -> Running {
         let mut command = match runtime {
             "python" => Command::new(self.folder.join("python/bin/python")),
@@ -121,11 +121,11 @@ impl Installed {
         command.args(args);
         command.args([at.ip().to_string(), at.port().to_string()]).current_dir(&self.folder);
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        Running(command.spawn().expect("it runs"))
+        Running(command.spawn().expect("the client starts"))
     }
 }
 
-/// A client that runs. Killed when it is dropped.
+/// A running client process. Dropping it kills the process.
 pub struct Running(pub Child);
 
 impl Drop for Running {
@@ -135,7 +135,7 @@ impl Drop for Running {
     }
 }
 
-/// Installs what these files name, unless it is there.
+/// Installs the clients that these files specify, unless the files are unchanged since the last install.
 fn install(folder: &Path, runtime: &str, files: &[&str], command: &str) -> Result<(), String> {
     let done = folder.join(format!("{runtime}.installed"));
     let read = |file: &&str| fs::read(folder.join(file)).expect("a list of clients");
@@ -147,8 +147,8 @@ fn install(folder: &Path, runtime: &str, files: &[&str], command: &str) -> Resul
     let ran = ran.expect("a shell");
     if !ran.status.success() {
         let why = String::from_utf8_lossy(&ran.stderr);
-        return Err(why.trim().lines().last().unwrap_or("it does not say why").to_string());
+        return Err(why.trim().lines().last().unwrap_or("no error message").to_string());
     }
-    fs::write(done, wanted).expect("a note");
+    fs::write(done, wanted).expect("a stamp file");
     Ok(())
 }

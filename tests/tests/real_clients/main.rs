@@ -1,7 +1,7 @@
-//! Clients as people have them: releases of their registries, unchanged. The tables of `docs/reference/clients.md` are written from
-//! what they do: `RENEW_DOCS=1 cargo test -p tests --test real_clients`.
+//! Unmodified third-party Redis clients, as released in their registries. The tables of `docs/reference/clients.md` are
+//! generated from their behavior: `RENEW_DOCS=1 cargo test -p tests --test real_clients`.
 //!
-//! They are installed below `target/`. Where that is not possible they are skipped, and the tests say so.
+//! The clients are installed under `target/`. If that fails, the tests report them as skipped.
 
 mod frameworks;
 mod installed;
@@ -25,11 +25,11 @@ use tests::{
 
 use self::installed::{Client, INSTALLED, Running};
 
-/// How long clients write after each change, so that they meet it.
+/// How long the clients keep writing after each change, so that it affects them.
 const BETWEEN: Duration = Duration::from_secs(2);
 
 impl Client {
-    /// What people write who use it.
+    /// Returns the client's programming language.
     fn language(self) -> &'static str {
         match self.runtime {
             "python" => "Python",
@@ -39,12 +39,12 @@ impl Client {
     }
 }
 
-/// A client that writes.
+/// A client process that writes continuously.
 struct Writer {
     client: Client,
     running: Running,
     lines: BufReader<ChildStdout>,
-    /// What it tried before: each by its name, and what came of it.
+    /// The outcome of each feature that the client tried before writing, by name.
     tried: BTreeMap<String, String>,
 }
 
@@ -55,14 +55,14 @@ impl Writer {
         Self { client, running, lines, tried: BTreeMap::new() }
     }
 
-    /// The next line that is JSON: one of them logs to its output.
+    /// Returns the next line of output that is JSON. One client also logs to standard output.
     fn line(&mut self) -> Value {
         let lines = self.lines.by_ref().lines().map_while(Result::ok);
         let json = lines.filter_map(|line| serde_json::from_str(line.as_str()).ok()).next();
-        json.unwrap_or_else(|| panic!("{:?} ends", self.client))
+        json.unwrap_or_else(|| panic!("{:?} exited", self.client))
     }
 
-    /// Lets it end: its version. Nothing that was acknowledged may be lost.
+    /// Stops the client, asserts that it lost no acknowledged write, and returns its version.
     fn end(&mut self) -> String {
         drop(self.running.0.stdin.take());
         let end = self.line();
@@ -71,14 +71,14 @@ impl Writer {
     }
 }
 
-/// All clients write to a cluster while one of its nodes is replaced and another one is killed.
+/// Has all clients write to a cluster while one node is replaced and another is killed.
 fn write_through_changes(kind: &str, size: u16) -> Vec<(Writer, String)> {
     let more: &[&str] = if kind == "cluster" { &["--cluster-clients"] } else { &[] };
     let mut cluster = Cluster::start(size, more);
     let start = |client| Writer::start(client, kind, &cluster);
     let mut writers: Vec<Writer> = INSTALLED.clients().map(start).collect();
     for writer in &mut writers {
-        writer.tried = serde_json::from_value(writer.line()).expect("names and words");
+        writer.tried = serde_json::from_value(writer.line()).expect("outcomes by name");
     }
     let mut joiner = Process::start("joiner", &cluster.joiner_args(size, 0));
     let new = serves(&mut joiner);
@@ -99,7 +99,7 @@ fn write_through_changes(kind: &str, size: u16) -> Vec<(Writer, String)> {
 
 #[test]
 fn clients_lose_nothing_while_a_node_is_replaced_and_another_one_dies() {
-    // By client and version: what came of it at one address, and in a cluster.
+    // The results by client and version: in standalone mode, and in cluster mode.
     let mut table: BTreeMap<(&str, &str, String), [Vec<String>; 2]> = BTreeMap::new();
     for (column, kind, size) in [(0, "plain", 3), (1, "cluster", 3), (1, "cluster", 5)] {
         for (Writer { client, tried, .. }, version) in write_through_changes(kind, size) {

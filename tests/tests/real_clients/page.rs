@@ -1,11 +1,11 @@
-//! `docs/reference/clients.md`: its tables are what the tests see.
+//! The generated tables of `docs/reference/clients.md`.
 
 use std::{fs, path::Path, sync::Mutex};
 
-/// Two tests write one file.
+/// Serializes the tests that rewrite the page.
 static TURN: Mutex<()> = Mutex::new(());
 
-/// Holds a table beside the one of this name in the document, or writes it anew.
+/// Asserts that the page's table `name` has these rows, or rewrites it if `RENEW_DOCS` is set.
 pub fn compare(name: &str, heads: &str, rows: &[String]) {
     let turn = TURN.lock();
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/clients.md");
@@ -20,5 +20,5 @@ pub fn compare(name: &str, heads: &str, rows: &[String]) {
         return fs::write(path, new).expect("a file");
     }
     drop(turn);
-    assert_eq!(old, text, "RENEW_DOCS=1 cargo test -p tests --test real_clients writes it anew");
+    assert_eq!(old, text, "stale table: run RENEW_DOCS=1 cargo test -p tests --test real_clients");
 }

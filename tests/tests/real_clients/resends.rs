@@ -1,5 +1,5 @@
-//! Which clients send a write again, though nobody asked them to: when the connection ends before the answer, and at some
-//! errors. What is sent again may land after somebody's newer write.
+//! Implicit retries: which clients resend a write on their own, after a connection closes before the reply or after
+//! certain errors. A resent write may overwrite another client's newer write.
 
 use std::{
     io::{self, Read as _, Write as _},
@@ -18,32 +18,32 @@ use super::{
     page,
 };
 
-/// What a write is answered with. Nothing: the connection ends.
+/// The replies that the proxy gives to a write. An empty one closes the connection instead.
 const ANSWERS: [&str; 3] = ["", "-LOADING it will serve soon\r\n", "-TIMEOUT it may be done\r\n"];
 
-/// The key that clients write: it is in no other message of theirs.
+/// The key that clients write. It appears in none of their other commands.
 const KEY: &[u8] = b"once";
 
-/// Who sends it more often never ends by itself.
+/// A client that sends the write more often is taken to retry forever.
 const MOST: u32 = 20;
 
-/// Stands between clients and a node, and answers writes in its place.
+/// A proxy between clients and a node that intercepts writes and replies to them itself.
 struct StandIn {
     at: SocketAddr,
-    /// How many writes came.
+    /// The number of writes intercepted.
     writes: Arc<AtomicU32>,
 }
 
 impl StandIn {
     fn new(node: SocketAddr, answer: &'static str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let at = listener.local_addr().expect("it has an address");
+        let at = listener.local_addr().expect("a local address");
         let writes = Arc::new(AtomicU32::new(0));
         let counted = writes.clone();
         thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
                 let counted = counted.clone();
-                // A client may go away at any time.
+                // Ignore errors: a client may disconnect at any time.
                 thread::spawn(move || drop(stand_between(&client, node, answer, &counted)));
             }
         });
@@ -78,10 +78,10 @@ fn stand_between(
     }
 }
 
-/// How often a client sent its write, in words.
+/// Returns how many times a client sent its write, as text for the table.
 fn sent(mut running: Running, stand_in: &StandIn) -> String {
-    let ended = eventually("a client that ends, or goes on and on", || {
-        let has_ended = running.0.try_wait().expect("it is a child").is_some();
+    let ended = eventually("the client exits or exceeds the retry limit", || {
+        let has_ended = running.0.try_wait().expect("the child can be polled").is_some();
         let goes_on = stand_in.writes.load(Relaxed) > MOST;
         (has_ended || goes_on).then_some(has_ended)
     });
@@ -96,7 +96,7 @@ fn sent(mut running: Running, stand_in: &StandIn) -> String {
 fn the_document_says_which_clients_send_a_write_again() {
     let cluster = Cluster::start(1, &[]);
     let mut clients: Vec<Client> = INSTALLED.clients().collect();
-    // Each with the newest version of the protocol that it speaks.
+    // Keep only each client's newest RESP version.
     clients.dedup_by_key(|client| (client.runtime, client.name));
     let row = |client: &Client| {
         let tried = ANSWERS.map(|answer| {

@@ -1,8 +1,8 @@
-//! What a node answers, beside what Redis answers to the same. `cases.txt` has both. A case that begins with `raw:` is
-//! sent as these bytes; of one that begins with `whole:`, all keys are compared that the server tells.
+//! Redis conformance: compares a node's replies with those of Redis. `cases.txt` records both. A case that starts with
+//! `raw:` is sent as raw bytes; for one that starts with `whole:`, the full set of returned keys is compared.
 //!
-//! Where a redis-server is installed, it is asked too. `RENEW_ANSWERS=1 cargo test -p tests --test redis_conformance` writes
-//! its answers anew.
+//! If redis-server is installed, its recorded replies are checked too. To regenerate the table, run `RENEW_ANSWERS=1
+//! cargo test -p tests --test redis_conformance`.
 
 use std::{
     collections::BTreeSet,
@@ -20,19 +20,19 @@ use tests::{
     process::eventually,
 };
 
-/// The release of Redis whose answers are in the table.
+/// The Redis release whose replies are in the table.
 const VERSION: &str = "v=7.0.15";
 
-/// So many of a hundred answers are those of Redis, at least.
+/// The minimum percentage of replies that must equal those of Redis.
 const LEAST_EQUAL: usize = 95;
 
 /// A line of the table.
 struct Case {
-    /// What is sent.
+    /// The command.
     sent: String,
-    /// What Redis answers.
+    /// The reply of Redis.
     answer: String,
-    /// What a node answers, and why, where that is something else.
+    /// The node's reply and the reason for it, if it differs.
     other: Option<(String, String)>,
 }
 
@@ -52,20 +52,20 @@ impl Case {
         line
     }
 
-    /// What a node is to answer.
+    /// Returns the reply expected from a node.
     fn ours(&self) -> &str {
         self.other.as_ref().map_or(&self.answer, |(ours, _)| ours)
     }
 }
 
-/// A redis-server without data.
+/// An empty redis-server without persistence.
 struct Redis {
     process: Child,
     at: SocketAddr,
 }
 
 impl Redis {
-    /// None: there is none of that release here.
+    /// Returns `None` if that release is not installed.
     fn start() -> Option<Self> {
         let version = Command::new("redis-server").arg("--version").output().ok()?;
         let is_known = String::from_utf8_lossy(&version.stdout).contains(VERSION);
@@ -85,7 +85,7 @@ impl Drop for Redis {
     }
 }
 
-/// An answer as bytes. It ends early where the connection does.
+/// Appends one raw reply to `bytes`. The reply is truncated if the connection closes.
 fn read_answer(from: &mut impl BufRead, bytes: &mut Vec<u8>) -> io::Result<()> {
     let start = bytes.len();
     from.read_until(b'\n', bytes)?;
@@ -103,7 +103,7 @@ fn read_answer(from: &mut impl BufRead, bytes: &mut Vec<u8>) -> io::Result<()> {
     }
 }
 
-/// What a server answers to a command.
+/// Sends a command, and returns the raw reply.
 fn ask(mut connection: &TcpStream, command: &str) -> Vec<u8> {
     let (mut text, mut words) = (Vec::new(), Vec::new());
     let sent = match inline::split(command.as_bytes(), &mut text, &mut words) {
@@ -116,16 +116,16 @@ fn ask(mut connection: &TcpStream, command: &str) -> Vec<u8> {
             }
             sent
         }
-        // So it is sent as it is.
+        // Send it inline, unchanged.
         Err(inline::Unbalanced) => [command.as_bytes(), b"\r\n"].concat(),
     };
-    connection.write_all(&sent).expect("the server takes it");
+    connection.write_all(&sent).expect("the server accepts input");
     let mut bytes = Vec::new();
-    read_answer(&mut BufReader::new(connection), &mut bytes).expect("it answers");
+    read_answer(&mut BufReader::new(connection), &mut bytes).expect("the server replies");
     bytes
 }
 
-/// All keys that KEYS tells, or SCAN from its first cursor to its last, in order: a server may choose another one.
+/// Returns all keys from KEYS or from a full SCAN. They are sorted, because the order is up to the server.
 fn whole(connection: &TcpStream, command: &str) -> Vec<u8> {
     let (mut keys, mut cursor) = (BTreeSet::new(), "0".to_string());
     loop {
@@ -146,16 +146,17 @@ fn whole(connection: &TcpStream, command: &str) -> Vec<u8> {
     }
 }
 
-/// What one server answers to all cases: those of a heading on one connection, and bytes on connections of their own.
+/// Returns a server's replies to all cases. Commands share a connection until the server closes it; each `raw:` case
+/// gets its own.
 fn answers(at: SocketAddr, cases: &[Case]) -> Vec<String> {
     let mut connection = stream(at);
     let answer = |case: &Case| {
         let mut bytes = Vec::new();
         if let Some(raw) = case.sent.strip_prefix("raw:") {
             let own = stream(at);
-            (&own).write_all(&unescaped(raw)).expect("the server takes it");
-            own.shutdown(Shutdown::Write).expect("it is open");
-            // A server that closes before it read everything resets the connection.
+            (&own).write_all(&unescaped(raw)).expect("the server accepts input");
+            own.shutdown(Shutdown::Write).expect("the connection is open");
+            // Closing a socket with unread input resets the connection.
             let _ = io::copy(&mut &own, &mut bytes);
         } else {
             bytes = match case.sent.strip_prefix("whole:") {
@@ -171,12 +172,12 @@ fn answers(at: SocketAddr, cases: &[Case]) -> Vec<String> {
     cases.iter().map(answer).collect()
 }
 
-/// Bytes that are written as Rust writes them.
+/// Expands the escapes `\r` and `\n`.
 fn unescaped(text: &str) -> Vec<u8> {
     text.replace("\\r", "\r").replace("\\n", "\n").into_bytes()
 }
 
-/// Whether a line of the table is one; others are headings.
+/// Returns whether a line of the table is a case, rather than a heading or blank.
 fn is_case(line: &&str) -> bool {
     !line.is_empty() && !line.starts_with('#')
 }
@@ -195,7 +196,7 @@ fn a_node_answers_what_redis_answers_but_where_the_table_says_why_not() {
     if let Some(redis) = Redis::start() {
         let answers = answers(redis.at, &cases);
         for (case, answer) in cases.iter_mut().zip(answers) {
-            assert!(renews || case.answer == answer, "Redis answers {answer} to {}", case.sent);
+            assert!(renews || case.answer == answer, "Redis replies {answer} to {}", case.sent);
             case.answer = answer;
         }
     }
@@ -212,9 +213,9 @@ fn a_node_answers_what_redis_answers_but_where_the_table_says_why_not() {
         return fs::write(table(), new.collect::<String>()).expect("a file");
     }
     for (case, ours) in cases.iter().zip(&ours) {
-        assert_eq!(case.ours(), ours, "to {}", case.sent);
+        assert_eq!(case.ours(), ours, "reply to {}", case.sent);
         let says_why = case.other.as_ref().is_none_or(|(_, why)| !why.is_empty());
-        assert!(says_why, "{}: the table does not say why Redis answers something else", case.sent);
+        assert!(says_why, "{}: the table gives no reason for differing from Redis", case.sent);
     }
     let equal = cases.iter().filter(|case| case.other.is_none()).count();
     assert!(100 * equal >= LEAST_EQUAL * cases.len(), "only {equal} of {} are equal", cases.len());

@@ -1,4 +1,4 @@
-//! A member's data directory is copied, and both copies run.
+//! Duplicate fencing: a member's data directory is copied, and both copies run.
 
 use std::{path::Path, process::Command};
 
@@ -11,7 +11,7 @@ fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
 }
 
-/// Starts n3 from a directory, listening on the ports of `place`.
+/// Starts n3 from a directory, listening on the ports of node index `index`.
 fn start_n3(cluster: &Cluster, data: &Path, place: u16) -> Process {
     let args = format!(
         "serve --client {} --peer {} --advertise-peer {} --data",
@@ -31,7 +31,7 @@ fn await_links_to_n3(cluster: &Cluster, state: &str) {
 fn assert_fenced(mut process: Process) {
     assert_eq!(process.wait().code(), Some(1));
     assert!(process.log().contains("another process has run as n3"), "{}", process.log());
-    assert_eq!(process.printed("ready "), None, "it served clients");
+    assert_eq!(process.printed("ready "), None, "the copy served clients");
 }
 
 /// Stops n3, copies its directory, and starts it again.

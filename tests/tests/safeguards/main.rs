@@ -1,4 +1,4 @@
-//! Safeguards of real processes: duplicate fencing, health answers and the memory limit.
+//! Safeguards of real processes: duplicate fencing, health checks and the memory limit.
 
 mod duplicates;
 mod health;
@@ -6,7 +6,7 @@ mod max_memory;
 
 use redis::Connection;
 
-/// The reply to a command as text. An error begins with its code.
+/// Returns the reply to a command as text. An error begins with its code.
 fn reply(connection: &mut Connection, words: &[&str]) -> String {
     let packed = redis::cmd(words[0]).arg(&words[1..]).get_packed_command();
     let value = connection.send_packed_command(&packed).and_then(|()| connection.recv_response());
@@ -17,7 +17,7 @@ fn reply(connection: &mut Connection, words: &[&str]) -> String {
     }
 }
 
-/// A field of the reply to INFO or CLUSTER INFO.
+/// Returns a field of the reply to INFO or CLUSTER INFO.
 fn field(connection: &mut Connection, command: &[&str], name: &str) -> String {
     let text = reply(connection, command);
     let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));

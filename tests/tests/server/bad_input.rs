@@ -1,5 +1,5 @@
-//! Clients and peers that send nonsense, too much, or nothing: they get clear errors, cost little memory
-//! and harm nobody.
+//! Clients and peers that send malformed input, too much, or nothing. They get clear errors, cost little memory, and do
+//! not affect other clients.
 
 use std::{
     io::{Read as _, Write as _},
@@ -20,10 +20,11 @@ use tests::{
     process::{eventually, raise_file_limit},
 };
 
-/// Memory may grow by buffers and by the allocator's habits, and not by what others claim or send.
+/// The allowed memory growth, for buffers and allocator overhead. Growth must not depend on declared or actual input
+/// sizes.
 const SLACK: u64 = 64 * 1024 * 1024;
 
-/// Sees that a node serves others all the while, and that its memory stays flat.
+/// A well-behaved client that checks that the node keeps serving and that its memory stays flat.
 struct Witness<'a> {
     cluster: &'a Cluster,
     connection: Connection,
@@ -31,7 +32,7 @@ struct Witness<'a> {
 }
 
 impl<'a> Witness<'a> {
-    /// A witness at n1.
+    /// Connects a canary to n1.
     fn of(cluster: &'a Cluster) -> Self {
         let mut connection = cluster.connect(0);
         let () = connection.set("witness", "w".repeat(200)).unwrap();
@@ -47,13 +48,14 @@ impl<'a> Witness<'a> {
     }
 }
 
-/// Ten megabytes that mean nothing.
+/// Returns 10 MiB of pseudo-random bytes.
 fn garbage() -> Vec<u8> {
     let byte = |n: u32| n.wrapping_mul(2_654_435_761).to_le_bytes()[3] | 0x80;
     (0..10 * 1024 * 1024).map(byte).collect()
 }
 
-/// Sends bytes whose end the node may not wait for: what it answers until it closes.
+/// Sends bytes, and returns all that the node replies until it closes the connection, which it may do before the end of
+/// the input.
 fn answer_to(mut stream: TcpStream, bytes: &[u8]) -> Vec<u8> {
     let _ = stream.write_all(bytes);
     read_all(&stream)
@@ -91,7 +93,7 @@ fn a_command_that_is_cut_in_the_middle_is_not_done() {
         let mut stream = cluster.stream(0);
         stream.write_all(&whole[..cut]).unwrap();
         stream.shutdown(std::net::Shutdown::Write).unwrap();
-        assert_eq!(read_all(&stream), b"", "an answer to {cut} bytes of a command");
+        assert_eq!(read_all(&stream), b"", "got a reply to {cut} bytes of a command");
     }
     assert_eq!(cluster.connect(1).get::<_, Option<String>>("cut").unwrap(), None);
     witness.all_is_well();
@@ -112,17 +114,17 @@ fn garbage_from_a_client_gets_an_error() {
 fn garbage_from_a_peer_is_refused_with_a_reason_in_the_log() {
     let cluster = Cluster::start(3, &[]);
     let mut witness = Witness::of(&cluster);
-    // Before connecting: a greeting has to arrive within two seconds.
+    // Generate it before connecting: the handshake must arrive within two seconds.
     let garbage = garbage();
     assert_eq!(answer_to(stream(cluster.peer_address(0)), &garbage), b"");
     cluster.nodes[0].logs("is over the limit of");
-    // A frame of a good length.
+    // A frame with a valid length.
     let mut bytes = 16u32.to_le_bytes().to_vec();
     bytes.extend_from_slice(b"GET / HTTP/1.1\r\n");
     let answer = answer_to(stream(cluster.peer_address(0)), &bytes);
     assert_eq!(welcome(&answer), Welcome::Refused(Refusal::NotOrrery));
     cluster.nodes[0].logs("refused: it does not speak Orrery's peer protocol");
-    // A frame that never ends.
+    // A truncated frame.
     let mut stream = stream(cluster.peer_address(0));
     stream.write_all(&bytes[..10]).unwrap();
     stream.shutdown(std::net::Shutdown::Write).unwrap();
@@ -132,7 +134,7 @@ fn garbage_from_a_peer_is_refused_with_a_reason_in_the_log() {
 }
 
 fn welcome(bytes: &[u8]) -> Welcome {
-    let (frame, used) = wire::frame(bytes).unwrap().expect("a whole frame");
+    let (frame, used) = wire::frame(bytes).unwrap().expect("a complete frame");
     assert_eq!(used, bytes.len());
     wire::decode(frame).unwrap()
 }
@@ -169,7 +171,7 @@ fn a_peer_that_is_older_or_not_who_it_says_is_refused_with_a_reason() {
         (hello(ours, 1, 1), Refusal::Identity),
         (elsewhere, Refusal::Identity),
         (hello(ours, 2, 1), Refusal::Restarted),
-        // Of all that is wrong, this is what it has to know.
+        // When several fields are wrong, `Restarted` takes priority, because the peer must act on it.
         (hello(ours, 2, 2), Refusal::Restarted),
     ] {
         let mut bytes = Vec::new();
@@ -242,7 +244,7 @@ fn more_connections_than_allowed_are_told_so() {
     let why = "-ERR max number of clients reached\r\n";
     assert_eq!(String::from_utf8_lossy(&answer), why);
     drop(first);
-    eventually("a place", || {
+    eventually("a free connection slot", || {
         let mut stream = cluster.stream(0);
         stream.write_all(b"PING\r\n").ok()?;
         let mut answer = [0; 7];

@@ -1,4 +1,4 @@
-//! What connections hold is bounded, and given back.
+//! Client memory: connection buffers are bounded, and their memory is released.
 
 use std::{
     io::{ErrorKind, Read as _, Write as _},
@@ -13,40 +13,38 @@ use tests::{
 };
 
 const MIB: u64 = 1024 * 1024;
-/// What all connections together may hold.
+/// The limit on the memory of all connections together.
 const BOUND: u64 = 64 * MIB;
 const KEYS: usize = 4_000;
 const CLIENTS: usize = 400;
 
-/// What a new connection is answered. A node that a busy machine let stand still closes connections, so this one
-/// is made until it is answered.
+/// Runs a query on a new connection, retrying until it succeeds. A node closes its connections after a pause, which can
+/// happen on a busy machine.
 fn ask<T>(cluster: &Cluster, question: impl Fn(&mut Connection) -> RedisResult<T>) -> T {
     let client = redis::Client::open(format!("redis://{}", cluster.address(0))).unwrap();
-    eventually("an answer", || {
-        question(&mut client.get_connection_with_timeout(PATIENCE).ok()?).ok()
-    })
+    eventually("a reply", || question(&mut client.get_connection_with_timeout(PATIENCE).ok()?).ok())
 }
 
-/// A number of INFO.
+/// Returns a numeric INFO field.
 fn told(cluster: &Cluster, name: &str) -> u64 {
     let info: String = ask(cluster, |connection| redis::cmd("INFO").query(connection));
     let line = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     line.expect("a line").parse().expect("a number")
 }
 
-/// Sends as much as is taken at once.
+/// Sends as much as the socket accepts without blocking.
 fn send_some(mut stream: &TcpStream, bytes: &[u8]) {
     stream.set_nonblocking(true).unwrap();
     match stream.write(bytes) {
         Ok(_) => {}
-        // Those that hold the most are closed.
+        // The node closes the connections that use the most memory.
         Err(why) if matches!(why.kind(), ErrorKind::WouldBlock | ErrorKind::ConnectionReset) => {}
         Err(why) => panic!("{why}"),
     }
 }
 
-/// Found by a user: 400 clients that did not read their answers grew a node to 523 MB, of which 435 MB
-/// stayed when all of them were gone.
+/// Without the limit, 400 clients that do not read their replies grow a node to 523 MB, of which 435 MB remain after
+/// they disconnect.
 #[test]
 fn answers_that_nobody_takes_are_bounded_and_their_memory_is_given_back() {
     raise_file_limit();
@@ -70,29 +68,29 @@ fn answers_that_nobody_takes_are_bounded_and_their_memory_is_given_back() {
         })
         .collect();
     eventually("clients that do not read are closed", || {
-        // Those that read are served all the while.
+        // Clients that do read are served throughout.
         let value: String = ask(&cluster, |connection| connection.get("k1"));
         assert_eq!(value.len(), 200);
         (told(&cluster, "evicted_clients") > 0).then_some(())
     });
-    // Until all have been asked as much as they may: what comes is one question of our own.
-    eventually("all questions are asked", || {
+    // Wait until the node has run all commands that it will, so that only our own INFO moves the counter.
+    eventually("the node stops running commands", || {
         let commands = || told(&cluster, "total_commands_processed");
         let (before, after) = (commands(), commands());
-        // A new connection of the client sends two commands more.
+        // The client library sends two extra commands on each new connection.
         (after <= before + 3).then_some(())
     });
     let held = told(&cluster, "client_memory");
     assert!(held <= BOUND, "{held} bytes are held");
     node.logs("(--max-client-memory)");
-    // The allocator's habits, and what is on its way when the bound is reached, are as much again.
+    // Leave a margin for allocator overhead, and for replies in flight when the limit is reached.
     let peak = node.peak_memory();
     assert!(peak < before + 3 * BOUND, "memory went from {before} to {peak} bytes");
 
     drop(clients);
     eventually("all clients are gone", || (told(&cluster, "connected_clients") == 1).then_some(()));
-    // The allocator looks at what it could give back when it is asked for more.
-    eventually("memory is given back while others work", || {
+    // The allocator returns memory to the OS only while it is allocating.
+    eventually("memory is released under light load", || {
         for _ in 0..20 {
             let _: Vec<String> = ask(&cluster, |connection| connection.mget(&words[1..100]));
         }
@@ -101,7 +99,7 @@ fn answers_that_nobody_takes_are_bounded_and_their_memory_is_given_back() {
     assert!(told(&cluster, "client_memory") < MIB);
 }
 
-/// Found in review with redis-py, which sends all of a pipeline first: both sides waited for each other.
+/// redis-py sends an entire pipeline before it reads, so a node that stopped reading would deadlock with it.
 #[test]
 fn of_a_client_that_does_not_read_yet_the_questions_are_kept_and_not_the_answers() {
     const MANY: usize = 1_000_000;
@@ -111,7 +109,7 @@ fn of_a_client_that_does_not_read_yet_the_questions_are_kept_and_not_the_answers
     let questions = b"GET k\r\n".repeat(MANY);
     let mut stream = cluster.stream(0);
     assert_eq!(write_until_stuck(&stream, &questions), questions.len());
-    // Buffers double as they grow. The answers are thirty times as long.
+    // Buffers double as they grow. The replies would be thirty times as large.
     let held = told(&cluster, "client_memory");
     assert!(held < 4 * questions.len() as u64, "{held} bytes are held");
     let (mut left, mut some) = (MANY * (value.len() + "$200\r\n\r\n".len()), vec![0; 1 << 20]);

@@ -128,7 +128,7 @@ fn a_peer_address_that_nobody_can_connect_to_is_refused() {
     assert!(why.contains("--join names 127.0.0.1:1 alone, which is this process"), "{why}");
 }
 
-/// A cluster of three that `dev` runs, and its first port.
+/// Starts a three-node cluster with `dev`. Returns the process and its first port.
 fn start_dev() -> (Process, u16) {
     loop {
         let port = ports_in_a_row(3);
@@ -137,14 +137,14 @@ fn start_dev() -> (Process, u16) {
         if dev.line("3 nodes").is_some() {
             return (dev, port);
         }
-        // Another program was faster.
-        assert!(dev.log().contains("is taken"), "dev ended");
+        // Another program took a port first, so retry.
+        assert!(dev.log().contains("is taken"), "dev exited");
     }
 }
 
 fn nobody_listens(first: u16) {
     for port in (first..first + 3).chain(first + 10_000..first + 10_003) {
-        eventually("the end of all nodes", || TcpStream::connect(local(port)).err());
+        eventually("all nodes stop listening", || TcpStream::connect(local(port)).err());
     }
 }
 
@@ -163,7 +163,7 @@ fn dev_runs_a_cluster_and_ctrl_c_ends_all_of_it() {
     dev.signal(Signal::INT);
     assert_eq!(dev.wait().code(), Some(0));
     let last = dev.line("all nodes have ended");
-    assert!(last.is_some(), "it ends without a word");
+    assert!(last.is_some(), "dev exited without its final message");
     nobody_listens(port);
 }
 
@@ -227,7 +227,7 @@ fn dev_that_is_killed_leaves_no_node_behind() {
 fn status_that_watches_shows_a_change_under_way_and_ends_with_0_at_ctrl_c() {
     let cluster = Cluster::start(5, &["--evict-after", "0"]);
     fill(&cluster, 0, 500);
-    // Of some slots two of three owners are silent: a majority decides on a join, and it does not end.
+    // Some slots have two of three replicas paused, so a majority commits the join but it cannot finish.
     cluster.nodes[3].signal(Signal::STOP);
     cluster.nodes[4].signal(Signal::STOP);
     let mut joiner = cluster.joiner(5, 0);
@@ -237,7 +237,7 @@ fn status_that_watches_shows_a_change_under_way_and_ends_with_0_at_ctrl_c() {
     let mut watch = Process::start("watch", &args);
     let shown = |name: &str, value: &str| format!("  {name:<28} {value}");
     let mut shows = |name: &str, value: &str| {
-        watch.line(&shown(name, value)).expect("it goes on");
+        watch.line(&shown(name, value)).expect("the watch keeps running");
     };
     shows("state", "Joining");
     shows("ring", "joint");
@@ -247,7 +247,7 @@ fn status_that_watches_shows_a_change_under_way_and_ends_with_0_at_ctrl_c() {
     shows("ring", "final");
     shows("slots_to_pull", "0");
     shows("state", "Active");
-    // One of the new owners is silent: what it is to have stays to be handed over.
+    // One of the new replicas is paused, so its slots cannot be handed over yet.
     cluster.nodes[0].signal(Signal::STOP);
     ask(&cluster, 1, &["leave", "n6", "--no-wait"]);
     shows("state", "Leaving");
@@ -258,7 +258,7 @@ fn status_that_watches_shows_a_change_under_way_and_ends_with_0_at_ctrl_c() {
     assert_eq!(joiner.wait().code(), Some(0));
 }
 
-/// What `status` says of slots that move.
+/// Returns a numeric field of `orrery status`.
 fn moving(at: &str, name: &str) -> u64 {
     let (code, text, why) = orrery(&["status", "--json", "--connect", at]);
     assert_eq!(code, Some(0), "{why}");
@@ -283,7 +283,7 @@ fn status_that_watches_ends_with_whoever_reads_it_and_goes_on_without_its_node()
         .stdout(Stdio::null())
         .spawn()
         .unwrap();
-    let ended = eventually("the end of both", || piped.try_wait().unwrap());
+    let ended = eventually("the pipeline exits", || piped.try_wait().unwrap());
     assert!(ended.success());
 }
 
@@ -293,12 +293,12 @@ fn status_that_watches_shows_a_few_lines_and_not_all_of_info() {
     let at = cluster.address(0).to_string();
     let args = ["status", "--watch", "--connect", &at].map(String::from);
     let mut watch = Process::start("watch", &args);
-    eventually("two looks", || (watch.all_printed().len() >= 2 * 12).then_some(()));
+    eventually("two refreshes", || (watch.all_printed().len() >= 2 * 12).then_some(()));
     let lines = watch.all_printed();
     let begins = |line: &&String| line.starts_with("  node ");
-    let first = lines.iter().position(|line| begins(&line)).expect("a first look");
-    let look = lines[first + 1..].iter().position(|line| begins(&line)).expect("a second one");
-    assert!(look <= 20, "{look} lines a look: {lines:#?}");
+    let first = lines.iter().position(|line| begins(&line)).expect("a first refresh");
+    let look = lines[first + 1..].iter().position(|line| begins(&line)).expect("a second refresh");
+    assert!(look <= 20, "{look} lines per refresh: {lines:#?}");
     assert!(lines[first..].iter().any(|line| line.starts_with("  peers ")), "{lines:#?}");
     watch.signal(Signal::INT);
     assert_eq!(watch.wait().code(), Some(0));
@@ -386,7 +386,7 @@ fn addresses_that_are_none_are_refused_with_what_is_wanted() {
     let (code, _, why) = orrery(&["ring", "plan", "--svg", "/nonexistent/x", "--nodes", "1..2"]);
     assert_eq!(code, Some(1));
     assert!(why.contains("/nonexistent/x cannot be written"), "{why}");
-    // A port, but not the one for clients.
+    // A port that listens, but for peers.
     let cluster = Cluster::start(1, &[]);
     let peer = cluster.peer_address(0).to_string();
     for command in ["status", "ring", "leave"] {

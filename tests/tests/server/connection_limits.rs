@@ -1,4 +1,4 @@
-//! Clients at a node that does not serve yet, and clients and peers at one that has no room for them.
+//! Connections to a node that is not ready yet, and to one that has reached its connection or file descriptor limit.
 
 use std::{
     io::{Read as _, Write as _},
@@ -13,13 +13,13 @@ use tests::{
     rings::serves,
 };
 
-/// A connection to a node that may not listen yet.
+/// Connects to a node, waiting until it listens.
 fn come_to(cluster: &Cluster, node: u16) -> TcpStream {
-    eventually("it listens", || TcpStream::connect(cluster.address(node)).ok());
+    eventually("the node listens", || TcpStream::connect(cluster.address(node)).ok());
     stream(cluster.address(node))
 }
 
-/// What a client asks before its first request, and requests about data.
+/// Connection setup commands, which work while the node is loading, and requests that do not.
 const OPENING: &str =
     "CLIENT SETINFO LIB-NAME x\r\nCLIENT SETNAME me\r\nSELECT 0\r\nECHO hi\r\nCLIENT GETNAME\r\n";
 const REQUESTS: &str =
@@ -34,7 +34,7 @@ fn waits(client: &TcpStream) {
     assert!(info.lines().any(|line| line == "loading:1"), "{info}");
 }
 
-/// Sees that a connection is served as soon as its node serves, and that it is the same connection.
+/// Asserts that this same connection is served once its node is ready.
 fn is_served(client: &TcpStream) {
     eventually("the connection is served", || {
         let answer = ask(client, "SET a 2\r\n").remove(0);
@@ -54,7 +54,7 @@ fn a_client_of_a_process_that_has_no_place_in_a_ring_yet_is_kept_and_served_once
     waits(&client);
     let ring = ask(&client, "RING\r\n").remove(0);
     assert!(ring.starts_with("-ERR this process is not a member of a ring yet"), "{ring}");
-    // Its only hope comes up.
+    // Start the joiner's only seed.
     let mut hope = cluster.joiner(5, 0);
     serves(&mut hope);
     serves(&mut joiner);
@@ -72,12 +72,12 @@ fn a_client_of_a_node_whose_cluster_is_not_there_yet_is_kept_and_served_once_it_
         Process::start(&format!("n{}", node + 1), &args.map(String::from))
     };
     let _one = start(0);
-    let client = eventually("it listens", || TcpStream::connect(local(first)).ok());
+    let client = eventually("the node listens", || TcpStream::connect(local(first)).ok());
     drop(client);
     let client = stream(local(first));
     waits(&client);
-    // It listens a moment before it has its place in the ring.
-    eventually("it tells its ring", || {
+    // The node listens shortly before it has a ring.
+    eventually("the node reports its ring", || {
         let ring = ask(&client, "RING\r\n").remove(0);
         assert!(!ring.contains("\"serves\": true"), "{ring}");
         ring.contains("\"serves\": false").then_some(())
@@ -87,11 +87,11 @@ fn a_client_of_a_node_whose_cluster_is_not_there_yet_is_kept_and_served_once_it_
     assert!(refused.to_string().contains("nothing was done"), "{refused}");
     let _two = start(1);
     is_served(&client);
-    // A stock client goes on with its connection too.
+    // An off-the-shelf client keeps its connection too.
     let () = stock.set("b", 1).unwrap();
 }
 
-/// A node of its own cluster with few open files, and its address.
+/// Starts a single node with a low limit on open files. Returns it and its client port.
 fn short_of_files(files: u32) -> (Process, u16) {
     let port = ports_in_a_row(2);
     let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
@@ -106,13 +106,13 @@ fn clients_beyond_the_limit_of_open_files_are_told_so_and_operators_and_peers_co
     let (node, port) = short_of_files(96);
     let address = local(port);
     node.logs("96 files may be open");
-    // All come, and some stay.
+    // Of 200 clients, only some are admitted.
     let mut served = Vec::new();
     for number in 0..200 {
         let mut client = stream(address);
         let _ = client.write_all(b"SET k v\r\n");
         let mut first = [0; 1];
-        client.read_exact(&mut first).expect("an answer");
+        client.read_exact(&mut first).expect("a reply");
         match &first {
             b"+" => served.push(client),
             _ => {
@@ -122,9 +122,9 @@ fn clients_beyond_the_limit_of_open_files_are_told_so_and_operators_and_peers_co
         }
     }
     assert!((10..96).contains(&served.len()), "{} clients are served", served.len());
-    // One that says nothing is not left in silence.
+    // A client that sends nothing gets the error too.
     assert_eq!(read_all(&stream(address)), b"-ERR max number of clients reached\r\n");
-    // The operator's own commands.
+    // Operator commands still get through.
     let at = address.to_string();
     let (code, status, why) = orrery(&["status", "--connect", &at]);
     assert_eq!(code, Some(0), "{why}");
@@ -134,13 +134,13 @@ fn clients_beyond_the_limit_of_open_files_are_told_so_and_operators_and_peers_co
     let (code, _, why) = orrery(&["get", "k", "--connect", &at]);
     assert_eq!(code, Some(1));
     assert!(why.contains("max number of clients reached"), "{why}");
-    // A peer.
+    // So does a peer.
     let (client, peer) = (local(port + 1).to_string(), local(port + 10_001).to_string());
     let join = local(port + 10_000).to_string();
     let args = ["serve", "--client", &client, "--peer", &peer, "--join", &join];
     let mut joiner = Process::start("joiner", &args.map(String::from));
     assert_eq!(serves(&mut joiner), "n2");
-    // Those who are in are served on.
+    // Admitted clients are still served.
     for client in &served {
         let mut client = client.try_clone().unwrap();
         let mut rest = [0; 4];
@@ -156,7 +156,7 @@ fn a_process_that_is_out_of_file_descriptors_says_so_and_recovers() {
     let (mut node, port) = short_of_files(256);
     let client = stream(local(port));
     assert_eq!(ask(&client, "SET a 1\r\n"), ["+OK"]);
-    // It counts on 256.
+    // Lower the limit below the 256 that the node planned for at startup.
     let limit = |current| Rlimit { current: Some(current), maximum: Some(256) };
     prlimit(Some(node.id()), Resource::Nofile, limit(64)).unwrap();
     let (mut served, mut told) = (Vec::new(), 0);
@@ -164,7 +164,7 @@ fn a_process_that_is_out_of_file_descriptors_says_so_and_recovers() {
         let mut client = stream(local(port));
         let _ = client.write_all(b"PING\r\n");
         let mut answer = [0; 7];
-        client.read_exact(&mut answer).expect("an answer");
+        client.read_exact(&mut answer).expect("a reply");
         match &answer {
             b"+PONG\r\n" => served.push(client),
             _ => {
@@ -172,12 +172,12 @@ fn a_process_that_is_out_of_file_descriptors_says_so_and_recovers() {
                 told += 1;
             }
         }
-        assert!(served.len() < 200, "there is no limit");
+        assert!(served.len() < 200, "the limit had no effect");
     }
     node.logs("a client connection cannot be taken: Too many open files");
-    assert_eq!(ask(&client, "GET a\r\n"), ["1"], "those that are in are served on");
+    assert_eq!(ask(&client, "GET a\r\n"), ["1"], "admitted clients are still served");
     prlimit(Some(node.id()), Resource::Nofile, limit(256)).unwrap();
-    eventually("clients come in again", || {
+    eventually("new clients are admitted again", || {
         let mut stream = stream(local(port));
         stream.write_all(b"PING\r\n").ok()?;
         let mut answer = [0; 7];

@@ -1,4 +1,4 @@
-//! A log that cannot be written is in nobody's way: the node serves, answers and ends as if it were read.
+//! Non-blocking logging: a node serves and shuts down normally even when its log cannot be written.
 
 use std::{
     fs::{File, OpenOptions},
@@ -15,7 +15,7 @@ use tests::{
     process::{Process, binary, eventually, orrery},
 };
 
-/// A pipe that is full, and that nobody reads as long as the reader is only kept.
+/// Returns a full pipe. Writes block for as long as the reader is held but not read.
 fn full_pipe() -> (PipeReader, PipeWriter) {
     let (reader, mut writer) = std::io::pipe().unwrap();
     rustix::io::ioctl_fionbio(&writer, true).unwrap();
@@ -24,7 +24,7 @@ fn full_pipe() -> (PipeReader, PipeWriter) {
         match writer.write(&line) {
             Ok(_) => {}
             Err(why) if why.kind() == ErrorKind::WouldBlock => break,
-            Err(why) => panic!("a pipe cannot be filled: {why}"),
+            Err(why) => panic!("failed to fill the pipe: {why}"),
         }
     }
     rustix::io::ioctl_fionbio(&writer, false).unwrap();
@@ -39,17 +39,17 @@ fn closed_pipe() -> PipeWriter {
     std::io::pipe().unwrap().1
 }
 
-/// A lone node that logs there, once it serves.
+/// Starts a single node that logs to `errors`, and waits until it is ready.
 fn node_with_errors_to(errors: Stdio) -> (Process, u16) {
     let port = ports_in_a_row(1);
     let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
     let args = ["serve", "--client", &client, "--peer", &peer].map(String::from);
     let mut node = Process::start_with_errors_to("a node without a log", &args, errors);
-    assert!(node.line("ready ").is_some(), "it ended");
+    assert!(node.line("ready ").is_some(), "the node exited");
     (node, port)
 }
 
-/// Peers that are none, at a port for peers. A node that hangs does not close them.
+/// Sends garbage to a peer port on `count` connections. Each must be closed, which a hung node would not do.
 fn storm_of_peers(port: u16, count: usize) {
     for _ in 0..count {
         let mut peer = stream(local(port));
@@ -59,7 +59,7 @@ fn storm_of_peers(port: u16, count: usize) {
     }
 }
 
-/// Clients that send nonsense.
+/// Sends malformed RESP on `count` connections.
 fn storm_of_clients(port: u16, count: usize) {
     for _ in 0..count {
         let mut client = stream(local(port));
@@ -68,7 +68,7 @@ fn storm_of_clients(port: u16, count: usize) {
     }
 }
 
-/// The node lives through a storm of bad peers and clients, and ends when it is asked to.
+/// Asserts that the node keeps serving through a storm of bad peers and clients.
 fn lives(port: u16) {
     let client = stream(local(port));
     thread::scope(|scope| {
@@ -87,11 +87,11 @@ fn ends(mut node: Process) {
     assert_eq!(node.wait().code(), Some(0));
 }
 
-/// How many lines of the log a node says that it lost.
+/// Returns the number of log lines that a node reports as dropped.
 fn lost(port: u16) -> u64 {
     let info = ask(&stream(local(port)), "INFO\r\n").remove(0);
     let line = info.lines().find_map(|line| line.strip_prefix("log_lines_dropped:"));
-    line.expect("INFO counts them").parse().unwrap()
+    line.expect("INFO has log_lines_dropped").parse().unwrap()
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn what_waited_for_a_reader_is_there_when_one_comes() {
         let mut text = String::new();
         reader.read_to_string(&mut text).map(|_| text).unwrap()
     });
-    // It reads until the node is gone.
+    // The reader runs until the node exits.
     ends(node);
     let text = reading.join().unwrap();
     assert!(text.contains("serves clients at"), "{text}");
@@ -148,7 +148,7 @@ fn an_output_that_nobody_reads_or_that_is_full_ends_no_node() {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        eventually("it serves", || {
+        eventually("the node serves", || {
             let mut stream = TcpStream::connect(local(port)).ok()?;
             stream.write_all(b"SET a b\r\n").ok()?;
             let mut answer = [0; 5];
@@ -157,7 +157,7 @@ fn an_output_that_nobody_reads_or_that_is_full_ends_no_node() {
         });
         let id = rustix::process::Pid::from_child(&node);
         rustix::process::kill_process(id, Signal::TERM).unwrap();
-        let code = eventually("it ends", || node.try_wait().unwrap()).code();
+        let code = eventually("the process exits", || node.try_wait().unwrap()).code();
         assert_eq!(code, Some(0));
     }
     drop(reader);
@@ -175,17 +175,17 @@ fn a_cluster_for_development_lives_on_when_nobody_reads_its_addresses() {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        eventually("it serves", || {
+        eventually("the node serves", || {
             let mut stream = TcpStream::connect(local(port + 1)).ok()?;
             stream.write_all(b"SET a b\r\n").ok()?;
             let mut answer = [0; 5];
             stream.read_exact(&mut answer).ok()?;
             (&answer == b"+OK\r\n").then_some(())
         });
-        // It has said what it has to say, or tried to, once it listens to a signal.
+        // By the time `dev` handles signals, it has tried to print its addresses.
         let id = rustix::process::Pid::from_child(&dev);
         rustix::process::kill_process(id, Signal::INT).unwrap();
-        let code = eventually("it ends", || dev.try_wait().unwrap()).code();
+        let code = eventually("the process exits", || dev.try_wait().unwrap()).code();
         assert_eq!(code, Some(0));
     }
     drop(reader);
@@ -217,12 +217,12 @@ fn each_cause_is_logged_once_a_second_with_a_count() {
         let count = line.split("… and ").nth(1).and_then(|rest| rest.split(' ').next());
         count.map_or(1, |count| count.parse().expect("a number"))
     };
-    let log = eventually("all are counted", || {
+    let log = eventually("the log accounts for all connections", || {
         let log = cluster.nodes[0].log();
         let all: u64 = log.lines().filter(is_told).map(more).sum();
         (all == 2_000).then_some(log)
     });
-    // One at once and one at the end of each second, of one cause.
+    // One cause logs one line at once, and then one per second.
     let lines = log.lines().filter(is_told).count();
     let most = started.elapsed().as_secs() + 2;
     assert!(lines as u64 <= most, "{lines} lines within {most} s:\n{log}");

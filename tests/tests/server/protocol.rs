@@ -1,4 +1,4 @@
-//! The protocol of Redis at a real process: what clients, people and web pages send.
+//! The Redis protocol on a real process: input from client libraries, from people, and from web browsers.
 
 use std::{io::Write as _, net::Shutdown};
 
@@ -9,13 +9,13 @@ use tests::{
     process::eventually,
 };
 
-/// All that a node answers to some bytes, until one side closes.
+/// Sends bytes, and returns all replies until the connection closes.
 fn answer(cluster: &Cluster, bytes: &[u8]) -> String {
     let stream = cluster.stream(0);
     let mut writer = &stream;
     std::thread::scope(|scope| {
         scope.spawn(move || {
-            // A node that closes before it took everything ends this.
+            // The write fails if the node closes the connection first.
             let _ = writer.write_all(bytes);
             let _ = writer.shutdown(Shutdown::Write);
         });
@@ -27,7 +27,7 @@ fn info(connection: &mut Connection, sections: &[&str]) -> String {
     redis::cmd("INFO").arg(sections).query(connection).unwrap()
 }
 
-/// The value of a line of INFO.
+/// Returns the value of an INFO field.
 fn told(info: &str, name: &str) -> Option<String> {
     let line = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     line.map(ToString::to_string)
@@ -48,20 +48,21 @@ fn nothing_of_a_http_request_is_done_whatever_its_method_and_however_it_is_cut()
              Content-Length: {}\r\n\r\n{body}",
             body.len()
         );
-        assert_eq!(answer(&cluster, request.as_bytes()), "", "an answer to {method}");
+        assert_eq!(answer(&cluster, request.as_bytes()), "", "got a reply to {method}");
         sent += 1;
     }
     let whole = format!("POST / HTTP/1.1\r\nHost: a\r\n\r\n{body}");
     for cut in 1..whole.len() {
         let stream = cluster.stream(0);
         stream.set_nodelay(true).unwrap();
-        // The second piece may come after the node has closed.
+        // The node may close the connection before the second write.
         let _ = (&stream).write_all(&whole.as_bytes()[..cut]);
         let _ = (&stream).write_all(&whole.as_bytes()[cut..]);
-        assert_eq!(read_all(&stream), b"", "an answer, cut at {cut}");
+        assert_eq!(read_all(&stream), b"", "got a reply when split at {cut}");
         sent += 1;
     }
-    // As Redis: these two are refused as words, in arrays too. What was asked before is answered.
+    // As in Redis, the command names `POST` and `Host:` close the connection, in arrays too. Earlier commands get their
+    // replies.
     for (bytes, before) in [
         ("PING\r\nHost: a\r\nSET page-5 x\r\n", "+PONG\r\n"),
         ("*1\r\n$4\r\nPOST\r\nSET page-5 x\r\n", ""),
@@ -78,7 +79,7 @@ fn nothing_of_a_http_request_is_done_whatever_its_method_and_however_it_is_cut()
     assert_eq!(ring, [Some("final".into()), Some("3".into())], "an eviction began");
     cluster.nodes[0].logs("an HTTP connection is closed");
     let keys = ["page-1", "page-2", "/page-3", "page-4", "page-5"];
-    assert_eq!(connection.exists::<_, usize>(&keys).unwrap(), 0, "a page wrote");
+    assert_eq!(connection.exists::<_, usize>(&keys).unwrap(), 0, "an HTTP request wrote a key");
 }
 
 #[test]
@@ -104,8 +105,8 @@ fn inline_commands_take_quotes_as_redis_does() {
     assert_eq!(connection.exists::<_, usize>(&["\"a\"", "\"a"]).unwrap(), 0);
 }
 
-/// Found with the clients of Python, Node.js and Rust: MULTI was refused, what followed was done, and the
-/// client reported that nothing was.
+/// If MULTI alone were rejected, the commands after it would run while the Python, Node.js and Rust clients report that
+/// nothing was applied.
 #[test]
 fn nothing_between_multi_and_exec_is_done_and_the_client_is_told_so() {
     let cluster = Cluster::start(1, &[]);
@@ -114,7 +115,7 @@ fn nothing_between_multi_and_exec_is_done_and_the_client_is_told_so() {
     let error = pipeline.atomic().set("a", "1").set("b", "2").query::<()>(&mut connection);
     let error = error.unwrap_err().to_string();
     assert!(error.contains("there are no transactions here"), "{error}");
-    assert_eq!(connection.exists::<_, usize>(&["a", "b"]).unwrap(), 0, "a write was done");
+    assert_eq!(connection.exists::<_, usize>(&["a", "b"]).unwrap(), 0, "a write was applied");
 
     let refused = "-ERR there are no transactions here: this command is not done, and nothing is until \
                    EXEC or DISCARD; send it without MULTI\r\n";
@@ -196,8 +197,8 @@ fn commands_of_many_arguments_are_done_and_those_of_too_many_leave_the_connectio
     assert_eq!(connection.exists::<_, usize>("a").unwrap(), 0);
 }
 
-/// A command of a hundred thousand keys is sent in waves: at once they were too many for the shards, and
-/// other clients would be told BUSY.
+/// A command with 100,000 keys is fanned out in batches. All at once, its requests would overflow the shards, and other
+/// clients would get BUSY.
 #[test]
 fn a_large_command_leaves_room_for_others() {
     let cluster = Cluster::start(3, &[]);
@@ -230,7 +231,7 @@ fn info_tells_the_sections_that_it_is_asked_for() {
     assert_eq!(info(&mut connection, &["nonsense"]), "");
     let replication = info(&mut connection, &["REPLICATION"]);
     assert_eq!(replication, "# Replication\r\nrole:master\r\nconnected_slaves:0\r\n");
-    // What tools of Redis look for, and would not go on without.
+    // Fields that Redis tools require.
     for (name, value) in [
         ("redis_version", "7.0.0"),
         ("orrery_version", env!("CARGO_PKG_VERSION")),
@@ -246,7 +247,7 @@ fn info_tells_the_sections_that_it_is_asked_for() {
     let number = |info: &str, name| told(info, name).unwrap().parse::<u64>().unwrap();
     assert!(number(&all, "used_memory") > 1_000_000);
     assert_eq!(number(&all, "used_memory"), number(&all, "used_memory_rss"));
-    // The MSET, and the five INFO before: the one that asks is not done yet.
+    // Each INFO is counted only after it has replied.
     let commands = |connection: &mut Connection| {
         number(&info(connection, &["stats"]), "total_commands_processed")
     };

@@ -1,4 +1,4 @@
-//! Real processes, driven by a stock client: what is served, and what bad input gets.
+//! Basic serving with an off-the-shelf Redis client: reads, writes, and errors for bad input.
 
 use redis::{Commands as _, Connection};
 use rustix::process::Signal;
@@ -7,7 +7,7 @@ use tests::{
     process::Process,
 };
 
-/// The text of the error that a command gets.
+/// Returns the error reply to a command.
 fn error(connection: &mut Connection, words: &[&[u8]]) -> String {
     let mut command = redis::cmd(std::str::from_utf8(words[0]).unwrap());
     for word in &words[1..] {
@@ -117,7 +117,7 @@ fn a_node_of_another_cluster_is_refused_with_a_reason() {
     assert_eq!(stranger.wait().code(), Some(1));
     let log = stranger.log();
     assert!(log.contains("belongs to another cluster"), "{log}");
-    assert!(!log.contains('\u{1b}'), "a file has no colours");
+    assert!(!log.contains('\u{1b}'), "a log file has no color codes");
     let () = cluster.connect(0).set("a", "b").unwrap();
     assert_eq!(cluster.connect(1).get::<_, String>("a").unwrap(), "b");
 }

@@ -1,4 +1,4 @@
-//! Keys and values of any bytes, up to the limits that a cluster was formed with.
+//! Binary keys and values, up to the size limits that the cluster was bootstrapped with.
 
 use std::{
     collections::BTreeMap,
@@ -23,7 +23,7 @@ const LARGE: [&str; 4] = ["--max-key", "512", "--max-value", "1048576"];
 
 type Bytes = Vec<u8>;
 
-/// Records of random bytes: many small ones, and some as large as can be.
+/// Returns random binary records: many small ones, and some up to the size limits.
 fn random_records() -> BTreeMap<Bytes, Bytes> {
     let mut random = ChaCha8Rng::seed_from_u64(7);
     let mut bytes = |most: usize| {
@@ -68,7 +68,7 @@ fn large_values_of_any_bytes_survive_a_crash_a_join_and_a_backup() {
     let backup = folder.path().join("backup").display().to_string();
     let (code, _, why) = orrery(&["backup", &backup, "--connect", &through(0)]);
     assert_eq!(code, Some(0), "{why}");
-    // Nothing is restored where something would be missing in the end.
+    // A cluster whose limits are too low for some records restores none.
     let lesser = Cluster::start(1, &["--max-value", "300"]);
     let why = refused(&["restore", &backup, "--connect", &lesser.address(0).to_string()]);
     assert!(why.contains("records are too long for this cluster, where keys may have 50"), "{why}");
@@ -81,7 +81,7 @@ fn large_values_of_any_bytes_survive_a_crash_a_join_and_a_backup() {
     check(&mut another.connect(0), &records);
 }
 
-/// The bytes that a process has written to disks.
+/// Returns the number of bytes that a process has written to storage.
 fn written(process: &Process) -> u64 {
     let io = std::fs::read_to_string(format!("/proc/{}/io", process.id())).unwrap();
     let line = io.lines().find_map(|line| line.strip_prefix("write_bytes: "));
@@ -105,7 +105,7 @@ fn a_node_that_nobody_writes_to_leaves_its_disk_alone() {
     assert!(cluster.nodes[0].wait().success());
 }
 
-/// Each of them is read from two nodes at least, and none of these may take all that there is to read.
+/// Each read fetches the value from at least two nodes, and no node may buffer all of those reads at once.
 #[test]
 fn many_large_values_that_are_read_at_once_take_little_memory_on_any_node() {
     const READERS: usize = 8;
@@ -123,7 +123,7 @@ fn many_large_values_that_are_read_at_once_take_little_memory_on_any_node() {
             std::io::copy(&mut reader, &mut std::io::sink()).map(|bytes| bytes as usize).unwrap()
         })
         .sum();
-    assert!(answers > 1 << 20, "nobody got a value");
+    assert!(answers > 1 << 20, "no reader got a value");
     for node in &cluster.nodes {
         let most = node.peak_memory();
         assert!(most < 600 << 20, "{} MiB", most >> 20);
@@ -141,7 +141,7 @@ fn a_cluster_keeps_the_limits_that_it_was_formed_with() {
     assert!(why.contains("the value has 301 characters, the limit is 300"), "{why}");
     let bytes = cluster.connect(0).set::<_, _, ()>("k", vec![0xff; 301]).unwrap_err().to_string();
     assert!(bytes.contains("the value has 301 bytes, the limit is 300"), "{bytes}");
-    // A later process that is told otherwise says so, and goes on with what was agreed.
+    // A restart with other limits logs that it ignores them, and keeps the cluster's.
     cluster.nodes[0].kill();
     cluster.start_with(&["--max-value", "400"]);
     cluster.nodes[0] = cluster.process(0);

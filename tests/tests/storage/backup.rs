@@ -1,4 +1,4 @@
-//! What a cluster holds is taken into a folder, and written into any cluster.
+//! Backup of a cluster into a directory, and restore into any cluster.
 
 use std::{
     collections::BTreeMap,
@@ -14,7 +14,7 @@ use tests::{
     rings::{fill, has_all, serves},
 };
 
-/// Runs a command about a cluster: what it printed.
+/// Runs `orrery` against the first node, asserts success, and returns its standard output.
 fn done(cluster: &Cluster, args: &[&str]) -> String {
     let (code, text, why) = orrery(&with_node(cluster, args));
     assert_eq!(code, Some(0), "{text}{why}");
@@ -38,7 +38,7 @@ fn values(connection: &mut Connection, keys: &[String]) -> BTreeMap<String, Opti
     keys.iter().cloned().zip(found).collect()
 }
 
-/// Records of all kinds: in many slots, in one large slot, empty, deleted.
+/// Writes records of every kind: spread over many slots, in one large slot, empty, and deleted. Returns their keys.
 fn write_all_kinds(cluster: &Cluster) -> Vec<String> {
     fill(cluster, 0, 1_500);
     let mut connection = cluster.connect(1);
@@ -75,7 +75,7 @@ fn a_backup_is_restored_into_clusters_of_any_size_and_what_is_newer_stays() {
             assert_eq!(values(&mut other.connect(nodes - 1), &keys), before);
         }
     }
-    // Into the one that it is of, later.
+    // Restore into the source cluster, after newer writes.
     let mut connection = cluster.connect(0);
     connection.set::<_, _, ()>("k1", "newer").unwrap();
     connection.set::<_, _, ()>("k7", "again").unwrap();
@@ -110,7 +110,7 @@ fn a_backup_is_gone_on_with_and_one_that_is_whole_or_another_clusters_is_left_al
     assert!(text.contains("; 62 of the 64 parts were there before"), "{text}");
     assert_eq!(parts(folder.path()), whole);
     assert!(whole.iter().map(contents).eq(before.iter().cloned()));
-    // Nothing is written of one that is damaged, wherever it is.
+    // A corrupt backup restores nothing, even if only its last part is corrupt.
     let mut bytes = contents(&whole[63]);
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;

@@ -1,4 +1,4 @@
-//! The data directory under operators' hands: removed, unlocked, unmounted, shared, or oddly named.
+//! Operator mistakes with the data directory: removed, unlocked, unmounted, shared, or oddly named.
 
 use std::{
     ffi::OsStr,
@@ -18,7 +18,7 @@ use tests::{
     rings::{fill, has_all, serves},
 };
 
-/// `orrery serve` with this client port.
+/// Builds an `orrery serve` command with this client port.
 fn serve(port: u16) -> Command {
     let mut command = Command::new(binary());
     command.args(["serve", "--client", &local(port).to_string()]);
@@ -172,7 +172,7 @@ fn nodes_sharing_a_working_directory_find_their_data_in_any_order() {
     order.sort_by_key(|port| !has_own(port));
     assert_eq!(order.map(|port| has_own(&port)), [true, true, false]);
 
-    // As the previous release leaves it. Its member starts last, after a newcomer too.
+    // The previous release writes no address file. The directory's member starts last, even after a new node.
     fs::remove_file(shared.join("member-0001/address")).unwrap();
     let newcomer = ports_in_a_row(1);
     serves(&mut start(newcomer));

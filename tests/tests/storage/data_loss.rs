@@ -1,4 +1,4 @@
-//! What is left when folders are lost, a majority is gone, or every member is damaged.
+//! Recovery from data loss: a lost data directory, a lost majority, or corruption on every member.
 
 use std::{fs, path::Path};
 
@@ -19,10 +19,10 @@ fn a_first_member_that_lost_its_folder_is_not_taken_for_itself_after_all_started
     cluster.nodes[0].kill();
     cluster.nodes[1].kill();
     fs::remove_dir_all(cluster.data(0)).unwrap();
-    // Only the second one has the writes: the others are a majority of the ring, and must not serve.
+    // Only n2 has the writes. The other two are a majority of the ring, but must not serve.
     let (mut emptied, mut away) = (cluster.process(0), cluster.process(2));
     emptied.logs("this process joins again, as a new member");
-    // It is killed before there is a place for it: what it has on its disk by now is nobody's.
+    // Kill the wiped node before it has joined: what it has written to disk so far belongs to no member.
     emptied.kill();
     emptied = cluster.process(0);
     emptied.logs("this process joins again, as a new member");
@@ -39,7 +39,7 @@ fn a_first_member_that_lost_its_folder_is_not_taken_for_itself_after_all_started
 fn the_last_one_of_a_cluster_serves_again_at_an_operators_word() {
     let mut cluster = Cluster::start_with_data(3, &[]);
     fill(&cluster, 0, 1_000);
-    // A majority has them when they are acknowledged: the third one gets them soon after.
+    // An acknowledgement needs only a majority, so wait for the third replica.
     eventually("all keys", || {
         let keys: u64 = redis::cmd("DBSIZE").query(&mut cluster.connect(2)).unwrap();
         (keys == 1_000).then_some(())
@@ -59,7 +59,7 @@ fn the_last_one_of_a_cluster_serves_again_at_an_operators_word() {
     has_all(&mut cluster.connect(2), 1_000);
 }
 
-/// How many values can be read in a folder, and whether it is whole.
+/// Runs `orrery check`. Returns the number of readable values, and whether the directory is intact.
 fn check(data: &Path) -> (u64, bool) {
     let (_, found, _) = orrery(&["check", &data.display().to_string(), "--json"]);
     let found: Value = serde_json::from_str(&found).unwrap();
@@ -84,9 +84,9 @@ fn members_that_are_all_damaged_form_a_new_cluster_at_an_operators_word() {
     let mut first = Process::start("n1", &args);
     serves(&mut first);
     others.iter_mut().for_each(|other| drop(serves(other)));
-    // What one of them could read is there, at each of them.
+    // Every node has at least as many keys as n1 could salvage.
     for node in 0..3 {
-        eventually("as many keys", || {
+        eventually("the salvaged keys", || {
             let keys: u64 = redis::cmd("DBSIZE").query(&mut cluster.connect(node)).unwrap();
             (keys >= values).then_some(())
         });

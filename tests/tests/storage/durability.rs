@@ -1,4 +1,4 @@
-//! What was acknowledged outlives its processes, and what is damaged is never served.
+//! Durability: acknowledged writes survive crashes, and corrupt data is never served.
 
 use std::{
     fs,
@@ -19,7 +19,8 @@ use tests::{
     rolling::{Trial, restart_all},
 };
 
-/// Who has begun to serve without data may hear for two seconds that it lost some, and gives way then.
+/// Longer than the two seconds during which a node that started without data still steps down if a peer reports that it
+/// lost some.
 const HEARS: Duration = Duration::from_secs(3);
 
 #[test]
@@ -33,7 +34,7 @@ fn what_was_acknowledged_outlives_the_end_of_every_process() {
         start_again(&mut cluster);
         assert_eq!(missing(&cluster, &keys), [""; 0], "in round {round}");
     }
-    // They are who they were, and no slot moved.
+    // The members keep their ids, so no slot moved.
     has_members(&cluster, 0, &["n1", "n2", "n3"]);
     assert!(cluster.nodes[0].log().contains("n1 restarts as the same member"));
 }
@@ -48,7 +49,7 @@ fn members_that_are_started_again_one_after_the_other_move_no_slot() {
     });
     assert_eq!((outcome.lost, outcome.wedged, outcome.moved), (0, 0, 0), "{failed:?}");
     assert!(outcome.acknowledged > 0);
-    // A node that starts takes connections before it serves.
+    // A starting node accepts connections before it serves.
     let expected = ["BUSY", "LOADING", "TIMEOUT"];
     assert!(outcome.refused.keys().all(|code| expected.contains(&code.as_str())), "{outcome:?}");
 }
@@ -93,7 +94,7 @@ fn the_folder_of_an_earlier_cluster_at_the_same_addresses_is_refused_and_kept() 
     let (code, found, _) = orrery(&["check", &data.display().to_string(), "--json"]);
     let found: Value = serde_json::from_str(&found).unwrap();
     assert_eq!((code, &found["values"]), (Some(0), &300.into()), "{found}");
-    // Those that know each other lose nothing by it.
+    // The members of the new cluster lose nothing.
     (1..3).for_each(|node| has_all(&mut cluster.connect(node), 5));
 }
 
@@ -117,11 +118,11 @@ fn one_member_with_the_folder_of_before_does_not_end_those_that_serve_without_th
     cluster.nodes[0].logs("n3 refuses this process");
     cluster.nodes[1].logs("n3 refuses this process");
     (0..2).for_each(|node| has_all(&mut cluster.connect(node), 50));
-    // Nor does one of them end that is started again.
+    // A new member that restarts does not exit either.
     cluster.nodes[0].kill();
     cluster.nodes[0] = cluster.process(0);
     assert_eq!(serves(&mut cluster.nodes[0]), "n1");
-    // What to do is what it was told to do.
+    // Follow the advice in the log.
     drop(earlier);
     fs::rename(cluster.data(2), cluster.data(2).with_extension("aside")).unwrap();
     cluster.nodes[2] = cluster.process(2);
@@ -150,7 +151,7 @@ fn a_cluster_with_another_name_refuses_the_folder_of_before_from_the_first_momen
     (0..2).for_each(|node| has_all(&mut cluster.connect(node), 50));
 }
 
-/// Found by a new user: the others were a majority, and formed a second cluster.
+/// The two new nodes are a majority of their initial list, and could bootstrap a second cluster.
 #[test]
 fn no_cluster_is_formed_with_a_member_of_another_one() {
     let mut cluster = Cluster::start_with_data(1, &[]);
@@ -164,23 +165,23 @@ fn no_cluster_is_formed_with_a_member_of_another_one() {
         );
         assert!(second.log().contains(&why), "{}", second.log());
     }
-    // The one that was there starts again with the list of all, and then with one that it is not in.
+    // The existing node restarts with the full list, and then with a list that omits it.
     for list in [0..3, 1..3] {
         cluster.nodes[0].kill();
         cluster.nodes[0] = cluster.process_of(list, 0);
         serves(&mut cluster.nodes[0]);
         has_all(&mut cluster.connect(0), 20);
     }
-    // What it was told to do helps.
+    // The advice in the log works.
     let mut second = cluster.joiner(1, 0);
     serves(&mut second);
 }
 
-/// Found in review: it counted what it had begun with, which was nothing, and removed what it had acknowledged since.
+/// A node that started empty must not discard the writes that it has acknowledged since.
 #[test]
 fn who_is_refused_by_all_keeps_what_it_acknowledged() {
     let mut cluster = Cluster::start_with_data(3, &[]);
-    // Each has something: who has nothing gives way.
+    // Give every member data, because an empty member would step down.
     let mut client = cluster.connect(0);
     redis::cmd("CONSISTENCY").arg(&["WRITE", "ALL"]).exec(&mut client).unwrap();
     redis::cmd("SET").arg(&["on all", "v"]).exec(&mut client).unwrap();
@@ -188,7 +189,7 @@ fn who_is_refused_by_all_keeps_what_it_acknowledged() {
     let asides: Vec<_> = (0..3).map(aside).collect();
     cluster.nodes.iter_mut().for_each(Process::kill);
     (0..3).for_each(|node| fs::rename(cluster.data(node), &asides[usize::from(node)]).unwrap());
-    // Their disks were not mounted.
+    // Restart as if the disks were not mounted.
     cluster.nodes = (0..3).map(|node| cluster.process(node)).collect();
     cluster.nodes.iter_mut().for_each(|node| drop(serves(node)));
     fill(&cluster, 0, 500);
@@ -209,7 +210,7 @@ fn who_is_refused_by_all_keeps_what_it_acknowledged() {
     assert_eq!(held["values"], 500);
 }
 
-/// Found in review: it asked those who had left for a place, for ever.
+/// The node must not try forever to rejoin via members that have left.
 #[test]
 fn the_last_member_that_is_damaged_goes_on_at_an_operators_word() {
     let mut cluster = Cluster::start_with_data(2, &[]);
@@ -225,7 +226,7 @@ fn the_last_member_that_is_damaged_goes_on_at_an_operators_word() {
     assert!((1..3_000).contains(&found), "{found} of 3000 can be read");
 }
 
-/// Found in review: the next try began with nothing, and removed the only copy.
+/// The next join attempt must not start empty and remove the only copy.
 #[test]
 fn what_a_damaged_member_brings_outlives_a_join_that_is_given_up() {
     let mut cluster = Cluster::start_with_data(3, &["--replication", "1"]);
@@ -245,7 +246,7 @@ fn what_a_damaged_member_brings_outlives_a_join_that_is_given_up() {
     eventually("a joint ring", || ring(0, &cluster).filter(|ring| ring["joint"] == true));
     ask(&cluster, 0, &["evict", "n3", "--accept-loss"]);
     serves(&mut joins);
-    eventually("what could be read is there", || {
+    eventually("the salvaged records are served", || {
         let all: usize = (0..3).map(|node| keys(&cluster, node)).sum();
         (all > others).then_some(())
     });
@@ -255,7 +256,7 @@ fn what_a_damaged_member_brings_outlives_a_join_that_is_given_up() {
 fn a_folder_says_that_its_member_has_left() {
     let mut cluster = Cluster::start_with_data(2, &[]);
     let checked = |cluster: &Cluster| orrery(&["check", &cluster.data(1).display().to_string()]).1;
-    // Found in review: what a node writes at the moment looked damaged.
+    // `check` rejects a running node's directory, where a write in progress would look corrupt.
     let why = refused(&["check", &cluster.data(1).display().to_string()]);
     assert!(why.contains("a node runs with "), "{why}");
     cluster.nodes[1].kill();
@@ -326,7 +327,7 @@ fn a_node_that_was_started_alone_says_why_it_stays_so() {
     assert_eq!(serves(&mut node), "n1");
     connect(local(port)).set::<_, _, ()>("key", "value").unwrap();
     node.kill();
-    // What a process leaves that was killed while it became another member.
+    // The leftover of a process that was killed while rejoining as a new member.
     fs::create_dir(data.path().join("member-0002")).unwrap();
     let (code, found, why) = orrery(&["check", &path, "--json"]);
     let found: Value = serde_json::from_str(&found).unwrap();
@@ -351,7 +352,7 @@ fn folders_that_are_no_nodes_or_another_ones_are_refused_and_left_alone() {
     let other = tempfile::tempdir().unwrap();
     let file = other.path().join("file");
     fs::write(&file, "mine").unwrap();
-    // Nobody may make a folder in the last one.
+    // Not even root can create a directory in `/sys`.
     for bad in [&file, &file.join("below"), Path::new("/sys/orrery")] {
         let why = start(bad);
         let named = format!("the data folder {} cannot be used: ", bad.display());
@@ -362,7 +363,7 @@ fn folders_that_are_no_nodes_or_another_ones_are_refused_and_left_alone() {
     let why = start(other.path());
     assert!(why.contains("is not empty, and no node's: file is in it"), "{why}");
     assert_eq!(fs::read_dir(other.path()).unwrap().count(), 1, "nothing was changed");
-    // Swapped folders: each says whose it is.
+    // Swap two nodes' directories: each journal identifies its member.
     for node in &mut cluster.nodes {
         node.signal(Signal::TERM);
         assert!(node.wait().success());
@@ -381,7 +382,7 @@ fn folders_that_are_no_nodes_or_another_ones_are_refused_and_left_alone() {
     for (from, to) in [(&first, &aside), (&second, &first), (&aside, &second)] {
         fs::rename(from, to).unwrap();
     }
-    // A later version of the format.
+    // A newer format version.
     let newer = other.path().join("newer");
     let folder = newer.join("member-0001");
     fs::create_dir_all(&folder).unwrap();
@@ -442,7 +443,7 @@ fn a_folder_stays_short_however_often_its_keys_are_written() {
     let mut cluster = Cluster::start_with_data(1, &["--durability", "none"]);
     let mut connection = cluster.connect(0);
     let value = |round: u32| format!("{round:0200}");
-    // Some 60 MB, of which 24 kB count in the end.
+    // About 60 MB of writes, of which 24 kB are live at the end.
     let rounds = 250;
     for round in 1..=rounds {
         let mut pipe = redis::pipe();
@@ -452,8 +453,8 @@ fn a_folder_stays_short_however_often_its_keys_are_written() {
         pipe.query::<()>(&mut connection).unwrap();
     }
     let data = cluster.data(0);
-    eventually("a short folder", || {
-        // The server may remove one meanwhile.
+    eventually("a compacted journal", || {
+        // The server may remove a segment concurrently.
         let length = |path: &PathBuf| fs::metadata(path).map_or(0, |file| file.len());
         let bytes: u64 = segments(&data).iter().map(length).sum();
         (bytes <= 6 * 4 * 1024 * 1024).then_some(())
@@ -485,7 +486,7 @@ fn a_damaged_member_comes_back_as_another_one_and_serves_nothing_that_is_damaged
     assert!(log.contains("comes back as another member than n3"), "{log}");
     has_members(&cluster, 0, &["n1", "n2", "n4"]);
     has_all(&mut cluster.connect(2), 3_000);
-    // And that one is who it is from then on.
+    // The new id persists across restarts.
     cluster.nodes[2].kill();
     let again = cluster.process(2);
     cluster.nodes[2] = again;
@@ -518,7 +519,7 @@ fn damage_of_the_only_copy_waits_for_the_operator() {
     assert!((1..3_000).contains(&found), "{found} of 3000 can be read");
 }
 
-/// Found by a trial: the node served without what was in the segment, and the folder passed for whole.
+/// The node must not serve without the segment's writes, and `check` must not report the directory as intact.
 #[test]
 fn a_journal_without_its_last_segment_is_not_served() {
     let mut cluster = Cluster::start_with_data(1, &[]);
@@ -562,7 +563,7 @@ fn a_journal_that_was_cut_off_is_told_and_left_alone() {
     assert!(before == contents());
 }
 
-/// Found in review: the folder of a second member passed for one that was never a member's, and was removed.
+/// The directory must not be mistaken for that of an unfinished join, and removed.
 #[test]
 fn a_journal_of_a_later_member_that_lost_its_first_segment_is_left_alone() {
     let mut cluster = Cluster::start_with_data(1, &[]);
