@@ -39,7 +39,7 @@ impl Filter {
     }
 
     fn parse(orrery_log: &str, rust_log: &str) -> Result<Self> {
-        // RUST_LOG is shared with other programs, so nothing in it is a mistake.
+        // RUST_LOG is shared with other programs, so its unknown or malformed directives are not errors.
         let is_shared = orrery_log.trim().is_empty();
         let directives = if is_shared { rust_log } else { orrery_log };
         let mut filter = EnvFilter::new("info");

@@ -1,4 +1,4 @@
-//! The log, and whatever else a process says to people: never in the way of what it is there for.
+//! Logging and other diagnostic output. A slow or broken reader never blocks the process.
 
 mod escape;
 mod filter;
@@ -23,30 +23,37 @@ pub(crate) use self::escape::Escaped;
 pub use self::writer::{Lines, Lost};
 use self::{filter::Filter, rate_limit::Seldom};
 
-/// How long a process that ends waits for what it has said to be written.
+/// Maximum time that an exiting process waits for queued lines to be written.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 
-/// The standard error of this process. None: no thread could be started for it.
+/// The writer for standard error. `None` if its thread could not be spawned.
 static STANDARD_ERROR: OnceLock<Option<Lines>> = OnceLock::new();
 
 impl Lines {
-    /// Lines of the standard output.
+    /// Spawns a writer for standard output.
+    ///
+    /// # Errors
+    ///
+    /// The thread cannot be spawned.
     pub fn to_standard_output() -> Result<Self> {
-        Lines::to("output", io::stdout(), || {}).context("a thread cannot be started")
+        Lines::to("output", io::stdout(), || {}).context("failed to spawn the output thread")
     }
 }
 
-/// Sends the log to the standard error: what ORRERY_LOG, or else RUST_LOG, asks for.
+/// Starts logging to standard error, filtered by `ORRERY_LOG` or else by `RUST_LOG`.
+///
+/// # Errors
+///
+/// `ORRERY_LOG` is malformed, or the writer thread cannot be spawned.
 pub fn start() -> Result<Lines> {
     let Filter { filter, ignored } = Filter::from_env()?;
     let seldom = Seldom::default();
     let rest = seldom.clone();
     let lines = Lines::to("log", io::stderr(), move || rest.tell());
-    let lines = lines.context("a thread cannot be started")?;
+    let lines = lines.context("failed to spawn the output thread")?;
     let to_people = tracing_subscriber::fmt::layer()
         .with_writer(ToLines(lines.clone()))
         .fmt_fields(format::debug_fn(rate_limit::write_field))
-        // A file has no colours.
         .with_ansi(io::stderr().is_terminal() && allows_color());
     let _ = tracing_subscriber::registry().with(to_people).with(seldom).with(filter).try_init();
     let _ = STANDARD_ERROR.set(Some(lines.clone()));
@@ -63,7 +70,7 @@ fn allows_color() -> bool {
     std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
 
-/// A line on the standard error, which is not waited for.
+/// Queues a line for standard error. Never blocks.
 pub fn tell(line: &str) {
     let lines = STANDARD_ERROR.get_or_init(|| Lines::to("errors", io::stderr(), || {}).ok());
     if let Some(lines) = lines {
@@ -71,17 +78,18 @@ pub fn tell(line: &str) {
     }
 }
 
-/// Waits a moment for the last lines: a process that ends is to be understood, and it is to end.
+/// Waits up to a second for queued lines to reach standard error, so that a blocked reader cannot prevent an exit.
 pub fn flush() {
     if let Some(Some(lines)) = STANDARD_ERROR.get() {
         lines.flush(LAST_WORDS);
     }
 }
 
-/// A broken invariant ends the process: it must not limp on. It does so too where nobody reads why.
+/// Installs a panic hook that aborts the process: a node must not keep running with a broken invariant. The hook aborts
+/// even if the panic message cannot be written.
 pub fn abort_on_panic() {
     std::panic::set_hook(Box::new(|info| {
-        // Line by line: there is a longest one.
+        // Line by line, because the writer truncates long lines.
         last_words(info).lines().for_each(tell);
         flush();
         std::process::abort();
@@ -98,7 +106,7 @@ fn last_words(info: &PanicHookInfo<'_>) -> String {
     format!("{info}{trace}")
 }
 
-/// Takes the lines of the log.
+/// Adapts a [`NonBlockingWriter`] to `tracing_subscriber`.
 struct ToLines(Lines);
 
 impl<'a> MakeWriter<'a> for ToLines {
@@ -110,7 +118,7 @@ impl<'a> MakeWriter<'a> for ToLines {
 }
 
 impl io::Write for ToLines {
-    /// Each line comes in one piece.
+    /// Queues one line. `tracing_subscriber` writes each event with a single call.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.0.line(line);
         Ok(line.len())

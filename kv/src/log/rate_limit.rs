@@ -1,7 +1,8 @@
-//! Each cause of a line in the log is told at most once a second: the first line at once, and then how many more
-//! there were like it. A storm of bad connections costs a line a second.
+//! Log rate limiting. Each cause is logged at most once a second: the first event immediately, then a count of the
+//! suppressed ones. A flood of bad connections thus costs one line a second.
 //!
-//! The cause is the event's `cause`, which is not shown, and else the text of its message and fields.
+//! The cause is the event's `cause` field, which is not printed. Without that field, it is the text of the message and
+//! the other fields.
 
 use std::{
     collections::BTreeMap,
@@ -19,28 +20,28 @@ use tracing_subscriber::layer::{Context, Layer};
 
 use super::escape::Escaped;
 
-/// How often a cause is told at most.
+/// Minimum interval between two lines with the same cause.
 const WINDOW: Duration = Duration::from_secs(1);
-/// Causes that are known at a time at most. Those of one place in the code beyond that are taken as one.
+/// Maximum number of tracked causes. Beyond it, all new causes of one call site count as one.
 const MOST_CAUSES: usize = 256;
 
-/// Lets an event pass if its cause was not told within the last second, and counts the others.
+/// A layer that passes an event unless its cause was logged within the last second, and counts those it suppresses.
 #[derive(Clone, Debug, Default)]
 pub struct Seldom(Arc<Mutex<BTreeMap<Cause, Told>>>);
 
-/// The place in the code, and what is told there. No text: any.
+/// The call site and the text of the cause. `None` stands for all causes beyond [`MAX_CAUSES`].
 type Cause = (String, Option<String>);
 
 #[derive(Debug)]
 struct Told {
     at: Instant,
-    /// Those that did not pass since, and the last of them.
+    /// The number of events suppressed since `logged_at`.
     more: u64,
     last: String,
     level: Level,
 }
 
-/// What an event says.
+/// The formatted message and fields of an event, and its explicit cause.
 #[derive(Default)]
 struct Texts {
     message: String,
@@ -57,7 +58,8 @@ impl Visit for Texts {
     }
 }
 
-/// Writes the fields of an event, but for its cause. All of them pass through here, so that no value can forge a line.
+/// Writes one field of an event, unless it is the cause. Every field is escaped here, so that no value can forge a
+/// line.
 pub fn write_field(
     out: &mut tracing_subscriber::fmt::format::Writer<'_>,
     field: &Field,
@@ -72,12 +74,12 @@ pub fn write_field(
 }
 
 impl Seldom {
-    /// Whoever panicked while it held the lock left counts, which are still good.
+    /// Locks the table. Poisoning is ignored, because the counts are still usable after a panic.
     fn causes(&self) -> MutexGuard<'_, BTreeMap<Cause, Told>> {
         self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 
-    /// Whether a line passes.
+    /// Returns whether to log an event, and counts it if not.
     fn passes(&self, place: &str, texts: Texts, level: Level, now: Instant) -> bool {
         let mut causes = self.causes();
         let Texts { message, cause } = texts;
@@ -101,7 +103,7 @@ impl Seldom {
         }
     }
 
-    /// What is to be told now of those that did not pass: the level and the text of each line.
+    /// Returns the level and text of each summary that is due, and drops idle causes.
     fn due(&self, now: Instant) -> Vec<(Level, String)> {
         let mut due = Vec::new();
         self.causes().retain(|_, told| {
@@ -119,7 +121,7 @@ impl Seldom {
         due
     }
 
-    /// Tells of those that did not pass. To be called now and then.
+    /// Logs the summaries of suppressed events. Call it periodically.
     pub fn tell(&self) {
         for (level, text) in self.due(Instant::now()) {
             match level {
@@ -136,7 +138,7 @@ impl Seldom {
 impl<S: Subscriber> Layer<S> for Seldom {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
         let data = event.metadata();
-        // Whoever asks for details is to have them; and what this file says is seldom enough.
+        // Debug and trace events were requested explicitly. This module's summaries are already rate-limited.
         if *data.level() > Level::INFO || data.target() == module_path!() {
             return true;
         }
@@ -167,13 +169,13 @@ mod tests {
         assert_eq!(seldom.due(at(999)), []);
         let told = (Level::WARN, "… and 4 more like this: bad 5".to_string());
         assert_eq!(seldom.due(at(1_000)), [told]);
-        // That was a line of this cause too.
+        // The summary counts as a line of this cause.
         assert!(!passes(&seldom, "bad 7", Some("bad"), at(1_999)));
         let told = (Level::WARN, "… and 1 more like this: bad 7".to_string());
         assert_eq!(seldom.due(at(2_500)), [told]);
         assert_eq!(seldom.due(at(3_500)), []);
         assert!(passes(&seldom, "bad 8", Some("bad"), at(3_500)));
-        assert_eq!(seldom.causes().len(), 1, "the others are forgotten");
+        assert_eq!(seldom.causes().len(), 1, "idle causes are dropped");
     }
 
     #[test]

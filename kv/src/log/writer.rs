@@ -1,6 +1,7 @@
-//! Lines for people, written by a thread of their own: whoever has something to say never waits for whoever reads
-//! it, and never fails because nobody can. What does not fit into a bounded buffer, and what cannot be written, is
-//! lost and counted; a line says how many were lost as soon as one can be written again.
+//! A non-blocking line writer, backed by a thread. Callers never wait for the reader, and never see a write error.
+//!
+//! Lines that overflow the bounded queue or cannot be written are dropped and counted. The count is reported as soon as
+//! the output accepts a line again.
 
 use std::{
     io::{ErrorKind, Write},
@@ -13,22 +14,22 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Lines that wait at most, and their bytes.
+/// Capacity of the queue, in lines and in bytes.
 const MOST_LINES: usize = 4_096;
 const MOST_BYTES: usize = 1024 * 1024;
-/// The longest line; of a longer one the beginning is written.
+/// Longer lines are truncated.
 const LONGEST_LINE: usize = 8 * 1024;
-/// How often the writer looks whether there is something to say of its own.
+/// Interval at which the thread calls `tick` and, if idle, reports dropped lines.
 const TICK: Duration = Duration::from_millis(200);
-/// Between two tries to write to something that takes nothing now.
+/// Delay before retrying a write that would block.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// How many lines were lost.
+/// A shared counter of lines that were dropped because the queue was full or the output failed.
 #[derive(Clone, Debug, Default)]
 pub struct Lost(Arc<AtomicU64>);
 
 impl Lost {
-    /// So many so far.
+    /// Returns the number of lines dropped so far.
     pub fn count(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -38,17 +39,21 @@ impl Lost {
     }
 }
 
-/// Takes lines for people. Clones share one writer.
+/// A handle that queues lines for a writer thread. Clones share the thread.
 #[derive(Clone, Debug)]
 pub struct Lines {
     queue: SyncSender<Vec<u8>>,
-    /// Bytes that are taken and not written yet.
+    /// Bytes queued and not yet written.
     waiting: Arc<AtomicUsize>,
     lost: Lost,
 }
 
 impl Lines {
-    /// Lines that are written to `output`. `tick` is called now and then, between lines, on the writer's thread.
+    /// Spawns a thread called `name` that writes to `output`. The thread calls `tick` periodically, between lines.
+    ///
+    /// # Errors
+    ///
+    /// The thread cannot be spawned.
     pub fn to(
         name: &str,
         output: impl Write + Send + 'static,
@@ -63,11 +68,11 @@ impl Lines {
         Ok(Self { queue, waiting, lost })
     }
 
-    /// Takes a line, with or without its end; never waits, and never fails.
+    /// Queues a line, with or without its trailing newline. Never blocks; drops the line if the queue is full.
     pub fn line(&self, text: &[u8]) {
         let mut line = text.strip_suffix(b"\n").unwrap_or(text).to_vec();
         if line.len() > LONGEST_LINE {
-            // At the start of a character, so that the log stays valid UTF-8.
+            // Truncate at a character boundary, so that the log stays valid UTF-8.
             let starts_character = |at: &usize| line[*at] & 0xc0 != 0x80;
             line.truncate((0..=LONGEST_LINE).rfind(starts_character).unwrap_or(LONGEST_LINE));
             line.extend_from_slice("…".as_bytes());
@@ -81,12 +86,12 @@ impl Lines {
         }
     }
 
-    /// How many lines were lost.
+    /// Returns the counter of dropped lines.
     pub fn lost(&self) -> Lost {
         self.lost.clone()
     }
 
-    /// Waits until all lines that were taken are written, or lost, but no longer than this: whether they are.
+    /// Waits until every queued line is written or dropped. Returns false on timeout.
     pub fn flush(&self, patience: Duration) -> bool {
         let until = Instant::now() + patience;
         while self.waiting.load(Ordering::Acquire) > 0 {
@@ -99,13 +104,13 @@ impl Lines {
     }
 }
 
-/// Writes lines, as long as there is anybody who says any.
+/// The state of the writer thread, which runs until the last handle is dropped.
 struct Writer<W> {
     output: W,
-    /// A line was written in part.
+    /// Whether the last line was written only in part.
     is_within_line: bool,
     lost: Lost,
-    /// How many lost lines were told of.
+    /// The number of dropped lines already reported.
     told: u64,
 }
 
@@ -116,7 +121,7 @@ impl<W: Write> Writer<W> {
             let line = lines.recv_timeout(TICK);
             match &line {
                 Ok(line) => {
-                    // In this order: those that were lost came before, or nobody knows.
+                    // Report drops first: they came before this line, or their order is unknown.
                     self.tell_of_lost();
                     if !self.write(line) {
                         self.lost.add(1);
@@ -139,14 +144,13 @@ impl<W: Write> Writer<W> {
         if more == 0 {
             return;
         }
-        let what = if more == 1 { "line was" } else { "lines were" };
-        let line = format!("{more} {what} lost here, {lost} in all: they could not be written\n");
+        let line = format!("failed to write some lines dropped={more} total={lost}\n");
         if self.write(line.as_bytes()) {
             self.told = lost;
         }
     }
 
-    /// Writes a line: whether it is written as a whole.
+    /// Writes a line, and returns whether all of it was written.
     fn write(&mut self, line: &[u8]) -> bool {
         if self.is_within_line && !self.write_all(b"\n") {
             return false;
@@ -164,7 +168,7 @@ impl<W: Write> Writer<W> {
                     self.is_within_line = !bytes.is_empty();
                 }
                 Err(why) if why.kind() == ErrorKind::Interrupted => {}
-                // Somebody who shares it has made it so. It is this thread alone that waits.
+                // Another process that shares the descriptor made it non-blocking. Only this thread waits.
                 Err(why) if why.kind() == ErrorKind::WouldBlock => thread::sleep(RETRY),
                 Err(_) => return false,
             }
@@ -179,11 +183,11 @@ mod tests {
 
     use super::*;
 
-    /// What stands for a disk, or for somebody who reads a pipe.
+    /// A stand-in for a file or a pipe.
     #[derive(Clone, Default)]
     struct Output {
         written: Arc<Mutex<Vec<u8>>>,
-        /// How many bytes it still takes before it is full.
+        /// Bytes that it accepts before it is full. `None` means unlimited.
         room: Arc<Mutex<Option<usize>>>,
     }
 
@@ -223,13 +227,13 @@ mod tests {
         lines.line(b"one\n");
         assert!(lines.flush(PATIENCE));
         *output.room() = Some(2);
-        (0..3).for_each(|_| lines.line(b"nobody reads this"));
+        (0..3).for_each(|_| lines.line(b"not written in full"));
         assert!(lines.flush(PATIENCE));
         assert_eq!(lines.lost().count(), 3);
         *output.room() = None;
         lines.line(b"two");
         assert!(lines.flush(PATIENCE));
-        let told = "one\nno\n3 lines were lost here, 3 in all: they could not be written\ntwo\n";
+        let told = "one\nno\nfailed to write some lines dropped=3 total=3\ntwo\n";
         assert_eq!(output.text(), told);
     }
 
@@ -246,9 +250,9 @@ mod tests {
         let lost = lines.lost().count();
         drop(held);
         assert!(lines.flush(PATIENCE));
-        let written = output.text().lines().filter(|line| !line.contains("lost here")).count();
+        let written = output.text().lines().filter(|line| !line.contains("dropped=")).count();
         assert_eq!(written as u64 + lost, (many + 2 * MOST_LINES) as u64);
-        assert!(lost > many as u64 / 3, "{lost} lost");
+        assert!(lost > many as u64 / 3, "{lost} dropped");
     }
 
     #[test]
