@@ -1,6 +1,6 @@
-//! Cleaning: what still counts of the oldest segment is appended once more; when that is safe the segment is free. So
-//! the journal needs no snapshot, nor a second copy of what it keeps (Rosenblum and Ousterhout, "The Design and
-//! Implementation of a Log-Structured File System", 1992).
+//! Compaction, or segment cleaning. The live entries of the oldest segment are appended again, and the segment is freed
+//! once they are durable. The journal thus needs neither snapshots nor a second copy of its data (Rosenblum and
+//! Ousterhout, "The Design and Implementation of a Log-Structured File System", 1992).
 
 use super::{
     corruption::Damage,
@@ -12,31 +12,33 @@ use super::{
 };
 use crate::core::{env::Entry, record::Version};
 
-/// So much of a segment is cleaned at a time, and a batch more at most.
+/// Bytes that one compaction step reads. A step may exceed this by one batch.
 pub const CLEANED_BYTES: u64 = 1 << 18;
-/// So many segments may be used, however little counts, while there is better to do than to clean: with segments of the
-/// usual length those are 64 MiB.
+/// While clients write, compaction waits until the journal exceeds this many segments, however little of it is live.
+/// That is 64 MiB at the default segment size.
 const MOST_WHILE_BUSY: u64 = 32;
 
-/// What was done beside writing.
+/// The result of one step of background maintenance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tidied {
-    /// Nothing: there is nothing to do.
+    /// There was nothing to do.
     Nothing,
-    /// A part of a segment was made.
+    /// Part of a new segment was preallocated.
     Prepared,
-    /// A part of the oldest segment was read: its records were handed out, and this says whether those were the last.
+    /// Part of the oldest segment was read, and its records were passed to the caller. True if that was its last part.
     Cleaned(bool),
 }
 
 impl<D: Disk> Log<D> {
-    /// Does a part of what can be done beside writing: cleans a journal that is too long for what counts, as [`Self::clean`]
-    /// says, which frees a segment; or makes one where none is free. `live` says how many bytes count, about, beside the
-    /// latest states.
+    /// Performs one step of background maintenance: preallocates a segment if none is free, or compacts a journal that
+    /// is too large for its live data, as in [`Self::compact`].
+    ///
+    /// `live` estimates the live bytes, excluding metadata. `are_held` returns which of the given records are still
+    /// current; only those are decoded and passed to `take`.
     ///
     /// # Errors
     ///
-    /// The disk fails, or the segment is damaged.
+    /// The disk fails, or the segment is corrupt.
     pub fn tidy(
         &mut self,
         is_busy: bool,
@@ -44,7 +46,7 @@ impl<D: Disk> Log<D> {
         are_held: impl FnMut(&[(&[u8], Version)]) -> Vec<bool>,
         take: impl FnMut(Entry),
     ) -> Result<Tidied, Error> {
-        // Before anything else: what is written next would have to wait for it.
+        // Preallocation comes first, because the next write would otherwise have to wait for it.
         if self.free.is_empty() && self.prepare()? {
             return Ok(Tidied::Prepared);
         }
@@ -58,8 +60,8 @@ impl<D: Disk> Log<D> {
         Ok(if self.prepare()? { Tidied::Prepared } else { Tidied::Nothing })
     }
 
-    /// Whether it is so long, for what counts, that it is to be cleaned: with this, what is being written, and a segment
-    /// or two in reserve, it stays below 2.5 times that. What counts is looked at only if that matters.
+    /// Returns whether the journal needs compaction. Including the segment being written and one or two spares, the
+    /// threshold keeps the journal below 2.5 times its live data. Calls `live` only if the result depends on it.
     fn is_too_long(&self, live: impl FnOnce() -> u64) -> bool {
         let used = self.unread_bytes();
         let longest = self.used.iter().map(|used| used.segment.length).max().unwrap_or(0);
@@ -67,32 +69,35 @@ impl<D: Disk> Log<D> {
         used > most(0) && used > most(live().saturating_add(self.states.bytes()))
     }
 
-    /// Whether a segment is being cleaned.
+    /// Returns whether compaction is partway through a segment.
     pub fn is_cleaning(&self) -> bool {
         self.cleaning.is_some_and(|(_, page)| page > 1)
     }
 
-    /// Batches before this one need no cleaning, or were read for that.
+    /// Returns the first batch that compaction has yet to read.
     fn read_upto(&self) -> u64 {
         self.cleaning.map_or(0, |(number, _)| number).max(self.next_floor)
     }
 
-    /// How many bytes the segments have that are used, without those that are about to be free.
+    /// Returns the size in bytes of the segments in use, excluding those that compaction has finished reading.
     fn unread_bytes(&self) -> u64 {
         let upto = self.read_upto();
         let unread = self.used.iter().skip_while(|used| used.batches.1 < upto);
         unread.map(|used| used.segment.length).sum()
     }
 
-    /// Reads on in the oldest segment, to clean it: hands out its records, of which those that still count are to be
-    /// appended once more. Says whether those were the last: then, when they were, it is [`Self::cleaned`]. The next
-    /// segment may be read before that. None: there is only the segment that is written to.
+    /// Reads the next part of the oldest segment, and passes its records to `take`. The caller must append the live
+    /// ones again.
     ///
-    /// What was written in many small batches comes at once, so that it is written in few large ones.
+    /// Returns `Some(true)` at the end of a segment. Once its live records are appended, call
+    /// [`Self::finish_compaction`]; the next segment may be read before that. Returns `None` if only the segment being
+    /// written is left.
+    ///
+    /// One call reads many small batches, so that their records are rewritten in a few large ones.
     ///
     /// # Errors
     ///
-    /// The disk fails, or the segment is damaged.
+    /// The disk fails, or the segment is corrupt.
     pub fn clean(&mut self, take: impl FnMut(Entry)) -> Result<Option<bool>, Error> {
         self.clean_held(|records| vec![true; records.len()], take)
     }
@@ -119,8 +124,9 @@ impl<D: Disk> Log<D> {
         Ok(Some(is_last))
     }
 
-    /// What still counts of the records that were handed out was appended to what waits: the latest of each kind of state
-    /// that is in the segments that were read to their ends is appended too. These are free when what waits is safe.
+    /// Finishes the segments that compaction has read to their end, by appending their current metadata entries to
+    /// `pending`. The caller must already have appended their live records. The segments are freed once `pending` is
+    /// durable.
     pub fn cleaned(&mut self, pending: &mut Pending) {
         let upto = self.read_upto();
         let read = self.used.iter().map(|used| used.batches.1).take_while(|last| *last < upto);
@@ -134,7 +140,7 @@ impl<D: Disk> Log<D> {
     }
 }
 
-/// Hands out the records of a batch that is cleaned, by its number and its page.
+/// Passes the live records of one batch, given by its number and page, to `take`.
 fn clean_batch<F: DiskFile>(
     segment: &Segment<F>,
     (number, page): (u64, u64),

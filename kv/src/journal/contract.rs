@@ -1,20 +1,20 @@
-//! What every disk must keep: the tests of each run this.
+//! Conformance tests for [`Disk`]. The tests of each implementation run them.
 
 use std::io::ErrorKind;
 
 use super::disk::{Disk, DiskFile};
 
-/// Runs all of it on a disk whose folder is empty, and leaves it empty.
+/// Runs all conformance tests on a disk whose directory is empty, and leaves it empty.
 ///
 /// # Panics
 ///
-/// Where the disk does not keep to [`Disk`].
+/// The disk violates the contract of [`Disk`].
 pub fn keeps(disk: &impl Disk) {
-    assert_eq!(names(disk), [""; 0], "the folder is not empty");
+    assert_eq!(names(disk), [""; 0], "the directory must start empty");
     files_have_names(disk);
     bytes_are_where_they_were_written(disk);
     open_files_outlive_their_names(disk);
-    assert_eq!(names(disk), [""; 0], "the folder is not empty any more");
+    assert_eq!(names(disk), [""; 0], "the directory must end empty");
 }
 
 fn names(disk: &impl Disk) -> Vec<String> {
@@ -22,9 +22,16 @@ fn names(disk: &impl Disk) -> Vec<String> {
 }
 
 fn content(file: &impl DiskFile) -> Vec<u8> {
-    let mut bytes = vec![7; usize::try_from(file.length().expect("length")).expect("short") + 9];
+    let mut bytes =
+        vec![
+            7;
+            usize::try_from(file.length().expect("length")).expect("the length fits in usize") + 9
+        ];
     let count = file.read_at(0, &mut bytes).expect("read");
-    assert!(bytes[count..].iter().all(|byte| *byte == 7), "more was touched than read");
+    assert!(
+        bytes[count..].iter().all(|byte| *byte == 7),
+        "the read changed bytes beyond its count"
+    );
     bytes.truncate(count);
     bytes
 }
@@ -38,10 +45,10 @@ fn files_have_names(disk: &impl Disk) {
     for (name, text) in [("b", "first"), ("a", "second")] {
         disk.create(name).expect("create").write_at(0, text.as_bytes()).expect("write");
     }
-    assert_eq!(names(disk), ["a", "b"], "in order");
+    assert_eq!(names(disk), ["a", "b"], "names are sorted");
     let again = disk.create("b").map(drop).unwrap_err();
     assert_eq!(again.kind(), ErrorKind::AlreadyExists);
-    assert_eq!(content(&disk.open("b").expect("open")), b"first", "it was emptied");
+    assert_eq!(content(&disk.open("b").expect("open")), b"first", "a failed create keeps the file");
     disk.rename("b", "c").expect("rename");
     assert_eq!(names(disk), ["a", "c"]);
     disk.rename("c", "a").expect("rename over another");
@@ -57,7 +64,7 @@ fn bytes_are_where_they_were_written(disk: &impl Disk) {
     let file = disk.create("bytes").expect("create");
     assert_eq!(content(&file), b"");
     file.sync().expect("an empty file can be synced");
-    file.write_at(0, b"").expect("nothing can be written");
+    file.write_at(0, b"").expect("an empty write succeeds");
     file.write_at(3, b"de").expect("beyond the end");
     assert_eq!(content(&file), b"\0\0\0de");
     file.write_at(1, b"bc").expect("within");
@@ -70,17 +77,17 @@ fn bytes_are_where_they_were_written(disk: &impl Disk) {
         let count = file.read_at(at, &mut two).expect("read");
         assert_eq!(&two[..count], wanted, "at {at}");
     }
-    // More than a disk's sectors, its cache's pages, and one call of the system may take.
+    // Larger than a sector, a page of the cache, and what one system call may transfer.
     let large: Vec<u8> =
         (0..100_003_u32).map(|n| n.to_le_bytes()[0] ^ n.to_le_bytes()[1]).collect();
-    file.write_at(4_093, &large).expect("a large piece");
+    file.write_at(4_093, &large).expect("a large write");
     let other = disk.open("bytes").expect("open again");
     let whole = content(&other);
     assert_eq!(whole.len(), 4_093 + large.len());
-    assert!(whole[7..4_093].iter().all(|byte| *byte == 0), "a gap is of zeros");
-    assert!(whole[4_093..] == large, "a large piece is as it was");
+    assert!(whole[7..4_093].iter().all(|byte| *byte == 0), "a hole reads as zeros");
+    assert!(whole[4_093..] == large, "a large write reads back intact");
     file.write_at(0, b"A").expect("write");
-    assert_eq!(content(&other)[..2], *b"Ab", "two that are open are one file");
+    assert_eq!(content(&other)[..2], *b"Ab", "two handles share one file");
     disk.remove("bytes").expect("remove");
 }
 
@@ -88,13 +95,13 @@ fn open_files_outlive_their_names(disk: &impl Disk) {
     let file = disk.create("old").expect("create");
     file.write_at(0, b"one").expect("write");
     disk.rename("old", "new").expect("rename");
-    file.write_at(3, b"two").expect("its name changed, and no more");
+    file.write_at(3, b"two").expect("a renamed file stays writable");
     assert_eq!(content(&disk.open("new").expect("open")), b"onetwo");
     disk.remove("new").expect("remove");
-    file.write_at(6, b"six").expect("its name is gone, and no more");
+    file.write_at(6, b"six").expect("a removed file stays writable");
     assert_eq!(content(&file), b"onetwosix");
     file.sync().expect("sync");
     let next = disk.create("new").expect("the name is free");
-    assert_eq!(content(&next), b"", "another file has it");
+    assert_eq!(content(&next), b"", "the name refers to a new file");
     disk.remove("new").expect("remove");
 }

@@ -1,34 +1,34 @@
-//! What of a journal is not as it was written, and how its files are called.
+//! Kinds of journal corruption, and the file names of segments.
 
 use std::{fmt, ops::RangeInclusive};
 
 use super::format::PAGE;
 
-/// Something that was safe once is not as it was written.
+/// Loss or corruption of data that was once durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Damage {
-    /// Batches are nowhere.
+    /// Batches are missing.
     Missing {
         /// Their numbers.
         batches: RangeInclusive<u64>,
-        /// In which segment they should be, where that is known.
+        /// The segment in which they were expected, if known.
         near: Option<u32>,
     },
-    /// A segment is shorter than any that a journal makes. Its end may have held what was written last, and what says that
-    /// this was safe.
+    /// A segment is shorter than the minimum segment size. Its end may have held the last batches, and the evidence
+    /// that they were durable.
     CutOff {
-        /// The segment.
+        /// The segment number.
         segment: u32,
-        /// How many bytes are left.
+        /// The remaining length in bytes.
         length: u64,
     },
-    /// Some entries of a batch are not as they were written.
+    /// Some entries of a batch are corrupt.
     Entries {
-        /// The batch.
+        /// The batch number.
         batch: u64,
-        /// The segment, and the page within it.
+        /// The segment number, and the page within the segment.
         at: (u32, u32),
-        /// How many of its entries, at least.
+        /// A lower bound on the number of corrupt entries.
         entries: usize,
     },
 }
@@ -48,11 +48,11 @@ impl fmt::Display for Damage {
                 }
             }
             Self::CutOff { segment, length } => {
-                write!(f, "{} was cut off at byte {length}", name_of(*segment))
+                write!(f, "{} was truncated at byte {length}", name_of(*segment))
             }
             Self::Entries { batch, at: (segment, page), entries } => write!(
                 f,
-                "{}: {entries} of the entries of batch {batch}, at byte {}, are damaged",
+                "{}: batch {batch} at byte {} is corrupt ({entries} of its entries)",
                 name_of(*segment),
                 u64::from(*page) * PAGE as u64,
             ),
@@ -60,12 +60,12 @@ impl fmt::Display for Damage {
     }
 }
 
-/// The name of a segment's file.
+/// Returns the file name of a segment.
 pub fn name_of(segment: u32) -> String {
     format!("segment-{segment:08}")
 }
 
-/// The number of a segment, from its file's name.
+/// Parses the file name of a segment into its number.
 pub fn number_of(name: &str) -> Option<u32> {
     let number = name.strip_prefix("segment-")?.parse().ok()?;
     (name_of(number) == name).then_some(number)

@@ -1,4 +1,4 @@
-//! A folder of real files.
+//! The [`Disk`] implementation for a directory of real files.
 
 use std::{
     fs::{File, OpenOptions},
@@ -30,7 +30,7 @@ pub(crate) fn create_private_dir(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether a path still leads to an open file. An error that does not prove otherwise counts as yes.
+/// Returns whether `path` still refers to an open file. An inconclusive error counts as yes.
 #[cfg(feature = "server")]
 pub(crate) fn is_at(file: &File, path: &Path) -> bool {
     use std::os::unix::fs::MetadataExt as _;
@@ -42,22 +42,21 @@ pub(crate) fn is_at(file: &File, path: &Path) -> bool {
     }
 }
 
-/// A folder of real files. What others put there is theirs: it has no names that are folders.
+/// A directory of real files. Subdirectories belong to others, and are not listed.
 #[derive(Debug)]
 pub struct Folder {
     path: PathBuf,
-    /// The folder itself, open to be synced.
+    /// The directory itself, kept open for fsync.
     this: File,
-    /// Whether nothing may be written.
     is_only_read: bool,
 }
 
 impl Folder {
-    /// Opens a folder that is there.
+    /// Opens an existing directory.
     ///
     /// # Errors
     ///
-    /// There is none, it is no folder, or it may not be read.
+    /// The path does not exist, is not a directory, or is not readable.
     pub fn open(path: &Path) -> io::Result<Self> {
         let this = File::open(path)?;
         match this.metadata()?.is_dir() {
@@ -66,16 +65,16 @@ impl Folder {
         }
     }
 
-    /// The same, to be read only: what writes to its files fails.
+    /// Opens an existing directory read-only. Writes to files opened through it fail.
     ///
     /// # Errors
     ///
-    /// There is none, it is no folder, or it may not be read.
+    /// The path does not exist, is not a directory, or is not readable.
     pub fn open_to_read(path: &Path) -> io::Result<Self> {
         Ok(Self { is_only_read: true, ..Self::open(path)? })
     }
 
-    /// Where it is.
+    /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -100,7 +99,7 @@ impl Disk for Folder {
 
     fn create(&self, name: &str) -> io::Result<File> {
         let mut options = OpenOptions::new();
-        // Values are their owner's: nobody else may read them.
+        // The files hold user data, so only their owner may read them.
         options.read(true).write(true).create_new(true).mode(0o600);
         options.open(self.path.join(name))
     }

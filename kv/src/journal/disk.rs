@@ -1,97 +1,95 @@
-//! What a journal asks of a disk: a folder of files, and to be told when they are safe.
+//! The disk abstraction of the journal: a directory of files, with explicit fsync.
 //!
-//! The server has real files ([`super::directory`]); the simulation has a disk that loses what was not synced, tears,
-//! rots, fills up and fails. Both pass [`super::contract`].
+//! The server uses real files ([`super::directory`]). The simulated disk loses unsynced data, tears writes, flips bits,
+//! fills up and fails. Both pass [`super::contract`].
 
 use std::io;
 
-/// A folder on a disk. Its files have plain names: there are no folders within.
+/// A flat directory of files.
 ///
-/// A name that was given or taken away is safe after [`Disk::sync_names`] only, what was written to a file after
-/// [`DiskFile::sync`] only. Until then a loss of power may take back all of it, or any part, in any order.
+/// Creating, renaming or removing a file is durable only after [`Disk::sync_names`], and a write only after
+/// [`DiskFile::sync`]. Until then a power failure may undo any part of them, in any order.
 pub trait Disk {
-    /// A file that is open, for reading and writing.
+    /// A file open for reading and writing.
     type File: DiskFile;
 
-    /// The names of all files, in order.
+    /// Returns the names of all files, sorted.
     ///
     /// # Errors
     ///
-    /// The folder cannot be read.
+    /// The directory cannot be read.
     fn names(&self) -> io::Result<Vec<String>>;
 
-    /// Makes an empty file.
+    /// Creates an empty file.
     ///
     /// # Errors
     ///
-    /// [`io::ErrorKind::AlreadyExists`] where there is a file of this name, [`io::ErrorKind::StorageFull`], or what
-    /// else the disk says.
+    /// [`io::ErrorKind::AlreadyExists`] if the name is taken, [`io::ErrorKind::StorageFull`], or another I/O error.
     fn create(&self, name: &str) -> io::Result<Self::File>;
 
     /// Opens a file.
     ///
     /// # Errors
     ///
-    /// [`io::ErrorKind::NotFound`] where there is none of this name, or what else the disk says.
+    /// [`io::ErrorKind::NotFound`] if it does not exist, or another I/O error.
     fn open(&self, name: &str) -> io::Result<Self::File>;
 
-    /// Gives a file another name, and takes that of another file if there is one: it is gone then.
+    /// Renames a file, replacing any file called `to`.
     ///
     /// # Errors
     ///
-    /// [`io::ErrorKind::NotFound`] where there is none of this name, or what else the disk says.
+    /// [`io::ErrorKind::NotFound`] if `from` does not exist, or another I/O error.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
-    /// Takes a file's name away. Who has it open can go on with it.
+    /// Unlinks a file. Open handles remain usable.
     ///
     /// # Errors
     ///
-    /// [`io::ErrorKind::NotFound`] where there is none of this name, or what else the disk says.
+    /// [`io::ErrorKind::NotFound`] if it does not exist, or another I/O error.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Makes all names safe, as they are now.
+    /// Fsyncs the directory, which makes the current names durable.
     ///
     /// # Errors
     ///
-    /// What the disk says. Nobody knows then which names are safe.
+    /// An I/O error. It is then unknown which names are durable.
     fn sync_names(&self) -> io::Result<()>;
 }
 
-/// A file that is open, for reading and writing.
+/// A file open for reading and writing.
 pub trait DiskFile {
-    /// Its length in bytes.
+    /// Returns the length in bytes.
     ///
     /// # Errors
     ///
-    /// What the disk says.
+    /// An I/O error.
     fn length(&self) -> io::Result<u64>;
 
-    /// Reads from a place on until `into` is full or the file ends: says how many bytes.
+    /// Reads from offset `at` until `into` is full or the file ends. Returns the number of bytes read.
     ///
     /// # Errors
     ///
-    /// What the disk says.
+    /// An I/O error.
     fn read_at(&self, at: u64, into: &mut [u8]) -> io::Result<usize>;
 
-    /// Writes at a place, all of it. Between the end of the file and the place there are zeros.
+    /// Writes all of `bytes` at offset `at`. A gap after the previous end of the file reads as zeros.
     ///
     /// # Errors
     ///
-    /// [`io::ErrorKind::StorageFull`], or what else the disk says. Any part may be written.
+    /// [`io::ErrorKind::StorageFull`], or another I/O error. Any part of `bytes` may have been written.
     fn write_at(&self, at: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// Makes safe what was written to the file, and its length.
+    /// Makes the contents and the length of the file durable.
     ///
     /// # Errors
     ///
-    /// What the disk says. Nobody knows then what is safe, and a later sync does not tell: the system may have dropped
-    /// what it could not write (PostgreSQL's developers met this in 2018).
+    /// An I/O error. It is then unknown what is durable, and a later successful sync proves nothing: the kernel may
+    /// have dropped the pages that it failed to write (PostgreSQL's "fsyncgate", 2018).
     fn sync(&self) -> io::Result<()>;
 }
 
-/// Whether a disk says that it cannot read a sector.
+/// Returns whether an error indicates an unreadable sector.
 pub(super) fn is_damage(why: &std::io::Error) -> bool {
-    /// An error of input or output.
     const EIO: i32 = 5;
     why.raw_os_error() == Some(EIO)
 }

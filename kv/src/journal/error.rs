@@ -1,118 +1,120 @@
-//! Why a journal cannot be opened, or not be written.
+//! Journal errors.
 
 use std::io;
 
 use super::corruption::{Damage, name_of};
 
-/// Why a journal cannot be opened, or not be written.
+/// An error in opening, reading or writing a journal.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The disk fails.
+    /// An I/O error.
     #[error("{place}: {why}")]
     Disk {
-        /// Where.
+        /// The file or directory that failed.
         place: Place,
-        /// What it says.
+        /// The underlying error.
         why: io::Error,
     },
-    /// The disk has no room left.
-    #[error("the disk is full: there is no room for {place}; make room, and start the node again")]
+    /// The disk is full.
+    #[error("disk full: no space for {place}; free some space and restart the node")]
     Full {
-        /// For what.
+        /// The file or directory that needed space.
         place: Place,
     },
-    /// A segment is of a version that is not known here.
+    /// A segment has a newer format version than this build supports.
     #[error(
-        "{} has version {version} of the format, and this program knows {} only: nothing was changed; start a program \
-         that is as new as the one that wrote it",
+        "{} has format version {version}, but this release supports only up to {}; nothing was changed; run a release \
+         at least as new as the one that wrote it",
         name_of(*.segment), super::format::VERSION
     )]
     Newer {
-        /// The segment.
+        /// The segment number.
         segment: u32,
-        /// Its version.
+        /// Its format version.
         version: u32,
     },
-    /// A segment was put here that belongs elsewhere.
+    /// A segment belongs to another journal, or was renamed.
     #[error(
-        "{} says that it is {} of folder {:016x}, and this is folder {ours:016x}: nothing was changed; {}",
+        "{} has the header of {} of journal {:016x}, and this is journal {ours:016x}; nothing was changed; {}",
         name_of(*.segment), name_of(.says.1), .says.0,
-        if .says.0 == *.ours { "it was renamed: rename each file to what it says it is" } else { "take it away" }
+        if .says.0 == *.ours { "rename each file to match its header" } else { "remove it" }
     )]
     Foreign {
-        /// The segment, by its name.
+        /// The segment number in the file name.
         segment: u32,
-        /// The folder and the segment that it says that it is.
+        /// The directory id and the segment number in the header.
         says: (u64, u32),
-        /// The folder.
+        /// The directory id of this journal.
         ours: u64,
     },
-    /// The mark is another folder's.
+    /// The mark belongs to another journal.
     #[error(
-        "the file `mark` is of folder {says:016x}, and this is folder {ours:016x}: nothing was changed; if the segments \
-         are the right ones, take it away"
+        "the file `mark` belongs to journal {says:016x}, but this is journal {ours:016x}; nothing was changed; if the \
+         segments are the right ones, remove it"
     )]
     ForeignMark {
-        /// Whose it says that it is.
+        /// The directory id in the mark.
         says: u64,
-        /// The folder.
+        /// The directory id of this journal.
         ours: u64,
     },
-    /// A file has the name of a segment that no journal comes to.
-    #[error("{} is no segment of a journal: nothing was changed; take it away", name_of(*.segment))]
+    /// A file is named like a segment, but with a number that no journal reaches.
+    #[error("{} is not a journal segment; nothing was changed; remove it", name_of(*.segment))]
     NotOurs {
-        /// The segment, by its name.
+        /// The segment number in the file name.
         segment: u32,
     },
-    /// There are segments, and none of them is one.
+    /// There are segment files, but none has a valid header or batch.
     #[error(
-        "{} is no segment of a journal: nothing was changed; if the folder is right, what it held is lost, and the \
-         node can only come back as a new member, with an empty folder",
+        "{} is not a journal segment; nothing was changed; if this is the right directory, its data is lost, and the \
+         node must join as a new member with an empty directory",
         name_of(*.segment)
     )]
     Unreadable {
-        /// The first of them.
+        /// The lowest segment number.
         segment: u32,
     },
-    /// What was safe once is not as it was written.
-    #[error("{} damaged or missing: {}", many(.0.len()), list(.0))]
+    /// Data that was once durable is corrupt or missing.
+    #[error("acknowledged data is corrupt or missing in {}: {}", many(.0.len()), list(.0))]
     Damaged(Vec<Damage>),
-    /// Segments changed while they were looked at.
-    #[error("the folder changed while it was read: another process uses it")]
+    /// Segments changed during the scan.
+    #[error("the journal changed while it was being read; another process is using it")]
     Changed,
-    /// An earlier write or sync failed: what is on the disk is unknown.
-    #[error("the disk failed before, and what is on it is unknown: the process must end")]
+    /// An earlier write or fsync failed, so the contents of the disk are unknown.
+    #[error(
+        "an earlier write or fsync failed, so the state of the journal is unknown; the process must exit"
+    )]
     Failed,
 }
 
-/// Where a disk fails.
+/// The file or directory in which an I/O error occurred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// The folder.
+    /// The journal's directory.
     Folder,
-    /// A segment.
+    /// The segment with this number.
     Segment(u32),
-    /// The mark.
+    /// The mark file.
     Mark,
 }
 
 impl std::fmt::Display for Place {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Folder => f.write_str("the journal's folder"),
+            Self::Folder => f.write_str("the journal directory"),
             Self::Segment(number) => f.write_str(&name_of(*number)),
-            Self::Mark => f.write_str("the journal's mark"),
+            Self::Mark => f.write_str("the journal's mark file"),
         }
     }
 }
 
-/// So many damages are listed in a message.
+/// Maximum number of corruptions listed in a message.
 const LISTED: usize = 5;
 
 fn many(count: usize) -> String {
     match count {
-        1 => "a part of what was acknowledged is".into(),
-        count => format!("{count} parts of what was acknowledged are"),
+        1 => "1 place".into(),
+        count => format!("{count} places"),
     }
 }
 
@@ -124,9 +126,9 @@ fn list(damage: &[Damage]) -> String {
     texts.join("; ")
 }
 
-/// Says where a disk failed.
+/// Conversion of I/O errors to journal errors.
 pub(super) trait At<T> {
-    /// It was here.
+    /// Attributes an I/O error to `place`.
     fn at(self, place: Place) -> Result<T, Error>;
 }
 

@@ -1,146 +1,146 @@
-//! How a journal lies on the disk.
+//! The on-disk format of the journal.
 //!
-//! A journal is a folder of *segments*, files of one length. Their space is filled with zeros and synced before it is
-//! used, and used again later: a sync of space that is there already has only the data to write. A segment is a row of
-//! *pages*. The first one says what the file is. Then there are *batches*, each from the beginning of a page on: what
-//! was gathered while the batch before was synced.
+//! A journal is a directory of *segments*: files that are zero-filled and fsynced before use, and later recycled, so
+//! that an fsync has only data to write. A segment consists of *pages*. The first is the segment header. *Batches*
+//! follow, each starting on a new page. A batch holds the entries that accumulated while the previous one was being
+//! fsynced.
 //!
 //! ```text
-//! segment   head | batch | batch | ... | what is left of an earlier use
-//! batch     magic, CRC, folder, segment, page, number, opening, synced, floor, length, count | entry | entry | ... | zeros
+//! segment   header | batch | batch | ... | remains of an earlier use
+//! batch     magic, CRC, directory id, segment, page, number, opening, synced, floor, length, count | entry | ... | zeros
 //! entry     length, CRC, postcard
 //! ```
 //!
-//! A batch says of itself where it is, in which folder and under which number, so that one that was written to another
-//! place, or is left of an earlier use, is known for what it is. No two batches share a page: what is torn by a loss of
-//! power is never what an earlier sync had made safe. Each batch also says up to which number all are safe. That tells
-//! two things apart that look alike: what is missing *above* that number was never acknowledged, and what is missing
-//! below it was.
+//! A batch records its own directory, position and number, which exposes misdirected writes and the remains of an
+//! earlier use. No two batches share a page, so a torn write cannot damage data that is already durable. Each batch
+//! also records the highest batch number that was durable when it was written. That separates two cases that look
+//! alike: a batch missing *above* that number was never acknowledged, and one missing at or below it was.
 //!
-//! All numbers are little-endian. The checksum is CRC-32C (Castagnoli), seeded for entries with the number and the
-//! opening of their batch.
+//! All integers are little-endian. The checksum is CRC-32C (Castagnoli). An entry's checksum is seeded with the number
+//! and the opening of its batch.
 
 use crc32c::{crc32c, crc32c_append};
 
 use crate::core::{canonical, env::Entry, record::Version, types::Limits};
 
-/// The bytes of a page: what disks write at once, or a multiple of it.
+/// The page size in bytes: the unit in which disks write, or a multiple of it.
 pub const PAGE: usize = 4096;
-/// The version of this format. Version 1 had no hints and no collected tombstones, version 2 no limits of keys and values
-/// at the end of a ring, and version 3 no deadlines. All are read.
+/// The current format version. All earlier versions are readable: 1 lacks hints and tombstone purges, 2 lacks the key
+/// and value limits at the end of a ring, and 3 lacks expiry times.
 pub const VERSION: u32 = 4;
 
 const SEGMENT_MAGIC: [u8; 16] = *b"orrery journal\n\0";
 const BATCH_MAGIC: u32 = 0x7961_426f;
-/// The bytes of a segment's head.
+/// Size of a segment header in bytes, without its checksum.
 const HEAD: usize = 16 + 4 + 4 + 8 + 4;
-/// The bytes of a batch's head.
+/// Size of a batch header in bytes.
 pub const BATCH_HEAD: usize = 4 + 4 + 8 + 4 + 4 + 5 * 8 + 4;
-/// No journal has so many batches, openings or bytes: what can be added to such a number fits as well.
+/// Upper bound on batch numbers, openings and lengths. No journal reaches it, and additions below it cannot overflow.
 pub(super) const MOST_COUNT: u64 = 1 << 62;
-/// What an encoded record begins with.
+/// The first byte of an encoded `Entry::Record`.
 const RECORD: u8 = 3;
-/// The bytes before an entry: its length and its checksum.
+/// Size of an entry header in bytes: the length and the checksum.
 const ENTRY_HEAD: usize = 8;
 
-/// What a segment's first page says.
+/// The header in the first page of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentHead {
-    /// Which version of the format it has.
+    /// The format version.
     pub version: u32,
-    /// Whose it is: no two folders have one number.
+    /// The directory id, which is unique to one journal.
     pub folder: u64,
-    /// Which segment of the folder it is.
+    /// The segment number.
     pub segment: u32,
 }
 
-/// What a page says that ought to be a segment's first.
+/// The result of parsing the first page of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HeadSays {
-    /// What it is.
+    /// A valid header.
     Segment(SegmentHead),
-    /// Nothing yet: it was never written.
+    /// All zeros: the page was never written.
     Nothing,
-    /// Something else: it is no segment of ours, or it is damaged.
+    /// The page is corrupt, or the file is not a segment.
     Nonsense,
 }
 
-/// What a batch says of itself.
+/// The header of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHead {
-    /// The folder.
+    /// The directory id.
     pub folder: u64,
-    /// The segment.
+    /// The segment number.
     pub segment: u32,
-    /// The page within the segment at which it begins.
+    /// The page within the segment at which the batch starts.
     pub page: u32,
-    /// Its number: the batches of a journal are counted from 1.
+    /// The batch number, counted from 1.
     pub number: u64,
-    /// In which opening of the journal it was written, counted from 1.
+    /// The opening of the journal that wrote the batch, counted from 1.
     pub opening: u64,
-    /// All batches up to this number were safe when it was written.
+    /// All batches up to this number were durable when this one was written.
     pub synced: u64,
-    /// No batch below this number is needed any more.
+    /// Batches below this number are no longer needed.
     pub floor: u64,
-    /// The bytes of its entries, with what is before each.
+    /// The size of the entries in bytes, including their headers.
     pub length: u64,
-    /// How many entries it has.
+    /// The number of entries.
     pub count: u32,
 }
 
-/// Something in a batch is not as it was written.
+/// An entry is corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("an entry of batch {number} is damaged")]
+#[error("batch {number} has a corrupt entry")]
 pub struct DamagedEntry {
-    /// The number of the batch.
+    /// The number of its batch.
     pub number: u64,
 }
 
-/// Entries that wait for their batch. They are encoded, so that whoever holds a lock meanwhile need not wait for long.
+/// Entries waiting to be written. They are already encoded, so the writer can take them without holding a lock for
+/// long.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pending {
     bytes: Vec<u8>,
     lengths: Vec<u32>,
-    /// Those of which only the latest of their kind counts, once more.
+    /// Copies of the metadata entries.
     states: Vec<Entry>,
-    /// How many bytes each of those takes on the disk.
+    /// The on-disk size of each metadata entry, in bytes.
     state_sizes: Vec<usize>,
 }
 
 impl Pending {
-    /// Adds an entry.
+    /// Encodes and appends an entry.
     pub fn push(&mut self, entry: &Entry) {
         let before = self.bytes.len();
-        canonical::append(entry, &mut self.bytes).expect("an entry can be encoded");
+        canonical::append(entry, &mut self.bytes).expect("encoding an entry cannot fail");
         let length = self.bytes.len() - before;
-        self.lengths.push(u32::try_from(length).expect("entries are short"));
+        self.lengths.push(u32::try_from(length).expect("entry length fits in u32"));
         if is_state(entry) {
             self.states.push(entry.clone());
             self.state_sizes.push(length + ENTRY_HEAD);
         }
     }
 
-    /// Those of which only the latest of their kind counts.
+    /// Returns the metadata entries, of which only the latest of each kind is live.
     pub fn states(&self) -> &[Entry] {
         &self.states
     }
 
-    /// The same, each with the bytes that it takes on the disk.
+    /// Returns the metadata entries, each with its on-disk size in bytes.
     pub fn sized_states(&self) -> impl Iterator<Item = (&Entry, usize)> {
         self.states.iter().zip(self.state_sizes.iter().copied())
     }
 
-    /// How many there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.lengths.len()
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no entries.
     pub fn is_empty(&self) -> bool {
         self.lengths.is_empty()
     }
 
-    /// Forgets all, and keeps the memory for more.
+    /// Removes all entries, and keeps the allocated memory.
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.lengths.clear();
@@ -148,12 +148,12 @@ impl Pending {
         self.state_sizes.clear();
     }
 
-    /// How many bytes they take on the disk.
+    /// Returns the on-disk size of the entries in bytes.
     pub fn size(&self) -> usize {
         self.bytes.len() + self.lengths.len() * ENTRY_HEAD
     }
 
-    /// The encoded entries, in their order.
+    /// Returns the encoded entries in order.
     pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
         let mut rest = &self.bytes[..];
         self.lengths.iter().map(move |length| {
@@ -164,7 +164,8 @@ impl Pending {
     }
 }
 
-/// Whether only the latest entry of its kind counts. Records and those that were dropped all count.
+/// Returns whether an entry is metadata, of which only the latest of each kind is live. Entries about records and hints
+/// are not.
 pub fn is_state(entry: &Entry) -> bool {
     match entry {
         Entry::Opened(_)
@@ -180,22 +181,22 @@ pub fn is_state(entry: &Entry) -> bool {
     }
 }
 
-/// How many bytes an encoded entry takes on the disk.
+/// Returns the on-disk size of an encoded entry in bytes.
 pub fn size_of(entry: &[u8]) -> usize {
     entry.len() + ENTRY_HEAD
 }
 
-/// The pages that a batch takes.
+/// Returns the number of pages of a batch with `length` bytes of entries.
 pub fn pages(length: u64) -> u64 {
     (BATCH_HEAD as u64 + length).div_ceil(PAGE as u64)
 }
 
-/// The first page of a segment.
+/// Encodes the first page of a segment.
 pub fn segment_head(head: SegmentHead) -> Vec<u8> {
     let mut page = Vec::with_capacity(PAGE);
     page.extend_from_slice(&SEGMENT_MAGIC);
     page.extend_from_slice(&head.version.to_le_bytes());
-    page.extend_from_slice(&u32::try_from(PAGE).expect("a page is short").to_le_bytes());
+    page.extend_from_slice(&u32::try_from(PAGE).expect("page size fits in u32").to_le_bytes());
     page.extend_from_slice(&head.folder.to_le_bytes());
     page.extend_from_slice(&head.segment.to_le_bytes());
     page.extend_from_slice(&crc32c(&page).to_le_bytes());
@@ -203,7 +204,7 @@ pub fn segment_head(head: SegmentHead) -> Vec<u8> {
     page
 }
 
-/// Reads the first page of a segment, or what there is of it.
+/// Parses the first page of a segment, which may be truncated.
 pub fn read_segment_head(page: &[u8]) -> HeadSays {
     if page.iter().all(|byte| *byte == 0) {
         return HeadSays::Nothing;
@@ -222,8 +223,8 @@ pub fn read_segment_head(page: &[u8]) -> HeadSays {
     }
 }
 
-/// Writes a batch: a head, entries, and zeros up to the end of the last page. The head's length and count are those
-/// of the entries.
+/// Appends a batch to `out`: the header, the entries, and zeros up to a page boundary. Sets the length and the count in
+/// `head`.
 pub fn write_batch<'a>(
     head: &mut BatchHead,
     entries: impl Iterator<Item = &'a [u8]>,
@@ -233,7 +234,7 @@ pub fn write_batch<'a>(
     out.resize(at + BATCH_HEAD, 0);
     head.count = 0;
     for entry in entries {
-        let length = u32::try_from(entry.len()).expect("entries are short");
+        let length = u32::try_from(entry.len()).expect("entry length fits in u32");
         out.extend_from_slice(&length.to_le_bytes());
         out.extend_from_slice(&checksum(head, entry).to_le_bytes());
         out.extend_from_slice(entry);
@@ -249,7 +250,7 @@ pub fn write_batch<'a>(
     out.resize((out.len() - at).next_multiple_of(PAGE) + at, 0);
 }
 
-/// Reads the head of a batch at the beginning of a page. None where there is none.
+/// Parses the batch header at the start of a page. Returns `None` if there is no valid one.
 pub fn read_batch_head(page: &[u8]) -> Option<BatchHead> {
     let head = page.get(..BATCH_HEAD)?;
     let (magic, rest) = head.split_first_chunk::<4>()?;
@@ -258,8 +259,8 @@ pub fn read_batch_head(page: &[u8]) -> Option<BatchHead> {
     is_whole.then(|| BatchHead::decoded(Fields(fields))).filter(BatchHead::makes_sense)
 }
 
-/// Reads the entries of a batch, from what is behind its head. The damaged ones are said in their place, as far as
-/// one can go on behind them.
+/// Decodes the entries of a batch from the bytes after its header. Yields an error for each corrupt entry, and
+/// continues as long as the next one can be located.
 pub fn read_entries<'a>(
     head: &'a BatchHead,
     bytes: &'a [u8],
@@ -268,8 +269,8 @@ pub fn read_entries<'a>(
     read_encoded(head, bytes).map(move |entry| decode(entry?).ok_or(damaged))
 }
 
-/// The same without those of which only the latest counts, and without records that are not held any more. They are
-/// not even decoded: most of what is cleaned is of no use, and a ring takes long.
+/// Like [`read_entries`], but skips metadata and the records that `are_held` rejects, without decoding them. Most of
+/// what compaction reads is dead, and decoding a ring is slow.
 pub(super) fn read_records(
     head: &BatchHead,
     bytes: &[u8],
@@ -295,7 +296,7 @@ pub(super) fn read_records(
 }
 
 fn decode(entry: &[u8]) -> Option<Entry> {
-    /// Both end with a ring.
+    /// Both kinds end with a ring, which lacks its limits before format version 3.
     const RING: u8 = 5;
     const ACCEPTOR: u8 = 6;
     match canonical::decode(entry) {
@@ -308,13 +309,13 @@ fn decode(entry: &[u8]) -> Option<Entry> {
     }
 }
 
-/// The key and the version of an encoded record, if it is one.
+/// Returns the key and version of an encoded entry, if it is a record.
 fn encoded_record(entry: &[u8]) -> Option<(&[u8], Version)> {
     let fields = entry.strip_prefix(&[RECORD])?;
     postcard::take_from_bytes(fields).ok().map(|(record, _)| record)
 }
 
-/// As [`is_state`]: an encoded entry begins with the number of its kind.
+/// Like [`is_metadata`], for an encoded entry. Its first byte is the variant index.
 fn is_state_encoded(entry: &[u8]) -> bool {
     const DROPPED: u8 = 4;
     const COLLECTED: u8 = 7;
@@ -332,7 +333,7 @@ fn read_encoded<'a>(
     let mut left = head.count;
     std::iter::from_fn(move || {
         if left == 0 {
-            // Nothing is behind the last one.
+            // Bytes after the last entry mean corruption.
             let behind = rest.replace(&[]);
             return behind.is_none_or(|behind| !behind.is_empty()).then_some(Err(damaged));
         }
@@ -344,7 +345,7 @@ fn read_encoded<'a>(
             Some((checksum, behind.split_at_checked(length)?))
         });
         let Some((sum, (entry, behind))) = next else {
-            // Where the next one begins is unknown.
+            // The start of the next entry is unknown.
             (left, rest) = (0, Some(&[][..]));
             return Some(Err(damaged));
         };
@@ -354,7 +355,7 @@ fn read_encoded<'a>(
     })
 }
 
-/// The checksum of an entry: what an earlier batch left in the same place does not pass for it.
+/// Computes the checksum of an entry. The seed rejects entries that an earlier batch left at the same offset.
 fn checksum(head: &BatchHead, entry: &[u8]) -> u32 {
     let mut seed = [0; 24];
     seed[..8].copy_from_slice(&head.number.to_le_bytes());
@@ -373,10 +374,10 @@ impl BatchHead {
             fields.extend_from_slice(&number.to_le_bytes());
         }
         fields.extend_from_slice(&self.count.to_le_bytes());
-        fields.try_into().expect("it has that many fields")
+        fields.try_into().expect("the fields fill the header")
     }
 
-    /// Whether a journal could have come to these numbers. A checksum that is right does not say that we made it.
+    /// Returns whether a journal could have produced these numbers. A valid checksum does not prove that it did.
     fn makes_sense(&self) -> bool {
         let counts = [self.number, self.opening, self.length];
         counts.iter().all(|count| *count <= MOST_COUNT)
@@ -399,12 +400,12 @@ impl BatchHead {
     }
 }
 
-/// Fields of a known length, one after the other.
+/// A cursor over fixed-size fields.
 struct Fields<'a>(&'a [u8]);
 
 impl Fields<'_> {
     fn bytes<const N: usize>(&mut self) -> [u8; N] {
-        let (field, rest) = self.0.split_first_chunk::<N>().expect("the length was looked at");
+        let (field, rest) = self.0.split_first_chunk::<N>().expect("the caller checked the length");
         self.0 = rest;
         *field
     }
@@ -441,7 +442,7 @@ mod tests {
             let older = encoded.strip_suffix(limits.as_slice()).unwrap();
             assert_eq!(decode(older), Some(entry.clone()));
             assert_eq!(decode(&encoded), Some(entry));
-            assert_eq!(decode(&older[..older.len() - 1]), None, "a part is missing");
+            assert_eq!(decode(&older[..older.len() - 1]), None, "a truncated entry is rejected");
         }
     }
 

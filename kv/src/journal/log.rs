@@ -1,4 +1,4 @@
-//! A journal that is open: batches are appended, made safe, and their segments cleaned and used again.
+//! An open journal: recovery, appending batches, and fsync.
 
 use std::collections::VecDeque;
 
@@ -13,17 +13,19 @@ use super::{
 };
 use crate::core::env::Entry;
 
-/// The name of a segment that is not ready.
+/// The file name of a segment that is still being preallocated.
 pub(super) const UNREADY: &str = "unready-segment";
-/// A batch has no more entries than fit into so many bytes, or one. What is left at the end of a segment, because the
-/// next batch does not fit, is shorter than that.
+/// Maximum size of a batch with more than one entry. It also bounds the space wasted at the end of a segment when the
+/// next such batch does not fit.
 pub(super) const MOST_BATCH_BYTES: usize = 1 << 18;
 
-/// What decides about a journal.
+/// Journal settings.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// The length of its segments in bytes, in whole pages. A shorter one was cut off: so a journal may not be opened with
-    /// a greater length than it was begun with.
+    /// The minimum segment size in bytes, a multiple of the page size. The default is 2 MiB.
+    ///
+    /// A shorter segment counts as truncated, so a journal must not be opened with a larger size than it was created
+    /// with.
     pub segment_bytes: u64,
 }
 
@@ -33,26 +35,26 @@ impl Default for Settings {
     }
 }
 
-/// What a journal did since it was opened.
+/// Counters since the journal was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Whole pages behind its end that were cut off when it was opened.
+    /// Pages of unacknowledged batches that recovery discarded from the end.
     pub cut_pages: u64,
-    /// Segments that were used again.
+    /// Segments recycled.
     pub reused: u64,
-    /// Segments that were cleaned.
+    /// Segments compacted.
     pub cleaned: u64,
 }
 
-/// A segment with batches that count.
+/// A segment that holds live batches.
 #[derive(Debug)]
 pub(super) struct Used<F> {
     pub(super) segment: Segment<F>,
-    /// Its first batch and its last.
+    /// The numbers of its first and last batch.
     pub(super) batches: (u64, u64),
 }
 
-/// A segment that is being made.
+/// A segment that is being preallocated.
 #[derive(Debug)]
 pub(super) struct Unready<F> {
     pub(super) file: F,
@@ -60,42 +62,42 @@ pub(super) struct Unready<F> {
     pub(super) length: u64,
 }
 
-/// A journal that is open.
+/// An open journal.
 #[derive(Debug)]
 pub struct Log<D: Disk> {
     pub(super) disk: D,
     pub(super) settings: Settings,
     pub(super) folder: u64,
     opening: u64,
-    /// In the order of their batches: the last one is written to.
+    /// In batch order. The last one is being written.
     pub(super) used: VecDeque<Used<D::File>>,
     pub(super) free: Vec<Segment<D::File>>,
     pub(super) unready: Option<Unready<D::File>>,
-    /// There was no room for the next segment. For so many segments it is made only when it is needed.
+    /// Set when preallocation finds the disk full. For this many more segments, they are allocated only on demand.
     pub(super) short_for: u32,
-    /// The number of the next segment that is made.
+    /// The number of the next segment to allocate.
     pub(super) next_segment: u32,
-    /// How long it is to be: as the last one that was needed.
+    /// The size of the next segment to allocate, based on the last one that was needed.
     pub(super) next_length: u64,
-    /// Where the next batch begins, in the segment that is written to.
+    /// The page of the current segment at which the next batch starts.
     pub(super) page: u64,
     /// The number of the next batch.
     pub(super) next: u64,
     synced: u64,
-    /// Whether the mark could be read when the journal was opened.
+    /// Whether the mark was readable when the journal was opened.
     had_mark: bool,
     mark: Mark<D::File>,
-    /// Bytes that were written since the mark was set.
+    /// Bytes written since the mark was last set.
     unmarked: u64,
-    /// What the last batch says is not needed any more, and what the next one may say.
+    /// The floor in the last batch: earlier batches are no longer needed. `next_floor` is the one for the next write.
     floor: u64,
     pub(super) next_floor: u64,
-    /// Segments that were written to since the last sync.
+    /// Segments written since the last fsync.
     unsynced: Vec<u32>,
     pub(super) states: States,
-    /// The next batch that is to be cleaned, and its page in its segment: the first one where that was not begun.
+    /// The next batch to compact, and its page. The page is 1 between segments.
     pub(super) cleaning: Option<(u64, u64)>,
-    /// How many segments were begun since the last sync, and how many that mostly are: so many are kept free.
+    /// Segments started since the last fsync. `peak_started` is its decaying maximum: that many free segments are kept.
     pub(super) begun: usize,
     pub(super) usually_begun: usize,
     pub(super) counts: Counts,
@@ -104,14 +106,15 @@ pub struct Log<D: Disk> {
 }
 
 impl<D: Disk> Log<D> {
-    /// Opens the journal of a folder, and hands out its entries in their order; or makes one in an empty folder, under
-    /// this number, which no other folder may have.
+    /// Opens the journal on `disk`, and passes its entries to `take` in order. If there is none, creates one with
+    /// `directory_id`, which must be unique.
     ///
-    /// Opening it again, after a crash in the middle of that as well, hands out the same entries.
+    /// Opening it again yields the same entries, even after a crash during this call.
     ///
     /// # Errors
     ///
-    /// Nothing was changed then. Where it is damaged, all entries that can be read were handed out.
+    /// The disk fails, or the journal is corrupt or foreign. Nothing was changed. After [`Error::Damaged`], all
+    /// readable entries have been passed to `take`.
     pub fn open(
         disk: D,
         settings: Settings,
@@ -126,7 +129,7 @@ impl<D: Disk> Log<D> {
         let mut states = States::default();
         let last = scan.batches.last().map_or(0, |head| head.number);
         scan.entries(|entry| {
-            // When they were written does not matter: they count as old as can be.
+            // Batch 0 is a safe lower bound: the next compaction appends the entry again.
             states.note(&entry, 0);
             take(entry);
         })?;
@@ -170,7 +173,7 @@ impl<D: Disk> Log<D> {
         Ok(log)
     }
 
-    /// Makes safe what was read, and tells used segments from free ones.
+    /// Makes the recovered batches durable, and separates used segments from free ones.
     fn sort(&mut self, scan: Scan<D::File>) -> Result<(), Error> {
         let mut segments = scan.segments;
         for head in &scan.batches {
@@ -185,11 +188,11 @@ impl<D: Disk> Log<D> {
             self.page = u64::from(head.page) + pages(head.length);
         }
         if let Some(last) = self.used.back().filter(|last| last.segment.version != Some(VERSION)) {
-            // What is written from now on may be of a later version than it says: nothing goes into it.
+            // Treat the segment as full: new entries may need a later format version than its header declares.
             self.page = last.segment.length / PAGE as u64;
         }
-        // A process before this one may have ended before its sync, or because of it: a system that could not write
-        // takes what it has for clean, and would not try again.
+        // Rewrite the batches that are not known to be durable. The previous process may have died before its fsync, or
+        // because it failed. After a failed fsync the kernel marks the pages clean, and would not write them again.
         for head in scan.batches.iter().filter(|head| head.number > scan.synced) {
             let used = self.used.iter().find(|used| used.segment.number == head.segment);
             let file = &used.ok_or(Error::Changed)?.segment.file;
@@ -211,7 +214,7 @@ impl<D: Disk> Log<D> {
         self.set_mark()
     }
 
-    /// Says beside the segments that all is safe, as far as it is.
+    /// Advances the mark to the last durable batch.
     fn set_mark(&mut self) -> Result<(), Error> {
         self.unmarked = 0;
         match self.synced > self.mark.upto() {
@@ -220,68 +223,66 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// The number that only this folder has.
+    /// Returns the id that is unique to this journal's directory.
     pub fn folder(&self) -> u64 {
         self.folder
     }
 
-    /// Whether the mark could be read when the journal was opened. If not, nobody knows whether something is missing at the
-    /// end.
+    /// Returns whether the mark was readable when the journal was opened. If not, a lost tail cannot be detected.
     pub fn had_mark(&self) -> bool {
         self.had_mark
     }
 
-    /// How often the journal was opened.
+    /// Returns how many times the journal has been opened.
     pub fn opening(&self) -> u64 {
         self.opening
     }
 
-    /// The number of the last batch: there is none after it.
+    /// Returns the number of the last batch written.
     pub fn last(&self) -> u64 {
         self.next - 1
     }
 
-    /// Whether all its batches come after this one.
+    /// Returns whether the oldest batch in use is later than `batch`.
     pub fn begins_behind(&self, batch: u64) -> bool {
         self.used.front().is_some_and(|used| used.batches.0 > batch)
     }
 
-    /// What it did since it was opened.
+    /// Returns the counters since the journal was opened.
     pub fn counts(&self) -> Counts {
         self.counts
     }
 
-    /// How many bytes all its files have.
+    /// Returns the size of all segments in bytes, including free ones.
     pub fn bytes(&self) -> u64 {
         let used = self.used.iter().map(|used| used.segment.length);
         let unready = self.unready.iter().map(|unready| unready.filled);
         used.chain(self.free.iter().map(|free| free.length)).chain(unready).sum()
     }
 
-    /// How many bytes the segments have that are used.
+    /// Returns the size of the segments in use, in bytes.
     pub fn used_bytes(&self) -> u64 {
         self.used.iter().map(|used| used.segment.length).sum()
     }
 
-    /// Writes what waits, and forgets it. It is safe after the next [`Self::sync`].
+    /// Writes and clears `pending`. The entries are durable after the next [`Self::sync`].
     ///
-    /// Where nothing waits it says so beside the segments if all is safe: what is lost of the last batches is noticed
-    /// then.
+    /// With nothing to write, advances the mark instead, so that a loss of the last durable batches can be detected.
     ///
     /// # Errors
     ///
-    /// The disk fails, and what is on it is unknown from then on.
+    /// The disk fails. Its contents are then unknown, and all later writes fail.
     pub fn write(&mut self, pending: &mut Pending) -> Result<(), Error> {
         self.unless_failed(|log| log.write_all(pending))?;
         pending.clear();
         Ok(())
     }
 
-    /// Makes safe what was written.
+    /// Makes all written batches durable.
     ///
     /// # Errors
     ///
-    /// The disk fails, and what is on it is unknown from then on.
+    /// The disk fails. Its contents are then unknown, and all later writes fail.
     pub fn sync(&mut self) -> Result<(), Error> {
         self.unless_failed(Self::sync_all)
     }
@@ -321,7 +322,7 @@ impl<D: Disk> Log<D> {
             }
         }
         self.buffer = buffer;
-        // Which of the batches a state is in is not known: it counts as old as it can be.
+        // The exact batch of each entry is not tracked; the first is a lower bound.
         self.states.note_all(pending, first);
         done
     }
@@ -335,14 +336,15 @@ impl<D: Disk> Log<D> {
     ) -> Result<(), Error> {
         let needed = pages(size as u64);
         self.make_room(needed)?;
-        // What was appended once more for this floor is in this batch or before it.
+        // Only the last batch may raise the floor: all entries that compaction appended again must precede it or be in
+        // it.
         let floor = if is_last { self.next_floor } else { self.floor };
-        let used = self.used.back_mut().expect("there is room");
+        let used = self.used.back_mut().expect("a segment was reserved");
         let number = used.segment.number;
         let mut head = BatchHead {
             folder: self.folder,
             segment: number,
-            page: u32::try_from(self.page).expect("segments are short"),
+            page: u32::try_from(self.page).expect("page number fits in u32"),
             number: self.next,
             opening: self.opening,
             synced: self.synced,
@@ -365,25 +367,26 @@ impl<D: Disk> Log<D> {
     fn sync_all(&mut self) -> Result<(), Error> {
         for number in &self.unsynced {
             let used = self.used.iter().rev().find(|used| used.segment.number == *number);
-            let used = used.expect("what is written to is used");
+            let used = used.expect("an unsynced segment is in use");
             used.segment.file.sync().at(Place::Segment(*number))?;
         }
         self.unsynced.clear();
         self.synced = self.next - 1;
         let is_new = self.used.back().is_some_and(|used| used.batches.0 > self.mark.upto());
         if is_new || self.unmarked >= self.settings.segment_bytes {
-            // What is lost from now on is missed: a segment, or the end of a long one.
+            // From here on, recovery detects the loss of the new segment, or of the tail of a large one.
             self.set_mark()?;
         }
-        // What the last batch says is safe too.
+        // The floor in the last batch is now durable, so the segments below it are free.
         while self.used.len() > 1 && self.used[0].batches.1 < self.floor {
-            let used = self.used.pop_front().expect("there are two");
+            let used = self.used.pop_front().expect("the length was checked");
             self.free.push(used.segment);
         }
         self.remove_free()
     }
 
-    /// The name of a segment for which `is_in_place` fails. Free segments count, since they are written to next.
+    /// Returns the name of a segment for which `is_in_place` fails. Free segments count, since they are written to
+    /// next.
     #[cfg(feature = "server")]
     pub(crate) fn misplaced_segment(
         &self,
@@ -395,20 +398,20 @@ impl<D: Disk> Log<D> {
         named.find(|(name, file)| !is_in_place(&self.disk, name, file)).map(|(name, _)| name)
     }
 
-    /// The length of a segment.
+    /// Returns the minimum segment size in bytes.
     pub fn segment_bytes(&self) -> u64 {
         self.settings.segment_bytes
     }
 }
 
-/// Whether a folder has anything of a journal.
+/// Returns whether a directory contains any part of a journal.
 ///
 /// # Errors
 ///
-/// The folder cannot be read.
+/// The directory cannot be read.
 pub fn is_there(disk: &impl Disk) -> Result<bool, Error> {
     let names = disk.names().at(Place::Folder)?;
-    // Where only the mark is left, all segments are lost.
+    // A mark without segments is a journal that has lost all of them.
     Ok(names.iter().any(|name| number_of(name).is_some())
         || mark::read(disk).at(Place::Mark)?.is_some())
 }

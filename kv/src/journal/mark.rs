@@ -1,10 +1,9 @@
-//! A journal's *mark*: up to which batch all was safe once, in a file of its own.
+//! The journal's *mark*: a separate file that records the highest batch known to be durable.
 //!
-//! Each batch says that those before it are safe, but nothing in the segments says so of the last ones: if they are lost
-//! as a whole, the journal looks like one that ends before them. The mark is written when nothing else is to be written,
-//! when the journal is closed, after the first batch of a segment, and each time that as much was written as a segment of the
-//! usual length holds. It has two pages, which are written in turn: when one is torn, the other one still says what was true
-//! before.
+//! Each batch vouches for earlier ones, but nothing in the segments vouches for the last batches. If those were lost
+//! entirely, the journal would appear to end before them. The mark is written when the journal is idle, when it is
+//! closed, after the first batch of each segment, and after each default segment's worth of writes. Writes alternate
+//! between two pages, so a torn write leaves the previous value readable.
 
 use std::io::{self, ErrorKind};
 
@@ -15,32 +14,31 @@ use super::{
     format::{MOST_COUNT, PAGE},
 };
 
-/// The name of its file.
+/// The file name of the mark.
 pub const MARK: &str = "mark";
 
 const MAGIC: [u8; 16] = *b"orrery mark\n\0\0\0\0";
 const FIELDS: usize = 16 + 8 + 8;
 
-/// What a mark says.
+/// The contents of a mark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marked {
-    /// Whose it is.
+    /// The directory id of its journal.
     pub folder: u64,
-    /// All batches up to this number were safe.
+    /// All batches up to this number were durable.
     pub upto: u64,
 }
 
-/// A journal's mark, to be written.
+/// A mark, open for writing.
 #[derive(Debug)]
 pub struct Mark<F> {
     file: Option<F>,
     says: Marked,
-    /// On which of the two pages it says so.
+    /// The page that holds the current value: 0 or 1.
     page: u64,
 }
 
-/// What the mark of a folder says. None: there is none, or it cannot be read any more. Then nothing is known, and that
-/// is no damage.
+/// Reads the mark of a directory. Returns `None` if it is missing or unreadable, which does not count as corruption.
 ///
 /// # Errors
 ///
@@ -61,7 +59,7 @@ fn find<D: Disk>(disk: &D) -> io::Result<Option<Found<D::File>>> {
     for page in 0..2 {
         let mut bytes = [0; FIELDS + 4];
         let count = match file.read_at(page * PAGE as u64, &mut bytes) {
-            // One of them says nothing then. A disk that reads neither fails.
+            // One unreadable page is ignored. Two mean that the disk is failing.
             Err(why) if is_damage(&why) && unreadable == 0 => {
                 unreadable += 1;
                 continue;
@@ -78,7 +76,8 @@ fn find<D: Disk>(disk: &D) -> io::Result<Option<Found<D::File>>> {
 }
 
 impl<F: DiskFile> Mark<F> {
-    /// The mark of a folder. If there is none yet, its file gets its room now: later the disk may be full.
+    /// Opens the mark of a directory. Preallocates the file if there is no valid mark, because the disk may be full
+    /// later.
     ///
     /// # Errors
     ///
@@ -103,14 +102,14 @@ impl<F: DiskFile> Mark<F> {
         disk.sync_names()
     }
 
-    /// Up to which batch all was safe.
+    /// Returns the highest batch recorded as durable.
     pub fn upto(&self) -> u64 {
         self.says.upto
     }
 
-    /// Says that all is safe up to this batch, which it must be, and makes that safe.
+    /// Durably records that all batches up to `upto` are durable. The caller must have fsynced them.
     ///
-    /// A full disk is no error: the mark says less then.
+    /// A full disk is not an error: the mark keeps its previous value.
     ///
     /// # Errors
     ///
@@ -132,7 +131,6 @@ impl<F: DiskFile> Mark<F> {
     }
 }
 
-/// A full disk is no error.
 fn unless_full(done: io::Result<()>) -> io::Result<()> {
     match done {
         Err(why) if matches!(why.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {

@@ -1,4 +1,4 @@
-//! Entries of which only the latest of each kind counts: cleaning appends them once more.
+//! Metadata entries, of which only the latest of each kind is live. Compaction appends them again.
 
 use std::{collections::BTreeMap, mem::discriminant, sync::Arc};
 
@@ -9,24 +9,25 @@ use crate::core::{
     types::{Epoch, NodeId},
 };
 
-/// The latest of each kind, and the last ring in which who is no member any more was one: how it went is told by both.
+/// The latest metadata entry of each kind. For a former member, also the last ring that contains it: the two rings
+/// together show how it was removed.
 #[derive(Clone, Debug, Default)]
 pub struct States {
     latest: Vec<State>,
-    /// All, until it is known whose they are.
+    /// The live rings. All rings are kept until the journal's member is known.
     rings: BTreeMap<Epoch, State>,
 }
 
 #[derive(Clone, Debug)]
 struct State {
     entry: Entry,
-    /// The batch in which it is at the earliest.
+    /// A lower bound on the batch that holds the entry.
     batch: u64,
-    /// How much it takes on the disk.
+    /// The on-disk size.
     bytes: u64,
 }
 
-/// Whether a ring need not be kept once this other one is.
+/// Returns whether `other` makes `ring` obsolete.
 fn is_over(ring: &Ring, other: &Ring, me: Option<NodeId>) -> bool {
     let has_me = |ring: &Ring| me.is_some_and(|me| ring.members().contains_key(&me));
     other.epoch() > ring.epoch() && (has_me(other) || !has_me(ring))
@@ -40,7 +41,7 @@ fn ring(entry: &Entry) -> Option<&Arc<Ring>> {
 }
 
 impl States {
-    /// Whose the journal is.
+    /// Returns the member that owns the journal.
     fn me(&self) -> Option<NodeId> {
         self.latest.iter().find_map(|state| match state.entry {
             Entry::Member(me) => Some(me),
@@ -48,7 +49,7 @@ impl States {
         })
     }
 
-    /// An entry was written, in this batch or before it.
+    /// Tracks an entry that was written in `batch` or later. Ignores entries that are not metadata.
     pub fn note(&mut self, entry: &Entry, batch: u64) {
         if is_state(entry) {
             let mut pending = Pending::default();
@@ -57,7 +58,7 @@ impl States {
         }
     }
 
-    /// The same of entries that are encoded already.
+    /// Tracks the metadata entries of `pending`.
     pub fn note_all(&mut self, pending: &Pending, batch: u64) {
         for (entry, bytes) in pending.sized_states() {
             self.note_state(State { entry: entry.clone(), batch, bytes: bytes as u64 });
@@ -84,7 +85,7 @@ impl States {
             self.latest.push(state);
             return;
         };
-        // Shards write floors of their own: the highest one counts, whoever wrote it.
+        // Each shard writes its own clock high-water mark, so the highest is live rather than the latest.
         let is_lower = matches!(
             (&latest.entry, &state.entry), (Entry::ClockFloor(a), Entry::ClockFloor(b)) if b < a
         );
@@ -97,16 +98,16 @@ impl States {
         self.rings.values().chain(&self.latest)
     }
 
-    /// How many bytes they take on the disk.
+    /// Returns the on-disk size of the live entries in bytes.
     pub fn bytes(&self) -> u64 {
         self.all().map(|state| state.bytes).sum()
     }
 
-    /// Those that are in this batch or before it, but for those that do not count once later ones that wait are written.
+    /// Returns the live entries that may be in `batch` or earlier, except those that an entry in `waiting` supersedes.
     pub fn up_to(&self, batch: u64, waiting: &[Entry]) -> Vec<Entry> {
         let me = self.me();
         let is_needed = |entry: &Entry| match entry {
-            // One that waits may be lower.
+            // A pending high-water mark may be lower.
             Entry::ClockFloor(_) => true,
             Entry::Ring(old) => !waiting
                 .iter()
@@ -135,7 +136,7 @@ mod tests {
     use super::*;
     use crate::core::ring::Change;
 
-    /// A process that was evicted ended as one that had left: its journal had been cleaned since.
+    /// Without that ring, an evicted member would exit after a compaction as if it had left.
     #[test]
     fn the_last_ring_with_the_member_is_kept() {
         let nothing = BTreeSet::new();
@@ -156,7 +157,7 @@ mod tests {
         };
         assert_eq!(rings(&states, &[]), [joint.clone(), later.clone()]);
         assert!(rings(&states, slice::from_ref(&later)) == [joint.clone()]);
-        // A journal that was cleaned is read again: what is older may come later, and whose it is last.
+        // Replay after compaction: older rings may follow newer ones, and the member id may come last.
         states = States::default();
         for (batch, entry) in (1..).zip([&later, &joint, &Entry::Member(NodeId(2))]) {
             states.note(entry, batch);

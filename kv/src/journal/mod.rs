@@ -1,4 +1,4 @@
-//! What a node must not forget, on a disk: a journal of entries in segments, which are cleaned and used again.
+//! The journal: a node's durable state, as an append-only log of entries in segments that are compacted and recycled.
 
 mod compaction;
 pub mod contract;

@@ -1,11 +1,11 @@
-//! What a folder holds of a journal, and what of it counts.
+//! The recovery scan: finds the batches in a directory, and decides which are valid.
 //!
-//! Let `S` be the greatest number that any batch calls safe, or the mark. What is missing up to `S` was acknowledged
-//! once: that is damage. What is missing above it was not: the journal ends before it. So does it where batches above
-//! `S` are whole but one before them is not, for a disk may write later things first.
+//! Let `S` be the highest batch number that any batch or the mark records as durable. A batch missing at or below `S`
+//! may have been acknowledged, so the journal is corrupt. A batch missing above `S` was not, so the journal ends before
+//! it. That holds even if later batches are intact, because a disk may reorder writes.
 //!
-//! A batch that was left of such an end has a number that a later opening gives out again. The later opening counts,
-//! and behind a batch of a later opening none of an earlier one does.
+//! A later opening reuses the numbers of discarded batches. Of two batches with one number, the one from the later
+//! opening wins, and a batch from an earlier opening never counts after one from a later opening.
 
 use std::collections::BTreeMap;
 
@@ -21,50 +21,50 @@ use super::{
 };
 use crate::core::env::Entry;
 
-/// No journal comes to so many segments, and there is room for those that are made after the last.
+/// The highest valid segment number. No journal reaches it, and it leaves headroom for new segments.
 const MOST_SEGMENTS: u32 = u32::MAX - (1 << 24);
 
-/// A segment's file.
+/// An open segment file.
 #[derive(Debug)]
 pub struct Segment<F> {
-    /// Its number, which is in its name.
+    /// The number in its file name.
     pub number: u32,
     /// The file.
     pub file: F,
     /// Its length in bytes.
     pub length: u64,
-    /// Which version of the format its first page says. None: that page is not as it should be.
+    /// The format version in its header, or `None` if the header is invalid.
     pub version: Option<u32>,
 }
 
-/// What of a folder counts.
+/// The result of scanning a directory.
 #[derive(Debug)]
 pub struct Scan<F> {
-    /// Whose the folder is. None: there is no journal in it.
+    /// The directory id, or `None` if there is no journal.
     pub folder: Option<u64>,
-    /// All segments, by their numbers.
+    /// All segments, by number.
     pub segments: BTreeMap<u32, Segment<F>>,
-    /// The batches that count, in their order.
+    /// The valid batches, in order.
     pub batches: Vec<BatchHead>,
-    /// The greatest opening that any batch was written in.
+    /// The highest opening in any batch.
     pub opening: u64,
-    /// Up to which number all batches were safe for sure.
+    /// All batches up to this number are known to have been durable.
     pub synced: u64,
-    /// Whether the mark can be read: without it nobody knows whether something is missing at the end.
+    /// Whether the mark is readable. Without it, a lost tail cannot be detected.
     pub has_mark: bool,
-    /// No batch below this number is needed.
+    /// Batches below this number are no longer needed.
     pub floor: u64,
-    /// Whole pages behind the end that somebody began to write.
+    /// Pages of unacknowledged batches after the end of the journal.
     pub cut: u64,
-    /// What is missing and was safe once.
+    /// The corruption found so far.
     pub damage: Vec<Damage>,
 }
 
-/// Looks at all segments of a folder, and changes nothing.
+/// Scans all segments of a directory. Writes nothing.
 ///
 /// # Errors
 ///
-/// The disk fails, or a segment is another folder's or of a later version.
+/// The disk fails, or a segment belongs to another journal or has a newer format version.
 pub fn scan<D: Disk>(disk: &D) -> Result<Scan<D::File>, Error> {
     let names = disk.names().at(Place::Folder)?;
     let mut scan = Scan {
@@ -97,7 +97,7 @@ pub fn scan<D: Disk>(disk: &D) -> Result<Scan<D::File>, Error> {
 }
 
 impl<F: DiskFile> Scan<F> {
-    /// Looks at a segment.
+    /// Scans one segment, and adds its batch headers to `found`.
     fn segment<D: Disk<File = F>>(
         &mut self,
         disk: &D,
@@ -126,19 +126,21 @@ impl<F: DiskFile> Scan<F> {
         while at < length {
             let count = read_or_zeros(&file, at, &mut start).at(place)?;
             let head = read_batch_head(&start[..count]);
-            // One that says that it is elsewhere was written to a wrong place.
+            // A header that names another position comes from a misdirected write.
             let is_here = |head: &BatchHead| {
                 head.segment == number && u64::from(head.page) * PAGE as u64 == at
             };
             let mut taken = 1;
-            // Behind the first page there is also what clients wrote: nobody takes their word for it whose folder this is.
+            // A client's value can imitate a batch header, so a foreign directory id is skipped here and is not an
+            // error.
             let is_ours = |head: &BatchHead| self.folder.is_none_or(|ours| head.folder == ours);
             if let Some(head) = head.filter(is_here).filter(is_ours) {
                 self.belongs(number, head.folder, head.segment)?;
                 let end = at + format::pages(head.length) * PAGE as u64;
-                // One whose end is not there is one that was not written to its end.
+                // A batch that extends past the end of the file is incomplete.
                 if end <= length {
-                    // One that the disk still has from an earlier use of the segment may lie over others that count.
+                    // Skip a batch's pages only if it continues the sequence: a stale header from an earlier use of the
+                    // segment may overlap valid batches.
                     let follows = before.is_some_and(|before| {
                         head.number == before.number + 1 && head.opening >= before.opening
                     });
@@ -153,7 +155,7 @@ impl<F: DiskFile> Scan<F> {
         Ok(())
     }
 
-    /// A segment, or a batch, says whose it is.
+    /// Checks that a segment or batch header matches this directory and this file.
     fn belongs(&mut self, number: u32, folder: u64, segment: u32) -> Result<(), Error> {
         let ours = *self.folder.get_or_insert(folder);
         match ours == folder && segment == number {
@@ -162,8 +164,8 @@ impl<F: DiskFile> Scan<F> {
         }
     }
 
-    /// Looks for segments that are shorter than the journal makes them. A loss of power leaves none: a segment has its
-    /// name only when all of it is safe.
+    /// Records segments shorter than `segment_bytes` as corrupt. A power failure cannot leave one, because a segment
+    /// gets its name only once it is fully allocated and durable.
     pub fn look_for_cuts(&mut self, segment_bytes: u64) {
         let short = self.segments.values().filter(|segment| segment.length < segment_bytes);
         let cut = |segment: &Segment<F>| Damage::CutOff {
@@ -173,11 +175,11 @@ impl<F: DiskFile> Scan<F> {
         self.damage.extend(short.map(cut));
     }
 
-    /// Decides which batches count.
+    /// Selects the valid batches, and records the missing ones.
     fn judge(&mut self, found: Vec<BatchHead>) -> Result<(), Error> {
         self.opening = found.iter().map(|head| head.opening).max().unwrap_or(0);
         self.synced = found.iter().map(|head| head.synced).fold(self.synced, u64::max);
-        // Of each number the one of the latest opening.
+        // For each number, the batch from the latest opening.
         let mut latest: BTreeMap<u64, BatchHead> = BTreeMap::new();
         for head in found {
             let known = latest.entry(head.number).or_insert(head);
@@ -202,14 +204,15 @@ impl<F: DiskFile> Scan<F> {
         Ok(())
     }
 
-    /// Batches from the first of these numbers to the one before the second are missing.
+    /// Records that the batches `first..next` are missing, if that range is not empty.
     fn missing(&mut self, first: u64, next: u64, near: Option<u32>) {
         if first < next {
             self.damage.push(Damage::Missing { batches: first..=next - 1, near });
         }
     }
 
-    /// The last batch that counts: of those that were not safe for sure, all up to one that is missing or torn.
+    /// Returns the number of the last valid batch. Above `synced`, the journal ends before the first missing or torn
+    /// batch.
     fn last(&self, latest: &BTreeMap<u64, BatchHead>) -> Result<u64, Error> {
         let mut last = self.synced;
         let mut opening = latest.get(&last).map_or(0, |head| head.opening);
@@ -224,7 +227,7 @@ impl<F: DiskFile> Scan<F> {
         Ok(last)
     }
 
-    /// Reads a batch's entries, and passes on where one is damaged.
+    /// Passes each entry of a batch to `take`, or an error if it is corrupt.
     fn read(
         &self,
         head: &BatchHead,
@@ -237,7 +240,7 @@ impl<F: DiskFile> Scan<F> {
         })
     }
 
-    /// Hands out all entries that can be read, in their order. What can't be is in the damage from then on.
+    /// Passes all readable entries to `take` in order, and records the corrupt ones in `damage`.
     ///
     /// # Errors
     ///
@@ -259,9 +262,9 @@ impl<F: DiskFile> Scan<F> {
     }
 }
 
-/// Reads what is behind the head of a batch.
+/// Reads the bytes after the header of a batch.
 pub(super) fn read_batch(file: &impl DiskFile, head: &BatchHead) -> std::io::Result<Vec<u8>> {
-    // The file is as long as that: its length was looked at.
+    // The scan checked this length against the size of the file.
     let mut bytes =
         vec![0; usize::try_from(head.length).map_err(|_| std::io::ErrorKind::FileTooLarge)?];
     let at = u64::from(head.page) * PAGE as u64 + BATCH_HEAD as u64;
@@ -270,14 +273,14 @@ pub(super) fn read_batch(file: &impl DiskFile, head: &BatchHead) -> std::io::Res
     Ok(bytes)
 }
 
-/// Reads, with zeros in place of what the disk cannot read: a damaged sector, or a block whose checksum is wrong for the file
-/// system. The journal finds the damage as it finds bytes that were changed.
+/// Reads, and substitutes zeros for unreadable data: a bad sector, or a block that fails the file system's checksum.
+/// The journal's checksums then detect it like any other corruption.
 fn read_or_zeros(file: &impl DiskFile, at: u64, bytes: &mut [u8]) -> std::io::Result<usize> {
     match file.read_at(at, bytes) {
         Err(why) if is_damage(&why) => {}
         done => return done,
     }
-    // Page by page: no sector is longer than a page.
+    // Retry page by page. No sector is larger than a page.
     let (mut done, length) = (0, bytes.len());
     while done < length {
         let place = at + done as u64;

@@ -1,4 +1,4 @@
-//! Room for what is written: segments are made ready beside writing, and used again.
+//! Segment allocation: segments are preallocated in the background, and recycled.
 
 use super::{
     corruption::name_of,
@@ -9,35 +9,35 @@ use super::{
     scan::Segment,
 };
 
-/// The length of a segment for a batch with one very long entry: several of these fit, so that little room is left at
-/// the end.
+/// The segment size for a batch with one very large entry. Several such batches fit, so little space is wasted at the
+/// end.
 const LONG_SEGMENT: u64 = 8 << 20;
-/// A journal with more segments than this gets longer ones: each segment takes an open file.
+/// Beyond this many segments, new ones are larger, because each takes a file descriptor.
 const FEW_SEGMENTS: u64 = 64;
-/// From here on even a write that waits for its segment gets a long one.
+/// Beyond this many segments, even a write that has to wait for the allocation gets a large one.
 const MANY_SEGMENTS: u64 = 4 * FEW_SEGMENTS;
-/// The longest segment has 2^28 bytes, which is 256 MiB.
+/// The largest segment has 2^28 bytes, which is 256 MiB.
 const MOST_SEGMENT_BITS: u32 = 28;
-/// So much of a new segment is filled with zeros at a time.
+/// Bytes that one preallocation step fills with zeros.
 const FILL_BYTES: usize = 1 << 18;
-/// So much of a new segment is synced at a time.
+/// Bytes that preallocation writes between two fsyncs.
 const SYNCED_BYTES: u64 = 8 << 20;
-/// Free segments beyond this many are removed, unless batches are long. One is ready for what is written, and one was
-/// cleaned just then: if that were removed, another one would have to be made each time.
+/// Free segments to keep, unless recent writes needed more. One is ready for the next write, and one has just been
+/// compacted; removing that one would force an allocation each time.
 const MOST_FREE: usize = 2;
-/// A disk that was full is tried again after so many segments: each time it is full for a moment.
+/// After finding the disk full, preallocation pauses for this many segments, because each attempt briefly fills it.
 const TRIED_AGAIN: u32 = 16;
-/// The next segment is at most so many times as long as this one: where little room is left, it is not all taken at once.
+/// Maximum growth factor from one segment to the next, so that one allocation does not use up a nearly full disk.
 const GROWTH: u64 = 4;
 
 impl<D: Disk> Log<D> {
-    /// Makes a part of the segment that will be needed next, if there is none. True: there is more to do.
+    /// Preallocates part of the next segment, unless one is ready. Returns whether there is more to do.
     ///
-    /// A full disk is no error yet: see [`Self::is_short_of_room`].
+    /// A full disk is not yet an error: see [`Self::is_low_on_space`].
     ///
     /// # Errors
     ///
-    /// The disk fails. What was written before is not concerned, but the process must end.
+    /// The disk fails. Earlier writes are unaffected, but the process must exit.
     pub fn prepare(&mut self) -> Result<bool, Error> {
         let is_ready = self.free.iter().any(|free| free.length >= self.next_length);
         if is_ready || self.is_short_of_room() {
@@ -53,8 +53,8 @@ impl<D: Disk> Log<D> {
         })
     }
 
-    /// Whether the disk had no room for the next segment. What is written still has room in the last one; after that
-    /// [`Self::write`] fails, unless there is room by then.
+    /// Returns whether the disk had no space for the next segment. Writes continue until the current segment is full;
+    /// then [`Self::write`] fails, unless space has been freed.
     pub fn is_short_of_room(&self) -> bool {
         self.short_for > 0
     }
@@ -66,7 +66,7 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Sees to it that the segment that is written to has so many pages left: else it is another one's turn.
+    /// Ensures that the current segment has `needed` free pages, by switching to another segment if necessary.
     pub(super) fn make_room(&mut self, needed: u64) -> Result<(), Error> {
         let left = self
             .used
@@ -82,14 +82,14 @@ impl<D: Disk> Log<D> {
         };
         let shortest = ((needed + 1) * PAGE as u64).max(self.settings.segment_bytes);
         let least = shortest.max(usual);
-        // As long as the segments of a journal that has FEW_SEGMENTS, to a power of two.
+        // The size at which the journal would have FEW_SEGMENTS segments, rounded down to a power of two.
         let fair = self.used_bytes() / FEW_SEGMENTS;
         let length = least.max(1 << fair.max(1).ilog2().min(MOST_SEGMENT_BITS));
         let place = match self.free_of(least) {
             Some(place) => place,
             None => {
-                // Whoever writes waits for this, and the disk may be nearly full: no longer than it has to be, unless there
-                // are very many.
+                // A write is waiting, and the disk may be nearly full. Allocate the minimum, unless there are already
+                // very many segments.
                 let is_crowded =
                     self.used.len() as u64 >= MANY_SEGMENTS && !self.is_short_of_room();
                 let made = if is_crowded { length } else { least };
@@ -109,13 +109,13 @@ impl<D: Disk> Log<D> {
         self.short_for = self.short_for.saturating_sub(1);
         let mut segment = self.free.swap_remove(place);
         self.next_length = length.min(GROWTH * segment.length);
-        // A program that does not know this version of the format is to see that first.
+        // Update the header first, so that an older release rejects the segment before it reads newer entries.
         if segment.version != Some(VERSION) {
             let head = self.head(segment.number);
             segment.file.write_at(0, &head).at(Place::Segment(segment.number))?;
             segment.version = Some(VERSION);
         }
-        // Segments are made in the order of their numbers, so this one had its turn before.
+        // Segments are allocated in numerical order, so a lower number means a recycled one.
         let newest = self.used.iter().map(|used| used.segment.number).max().unwrap_or(0);
         self.counts.reused += u64::from(segment.number < newest);
         self.used.push_back(Used { segment, batches: (self.next, self.next) });
@@ -124,12 +124,13 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// The place of a free segment that is so long at least.
+    /// Returns the index of a free segment of at least `length` bytes.
     fn free_of(&self, length: u64) -> Option<usize> {
         self.free.iter().position(|free| free.length >= length)
     }
 
-    /// Makes a segment of this length at once, or of what is made already: its place among the free ones.
+    /// Allocates a segment of at least `length` bytes now, continuing a partial one if there is one. Returns its index
+    /// in `free`.
     fn make_now(&mut self, length: u64) -> Result<usize, Error> {
         if let Some(unready) = &mut self.unready {
             unready.length = unready.filled.max(length);
@@ -142,7 +143,7 @@ impl<D: Disk> Log<D> {
         segment_head(SegmentHead { version: VERSION, folder: self.folder, segment })
     }
 
-    /// Makes a part of a segment. True: there is more to do.
+    /// Performs one step of preallocation. Returns whether there is more to do.
     fn prepare_some(&mut self, length: u64) -> Result<bool, Error> {
         let number = self.next_segment;
         let place = Place::Segment(number);
@@ -156,10 +157,10 @@ impl<D: Disk> Log<D> {
         };
         if unready.filled < unready.length {
             let some = (FILL_BYTES as u64).min(unready.length - unready.filled);
-            let zeros = vec![0; usize::try_from(some).expect("little")];
+            let zeros = vec![0; usize::try_from(some).expect("at most FILL_BYTES")];
             unready.file.write_at(unready.filled, &zeros).at(place)?;
             unready.filled += some;
-            // A little at a time: whoever waits for the next batch waits for this, too.
+            // Fsync in small steps, because the next batch waits behind this fsync.
             if unready.filled.is_multiple_of(SYNCED_BYTES) {
                 unready.file.sync().at(place)?;
             }
@@ -167,7 +168,7 @@ impl<D: Disk> Log<D> {
         }
         unready.file.write_at(0, &head).at(place)?;
         unready.file.sync().at(place)?;
-        // From here on the name says that it is a segment. Where there is no room for that, it is given up as it is.
+        // The rename makes the file a segment. If it fails on a full disk, the caller discards the partial file.
         self.disk.rename(UNREADY, &name_of(number)).at(place)?;
         let Some(Unready { file, length, .. }) = self.unready.take() else { return Ok(false) };
         self.disk.sync_names().at(Place::Folder)?;
@@ -176,7 +177,7 @@ impl<D: Disk> Log<D> {
         Ok(false)
     }
 
-    /// Removes what is free beyond what the next batch may need. Called once a sync.
+    /// Removes free segments beyond those that the next write may need. Called once per fsync.
     pub(super) fn remove_free(&mut self) -> Result<(), Error> {
         let rarer = self.usually_begun - self.usually_begun.div_ceil(8);
         self.usually_begun = std::mem::take(&mut self.begun).max(rarer);
@@ -185,9 +186,9 @@ impl<D: Disk> Log<D> {
             false => MOST_FREE.max(self.usually_begun),
         };
         while self.free.len() > most {
-            // A long one is good for everything.
+            // Keep the large ones, which fit any batch.
             let shortest = (0..self.free.len()).rev().min_by_key(|at| self.free[*at].length);
-            let free = self.free.remove(shortest.expect("there are some"));
+            let free = self.free.remove(shortest.expect("the free list is not empty"));
             self.disk.remove(&name_of(free.number)).at(Place::Segment(free.number))?;
         }
         Ok(())

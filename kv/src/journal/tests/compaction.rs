@@ -1,4 +1,4 @@
-//! Segments are cleaned and used again, and nothing that counts is lost.
+//! Tests of compaction and segment recycling.
 
 use super::*;
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
     },
 };
 
-/// Cleans the oldest segment, with the latest record of each key of these.
+/// Compacts the oldest segment, and keeps the records in `latest`. Returns false if there is none to compact.
 fn clean(log: &mut Log<Folder>, latest: &BTreeMap<Key, Record>) -> bool {
     let mut pending = Pending::default();
     loop {
@@ -30,7 +30,7 @@ fn clean(log: &mut Log<Folder>, latest: &BTreeMap<Key, Record>) -> bool {
     true
 }
 
-/// Does all that the server does beside writing. It comes to an end.
+/// Runs background maintenance as the server does, and asserts that it terminates.
 fn tidy(
     log: &mut Log<Folder>,
     is_busy: bool,
@@ -49,7 +49,7 @@ fn tidy(
             }
         }
     }
-    panic!("it is cleaned without end: {} bytes", log.used_bytes());
+    panic!("compaction does not terminate: {} bytes", log.used_bytes());
 }
 
 fn latest(entries: &[Entry]) -> BTreeMap<Key, Record> {
@@ -91,7 +91,7 @@ fn cleaned_segments_are_used_again_and_nothing_that_counts_is_lost() {
         Entry::ClockFloor(floor) => Some(floor.0),
         _ => None,
     });
-    assert_eq!(floors.max(), Some(99), "the highest floor counts, not the latest");
+    assert_eq!(floors.max(), Some(99), "the highest floor is live, not the latest");
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn a_short_journal_is_cleaned_when_nobody_writes_and_a_long_one_at_once() {
         tidy(&mut log, true);
         longest = longest.max(log.used_bytes());
     }
-    assert_eq!(longest / segment, 32, "it is cleaned when it has more");
+    assert_eq!(longest / segment, 32, "compaction starts above 32 segments");
     tidy(&mut log, false);
     assert!(log.used_bytes() <= 4 * segment, "{} segments are left", log.used_bytes() / segment);
 }
@@ -122,7 +122,7 @@ fn a_state_at_the_beginning_of_a_write_that_goes_over_segments_outlives_their_cl
     write_and_sync(&mut log, &[record(1, 99_999)]);
     while clean(&mut log, &BTreeMap::new()) {
         log.sync().unwrap();
-        // As a start after a crash right now would find it.
+        // Scan as a restart after a crash at this point would.
         let mut found = scan(&Folder::open(folder.path()).unwrap()).unwrap();
         let mut entries = Vec::new();
         found.entries(|entry| entries.push(entry)).unwrap();
@@ -168,7 +168,7 @@ fn nothing_new_is_written_into_a_segment_that_says_an_earlier_version() {
     drop(log);
     let (mut log, entries) = open(folder.path()).unwrap();
     assert_eq!(entries, [before, vec![record(9, 9)]].concat());
-    // Once it is used again it says what it is.
+    // Recycling the segment updates its header.
     assert!(clean(&mut log, &BTreeMap::new()));
     let version = || match read_segment_head(&fs::read(&path).unwrap()) {
         HeadSays::Segment(head) => head.version,
@@ -204,7 +204,7 @@ fn the_longest_values_leave_little_room_and_their_cleaning_comes_to_an_end() {
     tidy(&mut log, false, live, counts);
 }
 
-/// Found in review: a segment was never ready before it was needed, so that nothing was ever cleaned.
+/// Preallocation must not starve compaction when no segment is ever ready in time.
 #[test]
 fn however_much_is_written_at_a_time_the_journal_is_cleaned() {
     let folder = tempfile::tempdir().unwrap();
@@ -214,7 +214,7 @@ fn however_much_is_written_at_a_time_the_journal_is_cleaned() {
     let mut pending = Pending::default();
     let mut longest = 0;
     for number in 0..400 {
-        // As the server does: twice as much is read or made as was written.
+        // Like the server, compact or preallocate twice as much as was written.
         for _ in 0..3 {
             let nothing = |records: &[(&[u8], Version)]| vec![false; records.len()];
             let tidied = log.tidy(true, || 0, nothing, |entry| pending.push(&entry));
@@ -250,7 +250,7 @@ fn a_long_journal_has_long_segments() {
     assert!(segments < 400, "{segments} segments of {} bytes", log.used_bytes());
 }
 
-/// Found in review: with long segments, much more could be lost at the end than a segment had before, and nobody noticed.
+/// The undetectable tail must not grow with the segment size.
 #[test]
 fn what_is_lost_at_the_end_of_a_long_segment_is_missed() {
     let folder = tempfile::tempdir().unwrap();
@@ -265,12 +265,12 @@ fn what_is_lost_at_the_end_of_a_long_segment_is_missed() {
         let version = Version { timestamp: Timestamp(number), node: NodeId(1) };
         let record = Record { version, value: Some(Value::trusted(&"v".repeat(15_000))) };
         write_and_sync(&mut log, &[Entry::Record(Key::trusted(&number.to_string()), record)]);
-        // As the server does between its batches.
+        // The server preallocates between batches.
         while log.prepare().unwrap() {}
     }
     let last = log.used.back().unwrap().segment.number;
     drop(log);
-    // All but its first pages was never written.
+    // Lose everything after the first two pages.
     let path = folder.path().join(name_of(last));
     let mut bytes = fs::read(&path).unwrap();
     bytes[2 * PAGE..].fill(0);
@@ -278,7 +278,7 @@ fn what_is_lost_at_the_end_of_a_long_segment_is_missed() {
     assert!(!open_damaged(folder.path()).1.is_empty());
 }
 
-/// Found in review: a segment was free after each write, however long that was, so that the journal grew with its writes.
+/// Freeing only one segment per write would let the journal grow without bound.
 #[test]
 fn what_is_written_at_once_may_be_longer_than_a_segment() {
     let folder = tempfile::tempdir().unwrap();
@@ -291,7 +291,7 @@ fn what_is_written_at_once_may_be_longer_than_a_segment() {
             let record = Record { version, value: Some(value.clone()) };
             pending.push(&Entry::Record(Key::trusted("k"), record));
         }
-        // As the server does: twice as much is read or made as was written.
+        // Like the server, compact or preallocate twice as much as was written.
         let (mut owed, mut is_cleaned) = (2 * pending.size() as u64, false);
         while owed > 0 {
             let nothing = |records: &[(&[u8], Version)]| vec![false; records.len()];
@@ -313,7 +313,7 @@ fn what_is_written_at_once_may_be_longer_than_a_segment() {
     assert!(longest < 20 << 20, "{longest} bytes");
 }
 
-/// Found in review: a long one that was half made was finished first, and the disk was full then.
+/// Finishing a large partial segment first could fill the disk.
 #[test]
 fn a_write_takes_a_segment_that_is_half_made() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! The journal on real files: what is written is read, and what is damaged is told.
+//! Tests of the journal on real files: recovery and corruption detection.
 
 mod compaction;
 
@@ -42,14 +42,14 @@ fn open(path: &Path) -> Result<(Log<Folder>, Vec<Entry>), Error> {
     Ok((log, entries))
 }
 
-/// Opens a journal that is damaged: what can be read, and what is damaged.
+/// Opens a journal that must be corrupt. Returns the readable entries and the corruption.
 fn open_damaged(path: &Path) -> (Vec<Entry>, Vec<Damage>) {
     let mut entries = Vec::new();
     let folder = Folder::open(path).unwrap();
     match Log::open(folder, settings(), FOLDER, |entry| entries.push(entry)) {
         Err(Error::Damaged(damage)) => (entries, damage),
         Err(other) => panic!("{other}"),
-        Ok(_) => panic!("it passes for whole, with {} entries", entries.len()),
+        Ok(_) => panic!("corruption was not detected; {} entries were read", entries.len()),
     }
 }
 
@@ -65,7 +65,7 @@ fn write_and_sync(log: &mut Log<Folder>, entries: &[Entry]) {
     log.sync().unwrap();
 }
 
-/// A journal with so many batches of one record each.
+/// Writes a journal of `batches` batches with one record each.
 fn written(path: &Path, batches: u64) -> Vec<Entry> {
     let (mut log, _) = open(path).unwrap();
     let entries: Vec<Entry> = (0..batches).map(|batch| record(batch, batch)).collect();
@@ -73,7 +73,7 @@ fn written(path: &Path, batches: u64) -> Vec<Entry> {
     entries
 }
 
-/// Changes a byte of a file.
+/// Flips a bit in a segment.
 fn flip(path: &Path, segment: u32, at: u64) {
     let path = path.join(name_of(segment));
     let mut bytes = fs::read(&path).unwrap();
@@ -81,7 +81,7 @@ fn flip(path: &Path, segment: u32, at: u64) {
     fs::write(&path, bytes).unwrap();
 }
 
-/// Where a batch begins that is the n-th of a journal of batches of one page each.
+/// Returns the segment and the offset of a batch, in a journal whose batches take one page each.
 fn place_of(batch: u64) -> (u32, u64) {
     let (segment, page) = ((batch - 1) / (SEGMENT_PAGES - 1), (batch - 1) % (SEGMENT_PAGES - 1));
     (u32::try_from(segment + 1).unwrap(), (page + 1) * PAGE as u64)
@@ -122,12 +122,12 @@ fn an_entry_longer_than_a_segment_and_more_than_a_batch_holds_are_written() {
 fn what_was_not_synced_may_be_missing_and_the_rest_is_read() {
     let folder = tempfile::tempdir().unwrap();
     let entries = written(folder.path(), 20);
-    // The last batch is torn: nobody says that it was safe.
+    // Tear the last batch. Nothing records it as durable.
     let (segment, at) = place_of(20);
     flip(folder.path(), segment, at + 90);
     let (mut log, found) = open(folder.path()).unwrap();
     assert_eq!(found, entries[..19]);
-    // Its number is given out again, and what is left of it never comes back.
+    // Its number is reused, and its remains never reappear.
     write_and_sync(&mut log, &[record(77, 77)]);
     drop(log);
     let (_, found) = open(folder.path()).unwrap();
@@ -145,7 +145,7 @@ fn later_batches_that_came_to_the_disk_first_do_not_count() {
     flip(folder.path(), 1, place_of(4).1 + 90);
     let (mut log, found) = open(folder.path()).unwrap();
     assert_eq!(found, entries);
-    // Batch 4 once more, where the torn one was: batches 5 and 6 of before are whole, and of an earlier opening.
+    // A new batch 4 replaces the torn one. The old batches 5 and 6 are intact, but from an earlier opening.
     write_and_sync(&mut log, &[record(77, 77)]);
     drop(log);
     let (_, found) = open(folder.path()).unwrap();
@@ -162,7 +162,11 @@ fn what_was_safe_once_and_is_damaged_is_told_and_nothing_is_changed() {
         let before = contents(folder.path());
         for _ in 0..2 {
             let (found, damage) = open_damaged(folder.path());
-            assert_eq!(found, [&entries[..4], &entries[5..]].concat(), "what can be read is read");
+            assert_eq!(
+                found,
+                [&entries[..4], &entries[5..]].concat(),
+                "all readable entries are returned"
+            );
             let wanted = match is_of_entry {
                 true => {
                     let page = u32::try_from(at / PAGE as u64).unwrap();
@@ -172,7 +176,7 @@ fn what_was_safe_once_and_is_damaged_is_told_and_nothing_is_changed() {
             };
             assert_eq!(damage, [wanted]);
         }
-        assert!(contents(folder.path()) == before, "it was changed");
+        assert!(contents(folder.path()) == before, "the journal was modified");
     }
 }
 
@@ -192,8 +196,8 @@ fn a_segment_that_is_gone_is_missed() {
     assert_eq!(damage, [Damage::Missing { batches: 8..=14, near: Some(3) }]);
 }
 
-/// Found in review: a batch of an earlier use of the segment, of which the disk had lost that it was written over, hid those
-/// behind it, and the journal passed for whole.
+/// A lost write can leave a batch header from an earlier use of the segment. Skipping its pages would hide the later
+/// batches, and the journal would appear intact.
 #[test]
 fn what_a_disk_still_has_of_before_hides_nothing() {
     let [before, folder] = [(); 2].map(|()| tempfile::tempdir().unwrap());
@@ -215,8 +219,8 @@ fn what_a_disk_still_has_of_before_hides_nothing() {
     assert!(!open_damaged(folder.path()).1.is_empty());
 }
 
-/// Found in review: a client could write what looks like the beginning of a batch of another folder, and the journal was refused
-/// at the next start.
+/// A client can write a value that looks like a batch header of another journal. That must not get the journal rejected
+/// as foreign.
 #[test]
 fn what_clients_wrote_does_not_say_whose_a_journal_is() {
     let [theirs, ours] = [(); 2].map(|()| tempfile::tempdir().unwrap());
@@ -232,7 +236,7 @@ fn what_clients_wrote_does_not_say_whose_a_journal_is() {
     let (from, mut bytes) = (fs::read(from).unwrap(), fs::read(&to).unwrap());
     bytes[3 * PAGE..4 * PAGE].copy_from_slice(&from[3 * PAGE..4 * PAGE]);
     fs::write(to, bytes).unwrap();
-    assert!(!open_damaged(ours.path()).1.is_empty(), "the value is another one now");
+    assert!(!open_damaged(ours.path()).1.is_empty(), "the overwritten value is corrupt");
 }
 
 #[test]
@@ -258,10 +262,14 @@ fn segments_of_others_and_of_later_versions_are_refused() {
     drop(log);
     let refused = |path: &Path| open(path).map(drop).unwrap_err().to_string();
     fs::copy(theirs.path().join(name_of(1)), ours.path().join(name_of(9))).unwrap();
-    assert!(refused(ours.path()).contains("segment-00000009 says that it is segment-00000001 of"));
+    assert!(
+        refused(ours.path()).contains("segment-00000009 has the header of segment-00000001 of")
+    );
     fs::remove_file(ours.path().join(name_of(9))).unwrap();
     fs::copy(ours.path().join(name_of(1)), ours.path().join(name_of(9))).unwrap();
-    assert!(refused(ours.path()).contains("segment-00000009 says that it is segment-00000001 of"));
+    assert!(
+        refused(ours.path()).contains("segment-00000009 has the header of segment-00000001 of")
+    );
     fs::remove_file(ours.path().join(name_of(9))).unwrap();
     let head = super::format::SegmentHead {
         version: super::format::VERSION + 1,
@@ -269,20 +277,20 @@ fn segments_of_others_and_of_later_versions_are_refused() {
         segment: 9,
     };
     fs::write(ours.path().join(name_of(9)), super::format::segment_head(head)).unwrap();
-    assert!(refused(ours.path()).contains("has version 5 of the format"));
+    assert!(refused(ours.path()).contains("has format version 5"));
     fs::remove_file(ours.path().join(name_of(9))).unwrap();
     open(ours.path()).unwrap();
-    // Not one that can be read.
+    // No segment is readable.
     let nonsense = tempfile::tempdir().unwrap();
     fs::write(nonsense.path().join(name_of(1)), b"nonsense").unwrap();
-    assert!(refused(nonsense.path()).contains("segment-00000001 is no segment of a journal"));
+    assert!(refused(nonsense.path()).contains("segment-00000001 is not a journal segment"));
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 48, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Whatever byte of a journal that was closed well is changed: all is read that was written, or the damage is told
-    /// and nothing is read that was not written.
+    /// After any corruption of a cleanly closed journal, recovery either returns every entry, or reports corruption and
+    /// returns only entries that were written.
     #[test]
     fn no_damage_passes(
         batches in 1_u64..30,
@@ -315,7 +323,7 @@ proptest! {
     }
 }
 
-/// Found by a trial: the last batches were gone, and with them what said that they were safe.
+/// Truncation removes the last batches together with the evidence that they were durable.
 #[test]
 fn a_segment_that_was_cut_off_is_told_wherever_that_was() {
     for pages in 0..settings().segment_bytes / PAGE as u64 {
@@ -333,7 +341,7 @@ fn a_segment_that_was_cut_off_is_told_wherever_that_was() {
                 let cut = Damage::CutOff { segment: 1, length: pages * PAGE as u64 };
                 assert!(damage.contains(&cut), "{damage:?}");
             }
-            // Nothing says any more whose it is.
+            // The header with the directory id is gone too.
             Err(Error::Unreadable { segment: 1 }) if pages == 0 => {}
             other => panic!("{pages} pages: {:?}", other.map(drop)),
         }
@@ -350,8 +358,7 @@ fn a_scan_changes_nothing() {
     assert!(contents(folder.path()) == before);
 }
 
-/// Found by a trial: a node served without its last writes when its last segment was deleted, and the folder passed for
-/// whole.
+/// Without the mark, the journal would appear intact, and the node would serve without its last writes.
 #[test]
 fn the_end_of_a_journal_that_was_closed_well_is_missed() {
     for lost_pages in 1..=10 {
@@ -392,7 +399,7 @@ fn a_mark_that_is_damaged_or_gone_is_no_damage_and_one_of_another_folder_is_refu
     let folder = tempfile::tempdir().unwrap();
     let entries = written(folder.path(), 10);
     let path = folder.path().join(MARK);
-    // One of its pages is torn: the other one still knows what was before.
+    // Tear one page. The other still holds the previous value.
     let mut bytes = fs::read(&path).unwrap();
     let earlier = mark::read(&Folder::open(folder.path()).unwrap()).unwrap().unwrap();
     assert_eq!(earlier, Marked { folder: FOLDER, upto: 8 });
@@ -414,7 +421,7 @@ fn a_mark_that_is_damaged_or_gone_is_no_damage_and_one_of_another_folder_is_refu
     write_and_sync(&mut log, &[record(1, 1)]);
     fs::copy(theirs.path().join(MARK), &path).unwrap();
     let refused = open(folder.path()).map(drop).unwrap_err().to_string();
-    assert!(refused.contains("`mark` is of folder 000000000000beef"), "{refused}");
+    assert!(refused.contains("`mark` belongs to journal 000000000000beef"), "{refused}");
     fs::remove_file(&path).unwrap();
     assert_eq!(open(folder.path()).unwrap().1, entries);
 }
