@@ -1,7 +1,10 @@
-//! The server: a node with sockets. tokio executes; what waits for what is decided by our own queues.
+//! The server: a node with sockets, threads and a data directory, on tokio.
 //!
-//! A process may live several times: one that its peers know as another process, or that finds itself
-//! evicted, joins anew as another member, with the same ports.
+//! To run one inside another program, start an [`EmbeddedServer`] with [`Settings`], or await [`serve`].
+//! [`SocketlessNode`] is a single in-memory node for testing clients.
+//!
+//! A process may go through several memberships. If it is evicted, or its peers know another process under its id, it
+//! rejoins as a new member on the same ports.
 
 pub mod admin;
 mod cluster;

@@ -1,6 +1,7 @@
-//! Where clients reach each member. One that joins says so when it asks for its place; the first members of a
-//! cluster are known by their peer addresses only, and so what they say in their greetings is put into the ring
-//! by a change of its own, for all that are there at once.
+//! Publishes the members' client addresses in the ring.
+//!
+//! A joining node sends its client address with its join request. The initial members are known only by their peer
+//! addresses, so the client addresses from their handshakes are added later, in one ring change for all that are up.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,27 +12,26 @@ use crate::{
     server::state::Server,
 };
 
-/// Between two looks.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// How long members that are not there yet are waited for: one change is enough for all.
+/// How long to wait for members that are not up yet, so that one change covers them all.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Sees to it that the ring says where clients reach the members, for ever.
+/// Keeps the client addresses in the ring up to date. Never returns.
 pub async fn announce(server: Arc<Server>) {
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
         let changes = due(&server);
         if !changes.is_empty() {
-            debug!("asking for {changes:?}");
+            debug!(?changes, "proposing client addresses");
         }
         for change in changes {
-            // One that goes to another cluster says it there.
+            // A node that is moving to another cluster advertises its address there.
             let _ = server.change_and_stay(&change);
         }
     }
 }
 
-/// What the ring does not say, or says wrongly, and this node is to ask for.
+/// Returns the changes that this node should propose for missing or outdated addresses.
 fn due(server: &Server) -> Vec<Change> {
     let (ring, me) = (server.node.ring(), server.node.id());
     let members = ring.members();
@@ -39,13 +39,13 @@ fn due(server: &Server) -> Vec<Change> {
         return Vec::new();
     }
     let there: Vec<NodeId> = members.keys().copied().filter(|id| server.links.is_up(*id)).collect();
-    // One of them asks for all, and only where a majority could decide.
+    // Only the lowest reachable id proposes, and only if a majority could decide.
     let is_first = there.iter().all(|id| *id > me);
     if !is_first || there.len() < members.len() / 2 {
         return Vec::new();
     }
     let mut said = server.links.clients(&ring);
-    // What a member said that is away from here may be of before: it may have told others something else since.
+    // A disconnected member may have advertised a newer address to others since.
     said.retain(|id, _| *id == me || there.contains(id));
     if said.len() < members.len() && server.started.elapsed() < PATIENCE {
         return Vec::new();

@@ -1,4 +1,4 @@
-//! Before a cluster is formed: who is to be in it, and whether one of them belongs to another one.
+//! Cluster bootstrap: builds the first ring, and checks that no initial member belongs to another cluster.
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -23,14 +23,14 @@ use crate::{
     wire::{Purpose, Refusal, Welcome},
 };
 
-/// Who is there answers within this time. A cluster is formed without those that are not.
+/// A running member replies within this time. Bootstrap treats the others as absent.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(500);
 
-/// The first ring of a cluster, and who in it listens at this process's address.
+/// Builds the first ring of a cluster, and finds this process in it by its peer address.
 ///
 /// # Errors
 ///
-/// There is no such ring, or this process is not in it.
+/// The settings do not describe a valid ring, or this process is not in it.
 pub fn form(
     settings: &Settings,
     members: &[String],
@@ -43,20 +43,20 @@ pub fn form(
     let me = ring.members().iter().find(|(_, member)| member.address == *peer).map(|(id, _)| *id);
     let me = me.ok_or_else(|| {
         anyhow!(
-            "--peer {peer} is not one of --initial-cluster {}; that list has the addresses at which nodes are \
-             reached (--advertise-peer, where it is another one)",
+            "--peer {peer} is not one of --initial-cluster {}; that list must contain each node's advertised address \
+             (--advertise-peer, if set)",
             members.join(",")
         )
     })?;
     Ok(Identity { ring: Arc::new(ring), me, instance: identity::random() })
 }
 
-/// Refuses a list of first members of which two are one: the ring would have a member that is not there.
-/// Names that cannot be resolved here are taken as they are written.
+/// Checks that no process is listed twice among the initial members, which would give the ring a member that does not
+/// exist. Names that do not resolve here are assumed to be distinct.
 ///
 /// # Errors
 ///
-/// Two of them resolve to one address.
+/// Two names resolve to the same address.
 pub async fn check_distinct(members: &[String]) -> Result<()> {
     if members.len() < 2 {
         return Ok(());
@@ -64,14 +64,16 @@ pub async fn check_distinct(members: &[String]) -> Result<()> {
     let mut known: BTreeMap<SocketAddr, String> = BTreeMap::new();
     for (member, at) in resolve_all(members.to_vec()).await? {
         if let Some(other) = known.insert(at, member.clone()).filter(|other| *other != member) {
-            bail!("--initial-cluster has {other} and {member}, which are one address: {at}");
+            bail!(
+                "--initial-cluster lists {other} and {member}, which resolve to the same address {at}"
+            );
         }
     }
     Ok(())
 }
 
 /// Resolves names concurrently, and pairs each with each of its addresses. Probes go to these addresses, so that a slow
-/// resolver does not use up [`ANSWERS_WITHIN`] and make a running member look absent.
+/// resolver does not use up [`PROBE_TIMEOUT`] and make a running member look absent.
 async fn resolve_all(names: Vec<String>) -> Result<Vec<(String, SocketAddr)>> {
     let mut lookups = JoinSet::new();
     for name in names {
@@ -85,17 +87,18 @@ async fn resolve_all(names: Vec<String>) -> Result<Vec<(String, SocketAddr)>> {
     Ok(all)
 }
 
-/// The peer addresses of all members but one.
+/// Returns the peer addresses of all members except `me`.
 fn others(ring: &Ring, me: Option<NodeId>) -> Vec<String> {
     let others = ring.members().iter().filter(|(id, _)| Some(**id) != me);
     others.map(|(_, member)| member.address.clone()).collect()
 }
 
-/// Refuses to form a cluster beside another one: beside one that this process was in, too.
+/// Checks that bootstrapping would not create a second cluster, beside that of an initial member or the one that this
+/// process was in before.
 ///
 /// # Errors
 ///
-/// There is one.
+/// Such a cluster is running.
 pub async fn check(identity: &Identity, before: &Recovered) -> Result<()> {
     check_free(identity).await?;
     match before.ring() {
@@ -104,12 +107,12 @@ pub async fn check(identity: &Identity, before: &Recovered) -> Result<()> {
     }
 }
 
-/// Refuses to form a cluster of which a member belongs to another one already: those that are left would form it, and
-/// clients would find two.
+/// Checks that no initial member belongs to another cluster. The remaining members would bootstrap anyway, and clients
+/// would find two clusters.
 ///
 /// # Errors
 ///
-/// One of them belongs to another cluster.
+/// One of them belongs to another cluster, or speaks no common protocol version.
 async fn check_free(Identity { ring, me, .. }: &Identity) -> Result<()> {
     let mut questions = JoinSet::new();
     for (address, at) in resolve_all(others(ring, Some(*me))).await? {
@@ -123,24 +126,25 @@ async fn check_free(Identity { ring, me, .. }: &Identity) -> Result<()> {
     while let Some(found) = questions.join_next().await {
         let (Ok(Ok((_, Welcome::Refused(refusal)))), address) = found? else { continue };
         if let Refusal::Protocol(_) = refusal {
-            bail!("{address} runs already, and cannot be asked for its cluster: {refusal}");
+            bail!("{address} is already running, but its cluster id cannot be checked: {refusal}");
         }
         if let Refusal::Cluster(_) = refusal {
             bail!(
-                "{address} belongs to another cluster, and no second one is formed with the rest of --initial-cluster. To \
-                 join that cluster, start this process with --join {address}. If all were started just now, give them the \
-                 same options. To form a new cluster, stop that process first, and empty its data folder"
+                "{address} belongs to another cluster; refusing to bootstrap a second one from --initial-cluster. To \
+                 join that cluster, start this process with --join {address}. If all nodes were just started, give them \
+                 the same options. To form a new cluster, first stop that process and empty its data directory"
             );
         }
     }
     Ok(())
 }
 
-/// Refuses to form a cluster of this process alone from what it held of another one, as long as a member of that is there.
+/// Checks that no member of this process's previous cluster is running, before it bootstraps alone from that cluster's
+/// records.
 ///
 /// # Errors
 ///
-/// One is.
+/// One of them is running.
 async fn check_gone(before: &Ring, me: Option<NodeId>) -> Result<()> {
     let mut questions = JoinSet::new();
     for (address, at) in resolve_all(others(before, me)).await? {
@@ -152,39 +156,39 @@ async fn check_gone(before: &Ring, me: Option<NodeId>) -> Result<()> {
     }
     while let Some(found) = questions.join_next().await {
         let (answer, address, at) = found?;
-        // One that reads its journal takes connections, and does not answer yet.
+        // A node that is replaying its journal accepts connections, but does not reply yet.
         let is_there = || timeout(ANSWERS_WITHIN, TcpStream::connect(&at));
         if answer.is_err() && matches!(is_there().await, Ok(Ok(_))) {
             bail!(
-                "{address}, a member of the cluster that this process was in, runs and does not answer yet: a second cluster is \
-                 not formed beside it. Try again when it has started"
+                "{address}, a member of this process's previous cluster, is running but not responding yet; refusing to \
+                 bootstrap a second cluster. Retry once it has started"
             );
         }
         if let Ok(Ok((_, Welcome::Refused(Refusal::Protocol(refusal))))) = &answer {
-            bail!("{address} runs already, and cannot be asked for its cluster: {refusal}");
+            bail!("{address} is already running, but its cluster id cannot be checked: {refusal}");
         }
         if let Ok(Ok((_, Welcome::Accepted(_)))) = answer {
             bail!(
-                "{address} is a member of the cluster that this process was in: a second one is not formed beside it. Start this \
-                 process with --accept-loss and --join {address}. If no majority is left there to take it in, tell that \
-                 member first to go on without those that are gone: orrery evict --accept-loss"
+                "{address} is a member of this process's previous cluster; refusing to bootstrap a second one. Start this \
+                 process with --accept-loss and --join {address}. If that cluster has lost its majority, first remove the \
+                 lost members there with `orrery evict --accept-loss`"
             );
         }
     }
     Ok(())
 }
 
-/// A cluster of this process alone, with the replication and the limits of the one that it was in. It is another one: who
-/// comes back from that one has an older ring of it, with members that are gone.
+/// Builds a single-member ring with the replication factor and limits of `before`. It gets a new cluster id, because a
+/// returning member of the old cluster would bring a ring with members that are gone.
 ///
 /// # Errors
 ///
-/// There is no such ring.
+/// These values do not describe a valid ring.
 pub fn alone(settings: &Settings, before: &Ring) -> Result<Identity> {
     let members = [settings.advertise_peer.clone()];
     let ring = Ring::form(&members, before.replication(), before.size())?;
     let ring = ring.with_limits(before.limits())?.named(&identity::random().to_string())?;
     let ring = Arc::new(ring);
-    let me = *ring.members().keys().next().expect("it has one member");
+    let me = *ring.members().keys().next().expect("the ring has one member");
     Ok(Identity { ring, me, instance: identity::random() })
 }

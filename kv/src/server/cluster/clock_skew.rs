@@ -1,4 +1,4 @@
-//! Whose clock is off: what this node measured, and what its log says of it.
+//! Clock-skew monitoring. Warns while a member's clock is too far from the others', and logs when it recovers.
 
 use std::{
     collections::BTreeMap,
@@ -19,28 +19,27 @@ use crate::{
     server::{host::ports::ServerNode, state::Server},
 };
 
-/// How often the measurements are looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How often the log says that a clock is still off.
+/// Interval between warnings while a clock stays skewed.
 const SAY_EVERY: Duration = Duration::from_secs(60);
 
-/// How far clocks are ahead of the median of those that this node measured, its own among them, in microseconds.
+/// The offsets of the members' clocks from the median of those that this node has measured, including its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Clocks {
-    /// All that are known: this node's own only when it was compared with enough others.
+    /// Microseconds ahead of the median. Includes this node only once it has compared its clock with enough peers.
     pub ahead_us: BTreeMap<NodeId, i64>,
-    /// How far a clock may be off.
+    /// The maximum tolerated skew.
     most: Micros,
 }
 
 impl Clocks {
-    /// A clock as INFO shows it.
+    /// Formats a member's offset for INFO.
     pub fn shown(&self, node: NodeId) -> String {
         self.ahead_us.get(&node).map_or("unknown".into(), ToString::to_string)
     }
 }
 
-/// What a node measured. Each of its shards measures for itself: of theirs the one in the middle.
+/// Returns the offsets that a node has measured. Each shard measures separately, so this takes the median over shards.
 pub fn measured(node: &ServerNode) -> Clocks {
     let mut found: BTreeMap<NodeId, Vec<i64>> = BTreeMap::new();
     let mut most = Micros(0);
@@ -64,16 +63,14 @@ pub fn measured(node: &ServerNode) -> Clocks {
     Clocks { ahead_us: found.into_iter().map(middle).collect(), most }
 }
 
-/// What the log is to say of a clock.
+/// A log line about a member's clock, with its offset in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Line {
-    /// It is off.
     Off(NodeId, i64),
-    /// It is so no more.
     Over(NodeId, i64),
 }
 
-/// Which clocks are off, and when the log said so last.
+/// The skewed clocks, each with the time of its last warning.
 #[derive(Debug, Default)]
 struct Watch(BTreeMap<NodeId, Instant>);
 
@@ -89,7 +86,7 @@ impl Watch {
                     lines.push(Line::Off(*node, *ahead_us));
                 }
                 None => {}
-                // Not as soon as it is good enough: a clock at the bound would fill the log.
+                // Hysteresis: a clock that hovers at the limit would flood the log.
                 Some(_) if off <= clocks.most.0 / 2 => {
                     self.0.remove(node);
                     lines.push(Line::Over(*node, *ahead_us));
@@ -105,7 +102,7 @@ impl Watch {
     }
 }
 
-/// Logs whose clock is off, for ever: when it begins, now and then while it lasts, and when it is over.
+/// Logs when a clock becomes skewed, periodically while it stays so, and when it recovers. Never returns.
 pub async fn watch(server: Arc<Server>) {
     let (mut watch, mut was_behind) = (Watch::default(), false);
     loop {
@@ -129,7 +126,7 @@ fn warn_if_behind_journal(node: &ServerNode, was_behind: bool) -> bool {
     if let Some(lag) = lag.filter(|_| !was_behind) {
         warn!(
             lag = %Seconds(lag.0),
-            "wall clock is behind the journal; check the clock, unless it was ahead and has been set right"
+            "wall clock is behind the journal; check the clock, unless it was ahead and has been corrected"
         );
     }
     lag.is_some()
@@ -137,19 +134,16 @@ fn warn_if_behind_journal(node: &ServerNode, was_behind: bool) -> bool {
 
 fn say(line: Line, me: NodeId, most: Micros) {
     let (Line::Off(node, ahead_us) | Line::Over(node, ahead_us)) = line;
-    let whose =
-        if node == me { "this node's clock".into() } else { format!("the clock of {node}") };
-    let off = Seconds(ahead_us.unsigned_abs());
+    let (skew, limit) = (Seconds(ahead_us.unsigned_abs()), Seconds(most.0));
+    let direction = if ahead_us > 0 { "ahead" } else { "behind" };
     match line {
-        Line::Off(..) => {
-            let side = if ahead_us > 0 { "ahead of" } else { "behind" };
-            warn!(
-                "{whose} is off by {off}, {side} the other members' (more than {}): {node} refuses writes (CLOCK) \
-                 until it is set right",
-                Seconds(most.0),
-            );
+        Line::Off(..) if node == me => {
+            warn!(node = %node, %skew, direction, %limit, "local clock is skewed; rejecting writes until corrected");
         }
-        Line::Over(..) => info!("{whose} agrees with the other members' again: it is off by {off}"),
+        Line::Off(..) => {
+            warn!(node = %node, %skew, direction, %limit, "peer clock is skewed; it rejects writes until corrected");
+        }
+        Line::Over(..) => info!(node = %node, %skew, "clock is back in sync"),
     }
 }
 
@@ -173,7 +167,7 @@ mod tests {
         assert_eq!(look(2, -900_000), []);
         assert_eq!(look(60, -900_000), []);
         assert_eq!(look(61, -900_000), [Line::Off(NodeId(2), -900_000)]);
-        assert_eq!(look(62, -400_000), [], "at the bound it goes to and fro");
+        assert_eq!(look(62, -400_000), [], "just below the limit is not recovered");
         assert_eq!(look(63, 250_000), [Line::Over(NodeId(2), 250_000)]);
         assert_eq!(look(64, 600_000), [Line::Off(NodeId(2), 600_000)]);
     }

@@ -63,7 +63,8 @@ pub fn ask_time(server: &Server, peer: NodeId) {
     node.flush(&mut outbox);
 }
 
-/// Keeps a link to a peer: for ever to a member, and to a non-member until several dials in a row have failed.
+/// Maintains the link to a peer: indefinitely for a member, and for a non-member until several dials in a row have
+/// failed.
 async fn send(server: Arc<Server>, id: NodeId, peer: Arc<Peer>) {
     let mut backoff = FIRST_BACKOFF;
     let mut last = String::new();
@@ -75,7 +76,7 @@ async fn send(server: Arc<Server>, id: NodeId, peer: Arc<Peer>) {
         match linked {
             Ok(link) => {
                 (backoff, last) = (FIRST_BACKOFF, String::new());
-                info!(protocol = link.version, "connected to {id} at {address}");
+                info!(peer = %id, %address, protocol = link.version, "connected to peer");
                 server.links.connected(id, link.version, link.status);
                 server.node.cut(id, false);
                 server.refused(id, false);
@@ -83,13 +84,13 @@ async fn send(server: Arc<Server>, id: NodeId, peer: Arc<Peer>) {
                 let ended = send_all(&server, id, link, &peer.queue).await;
                 server.links.disconnected(id);
                 server.node.cut(id, true);
-                info!("the connection to {id} ended: {ended:#}");
+                info!(peer = %id, error = format!("{ended:#}"), "disconnected from peer");
             }
             Err(Failed::Fenced) => return server.fenced(id),
             Err(Failed::Lost) => {
-                let why = format!("{id} refuses this process: {}", Refusal::Restarted);
+                let why = format!("rejected by the peer: {}", Refusal::Restarted);
                 if why != last {
-                    error!("{why}");
+                    error!(peer = %id, error = why, "peer rejected this process");
                 }
                 last = why;
                 server.refused(id, true);
@@ -98,9 +99,9 @@ async fn send(server: Arc<Server>, id: NodeId, peer: Arc<Peer>) {
                 server.refused(id, false);
                 server.links.dial_failed(id, &why);
                 let why = format!("{why:#}");
-                // Once for each reason: a peer that is down is dialed for a long time.
+                // Log each error once: a peer that is down is dialed for a long time.
                 if why != last {
-                    warn!("cannot connect to {id} at {address}: {why}; retrying");
+                    warn!(peer = %id, %address, error = why, "failed to connect to peer; retrying");
                 }
                 last = why;
                 // Not at the first failure, nor when a link ends: a member that leaves while the network is bad waits
@@ -108,7 +109,7 @@ async fn send(server: Arc<Server>, id: NodeId, peer: Arc<Peer>) {
                 let is_far = backoff == LONGEST_BACKOFF;
                 if is_far && server.node.ports().directory().forget(id, &peer) {
                     server.links.forget(id, &server.node.ring());
-                    info!("{id} at {address} is no member and cannot be reached: it is left alone");
+                    info!(peer = %id, %address, "non-member is unreachable; not reconnecting");
                     return;
                 }
             }
@@ -143,11 +144,11 @@ struct Link {
     status: Status,
 }
 
-/// Connects to a process and sends it a greeting in protocol 16. Returns the connection and the reply.
+/// Connects to a process and sends it a handshake in protocol 16. Returns the connection and the reply.
 ///
 /// # Errors
 ///
-/// It cannot be reached, or does not answer as a node does.
+/// The process is unreachable, or its reply is missing or invalid.
 pub async fn greet(address: &str, purpose: Purpose) -> Result<(TcpStream, Welcome)> {
     let mut greeting = Vec::new();
     wire::encode(&Greeting::new(purpose), &mut greeting);
@@ -163,8 +164,8 @@ async fn exchange<Reply: Serialize + DeserializeOwned>(
     set_options(&stream);
     stream.write_all(greeting).await?;
     let answer = timeout(HANDSHAKE, read_frame(&mut stream, input, wire::MAX_GREETING));
-    let answer = answer.await.context("it does not greet")??;
-    let answer = answer.ok_or_else(|| anyhow!("it closed the connection"))?;
+    let answer = answer.await.context("handshake timed out")??;
+    let answer = answer.ok_or_else(|| anyhow!("connection closed during the handshake"))?;
     Ok((stream, wire::decode(&answer)?))
 }
 
@@ -187,9 +188,11 @@ async fn connect(server: &Server, peer: NodeId, address: &str) -> Result<Link, F
         LinkReply::Linked { instance, lineage, status } => (instance, Some(lineage), status),
         LinkReply::Fenced => return Err(Failed::Fenced),
         LinkReply::Refused(Refusal::Restarted) => return Err(Failed::Lost),
-        LinkReply::Refused(refusal) => return Err(anyhow!("it refuses us: {refusal}").into()),
+        LinkReply::Refused(refusal) => {
+            return Err(anyhow!("rejected by the peer: {refusal}").into());
+        }
         LinkReply::Member(_) | LinkReply::Wait => {
-            return Err(anyhow!("its answer is invalid").into());
+            return Err(anyhow!("invalid handshake reply").into());
         }
     };
     if !links.admit(&server.node.ring(), peer, instance) {
@@ -197,14 +200,12 @@ async fn connect(server: &Server, peer: NodeId, address: &str) -> Result<Link, F
     }
     links.save_instances().await;
     if links.answered(peer, instance, lineage.as_ref(), claims).is_err() {
-        return Err(
-            anyhow!("the process there runs on an outdated copy of its data directory").into()
-        );
+        return Err(anyhow!("the peer runs on an outdated copy of its data directory").into());
     }
     Ok(Link { stream, input, version, status })
 }
 
-/// Sends until the link ends, and returns why it did.
+/// Sends queued messages until the link fails, and returns the error.
 async fn send_all(
     server: &Server,
     peer: NodeId,
@@ -222,8 +223,8 @@ async fn send_all(
             frame = read_frame(&mut stream, &mut input, wire::MAX_GREETING) => {
                 match frame.map(|frame| frame.map(|frame| wire::decode(&frame))) {
                     Ok(Some(Ok(status))) if version > PROTOCOL => server.links.reported(peer, status),
-                    Ok(Some(_)) => return anyhow!("the peer said something unexpected"),
-                    Ok(None) => return anyhow!("the peer closed it"),
+                    Ok(Some(_)) => return anyhow!("unexpected frame from the peer"),
+                    Ok(None) => return anyhow!("closed by the peer"),
                     Err(why) => return why,
                 }
                 continue;

@@ -22,7 +22,7 @@ use crate::{
 /// The newest version of the peer protocol.
 pub const NEWEST: u16 = 17;
 
-/// The answer to a link's greeting. The first four variants are those of [`wire::Welcome`], byte for byte.
+/// The reply to a link's handshake. The first four variants are those of [`wire::Welcome`], byte for byte.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub enum LinkReply {
     /// Protocol 16, with the acceptor's instance.

@@ -1,4 +1,4 @@
-//! Joining a cluster: a process asks a member for a place in the ring, over the port for peers.
+//! The join protocol: a process sends a join request to the peer port of a member, which proposes the ring change.
 
 use std::{
     collections::BTreeSet,
@@ -31,11 +31,11 @@ use crate::{
     wire::{self, Greeting, Join, Purpose, Refusal, Welcome},
 };
 
-/// How long a member waits for the decision before it tells the one that joins to ask again.
+/// How long a member waits for the decision before it has the joiner retry.
 const DECISION: Duration = Duration::from_secs(10);
-/// Between two looks at the ring.
+/// Interval at which the ring is polled.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// Between two rounds of asking all that are known.
+/// Interval between retries of a request or a proposal.
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
 /// How long a joiner that shuts down waits for the ring without it.
@@ -43,7 +43,7 @@ const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long it then waits for a majority to confirm that ring. The members that accepted it spread it in any case.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// A process that asks here, for as long as it does. What nobody asks for any more is not to be done.
+/// A join request in progress. Dropping a process's last request withdraws its proposal.
 struct Asking<'a> {
     server: &'a Server,
     change: Change,
@@ -65,7 +65,7 @@ impl Drop for Asking<'_> {
     }
 }
 
-/// A member's answer to a process that wants to be one.
+/// Handles a join request, and returns the reply.
 pub async fn answer(server: &Server, join: &Join) -> Welcome {
     let ring = server.node.ring();
     if !ring.members().contains_key(&server.node.id()) {
@@ -77,13 +77,12 @@ pub async fn answer(server: &Server, join: &Join) -> Welcome {
     }
     let replaces = same_address(&ring, &address).await;
     if replaces.contains(&server.node.id()) {
-        let why = format!("{address} is the address of the member that it asked; {PEER_ADVICE}");
+        let why = format!("{address} is the address of the contacted member itself; {PEER_ADVICE}");
         return Welcome::Refused(Refusal::Address(why));
     }
     if let Some(member) = other_process(server, &ring, &replaces, instance) {
         let why = format!(
-            "{member} is there, and another process: our connection to it stands. If this process is to take \
-             its place, end that one first; else {PEER_ADVICE}"
+            "{member} is still running at that address. To replace it, stop it first; otherwise {PEER_ADVICE}"
         );
         return Welcome::Refused(Refusal::Unreachable(why));
     }
@@ -99,7 +98,7 @@ pub async fn answer(server: &Server, join: &Join) -> Welcome {
     {
         return Welcome::Refused(refusal);
     }
-    info!("a process at {} asks to join", join.address);
+    info!(address = %join.address, "received a join request");
     let (started, mut asked) = (Instant::now(), None::<(Instant, Epoch)>);
     while started.elapsed() < DECISION {
         let ring = server.node.ring();
@@ -109,7 +108,7 @@ pub async fn answer(server: &Server, join: &Join) -> Welcome {
         if let Err(refusal) = may_join(server, &ring, &asking) {
             return Welcome::Refused(refusal);
         }
-        // Again on each ring: a request is forgotten when other changes come first, and joins take turns.
+        // Propose again on each new ring: other changes displace a proposal, and joins run one at a time.
         if asked.is_none_or(|(at, epoch)| at.elapsed() >= ASK_EVERY || epoch != ring.epoch()) {
             asked = Some((Instant::now(), ring.epoch()));
             if !server.change_and_stay(&asking.change) {
@@ -121,7 +120,7 @@ pub async fn answer(server: &Server, join: &Join) -> Welcome {
     Welcome::Wait
 }
 
-/// A member that is not this process, and that is reached at the address that it says is its own.
+/// Returns a member at the joiner's address that is another process, and is still connected.
 fn other_process(
     server: &Server,
     ring: &Ring,
@@ -133,7 +132,7 @@ fn other_process(
     others.find(|id| server.links.is_up(**id)).copied()
 }
 
-/// Whether one that asks may have a place, as far as the ring and the operators go.
+/// Checks that the ring allows the join, and that no operator has cancelled it.
 fn may_join(server: &Server, ring: &Ring, asking: &Asking<'_>) -> Result<(), Refusal> {
     match ring.allows(&asking.change) {
         Err(ChangeError::GivenUp) => Err(Refusal::GivenUp),
@@ -143,8 +142,8 @@ fn may_join(server: &Server, ring: &Ring, asking: &Asking<'_>) -> Result<(), Ref
     }
 }
 
-/// Sees to it that a process whose join was given up before it was decided does not get its place after all:
-/// the decision may have been under way.
+/// Evicts a process if it appears in the ring although its join was cancelled. The decision may already have been in
+/// progress.
 pub async fn keep_out(server: Arc<Server>, instance: u64) {
     let started = Instant::now();
     while started.elapsed() < REMEMBERED {
@@ -153,7 +152,7 @@ pub async fn keep_out(server: Arc<Server>, instance: u64) {
         if let Some((id, member)) = found
             && member.state == MemberState::Joining
         {
-            info!("the join of {id} at {} was given up: it is left out", member.address);
+            info!(node = %id, address = %member.address, "evicting a node whose join was cancelled");
             server.node.change(Change::Evict(*id));
         }
         sleep(ASK_EVERY).await;
@@ -190,11 +189,10 @@ async fn poll_until(limit: Duration, is_done: impl Fn() -> bool) {
     }
 }
 
-const PEER_ADVICE: &str =
-    "--peer (or --advertise-peer) must be an address at which the other members reach it";
+const PEER_ADVICE: &str = "--peer (or --advertise-peer) must be an address at which the other members can reach the joining node";
 
-/// The members at the address of a process that joins, also under another name of it: they are no more, for it
-/// listens there. What cannot be resolved here is taken as it is written.
+/// Returns the members at a joiner's address, under any of its names. They must be dead, because the joiner listens
+/// there. Names that do not resolve here are compared as text.
 async fn same_address(ring: &Ring, theirs: &str) -> BTreeSet<NodeId> {
     let port = |address: &str| address.rsplit_once(':').map(|(_, port)| port.to_string());
     let members = ring.members().iter();
@@ -222,13 +220,12 @@ async fn same_address(ring: &Ring, theirs: &str) -> BTreeSet<NodeId> {
     same
 }
 
-/// What a name stands for; nothing, where that is not known.
+/// Resolves an address. Returns an empty set on failure.
 pub async fn resolve(address: String) -> BTreeSet<SocketAddr> {
     dial::resolve(&address).await.unwrap_or_default().into_iter().collect()
 }
 
-/// Whether others can reach the one that joins where it says: a member that nobody reaches would leave
-/// the change half done.
+/// Checks that the joiner is reachable at its advertised address. An unreachable member would stall the ring change.
 async fn check_address(ours: &str, theirs: &str) -> Result<(), Refusal> {
     let local = |address: &str| {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
@@ -236,25 +233,25 @@ async fn check_address(ours: &str, theirs: &str) -> Result<(), Refusal> {
         host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
     };
     if local(theirs) && !local(ours) {
-        let why = format!("{theirs} is reached from its own machine only; {PEER_ADVICE}");
+        let why = format!("{theirs} is a loopback address; {PEER_ADVICE}");
         return Err(Refusal::Address(why));
     }
     match dial::connect(theirs).await {
         Ok(_) => Ok(()),
         Err(why) => Err(Refusal::Unreachable(format!(
-            "{theirs} cannot be reached from {ours}: {why}; {PEER_ADVICE}"
+            "{theirs} is unreachable from {ours}: {why}; {PEER_ADVICE}"
         ))),
     }
 }
 
-/// Why a process is no member, after it asked.
+/// The failure of a join request.
 #[derive(Debug)]
 pub enum Failed {
-    /// Nobody else would answer otherwise.
+    /// A final rejection: every member would reply the same.
     Refused(anyhow::Error),
-    /// What answered is no node, or a node of another cluster or version: it is not asked again.
+    /// The process is not a node, or belongs to another cluster or protocol version. It is not contacted again.
     Stranger(anyhow::Error),
-    /// Another one may be asked, or the same one again.
+    /// A transient failure: retry with this member or another.
     Other(anyhow::Error),
 }
 
@@ -264,21 +261,24 @@ impl<E: Into<anyhow::Error>> From<E> for Failed {
     }
 }
 
-/// Asks members for a place, all at the same time, until one of them gives it: the ring with this process in
-/// it. An error when one refuses for good, or none of them is a node.
+/// Sends join requests to all `members` concurrently, and retries until one returns a ring with this process in it.
+///
+/// # Errors
+///
+/// A member rejects the join for good, or no address belongs to a compatible node.
 pub async fn ask_until_told(join: &Join, members: &[String]) -> Result<Arc<Ring>> {
     let mut asked = JoinSet::new();
     for member in members.iter().filter(|member| **member != join.address) {
         asked.spawn(ask_one_until_told(join.clone(), member.clone()));
     }
-    let mut why = anyhow!("--join names this process alone; give the --peer of a member");
+    let mut why = anyhow!("--join lists only this process; pass the --peer address of a member");
     while let Some(told) = asked.join_next().await {
         match told? {
             Ok(ring) => return Ok(ring),
             Err(Failed::Refused(why)) => return Err(why),
-            // At an address of before there may be something else now.
+            // Something else may be listening at an old member's address by now.
             Err(Failed::Stranger(stranger) | Failed::Other(stranger)) => {
-                warn!("{stranger:#}");
+                warn!(error = format!("{stranger:#}"), "failed to join; skipping this address");
                 why = stranger;
             }
         }
@@ -292,23 +292,23 @@ async fn ask_one_until_told(join: Join, member: String) -> Result<Arc<Ring>, Fai
         let why = match ask(&join, &member).await {
             Ok(Some(ring)) => return Ok(ring),
             Ok(None) => {
-                "the members have not decided yet; a change that is under way may have to end first \
-                 (joins take turns), or too few members are there to decide: orrery ring, at a member, shows it and what to do"
+                "the join is not decided yet: another membership change is in progress, or too few members are up; \
+                 run `orrery ring` at a member for details"
                     .to_string()
             }
             Err(Failed::Other(why)) => format!("{why:#}"),
             Err(failed) => return Err(failed),
         };
-        // Once for each reason.
+        // Log each error once.
         if told != why {
-            warn!("cannot join at {member}: {why}; retrying");
+            warn!(member = %member, error = why, "failed to join; retrying");
             told = why;
         }
         sleep(ASK_EVERY).await;
     }
 }
 
-/// Asks one member. None: it is to be asked again.
+/// Sends one join request to one member. Returns `None` if the join is not decided yet.
 pub async fn ask(join: &Join, member: &str) -> Result<Option<Arc<Ring>>, Failed> {
     let mut stream = dial::connect(member).await?;
     let _ = stream.set_nodelay(true);
@@ -317,8 +317,8 @@ pub async fn ask(join: &Join, member: &str) -> Result<Option<Arc<Ring>>, Failed>
     stream.write_all(&out).await?;
     let no_peer_port = || {
         Failed::Stranger(anyhow!(
-            "{member} is no port for peers: --join takes the --peer addresses of members, not those \
-             for clients (orrery ring lists them; by default the port is 10000 above the client's)"
+            "{member} is not a peer port: --join takes the --peer addresses of members, not their client \
+             addresses (`orrery ring` lists both; by default the peer port is the client port plus 10000)"
         ))
     };
     let mut buffer = BytesMut::new();
@@ -329,35 +329,35 @@ pub async fn ask(join: &Join, member: &str) -> Result<Option<Arc<Ring>>, Failed>
     loop {
         let answer = timeout(patience, read_frame(&mut stream, &mut buffer, wire::MAX_FRAME)).await;
         let answer = match answer {
-            // A server that waits for the end of a line says so when it comes.
+            // A client port waits for the end of a line. Send one, so that its reply reveals the mistake.
             Err(_) if patience == HANDSHAKE => {
                 patience = HANDSHAKE - Duration::from_millis(1);
                 stream.write_all(b"\r\nPING\r\n").await?;
                 continue;
             }
-            Err(_) => return Err(Failed::Other(anyhow!("it does not answer in time"))),
+            Err(_) => return Err(Failed::Other(anyhow!("join request timed out"))),
             Ok(Err(why)) if why.is::<wire::WireError>() => return Err(no_peer_port()),
             Ok(Err(why)) => return Err(Failed::Other(why)),
-            Ok(Ok(None)) => return Err(Failed::Other(anyhow!("it closed the connection"))),
+            Ok(Ok(None)) => return Err(Failed::Other(anyhow!("connection closed by the member"))),
             Ok(Ok(Some(answer))) => answer,
         };
         match wire::decode(&answer).map_err(|_| no_peer_port())? {
-            // It heard us, and asks the others.
+            // The member has the request, and is proposing the change.
             Welcome::Accepted(_) => patience = DECISION + 2 * HANDSHAKE + lookups,
             Welcome::Member(ring) => return Ok(Some(ring)),
             Welcome::Wait => return Ok(None),
             Welcome::Refused(Refusal::Cluster(theirs)) => {
                 let ours = join.cluster.map(|ours| ours.to_string()).unwrap_or_default();
                 return Err(Failed::Stranger(anyhow!(
-                    "{member} is a member of the cluster {theirs}, and the data folder of this process is of {ours}: to join \
-                     that cluster, give an empty folder (--data)"
+                    "{member} belongs to cluster {theirs}, but this data directory belongs to cluster {ours}; to join \
+                     that cluster, use an empty directory (--data)"
                 )));
             }
             Welcome::Refused(refusal @ Refusal::Protocol(_)) => {
-                return Err(Failed::Stranger(anyhow!("{member} refuses: {refusal}")));
+                return Err(Failed::Stranger(anyhow!("{member} rejected the join: {refusal}")));
             }
             Welcome::Refused(refusal) if refusal.is_final() => {
-                return Err(Failed::Refused(anyhow!("{member} refuses: {refusal}")));
+                return Err(Failed::Refused(anyhow!("{member} rejected the join: {refusal}")));
             }
             Welcome::Refused(refusal) => return Err(Failed::Other(anyhow!("{refusal}"))),
         }

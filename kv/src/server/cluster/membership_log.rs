@@ -1,87 +1,103 @@
-//! Who came and who went from one ring to the next, for the log of those that stay.
+//! Log lines for the membership changes of other nodes.
+
+use tracing::info;
 
 use crate::core::{
-    ring::{Member, MemberState, Ring},
+    ring::{MemberState, Ring},
     types::NodeId,
 };
 
-/// A sentence for each other member that is not what it was. Rings between the two may have been missed.
-pub fn moves(before: &Ring, now: &Ring, me: NodeId) -> Vec<String> {
-    let there = now.members().iter().filter_map(|(id, member)| {
+/// Logs each other member whose state differs between two rings. The rings need not be consecutive.
+pub fn log_changes(before: &Ring, now: &Ring, me: NodeId) {
+    for (node, address, event) in changes(before, now, me) {
+        info!(node = %node, address = %address, epoch = now.epoch().0, "{event}");
+    }
+}
+
+/// Returns the id, the address and the log message of each other member whose state changed.
+fn changes<'a>(
+    before: &'a Ring,
+    now: &'a Ring,
+    me: NodeId,
+) -> Vec<(NodeId, &'a str, &'static str)> {
+    let changed = now.members().iter().filter_map(|(id, member)| {
         let was = before.members().get(id).map(|member| member.state);
-        (was != Some(member.state)).then(|| comes(*id, was, member))
+        let event = state_event(was, member.state);
+        (was != Some(member.state)).then_some((*id, member.address.as_str(), event))
     });
-    let gone = before.members().iter().filter(|(id, _)| !now.members().contains_key(id));
-    let gone = gone.map(|(id, member)| goes(*id, member.state));
-    there.chain(gone).filter(|(id, _)| *id != me).map(|(_, what)| what).collect()
+    let removed = before.members().iter().filter(|(id, _)| !now.members().contains_key(id));
+    let removed =
+        removed.map(|(id, member)| (*id, member.address.as_str(), removal_event(member.state)));
+    changed.chain(removed).filter(|(id, ..)| *id != me).collect()
 }
 
-fn comes(id: NodeId, was: Option<MemberState>, member: &Member) -> (NodeId, String) {
-    let address = &member.address;
-    let what = match member.state {
-        MemberState::Joining => format!("{id} at {address} joins"),
+fn state_event(was: Option<MemberState>, state: MemberState) -> &'static str {
+    match state {
+        MemberState::Joining => "member joining",
         MemberState::Active if matches!(was, Some(MemberState::Leaving | MemberState::Evicted)) => {
-            format!("{id} at {address} stays: the change was given up")
+            "member stays; its removal was cancelled"
         }
-        MemberState::Active => format!("{id} at {address} has joined"),
-        MemberState::Leaving => format!("{id} at {address} leaves"),
-        MemberState::Evicted => {
-            format!("{id} at {address} is evicted: others take over what it held")
-        }
-    };
-    (id, what)
+        MemberState::Active => "member joined",
+        MemberState::Leaving => "member leaving",
+        MemberState::Evicted => "member evicted; reassigning its slots",
+    }
 }
 
-fn goes(id: NodeId, last: MemberState) -> (NodeId, String) {
-    let what = match last {
-        MemberState::Joining => format!("the join of {id} was given up"),
-        MemberState::Active => format!("{id} is no member any more"),
-        MemberState::Leaving => format!("{id} has left"),
-        MemberState::Evicted => format!("{id} is replaced: all that it held has its owners again"),
-    };
-    (id, what)
+fn removal_event(last: MemberState) -> &'static str {
+    match last {
+        MemberState::Joining => "member join cancelled",
+        MemberState::Active => "member removed",
+        MemberState::Leaving => "member left",
+        MemberState::Evicted => "evicted member replaced; its slots are fully replicated",
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::moves;
+    use super::changes;
     use crate::core::{
         ring::{Change, Joiner, Ring},
         types::NodeId,
     };
 
     fn after(ring: &Ring, change: Change) -> Ring {
-        ring.after(&BTreeSet::from([change]), false).expect("it can change")
+        ring.after(&BTreeSet::from([change]), false).expect("the change is allowed")
     }
 
     fn synced(ring: &Ring) -> Ring {
-        ring.after(&BTreeSet::new(), true).expect("it is joint")
+        ring.after(&BTreeSet::new(), true).expect("the ring is joint")
     }
 
     #[test]
-    fn each_member_that_comes_or_goes_is_told_of() {
+    fn each_state_change_of_another_member_is_reported() {
         let addresses = ["a:1", "b:1", "c:1", "d:1"].map(String::from);
         let first = Ring::form(&addresses, 2, 256).unwrap();
-        let (me, gone) = (NodeId(1), NodeId(2));
-        assert_eq!(moves(&first, &first, me), [""; 0]);
+        let (me, gone, joiner) = (NodeId(1), NodeId(2), NodeId(5));
+        assert!(changes(&first, &first, me).is_empty());
+
         let joint = after(&first, Change::Join(Joiner::new("e:1", 7)));
-        assert_eq!(moves(&first, &joint, me), ["n5 at e:1 joins"]);
+        assert_eq!(changes(&first, &joint, me), [(joiner, "e:1", "member joining")]);
         let joined = synced(&joint);
-        assert_eq!(moves(&joint, &joined, me), ["n5 at e:1 has joined"]);
-        assert_eq!(moves(&first, &joined, me), ["n5 at e:1 has joined"]);
+        assert_eq!(changes(&joint, &joined, me), [(joiner, "e:1", "member joined")]);
+        assert_eq!(changes(&first, &joined, me), [(joiner, "e:1", "member joined")]);
+
         let leaving = after(&joined, Change::Leave(gone));
-        assert_eq!(moves(&joined, &leaving, me), ["n2 at b:1 leaves"]);
-        assert_eq!(moves(&leaving, &synced(&leaving), me), ["n2 has left"]);
-        assert_eq!(moves(&joined, &leaving, gone), [""; 0]);
+        let left = synced(&leaving);
+        assert_eq!(changes(&joined, &leaving, me), [(gone, "b:1", "member leaving")]);
+        assert_eq!(changes(&leaving, &left, me), [(gone, "b:1", "member left")]);
+        assert!(changes(&joined, &leaving, gone).is_empty());
+
         let evicted = after(&joined, Change::Evict(gone));
-        let told = ["n2 at b:1 is evicted: others take over what it held"];
-        assert_eq!(moves(&joined, &evicted, me), told);
-        let told = ["n2 is replaced: all that it held has its owners again"];
-        assert_eq!(moves(&evicted, &synced(&evicted), me), told);
+        let replaced = synced(&evicted);
+        let event = "member evicted; reassigning its slots";
+        assert_eq!(changes(&joined, &evicted, me), [(gone, "b:1", event)]);
+        let event = "evicted member replaced; its slots are fully replicated";
+        assert_eq!(changes(&evicted, &replaced, me), [(gone, "b:1", event)]);
+
         let stays = after(&leaving, Change::Cancel(leaving.epoch()));
-        let told = ["n2 at b:1 stays: the change was given up"];
-        assert_eq!(moves(&leaving, &stays, me), told);
+        let event = "member stays; its removal was cancelled";
+        assert_eq!(changes(&leaving, &stays, me), [(gone, "b:1", event)]);
     }
 }

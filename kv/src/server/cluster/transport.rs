@@ -36,27 +36,30 @@ use crate::{
     wire::{self, Hello, Purpose, Refusal, Welcome},
 };
 
-/// The reason in the log of a node that fences a process.
+/// The error that a node logs when it fences a process.
 const DUPLICATE: &str =
     "fenced a duplicate member: it runs on a copy of the data directory of another process";
 
-/// Bytes of values that a peer may ask for before what it gets is handed to its link, which drops what is too much.
+/// Bytes of values that a peer's messages may request before the replies are flushed to its link, which drops any
+/// excess.
 const MOST_ANSWERED: usize = 4 * 1024 * 1024;
 
-/// Takes connections of peers, for ever.
+/// Accepts peer connections. Never returns.
 pub async fn listen(server: Arc<Server>, listener: Arc<TcpListener>) {
     let most = server.settings.places.greetings;
     let greetings = Arc::new(Semaphore::new(most));
-    // Those that want to join wait for a decision: they must not keep members from greeting.
+    // Join requests wait for a decision, so they must not use up the permits for members' handshakes.
     let joins = Arc::new(Semaphore::new((most / 2).max(1)));
     let mut acceptor = Acceptor::new(listener, "peer", "");
     loop {
         let (stream, from) = acceptor.next().await;
         let Ok(place) = greetings.clone().try_acquire_owned() else {
-            // Peers try again; whoever else it was has nothing to do here.
+            // A real peer will retry.
             warn!(
-                cause = "too many greetings",
-                "the peer connection from {from} is closed: {most} others have not said who they are"
+                cause = "too many handshakes",
+                %from,
+                limit = most,
+                "closed peer connection; too many pending handshakes"
             );
             continue;
         };
@@ -65,13 +68,14 @@ pub async fn listen(server: Arc<Server>, listener: Arc<TcpListener>) {
             set_options(&stream);
             if let Err(why) = receive(&receiver, stream, place, &joins).await {
                 let cause = cause(&why);
-                warn!(cause, "the peer connection from {from} is closed: {why:#}");
+                warn!(cause, %from, error = format!("{why:#}"), "closed peer connection");
             }
         });
     }
 }
 
-/// What kind of failure this is, whatever the numbers and addresses in its text: strangers choose those.
+/// Returns the rate limiter's key for an error. Digits are removed, because remote input controls the numbers and
+/// addresses in the text.
 fn cause(why: &anyhow::Error) -> String {
     let mut cause = format!("{why:#}");
     cause.retain(|letter| !letter.is_ascii_digit());
@@ -79,9 +83,9 @@ fn cause(why: &anyhow::Error) -> String {
     cause
 }
 
-/// Somebody of this cluster knows other members at these addresses than we do: one of the two rings is older.
-/// Who is of an older one may even have started again with the list of the first members, and have to learn
-/// that the cluster is elsewhere. It is told our ring, and asked for its own.
+/// Exchanges rings with a node of this cluster that disagrees about the members at these addresses. One of the two
+/// rings is older. The sender may even have restarted with the initial member list, and need to learn that the cluster
+/// has moved.
 fn compare_rings(server: &Server, hello: &Hello) {
     let (node, peer) = (&server.node, hello.from);
     let is_stranger = !node.ring().members().contains_key(&peer) && peer != node.id();
@@ -97,7 +101,8 @@ fn compare_rings(server: &Server, hello: &Hello) {
     node.run_and_flush(&mut batch);
 }
 
-/// Receives a peer's messages. Once it is known who speaks, the place for those that greet is free again.
+/// Serves an incoming connection: the handshake, then the peer's messages. Releases `permit` once the peer is
+/// identified.
 async fn receive(
     server: &Server,
     mut io: impl AsyncRead + AsyncWrite + Unpin,
@@ -106,12 +111,12 @@ async fn receive(
 ) -> Result<()> {
     let mut buffer = BytesMut::new();
     let greeting = read_frame(&mut io, &mut buffer, wire::MAX_GREETING);
-    let greeting = timeout(HANDSHAKE, greeting).await.context("no greeting came in time")??;
+    let greeting = timeout(HANDSHAKE, greeting).await.context("handshake timed out")??;
     let Some(greeting) = greeting else { return Ok(()) };
     let (hello, lineage) = match handshake::decode_greeting(&greeting) {
         Ok((Purpose::Link(hello), lineage)) => (hello, lineage),
         Ok((Purpose::Join(join), _)) => {
-            // At once: it is to know that it is heard.
+            // Acknowledge the request immediately, so that the joiner waits for the decision.
             answer(&mut io, &Welcome::Accepted(server.links.instance())).await?;
             let Ok(_permit) = joins.try_acquire() else {
                 return Ok(answer(&mut io, &Welcome::Wait).await?);
@@ -136,7 +141,7 @@ async fn receive(
         }
         Err(refusal) => {
             answer(&mut io, &Welcome::Refused(refusal.clone())).await?;
-            bail!("refused: {refusal}");
+            bail!("handshake refused: {refusal}");
         }
     };
     let mut status = server.status.subscribe();
@@ -144,7 +149,7 @@ async fn receive(
     server.links.save_instances().await;
     answer(&mut io, &reply).await?;
     match reply {
-        LinkReply::Refused(refusal) => bail!("refused: {refusal}"),
+        LinkReply::Refused(refusal) => bail!("handshake refused: {refusal}"),
         LinkReply::Fenced => bail!("{DUPLICATE} that ran as {}", hello.from),
         LinkReply::Accepted(_)
         | LinkReply::Linked { .. }
@@ -152,7 +157,7 @@ async fn receive(
         | LinkReply::Wait => {}
     }
     drop(place);
-    debug!("{} is connected to us", hello.from);
+    debug!(peer = %hello.from, "accepted peer connection");
     take_all(server, &hello, lineage.as_ref(), status, io, buffer).await
 }
 
@@ -201,24 +206,24 @@ async fn take_all(
             biased;
             Ok(()) = status.changed(), if lineage.is_some() => {
                 let status = *status.borrow_and_update();
-                timeout(HANDSHAKE, answer(&mut io, &status)).await.context("it does not read")??;
+                timeout(HANDSHAKE, answer(&mut io, &status)).await.context("status write timed out")??;
                 continue;
             }
             frame = read_frame(&mut io, &mut buffer, wire::MAX_FRAME) => frame?,
         };
         let Some(frame) = frame else { return Ok(()) };
         let is_current = lineage.is_none_or(|theirs| server.links.is_current(hello.from, theirs));
-        ensure!(is_current, "another process runs as {} now", hello.from);
+        ensure!(is_current, "another process now runs as {}", hello.from);
         has_client = has_client || server.links.learn_client(&server.node.ring(), hello, lineage);
-        // It may have been given up since its hello, and whoever speaks is to be answered.
+        // The dialer may have dropped this peer since its handshake, and its messages need replies.
         server.node.ports().directory().meet(hello.from, &hello.address);
         if std::mem::take(&mut is_first) {
-            // From now on nothing that it says is lost; where we have no way to it yet, it is asked then.
+            // Its replies now reach us. If our link to it is not up yet, the dialer probes when it is.
             ask_time(server, hello.from);
         }
         let received = frame.len() + buffer.len();
         taken.take(server, hello.from, &frame)?;
-        // Whatever else has arrived runs in the same batch.
+        // Run all other buffered frames in the same batch.
         while let Some((content, used)) = wire::frame(&buffer)? {
             taken.take(server, hello.from, content)?;
             buffer.advance(used);
@@ -228,9 +233,9 @@ async fn take_all(
     }
 }
 
-/// What a peer said and did not run yet.
+/// A peer's messages that were received and have not run yet.
 struct Taken {
-    /// So many messages run at once: each may ask for a value.
+    /// Maximum number of messages per batch. Each may request a value.
     most: usize,
     messages: usize,
     batch: Batch,
@@ -256,7 +261,7 @@ impl Taken {
     }
 }
 
-/// Waits until the other side ends the connection. What it says meanwhile is of no interest.
+/// Waits until the other side closes the connection, and discards its input.
 async fn ended(io: &mut (impl AsyncRead + Unpin)) {
     let mut said = [0; 64];
     while matches!(io.read(&mut said).await, Ok(size) if size > 0) {}

@@ -1,66 +1,69 @@
-//! How many connections there may be: what the limit of open files allows, shared out.
+//! Connection limits: divides the open-file limit among clients, operators, peers and the journal.
 
 use anyhow::{Context as _, Result};
 use rustix::process::{Resource, getrlimit, setrlimit};
 use tracing::warn;
 
-/// The fewest open files with which a node can run at all.
+/// The lowest open-file limit with which a node starts.
 pub const FEWEST_FILES: usize = 64;
-/// What the process opens beside connections, once it runs: listeners, the runtime's own, a spare one, files.
+/// Descriptors reserved for the process itself: listeners, the runtime, the spare descriptor, and other files.
 const OWN: usize = 24;
 /// Two links to each of the other 99 members of the largest cluster.
 const MOST_LINKS: usize = 198;
 
-/// So many files are kept for segments that the journal does not have yet: it has few long ones rather than many.
+/// Maximum descriptors reserved for future segments. A large journal uses larger segments rather than many more.
 const MOST_SEGMENTS: usize = 256;
 
-/// How many connections there may be at a time.
+/// Limits on concurrent connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Places {
-    /// Of clients; those that come then are refused.
+    /// Client connections. Further clients are rejected.
     pub clients: usize,
-    /// Of operators, when there are as many clients as may be.
+    /// Spare connections beyond `clients`, which let an operator diagnose a full node.
     pub operators: usize,
-    /// At the port for peers, of those who have not said yet who they are.
+    /// Connections to the peer port that have not completed their handshake.
     pub greetings: usize,
 }
 
 impl Places {
-    /// What the limit of open files of this process allows, of which a journal has so many segments. It is raised as far as it
-    /// goes, for each connection takes one.
+    /// Raises the soft open-file limit of this process to the hard limit, and derives the connection limits from it.
+    ///
+    /// `max_clients` is the desired number of clients; a warning is logged if fewer fit. `segments` is the number of
+    /// files that the journal will keep open.
     ///
     /// # Errors
     ///
-    /// It allows too few.
+    /// The open-file limit is too low for a node.
     pub fn in_this_process(most_clients: usize, segments: usize) -> Result<Self> {
         let mut limit = getrlimit(Resource::Nofile);
         limit.current = limit.maximum;
         if let Err(why) = setrlimit(Resource::Nofile, limit) {
-            warn!("the limit of open files stays as it is: {why}");
+            warn!(error = %why, "failed to raise the open-file limit");
             limit = getrlimit(Resource::Nofile);
         }
-        // None: there is no limit.
+        // `None` means unlimited.
         let files = limit.current;
         let files = files.map_or(usize::MAX, |files| usize::try_from(files).unwrap_or(usize::MAX));
         let open = segments + std::fs::read_dir("/proc/self/fd").map_or(8, Iterator::count);
         let places = Self::within(files, open, most_clients).with_context(|| {
             format!(
-                "at most {files} files may be open (ulimit -Hn), and {open} are in use, {segments} of them by the journal: \
-                 that leaves too few for a node, which needs at least {FEWEST_FILES}, and some for each peer and client"
+                "the open-file limit is {files} (ulimit -Hn), and {open} files are in use, {segments} of them by the journal; \
+                 raise it: a node needs at least {FEWEST_FILES}, plus some for each peer and client"
             )
         })?;
         if places.clients < most_clients {
             warn!(
-                "at most {} clients at a time, not {most_clients} (--max-clients): {files} files may be open \
-                 (ulimit -Hn), and some are kept for peers, for operators and for the process itself",
-                places.clients
+                effective = places.clients,
+                requested = most_clients,
+                open_file_limit = files,
+                "lowered --max-clients to leave descriptors for peers and files; raise ulimit -Hn"
             );
         }
         Ok(places)
     }
 
-    /// Shares out `files` open files, of which `open` are open already, among at most `most_clients` clients and
-    /// all others. None: there are too few.
+    /// Divides a limit of `files` descriptors, of which `open` are in use, among at most `max_clients` clients and all
+    /// other uses. Returns `None` if no client would fit, or if `files` is below [`MIN_OPEN_FILES`].
     pub fn within(files: usize, open: usize, most_clients: usize) -> Option<Self> {
         if files < FEWEST_FILES {
             return None;
@@ -69,7 +72,7 @@ impl Places {
         let greetings = (files / 16).clamp(4, 64);
         let links = (files / 4).min(MOST_LINKS);
         let rest = files.checked_sub(open + OWN + operators + greetings + links)?;
-        // Each segment of the journal takes one: as many as it may come to while the node runs.
+        // Each journal segment takes a descriptor, and the journal may grow while the node runs.
         let segments = (files / 16).min(MOST_SEGMENTS).min(rest / 2);
         let clients = (rest - segments).min(most_clients);
         (clients > 0).then_some(Self { clients, operators, greetings })
@@ -89,7 +92,11 @@ mod tests {
             assert!(clients > 0 && operators > 0 && greetings > 0, "{files}: {places:?}");
         }
         assert_eq!(Places::within(FEWEST_FILES - 1, 3, 1), None);
-        assert_eq!(Places::within(FEWEST_FILES, FEWEST_FILES, 1), None, "all are in use");
+        assert_eq!(
+            Places::within(FEWEST_FILES, FEWEST_FILES, 1),
+            None,
+            "all descriptors are in use"
+        );
         assert_eq!(Places::within(1 << 20, 10, 10_000).unwrap().clients, 10_000);
     }
 }

@@ -1,4 +1,4 @@
-//! Who a process is.
+//! The identity of a process in a cluster.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use tracing::info;
 
 use crate::core::{ring::Ring, types::NodeId};
 
-/// Who a process is in a life.
+/// The ring, member id and instance id with which a process starts one membership.
 #[derive(Clone, Debug)]
 pub struct Identity {
     pub ring: Arc<Ring>,
@@ -15,22 +15,23 @@ pub struct Identity {
     pub instance: u64,
 }
 
-/// Who a process is in a ring that it joined.
+/// Finds this process, by its instance id, in the ring that it has joined.
 pub fn identity(ring: Arc<Ring>, instance: u64) -> Result<Identity> {
     let me = ring.members().iter().find(|(_, member)| member.instance == instance);
-    let (me, _) = me.ok_or_else(|| anyhow!("the ring that came has no place for this process"))?;
-    info!("a member of the cluster {} as {me}", ring.cluster());
+    let (me, _) = me.ok_or_else(|| anyhow!("the received ring does not contain this process"))?;
+    info!(cluster = %ring.cluster(), node = %me, "admitted to the cluster");
     Ok(Identity { me: *me, ring, instance })
 }
 
-/// A number that nobody can guess: the standard library seeds its hash maps so.
+/// Returns an unpredictable nonzero number, from the source that seeds std's hash maps.
 pub fn random() -> u64 {
     use std::hash::{BuildHasher as _, RandomState};
-    // Zero means: no process.
+    // An instance id of zero means "unknown".
     RandomState::new().hash_one("process").max(1)
 }
 
-/// A seed for the stores of a process, so that nobody can choose keys that collide.
+/// Returns an unpredictable seed for [`NodeConfig::seed`](crate::node::config::NodeConfig::seed), so that clients
+/// cannot choose keys that collide in the store.
 pub fn secret_seed() -> u64 {
     random()
 }

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-/// Options for [`serve_with`](crate::server::serve_with) and [`Running::start_with`](crate::server::Running::start_with).
+/// Options for [`serve_with`](crate::server::serve_with) and
+/// [`EmbeddedServer::start_with`](crate::server::EmbeddedServer::start_with).
 ///
 /// Start from [`Options::default`] and set the fields you need. Later releases add fields.
 #[derive(Clone, Debug, Default)]
@@ -15,6 +16,6 @@ pub struct Options {
     /// Fail at startup, and change nothing, unless the data directory holds a member's journal. Guards against a volume that
     /// is not mounted. The default is false.
     pub require_data: bool,
-    /// The data directory to use if another process has that of the settings.
+    /// The data directory to use if another process has locked the configured one.
     pub(crate) fallback_data: Option<PathBuf>,
 }

@@ -1,4 +1,4 @@
-//! What a server is told, and how it ends.
+//! Server settings, and the reasons for which a server exits.
 
 use std::{fmt, net::SocketAddr, path::PathBuf};
 
@@ -10,51 +10,61 @@ use crate::{
     wire::Join,
 };
 
-/// What a process says of its ring while it has none.
+/// The error text of `RING` commands while the process is not in a ring. Released programs match it.
 pub const NO_PLACE_YET: &str = "this process is not a member of a ring yet; ask a member, or retry";
 
-/// What a server is told.
+/// The settings of a server.
+///
+/// Start from [`Settings::new`], and override the fields you need. Each field states the default that it gets there.
+/// Addresses have the form `host:port`.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Where it listens for clients.
+    /// The address to listen on for clients. Port 0 picks a free port.
     pub client: String,
-    /// Where it listens for peers.
+    /// The address to listen on for peers. It needs a fixed port.
     pub peer: String,
-    /// Where clients are told to connect. Port 0 stands for the one that was free.
+    /// The client address published in the ring. Port 0 stands for the port actually bound. Default: the initial value
+    /// of `client`.
     pub advertise_client: String,
-    /// Where peers connect: this node's address in the ring.
+    /// The address at which peers connect, which identifies this node in the ring. Default: the initial value of
+    /// `peer`.
     pub advertise_peer: String,
-    /// How it comes to be a member.
+    /// Whether to bootstrap a cluster or to join one. Ignored if the data directory already holds a member. Default: a
+    /// new cluster of this node alone.
     pub start: Start,
-    /// Where its journal is. None: it keeps nothing.
+    /// The data directory, which is created if missing. Default: `None`, which keeps records in memory only.
     pub data: Option<PathBuf>,
-    /// What an acknowledgement waits for.
+    /// When the journal is fsynced. Has no effect without `data`. Default: [`Durability::Always`].
     pub durability: Durability,
-    /// Whether it goes on though what is damaged is nowhere else.
+    /// Whether to start from a corrupt journal even if no other member holds the lost data. Default: false.
     pub accept_loss: bool,
-    /// How many connections there may be at a time.
+    /// Limits on concurrent connections. Default: 10,000 clients, 16 operators and 64 pending peer handshakes.
+    ///
+    /// [`EmbeddedServer`](crate::server::EmbeddedServer) treats `clients` as a maximum, and derives all three from the
+    /// open-file limit.
     pub places: Places,
-    /// Bytes that all client connections together may hold.
+    /// Maximum bytes buffered for all client connections together. Above it, the largest connections are closed. One
+    /// command or reply may use an eighth of it. Default: 256 MiB.
     pub most_client_memory: usize,
-    /// Lines of the log that were lost.
+    /// The counter that INFO reports as `log_lines_dropped`. Default: one that stays at zero.
     pub lost_lines: Lost,
-    /// The level of reads where a connection does not choose.
+    /// The consistency level of reads, unless a connection sets its own. Default: [`Level::Quorum`].
     pub default_read: Level,
-    /// The level of writes where a connection does not choose.
+    /// The consistency level of writes, unless a connection sets its own. Default: [`Level::Quorum`].
     pub default_write: Level,
-    /// HELLO and INFO say that this is a cluster: what clients look at that choose by themselves how to ask.
+    /// Whether HELLO and INFO report cluster mode, for clients that detect it that way. Default: false.
     pub cluster_clients: bool,
-    /// FLUSHALL and FLUSHDB delete all keys, and are not refused.
+    /// Whether to allow FLUSHALL and FLUSHDB, which delete all keys of the cluster. Default: false.
     pub allow_flush: bool,
-    /// The node's settings.
+    /// Shards, timeouts and size limits. Default: [`NodeConfig::default`] with a random seed.
     pub node: NodeConfig,
-    /// For tests and trials: how far the wall clock that the node goes by is ahead of the machine's.
+    /// Milliseconds added to the system's wall clock, to test clock skew. Default: 0.
     pub clock_offset_ms: i64,
 }
 
 impl Settings {
-    /// What `orrery serve --in-memory` does by default, for a node at these addresses that is alone. Whoever wants
-    /// something else changes it.
+    /// Returns the settings of a single in-memory node that listens on these addresses, with the defaults of `orrery
+    /// serve --in-memory`.
     pub fn new(client: impl Into<String>, peer: impl Into<String>) -> Self {
         let (client, peer) = (client.into(), peer.into());
         Self {
@@ -82,18 +92,18 @@ impl Settings {
         }
     }
 
-    /// What a process that wants a place says of itself: each time it is a new one.
+    /// Builds a join request, with a new instance id each time.
     pub(crate) fn join(&self, client: String, cluster: Option<ClusterId>) -> Join {
         let (address, instance) = (self.advertise_peer.clone(), identity::random());
         Join { cluster, address, client, instance }
     }
 
-    /// What clients are told that ask whether this is a cluster.
+    /// Returns the mode that HELLO and INFO report.
     pub(crate) fn mode(&self) -> &'static str {
         if self.cluster_clients { "cluster" } else { "standalone" }
     }
 
-    /// Where clients are told to connect, once the port is known.
+    /// Returns the advertised client address, with port 0 replaced by the bound port.
     pub(crate) fn told_to_clients(&self, listens: SocketAddr) -> String {
         match self.advertise_client.strip_suffix(":0") {
             Some(host) => format!("{host}:{}", listens.port()),
@@ -102,17 +112,17 @@ impl Settings {
     }
 }
 
-/// What an acknowledgement waits for.
+/// When the journal is fsynced. Ring changes are fsynced in every mode.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum, strum::IntoStaticStr)]
 #[strum(serialize_all = "lowercase")]
 pub enum Durability {
-    /// For the disk: acknowledged writes survive a power cut.
+    /// Before each write is acknowledged; acknowledged writes survive a power failure.
     #[default]
     Always,
-    /// For nothing: what was acknowledged in the last 100 ms may be lost in a power cut, and what was acknowledged in
-    /// the last few milliseconds when the process is killed.
+    /// Every 100 ms; a power failure can lose the writes since then, and killing the process those of the last few
+    /// milliseconds.
     Interval,
-    /// For nothing. Only what cleaning needs is synced: the system decides when to write.
+    /// Only as compaction needs it; otherwise the OS decides when to write.
     None,
 }
 
@@ -122,35 +132,35 @@ impl fmt::Display for Durability {
     }
 }
 
-/// On how many members each key is, where nobody says so.
+/// The default replication factor: the number of members that store each key.
 pub const USUAL_REPLICATION: usize = 3;
 
-/// How a server comes to be a member.
+/// How a server without data becomes a member.
 #[derive(Clone, Debug)]
 pub enum Start {
-    /// A new cluster is formed.
+    /// Bootstrap a new cluster. Every initial member must use the same values.
     Form {
-        /// The members of the first ring, the same on each node.
+        /// The peer addresses of all initial members, including this node's [`Settings::advertise_peer`].
         members: Vec<String>,
-        /// R.
+        /// The replication factor: the number of members that store each key.
         replication: usize,
-        /// What tells the cluster from one that had the same members. May be empty.
+        /// A name that distinguishes the cluster from an earlier one with the same members. May be empty.
         name: String,
     },
-    /// It joins one that runs.
+    /// Join a running cluster as a new member.
     Join {
-        /// The peer addresses of some of its members.
+        /// The peer addresses of one or more of its members.
         members: Vec<String>,
     },
 }
 
-/// How a server ended.
+/// The reason why a server exited without an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// It was asked to.
+    /// It was stopped by its caller, and has drained its client connections.
     Drained,
-    /// It left the ring: the others have all that it held.
+    /// It left the cluster. It has handed over its records, unless the handover stalled for 30 seconds.
     Left,
-    /// Its join was given up by the members.
+    /// The cluster cancelled its join.
     Cancelled,
 }

@@ -1,4 +1,4 @@
-//! The node's ports on a real server.
+//! The server's implementation of a node's environment: clocks, timers, the journal and message delivery.
 
 pub(super) mod ports;
 pub(super) mod timers;

@@ -1,4 +1,4 @@
-//! What a node of a server is plugged into: the machine's clocks, the links to peers, the sessions.
+//! The server's [`Ports`]: connect a node to the system clocks, the journal, the peer links and the sessions.
 
 use std::{
     sync::Arc,
@@ -32,64 +32,64 @@ use crate::{
     },
 };
 
-/// Messages that wait for a peer at most; further ones are dropped, and the protocol copes.
+/// Capacity of each peer's send queue, in messages. The excess is dropped; every protocol tolerates loss.
 const PEER_QUEUE: usize = 16_384;
 
-/// The newest ring, and this node in it.
+/// The newest ring, and this node's state in it.
 #[derive(Clone, Debug)]
 pub struct Standing {
     pub ring: Arc<Ring>,
-    /// What this node is, or was when it was a member last. One that joined and heard nothing of the ring
-    /// right before the one that leaves it out may have been Active in it: it was Evicted.
+    /// The node's state in the last ring that contained it. A joiner that missed the ring just before its removal may
+    /// have been active in that ring, so it counts as evicted.
     pub last: MemberState,
     pub is_member: bool,
 }
 
-/// The machine's clocks: the wall clock, and the monotonic one since then.
+/// Reads the wall clock, and the monotonic time since `started`.
 pub fn clocks(started: Instant) -> (Timestamp, Micros) {
     let uptime = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
     (Timestamp::from_micros(wall_us()), Micros(uptime))
 }
 
-/// The machine's wall clock, in microseconds.
+/// Reads the wall clock, in microseconds since the Unix epoch.
 fn wall_us() -> u64 {
     let since = platform::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_micros()).unwrap_or(u64::MAX >> 10)
 }
 
-/// What this node's pauses did.
+/// Statistics of this node's pauses.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Pauses {
-    /// Client connections that were closed because of them.
+    /// Client connections closed because of a pause.
     pub connections_closed: u64,
-    /// How long the last one was.
+    /// The length of the last pause.
     pub last: Micros,
-    /// Since when a majority has still to say that the ring is the newest.
+    /// When the last pause was detected, until a majority confirms the ring.
     since: Option<Instant>,
 }
 
-/// A node as a server runs it.
+/// A node on the server's ports.
 pub type ServerNode = Node<ServerPorts>;
 
-/// The ports of a node.
+/// The environment of a node in a server.
 pub struct ServerPorts {
     me: NodeId,
     standing: watch::Sender<Standing>,
     started: Instant,
     timers: Arc<Timers>,
     delivery: Delivery,
-    /// None: the node keeps nothing.
+    /// `None` if the node has no journal.
     commit: Option<Arc<Commit>>,
-    /// Whether effects wait for the journal.
+    /// Whether all outputs wait for the journal's fsync.
     waits: bool,
-    /// For tests and trials: how far the wall clock that this node goes by is ahead of the machine's.
+    /// Milliseconds added to the wall clock, to test clock skew.
     clock_offset_ms: i64,
     pauses: Mutex<Pauses>,
     notes: [AtomicU64; Note::VARIANTS.len()],
 }
 
 impl ServerPorts {
-    /// Ports of this node on its first ring. Of one that is no member of it: whether it was evicted.
+    /// Creates the ports of a node that starts on `ring`. `was_evicted` matters only if the node is not in that ring.
     pub fn new(
         me: NodeId,
         ring: Arc<Ring>,
@@ -103,7 +103,7 @@ impl ServerPorts {
         let is_member = ring.members().contains_key(&me);
         let last = match is_member {
             true => MemberState::Joining,
-            // Who starts again and is none any more has first to hand over what it holds.
+            // A former member that restarts must first hand over its records.
             false if was_evicted => MemberState::Evicted,
             false => MemberState::Leaving,
         };
@@ -122,27 +122,27 @@ impl ServerPorts {
         }
     }
 
-    /// Who the peers are.
+    /// Returns the table of peers.
     pub fn directory(&self) -> &Directory {
         &self.delivery.directory
     }
 
-    /// Tells of each newer ring.
+    /// Subscribes to ring changes.
     pub fn standing(&self) -> watch::Receiver<Standing> {
         self.standing.subscribe()
     }
 
-    /// The sessions.
+    /// Returns the table of client sessions.
     pub fn sessions(&self) -> &Sessions {
         &self.delivery.sessions
     }
 
-    /// What this node's pauses did.
+    /// Returns the pause statistics.
     pub fn pauses(&self) -> Pauses {
         *self.pauses.lock()
     }
 
-    /// How often each branch was taken.
+    /// Returns the count of each protocol event.
     pub fn notes(&self) -> impl Iterator<Item = (Note, u64)> + '_ {
         Note::VARIANTS.iter().zip(&self.notes).map(|(n, count)| (*n, count.load(Ordering::Relaxed)))
     }
@@ -163,8 +163,7 @@ impl Ports for ServerPorts {
         self.timers.set(alarm, after);
     }
 
-    /// Without a journal what a process acknowledged is in its memory alone, and its peers refuse it when it
-    /// starts again.
+    /// Without a journal, acknowledged writes are only in memory. Peers then reject the process if it restarts.
     fn append(&self, entry: Entry) -> Position {
         if let Entry::Record(key, record) = &entry {
             platform::appended(&RecordRef::of(key.as_bytes(), record));
@@ -186,7 +185,8 @@ impl Ports for ServerPorts {
     }
 
     fn note(&self, note: Note) {
-        let index = Note::VARIANTS.iter().position(|n| *n == note).expect("all notes are listed");
+        let index =
+            Note::VARIANTS.iter().position(|n| *n == note).expect("VARIANTS lists every counter");
         self.notes[index].fetch_add(1, Ordering::Relaxed);
     }
 
@@ -198,12 +198,12 @@ impl Ports for ServerPorts {
                 let member = ring.members().get(&self.me);
                 let is_next = ring.epoch().0 <= standing.ring.epoch().0 + 1;
                 standing.last = match (member, standing.last) {
-                    // Who was told to leave goes, though the others did not wait for it.
+                    // A leaving node still exits, even if the others evicted it instead of waiting.
                     (Some(Member { state: MemberState::Evicted, .. }), MemberState::Leaving) => {
                         MemberState::Leaving
                     }
                     (Some(member), _) => member.state,
-                    // Only the next ring gives up a join for sure.
+                    // Only removal in the very next ring proves that the join was cancelled.
                     (None, MemberState::Joining) if standing.is_member && !is_next => {
                         MemberState::Evicted
                     }
@@ -229,10 +229,10 @@ impl Ports for ServerPorts {
             pauses.since = Some(Instant::now());
         }
         warn!(
-            "{} was paused for {}: its {closed} client connections are closed, as their requests are old; it \
-             refuses requests until a majority has confirmed that its ring is the newest",
-            self.me,
-            Seconds(pause.length.0),
+            node = %self.me,
+            duration = %Seconds(pause.length.0),
+            connections_closed = closed,
+            "process was paused; rejecting requests until a majority confirms the ring"
         );
     }
 
@@ -241,10 +241,10 @@ impl Ports for ServerPorts {
         let after = since.map_or(Duration::ZERO, |since| since.elapsed());
         let micros = u64::try_from(after.as_micros()).unwrap_or(u64::MAX);
         info!(
-            "{}: a majority says that its ring is the newest, ring {}, {} after the pause: it coordinates again",
-            self.me,
-            epoch.0,
-            Seconds(micros),
+            node = %self.me,
+            epoch = epoch.0,
+            elapsed = %Seconds(micros),
+            "ring confirmed after the pause; accepting requests"
         );
     }
 }
@@ -258,7 +258,7 @@ mod tests {
 
     const ME: NodeId = NodeId(2);
 
-    /// A cluster of one that takes a joiner: joint, with both, without the joiner, and so on.
+    /// Returns the rings of a one-member cluster through the join and the eviction of a second node.
     fn rings() -> Vec<Arc<Ring>> {
         let nothing = BTreeSet::new();
         let join = Change::Join(Joiner::new("h2:1", 7));
@@ -295,7 +295,7 @@ mod tests {
         assert_eq!(standing(joint, &[with_it, without_it]), (MemberState::Active, false));
         let all = standing(joint, &[with_it, leaving_it_out, without_it]);
         assert_eq!(all, (MemberState::Evicted, false));
-        // Later rings change nothing about how it went.
+        // Later rings do not change the outcome.
         let later = Arc::new(without_it.next(without_it.members().clone()).unwrap());
         let later = Arc::new(later.next(later.members().clone()).unwrap());
         assert_eq!(standing(joint, &[&cancelled, &later]), (MemberState::Joining, false));

@@ -1,4 +1,4 @@
-//! The timers of a node: one heap, and one task that sleeps until the first of them.
+//! A node's timers: one heap, and one task that sleeps until the earliest deadline.
 
 use std::{
     cmp::Reverse,
@@ -19,7 +19,7 @@ use crate::{
 /// Once timers have run for this long, other tasks get a turn before the next ones fire.
 const TIME_SLICE: Duration = Duration::from_millis(1);
 
-/// Timers that are armed.
+/// The armed timers of a node.
 #[derive(Debug, Default)]
 pub struct Timers {
     inner: Mutex<Inner>,
@@ -27,7 +27,7 @@ pub struct Timers {
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// By time; the number keeps equal times in order.
+    /// Ordered by deadline, with a sequence number to break ties.
     armed: BinaryHeap<Reverse<(Instant, u64, Alarm)>>,
     count: u64,
     waker: Option<Waker>,
@@ -62,7 +62,7 @@ impl Timers {
         inner.armed.pop().map(|Reverse((_, _, alarm))| alarm)
     }
 
-    /// Fires timers, for ever.
+    /// Fires timers as they become due. Never returns.
     pub async fn run<P: Ports>(self: Arc<Self>, node: Arc<Node<P>>) {
         let mut batch = node.batch();
         loop {
@@ -76,7 +76,7 @@ impl Timers {
                 tokio::task::yield_now().await;
             }
             let first = self.inner.lock().first();
-            // With nothing armed it sleeps until it is woken.
+            // With no timer armed, sleep until `set` wakes the task.
             let until = first.unwrap_or_else(|| Instant::now() + Duration::from_secs(3_600));
             let mut sleep = std::pin::pin!(sleep_until(until));
             poll_fn(|cx| {

@@ -1,4 +1,4 @@
-//! A server in a program of somebody else's.
+//! A server embedded in another program.
 
 use std::net::SocketAddr;
 
@@ -16,37 +16,70 @@ use crate::server::{
     storage::data_dir::files_in,
 };
 
-/// A server that runs as a task of the caller's runtime, which needs threads of its own: a node works while others wait.
-/// Dropped, it answers what is under way, and ends.
+/// A server that runs inside the calling program, as tasks of its tokio runtime.
 ///
-/// With [`Settings::data`], the whole program ends when the disk is full or fails: nothing that rests on what could not be written
-/// may leave it.
+/// Use a multi-threaded runtime: the node works on the runtime's workers, and other tasks on the same worker wait
+/// meanwhile. Dropping the handle starts a graceful shutdown; [`stop`](Self::stop) also waits for it.
+///
+/// The server affects the entire process in two ways:
+///
+/// - It raises the soft open-file limit to the hard limit.
+/// - With [`Settings::data`], it **exits the process** if the disk fills up or fails, so that nothing can depend on a
+///   write that did not reach the journal.
+///
+/// # Examples
+///
+/// ```no_run
+/// use kv::server::{EmbeddedServer, Settings};
+///
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let mut settings = Settings::new("127.0.0.1:0", "127.0.0.1:17001");
+/// settings.data = Some("orrery-data".into());
+///
+/// let mut server = EmbeddedServer::start(settings);
+/// let address = server.ready().await?;
+/// println!("serving the Redis protocol at {address}");
+///
+/// server.stop().await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 pub struct Running {
     stop: Option<oneshot::Sender<()>>,
     ready: watch::Receiver<Option<SocketAddr>>,
-    /// None: it has ended, and that was told.
+    /// `None` once the task's result has been returned.
     task: Option<JoinHandle<Result<Ended>>>,
 }
 
 impl Running {
-    /// Starts a server. It serves as soon as a majority of its ring is there.
+    /// Starts a server in the background, and returns immediately. Call [`ready`](Self::ready) to wait until it serves,
+    /// or to get its startup error.
+    ///
+    /// # Panics
+    ///
+    /// There is no current tokio runtime.
     pub fn start(settings: Settings) -> Self {
         Self::start_with(settings, Options::default())
     }
 
-    /// Like [`Running::start`], with further options.
+    /// Like [`start`](Self::start), with further options.
+    ///
+    /// # Panics
+    ///
+    /// There is no current tokio runtime.
     pub fn start_with(mut settings: Settings, options: Options) -> Self {
         let ((stop, stopped), (tell, ready)) = (oneshot::channel(), watch::channel(None));
         let task = tokio::spawn(async move {
             let stop = async {
-                // Dropped without a word, it means the same.
+                // Dropping the sender is the signal to stop.
                 let _ = stopped.await;
             };
             let ready = |address, _| {
                 tell.send_replace(Some(address));
             };
-            // Else its journal could not have a file more when there are many clients.
+            // Reserve descriptors, so that clients cannot keep the journal from opening a segment.
             let segments = settings.data.as_deref().map_or(0, files_in);
             settings.places = Places::in_this_process(settings.places.clients, segments)?;
             serve_with(settings, options, stop, ready).await
@@ -54,29 +87,36 @@ impl Running {
         Self { stop: Some(stop), ready, task: Some(task) }
     }
 
-    /// Waits until clients are served: where.
+    /// Waits until the server has started serving, and returns the address on which it listens for clients.
+    ///
+    /// A server starts serving once it is a member, reaches a majority of the members, and has compared its clock with
+    /// theirs. There is no timeout.
     ///
     /// # Errors
     ///
-    /// It ended before that; why.
+    /// The server exited first, for example because a port or the data directory is in use. Only the first call returns
+    /// the cause.
     pub async fn ready(&mut self) -> Result<SocketAddr> {
         if let Ok(address) = self.ready.wait_for(Option::is_some).await {
-            return address.context("it is there");
+            return address.context("the server reported no address");
         }
         let ended = self.ended().await?;
-        bail!("the server has ended: {ended:?}")
+        bail!("the server exited before it was ready: {ended:?}")
     }
 
     async fn ended(&mut self) -> Result<Ended> {
-        let task = self.task.take().context("the server has ended, as it said before")?;
+        let task = self.task.take().context("the server has already exited")?;
         task.await.context("the server panicked")?
     }
 
-    /// Lets it answer what is under way, and end.
+    /// Shuts the server down gracefully, and returns why it exited.
+    ///
+    /// Requests in flight get up to twice the request timeout, plus half a second, to finish. The server then closes
+    /// its journal and releases its ports. It remains a member of its cluster.
     ///
     /// # Errors
     ///
-    /// It ended with an error.
+    /// The server failed or panicked, or [`ready`](Self::ready) has already returned its exit.
     pub async fn stop(mut self) -> Result<Ended> {
         self.stop.take();
         self.ended().await
@@ -91,7 +131,7 @@ mod tests {
 
     use super::*;
 
-    /// How many threads of this process write a journal.
+    /// Counts the journal writer threads of this process.
     #[cfg(target_os = "linux")]
     fn writers() -> usize {
         let threads = std::fs::read_dir("/proc/self/task").unwrap().flatten();
@@ -99,7 +139,6 @@ mod tests {
         threads.filter_map(|thread| name(thread).ok()).filter(|name| name == "journal\n").count()
     }
 
-    /// Found in review: the second question panicked.
     #[tokio::test]
     async fn who_could_not_start_says_so_as_often_as_it_is_asked() {
         let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -109,7 +148,7 @@ mod tests {
         assert!(node.stop().await.is_err());
     }
 
-    /// Found in review: the port was not free yet.
+    /// `stop` must not return before the ports are free.
     #[tokio::test]
     async fn a_node_can_be_started_again_at_once() {
         let settings = Settings::new("127.0.0.1:0", "127.0.0.1:17987");
@@ -131,7 +170,7 @@ mod tests {
             let runtime = Runtime::new().unwrap();
             let start = async {
                 let mut why = None;
-                // The thread of the one before may still write.
+                // The previous server's writer thread may still hold the directory.
                 for _ in 0..100 {
                     let mut running = Running::start(settings.clone());
                     match running.ready().await {
@@ -140,7 +179,7 @@ mod tests {
                     }
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
-                panic!("the start number {time}: {why:?}");
+                panic!("start {time} failed: {why:?}");
             };
             let running = runtime.block_on(start);
             drop(runtime);
@@ -154,6 +193,6 @@ mod tests {
             std::thread::sleep(Duration::from_millis(50));
         }
         #[cfg(target_os = "linux")]
-        panic!("{} threads still write", writers());
+        panic!("{} journal threads are still running", writers());
     }
 }

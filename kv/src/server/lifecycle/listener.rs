@@ -1,6 +1,7 @@
-//! The door for clients, one for the life of a process. It takes connections, as many as there may be, and keeps
-//! those that come while no node serves: before this process has a place in a ring, while a cluster forms, and
-//! when this process has left its ring and joins anew. Such a connection is served on as soon as a node serves.
+//! The client listener, which lives as long as the process.
+//!
+//! It accepts connections up to the limit, and keeps them open while no node is serving: during bootstrap, a join or a
+//! rejoin. They are served as soon as a node is ready.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -18,7 +19,7 @@ use crate::{
     },
 };
 
-/// One who came in. Counted until it goes.
+/// Counts a connection as open until dropped.
 struct Visitor(Arc<Door>);
 
 impl Drop for Visitor {
@@ -28,7 +29,7 @@ impl Drop for Visitor {
 }
 
 impl Door {
-    /// Takes client connections until the door is closed.
+    /// Accepts client connections until the process shuts down.
     pub async fn listen(self: Arc<Self>, listener: TcpListener) {
         let mut is_closed = self.is_closed.subscribe();
         let listener = Arc::new(listener);
@@ -41,7 +42,7 @@ impl Door {
                 () = self.paused.notified() => taking.close_old(&self),
                 (stream, client) = acceptor.next() => match taking.pauses_before(&self) {
                     Some(pauses) => self.take((stream, client), pauses),
-                    // Without an answer: what it sent may be old, and its client gone.
+                    // Close without a reply: its requests may predate the pause, and its client may be gone.
                     None => drop(stream),
                 }
             }
@@ -49,7 +50,7 @@ impl Door {
     }
 
     fn take(self: &Arc<Self>, (stream, client): (TcpStream, SocketAddr), pauses: u64) {
-        // Without them it is a connection all the same.
+        // The connection also works without these options.
         let _ = stream.set_nodelay(true);
         let _ = notice_absence(&stream);
         let visitor = Visitor(self.clone());
@@ -64,8 +65,9 @@ impl Door {
         self.rejected.fetch_add(1, Ordering::Relaxed);
         warn!(
             cause = "too many clients",
-            "a client is refused: there are {others} of {} (--max-clients)",
-            self.settings.places.clients
+            open = others,
+            limit = self.settings.places.clients,
+            "rejected a client; --max-clients reached"
         );
         let Ok(place) = self.operators.clone().try_acquire_owned() else {
             return refuse(&stream, TOO_MANY);
@@ -77,7 +79,8 @@ impl Door {
         });
     }
 
-    /// In a box: the task of a connection would have room for it several times over.
+    /// Creates a session. It is boxed, because the connection's future would otherwise reserve space for several
+    /// copies.
     fn session(
         self: &Arc<Self>,
         admission: Admission,
@@ -87,12 +90,12 @@ impl Door {
         Box::new(Session::new(self.clone(), admission).of(client).taken_after(pauses))
     }
 
-    /// Serves a connection until it is over. A client that goes away without a word is no news.
+    /// Serves a connection until it closes. I/O errors are not logged: clients often just disappear.
     async fn attend(&self, mut session: Box<Session>, mut stream: TcpStream) {
         let _ = self.serve(&mut session, &mut stream).await;
     }
 
-    /// Until a node serves, while this process goes on; and then, while that node does.
+    /// Waits until a node is serving, and then serves the connection for as long as that node runs.
     async fn serve(&self, session: &mut Session, stream: &mut TcpStream) -> std::io::Result<()> {
         let mut is_closed = self.is_closed.subscribe();
         tokio::select! {

@@ -1,5 +1,5 @@
-//! One life of a server: it waits until clients may be served, says when they are, follows its place in the
-//! ring, and drains its connections at the end.
+//! One membership of a process: waits until the node can serve, reports readiness, follows the node's state in the
+//! ring, and finally drains its connections.
 
 use std::{
     collections::BTreeSet,
@@ -24,7 +24,7 @@ use crate::{
         admin::ring,
         cluster::{
             join::{self, Failed},
-            membership_log::moves,
+            membership_log::log_changes,
         },
         config::{
             identity::{Identity, identity},
@@ -36,83 +36,80 @@ use crate::{
     },
 };
 
-/// How often a server looks whether what it waits for has come.
+/// Polling interval while the node is not serving, or is no longer a member.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
-/// Who comes back and serves has heard by then of all that was decided while it was away.
+/// A restarted node that has served for this long has learned everything that was decided while it was down.
 const HEARS_WITHIN: Duration = Duration::from_secs(2);
-/// How long who has left still says so: an operator who follows it looks more often.
+/// How long a node stays up after it has left, so that a polling operator sees the result.
 const FAREWELL: Duration = Duration::from_secs(1);
-/// How long an evicted node goes on when nothing of what it holds gets any further.
+/// How long a removed node waits for a handover that makes no progress.
 const STUCK: Duration = Duration::from_secs(30);
-/// How often a member is asked again, when an operator wants a node to join.
+/// Number of join requests for one `RING JOIN`.
 const ASKED: usize = 6;
-/// The pause before that.
+/// Delay between those requests.
 const ASK_AFTER: Duration = Duration::from_millis(500);
 
-/// How a life ended.
+/// The way in which a membership ended.
 pub enum Over {
-    /// And the process with it.
+    /// The process exits.
     Ended(Ended),
-    /// The process joins the cluster anew. Perhaps nobody else has some of what it holds: then it brings that along.
+    /// The process rejoins as a new member. It brings its records along if it may hold the only copy of some.
     JoinsAnew { brings_records: bool },
-    /// The others know another process as this member.
+    /// Peers know another process as this member.
     Refused,
     /// The process has become a member of another cluster.
     Joined(Identity),
 }
 
-/// A server, and whether it takes clients.
+/// The state of one membership.
 struct Life<'a, R> {
     server: &'a Arc<Server>,
     ready: &'a mut R,
-    /// What it was last said to wait for.
+    /// The last logged reason for not serving.
     waits_for: String,
-    /// It began with a journal.
+    /// Whether the node started from an existing journal.
     came_back: bool,
-    /// It began with records.
+    /// Whether the node started with records.
     had_records: bool,
-    /// Since when it serves.
+    /// When the node started serving.
     serves_since: Option<Instant>,
-    /// There once it is no member.
+    /// Set once the node is no longer a member.
     out: Option<Out>,
-    /// The ring of which the log has told.
+    /// The last ring whose changes were logged.
     ring: Arc<Ring>,
 }
 
-/// How far a node is that hands over what it holds. A newer ring has other owners to hand over to.
+/// The progress of a handover. A newer ring counts as progress, because it has other replicas to hand over to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Progress {
     epoch: Epoch,
-    /// Slots that are still to be handed over.
+    /// Slots still to hand over.
     slots: usize,
-    /// Records that were sent: a large slot takes a while.
+    /// Records sent, which shows progress within a large slot.
     records: u64,
 }
 
 impl Progress {
-    /// What became of what it held.
+    /// Describes the outcome of the handover, for the log.
     fn rest(&self, is_released: bool) -> String {
         match self.slots {
-            _ if is_released => "the others have all that it held".to_string(),
-            slots => format!(
-                "{slots} slots were not handed over to all of their owners: no progress for {} s",
-                STUCK.as_secs()
-            ),
+            _ if is_released => "complete".to_string(),
+            slots => format!("incomplete for {slots} slots; no progress for {} s", STUCK.as_secs()),
         }
     }
 }
 
-/// A node that is no member any more.
+/// The state of a node that is no longer a member.
 struct Out {
     progress: Progress,
-    /// Since when it is no further.
+    /// When `progress` last changed.
     since: Instant,
-    /// Since when the others can do without it.
+    /// Since when the cluster has not needed this node.
     released: Option<Instant>,
 }
 
 impl Out {
-    /// Whether nothing moved for long.
+    /// Returns whether the handover has made no progress for [`HANDOVER_STALL_TIMEOUT`].
     fn is_stuck(&mut self, progress: Progress, now: Instant) -> bool {
         if progress != self.progress {
             (self.progress, self.since) = (progress, now);
@@ -121,8 +118,8 @@ impl Out {
     }
 }
 
-/// Waits until clients may be served, serves them, and drains when `stop` is done or the life is over. `came_back`: the life
-/// began with a journal.
+/// Runs one membership: waits until the node can serve, serves, and drains when `stop` completes or the membership
+/// ends. `is_restart` means that the node started from an existing journal.
 pub async fn attend<R: FnMut(SocketAddr, NodeId)>(
     server: &Arc<Server>,
     came_back: bool,
@@ -171,8 +168,8 @@ pub async fn attend<R: FnMut(SocketAddr, NodeId)>(
                 join::withdraw(server).await;
                 break Over::Ended(Ended::Drained);
             }
-            heard = heard.changed() => ensure!(heard.is_ok(), "the server is gone"),
-            changed = standing.changed() => ensure!(changed.is_ok(), "the node is gone"),
+            heard = heard.changed() => ensure!(heard.is_ok(), "the server was dropped"),
+            changed = standing.changed() => ensure!(changed.is_ok(), "the node was dropped"),
             () = sleep(LOOK_EVERY), if waits => {}
         }
     };
@@ -181,26 +178,24 @@ pub async fn attend<R: FnMut(SocketAddr, NodeId)>(
 }
 
 impl<R: FnMut(SocketAddr, NodeId)> Life<'_, R> {
-    /// Looks at this node's place in the ring: whether the life is over.
+    /// Follows this node's state in the ring. Returns `Some` if the membership has ended.
     fn follow(&mut self, standing: &Standing) -> Option<Over> {
         let me = self.server.node.id();
         let before = std::mem::replace(&mut self.ring, standing.ring.clone());
-        for what in moves(&before, &standing.ring, me) {
-            info!("ring {}: {what}", standing.ring.epoch().0);
-        }
+        log_changes(&before, &standing.ring, me);
         if standing.is_member {
             return None;
         }
         let (progress, now) = (self.progress(standing), Instant::now());
         let out = self.out.get_or_insert_with(|| {
-            info!("{me} is no member of ring {} any more", standing.ring.epoch().0);
+            info!(node = %me, epoch = standing.ring.epoch().0, "no longer a member");
             Out { progress, since: now, released: None }
         });
         let is_stuck = out.is_stuck(progress, now);
         let is_released = self.server.node.is_released();
         out.released = is_released.then(|| out.released.unwrap_or(now));
         let released = out.released;
-        // It may serve for a moment before it hears what was decided while it was away.
+        // A restarted node may serve briefly before it learns what was decided while it was down.
         let is_news = self.serves_since.is_none_or(|since| now - since < HEARS_WITHIN);
         let last = match standing.ring.gave_up(self.server.links.instance()) {
             true => MemberState::Joining,
@@ -208,27 +203,25 @@ impl<R: FnMut(SocketAddr, NodeId)> Life<'_, R> {
         };
         let rest = || progress.rest(is_released);
         match last {
-            // At once: nothing that it acknowledged rests on it alone. Whatever that was, an owner of the old set had
-            // acknowledged too, at every level (ONE waits, on a joint ring, for one owner in each set);
-            // and who was an owner then keeps it, or hands it over.
+            // No handover is needed, because no acknowledged write depends on this node alone. At every level, an old
+            // replica acknowledged it too (on a joint ring, ONE waits for one replica in each set), and that replica
+            // keeps it or hands it over.
             MemberState::Joining if self.came_back && is_news => {
-                info!(
-                    "the members gave up the join of {me} while it was away: this process tries anew"
-                );
-                // It may have joined with the records of a damaged journal.
+                info!(node = %me, "join was cancelled while this node was down; retrying");
+                // It may have joined with records salvaged from a corrupt journal.
                 Some(Over::JoinsAnew { brings_records: true })
             }
             MemberState::Joining => {
-                error!("the members gave up the join of {me}; start it again to try anew");
+                error!(node = %me, "join was cancelled; start it again to retry");
                 Some(Over::Ended(Ended::Cancelled))
             }
             MemberState::Leaving if released.is_some_and(|since| now - since >= FAREWELL) => {
-                info!("{me} has left: the others have all that it held");
+                info!(node = %me, handover = rest(), "left the cluster");
                 Some(Over::Ended(Ended::Left))
             }
-            // Until then the others may need its voice.
+            // Until it is let go, the others may need its vote.
             MemberState::Leaving if is_stuck && self.server.node.is_let_go() => {
-                warn!("{me} has left; {}", rest());
+                warn!(node = %me, handover = rest(), "left the cluster");
                 Some(Over::Ended(Ended::Left))
             }
             MemberState::Leaving => None,
@@ -236,22 +229,24 @@ impl<R: FnMut(SocketAddr, NodeId)> Life<'_, R> {
                 if !is_released && !is_stuck {
                     return None;
                 }
-                warn!("{me} was evicted; {}; this process joins again, as a new member", rest());
+                warn!(node = %me, handover = rest(), "evicted; rejoining as a new member");
                 Some(Over::JoinsAnew { brings_records: !is_released })
             }
         }
     }
 
-    /// Whether this process gives up who it is, because peers know another one as that. Who lost its data hears so before
-    /// it serves, and gives way to any of them. Who has something to lose gives way only when as many contradict it as do
-    /// not: members that began anew together must not end because one comes back with the folder of before.
+    /// Returns whether this process should abandon its id, because peers know another process under it.
+    ///
+    /// A node that lost its data is rejected before it serves, and yields to any peer. A node with something to lose
+    /// yields only if at least as many reject it as do not. Otherwise one node returning with an old directory could
+    /// stop a newly bootstrapped cluster.
     fn gives_way(&self, refused_by: &BTreeSet<NodeId>) -> bool {
         let has_served = self.serves_since.is_some_and(|since| since.elapsed() >= HEARS_WITHIN);
         if refused_by.is_empty() || !(has_served || self.had_records) {
             return !refused_by.is_empty();
         }
         let ring = self.server.node.ring();
-        // Who is no member was one before the ring changed. Only of a first ring may strangers know better.
+        // A non-member's knowledge is outdated, unless this is the first ring: then the cluster may have moved on.
         let counts = |id: &&NodeId| ring.epoch() == FIRST_RING || ring.members().contains_key(id);
         let stay = ring.members().keys().filter(|id| !refused_by.contains(id)).count();
         refused_by.iter().filter(counts).count() >= stay
@@ -267,8 +262,8 @@ impl<R: FnMut(SocketAddr, NodeId)> Life<'_, R> {
         }
     }
 
-    /// Begins to serve clients once that makes sense. A process that a majority accepted is not one that
-    /// its peers would refuse; and one that has not compared its clock would have to refuse writes.
+    /// Starts serving clients once a majority is connected and the clock is measured. A process that a majority has
+    /// accepted will not be rejected later, and one with an unmeasured clock would have to reject writes.
     fn take_clients(&mut self, standing: &Standing) {
         if self.server.serves() || !standing.is_member {
             return;
@@ -277,8 +272,7 @@ impl<R: FnMut(SocketAddr, NodeId)> Life<'_, R> {
         if server.may_have_grown() {
             let (me, wait) = (server.node.id(), COME_BACK);
             return self.wait_for(format!(
-                "{me} is alone in its first ring: for {wait:?} it waits for members that know it, in case it restarted \
-                 and the cluster has grown"
+                "{me} is alone in its first ring; waiting {wait:?} for peers, in case it restarted and the cluster has grown"
             ));
         }
         let (there, members) = server.links.deciding(&standing.ring);
@@ -288,42 +282,42 @@ impl<R: FnMut(SocketAddr, NodeId)> Life<'_, R> {
             let others = match others.is_empty() {
                 true => String::new(),
                 false => format!(
-                    "; {} restarted without the earlier data. If it serves clients, the data \
-                     folder here is that of an earlier cluster: move it away, and start with an empty one",
+                    "; {} restarted without the earlier data. If it is serving clients, this data \
+                     directory belongs to an earlier cluster: move it away, and start with an empty one",
                     others.join(", ")
                 ),
             };
             return self.wait_for(format!(
-                "waiting for peers: {there} of {members} members are there, {majority} are needed{others}"
+                "waiting for peers: {there} of {members} members are reachable, {majority} are needed{others}"
             ));
         }
         let mut shards = 0..server.node.shards();
         if !shards.all(|shard| server.node.inspect(shard, Shard::has_measured_clocks)) {
-            let why = "waiting until the clock of this node is compared with its peers'";
+            let why = "waiting to compare this node's clock with its peers'";
             return self.wait_for(why.into());
         }
         server.set_serves(true);
         self.serves_since = Some(Instant::now());
         let address = server.door.client_address;
-        info!("{} serves clients at {address}", server.node.id());
+        info!(node = %server.node.id(), %address, "serving clients");
         (self.ready)(address, server.node.id());
     }
 
-    /// Says once what it waits for.
+    /// Logs why the node is not serving, unless the reason is unchanged.
     fn wait_for(&mut self, what: String) {
         if what != self.waits_for {
-            info!("{what}");
+            info!(reason = what, "not serving yet");
             self.waits_for = what;
         }
     }
 
-    /// Takes no more clients, and lets requests under way finish, as long as one may take at most.
+    /// Stops serving, and waits for requests in flight for as long as one can take.
     async fn drain(&mut self) {
         let server = self.server;
-        // Nobody new is served while those who are there are waited for.
+        // Serve no new clients while the existing ones drain.
         server.set_serves(false);
         let sessions = server.node.ports().sessions();
-        info!("ending; open connections: {}", sessions.counts().0);
+        info!(open = sessions.counts().0, "draining client connections");
         sessions.drain();
         let request = server.settings.node.request_timeout.duration();
         let gone = async {
@@ -332,39 +326,40 @@ impl<R: FnMut(SocketAddr, NodeId)> Life<'_, R> {
             }
         };
         if timeout(2 * request + Duration::from_millis(500), gone).await.is_err() {
-            warn!("connections that are cut: {}", sessions.counts().0);
+            warn!(open = sessions.counts().0, "drain timed out; closing client connections");
         }
     }
 
-    /// Asks a member of another cluster for a place there, while there is nothing that could be lost.
+    /// Joins another cluster through `member`, provided that this node holds no data.
     async fn join(&self, member: &str) -> Result<Identity> {
         ring::has_nothing_to_lose(self.server)?;
-        // It is to be another cluster's.
+        // No cluster id: the request is meant for another cluster.
         let join = self.server.settings.join(self.server.client.clone(), None);
         for _ in 0..ASKED {
             match join::ask(&join, member).await {
                 Ok(Some(ring)) => {
-                    // Again: what had begun before this was to go may have come to its end meanwhile.
+                    // Check again: an operation that started before the drain may have completed since.
                     ring::has_nothing_to_lose(self.server).map_err(|why| {
-                        anyhow!("{why}; its place there has to be given up: orrery cancel")
+                        anyhow!(
+                            "{why}; run `orrery cancel` in the other cluster to cancel the join"
+                        )
                     })?;
                     return identity(ring, join.instance);
                 }
-                // It may have answered at once: without a pause it would be asked all the time.
+                // The member may have replied immediately, so wait before retrying.
                 Ok(None) => sleep(ASK_AFTER).await,
                 Err(Failed::Refused(why) | Failed::Stranger(why) | Failed::Other(why)) => {
                     return Err(why);
                 }
             }
         }
-        Err(anyhow!("its members did not decide in time"))
+        Err(anyhow!("timed out waiting for the other cluster to decide"))
     }
 
-    /// The join came to nothing: all goes on as before.
+    /// Records a failed join, and resumes serving in the current cluster.
     fn stay(&mut self, member: &str, why: &anyhow::Error) {
-        let why = format!("cannot join at {member}: {why:#}");
-        error!("{why}");
-        *self.server.join_error.lock() = Some(why);
+        error!(member = %member, error = format!("{why:#}"), "failed to join another cluster");
+        *self.server.join_error.lock() = Some(format!("cannot join through {member}: {why:#}"));
         self.server.news.send_modify(|news| news.join = None);
         self.server.node.ports().sessions().resume();
     }
@@ -393,6 +388,6 @@ mod tests {
         now += STUCK - Duration::from_millis(1);
         assert!(!out.is_stuck(moves[3], now));
         now += Duration::from_millis(1);
-        assert!(out.is_stuck(moves[3], now), "nothing moved since");
+        assert!(out.is_stuck(moves[3], now), "no progress for the entire timeout");
     }
 }

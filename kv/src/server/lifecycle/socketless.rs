@@ -1,5 +1,4 @@
-//! A node that is alone, in memory and without sockets: clients speak to it over streams within the process. For tests of
-//! clients, and for fuzzers.
+//! A single in-memory node without sockets, for testing clients and for fuzzing.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -27,25 +26,30 @@ use crate::{
     },
 };
 
-/// What fits into a stream before who writes has to wait, in bytes.
+/// Capacity of each direction of a connection, in bytes.
 const ROOM: usize = 64 * 1024;
 
-/// A node that is alone, in memory.
+/// A single in-memory node that speaks the Redis protocol over in-process streams. It opens no sockets or files, and
+/// allows FLUSHALL.
 pub struct Alone(Arc<Server>);
 
 impl Alone {
-    /// Starts it, as a task of the caller's runtime.
+    /// Starts a node on the caller's tokio runtime. It serves immediately.
     ///
     /// # Errors
     ///
-    /// The settings make no sense.
+    /// The limits in `config` are invalid.
+    ///
+    /// # Panics
+    ///
+    /// There is no current tokio runtime.
     pub fn start(config: NodeConfig) -> Result<Self> {
         let (server, timers) = first_of(1, 1, config)?;
         tokio::spawn(timers.run(server.node.clone()));
         Ok(Self(server))
     }
 
-    /// A connection that speaks the Redis protocol, as one to the port of a server.
+    /// Opens a connection, which behaves like one to a server's client port.
     pub fn connect(&self) -> DuplexStream {
         connect(&self.0)
     }
@@ -53,12 +57,12 @@ impl Alone {
 
 impl Drop for Alone {
     fn drop(&mut self) {
-        // The door and the server hold each other.
+        // Detach the node from the process state, which open sessions keep alive.
         self.0.door.close();
     }
 }
 
-/// The first node of a cluster whose other nodes are not there.
+/// Creates the first node of a cluster whose other nodes do not exist.
 pub(crate) fn first_of(
     nodes: u16,
     replication: usize,

@@ -1,4 +1,4 @@
-//! What a server does so that it notices when it stood still, and so that nothing is run that clients sent before.
+//! The watchdog: detects process pauses and hung disks, and discards connections that predate a pause.
 
 use std::{
     sync::{Arc, Weak},
@@ -15,13 +15,13 @@ use crate::{
     },
 };
 
-/// So often within the shortest pause the clocks are looked at, also when nothing else happens.
+/// Polls of the clocks per pause threshold, so that an idle process does not look paused.
 const LOOKS: u32 = 10;
 
-/// A disk that does not answer for so long hangs.
+/// A disk that does not respond for this long is reported as hung.
 const HANGS: Duration = Duration::from_secs(5);
 
-/// Polls the clocks for as long as the door exists.
+/// Polls the clocks for as long as the process state exists.
 ///
 /// The polling has its own thread, so a busy worker is not mistaken for a paused process.
 pub async fn look(door: Weak<Door>) {
@@ -44,7 +44,7 @@ pub async fn look(door: Weak<Door>) {
     }
 }
 
-/// Checks for a pause and for a hanging disk. Returns false once the door is gone.
+/// Checks for a pause and for a hung disk. Returns false once the process state is gone.
 fn poll(door: &Weak<Door>) -> bool {
     let Some(door) = door.upgrade() else { return false };
     door.look();
@@ -56,42 +56,42 @@ fn poll(door: &Weak<Door>) -> bool {
     true
 }
 
-/// Says when the disk hangs: the thread that writes the journal cannot.
+/// Warns about a hung disk. The journal writer cannot, because it is the one that is blocked.
 fn warn_if_stuck(waits: Option<Micros>) {
     if let Some(waits) = waits.filter(|waits| waits.duration() >= HANGS) {
         warn!(
-            cause = "the disk hangs",
-            "the disk has not answered for {} s; until it does, this node acknowledges nothing",
-            waits.duration().as_secs()
+            cause = "disk hung",
+            seconds = waits.duration().as_secs(),
+            "disk is not responding; acknowledging nothing until it does"
         );
     }
 }
 
-/// Knows since which pause there are the connections that clients made. The system takes them also for a process
-/// that stands still, with what is sent over them: those that are accepted after a pause may be of before its end.
+/// Discards connections that may predate the end of a pause. The kernel completes connections and buffers their
+/// requests even while the process is paused, so one that is accepted after a pause may be older.
 pub struct Taking {
     listener: Arc<TcpListener>,
-    /// What is accepted was made after so many pauses. None: that is not known.
+    /// The pause count at which the listen backlog was last emptied. `None` if that failed.
     since: Option<u64>,
 }
 
 impl Taking {
-    /// A process that has just started had no pause.
+    /// Creates the filter of a process that has not been paused yet.
     pub fn new(listener: Arc<TcpListener>) -> Self {
         Self { listener, since: Some(0) }
     }
 
-    /// Closes what waits, if there was a pause since this was last called.
+    /// Closes the connections in the backlog, if there was a pause since the last call.
     pub fn close_old(&mut self, door: &Door) {
         let pauses = Some(door.look());
         if self.since != pauses {
-            // What is made from now on, after the look, is new.
+            // Any connection made from here on is newer than the pause.
             self.since = if close_waiting(&self.listener) { pauses } else { None };
         }
     }
 
-    /// After how many pauses a connection was made that has just been accepted. None: perhaps before the last
-    /// one ended, and it is to be closed; so are all that waited with it.
+    /// Returns the number of pauses before a connection that was just accepted. Returns `None` if it may predate the
+    /// end of the last pause: the caller must close it, as this does with the rest of the backlog.
     pub fn pauses_before(&mut self, door: &Door) -> Option<u64> {
         let before = self.since;
         self.close_old(door);

@@ -1,5 +1,5 @@
-//! Taking connections, also when the process is out of file descriptors: then each one that comes is told so
-//! and closed by means of a spare descriptor, at a pace that costs little.
+//! An accept loop that survives descriptor exhaustion. It then uses a spare descriptor to reject each new connection,
+//! at a limited rate.
 
 use std::{fs::File, future::poll_fn, io, net::SocketAddr, sync::Arc, task::Poll, time::Duration};
 
@@ -12,41 +12,41 @@ use crate::{
     server::platform::{TcpListener, TcpStream},
 };
 
-/// After a connection could not be taken. One that is told why, by the spare descriptor, costs less.
+/// Delay after a failed accept. It is shorter if the spare descriptor could be used to reject the connection.
 const BACKOFF: Duration = Duration::from_millis(100);
 const SPARE_BACKOFF: Duration = Duration::from_millis(5);
 
-/// Takes the connections of a listener.
+/// Accepts the connections of a listener.
 pub struct Acceptor {
     listener: Arc<TcpListener>,
-    /// Whose connections they are, for the log.
+    /// "client" or "peer", for the log.
     whose: &'static str,
-    /// What those are told that cannot be kept. Peers are told nothing: they try again.
+    /// The error sent to rejected connections. Empty for peers, which just retry.
     regret: &'static str,
-    /// Given up to take one connection more, and to close it.
+    /// A descriptor that is released in order to accept and close one more connection.
     spare: Option<File>,
 }
 
 impl Acceptor {
-    /// Takes connections from a listener. `regret` is what those are told that cannot be kept, if anything.
+    /// Wraps a listener. Rejected connections get the error `rejection`, unless it is empty.
     pub fn new(listener: Arc<TcpListener>, whose: &'static str, regret: &'static str) -> Self {
         Self { listener, whose, regret, spare: spare() }
     }
 
-    /// The next connection, and from where.
+    /// Returns the next connection and its remote address.
     pub async fn next(&mut self) -> (TcpStream, SocketAddr) {
         loop {
             let why = match self.listener.accept().await {
                 Ok(taken) => return taken,
                 Err(why) => why,
             };
-            warn!(cause = why.raw_os_error(), "a {} connection cannot be taken: {why}", self.whose);
+            warn!(cause = why.raw_os_error(), port = %self.whose, error = %why, "failed to accept a connection");
             let told = is_out_of_descriptors(&why) && self.turn_one_away().await;
             sleep(if told { SPARE_BACKOFF } else { BACKOFF }).await;
         }
     }
 
-    /// Takes the connection that waits, and closes it: whether there was a descriptor for that.
+    /// Accepts and closes one pending connection with the spare descriptor. Returns whether that worked.
     async fn turn_one_away(&mut self) -> bool {
         if self.spare.take().is_none() {
             self.spare = spare();
@@ -75,13 +75,13 @@ fn is_out_of_descriptors(why: &io::Error) -> bool {
     matches!(errno, Some(Errno::MFILE | Errno::NFILE))
 }
 
-/// Tells a client why it is not served.
+/// Sends an error to a client that is about to be disconnected.
 pub fn refuse(stream: &TcpStream, why: &str) {
     let mut out = Vec::new();
     reply::error(&mut out, why);
-    // A new socket takes something at once; what does not fit into its buffer is not waited for.
+    // A new socket has buffer space, so there is no need to wait.
     let _ = stream.try_write(&out);
-    // To close while input waits would reset the connection, and the reason could be lost.
+    // Closing with unread input would reset the connection, and the error could be lost.
     let mut rest = [0; 4096];
     while matches!(stream.try_read(&mut rest), Ok(size) if size > 0) {}
 }

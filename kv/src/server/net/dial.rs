@@ -1,4 +1,4 @@
-//! Name resolution, and connections to other processes at whichever address their names stand for.
+//! Name resolution and outgoing connections.
 
 use std::{
     io,
@@ -49,7 +49,8 @@ async fn await_lookup(
     Ok(found.collect())
 }
 
-/// Connects to an address. A name may stand for several, of which one may be silent: each has its share of the time.
+/// Connects to `host:port`. A name may resolve to several addresses, some of them unresponsive, so each gets a share of
+/// the timeout.
 ///
 /// # Errors
 ///
@@ -57,12 +58,12 @@ async fn await_lookup(
 pub async fn connect(address: &str) -> Result<TcpStream> {
     let found = resolve(address).await?;
     let share = HANDSHAKE / u32::try_from(found.len().max(1)).unwrap_or(u32::MAX);
-    let mut why = anyhow!("its name stands for no address");
+    let mut why = anyhow!("hostname did not resolve");
     for at in found {
         match timeout(share.max(MIN_CONNECT_TIMEOUT), TcpStream::connect(at.to_string())).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => why = error.into(),
-            Err(_) => why = anyhow!("it does not answer"),
+            Err(_) => why = anyhow!("connection timed out"),
         }
     }
     Err(why)

@@ -1,4 +1,4 @@
-//! Frames between processes, before and after it is known who speaks.
+//! Reading and writing frames of the peer protocol, during and after the handshake.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use crate::wire;
 
-/// How long a peer may take to connect, and to greet.
+/// Time limit for connecting to a peer, and for its handshake.
 pub const HANDSHAKE: Duration = Duration::from_secs(2);
 
 /// Sends a frame from the side that accepted the connection.
@@ -22,7 +22,7 @@ pub async fn answer(
     io.write_all(&out).await
 }
 
-/// The next frame. None: the peer closed the connection.
+/// Reads the next frame, of at most `limit` bytes. Returns `None` if the peer closed the connection between frames.
 pub async fn read_frame(
     io: &mut (impl AsyncRead + Unpin),
     buffer: &mut BytesMut,
@@ -39,7 +39,7 @@ pub async fn read_frame(
         if io.read_buf(buffer).await? == 0 {
             match buffer.is_empty() {
                 true => return Ok(None),
-                false => bail!("it ended in the middle of a frame"),
+                false => bail!("connection closed in the middle of a frame"),
             }
         }
     }

@@ -1,5 +1,5 @@
-//! What the server takes from the machine that it runs on: connections, threads, and how to wait in one. The simulation
-//! of whole servers has its own of each; the rest of the server is the same there.
+//! The platform layer: sockets, threads, files and blocking waits. The full-server simulation substitutes its own, and
+//! runs the rest of the server unchanged. Both implementations export the same names.
 
 #[cfg(not(madsim))]
 mod real;

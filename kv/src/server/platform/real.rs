@@ -1,4 +1,4 @@
-//! The machine as it is: sockets of the system, and threads.
+//! The real platform: OS sockets and threads.
 
 use std::{
     fs::File,
@@ -29,26 +29,26 @@ use crate::{
     node::durability::group_commit::{Commit, Taken, Wait},
 };
 
-/// What was sent and is not confirmed for so long breaks a link. The system alone would try for a quarter of an
-/// hour, more and more seldom, also when the network has healed long since.
+/// A link fails once sent data stays unacknowledged for this long. By default the kernel retransmits for about 15
+/// minutes, and backs off so far that it is slow to notice a healed network.
 const UNCONFIRMED: Duration = Duration::from_secs(5);
-/// When a link has been silent for so long, the system asks whether the other side is there.
+/// Idle time before the first keepalive probe on a peer link.
 const SILENT: Duration = Duration::from_secs(5);
-/// Between two such questions, and how many are asked.
+/// The interval between keepalive probes on a peer link, and the number of probes.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 const ASKED: u32 = 3;
-/// Connections that wait to be accepted. The system may allow fewer (`net.core.somaxconn`).
+/// The kernel may cap this at `net.core.somaxconn`.
 const MOST_WAITING: i32 = 4_096;
-/// Connections that are closed at a time.
+/// Maximum number of connections that one call of [`close_backlog`] closes.
 const MOST_AT_ONCE: usize = 10_000;
 
-/// Sees to it that a link which the network broke is not taken for one that stands.
+/// Enables TCP keepalive and a user timeout on a peer link, so that a link broken by the network is detected.
 ///
 /// # Errors
 ///
-/// The system has no such options.
+/// The OS does not support these options.
 pub fn notice_silence(stream: &TcpStream) -> std::io::Result<()> {
-    let unconfirmed_ms = u32::try_from(UNCONFIRMED.as_millis()).expect("it is short");
+    let unconfirmed_ms = u32::try_from(UNCONFIRMED.as_millis()).expect("the timeout fits in u32");
     sockopt::set_tcp_user_timeout(stream, unconfirmed_ms)?;
     sockopt::set_tcp_keepidle(stream, SILENT)?;
     sockopt::set_tcp_keepintvl(stream, ASK_EVERY)?;
@@ -57,15 +57,16 @@ pub fn notice_silence(stream: &TcpStream) -> std::io::Result<()> {
     Ok(())
 }
 
-/// When a client has been silent for so long, the system asks whether it is there, and so often then: as redis-server does.
+/// Keepalive idle time and probe interval for clients, as in redis-server.
 const IDLE: Duration = Duration::from_secs(300);
 const IDLE_ASK_EVERY: Duration = Duration::from_secs(100);
 
-/// Sees to it that the connection of a client that is gone without a word ends. One that only does not read is left alone.
+/// Enables TCP keepalive on a client connection, to detect clients that vanish. A client that merely stops reading is
+/// unaffected.
 ///
 /// # Errors
 ///
-/// The system has no such options.
+/// The OS does not support these options.
 pub fn notice_absence(stream: &TcpStream) -> std::io::Result<()> {
     sockopt::set_tcp_keepidle(stream, IDLE)?;
     sockopt::set_tcp_keepintvl(stream, IDLE_ASK_EVERY)?;
@@ -74,17 +75,17 @@ pub fn notice_absence(stream: &TcpStream) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Lets many connections wait to be accepted: all clients of a member that ended may come at once. Of what comes beyond, the
-/// system drops the first packet, and the client tries again only after a second.
+/// Enlarges the listen backlog, because all clients of a failed member may reconnect at once. On overflow the kernel
+/// drops the SYN, and the client retries only after a second.
 ///
 /// # Errors
 ///
-/// The system refuses.
+/// The `listen` call fails.
 pub fn expect_many(listener: &TcpListener) -> std::io::Result<()> {
     Ok(listen(listener, MOST_WAITING)?)
 }
 
-/// Closes all connections that wait to be accepted. Whether none is left.
+/// Closes the connections in the listen backlog. Returns whether it is now empty.
 pub fn close_waiting(listener: &TcpListener) -> bool {
     for _ in 0..MOST_AT_ONCE {
         match accept_with(listener, SocketFlags::CLOEXEC) {
@@ -96,7 +97,7 @@ pub fn close_waiting(listener: &TcpListener) -> bool {
     false
 }
 
-/// Runs two things beside each other: one makes parts, the other takes them.
+/// Runs `produce` on this thread and `consume` on another, connected by a bounded channel.
 pub fn piped<T: Send, R>(
     make: impl FnOnce(&mut dyn FnMut(T)) -> R,
     mut take: impl FnMut(T) + Send,
@@ -105,15 +106,16 @@ pub fn piped<T: Send, R>(
     thread::scope(|scope| {
         let taker = scope.spawn(move || receive.into_iter().for_each(&mut take));
         let made = make(&mut |part| {
-            send.send(part).expect("the other thread takes until this one ends");
+            send.send(part).expect("the consumer outlives the producer");
         });
         drop(send);
-        taker.join().expect("taking parts does not panic");
+        taker.join().expect("the consumer does not panic");
         made
     })
 }
 
-/// Runs work that blocks, such as file I/O, off the runtime's workers. It runs to its end even if the future is dropped.
+/// Runs blocking work, such as file I/O, off the runtime's workers. It runs to completion even if the future is
+/// dropped.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::task::spawn_blocking(work).await.map_err(|error| error.try_into_panic()) {
         Ok(done) => done,
@@ -123,74 +125,75 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     }
 }
 
-/// Whether an open file still has this name in the directory.
+/// Returns whether an open file still has this name in the directory.
 pub fn is_in_place(folder: &Folder, name: &str, file: &File) -> bool {
     is_at(file, &folder.path().join(name))
 }
 
-/// What runs in a thread of its own.
+/// A future that runs on a dedicated thread.
 #[derive(Debug)]
 pub struct Beside(thread::JoinHandle<()>);
 
 impl Beside {
-    /// Starts it. What it waits for it waits for with [`take`] and [`rest`] only: they block this thread.
+    /// Spawns the thread. `run` is polled only once, so it may await only futures that block and are then ready, such
+    /// as [`take_pending`] and [`sleep_thread`].
     ///
     /// # Errors
     ///
-    /// There can be no thread.
+    /// The thread cannot be spawned.
     pub fn start(name: &str, run: impl Future<Output = ()> + Send + 'static) -> Result<Self> {
         let run = move || {
             let ended = pin!(run).poll(&mut Context::from_waker(Waker::noop()));
-            assert!(ended.is_ready(), "it waits for something else");
+            assert!(ended.is_ready(), "a background thread awaited a future that does not block");
         };
         let thread = thread::Builder::new().name(name.into()).spawn(run);
-        Ok(Self(thread.with_context(|| format!("there can be no thread for the {name}"))?))
+        Ok(Self(thread.with_context(|| format!("failed to spawn the {name} thread"))?))
     }
 
-    /// Waits until it is done.
+    /// Waits until the thread has finished.
     pub async fn ended(self) {
         let joined = tokio::task::spawn_blocking(|| self.0.join()).await;
         if !matches!(joined, Ok(Ok(()))) {
-            error!("a thread panicked");
+            error!("background thread panicked");
         }
     }
 }
 
-/// Takes what waits for the journal. Blocks the thread while it has to wait.
+/// Takes the pending journal entries. Blocks the thread as `wait` specifies.
 pub fn take(commit: &Commit, into: &mut Pending, wait: Wait) -> Ready<Taken> {
     ready(commit.take(into, wait))
 }
 
-/// The disk says itself how long it takes.
+/// Does nothing: only the simulation adds disk latency.
 pub fn disk_works() -> Ready<()> {
     ready(())
 }
 
-/// The text of a file under `/proc`, or an empty one.
+/// Reads a file under `/proc`. Returns an empty string on failure.
 pub fn read_proc(name: &str) -> String {
     std::fs::read_to_string(format!("/proc/{name}")).unwrap_or_default()
 }
 
-/// The wall clock.
+/// Reads the wall clock.
 pub fn wall_clock() -> SystemTime {
     SystemTime::now()
 }
 
-/// Waits. Blocks the thread.
+/// Blocks the thread for `time`.
 pub fn rest(time: Duration) -> Ready<()> {
     thread::sleep(time);
     ready(())
 }
 
-/// A node writes a record into its journal: nobody looks.
+/// Does nothing: only the simulation observes appended records.
 pub fn appended(_: &RecordRef<'_>) {}
 
-/// What a journal is like.
+/// Returns the journal settings.
 pub fn journal() -> Settings {
     Settings::default()
 }
 
-/// Ends the process at once.
+/// Exits the process immediately, with status 1.
 pub async fn exit() {
     std::process::exit(1)
 }
@@ -208,7 +211,7 @@ mod tests {
         let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn");
         let allowed = allowed.map_or(128, |text| text.trim().parse().unwrap());
         let address = listener.local_addr().unwrap();
-        // Nobody takes them: one that is dropped never gets through.
+        // Nothing accepts, so a connection that overflows the backlog would time out.
         let come = |_| TcpStream::connect_timeout(&address, Duration::from_secs(10)).unwrap();
         let clients: Vec<TcpStream> = (0..allowed.min(500)).map(come).collect();
         drop(clients);

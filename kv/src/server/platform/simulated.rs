@@ -1,4 +1,4 @@
-//! The machine in the simulation: pipes in place of sockets, and tasks in place of threads.
+//! The simulated platform: in-memory pipes instead of sockets, and tasks instead of threads.
 
 use std::{
     cell::{Cell, RefCell},
@@ -24,40 +24,40 @@ use crate::{
     simnet,
 };
 
-/// The simulated network always notices.
+/// Does nothing: the simulated network always detects broken links.
 ///
 /// # Errors
 ///
-/// None.
+/// Never fails.
 pub fn notice_silence(_: &TcpStream) -> std::io::Result<()> {
     Ok(())
 }
 
-/// The simulated network always notices.
+/// Does nothing: the simulated network always detects vanished clients.
 ///
 /// # Errors
 ///
-/// None.
+/// Never fails.
 pub fn notice_absence(_: &TcpStream) -> std::io::Result<()> {
     Ok(())
 }
 
-/// All that come may wait here.
+/// Does nothing: the simulated backlog is unbounded.
 ///
 /// # Errors
 ///
-/// None.
+/// Never fails.
 pub fn expect_many(_: &TcpListener) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Closes all connections that wait to be accepted. Whether none is left.
+/// Closes the connections in the listen backlog. Returns whether it is now empty.
 pub fn close_waiting(listener: &TcpListener) -> bool {
     listener.close_waiting();
     true
 }
 
-/// Makes parts and takes them, by turns.
+/// Runs `produce`, and calls `consume` inline for each item.
 pub fn piped<T: Send, R>(
     make: impl FnOnce(&mut dyn FnMut(T)) -> R,
     mut take: impl FnMut(T) + Send,
@@ -65,38 +65,38 @@ pub fn piped<T: Send, R>(
     make(&mut take)
 }
 
-/// Runs work that blocks. It takes no simulated time, so it runs in place.
+/// Runs blocking work inline, because it takes no simulated time.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     work()
 }
 
-/// What runs as a task of its own.
+/// A task that stands in for a dedicated thread.
 #[derive(Debug)]
 pub struct Beside(JoinHandle<()>);
 
 impl Beside {
-    /// Starts it.
+    /// Spawns the task.
     ///
     /// # Errors
     ///
-    /// None.
+    /// Never fails.
     pub fn start(_: &str, run: impl Future<Output = ()> + Send + 'static) -> Result<Self> {
         Ok(Self(tokio::spawn(run)))
     }
 
-    /// Waits until it is done.
+    /// Waits until the task has finished.
     pub async fn ended(self) {
-        self.0.await.expect("the journal does not panic");
+        self.0.await.expect("the background task does not panic");
     }
 }
 
-/// Takes what waits for the journal.
+/// Takes the pending journal entries, after waiting in simulated time as `wait` specifies.
 pub async fn take(commit: &Commit, into: &mut Pending, wait: Wait) -> Taken {
     let is_due = || poll_fn(|cx| commit.poll_due(cx));
     let then = match wait {
         Wait::Not | Wait::TakeAll => wait,
         Wait::AtMost(most) => {
-            // Where the time is over it takes what there is.
+            // On timeout, take whatever is pending.
             _ = timeout(most, is_due()).await;
             Wait::TakeAll
         }
@@ -108,12 +108,12 @@ pub async fn take(commit: &Commit, into: &mut Pending, wait: Wait) -> Taken {
     commit.take(into, then)
 }
 
-/// A disk takes its time between a write and its sync: the power may fail there.
+/// Waits between a write and its fsync, so that the power can fail in between.
 pub async fn disk_works() {
     sleep(simnet::disk().sync_time).await;
 }
 
-/// Waits.
+/// Sleeps in simulated time.
 pub async fn rest(time: Duration) {
     sleep(time).await;
 }
@@ -122,24 +122,24 @@ thread_local! {
     static JOURNAL: Cell<Option<Settings>> = const { Cell::new(None) };
 }
 
-/// Says what journals are like that begin in this thread: with small segments they are soon used again.
+/// Overrides the settings of journals opened on this thread. Small segments are recycled sooner.
 pub fn set_journal(settings: Option<Settings>) {
     JOURNAL.set(settings);
 }
 
-/// What a journal is like.
+/// Returns the journal settings.
 pub fn journal() -> Settings {
     JOURNAL.get().unwrap_or_default()
 }
 
-/// A record that a node wrote into its journal.
+/// A record that a node appended to its journal.
 #[derive(Clone, Debug)]
 pub struct Written {
-    /// When.
+    /// The time of the append.
     pub at: Instant,
-    /// Its key.
+    /// The key.
     pub key: Key,
-    /// What was written.
+    /// The record.
     pub record: Record,
 }
 
@@ -147,24 +147,24 @@ thread_local! {
     static WRITTEN: RefCell<Vec<Written>> = const { RefCell::new(Vec::new()) };
 }
 
-/// A node writes a record into its journal: it is kept for [`written`].
+/// Saves an appended record for [`written`].
 pub fn appended(record: &RecordRef<'_>) {
     let written = Written { at: Instant::now(), key: record.key(), record: record.record() };
     WRITTEN.with_borrow_mut(|all| all.push(written));
 }
 
-/// All records that nodes of this thread wrote into their journals, in order. They are forgotten then.
+/// Removes and returns all records that this thread's nodes have appended, in order.
 pub fn written() -> Vec<Written> {
     WRITTEN.take()
 }
 
-/// Ends the process at once.
+/// Exits the simulated process immediately.
 pub async fn exit() {
     simnet::end_process();
     pending().await
 }
 
-/// A simulated machine has no `/proc`: the host's would make runs differ.
+/// Returns an empty string: reading the host's `/proc` would make runs nondeterministic.
 pub fn read_proc(_: &str) -> String {
     String::new()
 }

@@ -1,6 +1,6 @@
-//! A folder of real files of which a loss of power takes back what was not synced, sector by sector.
+//! A directory of real files in which a simulated power failure undoes unsynced writes, sector by sector.
 //!
-//! Names are safe at once: what a journal does with those is tested on the harness's disk.
+//! File names are durable immediately. The journal's handling of names is tested on the harness's disk.
 
 use std::{
     cell::RefCell,
@@ -22,11 +22,11 @@ use crate::{
 
 const SECTOR: u64 = 512;
 
-/// Something that was written and not synced, and what was there before.
+/// An unsynced write, with the bytes that it replaced.
 #[derive(Debug)]
 struct Unsynced {
     folder: PathBuf,
-    /// Which file it is, whatever its name is by now.
+    /// The inode number, which survives renames.
     number: u64,
     file: Arc<File>,
     at: u64,
@@ -37,7 +37,7 @@ thread_local! {
     static UNSYNCED: RefCell<Vec<Unsynced>> = const { RefCell::new(Vec::new()) };
 }
 
-/// The power of a machine fails: of what was not synced in a folder, each sector is lost if `is_lost` says so.
+/// Simulates a power failure: reverts each unsynced sector under `dir` for which `is_lost` returns true.
 ///
 /// # Errors
 ///
@@ -48,7 +48,7 @@ pub fn lose_power(folder: &Path, mut is_lost: impl FnMut() -> bool) -> io::Resul
     UNSYNCED.set(others);
     let here: Vec<Unsynced> = here;
     let mut lost = BTreeMap::new();
-    // What was there first comes back last.
+    // Undo the newest writes first.
     for Unsynced { number, file, at, before, .. } in here.iter().rev() {
         let end = at + before.len() as u64;
         let mut from = *at;
@@ -65,7 +65,7 @@ pub fn lose_power(folder: &Path, mut is_lost: impl FnMut() -> bool) -> io::Resul
     Ok(())
 }
 
-/// A folder of real files.
+/// A directory of real files that tracks unsynced writes.
 #[derive(Debug)]
 pub struct Folder {
     real: directory::Folder,
@@ -73,11 +73,11 @@ pub struct Folder {
 }
 
 impl Folder {
-    /// Opens a folder that is there.
+    /// Opens an existing directory.
     ///
     /// # Errors
     ///
-    /// There is none, it is no folder, or it may not be read.
+    /// The path does not exist, is not a directory, or is not readable.
     pub fn open(path: &Path) -> io::Result<Self> {
         Ok(Self { real: directory::Folder::open(path)?, path: path.to_path_buf() })
     }
@@ -117,7 +117,7 @@ impl Disk for Folder {
     }
 }
 
-/// Whether an open file still has this name in the directory.
+/// Returns whether an open file still has this name in the directory.
 pub fn is_in_place(folder: &Folder, name: &str, file: &OpenFile) -> bool {
     directory::is_at(&file.file, &folder.path.join(name))
 }
@@ -126,7 +126,7 @@ fn has_room(is_needed: bool) -> io::Result<()> {
     if is_needed { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
 }
 
-/// A file that is open.
+/// An open file that tracks unsynced writes.
 #[derive(Debug)]
 pub struct OpenFile {
     folder: PathBuf,
@@ -155,10 +155,10 @@ impl DiskFile for OpenFile {
         self.file.write_at(at, bytes)
     }
 
-    /// Costs nothing: the files are in memory, and it is said here what is safe.
+    /// Drops the file's undo records, without a real fsync.
     fn sync(&self) -> io::Result<()> {
         if simnet::sync_fails() {
-            return Err(io::Error::other("a simulated disk that fails"));
+            return Err(io::Error::other("simulated fsync failure"));
         }
         UNSYNCED.with_borrow_mut(|all| all.retain(|of| of.number != self.number));
         Ok(())

@@ -1,7 +1,7 @@
-//! The memory of all client connections together: what they sent and is not done, and the answers that they
-//! did not take. It has a bound. Where that is reached nobody's commands are taken until there is room
-//! again, and room is made: the connections that hold the most are closed, those first that do not take
-//! what is sent to them. (Redis does the same, and calls it client eviction.)
+//! The memory budget shared by all client connections: unexecuted input and unread replies.
+//!
+//! Above the limit, no connection executes commands until usage falls again. The largest connections are closed,
+//! starting with those that do not read their replies. Redis calls this client eviction.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -16,14 +16,14 @@ use crate::{
     server::platform::watch,
 };
 
-/// Memory is counted in such pieces: most turns of a connection change nothing then.
+/// Usage is rounded up to this size, so that most turns of a connection leave the shared total unchanged.
 const PIECE: usize = 4 * 1024;
 
-/// When a connection has to end: at once, or when what is under way is answered.
+/// Flags for closing a connection: immediately, or after its commands in flight.
 const NOW: usize = 1;
 const SOON: usize = 2;
 
-/// What all connections hold.
+/// The memory usage of all connections, and its limit.
 #[derive(Debug)]
 pub struct ClientMemory {
     bound: usize,
@@ -33,18 +33,18 @@ pub struct ClientMemory {
     closed: AtomicU64,
 }
 
-/// What one connection holds.
+/// The memory usage of one connection.
 #[derive(Debug, Default)]
 struct Account {
     held: AtomicUsize,
-    /// 1 while something is sent that the client has not taken yet.
+    /// 1 while the connection has output that the client has not read.
     is_sending: AtomicUsize,
-    /// [`NOW`] or [`SOON`], once it has to end.
+    /// A combination of [`CLOSE_NOW`] and [`CLOSE_AFTER_DRAIN`], or 0.
     has_to_end: AtomicUsize,
     end: Notify,
 }
 
-/// A connection's share; what it holds is given back when it is dropped.
+/// A connection's handle on the budget. Dropping it releases the connection's bytes.
 #[derive(Debug)]
 pub struct Share {
     memory: Arc<ClientMemory>,
@@ -54,7 +54,7 @@ pub struct Share {
 }
 
 impl ClientMemory {
-    /// No connection yet; together they may hold so many bytes.
+    /// Creates a budget of `limit` bytes.
     pub fn new(bound: usize) -> Arc<Self> {
         Arc::new(Self {
             bound,
@@ -65,28 +65,28 @@ impl ClientMemory {
         })
     }
 
-    /// The most bytes that one command, or the values of one answer, may have: so little that the copies that
-    /// are made on the way fit into the bound.
+    /// Returns the maximum size of one command, or of the values of one reply, in bytes. It leaves space for the copies
+    /// made in transit.
     pub fn most_of_a_command(&self) -> usize {
         self.bound / 8
     }
 
-    /// The bytes that connections hold, and how many may be.
+    /// Returns the bytes in use, and the limit.
     pub fn held(&self) -> (usize, usize) {
         (self.total.load(Ordering::Relaxed), self.bound)
     }
 
-    /// Connections that were closed to make room.
+    /// Returns the number of connections closed to free memory.
     pub fn closed(&self) -> u64 {
         self.closed.load(Ordering::Relaxed)
     }
 
-    /// The bytes that a connection holds.
+    /// Returns the bytes that a connection uses.
     pub fn held_by(&self, number: u64) -> usize {
         self.accounts.lock().get(&number).map_or(0, |it| it.held.load(Ordering::Relaxed))
     }
 
-    /// Asks a connection to end, once what is under way is answered.
+    /// Makes a connection close once its commands in flight have their replies.
     pub fn ask_to_end(&self, number: u64) {
         if let Some(account) = self.accounts.lock().get(&number) {
             account.has_to_end.fetch_or(SOON, Ordering::SeqCst);
@@ -94,23 +94,23 @@ impl ClientMemory {
         }
     }
 
-    /// The share of a new connection.
+    /// Registers a new connection.
     pub fn open(self: &Arc<Self>, number: u64) -> Share {
         let account = Arc::new(Account::default());
         self.accounts.lock().insert(number, account.clone());
         Share { memory: self.clone(), number, account, is_over: self.is_over.subscribe() }
     }
 
-    /// Says whether there is room, where that has changed.
+    /// Notifies the connections if usage has crossed the limit in either direction.
     fn tell(&self) {
         let is_over = || self.total.load(Ordering::SeqCst) > self.bound;
         if is_over() != *self.is_over.borrow() {
-            // Looked at again under the lock of who is told: the last one to come here is right.
+            // Check again under the channel's lock, so that the last caller publishes the current state.
             self.is_over.send_if_modified(|told| std::mem::replace(told, is_over()) != *told);
         }
     }
 
-    /// Makes room, if there is none: as many connections are asked to end as are needed.
+    /// Closes as many connections as it takes to get back within the limit.
     fn relieve(&self) {
         if self.total.load(Ordering::SeqCst) <= self.bound {
             return;
@@ -119,9 +119,10 @@ impl ClientMemory {
         let mut others: Vec<_> =
             accounts.values().filter(|account| !account.has_to_end()).collect();
         let held = |account: &Arc<Account>| account.held.load(Ordering::SeqCst);
-        // Without those that are about to end, or just did: their bytes may still be in the total.
+        // Exclude connections that are closing or have just closed, whose bytes may still be in the total.
         let mut stays: usize = others.iter().map(|account| held(account)).sum();
-        // One that holds little makes no room, and may be sent something at this very moment.
+        // Only large senders count as stuck. Closing a small one frees little, and it may just be in the middle of a
+        // write.
         let average = stays / others.len().max(1);
         others.sort_by_key(|account| {
             let held = held(account);
@@ -141,9 +142,9 @@ impl ClientMemory {
             self.closed.fetch_add(closed, Ordering::Relaxed);
             warn!(
                 cause = "client memory",
-                "{closed} client connections are closed: all together held more than {} bytes \
-                 (--max-client-memory); those that do not read their answers go first",
-                self.bound
+                closed,
+                limit = self.bound,
+                "client buffers exceed --max-client-memory; closing the largest connections"
             );
         }
     }
@@ -156,10 +157,10 @@ impl Account {
 }
 
 impl Share {
-    /// The connection holds so many bytes now.
+    /// Sets the connection's usage to `bytes`.
     pub fn holds(&self, bytes: usize) {
         let bytes = bytes.next_multiple_of(PIECE);
-        // Only the connection itself changes it.
+        // Only this connection writes the value.
         let before = self.account.held.load(Ordering::Relaxed);
         if bytes == before {
             return;
@@ -174,29 +175,29 @@ impl Share {
         self.memory.tell();
     }
 
-    /// Notes whether something is sent that the client has not taken yet.
+    /// Records whether the connection has output that the client has not read.
     pub fn set_sending(&self, is_sending: bool) {
         self.account.is_sending.store(is_sending.into(), Ordering::Relaxed);
     }
 
-    /// Whether connections hold more than they may: no command is to be taken.
+    /// Returns whether usage is above the limit, in which case no command may start.
     pub fn is_over(&self) -> bool {
         *self.is_over.borrow()
     }
 
-    /// Waits until there is room, or until the connection has to end.
+    /// Waits until usage is within the limit, or the connection must close.
     pub async fn room(&mut self) {
         let (end, is_over) = (&self.account.end, &mut self.is_over);
         tokio::select! {
             biased;
             () = end.notified() => end.notify_one(),
-            // The sender is held by this share.
+            // Cannot fail: this share keeps the sender alive.
             _ = is_over.wait_for(|is_over| !is_over) => {}
         }
     }
 
-    /// Waits until there is room, if there is none, or else until the connection has to end. Done at once if it has
-    /// to already.
+    /// Waits until the connection must close or, if `is_over_limit`, until usage is within the limit. Returns
+    /// immediately if the connection is already closing.
     pub async fn room_or_end(&mut self, is_over: bool) {
         if self.has_to_end_ever() {
             return;
@@ -204,26 +205,26 @@ impl Share {
         if is_over { self.room().await } else { self.end().await }
     }
 
-    /// Done once the connection has to end, now or soon.
+    /// Waits until the connection must close, immediately or after draining.
     pub async fn end(&self) {
         self.account.end.notified().await;
         if self.has_to_end() {
-            // For whoever asks again.
+            // Restore the permit for the next caller.
             self.account.end.notify_one();
         }
     }
 
-    /// Whether the connection has to end.
+    /// Returns whether the connection must close immediately.
     pub fn has_to_end(&self) -> bool {
         self.account.has_to_end()
     }
 
-    /// Whether it has to end, now or soon.
+    /// Returns whether the connection must close, immediately or after draining.
     pub fn has_to_end_ever(&self) -> bool {
         self.account.has_to_end.load(Ordering::SeqCst) != 0
     }
 
-    /// Whether it is to take no more commands, and to end when what is under way is answered.
+    /// Returns whether the connection must stop executing commands, and close after those in flight.
     pub fn has_to_end_soon(&self) -> bool {
         self.account.has_to_end.load(Ordering::SeqCst) & SOON != 0
     }
@@ -261,14 +262,14 @@ mod tests {
         let have_to_end: Vec<bool> = shares.iter().map(Share::has_to_end).collect();
         assert_eq!(have_to_end, [false, false, true, false]);
         assert!(shares[0].is_over() && has_to_wait(&mut shares[0]));
-        assert!(!has_to_wait(&mut shares[2]), "it ends");
-        // It is still there, and nobody else has to go for it.
+        assert!(!has_to_wait(&mut shares[2]), "an evicted connection does not wait");
+        // The evicted connection still counts in the total, but no other is closed because of it.
         shares[3].holds(33 * PIECE);
         assert_eq!(memory.closed(), 1);
         drop(shares.remove(2));
         assert!(!shares[0].is_over() && !has_to_wait(&mut shares[0]));
         assert_eq!(memory.held().0, 74 * PIECE);
-        // All read: the largest goes, be it the one that grows.
+        // With no stuck connection, the largest is closed, even if it is the one that grew.
         shares[1].set_sending(false);
         shares[2].holds(60 * PIECE);
         assert!(shares[2].has_to_end() && memory.closed() == 2);
@@ -296,7 +297,7 @@ mod tests {
         assert!(share.has_to_end());
     }
 
-    /// Found in review: a client that read nothing kept its place after it was killed, if it waited for an answer then.
+    /// Otherwise a killed client that does not read would stay connected, if it was waiting for a reply at the time.
     #[test]
     fn who_has_to_end_knows_it_however_often_it_asks() {
         let memory = ClientMemory::new(PIECE);

@@ -1,4 +1,4 @@
-//! The client connections of this process, as operators list them.
+//! The registry of client connections, for CLIENT LIST and CLIENT KILL.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,34 +16,34 @@ use crate::{
     },
 };
 
-/// All connections.
+/// All client connections, by id.
 #[derive(Debug, Default)]
 pub struct Connections(Mutex<BTreeMap<u64, Arc<Connection>>>);
 
-/// What is known of a connection.
+/// The registry's entry for one connection.
 #[derive(Debug)]
 pub struct Connection {
-    /// No other connection of this process has it.
+    /// Unique within this process.
     pub number: u64,
-    /// Where its client is. None: in this process.
+    /// The client's address, or `None` for an in-process connection.
     address: Option<SocketAddr>,
     since: Instant,
     said: Mutex<Said>,
 }
 
-/// What its client said of itself, and did.
+/// The attributes that a client has set, and its recent activity.
 #[derive(Clone, Debug)]
 pub struct Said {
     /// The name of the connection.
     pub name: String,
     /// The name of the client's library, and its version.
     pub library: [String; 2],
-    /// The last command, and when it came.
+    /// The last command, and when it arrived.
     last: (&'static str, Instant),
-    /// Which version of the protocol it chose.
+    /// The RESP version in use.
     pub dialect: Dialect,
     buffers: Buffers,
-    /// The most output that has waited to be sent, in bytes.
+    /// The peak size of the unsent output, in bytes.
     output_peak: usize,
 }
 
@@ -62,14 +62,14 @@ pub struct Buffers {
     pub output_capacity: usize,
     /// The number of commands whose replies are not in the output buffer yet.
     pub queued_replies: usize,
-    /// What those replies hold so far.
+    /// The size of those replies so far.
     pub queued_bytes: usize,
     /// Whether the connection is between MULTI and EXEC.
     pub is_in_multi: bool,
 }
 
 impl Connections {
-    /// A connection begins. It has to be told when it ends.
+    /// Registers a connection. The caller must call [`Self::unregister`] when it closes.
     pub fn begin(&self, number: u64, address: Option<SocketAddr>) -> Arc<Connection> {
         let since = Instant::now();
         let (name, library, dialect, buffers) = Default::default();
@@ -80,12 +80,12 @@ impl Connections {
         connection
     }
 
-    /// Removes a connection that takes no more commands. Returns whether it was still listed.
+    /// Removes a connection that accepts no more commands. Returns whether it was still listed.
     pub fn end(&self, number: u64) -> bool {
         self.0.lock().remove(&number).is_some()
     }
 
-    /// Those that are meant, in the order of their numbers or in that in which their numbers are named.
+    /// Returns the connections that match a filter, ordered by id, or in the filter's order if it lists ids.
     pub fn found(&self, filter: &Filter<'_>, local: SocketAddr) -> Vec<Arc<Connection>> {
         let all = self.0.lock();
         let is_one = |connection: &&Arc<Connection>| {
@@ -109,18 +109,18 @@ impl Connections {
 }
 
 impl Connection {
-    /// What its client says.
+    /// Runs a closure on the client's attributes, under their lock.
     pub fn say<T>(&self, say: impl FnOnce(&mut Said) -> T) -> T {
         say(&mut self.said.lock())
     }
 
-    /// The client's address, and the name of the connection.
+    /// Returns the client's address, and the name of the connection.
     pub fn who(&self) -> (String, String) {
         let address = self.address.map(|address| address.to_string());
         (address.unwrap_or_default(), self.said.lock().name.clone())
     }
 
-    /// A command came.
+    /// Records the arrival of a command.
     pub fn did(&self, command: &'static str) {
         self.said.lock().last = (command, Instant::now());
     }
@@ -131,7 +131,7 @@ impl Connection {
         (said.buffers, said.output_peak) = (buffers, said.output_peak.max(buffers.output));
     }
 
-    /// A line with what there is to know, in the words of Redis. The connection holds so many bytes.
+    /// Formats the connection's CLIENT LIST line, as Redis does. `held` is its memory usage in bytes.
     pub fn line(&self, local: SocketAddr, held: usize) -> String {
         let Said {
             name,
@@ -142,7 +142,7 @@ impl Connection {
             output_peak,
         } = self.said.lock().clone();
         let mut line = format!("id={} addr=", self.number);
-        // To write into a text never fails.
+        // Writing to a `String` cannot fail.
         let _ = match self.address {
             Some(address) => write!(line, "{address}"),
             None => Ok(()),
@@ -152,7 +152,7 @@ impl Connection {
         let resp = if dialect == Dialect::Resp3 { 3 } else { 2 };
         let Buffers { input, input_free, arguments, output, output_capacity, .. } = buffers;
         let Buffers { queued_replies, queued_bytes, .. } = buffers;
-        // MULTI queues no commands: it refuses them.
+        // MULTI queues no commands: it rejects them.
         let (flags, multi) = if buffers.is_in_multi { ('x', 0) } else { ('N', -1) };
         let events = if output > 0 { "rw" } else { "r" };
         let _ = write!(

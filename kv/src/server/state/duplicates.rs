@@ -16,10 +16,10 @@ use crate::{
     server::storage::lineage::{BootId, Lineage},
 };
 
-/// Unverified and superseded processes that are remembered for each member.
+/// Maximum number of unverified processes, and of superseded ones, remembered for each member.
 const MAX_REMEMBERED: usize = 8;
 
-/// What a node knows about the processes that claim to be one member.
+/// The processes that claim to be one member.
 #[derive(Debug, Default)]
 pub struct Claimants {
     /// The process that last answered at the member's address.
@@ -38,7 +38,7 @@ pub struct Claims(Vec<BootId>);
 pub struct Fenced;
 
 impl Claimants {
-    /// A process connects to us.
+    /// Records that a process connected to us. Fails if it is a duplicate.
     pub fn claim(&mut self, process: &Lineage) -> Result<(), Fenced> {
         self.check(process)?;
         if !self.is_verified(process) {
@@ -47,22 +47,23 @@ impl Claimants {
         Ok(())
     }
 
-    /// Whether a process is the one that last answered at the member's address.
+    /// Returns whether a process is the one that last answered at the member's address.
     pub fn is_verified(&self, process: &Lineage) -> bool {
         self.current.as_ref().map(Lineage::boot) == Some(process.boot())
     }
 
-    /// The claims that a dial which begins now will decide.
+    /// Returns the claims that a dial which begins now will decide.
     pub fn claims(&self) -> Claims {
         Claims(self.unverified.clone())
     }
 
-    /// Whether the member's address has to be dialed again.
+    /// Returns whether the member's address has to be dialed again.
     pub fn has_claims(&self) -> bool {
         !self.unverified.is_empty()
     }
 
-    /// A process answered at the member's address. `None`: it speaks protocol 16, and has no lineage.
+    /// Records that a process answered at the member's address. `None` means that it speaks protocol 16, which has no
+    /// lineage.
     pub fn answered(&mut self, process: Option<&Lineage>, before: Claims) -> Result<(), Fenced> {
         process.map_or(Ok(()), |process| self.check(process))?;
         let boot = process.map(Lineage::boot);
@@ -77,7 +78,7 @@ impl Claimants {
         Ok(())
     }
 
-    /// Whether a process may speak for the member.
+    /// Checks that a process may act as the member.
     pub fn check(&self, process: &Lineage) -> Result<(), Fenced> {
         let is_outdated = self.current.as_ref().is_some_and(|current| process.lacks(current));
         match is_outdated || self.superseded.contains(&process.boot()) {

@@ -16,15 +16,15 @@ const RESERVED: u64 = 512 * MIB;
 const INDEX_BYTES: usize = 10;
 /// A record takes at most this many times the bytes that it took on the wire.
 const MAX_EXPANSION: u64 = 4;
-/// Bytes of input between two counts, at least.
+/// Minimum bytes of input between two counts.
 const MIN_BUDGET: u64 = 4 * 1024;
 
-/// The default limit for a process that may use `available` bytes.
+/// Returns the default limit for a process that may use `available` bytes.
 pub fn default_limit(available: u64) -> u64 {
     (available / 4 * 3).saturating_sub(RESERVED).max(available / 4)
 }
 
-/// Bytes of records, their index, and hints.
+/// Returns the bytes used by records, their index, and hints.
 pub fn dataset_bytes(node: &ServerNode) -> u64 {
     let of_shard = |index| {
         node.inspect(index, |shard| {
@@ -55,7 +55,7 @@ impl MemoryLimit {
         self.max > 0 && bytes > 0 && self.budget.fetch_sub(bytes, Relaxed) <= bytes
     }
 
-    /// Takes a new count of the dataset.
+    /// Records a new count of the dataset, and returns the resulting pressure.
     pub fn counted(&self, used: u64) -> Pressure {
         // Above the limit writes are rejected, so the dataset grows slowly.
         let distance = self.max.checked_sub(used).unwrap_or(self.max / 64);

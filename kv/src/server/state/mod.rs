@@ -1,4 +1,4 @@
-//! The state of a server: the door, which lives as long as the process, and what there is in each of its lives.
+//! Shared server state: [`ProcessState`] lives as long as the process, and [`Server`] for one membership.
 
 pub(super) mod client_memory;
 pub(super) mod connections;
@@ -64,48 +64,46 @@ use crate::{
     wire::Hello,
 };
 
-/// The epoch of the ring that a cluster is formed with.
+/// The epoch of a cluster's first ring.
 pub const FIRST_RING: Epoch = Epoch(1);
 
-/// Within this time whoever looks for a process that has just started connects to it, and has our answer.
+/// Any peer that is dialing a newly started process connects and gets its reply within this time.
 pub const COME_BACK: Duration = Duration::from_millis(1_500);
 
-/// What all lives of a process share: its port for clients, their connections, and what is counted of them.
+/// The state that all memberships of a process share: its client connections and their statistics.
 pub struct Door {
-    /// What the server was told.
     pub settings: Settings,
     /// The limit on the dataset, in bytes. Zero: none.
     pub max_memory: u64,
-    /// Where clients connect.
+    /// The address on which the process listens for clients.
     pub client_address: SocketAddr,
-    /// How the requests of all connections ended.
+    /// The outcomes of the requests of all connections.
     pub outcomes: Totals,
-    /// How many commands a second they bring.
+    /// Commands per second.
     pub rate: Rate,
-    /// What all connections hold.
+    /// The memory budget of the client connections.
     pub memory: Arc<ClientMemory>,
-    /// What is known of them.
     pub connections: Connections,
-    /// What took long.
+    /// SLOWLOG and LATENCY.
     pub slow: Slow,
     pub(super) started: Instant,
-    /// The node of this process, if it has one. It may not serve yet. Its own life holds it, for it holds this door.
+    /// The current membership, which may not be serving yet. Weak, because the server holds this state.
     pub(super) node: Mutex<Weak<Server>>,
     pub(super) open: AtomicUsize,
     pub(super) opened: AtomicU64,
     pub(super) rejected: AtomicU64,
-    /// Places beyond the limit, for operators.
+    /// Permits for operators' connections beyond the client limit.
     pub(super) operators: Arc<Semaphore>,
     pub(super) is_closed: watch::Sender<bool>,
-    /// Notices when the process stood still, also while it has no node.
+    /// Detects process pauses, even between memberships.
     pub(super) pulse: Pulse,
     pub(super) pauses: AtomicU64,
-    /// Told of each pause.
+    /// Notified of each pause.
     pub(super) paused: Notify,
 }
 
 impl Door {
-    /// A door that nobody came to yet.
+    /// Creates the state of a process without connections.
     pub fn new(settings: Settings, options: &Options, client_address: SocketAddr) -> Self {
         let operators = Arc::new(Semaphore::new(settings.places.operators));
         let started = Instant::now();
@@ -133,38 +131,38 @@ impl Door {
         }
     }
 
-    /// The node of this process, if it has one. It may not serve yet.
+    /// Returns the current membership, which may not be serving yet.
     pub fn node(&self) -> Option<Arc<Server>> {
         self.node.lock().upgrade()
     }
 
-    /// The node that serves, if one does.
+    /// Returns the current membership if it is serving.
     pub fn serving(&self) -> Option<Arc<Server>> {
         self.node().filter(|server| server.serves())
     }
 
-    /// This process has a node now, or has none any more.
+    /// Sets or clears the current membership.
     pub fn set_node(&self, server: Option<Arc<Server>>) {
         *self.node.lock() = server.map_or_else(Weak::new, |server| Arc::downgrade(&server));
     }
 
-    /// Since when this process runs.
+    /// Returns the time since the process started.
     pub fn uptime(&self) -> Duration {
         self.started.elapsed()
     }
 
-    /// Connections that are open, those that ever were, and those that were refused because there were too many.
+    /// Returns the numbers of connections: currently open, opened in total, and rejected at the client limit.
     pub fn counts(&self) -> (usize, u64, u64) {
         let [opened, rejected] = [&self.opened, &self.rejected].map(|c| c.load(Ordering::Relaxed));
         (self.open.load(Ordering::Relaxed), opened, rejected)
     }
 
-    /// How many pauses of this process were noticed.
+    /// Returns the number of pauses detected so far.
     pub fn pauses(&self) -> u64 {
         self.pauses.load(Ordering::Acquire)
     }
 
-    /// The same, after a look at the clocks.
+    /// Checks the clocks for a new pause, and returns the number of pauses detected so far.
     pub fn look(&self) -> u64 {
         self.pulse.look(
             || ports::clocks(self.started),
@@ -177,28 +175,27 @@ impl Door {
         self.pauses()
     }
 
-    /// A number for a connection, which no other one of this process has.
+    /// Allocates a connection id that is unique within this process.
     pub fn number(&self) -> u64 {
         self.opened.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Ends all connections that no node serves, and takes none any more.
+    /// Stops accepting connections, and closes those that are waiting for a node.
     pub fn close(&self) {
         self.set_node(None);
         self.is_closed.send_replace(true);
     }
 }
 
-/// A server that runs: one life of the process.
+/// The state of one membership of the process.
 pub struct Server {
     pub(super) node: Arc<ServerNode>,
-    /// What writes the journal, if there is one.
+    /// The journal writer, unless the node is in-memory.
     writer: Mutex<Option<Writer>>,
     pub(super) settings: Settings,
-    /// The door for clients, which outlives this life.
     pub(super) door: Arc<Door>,
     pub(super) serves: AtomicBool,
-    /// Where clients are told to connect.
+    /// The advertised client address.
     pub(super) client: String,
     pub(super) links: Links,
     /// Weak, so that a task that outlives this server does not keep the directory locked.
@@ -208,31 +205,30 @@ pub struct Server {
     memory: MemoryLimit,
     /// Whether the dataset is above its limit. Every write reads this, so it is kept beside `status`.
     is_full: AtomicBool,
-    /// What clients of a cluster are told.
+    /// The cached slot map for cluster clients.
     pub(super) view: Mutex<Option<Arc<View>>>,
     pub(super) started: Instant,
-    /// The processes that ask here for a place.
     pub(super) waiting: Waiting,
-    /// Why it did not join another cluster when it was asked to.
+    /// The error of the last `RING JOIN`.
     pub(super) join_error: Mutex<Option<String>>,
-    /// Says so when a link comes up, when peers refuse this process, and when it is to join others.
+    /// Signals the result of each dial, fencing, and `RING JOIN`.
     pub(super) news: watch::Sender<News>,
-    /// All tasks of this life end.
+    /// Set to stop all tasks of this membership.
     pub(super) is_over: watch::Sender<bool>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct News {
-    /// The peers that are there and know another process as this member.
+    /// The reachable peers that know another process as this member.
     pub(super) refused_by: BTreeSet<NodeId>,
     /// A peer that has seen another process run from a copy of this data directory.
     pub(super) fenced_by: Option<NodeId>,
-    /// A member of the cluster that it is to join.
+    /// The peer address through which to join another cluster.
     pub(super) join: Option<String>,
 }
 
 impl Server {
-    /// A server that has no socket yet, its timers, and what there will be to hear of its links.
+    /// Starts a node, without any sockets yet. Also returns its timers, and a receiver of its membership events.
     pub(super) fn new(
         door: Arc<Door>,
         Identity { ring, me, instance }: Identity,
@@ -289,7 +285,7 @@ impl Server {
         Ok((Arc::new(server), timers, heard))
     }
 
-    /// Ends this life: its tasks, and then the journal, once all entries are in it.
+    /// Ends this membership: stops its tasks, then flushes and closes the journal.
     pub(super) async fn end(&self) {
         self.door.set_node(None);
         self.is_over.send_replace(true);
@@ -299,7 +295,7 @@ impl Server {
         }
     }
 
-    /// Whether clients are served.
+    /// Returns whether the node is serving clients.
     pub(super) fn serves(&self) -> bool {
         self.serves.load(Ordering::Acquire)
     }
@@ -341,29 +337,29 @@ impl Server {
         pressure
     }
 
-    /// Whether the dataset was above its limit at the last count.
+    /// Returns whether the dataset was above its limit at the last count.
     #[inline]
     pub(super) fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
     }
 
-    /// Whether this node or a connected peer is above its memory limit.
+    /// Returns whether this node or a connected peer is above its memory limit.
     #[inline]
     pub(super) fn is_any_member_full(&self) -> bool {
         self.is_full() || self.links.is_any_full()
     }
 
-    /// Whether the data directory was removed, so that nothing more can be acknowledged.
+    /// Returns whether the data directory was lost, so that nothing more can be acknowledged.
     pub(super) fn has_lost_directory(&self) -> bool {
         self.directory.upgrade().is_some_and(|lock| lock.check().is_err())
     }
 
-    /// A peer has fenced this process as a duplicate.
+    /// Records that a peer has fenced this process as a duplicate.
     pub(super) fn fenced(&self, by: NodeId) {
         self.news.send_modify(|news| news.fenced_by = Some(by));
     }
 
-    /// Runs a task that ends with this life.
+    /// Spawns a task that stops when this membership ends.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut is_over = self.is_over.subscribe();
         tokio::spawn(async move {
@@ -375,7 +371,7 @@ impl Server {
         });
     }
 
-    /// A peer knows another process as this member, or does so no more.
+    /// Records whether a peer knows another process as this member.
     pub(super) fn refused(&self, by: NodeId, is_refused: bool) {
         self.news.send_modify(|news| {
             match is_refused {
@@ -385,9 +381,10 @@ impl Server {
         });
     }
 
-    /// Whether this cluster may have grown without this process, which would not know: its first ring has
-    /// nobody else whom it could ask. Who started again so is no member any more; its peers, if there are any,
-    /// know its address, and tell it so when they come back.
+    /// Returns whether the cluster may have grown without this process knowing.
+    ///
+    /// A sole initial member that restarts without its data has no peer to dial, and would serve as a member that it no
+    /// longer is. Its former peers, if any, know its address, and reject it when they reconnect.
     pub(super) fn may_have_grown(&self) -> bool {
         let ring = self.node.ring();
         let is_first = ring.epoch() == FIRST_RING && ring.members().len() == 1;
@@ -395,10 +392,10 @@ impl Server {
         is_first && (self.started.elapsed() < COME_BACK || somebody_came())
     }
 
-    /// Asks for a change, unless this node is about to go to another cluster: who joined here would stay
-    /// behind in a ring that is dead.
+    /// Proposes a change, and returns true, unless this node is about to move to another cluster. A node that joined
+    /// here would be left in a dead ring.
     pub(super) fn change_and_stay(&self, change: &Change) -> bool {
-        // Held over the change: that it is to go is said before it, or finds what the change did.
+        // Hold the borrow during the proposal, so that a `RING JOIN` either precedes it or sees its effect.
         let news = self.news.borrow();
         let stays = news.join.is_none();
         if stays {
@@ -407,7 +404,7 @@ impl Server {
         stays
     }
 
-    /// Leaves the ring in which it is alone, and joins another cluster.
+    /// Makes this node abandon its single-member ring, and join the cluster of `member`.
     pub(super) fn join_others(&self, member: String) {
         *self.join_error.lock() = None;
         self.news.send_modify(|news| news.join = Some(member));

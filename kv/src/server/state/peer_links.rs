@@ -1,4 +1,4 @@
-//! What is known of the links between nodes: which of them stand, and who may have which id.
+//! The state of the peer links: which are up, and which process may use each member id.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,14 +30,14 @@ use crate::{
     wire::{Hello, Refusal},
 };
 
-/// What is known of the links.
+/// The state of this node's links to its peers.
 #[derive(Debug)]
 pub struct Links {
-    /// What this node says of itself.
+    /// This node's handshake.
     hello: Hello,
     lineage: Lineage,
     inner: Mutex<Inner>,
-    /// Where it is kept which process a first member is, if it is.
+    /// The member directory in which peers' instance ids are persisted, unless the node is in-memory.
     folder: Option<PathBuf>,
     /// Whether a connected peer is above its memory limit. Every write reads this, so it is outside the lock.
     is_any_full: AtomicBool,
@@ -45,18 +45,18 @@ pub struct Links {
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// The process that was first seen behind each id that the ring tells nothing of.
+    /// The first instance seen for each id whose instance the ring does not record.
     instances: BTreeMap<NodeId, u64>,
-    /// Those that are not on disk yet.
+    /// The instances that are not on disk yet.
     unsaved: Vec<(NodeId, u64)>,
     /// The outgoing links that are up.
     connected: BTreeMap<NodeId, Connected>,
     /// Peers whose machines refused the last dial: their processes are down, not merely cut off.
     stopped: BTreeSet<NodeId>,
     processes: BTreeMap<NodeId, Processes>,
-    /// Members that came as another process than the one that was known.
+    /// Members that connected with another instance id than the known one.
     others: BTreeSet<NodeId>,
-    /// Where clients reach the peers, as they say.
+    /// The client addresses that the peers advertise.
     clients: BTreeMap<NodeId, String>,
 }
 
@@ -87,8 +87,8 @@ impl Inner {
 }
 
 impl Links {
-    /// The links of a process that has none yet, and knows its peers from the folder of its journal, if it has one.
-    /// Records this start there.
+    /// Creates the state of a process without links. With a member directory, loads the peers' instance ids from it,
+    /// and records this start in its lineage.
     pub fn new(hello: Hello, folder: Option<PathBuf>) -> Self {
         let lineage = folder.as_deref().map_or_else(Lineage::first, Lineage::record_start);
         let instances = folder.as_deref().map(peer_instances::read).unwrap_or_default();
@@ -96,12 +96,12 @@ impl Links {
         Self { hello, lineage, inner, folder, is_any_full: AtomicBool::new(false) }
     }
 
-    /// The starts that led to this process.
+    /// Returns the starts that led to this process.
     pub fn lineage(&self) -> &Lineage {
         &self.lineage
     }
 
-    /// Whether this node belongs to a cluster.
+    /// Checks that `cluster` is this node's cluster.
     pub fn judge_cluster(&self, cluster: ClusterId) -> Result<(), Refusal> {
         match cluster == self.hello.cluster {
             true => Ok(()),
@@ -109,32 +109,32 @@ impl Links {
         }
     }
 
-    /// Where peers reach this node.
+    /// Returns this node's advertised peer address.
     pub fn address(&self) -> &str {
         &self.hello.address
     }
 
-    /// What tells this process from others that had or will have this node's identity.
+    /// Returns the instance id, which distinguishes this process and its data from others that use the same member id.
     pub fn instance(&self) -> u64 {
         self.hello.instance
     }
 
-    /// What this node says of itself to a peer.
+    /// Returns this node's handshake for a peer.
     pub fn hello(&self, to: NodeId) -> Hello {
         Hello { to, ..self.hello.clone() }
     }
 
-    /// Whether our connection to a peer stands.
+    /// Returns whether the outgoing link to a peer is up.
     pub fn is_up(&self, peer: NodeId) -> bool {
         self.inner.lock().connected.contains_key(&peer)
     }
 
-    /// The members that came as another process than the one that was known.
+    /// Returns the members that connected with another instance id than the known one.
     pub fn others(&self) -> Vec<String> {
         self.inner.lock().others.iter().map(NodeId::to_string).collect()
     }
 
-    /// A word for INFO.
+    /// Returns the state of a link, as INFO shows it.
     pub fn state(&self, peer: NodeId) -> &'static str {
         match self.is_up(peer) {
             true => "up",
@@ -142,8 +142,8 @@ impl Links {
         }
     }
 
-    /// How many of the members that decide about the next ring are there, this node among them, and how many there are.
-    /// One that joins may never come.
+    /// Returns the number of reachable voters for the next ring, including this node, and the number of all voters.
+    /// Joining members do not count, because they may never connect.
     pub fn deciding(&self, ring: &Ring) -> (usize, usize) {
         let inner = self.inner.lock();
         let is_there =
@@ -152,7 +152,7 @@ impl Links {
         deciding.fold((0, 0), |(there, all), (id, _)| (there + usize::from(is_there(id)), all + 1))
     }
 
-    /// Where clients reach the members, as each of them says, this node among them.
+    /// Returns the client address that each member advertises, including this node.
     pub fn clients(&self, ring: &Ring) -> BTreeMap<NodeId, String> {
         let mut clients = self.inner.lock().clients.clone();
         clients.insert(self.hello.from, self.hello.client.clone());
@@ -205,35 +205,35 @@ impl Links {
         }
     }
 
-    /// The last status of a peer, if the link to it is up.
+    /// Returns the last status of a peer, if the link to it is up.
     pub fn status(&self, peer: NodeId) -> Option<Status> {
         self.inner.lock().connected.get(&peer).map(|of| of.status)
     }
 
-    /// The protocol version of the link to a peer, if it is up.
+    /// Returns the protocol version of the link to a peer, if it is up.
     pub fn version(&self, peer: NodeId) -> Option<u16> {
         self.inner.lock().connected.get(&peer).map(|of| of.version)
     }
 
-    /// Whether a peer's machine is reachable and no process listens there.
+    /// Returns whether a peer's machine is reachable and no process listens there.
     pub fn is_stopped(&self, peer: NodeId) -> bool {
         self.inner.lock().stopped.contains(&peer)
     }
 
-    /// Whether a connected peer is above its memory limit.
+    /// Returns whether a connected peer is above its memory limit.
     #[inline]
     pub fn is_any_full(&self) -> bool {
         self.is_any_full.load(Relaxed)
     }
 
-    /// The connected peers under at least this memory pressure.
+    /// Returns the connected peers under at least this memory pressure.
     pub fn peers_at(&self, pressure: Pressure) -> Vec<NodeId> {
         let inner = self.inner.lock();
         let found = inner.connected.iter().filter(|(_, of)| of.status.memory >= pressure);
         found.map(|(peer, _)| *peer).collect()
     }
 
-    /// A process connects to us as a peer. See [`Claimants::claim`].
+    /// Records that a process connected to us as a peer. See [`Claimants::claim`].
     pub fn claim(&self, hello: &Hello, lineage: &Lineage) -> Result<(), Fenced> {
         let mut inner = self.inner.lock();
         let processes = inner.processes_of(hello.from, hello.instance);
@@ -242,7 +242,7 @@ impl Links {
         Ok(())
     }
 
-    /// The claims that a dial which begins now will decide.
+    /// Returns the claims that a dial which begins now will decide.
     pub fn claims(&self, peer: NodeId) -> Claims {
         self.inner.lock().processes.get(&peer).map(|of| of.claimants.claims()).unwrap_or_default()
     }
@@ -262,7 +262,7 @@ impl Links {
         }
     }
 
-    /// A process answered at a peer's address. See [`Claimants::answered`].
+    /// Records that a process answered at a peer's address. See [`Claimants::answered`].
     pub fn answered(
         &self,
         peer: NodeId,
@@ -288,13 +288,13 @@ impl Links {
         true
     }
 
-    /// Whether a process that connected to us may still speak for a peer.
+    /// Returns whether a process that connected to us may still act as this peer.
     pub fn is_current(&self, peer: NodeId, lineage: &Lineage) -> bool {
         self.inner.lock().processes.get(&peer).is_none_or(|of| of.claimants.check(lineage).is_ok())
     }
 
-    /// Whether a process may have this id: the one that the ring names, or the first one that is seen,
-    /// and no other. The first one that is seen is remembered.
+    /// Returns whether an instance may use a member id. It must be the one in the ring or, if the ring records none,
+    /// the first one seen, which this remembers.
     pub fn admit(&self, ring: &Ring, peer: NodeId, instance: u64) -> bool {
         let member = ring.members().get(&peer);
         if let Some(member) = member.filter(|member| member.instance != 0) {
@@ -319,7 +319,7 @@ impl Links {
         }
     }
 
-    /// Whether this is another process than the one that is known to have this id.
+    /// Returns whether another instance is known under this id.
     fn is_another(&self, ring: &Ring, peer: NodeId, instance: u64) -> bool {
         match ring.members().get(&peer).map_or(0, |member| member.instance) {
             0 => self.inner.lock().instances.get(&peer).is_some_and(|known| *known != instance),
@@ -327,9 +327,11 @@ impl Links {
         }
     }
 
-    /// Whether a connection is accepted. Of one who is no member too: it may be one of a newer ring, or
-    /// of an older one and have to learn that it is none any more. Who started again is told so first: by
-    /// the list that it was started with it may take us for one who was here before.
+    /// Decides whether to accept a link.
+    ///
+    /// Non-members are accepted too: the sender may be in a newer ring, or need to learn that it was removed. A
+    /// restarted process gets [`Refusal::Restarted`] before any address mismatch, because its initial member list may
+    /// mistake this node for an earlier member at this address.
     pub fn judge(&self, node: &ServerNode, hello: &Hello) -> Result<(), Refusal> {
         let ring = node.ring();
         let at = |address: &String| *address == hello.address;
@@ -342,7 +344,7 @@ impl Links {
         } else if hello.to != self.hello.from || hello.from == self.hello.from || !is_there {
             Err(Refusal::Identity)
         } else if !node.ports().directory().meet(hello.from, &hello.address) {
-            Err(Refusal::Full("too many non-members connect to this node".into()))
+            Err(Refusal::Full("too many non-members are connected to this node".into()))
         } else if !self.admit(&ring, hello.from, hello.instance) {
             Err(Refusal::Restarted)
         } else {

@@ -1,5 +1,4 @@
-//! The processes that wait here for a place in the ring, and those that are to wait no more: an operator gave
-//! their joins up.
+//! The join requests pending at this node, and those that an operator has cancelled.
 
 use std::{
     collections::BTreeMap,
@@ -8,33 +7,33 @@ use std::{
 
 use crate::node::sync::locks::Mutex;
 
-/// How long a process is refused whose join was given up before it was decided. It ends at the first refusal;
-/// what it had asked of other members is late by seconds at most.
+/// How long a process stays rejected after its undecided join was cancelled. It exits at the first rejection, and its
+/// requests to other members are at most seconds late.
 pub const REMEMBERED: Duration = Duration::from_secs(300);
-/// Such processes at most: the one that was refused first is forgotten first.
+/// Maximum number of cancelled joins remembered. The oldest is dropped first.
 const MOST_REFUSED: usize = 256;
 
-/// Who waits, and who is refused.
+/// The pending and the cancelled joins.
 #[derive(Debug, Default)]
 pub struct Waiting(Mutex<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// By their instances: where each listens, and over how many connections it asks.
+    /// By instance id: the joiner's peer address, and its number of open requests.
     asking: BTreeMap<u64, (String, usize)>,
-    /// Whose joins were given up, and when.
+    /// By instance id: when the join was cancelled.
     refused: BTreeMap<u64, Instant>,
 }
 
 impl Waiting {
-    /// Notes that a process asks. The matching call is [`Waiting::end`].
+    /// Registers a join request. The caller must call [`PendingJoins::end`] afterwards.
     pub fn begin(&self, instance: u64, address: &str) {
         let mut inner = self.0.lock();
         let asking = inner.asking.entry(instance).or_insert_with(|| (address.to_string(), 0));
         asking.1 += 1;
     }
 
-    /// Notes that a process has its answer, or went away: whether it asks over no other connection.
+    /// Unregisters a request that was answered or abandoned. Returns whether it was the process's last one.
     pub fn end(&self, instance: u64) -> bool {
         let mut inner = self.0.lock();
         let Some((_, connections)) = inner.asking.get_mut(&instance) else { return true };
@@ -46,12 +45,13 @@ impl Waiting {
         is_last
     }
 
-    /// How many processes wait.
+    /// Returns the number of processes waiting to join.
     pub fn count(&self) -> usize {
         self.0.lock().asking.len()
     }
 
-    /// Refuses all that wait, but for those that have their place: who they are, and where they listen.
+    /// Cancels the joins of all waiting processes that are not in the ring yet. Returns their instance ids and
+    /// addresses.
     pub fn refuse_all(&self, has_place: impl Fn(u64) -> bool, now: Instant) -> Vec<(u64, String)> {
         let mut inner = self.0.lock();
         let waiting = inner.asking.iter().filter(|(instance, _)| !has_place(**instance));
@@ -66,7 +66,7 @@ impl Waiting {
         waiting
     }
 
-    /// Whether a process is refused.
+    /// Returns whether the join of a process was cancelled.
     pub fn refuses(&self, instance: u64, now: Instant) -> bool {
         let refused = &self.0.lock().refused;
         refused.get(&instance).is_some_and(|since| now.duration_since(*since) < REMEMBERED)
@@ -84,7 +84,7 @@ mod tests {
         waiting.begin(1, "h1:1");
         waiting.begin(2, "h2:1");
         waiting.begin(3, "h3:1");
-        assert!(!waiting.end(1), "it asks over another connection");
+        assert!(!waiting.end(1), "another request is still open");
         assert!(waiting.end(2));
         assert_eq!(waiting.refuse_all(|instance| instance == 3, now), [(1, "h1:1".to_string())]);
         let refused = |at| [1, 2, 3, 4].map(|instance| waiting.refuses(instance, at));
@@ -103,7 +103,7 @@ mod tests {
             waiting.refuse_all(|_| false, now + Duration::from_millis(instance));
             waiting.end(instance);
         }
-        assert!(!waiting.refuses(0, now), "the first is forgotten");
+        assert!(!waiting.refuses(0, now), "the oldest is dropped");
         assert!((1..count).all(|instance| waiting.refuses(instance, now)));
     }
 }

@@ -1,8 +1,8 @@
-//! The cluster as clients of Redis Cluster see it: which node to ask for which slots.
+//! The slot map for Redis Cluster clients: CLUSTER SLOTS, SHARDS and NODES.
 //!
-//! Every node takes every key: whoever asks another one pays for a hop, and nothing else. What is told here is the way
-//! without it. A slot's master is the first of its owners that can serve; there are no replicas to tell of, and clients
-//! need none. Clients refuse to connect where a node that is told is dead, so peers that cannot serve are left out.
+//! Any node accepts any key, at the cost of one more hop; the map only lets clients avoid that hop. A slot's master is
+//! the first of its replicas that can serve. No Redis replicas are listed, and clients need none. Peers that cannot
+//! serve are omitted, because clients fail to connect if a listed node is dead.
 
 use std::{collections::BTreeSet, fmt::Write as _, sync::Arc};
 
@@ -14,16 +14,16 @@ use crate::{
     resp::codec::reply::{self, Dialect},
 };
 
-/// A node as clients know it.
+/// A node's id and client address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Shown {
-    /// 40 hexadecimal digits: the cluster, and the node in it.
+    /// 40 hexadecimal digits, from the cluster id and the member id.
     id: String,
     host: String,
     port: u16,
 }
 
-/// Who is told for which slots. Made once an epoch, and again when another node seems down.
+/// The master of each slot. Rebuilt for each epoch, and whenever the set of masters changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct View {
     pub epoch: Epoch,
@@ -34,12 +34,12 @@ pub struct View {
     /// The nodes that are listed: the masters and this one.
     told: BTreeSet<NodeId>,
     nodes: Vec<Shown>,
-    /// From the first slot to the last, and the place of their node in `nodes`. Every slot is in one of them.
+    /// The first slot, the last slot, and the index of their master in `nodes`. The ranges cover all slots.
     ranges: Vec<(u16, u16, usize)>,
 }
 
 impl View {
-    /// What a ring looks like to clients while these nodes can serve. `client`: where this node's own are.
+    /// Builds the map of a ring in which `masters` can serve. `client` is this node's client address.
     pub fn of(ring: &Ring, me: NodeId, client: &str, masters: BTreeSet<NodeId>) -> Self {
         let told: BTreeSet<NodeId> = masters.iter().copied().chain([me]).collect();
         let address = |node: NodeId| match ring.members().get(&node) {
@@ -74,19 +74,19 @@ impl View {
         Self { epoch: ring.epoch(), size: ring.size(), me, masters, told, nodes, ranges }
     }
 
-    /// The ranges of a node.
+    /// Returns the slot ranges of the node at this index.
     fn ranges_of(&self, node: usize) -> impl Iterator<Item = (u16, u16)> {
         let of = self.ranges.iter().filter(move |(_, _, of)| *of == node);
         of.map(|(first, last, _)| (*first, *last))
     }
 
-    /// The slots for which clients ask this node.
+    /// Returns the slots of which this node is the master.
     pub fn mine(&self) -> impl Iterator<Item = Slot> + '_ {
         let ranges = self.my_place().into_iter().flat_map(|me| self.ranges_of(me));
         ranges.flat_map(|(first, last)| first..=last).map(Slot)
     }
 
-    /// `CLUSTER SLOTS`
+    /// Writes the reply to `CLUSTER SLOTS`.
     pub fn slots(&self, out: &mut Vec<u8>, dialect: Dialect) {
         reply::array(out, self.ranges.len());
         for (first, last, node) in &self.ranges {
@@ -102,7 +102,7 @@ impl View {
         }
     }
 
-    /// `CLUSTER SHARDS`
+    /// Writes the reply to `CLUSTER SHARDS`.
     pub fn shards(&self, out: &mut Vec<u8>, dialect: Dialect) {
         reply::array(out, self.nodes.len());
         for (at, Shown { id, host, port }) in self.nodes.iter().enumerate() {
@@ -132,7 +132,8 @@ impl View {
         }
     }
 
-    /// `CLUSTER NODES`: a line for each node. The port behind the `@` is that of a bus that clients never speak to.
+    /// Returns the reply to `CLUSTER NODES`, one line per node. The cluster bus port after `@` is 0: clients never use
+    /// it.
     pub fn nodes(&self) -> String {
         let mut text = String::new();
         for ((at, Shown { id, host, port }), node) in self.nodes.iter().enumerate().zip(&self.told)
@@ -151,7 +152,7 @@ impl View {
         text
     }
 
-    /// `CLUSTER INFO`
+    /// Returns the reply to `CLUSTER INFO`.
     ///
     /// As in Redis with `cluster-require-full-coverage no`, the state is `ok` as long as this node serves some slots.
     pub fn info(&self, members: usize, is_serving: bool, failed_slots: usize) -> String {
@@ -174,7 +175,7 @@ impl View {
         })
     }
 
-    /// The id of this node.
+    /// Returns this node's id, as clients see it.
     pub fn my_id(&self) -> &str {
         self.my_place().map_or("", |me| &self.nodes[me].id)
     }
@@ -184,12 +185,12 @@ impl View {
     }
 }
 
-/// The name of a node for clients: 40 hexadecimal digits.
+/// Returns a node's id for clients: 40 hexadecimal digits.
 pub fn id_of(cluster: ClusterId, node: NodeId) -> String {
     format!("{cluster}{:024x}", node.0)
 }
 
-/// What a node knows about whether a member can serve clients.
+/// Whether a member can serve clients, as far as this node knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
     Serving,
@@ -199,9 +200,9 @@ pub enum Reach {
     Silent,
 }
 
-/// The members to which clients are sent.
+/// Returns the members to which clients are sent.
 ///
-/// Where no member is known to serve, this node may be the one that is cut off. The silent members are then named, so
+/// If no member is known to serve, this node may be the one that is cut off. The silent members are then listed, so
 /// that clients can find the majority. The set is never empty, because clients reject an empty table.
 pub fn masters(ring: &Ring, me: NodeId, reach: impl Fn(NodeId) -> Reach) -> BTreeSet<NodeId> {
     let known = ring.members().iter().filter(|(node, of)| **node == me || !of.client.is_empty());
@@ -217,7 +218,7 @@ mod tests {
     use super::*;
     use crate::core::ring::{Change, RING_SIZE};
 
-    /// A ring of so many members, whose clients are at `c1:1` and so on.
+    /// Returns a ring whose members have the client addresses `c1:1`, `c2:2` and so on.
     fn ring(members: u32, replication: usize) -> Ring {
         let addresses: Vec<String> = (1..=members).map(|node| format!("p{node}:1")).collect();
         let ring = Ring::form(&addresses, replication, RING_SIZE).unwrap();
@@ -229,7 +230,7 @@ mod tests {
         (1..=members).map(NodeId).collect()
     }
 
-    /// Every slot is in one range, and its node is told.
+    /// Asserts that every slot is in exactly one range, whose node is listed.
     fn check(view: &View) {
         let mut next = 0;
         for (first, last, node) in &view.ranges {

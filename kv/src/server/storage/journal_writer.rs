@@ -1,5 +1,5 @@
-//! The thread that writes the journal: it writes and syncs what waits, lets go what waited for that, and cleans
-//! segments while there is nothing else to do. Beside it, the task that tells it when.
+//! The journal writer: a thread that writes and fsyncs pending entries, releases the outputs that waited for them, and
+//! compacts in between. A companion task decides when a group commit is due.
 
 use std::{
     future::poll_fn,
@@ -22,27 +22,27 @@ use crate::{
     },
 };
 
-/// With nothing to write for so long, it is written that all is safe: damage of the last batch is noticed then.
+/// After this long without writes, the mark is advanced, so that corruption of the last batch can be detected.
 const IDLE: Duration = Duration::from_millis(100);
-/// Between two syncs, where acknowledgements do not wait for them.
+/// Time between fsyncs with [`Durability::Interval`].
 const INTERVAL: Duration = Duration::from_millis(100);
-/// Between two writes, where acknowledgements wait for none: each has its price.
+/// Delay between writes if acknowledgements do not wait for them. Each write has a fixed cost.
 const REST: Duration = Duration::from_millis(2);
-/// Bytes that may wait for a sync where only the system decides when it writes.
+/// Unsynced bytes that force an fsync with [`Durability::None`].
 const MOST_UNSYNCED: usize = 64 << 20;
 /// How often the journal's files are checked to be still in the data directory.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How often the loss of the data directory is logged while the node stays up.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The thread, while it runs.
+/// A handle to the writer thread.
 #[derive(Debug)]
 pub struct Writer {
     commit: CloseOnDrop,
     thread: Beside,
 }
 
-/// Closes the journal when it is dropped: so the thread ends even if a program drops its runtime.
+/// Closes the journal on drop, so that the thread exits even if an embedding program drops its runtime.
 #[derive(Debug)]
 struct CloseOnDrop(Arc<Commit>);
 
@@ -52,45 +52,45 @@ impl Drop for CloseOnDrop {
     }
 }
 
-/// What the thread has.
+/// The state of the writer thread.
 struct Writing {
     log: Log<Folder>,
     commit: Arc<Commit>,
     node: Weak<ServerNode>,
     durability: Durability,
     pending: Pending,
-    /// When something was written first that is not safe.
+    /// The time of the first write since the last fsync.
     unsynced_since: Option<Instant>,
-    /// How many bytes were written since the last sync, about.
+    /// Approximate bytes written since the last fsync.
     unsynced: usize,
-    /// All records of the oldest segment that count wait to be written, or are.
+    /// Whether all live records of the oldest segment have been appended again.
     is_cleaned: bool,
-    /// It was told that the disk is full.
+    /// Whether the full disk has been logged.
     is_full: bool,
-    /// When somebody last wrote something new. What cleaning appends again is not new.
+    /// The time of the last new entry. Entries that compaction appends again are not new.
     busy_at: Option<Instant>,
-    /// Bytes that are to be cleaned or prepared before the next batch: under a fast load there is no idle time for it.
+    /// Bytes to compact or preallocate before the next batch. Under heavy load there is no idle time for that.
     owed: u64,
-    /// How many bytes of what waits were appended again by cleaning.
+    /// Bytes of the pending entries that compaction appended.
     again: usize,
-    /// The lock of the data folder, which is held as long as this thread may write there.
+    /// The lock of the data directory, held for as long as this thread may write there.
     lock: Arc<DirLock>,
     /// When the directory was last checked.
     checked_at: Instant,
     /// How the directory was lost. It stays lost even if it is put back.
     loss: Option<String>,
-    /// The last batch when somebody wrote last.
+    /// The last batch at the time of the last new entry.
     quiet_since: u64,
-    /// How many entries there are if nobody else appends any.
+    /// The journal position that is reached if only compaction appends.
     expected: u64,
 }
 
 impl Writer {
-    /// Starts it.
+    /// Spawns the writer thread.
     ///
     /// # Errors
     ///
-    /// There can be no thread.
+    /// The thread cannot be spawned.
     pub fn start(
         log: Log<Folder>,
         pending: Pending,
@@ -128,15 +128,15 @@ impl Writer {
         })
     }
 
-    /// Ends it when all is written and safe.
+    /// Closes the journal, and waits until all entries are durable.
     pub async fn end(self) {
         drop(self.commit);
         self.thread.ended().await;
     }
 }
 
-/// Says when entries are due: when every task that can run has run, and so has appended what it has. Sessions whose
-/// clients send at the same time then share a sync.
+/// Triggers a group commit once every runnable task has had a turn to append. Sessions whose clients send at the same
+/// time thus share one fsync.
 async fn gather(commit: Arc<Commit>) {
     while poll_fn(|cx| commit.poll_appended(cx)).await {
         tokio::task::yield_now().await;
@@ -151,13 +151,13 @@ impl Writing {
         if let Some(cause) = self.directory_loss() {
             return self.stall(cause).await;
         }
-        let Err(why) = ended else { return info!("the journal is closed") };
-        // Nothing that rests on it may leave, and what is on the disk is unknown: only a start finds out.
+        let Err(why) = ended else { return info!("journal closed") };
+        // No output may depend on the failed write, and only recovery can determine what is on the disk.
         let rest = match (&why, self.durability) {
-            (Error::Full { .. }, Durability::Always) => "; nothing that was acknowledged is lost",
+            (Error::Full { .. }, Durability::Always) => "; no acknowledged write is lost",
             _ => "",
         };
-        error!("the journal cannot be written, and the process ends at once: {why}{rest}");
+        error!(error = format!("{why}{rest}"), "failed to write the journal; exiting immediately");
         platform::rest(Duration::from_millis(200)).await;
         platform::exit().await;
     }
@@ -169,7 +169,7 @@ impl Writing {
                 return Ok(());
             }
             let mut may_do_more = self.do_more()?;
-            // Where there is little room, each segment is made free before the next one is read.
+            // When space is low, free each compacted segment before reading the next.
             let is_enough = |writing: &Self| writing.is_cleaned && writing.log.is_short_of_room();
             while may_do_more && self.owed > 0 && !is_enough(self) {
                 may_do_more = self.do_more()?;
@@ -213,13 +213,14 @@ impl Writing {
             }
         }
         self.log.sync()?;
-        // Says that all is safe.
+        // An empty write advances the mark.
         self.log.write(&mut self.pending)?;
         self.log.sync()?;
         Ok(())
     }
 
-    /// Why a restart would not find what is written, if it would not. Writes to a file that was removed still succeed.
+    /// Returns the cause if a restart would no longer find the journal. Writes to a removed file still succeed, so they
+    /// do not reveal this.
     fn directory_loss(&mut self) -> Option<String> {
         self.checked_at = Instant::now();
         if self.loss.is_none() {
@@ -258,31 +259,30 @@ impl Writing {
         }
     }
 
-    /// Cleaning has to keep up with what is written: for each new byte two are to be cleaned or prepared.
+    /// Makes compaction keep up with writes: each new byte adds two bytes of compaction or preallocation debt.
     fn owe_cleaning(&mut self) {
         let size = self.pending.size();
         self.owed += 2 * (size - std::mem::take(&mut self.again).min(size)) as u64;
     }
 
-    /// Says once that the disk is full: there is some time left to make room.
+    /// Warns once when the disk becomes full, while there is still time to free space.
     fn tell_if_full(&mut self) {
         let was_full = std::mem::replace(&mut self.is_full, self.log.is_short_of_room());
         if self.is_full && !was_full {
+            let at_exit = match self.durability {
+                Durability::Always => "no acknowledged write is lost",
+                Durability::Interval | Durability::None => "the last acknowledged writes are lost",
+            };
             warn!(
-                "the disk is full: make room; when what is left of the journal's last segment is written, this process \
-                 ends{}",
-                match self.durability {
-                    Durability::Always => ", and nothing that was acknowledged is lost",
-                    Durability::Interval | Durability::None =>
-                        ", and what it acknowledged last is lost",
-                }
+                at_exit,
+                "no space for the next journal segment; free some space, or the process exits when this one is full"
             );
         }
     }
 
     fn wait(&self, may_do_more: bool) -> Wait {
         match (self.durability, self.unsynced_since) {
-            // What was appended once more has to be taken before the segment that it was in is free.
+            // The entries that compaction appended must be taken before their old segment is freed.
             _ if self.is_cleaned => Wait::TakeAll,
             _ if may_do_more => Wait::Not,
             (Durability::Interval, Some(since)) => {
@@ -296,7 +296,7 @@ impl Writing {
         let is_due = self.unsynced_since.is_some_and(|since| match self.durability {
             Durability::Always => true,
             Durability::Interval => since.elapsed() >= INTERVAL,
-            // Of what was never synced, nobody could tell damage from what was not written to its end.
+            // In data that was never fsynced, corruption cannot be distinguished from a torn write.
             Durability::None => self.unsynced >= MOST_UNSYNCED,
         });
         if is_due { self.sync() } else { Ok(()) }
@@ -307,9 +307,9 @@ impl Writing {
         self.log.sync()
     }
 
-    /// A part of what can be done beside: a segment is made ready, or cleaned. True: there is more.
+    /// Performs one step of preallocation or compaction. Returns whether there is more to do.
     fn do_more(&mut self) -> Result<bool, Error> {
-        // Cleaning can wait until the next start.
+        // Compaction can wait until the next start.
         if self.commit.is_closed() {
             return Ok(false);
         }
@@ -320,10 +320,10 @@ impl Writing {
         if is_busy {
             self.quiet_since = self.log.last();
         } else if self.log.begins_behind(self.quiet_since) {
-            // All was written anew since: it does not get shorter, however little may count.
+            // The entire journal was rewritten since the last new entry, so more compaction cannot shrink it.
             return self.log.prepare();
         }
-        // Counting takes all locks of shards, one after the other.
+        // Lazy, because counting takes every shard's lock in turn.
         let live = || node.live();
         let are_held = |records: &[(&[u8], Version)]| node.holds(records);
         match self.log.tidy(is_busy, live, are_held, |entry| entries.push(entry))? {
@@ -338,14 +338,14 @@ impl Writing {
         Ok(true)
     }
 
-    /// Writes the rest of the segments that are cleaned, behind their records that count: these are among what waits here.
+    /// Writes the metadata of the compacted segments, after their live records, which are already in `pending`.
     fn finish_cleaning(&mut self) -> Result<(), Error> {
         if !std::mem::take(&mut self.is_cleaned) {
             return Ok(());
         }
         self.log.cleaned(&mut self.pending);
         self.log.write(&mut self.pending)?;
-        // Seldom enough, also where nothing else is synced.
+        // Fsync at every durability: the segments are freed only then, and this is rare.
         self.sync()
     }
 }

@@ -19,7 +19,7 @@ use crate::{core::canonical, server::config::identity::random};
 const FILE: &str = "lineage";
 /// The file has a fixed size and is overwritten in place, so a start on a full disk needs no new block.
 const FILE_BYTES: usize = 256;
-/// Starts that are remembered.
+/// Maximum number of earlier starts remembered.
 const MAX_STARTS: usize = 16;
 
 /// Identifies one start of a process.
@@ -39,13 +39,13 @@ pub struct Lineage {
 }
 
 impl Lineage {
-    /// A process without a past.
+    /// Returns the lineage of a first start.
     pub fn first() -> Self {
         let boot = BootId(random());
         Self { origin: boot, generation: 0, boot, ancestors: Vec::new() }
     }
 
-    /// The next start from the same directory.
+    /// Returns the lineage of the next start from the same directory.
     pub fn next(&self) -> Self {
         let ancestors = [&self.boot].into_iter().chain(&self.ancestors);
         Self {
@@ -56,12 +56,12 @@ impl Lineage {
         }
     }
 
-    /// The latest start.
+    /// Returns the id of the latest start.
     pub fn boot(&self) -> BootId {
         self.boot
     }
 
-    /// Whether this directory certainly lacks the latest start of `other`, and with it whatever that process
+    /// Returns whether this directory certainly lacks the latest start of `other`, and with it whatever that process
     /// acknowledged. False if the lineages cannot be compared, or that start is too long ago.
     pub fn lacks(&self, other: &Self) -> bool {
         if self.origin != other.origin {

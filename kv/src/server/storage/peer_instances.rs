@@ -1,5 +1,7 @@
-//! Which process each first member is: the ring has no number for them. Kept in files beside the journal, one for each
-//! peer, or a first member that lost its folder would be taken for itself when all start again.
+//! The instance ids of the initial members, which the ring does not record.
+//!
+//! They are persisted beside the journal, one file per peer. Otherwise an initial member that lost its data would be
+//! accepted under its old id after a restart of the entire cluster.
 
 use std::{
     collections::BTreeMap,
@@ -14,7 +16,7 @@ use crate::core::types::NodeId;
 
 const PEER: &str = "peer-n";
 
-/// What is kept in the folder of a member. A file that says nothing is as good as none: its peer is asked.
+/// Reads the instance ids in a member directory. Skips invalid files: those peers' ids are learned again.
 pub fn read(folder: &Path) -> BTreeMap<NodeId, u64> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let peer = |entry: fs::DirEntry| {
@@ -25,14 +27,14 @@ pub fn read(folder: &Path) -> BTreeMap<NodeId, u64> {
     entries.filter_map(peer).collect()
 }
 
-/// Keeps which process a peer is.
+/// Persists a peer's instance id. Logs a failure.
 pub fn keep(folder: &Path, peer: NodeId, instance: u64) {
     if let Err(why) = write(folder, peer, instance) {
-        warn!("which process {peer} is cannot be kept in {}: {why}", folder.display());
+        warn!(peer = %peer, dir = ?folder, error = %why, "failed to persist peer instance id");
     }
 }
 
-/// All or nothing of it is there after a loss of power.
+/// Writes the file atomically and durably.
 fn write(folder: &Path, peer: NodeId, instance: u64) -> io::Result<()> {
     let name = format!("{PEER}{}", peer.0);
     let unready = folder.join(format!("unready-{name}"));

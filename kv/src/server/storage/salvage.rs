@@ -1,4 +1,4 @@
-//! A member of whose journal something is lost: whom it can ask for another place.
+//! Salvage: decides how a member with a corrupt journal continues.
 
 use std::sync::Arc;
 
@@ -14,52 +14,54 @@ use crate::{
     node::durability::recovery::Recovered,
 };
 
-/// A member of which something is lost.
+/// The remains of a corrupt journal.
 #[derive(Debug)]
 pub struct Damaged {
-    /// What can be read.
+    /// The readable state.
     pub recovered: Recovered,
-    /// What can't.
+    /// The corrupt parts.
     pub damage: Vec<Damage>,
-    /// The others took it for dead, as far as the journal still tells.
+    /// Whether the journal shows that the member was evicted.
     pub was_evicted: bool,
 }
 
 impl Damaged {
-    /// Whom it can ask for a place as another member. None, where a loss is accepted and nobody else has what it had, or
-    /// it is to form a cluster of its own.
+    /// Returns the peer addresses through which to rejoin as a new member. They are empty if the loss is accepted, and
+    /// the process was the only member or is configured to bootstrap alone.
     ///
     /// # Errors
     ///
-    /// Nobody else has what it had, as far as it knows: an operator has to decide.
+    /// An operator has to decide: the lost data may have no other copy, the member's identity is lost, or it has left
+    /// its cluster.
     pub fn others(&self, is_loss_accepted: bool, forms_alone: bool) -> Result<Vec<String>> {
         let what = journal::Error::Damaged(self.damage.clone());
         if is_loss_accepted && forms_alone {
             warn!(
-                "{what}; this process forms a cluster of its own with the {} records that can be read",
-                self.recovered.counts().0
+                records = self.recovered.counts().0,
+                error = what.to_string(),
+                "journal is corrupt; bootstrapping a new cluster from the readable records"
             );
             return Ok(Vec::new());
         }
         let (Some(me), Some(ring)) = (self.recovered.member(), self.recovered.ring()) else {
             bail!(
-                "{what}; this includes which member it was: start with an empty --data folder, and --join; or, if nobody else has \
-                 what it held, with --accept-loss and no other address in --initial-cluster, to go on with the {} records that \
-                 can be read",
+                "{what}; the member's identity is lost too. Start with an empty data directory and --join; or, if no other \
+                 member holds its data, with --accept-loss and no other address in --initial-cluster, to continue with the \
+                 {} readable records",
                 self.recovered.counts().0
             );
         };
         ensure!(
             ring.members().contains_key(&me) || self.was_evicted || self.recovered.counts().0 > 0,
-            "{what}; the journal is of {me}, which has left its cluster; the other members have what it held. To join as a new \
-             member, give an empty folder (--data), and --join"
+            "{what}; the journal belongs to {me}, which has left its cluster and handed over its records. To join as a new \
+             member, use an empty directory (--data) and --join"
         );
         let alone = only_owner(ring, me);
         if alone > 0 && !is_loss_accepted {
             bail!(
-                "{what}; {me} is the only owner of {alone} of {} slots, so what is damaged there is nowhere else: \
-                 nothing was changed; put a copy of the folder back, or start with --accept-loss to go on with the {} \
-                 records that can be read",
+                "{what}; {me} is the only replica of {alone} of {} slots, so the lost data has no other copy; \
+                 nothing was changed; restore a copy of the directory, or start with --accept-loss to continue with the {} \
+                 readable records",
                 ring.size(),
                 self.recovered.counts().0,
             );
@@ -67,16 +69,18 @@ impl Damaged {
         let others = ring.members().iter().filter(|(id, _)| **id != me);
         let others: Vec<String> = others.map(|(_, member)| member.address.clone()).collect();
         warn!(
-            "{what}; none of it is served: this process comes back as another member than {me}, with the {} records \
-             that can be read as a head start. If no member is left that could take it in, start one process with \
-             --accept-loss, and with no other address in --initial-cluster: the others come to it",
-            self.recovered.counts().0
+            node = %me,
+            salvaged_records = self.recovered.counts().0,
+            error = what.to_string(),
+            hint = "if no member is left to admit this node, start one process with --accept-loss and no other \
+                    address in --initial-cluster; the others then join it",
+            "journal is corrupt; rejoining as a new member"
         );
         Ok(others)
     }
 }
 
-/// Of how many slots nobody else is an owner.
+/// Returns the number of slots of which `me` is the only replica.
 pub fn only_owner(ring: &Arc<Ring>, me: NodeId) -> usize {
     let slots = (0..ring.size()).map(Slot);
     slots.filter(|slot| ring.owners(*slot).all().iter().all(|owner| *owner == me)).count()

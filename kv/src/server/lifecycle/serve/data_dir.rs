@@ -1,4 +1,4 @@
-//! The choice of a data directory at startup: the one that is given, or one of its own for each process that shares a
+//! Selection of the data directory at startup: the configured one, or a separate default for each process that shares a
 //! working directory.
 
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use crate::server::{
     storage::data_dir::{Home, InUse, last_journal, owner_of},
 };
 
-/// Characters of a host name that go into a directory's name, which may have 255 bytes.
+/// Maximum characters of a hostname in a directory name, which is limited to 255 bytes.
 const MAX_HOST_CHARS: usize = 200;
 
 impl Options {
@@ -45,7 +45,7 @@ impl Options {
     }
 }
 
-/// `orrery-data-127.0.0.1-17002` for `orrery-data` and `127.0.0.1:17002`.
+/// Returns `orrery-data-127.0.0.1-17002` for `orrery-data` and `127.0.0.1:17002`.
 fn own_dir(shared: &Path, peer: &str) -> PathBuf {
     let (host, port) = peer.rsplit_once(':').unwrap_or((peer, ""));
     let safe = |c: char| if c.is_ascii_alphanumeric() || ".-".contains(c) { c } else { '_' };
@@ -55,18 +55,18 @@ fn own_dir(shared: &Path, peer: &str) -> PathBuf {
     name.into()
 }
 
-/// Whether the data directory holds the journal of a member. Changes nothing on disk.
+/// Returns whether the data directory holds the journal of a member. Changes nothing on disk.
 ///
 /// # Errors
 ///
-/// It does not, and it is required to.
+/// It holds none, and [`Options::require_data`] is set.
 pub fn has_journal(data: Option<&Path>, options: &Options) -> Result<bool> {
     let has_journal = data.and_then(last_journal).is_some();
     ensure!(has_journal || !options.require_data, missing(data));
     Ok(has_journal)
 }
 
-/// The error for required data that is not there.
+/// Returns the error message for `--require-data` without data.
 pub fn missing(data: Option<&Path>) -> String {
     let Some(data) = data else { return "data is required, but no data directory is set".into() };
     let cause = std::fs::read_dir(data).err().map(|why| format!(" ({why})")).unwrap_or_default();
@@ -77,11 +77,11 @@ pub fn missing(data: Option<&Path>) -> String {
     )
 }
 
-/// Locks the data directory, or the fallback if another process has it.
+/// Locks the data directory, or the fallback if another process holds the lock.
 ///
 /// # Errors
 ///
-/// See [`Home::take`].
+/// See [`DataDir::lock_dir`].
 pub fn take(settings: &mut Settings, options: &Options) -> Result<Option<Home>> {
     let Some(data) = &mut settings.data else { return Ok(None) };
     match (Home::take(data), &options.fallback_data) {

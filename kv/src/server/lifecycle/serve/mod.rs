@@ -1,4 +1,4 @@
-//! A process from its start to its end: it lives as often as it takes.
+//! The main loop of a server process, which runs one membership after another.
 
 mod data_dir;
 mod startup;
@@ -37,8 +37,16 @@ use crate::{
     wire::{self, Join, Refusal, Welcome},
 };
 
-/// Runs a server until `stop` is done, or until it left. `ready` is called once clients can connect, in
-/// each life.
+/// Runs a server until `stop` completes, the node leaves its cluster, or its join is cancelled.
+///
+/// Calls `ready` with the client address and the member id when the node starts serving, and again each time that it
+/// rejoins as a new member. Uses [`Settings::places`] as given, whatever the open-file limit. With [`Settings::data`],
+/// the entire process exits if the disk fills up or fails.
+///
+/// # Errors
+///
+/// The settings are invalid, a port or the data directory is unusable, the cluster rejects the node, or the data
+/// directory is lost. A node fenced as a duplicate fails with [`DuplicateMember`](crate::server::DuplicateMember).
 pub async fn serve(
     settings: Settings,
     stop: impl Future<Output = ()>,
@@ -48,6 +56,10 @@ pub async fn serve(
 }
 
 /// Like [`serve`], with further options.
+///
+/// # Errors
+///
+/// As for [`serve`]. Also fails if [`Options::require_data`] is set and there is no journal.
 pub async fn serve_with(
     settings: Settings,
     options: Options,
@@ -86,7 +98,7 @@ pub async fn serve_with(
     };
     let ended = ended.await;
     door.close();
-    // The tasks of the last life drop the listener a moment after it: when this returns, both ports are free.
+    // The last membership's tasks drop the listener a moment later. Wait, so that both ports are free on return.
     let _ = doorkeeper.await;
     for _ in 0..1_000 {
         if Arc::strong_count(&peer_listener) == 1 {
@@ -111,7 +123,7 @@ async fn first_ring(settings: &Settings, options: &Options) -> Result<Option<Res
     Ok(Some(Ok(formed?)))
 }
 
-/// Lives as often as it takes.
+/// Runs memberships until one ends with an exit of the process.
 async fn live(
     door: &Arc<Door>,
     home: Option<Home>,
@@ -122,7 +134,7 @@ async fn live(
 ) -> Result<Ended> {
     let (settings, home) = (&door.settings, home.as_ref());
     let mut stop = std::pin::pin!(stop_or_loss(stop, home));
-    // Who has nothing of it may join another one.
+    // A process without records of that cluster may join any other.
     let mut cluster = head_start.cluster.filter(|_| head_start.records.counts().0 > 0);
     if let (Some(identity), None) = (&next, &kept) {
         tokio::select! {
@@ -158,12 +170,12 @@ async fn live(
         next = match over? {
             Over::Ended(ended) => return Ok(ended),
             Over::Refused => {
-                // What is in memory only is lost in any case.
+                // Records that are only in memory are lost in any case.
                 check_may_join_anew(me, home.map_or(0, |_| server.node.counts().0))?;
                 None
             }
             Over::JoinsAnew { brings_records } => {
-                // Else its records would be in memory twice.
+                // Otherwise its records would be in memory twice.
                 drop(server);
                 head_start = read_again(home.filter(|_| brings_records), settings).await?;
                 None
@@ -173,7 +185,7 @@ async fn live(
     }
 }
 
-/// Completes when the process is asked to stop, or has to because its data directory is lost.
+/// Completes when `stop` does, or when the loss of the data directory forces a stop.
 async fn stop_or_loss(stop: impl Future<Output = ()>, home: Option<&Home>) {
     let Some(home) = home else { return stop.await };
     tokio::select! {
@@ -183,7 +195,7 @@ async fn stop_or_loss(stop: impl Future<Output = ()>, home: Option<&Home>) {
     }
 }
 
-/// Creates the journal of a process that already has its place in a ring.
+/// Creates the journal of a process that is already in a ring.
 async fn create_journal(home: &Home, identity: Identity, records: HeadStart) -> Result<Kept> {
     let create = move |home: &Home| {
         let begun = home.begin(identity.instance, records.for_ring(&identity.ring))?;
@@ -192,15 +204,15 @@ async fn create_journal(home: &Home, identity: Identity, records: HeadStart) -> 
     home.blocking(create).await
 }
 
-/// Reads the records of the member that the process has just been.
+/// Reads back the records of the membership that has just ended.
 async fn read_again(home: Option<&Home>, settings: &Settings) -> Result<HeadStart> {
     let Some(home) = home else { return Ok(HeadStart::default()) };
     let config = settings.node.clone();
     home.blocking(move |home| home.find(&config).map(HeadStart::found)).await
 }
 
-/// Joins the cluster of these members as a new one, with the records of the member that this process was. None: the
-/// process is to end.
+/// Joins a cluster as a new member, with the records of the previous membership. Returns `None` if `stop` completes
+/// first.
 async fn join_anew(
     join: &Join,
     known: &[String],
@@ -209,8 +221,7 @@ async fn join_anew(
     peers: &TcpListener,
     mut stop: Pin<&mut impl Future<Output = ()>>,
 ) -> Result<Option<(Identity, Option<Kept>)>> {
-    // The journal is written before the process has a place: it may take long, and a new member that is silent loses
-    // its place.
+    // Write the journal before joining: that can take long, and the cluster cancels the join of a silent node.
     let (before, records) = head_start.for_others();
     let instance = join.instance;
     let begun = match home {
@@ -240,8 +251,8 @@ async fn join_anew(
     }
 }
 
-/// Answers whoever greets that this process has no place in a ring. Members check whether they can reach it, and other new
-/// processes may ask it for a place.
+/// Rejects all handshakes while this process is not in a ring. Members connect to check that it is reachable, and other
+/// new processes may try to join through it.
 async fn turn_away(peers: &TcpListener) -> Infallible {
     let mut greeted = JoinSet::new();
     loop {
@@ -259,7 +270,7 @@ async fn turn_away(peers: &TcpListener) -> Infallible {
     }
 }
 
-/// Of those that greet a process without a place, so many are answered at a time.
+/// Maximum number of handshakes being rejected at a time.
 const MOST_GREETED: usize = 16;
 
 async fn say_no(mut peer: TcpStream) {
@@ -269,7 +280,7 @@ async fn say_no(mut peer: TcpStream) {
     }
 }
 
-/// Starts the tasks that run beside a life, and end with it.
+/// Spawns the background tasks of one membership.
 fn spawn_tasks(server: &Arc<Server>, timers: Arc<Timers>, peer_listener: Arc<TcpListener>) {
     server.spawn(timers.run(server.node.clone()));
     server.spawn(clock_skew::watch(server.clone()));
@@ -279,22 +290,23 @@ fn spawn_tasks(server: &Arc<Server>, timers: Arc<Timers>, peer_listener: Arc<Tcp
     server.spawn(advertise::announce(server.clone()));
 }
 
-/// Whether a process that the others refuse as this member may come back as another one: not if its journal had records
-/// of that member, which would go. A process that was refused, and killed before it had another place, leaves a journal
-/// without any.
+/// Checks that a process whose id was rejected may rejoin as a new member. It may not if its journal has records,
+/// because they would be deleted. A process that was rejected, and killed before it rejoined, leaves a journal without
+/// records.
 fn check_may_join_anew(me: NodeId, records: usize) -> Result<()> {
     ensure!(
         records == 0,
-        "the others know another process as {me}: this data folder is of an earlier cluster at the same addresses, or \
-         {me} came back without it since; what is in it stays there: give the right one (--data), or an empty one to \
+        "peers know another process as {me}: this data directory belongs to an earlier cluster at the same addresses, or \
+         {me} has since restarted without it. Its records were kept. Use the right directory (--data), or an empty one to \
          join as a new member"
     );
-    warn!("this process joins again, as a new member");
+    warn!(node = %me, "peers rejected this id; rejoining as a new member");
     Ok(())
 }
 
-/// Whom a process asks for a place after this life: the members that it knew last, all others that spoke to it
-/// (one whose first ring had nobody else knows the cluster by those who refused it), and those of before.
+/// Returns the addresses through which to rejoin: the members of the last ring, all other peers that connected, and the
+/// addresses known before. A node that was alone in its first ring knows the cluster only from the peers that rejected
+/// it.
 fn whom_to_ask(server: &Server, before: Vec<String>) -> Vec<String> {
     let (ring, peers) = (server.node.ring(), server.node.ports().directory().peers());
     let members = ring.members().values().map(|member| member.address.clone());
@@ -305,9 +317,9 @@ fn whom_to_ask(server: &Server, before: Vec<String>) -> Vec<String> {
     all
 }
 
-/// Joins the cluster of these members as a new one.
+/// Joins a cluster as a new member, through any of `members`.
 async fn ask_for_a_place(join: &Join, members: &[String]) -> Result<Identity> {
-    info!("asking {} for a place in their ring", members.join(", "));
+    info!(members = %members.join(","), "requesting to join");
     let ring = join::ask_until_told(join, members).await?;
     identity(ring, join.instance)
 }

@@ -1,4 +1,5 @@
-//! Startup: which member a process is, and with which records, by its flags and its data directory. Blocks on file I/O.
+//! Startup: decides, from the settings and the data directory, which member a process is and which records it starts
+//! with. Blocks on file I/O.
 
 use anyhow::{Result, bail, ensure};
 use tracing::{info, warn};
@@ -20,78 +21,78 @@ use crate::{
     },
 };
 
-/// What a process begins with.
+/// The initial state of a process.
 pub struct First {
-    /// Members that it may ask.
+    /// Peer addresses through which it can join.
     pub known: Vec<String>,
-    /// Who it is. None: it has to join.
+    /// Its identity, or `None` if it has to join.
     pub next: Option<Identity>,
     pub kept: Option<Kept>,
     pub head_start: HeadStart,
 }
 
-/// Records of an earlier member that the process was.
+/// Records from an earlier membership of this process.
 #[derive(Default)]
 pub struct HeadStart {
     pub records: Recovered,
-    /// Where they belong, if that is certain: members that are damaged may begin a cluster anew.
+    /// The cluster that they belong to, if that is certain. Members with corrupt journals may bootstrap a new one.
     pub cluster: Option<ClusterId>,
 }
 
 impl HeadStart {
-    /// What a member that was whole held.
+    /// Takes the records of a member, bound to the cluster of its ring.
     fn whole(records: Recovered) -> Self {
         Self { cluster: records.ring().map(|ring| ring.cluster()), records }
     }
 
-    /// What a folder has of the member that it was last.
-    pub fn found(found: Found) -> Self {
-        match found {
+    /// Takes the records of the last member in a data directory.
+    pub fn found(last: Found) -> Self {
+        match last {
             Found::Member(_, kept) => Self::whole(kept.recovered),
-            Found::Damaged(found) => Self::whole(found.recovered),
+            Found::Damaged(damaged) => Self::whole(damaged.recovered),
             Found::Nothing => Self::default(),
         }
     }
 
-    /// What of it the first member of a ring may begin with.
+    /// Returns the records with which an initial member of `ring` may start.
     pub fn for_ring(self, ring: &Ring) -> Recovered {
         let is_alone = |ring: &Ring| ring.members().len() == 1;
         let was_alone = self.records.ring().is_some_and(|ring| is_alone(ring));
         self.records.without_identity(was_alone && is_alone(ring))
     }
 
-    /// What of it one may begin with that joins others, and where that belongs.
+    /// Returns the records with which a joining node may start, and their origin.
     pub fn for_others(self) -> (Belongs, Recovered) {
         let belongs = Belongs { cluster: self.cluster, records: self.records.counts().0 };
         (belongs, self.records.without_identity(false))
     }
 }
 
-/// So many records belong to a cluster, if that is certain.
+/// The number of salvaged records, and their cluster if that is certain.
 pub struct Belongs {
     cluster: Option<ClusterId>,
     records: usize,
 }
 
 impl Belongs {
-    /// Whether a member of this ring may begin with them.
+    /// Checks that a member of `ring` may start with the records.
     ///
     /// # Errors
     ///
-    /// They are of another cluster.
+    /// They belong to another cluster.
     pub fn check(&self, ring: &Ring) -> Result<()> {
         let (records, ours) = (self.records, ring.cluster());
         if let Some(theirs) = self.cluster.filter(|theirs| *theirs != ours && records > 0) {
             bail!(
-                "the data folder holds {records} records of the cluster {theirs}, and this process was about to join \
-                 {ours}: nothing was changed; to join it, give an empty folder (--data)"
+                "cannot join cluster {ours}: the data directory holds {records} records of cluster {theirs}; \
+                 nothing was changed; to join, use an empty directory (--data)"
             );
         }
         Ok(())
     }
 }
 
-/// What a process begins with, by its flags and by what is in its data folder.
+/// Determines the initial state of a process from its settings and its data directory.
 pub fn first(
     settings: &Settings,
     home: Option<&Home>,
@@ -103,15 +104,15 @@ pub fn first(
     let mut first = First { known: members, next: None, kept: None, head_start };
     match home.map(|home| home.find(&settings.node)).transpose()? {
         None => {
-            warn!("records are in memory only: what this process holds is lost when it ends");
+            warn!("running in memory only; this node's records are lost when it exits");
             first.next = formed.transpose()?;
         }
         Some(Found::Nothing) if require_data => bail!(data_dir::missing(settings.data.as_deref())),
         Some(Found::Nothing) => first.next = formed.transpose()?,
-        // What it holds may be nowhere else, if it joined with the records of a damaged journal.
+        // It may hold the only copy of some records, if it joined with those of a corrupt journal.
         Some(Found::Member(Identity { ring, me, instance }, kept)) if ring.gave_up(instance) => {
             first.head_start = HeadStart::whole(kept.recovered);
-            info!("the members gave up the join of {me}: this process tries anew");
+            info!(node = %me, "previous join was cancelled; retrying");
             first.known.extend(ring.members().values().map(|member| member.address.clone()));
         }
         Some(Found::Member(identity, journal)) => {
@@ -123,9 +124,9 @@ pub fn first(
             let forms_alone = formed_alone(settings);
             let others = damaged.others(settings.accept_loss, forms_alone)?;
             match damaged.recovered.ring().filter(|_| others.is_empty()) {
-                // It goes on alone, with what can be read.
+                // Continue alone, with the readable records.
                 Some(ring) => first.next = Some(bootstrap::alone(settings, ring)?),
-                // Which one it was in cannot be read either. It must not seem to be that one.
+                // The old ring is unreadable too. Use a new cluster id, so as not to be mistaken for that cluster.
                 None if others.is_empty() => {
                     let formed = formed.transpose()?;
                     let alone = formed.map(|formed| bootstrap::alone(settings, &formed.ring));
@@ -134,8 +135,8 @@ pub fn first(
                 None => {
                     if let Start::Join { .. } = settings.start {
                         warn!(
-                            "it asks the members of its last ring for a place, not those that --join names; if all of \
-                             them were replaced since, start it with an empty folder"
+                            "ignoring --join and rejoining through the members of the last ring; if all of them have been \
+                             replaced, start with an empty data directory"
                         );
                     }
                     first.known = others;
@@ -147,32 +148,36 @@ pub fn first(
     Ok(first)
 }
 
-/// Says that a cluster keeps the limits and the replication with which it was formed.
+/// Warns about settings that differ from the limits and the replication factor with which the cluster was formed.
 fn say_what_stays(settings: &Settings, ring: &Ring) {
     if let Start::Form { replication, .. } = settings.start
         && replication != ring.replication()
         && replication != USUAL_REPLICATION
     {
         warn!(
-            "--replication {replication} is ignored: this cluster was formed with {}, and keeps it",
-            ring.replication()
+            replication,
+            cluster_replication = ring.replication(),
+            "ignoring --replication; it is fixed when a cluster is formed"
         );
     }
     let (told, agreed) = (settings.node.limits, ring.limits());
     if told != agreed && told != Limits::default() {
         warn!(
-            "--max-key {} and --max-value {} are ignored: this cluster was formed with {} and {}, and keeps them",
-            told.key, told.value, agreed.key, agreed.value
+            max_key = told.key,
+            max_value = told.value,
+            cluster_max_key = agreed.key,
+            cluster_max_value = agreed.value,
+            "ignoring --max-key and --max-value; they are fixed when a cluster is formed"
         );
     }
 }
 
-/// Whether the process is told to form a cluster of which it is the only member.
+/// Returns whether the settings bootstrap a cluster of this process alone.
 fn formed_alone(Settings { start, advertise_peer, .. }: &Settings) -> bool {
     matches!(start, Start::Form { members, .. } if members == std::slice::from_ref(advertise_peer))
 }
 
-/// Whether a process may go on as the one that its journal is of.
+/// Checks that the process may continue as the member in its journal.
 fn check_member(
     settings: &Settings,
     Identity { ring, me, .. }: &Identity,
@@ -182,30 +187,29 @@ fn check_member(
         let (records, was_evicted) = (kept.recovered.counts().0, kept.was_evicted);
         ensure!(
             records > 0 || was_evicted,
-            "the journal is of {me}, which has left its cluster; the other members have what it held. To join as a new member, \
-             give an empty folder (--data), and --join"
+            "the journal belongs to {me}, which has left its cluster and handed over its records. To join as a new member, \
+             use an empty directory (--data) and --join"
         );
-        let then = if was_evicted { "joins anew" } else { "ends" };
-        info!(
-            "{me} is no member any more: it hands over what others lack of its {records} records, and {then}"
-        );
+        let then = if was_evicted { "rejoin" } else { "exit" };
+        info!(node = %me, records, then, "restarting as a former member; handing over its records");
         return Ok(());
     };
     ensure!(
         member.address == settings.advertise_peer,
-        "the journal is of {me}, whose address for peers is {}, and this process has {}: start it with --peer {0}, or \
-         give the right folder (--data). If this machine has another address for good: `orrery evict {me}` at another \
-         member, unless {me} is out already, and then start this process with an empty folder and --join. If all members \
-         have moved, empty no folder: make the old addresses lead to the new machines",
+        "the journal belongs to {me}, whose peer address is {}, but this process has {}. Start it with --peer {0}, or \
+         with the right directory (--data). If the address has changed permanently, run `orrery evict {me}` at another \
+         member (unless {me} is already removed), then start with an empty directory and --join. If all members have \
+         moved, keep their directories, and route the old addresses to the new machines",
         member.address,
         settings.advertise_peer,
     );
-    info!("{me} restarts as the same member");
+    info!(node = %me, "restarting as the same member");
     let (Start::Form { members, .. } | Start::Join { members }) = &settings.start;
     if ring.members().len() == 1 && members.iter().any(|at| *at != settings.advertise_peer) {
         warn!(
-            "{me} is the only member of its cluster, and stays alone: --initial-cluster and --join apply only if there \
-             is no data yet. To move it into another cluster with `orrery join ADDRESS`, it has to be empty"
+            node = %me,
+            hint = "they apply only to a first start; `orrery join ADDRESS` moves an empty node to another cluster",
+            "ignoring --initial-cluster and --join; staying a cluster of one"
         );
     }
     Ok(())
@@ -224,7 +228,7 @@ mod tests {
         types::{Key, NodeId},
     };
 
-    /// Found in review: the folder was removed, and nothing else had them.
+    /// Joining removes the old journal, which may hold the only copy.
     #[test]
     fn records_of_another_cluster_stay_where_they_are() {
         let ring = |name| Ring::form(&["h1:1".into()], 1, RING_SIZE).unwrap().named(name).unwrap();

@@ -1,7 +1,7 @@
 //! The lock of a data directory, and the alarm for a directory that is lost while it is locked.
 //!
-//! A process locks two things. The file `lock` is all that earlier releases look at. The directory itself stays locked if an
-//! operator removes that file.
+//! A process locks both the file `lock`, which is all that earlier releases check, and the directory itself, which
+//! stays locked if an operator removes that file.
 
 use std::{
     fs::{self, File, TryLockError},
@@ -24,7 +24,7 @@ pub const LOCK: &str = "lock";
 const RETRIES: usize = 10;
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Whether a process has this folder.
+/// Returns whether a process has locked this data directory.
 pub fn is_in_use(path: &Path) -> bool {
     let is_locked = |path: &Path| {
         let file = File::open(path);
@@ -73,7 +73,7 @@ impl DirLock {
         Ok(Self { path: path.to_path_buf(), _directory: directory, file, loss })
     }
 
-    /// The directory.
+    /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -106,6 +106,8 @@ impl DirLock {
         drop(self.loss.subscribe().wait_for(stops).await);
     }
 
+    /// Checks that the directory has not been lost.
+    ///
     /// # Errors
     ///
     /// A loss was reported.
@@ -137,8 +139,8 @@ fn try_lock(file: &File) -> Result<(), TryLockError> {
     file.try_lock()
 }
 
-/// Whether a process still holds a lock file that was removed from this directory, as a node of a release that does not lock
-/// the directory itself would. Best effort: it sees only the processes that `/proc` shows to this user.
+/// Returns whether a process still holds a lock file that was removed from this directory, as a node of a release that
+/// does not lock the directory itself would. Best effort: it sees only the processes that `/proc` shows to this user.
 fn removed_lock_is_held(directory: &Path) -> bool {
     let is_empty = fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_none());
     let Some(directory) = directory.canonicalize().ok().filter(|_| !is_empty) else { return false };
@@ -156,7 +158,7 @@ fn removed_lock_is_held(directory: &Path) -> bool {
 mod tests {
     use super::*;
 
-    /// What a node of an earlier release does.
+    /// Locks a directory as an earlier release does.
     fn lock_file_only(directory: &Path) -> Option<File> {
         let file = File::create(directory.join(LOCK)).unwrap();
         file.try_lock().is_ok().then_some(file)

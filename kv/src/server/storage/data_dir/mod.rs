@@ -1,4 +1,4 @@
-//! The folder of a process: a journal for each member that it was, of which the latest one counts.
+//! The data directory: one `member-*` subdirectory with a journal for each membership. Only the latest counts.
 
 mod lock;
 mod owner;
@@ -39,21 +39,22 @@ use crate::{
 
 const MEMBER: &str = "member-";
 
-/// A file in the folder of one that is not a member yet.
+/// The file that marks a staged journal, whose process is not a member yet.
 const BEGUN: &str = "begun";
 
-/// The folders of members in the folder of a process, in the order in which it was they.
+/// Lists the `member-*` subdirectories of a data directory with their numbers, oldest first. Omits journals that are
+/// staged for a join.
 ///
 /// # Errors
 ///
-/// The folder cannot be read.
+/// The directory cannot be read.
 pub fn members_in(path: &Path) -> Result<Vec<(u32, PathBuf)>> {
     let mut members = folders_in(path)?;
     members.retain(|(_, path)| !path.join(BEGUN).exists());
     Ok(members)
 }
 
-/// The same, with those that were begun.
+/// Like [`member_dirs`], including staged journals.
 fn folders_in(path: &Path) -> Result<Vec<(u32, PathBuf)>> {
     let mut members = Vec::new();
     for entry in fs::read_dir(path).with_context(|| path.display().to_string())? {
@@ -67,28 +68,29 @@ fn folders_in(path: &Path) -> Result<Vec<(u32, PathBuf)>> {
     Ok(members)
 }
 
-/// How many files the journals in a folder have.
+/// Counts the files of all journals in a data directory, which estimates the descriptors needed to open them. Returns 0
+/// if the directory cannot be read.
 pub fn files_in(path: &Path) -> usize {
     let members = folders_in(path).unwrap_or_default().into_iter();
     members.map(|(_, path)| fs::read_dir(path).map_or(0, Iterator::count)).sum()
 }
 
-/// The directory of the latest member that left a journal, if there is one.
+/// Returns the directory of the latest member that left a journal, if there is one.
 pub fn last_journal(path: &Path) -> Option<PathBuf> {
     let members = members_in(path).unwrap_or_default().into_iter().rev();
     members.map(|(_, path)| path).find(|path| has_journal(path).unwrap_or(true))
 }
 
 fn has_journal(member_dir: &Path) -> Result<bool> {
-    Ok(journal::log::is_there(&journal::folder::Folder::open_to_read(member_dir)?)?)
+    Ok(journal::log::is_there(&journal::directory::Folder::open_to_read(member_dir)?)?)
 }
 
-/// The peer address of the member whose data this is, if that can be determined.
+/// Returns the peer address of the member whose data this is, if that can be determined.
 pub fn owner_of(path: &Path) -> Option<String> {
     owner::address(&last_journal(path)?)
 }
 
-/// Whether a node has used this directory. Its lock file may have been removed as stale.
+/// Returns whether a node has used this directory. Its lock file may have been removed as stale.
 fn is_data_dir(path: &Path) -> bool {
     let is_members = |(_, path): &(u32, PathBuf)| {
         path.join(BEGUN).exists() || has_journal(path).unwrap_or(false)
@@ -96,72 +98,72 @@ fn is_data_dir(path: &Path) -> bool {
     path.join(LOCK).exists() || folders_in(path).unwrap_or_default().iter().any(is_members)
 }
 
-/// Another process has the data directory.
+/// Another process has locked the data directory.
 #[derive(Debug, thiserror::Error)]
-#[error("another process has the data folder {}: end it, or choose another folder with --data", .0.display())]
+#[error("another process is using the data directory {}; stop it, or choose another directory with --data", .0.display())]
 pub struct InUse(PathBuf);
 
-/// The folder of a process. No other one has it.
+/// A locked data directory.
 #[derive(Clone, Debug)]
 pub struct Home {
     path: PathBuf,
     /// Shared with the thread that writes the journal.
     pub lock: Arc<DirLock>,
-    /// The number of the folder that counts. Those with higher numbers were begun by processes that got no place in a ring.
+    /// The number of the current member directory. Higher numbers are left over from joins that failed.
     found: Arc<AtomicU32>,
 }
 
-/// The journal of a process that has no place in a ring yet. It has the records to begin with, and not yet the member's id.
+/// A journal staged for a join. It holds the salvaged records, but no member id yet.
 pub struct Begun {
     path: PathBuf,
     log: Log<Folder>,
     recovered: Recovered,
 }
 
-/// A journal that is open, and what was in it.
+/// An open journal, and the state recovered from it.
 pub struct Kept {
-    /// Where it is.
+    /// The member directory.
     pub folder: PathBuf,
     pub recovered: Recovered,
-    /// It was a member, and the others took it for dead, as far as the journal still tells.
+    /// Whether the journal shows that the member was evicted.
     pub was_evicted: bool,
     pub log: Log<Folder>,
-    /// What is to be written first.
+    /// Entries to write first.
     pub pending: Pending,
-    /// Whoever writes to it holds this: nobody else has the folder then.
+    /// The directory's lock, which must be held while writing to the journal.
     pub lock: Arc<DirLock>,
 }
 
-/// What a folder has of the member that the process was.
+/// The last membership found in a data directory.
 pub enum Found {
-    /// The process was none.
+    /// The process has never been a member.
     Nothing,
-    /// It goes on as this one.
+    /// The process can continue as this member.
     Member(Identity, Box<Kept>),
-    /// Something of what it acknowledged is lost: it can only come back as another one.
+    /// Acknowledged data is lost, so the process can only rejoin as a new member.
     Damaged(Damaged),
 }
 
-/// A data folder cannot be made, read or written: why, and what to do.
+/// Builds the error, with advice, for a data directory that cannot be created, read or written.
 fn unusable(path: &Path, why: &io::Error) -> anyhow::Error {
     let first = match why.kind() {
-        ErrorKind::PermissionDenied => "let this user read and write it, or ",
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "make room there, or ",
-        ErrorKind::AlreadyExists | ErrorKind::NotADirectory => "a file is in its place: ",
+        ErrorKind::PermissionDenied => "give this user read and write access, or ",
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "free some space, or ",
+        ErrorKind::AlreadyExists | ErrorKind::NotADirectory => "a file is in the way; ",
         _ => "",
     };
     anyhow!(
-        "the data folder {} cannot be used: {why}; {first}choose another folder with --data",
+        "cannot use data directory {}: {why}; {first}choose another directory with --data",
         path.display()
     )
 }
 
 impl Home {
-    /// Takes a folder, and makes it if there is none.
+    /// Locks a data directory, and creates it if it is missing.
     ///
     /// # Errors
     ///
-    /// It cannot be made or written, another process has it ([`InUse`]), or it is somebody else's.
+    /// The directory cannot be created or written, is locked by another process ([`InUse`]), or holds unrelated files.
     pub fn take(path: &Path) -> Result<Self> {
         let unusable = |why: io::Error| unusable(path, &why);
         create_private_dir(path).map_err(unusable)?;
@@ -170,8 +172,8 @@ impl Home {
         let mut names = entries.map_err(unusable)?.into_iter().map(|entry| entry.file_name());
         if let Some(name) = names.find(|name| name != "lost+found").filter(|_| !is_data_dir(path)) {
             bail!(
-                "the data folder {} is not empty, and no node's: {} is in it; nothing was changed; choose \
-                 another one with --data",
+                "{} is not empty, and is not a data directory: it contains {}; nothing was changed; choose \
+                 another directory with --data",
                 path.display(),
                 name.display()
             );
@@ -192,16 +194,16 @@ impl Home {
         platform::blocking(move || work(&home)).await
     }
 
-    /// Looks for the member that the process was, to go on as a node with this configuration.
+    /// Recovers the last membership, for a node with this configuration.
     ///
     /// # Errors
     ///
-    /// The journal cannot be read, or is another program's. Nothing was changed.
+    /// The journal cannot be read, or is foreign or too new. Nothing was changed.
     pub fn find(&self, config: &NodeConfig) -> Result<Found> {
         for (number, path) in members_in(&self.path)?.into_iter().rev() {
             let shown = path.display();
             let folder = Folder::open(&path).with_context(|| shown.to_string())?;
-            // A process that ended before it was a member left nothing that counts.
+            // A process that exited before it became a member leaves no journal.
             if !journal::log::is_there(&folder)? {
                 continue;
             }
@@ -214,31 +216,38 @@ impl Home {
                     let was_evicted = recovered.member().is_some_and(|me| rings.evicted(me));
                     return Ok(Found::Damaged(Damaged { recovered, damage, was_evicted }));
                 }
-                Err(why) => return Err(why).with_context(|| format!("the journal in {shown}")),
+                Err(why) => {
+                    return Err(why).with_context(|| format!("cannot open the journal in {shown}"));
+                }
             };
             let (Some(me), Some(ring)) = (recovered.member(), recovered.ring().cloned()) else {
                 continue;
             };
             info!(
-                "the journal in {shown} has {} records of {me}, in ring {}: {entries} entries were read in {:.1?}",
-                recovered.counts().0,
-                ring.epoch().0,
-                started.elapsed(),
+                dir = %shown,
+                node = %me,
+                epoch = ring.epoch().0,
+                records = recovered.counts().0,
+                entries,
+                elapsed = %format!("{:.1?}", started.elapsed()),
+                "journal replayed"
             );
             let patience = config.evict_after.duration();
             if !patience.is_zero() && started.elapsed() > patience / 2 {
                 warn!(
-                    "that is more than half of --evict-after: who takes longer to start is evicted, and joins anew"
+                    evict_after = ?patience,
+                    "journal replay took more than half of --evict-after; raise it, or a slower restart gets this node evicted"
                 );
             }
             if !log.had_mark() {
                 warn!(
-                    "the file `mark` in {shown} is missing or damaged: nobody can see whether the end of the journal is missing as \
-                     well; if files were removed there, start with an empty folder"
+                    dir = %shown,
+                    "file `mark` is missing or corrupt, so a lost journal tail cannot be detected; if files were \
+                     removed, start with an empty data directory"
                 );
             }
             self.found.store(number, Ordering::Relaxed);
-            // A process may have ended right before it did this.
+            // The previous process may have crashed just before this cleanup.
             self.remove_others(number);
             let identity = Identity { ring, me, instance: log.folder() };
             let was_evicted = rings.evicted(me);
@@ -251,22 +260,22 @@ impl Home {
         Ok(Found::Nothing)
     }
 
-    /// Removes the folders of all other members.
+    /// Removes all member directories except `keep`.
     fn remove_others(&self, kept: u32) {
         let others = folders_in(&self.path).unwrap_or_default().into_iter();
         for (_, path) in others.filter(|(number, _)| *number != kept) {
             if let Err(why) = remove_unused(&path) {
-                warn!("{} is not needed any more, and cannot be removed: {why}", path.display());
+                warn!(dir = ?path, error = %why, "failed to remove an obsolete journal");
             }
         }
     }
 
-    /// Begins the journal of a process that is about to be a member, with what it may go on from. That may take long, and
-    /// members give up the join of one that is silent.
+    /// Stages the journal of a process that is about to become a member, with its salvaged records. Call it before
+    /// joining: it can take long, and the cluster cancels the join of a silent node.
     ///
     /// # Errors
     ///
-    /// The disk says so. Nothing is left of it then.
+    /// The disk fails or is full. The partial journal is removed.
     pub fn begin(&self, instance: u64, head_start: Recovered) -> Result<Begun> {
         let found = self.found.load(Ordering::Relaxed);
         for (_, unused) in folders_in(&self.path)?.into_iter().filter(|(other, _)| *other > found) {
@@ -282,7 +291,7 @@ impl Home {
             let mut log = Log::open(Folder::open(&path)?, platform::journal(), instance, |_| {})?;
             let (mut pending, mut written) = (Pending::default(), Ok(()));
             head_start.head_start(|entry| {
-                // Where the disk is full, the rest is not kept in memory either.
+                // After an error, do not accumulate the remaining entries in memory.
                 if written.is_ok() {
                     pending.push(&entry);
                     if pending.size() >= AT_ONCE {
@@ -292,40 +301,42 @@ impl Home {
             });
             written?;
             if log.last() == 0 && pending.is_empty() {
-                // Whether there is room for anything is to be known now.
+                // Write at least one entry, so that a full disk is detected now.
                 pending.push(&Entry::ClockFloor(Timestamp::default()));
             }
             log.write(&mut pending)?;
             log.sync()?;
             Ok(log)
         };
-        let log =
-            begin().with_context(|| format!("a journal in {} cannot be begun", path.display()));
+        let log = begin().with_context(|| format!("cannot create a journal in {}", path.display()));
         let log = log.inspect_err(|_| drop(remove_unused(&path)))?;
         Ok(Begun { path, log, recovered: head_start })
     }
 
-    /// Finishes the journal of a process that is a member now, and removes those of the members that it was before.
+    /// Commits a staged journal to the member that the process has become, and removes the journals of its earlier
+    /// memberships.
     ///
     /// # Errors
     ///
-    /// The disk says so.
+    /// The disk fails or is full.
     pub fn finish(&self, begun: Begun, identity: &Identity) -> Result<Kept> {
         let Begun { path, mut log, mut recovered } = begun;
         let mut pending = Pending::default();
         let who = [Entry::Ring(identity.ring.clone()), Entry::Member(identity.me)];
         let mut finish = || -> Result<()> {
-            // Twice, until it is cleaned: where one page is damaged, it is still known whose the rest is.
+            // Write the identity twice. Until the first compaction, one corrupt page then cannot hide whose journal
+            // this is.
             for _ in 0..2 {
                 who.iter().for_each(|entry| pending.push(entry));
                 log.write(&mut pending)?;
             }
             log.sync()?;
-            // From here on it is a member's.
+            // The commit point: from here on the journal belongs to a member.
             fs::remove_file(path.join(BEGUN))?;
             Ok(File::open(&path)?.sync_all()?)
         };
-        let finished = finish().with_context(|| format!("the journal in {}", path.display()));
+        let finished =
+            finish().with_context(|| format!("cannot write the journal in {}", path.display()));
         finished.inspect_err(|_| drop(remove_unused(&path)))?;
         owner::record(&path, identity);
         who.into_iter().for_each(|entry| recovered.take(entry));
@@ -336,8 +347,8 @@ impl Home {
     }
 }
 
-/// Removes a journal that is not needed. Where that is cut off, what is left of one that was only begun is still known as such:
-/// else it would hide that of the member that the process was.
+/// Removes a member directory. The staging marker goes last, so that an interrupted removal cannot leave a staged
+/// journal that hides the real one.
 fn remove_unused(path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path)? {
         let entry = entry?;
@@ -350,21 +361,21 @@ fn remove_unused(path: &Path) -> io::Result<()> {
 }
 
 impl Begun {
-    /// Removes it: the process got no place.
+    /// Removes the journal after a failed join.
     pub fn remove(self) {
         drop(self.log);
         drop(remove_unused(&self.path));
     }
 }
 
-/// So many bytes of records are written at once.
+/// Bytes of salvaged records per write.
 const AT_ONCE: usize = 8 * 1024 * 1024;
 
-/// The rings of a journal.
+/// The membership history in a journal.
 #[derive(Default)]
 struct Rings {
     epochs: BTreeSet<Epoch>,
-    /// Each member in the last ring that has it.
+    /// The epoch and state of each member in the last ring that contains it.
     last: BTreeMap<NodeId, (Epoch, MemberState)>,
 }
 
@@ -375,31 +386,31 @@ impl Rings {
         self.epochs.insert(epoch);
         for (id, member) in ring.members() {
             let last = self.last.entry(*id).or_insert((epoch, member.state));
-            // Cleaning appends old ones once more.
+            // Compaction appends old rings again, so they may come out of order.
             if last.0 <= epoch {
-                // Who was told to leave goes, though the others did not wait for it.
+                // A leaving node still exits, even if the others evicted it instead of waiting.
                 let leaves = last.1 == MemberState::Leaving && member.state == MemberState::Evicted;
                 *last = (epoch, if leaves { MemberState::Leaving } else { member.state });
             }
         }
     }
 
-    /// Whether a member was evicted. Who was away may have missed the ring in which it was Evicted.
+    /// Returns whether a member was evicted. A member that was down may have missed the ring that marked it `Evicted`.
     fn evicted(&self, me: NodeId) -> bool {
         let Some((epoch, state)) = self.last.get(&me) else { return false };
         let next = Epoch(epoch.0 + 1);
         let gone = self.epochs.range(next..).next();
         match state {
             MemberState::Active | MemberState::Evicted => gone.is_some(),
-            // Only the next ring gives up a join for sure.
+            // Only removal in the very next ring proves that the join was cancelled.
             MemberState::Joining => gone.is_some_and(|gone| *gone > next),
             MemberState::Leaving => false,
         }
     }
 }
 
-/// Opens a journal, and takes its entries in another thread: reading them and putting them in their places takes about
-/// the same time. Also says how many there are.
+/// Opens and replays a journal, and also returns the number of entries. A second thread applies the entries, which
+/// takes about as long as reading them.
 fn read(
     folder: Folder,
     config: &NodeConfig,
@@ -430,7 +441,7 @@ fn read(
                 hand_over(&mut some);
                 if told.elapsed() >= Duration::from_secs(1) {
                     told = Instant::now();
-                    info!("reading the journal in {shown}: {entries} entries so far");
+                    info!(dir = %shown, entries, "replaying the journal");
                 }
             }
         });
@@ -446,7 +457,7 @@ mod tests {
     use super::*;
     use crate::core::ring::{Change, RING_SIZE, Ring};
 
-    /// It ended as one that had left, and nobody had asked it to leave.
+    /// Otherwise the node would exit as if it had left, although no operator removed it.
     #[test]
     fn who_missed_the_ring_in_which_it_was_evicted_was_evicted_all_the_same() {
         let nothing = BTreeSet::new();
@@ -465,11 +476,11 @@ mod tests {
         let first = &Arc::new(first.clone());
         let [joint, without] = &out(Change::Evict(me));
         assert!(evicted(&[first, joint, without]));
-        assert!(evicted(&[first, without]), "it was away");
+        assert!(evicted(&[first, without]), "it missed the joint ring");
         let next = BTreeSet::from([Change::Leave(NodeId(3))]);
         let later = &Arc::new(without.after(&next, false).unwrap());
-        assert!(evicted(&[first, joint, without, later]), "the others went on without it");
-        assert!(!evicted(&[first, joint]), "it is a member still");
+        assert!(evicted(&[first, joint, without, later]), "later rings change nothing");
+        assert!(!evicted(&[first, joint]), "it is still a member");
         let [joint, without] = &out(Change::Leave(me));
         assert!(!evicted(&[first, joint, without]));
     }

@@ -20,7 +20,7 @@ pub fn record(member_dir: &Path, Identity { ring, me, .. }: &Identity) {
     }
 }
 
-/// The peer address of the member in this directory, unless its journal is too damaged to name it.
+/// Returns the peer address of the member in this directory, unless its journal is too corrupt to name it.
 pub fn address(member_dir: &Path) -> Option<String> {
     cached(member_dir).or_else(|| from_journal(member_dir))
 }
