@@ -1,4 +1,4 @@
-//! A shard's look at the clocks of its peers.
+//! Clock probes, which measure the peers' clock offsets and the round-trip time.
 
 use super::state::Shard;
 use crate::core::{
@@ -10,13 +10,13 @@ use crate::core::{
 };
 
 impl Shard {
-    /// How many other members there are. One that is still joining may not be there yet.
+    /// Returns the number of other members, excluding joining ones, which may not be running yet.
     pub(super) fn peers(&self) -> usize {
         let own = self.ring.states().get(self.config.node);
         self.ring.old_members() - usize::from(own.is_some_and(|state| state.is_old()))
     }
 
-    /// What was measured of the peers' clocks.
+    /// Returns the clock guard, which holds the measured offsets of the peers' clocks.
     pub fn clocks(&self) -> &ClockGuard {
         &self.guard
     }
@@ -26,19 +26,20 @@ impl Shard {
         self.guard.judge(self.peers(), &self.clock, env)
     }
 
-    /// Whether enough of the peers' clocks were measured to judge this node's.
+    /// Returns whether enough peer clocks have been measured to check this node's clock.
     pub fn has_measured_clocks(&self) -> bool {
         self.guard.has_measured(self.peers())
     }
 
-    /// How far a wall clock that shows `now` is behind this shard's journal, if a correct one cannot be that far behind.
+    /// Returns how far a wall clock that reads `now` is behind this shard's journal, if that is more than a correct
+    /// clock can be.
     #[cfg(feature = "server")]
     pub(crate) fn lag_behind_journal(&self, now: Timestamp) -> Option<Micros> {
         Some(self.clock.lead(now)).filter(|lag| *lag > self.guard.regression_tolerance())
     }
 
-    /// How soon the clocks are asked again. While too few are measured no write is coordinated: that should not last a
-    /// period. But peers that did not answer a few times most likely will not answer soon.
+    /// Returns the delay until the next probe. Writes are rejected while too few clocks are measured, so probes are
+    /// then more frequent. They slow down after a few attempts, since those peers are unlikely to respond soon.
     pub(super) fn probe_after(&mut self) -> Micros {
         self.hasty = match self.has_measured_clocks() {
             true => 0,
@@ -52,16 +53,16 @@ impl Shard {
         Micros((self.config.probe_every.0 / part).max(1_000))
     }
 
-    /// How often the clocks are asked in haste.
+    /// The number of consecutive probes at the fastest rate.
     const HASTY: u8 = 4;
 
-    /// Whether it is for this shard to ask: what peers answer one shard, all of its node hear. So the first one asks,
-    /// and another one only while it knows too little.
+    /// Returns whether this shard should probe. Probe replies reach all shards of a node, so shard 0 always probes, and
+    /// the others only while they have too few measurements.
     pub(super) fn is_to_probe(&self) -> bool {
         self.config.shard == 0 || !self.has_measured_clocks()
     }
 
-    /// Asks the next few peers for the time.
+    /// Probes the clocks of the next few peers.
     pub(super) fn probe(&mut self, env: &mut impl Env) {
         const AT_ONCE: usize = 6;
         let me = self.config.node;
@@ -73,14 +74,15 @@ impl Shard {
         self.probe_round = self.probe_round.wrapping_add(AT_ONCE);
     }
 
-    /// What asks a peer for the time, at this time of the monotonic clock.
+    /// Builds a probe that is sent at the given monotonic time.
     pub fn probe_at(&self, uptime: Micros) -> ShardBody {
         let sent = Micros(uptime.0.wrapping_add(self.origin()));
         ShardBody::Probe { shard: self.config.shard, sent }
     }
 
-    /// From where this incarnation counts the times of its probes. The monotonic clock begins at zero with each start, so a
-    /// late answer to an earlier incarnation would pass for a quick one. Their origins are nearly nine years apart.
+    /// Returns this incarnation's offset for probe times. The monotonic clock restarts at zero, so without the offset a
+    /// late reply to an earlier incarnation would look like a fast one. Consecutive offsets are nearly nine years
+    /// apart.
     fn origin(&self) -> u64 {
         u64::from(self.incarnation.0.saturating_sub(1)) << 48 | self.nonce
     }
@@ -93,7 +95,7 @@ impl Shard {
         env: &mut impl Env,
     ) {
         let sent = Micros(sent.0.wrapping_sub(self.origin()));
-        // An answer to what was asked before a restart says nothing, nor does one that is no member any more.
+        // Ignore replies to probes from before a restart, and replies from non-members.
         let Some(round_trip) = env.uptime().0.checked_sub(sent.0) else { return };
         if !self.ring.has(peer) {
             return;
@@ -102,7 +104,7 @@ impl Shard {
         self.guard.forget_old(self.peers(), env.uptime());
         self.guard.find_regressions(self.peers(), &self.clock, env);
         let round_trip = round_trip.max(1);
-        // A peer that moves much data answers late, which says nothing of how far away it is: a longer time counts little.
+        // A peer that is transferring much data replies late regardless of its distance, so the estimate rises slowly.
         self.round_trip = match self.round_trip {
             0 => round_trip,
             known if round_trip < known => round_trip,

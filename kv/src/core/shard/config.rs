@@ -1,4 +1,4 @@
-//! What a shard is told, when it is made and at each step.
+//! Shard configuration, and the inputs of the state machine.
 
 use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 
@@ -12,82 +12,85 @@ use crate::core::{
     types::{NodeId, RequestId, Slot},
 };
 
-/// What a shard is told when it is made, and never changes.
+/// The immutable configuration of a shard.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ShardConfig {
-    /// This node.
+    /// This node's id.
     pub node: NodeId,
-    /// This shard: it has the slots `slot % shards == shard`.
+    /// This shard's index. The shard handles the slots with `slot % shards == shard`.
     pub shard: u16,
-    /// How many shards the node has.
+    /// The number of shards on this node.
     pub shards: u16,
-    /// Where the store's keys lie.
+    /// The seed of the store's key hash.
     pub seed: u64,
-    /// Requests that were not answered for this long fail; none lives twice as long, but for reads that begin anew.
+    /// The request timeout. A request fails after one to two of these periods, except for reads that are restarted.
     pub request_timeout: Micros,
-    /// Before round trips were measured, silent owners are asked again after this.
+    /// The delay before a request is hedged, until a round trip has been measured.
     pub hedge_after: Micros,
-    /// Between two comparisons of digests.
+    /// The interval between anti-entropy ticks.
     pub sync_every: Micros,
-    /// Tombstones that are older than this are collected. Longer than any request, and any hint, lives. Zero: none are.
+    /// The minimum age of a tombstone before it is purged. Must exceed the lifetime of any request or hint. Zero
+    /// disables tombstone GC.
     pub gc_grace: Micros,
-    /// Between two looks at peers' clocks.
+    /// The interval between probes of the peers' clocks.
     pub probe_every: Micros,
-    /// Between two rounds of pulls and of offers.
+    /// The interval between rounds of pulls and handover offers.
     pub pull_every: Micros,
-    /// Records in an answer to a pull, and versions of a slot in an offer, at most. Not zero.
+    /// The maximum number of records in a pull response, and of versions per slot in an offer. Must not be zero.
     pub page: usize,
-    /// How far a wall clock may be off; zero turns the guard off.
+    /// The maximum tolerated clock skew. Zero disables the clock guard.
     pub max_clock_drift: Micros,
-    /// Requests under way; further ones fail with BUSY.
+    /// The maximum number of requests in flight. Further requests fail with BUSY.
     pub max_in_flight: usize,
-    /// Hints that wait at most. Zero: none is kept.
+    /// The maximum number of stored hints. Zero disables hinted handoff.
     pub max_hints: usize,
     /// A hint whose version is older than this is dropped.
     pub hint_for: Micros,
-    /// How much goes into messages and rounds.
+    /// Size limits for messages and rounds.
     pub bounds: Bounds,
 }
 
 impl ShardConfig {
-    /// The records of a page of hints, and of one that is forgotten or collected: each of these costs more than one that is pulled.
+    /// Returns the page size for hints, dropped records and purged tombstones, which cost more per record than a pull.
     pub(super) fn short_page(&self) -> usize {
         self.page.min(64)
     }
 }
 
-/// How much goes into one message or one round, at most. A cluster that serves keeps the defaults. In a small one, what
-/// happens beyond them never would: a simulation sets some to one or two. None may be zero.
+/// Size limits for one message or one round. None may be zero.
+///
+/// Production clusters use the defaults. A small data set never reaches those, so simulations set some to one or two to
+/// exercise paging.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Bounds {
-    /// Slots of which a round of offers speaks.
+    /// Slots covered by one round of handover offers.
     pub slots_offered: usize,
-    /// Versions in the offers to one node, about.
+    /// Versions offered to one node per round (approximate).
     pub versions_offered: usize,
-    /// Slots of which a round of pulls asks.
+    /// Slots requested in one round of pulls.
     pub slots_pulled: usize,
-    /// Peers that digests are compared with at a time.
+    /// Concurrent anti-entropy passes, each with a different peer.
     pub passes: usize,
     /// Slots whose versions are compared in one message.
     pub ranges_compared: usize,
-    /// Versions of a slot in such a message.
+    /// Versions in one anti-entropy message.
     pub versions_compared: usize,
-    /// Records that a comparison sends in one message.
+    /// Records that anti-entropy sends in one message.
     pub records_sent: usize,
-    /// Bytes of keys and values in one message, about: a record that is larger goes alone.
+    /// Bytes of keys and values in one message (approximate). A larger record is sent alone.
     pub bytes_sent: usize,
-    /// Hints for an owner that are looked at before a page is sent.
+    /// Hints that are examined to fill one page for a replica.
     pub hints_looked_at: usize,
-    /// Pages that a round sends, forgets or clears; a round of collection looks at a quarter of them, and at up to
-    /// 16 times as many while it has a backlog.
+    /// Pages that one round sends, drops or clears. A tombstone GC round reads a quarter of this number, and up to 16
+    /// times that while it has a backlog.
     pub pages: usize,
-    /// Keys in an answer that lists those of a slot, about. Where a slot has very many there are more, up to 4,096.
+    /// Keys in one scan response (approximate). A very large slot returns more, up to 4,096.
     pub keys_listed: usize,
 }
 
 impl Bounds {
-    /// Each of them, by its name.
+    /// Returns every limit with its name.
     pub fn all(&mut self) -> [(&'static str, &mut usize); 11] {
         [
             ("slots_offered", &mut self.slots_offered),
@@ -123,25 +126,25 @@ impl Default for Bounds {
     }
 }
 
-/// What a shard reacts to.
+/// An input of the shard state machine.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Input {
-    /// A client asks, about a key of this slot.
+    /// A client request for a key in this slot.
     Request(RequestId, Slot, Request),
-    /// A client asks for the keys of a slot, from a place on (`record::place_of`).
+    /// A client request to scan a slot, starting at a hash position (`record::place_of`).
     List(RequestId, Slot, u32),
-    /// A coordinator asks, about a key of this slot.
+    /// A coordinator's request for a key in this slot.
     KeyRequest(NodeId, Slot, Message<KeyRequest>),
-    /// A peer says something.
+    /// A message from a peer.
     Message(NodeId, Message<ShardBody>),
     /// A timer fired.
     Timer(ShardTimer),
-    /// The topology has a newer ring, and it is durable.
+    /// A newer ring from the topology, already durable.
     Ring(Arc<Ring>),
-    /// These members, and no others, did not answer lately.
+    /// The complete set of members that are currently unresponsive.
     Silent(Arc<BTreeSet<NodeId>>),
-    /// The node stood still for a while, and this is the first thing that it hears.
+    /// The process was paused. This is the first input after the pause.
     Paused,
-    /// The client does not wait for these requests any more. It may have written something newer since.
+    /// The client has abandoned these requests, and may have written something newer since.
     GivenUp(RangeInclusive<RequestId>),
 }

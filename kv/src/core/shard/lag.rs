@@ -1,36 +1,36 @@
-//! How far a node is behind: what the ring gives it and it does not have yet, as far as it knows.
+//! Replication lag: the data that the ring assigns to a node and that the node may still be missing.
 
 use std::collections::BTreeSet;
 
 use super::state::Shard;
 use crate::core::{time::Micros, types::NodeId};
 
-/// What a shard, or a node, has still to get or to find out. All of it empty: it has, for all that it knows,
-/// every record that the ring gives it.
+/// The replication lag of a shard or node. If every field is empty, then to its knowledge it has every record that the
+/// ring assigns to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Behind {
-    /// Slots that are still to be pulled from their old owners.
+    /// Slots still to be pulled from their old replicas.
     pub slots_to_pull: usize,
-    /// Slots that others own, and that are still to be handed over or dropped.
+    /// Slots that belong to other nodes and are still to be handed over or dropped.
     pub slots_to_hand_over: usize,
-    /// Peers that were not compared with since this node started, since the ring changed or since a pause of
-    /// this node, that did not answer, or that had something that this node lacked: the next comparison has to
-    /// find that it has all of it. A record whose write may still be under way is not lacking.
+    /// Peers with which anti-entropy is pending: no pass has completed since the last start, ring change or pause, or
+    /// the peer did not respond, or the last pass found records missing here. Records whose writes may still be in
+    /// flight do not count as missing.
     ///
-    /// A peer that is down is among them: nobody knows what it has.
+    /// This includes peers that are down, since their contents are unknown.
     pub peers_to_compare: BTreeSet<NodeId>,
-    /// So many records at least are lacking here: what one of those peers has more than this node has in slots
-    /// that differ and are not compared yet.
+    /// A lower bound on the records missing here: how many more records one of those peers has in the slots that differ
+    /// and have not been compared yet.
     pub records_behind: u64,
 }
 
 impl Behind {
-    /// Whether this node has all, for all that it knows.
+    /// Returns whether there is no known lag.
     pub fn is_nothing(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Of two shards of a node.
+    /// Combines the lag of two shards of a node.
     pub fn and(mut self, other: Self) -> Self {
         self.slots_to_pull += other.slots_to_pull;
         self.slots_to_hand_over += other.slots_to_hand_over;
@@ -41,7 +41,7 @@ impl Behind {
 }
 
 impl Shard {
-    /// How far this shard is behind.
+    /// Returns this shard's replication lag.
     pub fn behind(&self, uptime: Micros) -> Behind {
         let (slots_to_pull, slots_to_hand_over) = self.moving();
         Behind {

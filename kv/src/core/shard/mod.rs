@@ -1,5 +1,5 @@
-//! The state machine of a fixed subset of slots in one process: it coordinates clients' requests,
-//! holds replicas, and repairs them.
+//! Shard: the state machine for a fixed subset of a node's slots. It coordinates client requests, stores their records
+//! as a replica, and runs repair.
 
 mod clock_probe;
 mod config;

@@ -1,5 +1,4 @@
-//! One step of a shard: which part of it an input is for, and what all parts have to do with a newer ring, a
-//! pause, and requests that are late.
+//! Input dispatch for a shard, and the handling that spans its mechanisms: ring changes, pauses, hedging and timeouts.
 
 use std::{ops::RangeInclusive, sync::Arc};
 
@@ -16,7 +15,7 @@ use crate::core::{
 };
 
 impl Shard {
-    /// The first step.
+    /// Starts the shard: arms its timers and begins any transfers that the ring requires.
     pub fn start(&mut self, env: &mut impl Env) {
         self.sync.ticked = env.uptime();
         self.clock.begin(env.uptime());
@@ -38,7 +37,7 @@ impl Shard {
         self.watch_deadlines(env);
     }
 
-    /// Some inputs come, one after the other. That changes nothing but how soon they are done.
+    /// Prefetches the records that a batch of inputs will access. This affects only performance.
     #[inline]
     pub fn expect(&self, inputs: &[Input]) {
         let key = |input| match input {
@@ -51,7 +50,7 @@ impl Shard {
         }
     }
 
-    /// One step.
+    /// Handles one input.
     pub fn handle(&mut self, input: Input, env: &mut impl Env) {
         match input {
             Input::Request(id, slot, request) => self.request(id, slot, request, env),
@@ -74,7 +73,7 @@ impl Shard {
         }
     }
 
-    /// Refuses a request where too many are under way.
+    /// Rejects a request with BUSY if too many are in flight. Returns whether it did.
     fn is_busy(&self, id: RequestId, env: &mut impl Env) -> bool {
         let is_busy = self.pending.len() >= self.config.max_in_flight;
         if is_busy {
@@ -102,14 +101,14 @@ impl Shard {
     fn message(&mut self, from: NodeId, message: Message<ShardBody>, env: &mut impl Env) {
         let Message { epoch, body } = message;
         match body {
-            // Time and merges are good at any epoch: nobody counts them.
+            // Clock probes and merges are valid at any epoch, because they count toward no quorum.
             ShardBody::Probe { shard, sent } => {
                 let now = env.now();
                 self.send(from, ShardBody::ProbeReply { shard, sent, now }, env);
             }
             ShardBody::ProbeReply { shard: _, sent, now } => self.probed(from, sent, now, env),
             ShardBody::Delta { slot, records } => self.delta((from, epoch), slot, records, env),
-            // The rest only among those who have the same ring.
+            // All other messages require equal epochs.
             ShardBody::KeyAnswer(answer) => {
                 if self.same_epoch(from, epoch, None, env) {
                     self.key_answer(from, answer, env);
@@ -137,7 +136,7 @@ impl Shard {
                 self.found(from, op, record, horizon, env);
             }
             KeyAnswer::TooLate { op } => self.too_late(from, op, env),
-            // At our epoch nobody fences us.
+            // A fence at our own epoch is obsolete: the request has already restarted on this ring.
             KeyAnswer::Fenced { op: _ } => {}
         }
     }
@@ -153,7 +152,7 @@ impl Shard {
             SlotsRequest::Compare { shards, pass } => {
                 self.tell_digest(from, (shard, shards), pass, env);
             }
-            // The node knows which of its shards is meant.
+            // The node has already routed the request to the right shard.
             SlotsRequest::Groups { shards, pass, part: _, parts: _, groups } => {
                 self.compare_groups(from, (shard, shards), pass, &groups, env);
             }
@@ -190,8 +189,9 @@ impl Shard {
         }
     }
 
-    /// The fence. Requests of an earlier epoch are refused, and answers of one are not counted.
-    /// Those of a later epoch are dropped: the topology fetches the ring, and the sender asks again.
+    /// Returns whether a message is from the current epoch. A key request from an earlier epoch is fenced, and other
+    /// such messages are ignored. A message from a later epoch is dropped: the topology fetches the ring, and the
+    /// sender retries.
     fn same_epoch(
         &self,
         from: NodeId,
@@ -234,7 +234,7 @@ impl Shard {
         }
     }
 
-    /// On a ring that is new here: what it asks of this shard. Whatever an older ring asked is void.
+    /// Starts the pulls and handovers that the current ring requires, discarding those of any older ring.
     fn begin_moves(&mut self, env: &mut impl Env) {
         self.pulls = Pulls::of(&self.ring, &self.config);
         self.gives = Gives::of(&self.ring, &self.config, &self.store);
@@ -243,13 +243,13 @@ impl Shard {
             self.move_on(env);
         }
         if !self.hints.is_empty() {
-            // Who leaves does not wait for the timer.
+            // A leaving node sends its hints without waiting for the timer.
             self.hint_round(env);
         }
         self.tell_if_synced(env);
     }
 
-    /// The next round of pulls and offers.
+    /// Runs the next round of pulls and handovers.
     fn move_on(&mut self, env: &mut impl Env) {
         self.pull_round(env);
         self.give_round(env);
@@ -261,7 +261,7 @@ impl Shard {
         }
     }
 
-    /// Tells the topology once all that a joint ring asks for is done.
+    /// Reports to the topology, once per joint ring, that this shard's transfers are complete.
     pub(super) fn tell_if_synced(&mut self, env: &mut impl Env) {
         let state = self.ring.states().get(self.config.node);
         let is_leaving = state == Some(MemberState::Leaving);
@@ -272,7 +272,7 @@ impl Shard {
         }
     }
 
-    /// Goes over to a newer ring: requests under way begin anew, with the version that they have.
+    /// Switches to a newer ring. Requests in flight restart on it, and keep any version that they have.
     fn adopt(&mut self, ring: Arc<Ring>, env: &mut impl Env) {
         if ring.epoch() <= self.ring.epoch() {
             return;
@@ -282,7 +282,7 @@ impl Shard {
         self.guard.retain(|node| ring.has(node));
         self.sync.adopt(ring, self.config.node);
         self.graves.round = None;
-        // Writes need not be refused until the next look at the clocks.
+        // Probe now, so that writes are not rejected until the next probe tick.
         if self.guard.is_on() && !self.has_measured_clocks() {
             self.probe(env);
         }
@@ -337,8 +337,8 @@ impl Shard {
         self.timeout.rearm(next, is_idle, self.config.request_timeout, env);
     }
 
-    /// A write that gets a version now would beat what was acknowledged during the pause: those that have none
-    /// yet, or may get another one, are given up. Whatever else is under way has the version of before.
+    /// Fails the puts that have no version yet or may still be reissued. A version assigned now would supersede writes
+    /// that were acknowledged during the pause. All other puts keep their earlier version.
     fn paused(&mut self, env: &mut impl Env) {
         let awaits_version =
             |pending: &mut Pending| matches!(pending, Pending::Put(put) if put.awaits_version());
@@ -348,8 +348,8 @@ impl Shard {
         }
     }
 
-    /// Clients gave these requests up. A put gets no other version, which would beat what its client wrote since: it
-    /// keeps the one that it has, and without one it is not written.
+    /// Fails requests that their client has abandoned. A put must not get a new version, which could supersede the
+    /// client's later writes: it keeps the version that it has, and without one it is never written.
     fn given_up(&mut self, requests: &RangeInclusive<RequestId>, env: &mut impl Env) {
         let is_among = |pending: &mut Pending| requests.contains(&pending.request());
         let given_up: Vec<_> = self.pending.extract_if(.., |_, p| is_among(p)).collect();
@@ -358,7 +358,7 @@ impl Shard {
             if let Pending::Put(put) = pending
                 && put.is_writing()
             {
-                // Its owners may be about to acknowledge it.
+                // The replicas may be about to acknowledge it.
                 self.trail(op, put, env);
             }
         }

@@ -1,7 +1,9 @@
-//! Local requests: those that need no other node. They end in the step in which they begin, so they can borrow their bytes.
+//! The fast path for local requests, which need no other node. They complete within one step, so they can borrow their
+//! bytes.
 //!
-//! A put is local at the only owner of its key. So is a get, and at ONE a get is local at each old owner. Whatever is
-//! unusual is left to the coordinators (`put.rs`, `get.rs`): these functions do nothing then, and say so.
+//! Puts and gets are local at a key's only replica. At ONE, a get is also local at any old replica. In every other case
+//! the fast path writes nothing and returns `None`, and the request goes to the general coordinator (`put.rs`,
+//! `get.rs`).
 
 use crate::core::{
     env::Env,
@@ -12,30 +14,30 @@ use crate::core::{
     types::{NodeId, Slot},
 };
 
-/// A put of a value without a deadline, or a get, with borrowed bytes that are within the limits.
+/// A fast-path request: a get, or a put without a TTL. Its borrowed key and value must be within the size limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Local<'a> {
     /// The slot of the key.
     pub slot: Slot,
     /// The key.
     pub key: &'a [u8],
-    /// What a put writes. None: it is a get.
+    /// The value to put, or `None` for a get.
     pub value: Option<&'a [u8]>,
-    /// What it waits for. A get at SESSION has seen nothing before.
+    /// The consistency level. A get at SESSION must have no minimum version.
     pub level: Level,
 }
 
-/// What a local request did.
+/// The outcome of a fast-path request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Done<'a> {
-    /// The put is in the store and in the journal, under this version.
+    /// The put was stored and journaled under this version.
     Written(Version),
-    /// The get found this value, or none.
+    /// The value that the get found, if any.
     Found(Option<&'a [u8]>),
 }
 
 impl Local<'_> {
-    /// Whether this node can do it without any other of the slot's owners.
+    /// Returns whether `node` can serve the request without any other replica.
     #[inline]
     pub fn is_local_to(&self, node: NodeId, owners: &Owners) -> bool {
         owners.are_only(node)
@@ -44,15 +46,17 @@ impl Local<'_> {
 }
 
 impl Shard {
-    /// Some requests come, one after the other. That changes nothing but how soon they are done.
+    /// Prefetches the records that a batch of requests will access. This affects only performance.
     #[inline]
     pub fn expect_local<'a>(&self, requests: impl Iterator<Item = &'a Local<'a>>) {
         self.store.fetch(requests.map(|request| (request.slot, request.key)));
     }
 
-    /// Does a request at once. None: nothing was done, and it has to be asked for with [`crate::core::shard::Input::Request`].
+    /// Executes a request immediately. Returns `None` if nothing was applied, in which case the caller must submit it
+    /// as a [`crate::core::shard::Input::Request`].
     ///
-    /// No reply is made. As with any effect, nobody may be told before the journal has all entries of this shard.
+    /// No reply is emitted. As with any output, the caller must hold back the outcome until all of this shard's journal
+    /// entries are durable.
     #[inline]
     pub fn local(&mut self, request: &Local<'_>, env: &mut impl Env) -> Option<Done<'_>> {
         let Local { slot, key, value, level: _ } = *request;
@@ -65,7 +69,7 @@ impl Shard {
         }
         let version = self.issue_version(env).ok()?;
         let record = RecordRef { key, version, value, deadline: None };
-        // Behind the horizon a key without a record may have had a later tombstone.
+        // At or below the GC horizon, an absent key may have had a newer tombstone.
         let is_new = version.timestamp > self.graves.horizon(slot);
         (is_new && self.store.merge_ref(slot, &record)).then(|| {
             env.persist_record(&record);

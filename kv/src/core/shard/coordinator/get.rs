@@ -1,13 +1,14 @@
-//! The coordinator of a get: asks as many owners as the level needs, and, where they differ, writes
-//! the newest record back to a majority before it answers (blocking read repair), so that no later
-//! read at QUORUM can find an older one.
+//! Read coordination and read repair. A get queries as many replicas as its level needs, and returns the newest record.
 //!
-//! At ONE and SESSION one owner is asked. At SESSION its answer counts only when it is not older than
-//! what the connection saw; else the next owner is asked, until none is left.
+//! A write that is in flight or timed out may be on only a minority of the replicas, so one quorum read could return it
+//! and a later one miss it. To prevent that, a coordinator whose responses differ writes the newest record to a
+//! majority *before* it replies (blocking read repair). No later quorum read can then return an older record.
 //!
-//! Source: Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing Systems" (1995),
-//! the write-back of the reader; Terry et al., "Session Guarantees for Weakly Consistent Replicated
-//! Data" (1994).
+//! At ONE and SESSION, one replica is queried. At SESSION its response counts only if it is at least as new as what the
+//! connection has seen; otherwise the next replica is tried, until none is left.
+//!
+//! Source: Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing Systems" (1995), for the reader's
+//! write-back; Terry et al., "Session Guarantees for Weakly Consistent Replicated Data" (1994).
 
 use crate::core::{
     env::{Env, Failure, Note, Reply},
@@ -42,14 +43,15 @@ impl Shard {
         self.begin_round_of_reads(op, get, env);
     }
 
-    /// Begins anew on the ring that we have now: all answers of an older ring are forgotten.
+    /// Restarts a get on the current ring, discarding the responses from older epochs.
     pub(crate) fn begin_get(&mut self, op: OpId, mut get: Get, env: &mut impl Env) {
         get.phase = GetPhase::asking(self.ring.owners(get.slot).clone());
         (get.sure_upto, get.hedges) = (Timestamp::default(), 0);
         self.begin_round_of_reads(op, get, env);
     }
 
-    /// Asks all once more, as another operation: late answers to this one say how it was before.
+    /// Repeats the read under a new operation id, so that late responses to the first read, which may predate a purge,
+    /// are ignored.
     fn read_again(&mut self, get: &Get, sure_upto: Timestamp, env: &mut impl Env) {
         env.note(Note::ReadDoubted);
         let op = self.issue_op();
@@ -79,7 +81,7 @@ impl Shard {
         self.keep(op, Pending::Get(get), env);
     }
 
-    /// An owner answered.
+    /// Handles a replica's response to a read request.
     pub(crate) fn found(
         &mut self,
         from: NodeId,
@@ -111,7 +113,7 @@ impl Shard {
                     answers.push(answer);
                 }
             }
-            // Too late to be asked, but who holds the record need not be sent it.
+            // The response is late, but a replica that already holds the record counts toward the repair.
             GetPhase::Repairing { record, holding } => {
                 env.note(Note::LateAnswer);
                 if answer.has(Some(record), env.now()) {
@@ -121,7 +123,7 @@ impl Shard {
         }
     }
 
-    /// Answers, or goes on to the write-back, when enough owners answered. True when it is over.
+    /// Replies, or starts read repair, once enough replicas have responded. Returns whether the operation is finished.
     fn answer_get(&mut self, op: OpId, get: &mut Get, env: &mut impl Env) -> bool {
         match &mut get.phase {
             GetPhase::Asking { answered, answers } => {
@@ -142,8 +144,7 @@ impl Shard {
                     self.read_again(get, upto, env);
                     return true;
                 }
-                // Where all agree, as they mostly do, those who answered are the holders, and as many
-                // as the level asks for: nothing is to be repaired.
+                // In the common case all responses agree. They already meet the level, so no repair is needed.
                 let mut all = answers.iter();
                 if !get.level.is_majority()
                     || all.all(|answer| answer.has(newest.as_ref(), env.now()))
@@ -170,16 +171,17 @@ impl Shard {
         }
     }
 
-    /// At SESSION, when all answers are older than what the connection saw. True when it is over.
+    /// Tries the next replica when all responses to a SESSION read are older than what the connection has seen. Returns
+    /// whether the operation is finished.
     fn ask_next(&self, op: OpId, get: &Get, env: &mut impl Env) -> bool {
         let GetPhase::Asking { answered, answers } = &get.phase else { return false };
-        // All of them have nothing, and may have collected what was seen.
+        // Every response is empty, with a GC horizon that covers the version seen.
         let is_collected = |seen: Version| {
             let mut all = answers.iter();
             all.all(|answer| answer.record.is_none() && seen.timestamp <= answer.horizon)
         };
         if get.at_least.is_some_and(is_collected) && answered.meets_in_old(Level::Quorum) {
-            // It was deleted, and a majority has collected the tombstone. The other owners may be down.
+            // The key was deleted, and a majority has purged the tombstone. The other replicas may be down.
             env.reply(get.request, Reply::Found(None));
             return true;
         }
@@ -209,7 +211,8 @@ impl Shard {
         let me = self.config.node;
         if stale.contains(&me) {
             if self.store_write(get.slot, &get.key, &record, get.sure_upto, env).is_err() {
-                // It took over meanwhile that deletes were forgotten, and nobody would ask it again.
+                // This node adopted a higher GC horizon since its own response. Nothing would retry the local write, so
+                // repeat the read.
                 self.read_again(get, self.graves.horizon(get.slot), env);
                 return true;
             }
@@ -223,11 +226,11 @@ impl Shard {
         self.answer_get(op, get, env)
     }
 
-    /// Asks, or writes back to, whom is silent and whom was not asked, ever more rarely.
+    /// Sends the read or the repair to every replica that has not responded, queried or not, with exponential backoff.
     pub(crate) fn hedge_get(&mut self, op: OpId, get: &mut Get, env: &mut impl Env) {
         get.hedges += 1;
         let bytes = match &get.phase {
-            // Others are asked soon, and those again only when their answer cannot be on its way.
+            // The first hedge is early, to reach other replicas. Later ones allow time for a maximum-size response.
             GetPhase::Asking { .. } if get.hedges == 1 => 0,
             GetPhase::Asking { .. } => self.ring.limits().value,
             GetPhase::Repairing { record, .. } => record.bytes(&get.key),
@@ -243,7 +246,7 @@ impl Shard {
             }
             GetPhase::Repairing { record, holding } => {
                 env.note(Note::RepairHedged);
-                // If this node is missing, it refused the record itself.
+                // If this node is missing, it rejected the record.
                 for owner in holding.missing().filter(|owner| *owner != self.config.node) {
                     self.send(owner, get.written_back(op, record), env);
                 }
@@ -258,12 +261,12 @@ impl Shard {
     }
 }
 
-/// Each operation begins with another owner, which spreads the reads. Every eight operations the order moves on: clients that
-/// read and write in turn would always read from the same owner.
+/// Returns the rotation offset that picks an operation's first replica, to spread reads. The offset is remixed every
+/// eight operations; otherwise a client that alternates reads and writes would always read from the same replica.
 pub(crate) fn first_choice(op: OpId) -> usize {
     const MIX: u64 = 0x9e37_79b9_7f4a_7c15;
     let order = (op.sequence / 8).wrapping_mul(MIX) >> 56;
-    usize::try_from((op.sequence + order) % 256).expect("fits")
+    usize::try_from((op.sequence + order) % 256).expect("a value below 256 fits in usize")
 }
 
 #[cfg(test)]
@@ -280,7 +283,7 @@ mod tests {
             }
             let fair = 6_000 / owners;
             let is_fair = |asked: &usize| asked.abs_diff(fair) < fair / 5;
-            assert!(asked.iter().all(is_fair), "every {every}. operation: {asked:?}");
+            assert!(asked.iter().all(is_fair), "one read per {every} operations: {asked:?}");
         }
     }
 }

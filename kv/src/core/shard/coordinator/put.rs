@@ -1,14 +1,16 @@
-//! The coordinator of a put: to all owners at once, answered when enough of them have it durably.
+//! Write coordination: a put is sent to all replicas at once, and succeeds when enough of them have made it durable.
 //!
-//! Of two puts, one after the other, the later one is to win, whatever the clocks of their coordinators say. At
-//! LINEARIZABLE a majority of the owners tells its versions first, so that the put's own is larger. At QUORUM and ALL
-//! the put has a version at once, and owners that acknowledge it tell what they hold that is newer. If any of those
-//! that were waited for did, the put is issued again, above all that was told. Once is enough: a majority has told, so
-//! what was acknowledged by a majority before the put began is older now, and whatever is newer still was written
-//! at the same time.
+//! Of two consecutive puts, the later must win. Timestamps alone do not ensure that: a coordinator whose clock is
+//! behind could have its write acknowledged and yet lose to the earlier one.
 //!
-//! Source: Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing Systems"
-//! (1995), with several writers as in Lynch and Shvartsman, "Robust Emulation of Shared Memory" (1997).
+//! At QUORUM and ALL, such a write is *reissued*. The put gets its version immediately, and each acknowledgement
+//! reports the replica's version if that is newer. If any counted acknowledgement does, the coordinator writes again
+//! under a version above everything reported. One reissue is enough: a majority has reported, so every quorum write
+//! that was acknowledged before the put began is now older, and anything still newer is concurrent. At LINEARIZABLE,
+//! the coordinator instead reads a majority's versions first, and writes once under a higher one.
+//!
+//! Source: Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing Systems" (1995), with multiple
+//! writers as in Lynch and Shvartsman, "Robust Emulation of Shared Memory" (1997).
 
 use crate::core::{
     env::{Env, Failure, Note, Reply},
@@ -44,7 +46,7 @@ impl Shard {
             if let Ok(None) = self.store_write(slot, &key, &record, Timestamp(0), env) {
                 return env.reply(request, Reply::Written(version));
             }
-            // There is something newer after all: as with several owners.
+            // The store has a newer version or rejected the record, so take the general path.
             let acknowledged = Tally::new(owners);
             let phase = PutPhase::Writing { record, acknowledged, issue: Issue::First };
             let put = Put { request, key, slot, level, phase, hedges: 0 };
@@ -59,7 +61,7 @@ impl Shard {
         }
     }
 
-    /// A record of a backup goes to all owners with the version that it has.
+    /// Writes a record from a backup to all replicas under its original version.
     pub(crate) fn put_back(
         &mut self,
         request: RequestId,
@@ -76,7 +78,7 @@ impl Shard {
             return;
         }
         let acknowledged = Tally::new(self.ring.owners(slot).clone());
-        // It has its only version: what is newer stays newer.
+        // A restore is never reissued, so newer records win.
         let phase =
             PutPhase::Writing { record, acknowledged, issue: Issue::Restored(NodeSet::default()) };
         let put = Put { request, key, slot, level, phase, hedges: 0 };
@@ -84,11 +86,11 @@ impl Shard {
         self.begin_writing(op, put, env);
     }
 
-    /// Begins anew on the ring that we have now. A put that has a version keeps it; all that was told
-    /// at an older epoch is forgotten.
+    /// Restarts a put on the current ring. The put keeps its version, if any, but responses from older epochs are
+    /// discarded.
     pub(crate) fn begin_put(&mut self, op: OpId, mut put: Put, env: &mut impl Env) {
         let nobody = Tally::new(self.ring.owners(put.slot).clone());
-        // Others may learn of the ring a moment later, and not take what is sent now.
+        // Reset the backoff: peers that learn of the ring slightly later drop what is sent now.
         put.hedges = 0;
         let may_be_beaten = put.may_be_beaten();
         match &mut put.phase {
@@ -100,9 +102,9 @@ impl Shard {
                 *acknowledged = nobody;
                 match issue {
                     Issue::Restored(late) => *late = NodeSet::default(),
-                    // Others may have owned the key since, and have acknowledged something newer.
+                    // Other nodes may have owned the key since, and acknowledged a newer write.
                     Issue::Sole if !is_sole(acknowledged.owners(), self.config.node) => {
-                        // Of two writes of a connection, the first would be issued again above the second.
+                        // Of two pipelined writes, the first must not be reissued above the second.
                         let newest = self.store.version(put.key.as_bytes());
                         let later = newest.filter(|newest| *newest > record.version);
                         let is_ours = later.is_some_and(|later| later.node == self.config.node);
@@ -120,7 +122,7 @@ impl Shard {
 
     fn ask_versions(&mut self, op: OpId, mut put: Put, env: &mut impl Env) {
         if let PutPhase::Asking { answered, .. } = &mut put.phase {
-            // What this node holds is not later than its clock: it need not be looked at.
+            // This node's clock is already past every version that it stores, so no lookup is needed.
             answered.count(self.config.node);
             if answered.meets(put.level) {
                 self.write(op, put, env);
@@ -131,7 +133,8 @@ impl Shard {
         self.keep(op, Pending::Put(put), env);
     }
 
-    /// An owner told its version, and the clock noted it.
+    /// Counts a replica's response in the first phase of a LINEARIZABLE put. The clock has already observed its
+    /// version.
     pub(crate) fn version_told(
         &mut self,
         from: NodeId,
@@ -153,7 +156,7 @@ impl Shard {
         }
     }
 
-    /// Issues a version for a request, or refuses it.
+    /// Issues a version for a request, or fails the request if the clock is untrusted.
     fn first_version(&mut self, request: RequestId, env: &mut impl Env) -> Option<Version> {
         let version = self.issue_version(env);
         if let Err(doubt) = version {
@@ -163,7 +166,7 @@ impl Shard {
         version.ok()
     }
 
-    /// A version that is newer than all that this shard has seen, if the clock can be trusted.
+    /// Issues a version above all that this shard has seen, provided that the clock is trusted.
     #[inline]
     pub(crate) fn issue_version(&mut self, env: &mut impl Env) -> Result<Version, ClockDoubt> {
         if self.guard.check_for_jump(env) {
@@ -174,7 +177,7 @@ impl Shard {
         Ok(Version { timestamp: self.clock.issue(env), node: self.config.node })
     }
 
-    /// Issues the first version, and begins to write.
+    /// Assigns the first version and starts the write phase.
     fn write(&mut self, op: OpId, mut put: Put, env: &mut impl Env) {
         let Some(version) = self.first_version(put.request, env) else { return };
         if let PutPhase::Asking { value, answered } = &mut put.phase {
@@ -209,7 +212,8 @@ impl Shard {
         }
     }
 
-    /// An owner has it, and perhaps something newer.
+    /// Handles a replica's acknowledgement of a put or a read repair. `newer` is the replica's version, if that is
+    /// higher.
     pub(crate) fn written(
         &mut self,
         from: NodeId,
@@ -241,7 +245,7 @@ impl Shard {
         }
     }
 
-    /// An owner did not take it.
+    /// Handles a replica's rejection of a record at or below its GC horizon.
     pub(crate) fn too_late(&mut self, from: NodeId, op: OpId, env: &mut impl Env) {
         if let Some(Pending::Put(put)) = self.pending.get_mut(&op)
             && put.note_refusal(from)
@@ -251,11 +255,11 @@ impl Shard {
         }
     }
 
-    /// Enough owners have it: answers, or issues it again where something newer was told.
+    /// Completes a put that has met its level, or reissues it if a replica reported a newer version.
     ///
-    /// The second version is just above all that this node has seen, and so above all that was told. The wall clock is
-    /// not read for it, so the guard need not judge that: however far ahead of time the version is, some owner holds
-    /// one that is as far ahead.
+    /// The second version is the successor of the highest timestamp that this shard has seen. It does not read the wall
+    /// clock, so the clock guard does not apply: however far ahead the version is, some replica already holds one as
+    /// far ahead.
     pub(crate) fn end_put(&mut self, op: OpId, mut put: Put, env: &mut impl Env) {
         let PutPhase::Writing { record, acknowledged, issue } = &mut put.phase else { return };
         if *issue != Issue::Beaten {
@@ -271,8 +275,8 @@ impl Shard {
         self.begin_writing(op, put, env);
     }
 
-    /// This node refused a record of a backup while it had not pulled the key. Whether it has taken it now, and enough
-    /// others have.
+    /// Retries the local write of a restored record that this node rejected before it had pulled the key. Returns
+    /// whether that succeeded and the put now meets its level.
     pub(crate) fn takes_it_after_all(&mut self, put: &mut Put, env: &mut impl Env) -> bool {
         let me = self.config.node;
         let PutPhase::Writing { record, acknowledged, issue: Issue::Restored(_) } = &put.phase
@@ -287,12 +291,12 @@ impl Shard {
             && put.is_acknowledged()
     }
 
-    /// Sends again to whom is silent, ever more rarely.
+    /// Resends a put to the silent replicas, with exponential backoff.
     pub(crate) fn hedge_put(&mut self, op: OpId, put: &mut Put, env: &mut impl Env) {
         put.hedges += 1;
         let bytes = match &put.phase {
             PutPhase::Asking { .. } if put.hedges == 1 => 0,
-            // They tell the whole record.
+            // The responses carry the entire record.
             PutPhase::Asking { .. } => self.ring.limits().value,
             PutPhase::Writing { record, .. } => record.bytes(&put.key),
         };
@@ -305,7 +309,7 @@ impl Shard {
         }
     }
 
-    /// Asks, or tells, all owners that did not answer.
+    /// Sends the current phase's request to every replica that has not responded.
     fn send_put(&self, op: OpId, put: &Put, env: &mut impl Env) {
         match &put.phase {
             PutPhase::Asking { answered, .. } => {
@@ -315,7 +319,7 @@ impl Shard {
             }
             PutPhase::Writing { record, acknowledged, issue } => {
                 let again = issue.is_last();
-                // If this node is missing, it refused the record itself: the others may send it later.
+                // If this node is missing, it rejected the record, which it may later receive from the others.
                 let me = self.config.node;
                 for owner in acknowledged.missing().filter(|owner| *owner != me) {
                     let (key, record) = (put.key.clone(), record.clone());
@@ -328,7 +332,7 @@ impl Shard {
     }
 }
 
-/// Whether a node is the only old owner.
+/// Returns whether a node is the only old replica.
 fn is_sole(owners: &Owners, node: NodeId) -> bool {
     owners.members(owners.old()).eq([node])
 }

@@ -1,7 +1,8 @@
-//! The keys of a slot. Its coordinator asks a majority of the owners, and tells the keys whose newest version has a value.
+//! Scan coordination. The coordinator queries a majority of a slot's replicas, and returns the keys whose newest
+//! version is live.
 //!
-//! Keys have an order that no node and no ring changes: that of their hashes. So a number says up to where somebody has
-//! seen them, whoever is asked for the next ones.
+//! Keys are ordered by hash, which is the same on every node and ring. A cursor is therefore just a hash position, and
+//! any node can resume from it.
 
 use super::get::first_choice;
 use crate::core::{
@@ -18,13 +19,13 @@ use crate::core::{
 };
 
 impl Shard {
-    /// Lists the keys of a slot from a place on.
+    /// Scans a slot from a hash position.
     pub(crate) fn list(&mut self, asked: (RequestId, Slot, u32), env: &mut impl Env) {
         let op = self.issue_op();
         self.ask_for_keys(op, asked, Timestamp::default(), env);
     }
 
-    /// Begins anew on the ring that we have now.
+    /// Restarts a scan on the current ring.
     pub(crate) fn begin_list(&mut self, op: OpId, list: &List, env: &mut impl Env) {
         let asked = (list.request, list.slot, list.from);
         self.ask_for_keys(op, asked, Timestamp::default(), env);
@@ -50,8 +51,8 @@ impl Shard {
         self.keep(op, Pending::List(list), env);
     }
 
-    /// Answers when enough owners told what they have, or asks once more, as another operation: late answers to this one say
-    /// how it was before. True when it is over.
+    /// Replies once enough replicas have responded, or repeats the scan under a new operation id, so that responses
+    /// that may predate a purge are ignored. Returns whether this operation is finished.
     fn is_listed(&mut self, list: &List, env: &mut impl Env) -> bool {
         match list.outcome() {
             None => return false,
@@ -72,17 +73,18 @@ impl Shard {
         }
     }
 
-    /// What this owner has of a slot, from a place on.
+    /// Returns this replica's page of a slot, from a hash position.
     fn keys_of(&self, slot: Slot, from: u32, now: Timestamp) -> Listed {
         let listed = self.store.list(slot, from, self.config.bounds.keys_listed, now);
         Listed { horizon: self.graves.horizon(slot), ..listed }
     }
 
-    /// Asks whom is silent and whom was not asked: soon, and then seldom, because an answer can hold thousands of keys.
+    /// Sends the scan to every replica that has not responded: early at first, then rarely, because a response can hold
+    /// thousands of keys.
     pub(crate) fn hedge_list(&self, op: OpId, list: &mut List, env: &mut impl Env) {
         list.hedges += 1;
         let seldom = self.config.request_timeout.0 / 3 / self.hedge_after().0.max(1);
-        // A few times soon: who is asked may learn of our ring a moment later.
+        // Retry early a few times, because the replica may learn of our ring slightly later.
         let is_soon = matches!(list.hedges, 1 | 4 | 16);
         if is_soon || u64::from(list.hedges).is_multiple_of(seldom.max(2)) {
             env.note(Note::ReadHedged);
@@ -90,7 +92,7 @@ impl Shard {
         }
     }
 
-    /// A coordinator asks an owner.
+    /// Serves a coordinator's scan request.
     pub(crate) fn asked_for_keys(
         &self,
         from: NodeId,
@@ -99,7 +101,7 @@ impl Shard {
         env: &mut impl Env,
     ) {
         if slot.0 < self.ring.size() && self.owns(slot, env) {
-            // Whose clock is off does not say for others what is over.
+            // A replica with an untrusted clock reports no value as expired.
             let is_sure = self.guard.judge(self.peers(), &self.clock, env).is_ok();
             let now = if is_sure { env.now() } else { Timestamp::default() };
             let listed = self.keys_of(slot, place, now);
@@ -108,7 +110,7 @@ impl Shard {
         }
     }
 
-    /// An owner answered.
+    /// Handles a replica's scan response.
     pub(crate) fn keys_told(&mut self, from: NodeId, op: OpId, listed: Listed, env: &mut impl Env) {
         let mut list = match self.pending.remove(&op) {
             Some(Pending::List(list)) => list,

@@ -1,9 +1,11 @@
-//! What this node holds of slots that are, or are to be, others': it tells each owner the slot's digest, offers the
-//! versions where that is not the owner's, sends the records that one lacks, and forgets a slot of a final ring when all
-//! its owners have confirmed that they have everything, some records at a time.
+//! Handover: transfers the slots that this node has lost, or is about to lose, to their replicas.
 //!
-//! The next page is offered as soon as an owner has confirmed the one before. What is lost, and what an owner
-//! lacked, is offered again in the next round.
+//! The node sends each replica the slot's digest. If that differs, it offers pages of versions, and sends the records
+//! that the replica lacks. Once every replica has confirmed the entire slot and this node no longer owns it, the node
+//! drops the records in bounded batches.
+//!
+//! The next page is offered as soon as a replica confirms the previous one. A page that was lost, or of which the
+//! replica lacked records, is offered again in the next round.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +19,7 @@ use crate::core::{
 };
 
 impl Shard {
-    /// Offers the next few slots to their owners, and goes on to forget those that they have.
+    /// Offers the next few slots to their replicas, and continues dropping the confirmed ones.
     pub(crate) fn give_round(&mut self, env: &mut impl Env) {
         self.gives.offered.values_mut().for_each(|rounds| *rounds += 1);
         if !self.gives.slots.is_empty() {
@@ -30,10 +32,10 @@ impl Shard {
         self.drop_some(env);
     }
 
-    /// Offers the next few slots to those of their owners whose turn it is.
+    /// Offers the next few slots to those of their replicas that are in `due`.
     fn offer_to(&mut self, due: &BTreeSet<NodeId>, env: &mut impl Env) {
         let mut offers: BTreeMap<NodeId, (usize, Vec<Offer>)> = BTreeMap::new();
-        // Slots that wait for silent members alone keep no others from their turn.
+        // Slots that wait only for silent members go last, so that they do not starve the others.
         let slots = self.gives.slots.iter();
         let (first, last) = (slots.clone().filter(|it| self.may_go_on(it)), slots);
         let last = last.filter(|it| !self.may_go_on(it));
@@ -71,7 +73,7 @@ impl Shard {
         }
     }
 
-    /// Whether somebody who answers has still to have something of a slot.
+    /// Returns whether a responsive recipient has yet to confirm a slot.
     fn may_go_on(&self, (slot, give): &(&Slot, &Give)) -> bool {
         let owners = self.ring.owners(**slot);
         let has_it =
@@ -81,7 +83,7 @@ impl Shard {
         owners.members(self.takers(owners)).any(|node| !has_it(&node) && !is_silent(&node))
     }
 
-    /// Somebody gives up slots that are ours, now or when the ring is final: tells what it is to send.
+    /// Answers a peer's offer of slots of which this node is an old or new replica, listing the records that it wants.
     pub(crate) fn offered(
         &mut self,
         from: NodeId,
@@ -96,7 +98,7 @@ impl Shard {
             if !is_known || self.ring.owners(slot).position(self.config.node).is_none() {
                 continue;
             }
-            // What a pull is about to bring need not come twice. It is offered again.
+            // A pending pull is about to fetch the same records. The peer offers the slot again later.
             if self.pulls.awaits(slot, self.ring.owners(slot), self.config.node) {
                 is_early = true;
                 continue;
@@ -115,7 +117,7 @@ impl Shard {
         }
     }
 
-    /// What this node lacks of the versions that somebody offers.
+    /// Returns the offered keys that this node lacks or has in an older version.
     fn lacked_of(&self, from: NodeId, range: Range) -> Want {
         let Range { slot, after, upto, versions } = range;
         let is_vouched_for = self.is_handed_over_by(from, slot);
@@ -128,13 +130,13 @@ impl Shard {
         Want { slot, after, upto, differs: false, keys }
     }
 
-    /// Whether a member hands over a slot that it still owns, on a joint ring: then it has nothing that was deleted by
-    /// a tombstone that was collected. One that is no owner any more may.
+    /// Returns whether `from` is an old replica of the slot on a joint ring. Such a node holds no record that a purged
+    /// tombstone deleted, whereas a former replica may.
     pub(crate) fn is_handed_over_by(&self, from: NodeId, slot: Slot) -> bool {
         self.ring.is_joint() && self.ring.owners(slot).is_old(from)
     }
 
-    /// An owner said what it lacks, or that it lacks nothing.
+    /// Handles a replica's response to an offer.
     pub(crate) fn wanted(&mut self, from: NodeId, wants: Vec<Want>, env: &mut impl Env) {
         self.gives.offered.remove(&from);
         let (mut goes_on, mut bytes_left) = (false, self.bytes_at_once());
@@ -144,14 +146,15 @@ impl Shard {
                 && give.after.get(&from) == after.as_ref()
             {
                 let at = self.ring.owners(slot).position(from);
-                // An answer that comes twice tells nothing new: it must not be followed by an offer of its own.
+                // A duplicate response must not trigger another offer.
                 if differs {
                     goes_on |= at.is_some_and(|at| give.differ.insert(at));
                 } else if !keys.is_empty() {
                     keys.iter().for_each(|_| env.note(Note::RecordHandedOver));
                     self.send_records(from, (slot, &keys), &mut bytes_left, env);
                 } else if let Some(upto) = upto {
-                    // Else the page was offered before a restart. The answers to our digest would not fit its cursor.
+                    // Otherwise the page was offered before a restart, and responses to our digest would not match its
+                    // cursor.
                     if at.is_some_and(|at| give.differ.contains(at)) {
                         goes_on = true;
                         give.after.insert(from, upto);
@@ -175,9 +178,9 @@ impl Shard {
         self.tell_if_synced(env);
     }
 
-    /// Who has to have what this node gives up: while it is still an owner itself, those that come after it;
-    /// else all, old and new, for the change that is under way may be given up. Nobody waits for one who is
-    /// evicted.
+    /// Returns the replicas that must confirm a handover. While this node is an old replica, those are the new
+    /// replicas. Otherwise they are the old and new replicas, since the ring change may be canceled, except for evicted
+    /// members.
     fn takers(&self, owners: &Owners) -> NodeSet {
         match owners.is_old(self.config.node) {
             true => owners.new_set(),
@@ -190,15 +193,15 @@ impl Shard {
         }
     }
 
-    /// All whom it concerns have what this node has of a slot. It forgets it, unless it is still an owner.
+    /// Completes a slot's handover, and schedules the slot to be dropped unless this node is still a replica.
     fn give_up(&mut self, slot: Slot) {
         if !self.is_old_owner(slot) {
             self.gives.drops.insert(slot);
         }
     }
 
-    /// Forgets some of the records that others have, so few that clients do not wait for it. Nobody adds any to a slot that
-    /// is not ours.
+    /// Drops a batch of handed-over records, small enough not to delay clients. Nothing adds records to a slot that
+    /// this node does not own.
     fn drop_some(&mut self, env: &mut impl Env) {
         let mut room = self.config.bounds.pages.div_ceil(8) * self.config.short_page();
         while let Some(slot) = self.gives.drops.first().copied().filter(|_| room > 0) {

@@ -1,13 +1,13 @@
-//! Pulls: on a joint ring, who gains a slot reads it from so many of its old owners that each of their
-//! majorities is met, all of them at this epoch, and so past every write of an earlier one.
+//! Pulls: on a joint ring, a node that gains a slot fetches it from enough old replicas to intersect each of their
+//! majorities. Those replicas respond at the joint epoch, so they accept no further write of an earlier one.
 //!
-//! The old owners are asked for the next few slots, page by page, and for the next page as soon as one with
-//! records came. A round asks again for what is lost; an owner that stays silent is replaced by the next one. What
-//! was pulled is void on a newer ring, but the records stay: a slot whose digests agree has nothing to send.
+//! The node requests a few slots at a time, page by page, and requests the next page as soon as a non-empty one
+//! arrives. Periodic rounds resend lost requests, and replace a silent replica with the next one. A newer ring resets
+//! the progress but keeps the records, so a slot whose digests already agree is not transferred again.
 //!
-//! Who was no owner may hold records of before, which were deleted since by tombstones that the owners have collected
-//! (`collect.rs`). So it takes over the owners' horizon, forgets what it has up to that, and begins to pull the slot
-//! again: the old owners have whatever of it still counts.
+//! An incoming replica may hold leftover records that were deleted by tombstones since purged (`tombstone_gc.rs`). So
+//! it adopts the old replicas' GC horizon, drops its records up to that horizon, and restarts the pull. The old
+//! replicas have any of those records that are still valid.
 
 use std::iter::once_with;
 
@@ -25,14 +25,14 @@ use crate::core::{
 };
 
 impl Shard {
-    /// Asks the old owners for the next few slots: those that were not asked, and at times those that do not
-    /// answer.
+    /// Runs a round of pulls: requests the next few slots from the idle old replicas, and periodically from the silent
+    /// ones.
     pub(crate) fn pull_round(&mut self, env: &mut impl Env) {
         self.clear_some(env);
         self.pulls.asked.values_mut().for_each(|rounds| *rounds += 1);
         self.pulls.rounds = self.pulls.rounds.wrapping_add(1);
         if self.pulls.rounds.is_multiple_of(SILENT_ROUNDS) {
-            // Some of the answers may be lost.
+            // Some responses may have been lost.
             self.pulls.slots.iter_mut().for_each(|(_, pull)| pull.asked = NodeSet::default());
         }
         self.pull_from(
@@ -42,20 +42,21 @@ impl Shard {
         );
     }
 
-    /// An answer came: asks those who are not being asked. A slot is then asked of one owner at a time, for where
-    /// the others have the same they have nothing to send once the first one sent it all.
+    /// Follows a response with requests to the idle replicas. Each slot is requested from one replica at a time,
+    /// because identical replicas have nothing to send once the first has sent everything.
     ///
-    /// The next page has room for about as many slots as were `answered`: to ask for hundreds would cost more than the records.
-    /// But an owner with another number of `shards` answers in several parts. Each would be followed by a question about
-    /// slots that the others left out, and pages would come several times.
+    /// The next page holds about as many slots as were `answered`, and requesting hundreds would cost more than the
+    /// records do. That limit is lifted for a replica with a different number of `shards`, which responds in several
+    /// parts: each part would trigger a request for slots that the others left out, and pages would arrive several
+    /// times.
     fn pull_on(&mut self, answered: usize, shards: u16, env: &mut impl Env) {
         const LEAST: usize = 32;
         let slots = if shards == self.config.shards { LEAST.max(2 * answered) } else { usize::MAX };
         self.pull_from((slots, 1), |rounds| rounds.is_none(), env);
     }
 
-    /// Asks those of the old owners whose turn it is for so many slots at most, each of so many of them. Whose turn it is
-    /// depends on how many rounds ago it was asked and has not answered since.
+    /// Requests up to `max_slots` slots, each from up to `max_sources` old replicas. `is_due` selects the replicas by
+    /// the age in rounds of their unanswered request, if any.
     fn pull_from(
         &mut self,
         (slots_at_once, sources_at_once): (usize, usize),
@@ -90,7 +91,7 @@ impl Shard {
             pull.asked = pull.asked.or(sources);
             let (digest, begun) = (self.store.digest(slot), self.attempt(pull));
             for node in self.ring.owners(slot).members(sources) {
-                let lacks = lacks.get_mut(node).expect("who is due has a list");
+                let lacks = lacks.get_mut(node).expect("every due replica has a request list");
                 lacks.reserve(if lacks.is_empty() { most } else { 0 });
                 let after = || pull.rest.after.get(&node).cloned();
                 lacks.extend(once_with(|| Lack { slot, after: after(), digest, begun }));
@@ -107,14 +108,14 @@ impl Shard {
         }
     }
 
-    /// Tells this attempt to pull a slot from earlier ones, also from those before a restart: their answers say
-    /// nothing of what this node has now.
+    /// Returns an id that distinguishes this attempt to pull a slot from earlier ones, including those before a
+    /// restart. Responses to those do not reflect what this node holds now.
     pub(crate) fn attempt(&self, pull: &Pull) -> u32 {
         let first = self.incarnation.0.wrapping_mul(1 << 8).wrapping_add(self.nonce as u32);
         first.wrapping_add(pull.rest.begun)
     }
 
-    /// A new owner pulls.
+    /// Serves a new replica's pull request.
     pub(crate) fn pulled_from(
         &mut self,
         from: NodeId,
@@ -132,7 +133,7 @@ impl Shard {
             }
             let horizon = self.graves.horizon(slot);
             if digest == self.store.digest(slot) {
-                // Thousands of these are made in a row: each where it stays, which `push` does not do.
+                // Thousands of these are built in a row. `extend` constructs each in place, which `push` does not.
                 let nothing =
                     || Part { slot, after, records: Vec::new(), is_last: true, horizon, begun };
                 parts.extend(once_with(nothing));
@@ -153,7 +154,7 @@ impl Shard {
         }
     }
 
-    /// Takes over up to where an old owner may have collected tombstones. False: something of before has to go first.
+    /// Adopts an old replica's GC horizon for a slot. Returns false if leftover records must be cleared first.
     fn takes_over(
         &mut self,
         slot: Slot,
@@ -169,9 +170,9 @@ impl Shard {
             return true;
         }
         let horizon = horizon.max(self.graves.horizon(slot));
-        // What is written here from now on is newer.
+        // Versions issued here from now on must be above the horizon.
         self.clock.observe(horizon, env);
-        // What came since this node asked may be as old, and nobody here has refused it.
+        // Records that arrived since the request may be below the horizon too, and were not checked against it.
         let is_clear = self.store.count(slot) == 0;
         if is_clear {
             self.forget_up_to(slot, horizon, Vec::new(), env);
@@ -185,7 +186,7 @@ impl Shard {
         is_clear
     }
 
-    /// Forgets some of the records of before that may have been deleted since.
+    /// Drops a batch of leftover records that may have been deleted since.
     fn clear_some(&mut self, env: &mut impl Env) {
         if self.pulls.clearing == 0 {
             return;
@@ -214,7 +215,7 @@ impl Shard {
         self.pulls.slots = slots;
     }
 
-    /// A shard of an old owner sent what it has, or as much as there was room for.
+    /// Handles a pull response from one shard of an old replica.
     pub(crate) fn pulled(
         &mut self,
         from: NodeId,
@@ -234,8 +235,8 @@ impl Shard {
                 && (self.attempt(pull), pull.rest.after.get(&from)) == (begun, after.as_ref())
                 && self.takes_over(slot, pull, horizon, env)
             {
-                // An answer that comes twice moves nothing: it must not be followed by a question of its own. Nor
-                // must one without records: a round asks for many empty slots, and each of these for few.
+                // A duplicate response must not trigger another request. Nor must an empty one: a round requests many
+                // empty slots at once, whereas a follow-up requests only a few.
                 goes_on |= !records.is_empty();
                 if let Some((key, _)) = records.last() {
                     pull.rest.after.insert(from, key.clone());
@@ -262,7 +263,7 @@ impl Shard {
         if self.pulls.len() < before {
             env.note(Note::SlotsPulled);
         }
-        // Who waited for the next round each time would take a join's most time.
+        // Start clearing now. Waiting for the next round each time would dominate the duration of a join.
         if self.pulls.clearing > clearing {
             self.clear_some(env);
             goes_on = true;

@@ -1,11 +1,14 @@
-//! Anti-entropy: owners compare digests, then the versions of the slots that differ, then exchange the records
-//! that differ.
+//! Anti-entropy: background repair that makes replicas converge.
 //!
-//! A node compares with one peer in a *pass*: it finds out which slots differ (`digests.rs`), and then goes through
-//! these, a range of versions after the other, each as soon as the one before is answered. At
-//! the end it knows that it had all that the peer has, or how much it lacked ([`crate::core::shard::lag`]). Each
-//! message is about no more than a few hundred keys, whatever a slot holds. A pass that hears nothing asks again,
-//! and is given up in the end; a later one finds what is left.
+//! Hints can be dropped, and read repair fixes only keys that are read, so neither guarantees convergence. Each shard
+//! therefore continually compares itself with its peers, in one *pass* per peer. A pass finds the slots that differ
+//! through a hash tree (`digest_tree.rs`), exchanges their keys and versions range by range, and then transfers the
+//! records that either side lacks.
+//!
+//! Each range is sent as soon as the previous one is answered, and a message covers at most a few hundred keys,
+//! whatever the size of the slot. A complete pass shows that this node had all of the peer's records, or how many it
+//! lacked ([`crate::core::shard::lag`]). A pass that gets no response retries, and is eventually abandoned; a later
+//! pass finds what is left.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,14 +26,14 @@ use crate::core::{
     types::{Epoch, Key, NodeId, Slot},
 };
 
-/// Ticks without an answer after which a peer is asked again, and after which a pass is given up.
+/// The ticks without a response after which a request is resent, and after which a pass is abandoned.
 const ASKED_AGAIN: u32 = 1;
 const SILENT_TICKS: u32 = 6;
-/// Full messages with records that one answer is followed by, at most; and for each of its slots, messages at all.
+/// Limits the records sent after one response: this many full messages in total, and this many messages per slot.
 pub(crate) const MOST_MESSAGES: usize = 16;
 
 impl Shard {
-    /// Whether this node and a peer both own a slot, on a joint ring as old owners.
+    /// Returns whether this node and a peer both replicate a slot. On a joint ring, only the old replica set counts.
     pub(crate) fn shares(&self, slot: Slot, peer: NodeId) -> bool {
         slot.0 < self.ring.size() && {
             let owners = self.ring.owners(slot);
@@ -38,7 +41,7 @@ impl Shard {
         }
     }
 
-    /// Whether a slot is one of this shard's.
+    /// Returns whether a slot maps to this shard.
     pub(crate) fn has(&self, slot: Slot) -> bool {
         slot.0 % self.config.shards == self.config.shard
     }
@@ -47,8 +50,8 @@ impl Shard {
         (4 * self.config.page).min(self.config.bounds.versions_compared)
     }
 
-    /// Gives up passes that hear nothing, lets those go on that found nothing for a while, and begins one with
-    /// the next peer.
+    /// Handles the anti-entropy timer: abandons unresponsive passes, resumes throttled ones, and begins a pass with the
+    /// next peer.
     pub(crate) fn sync_tick(&mut self, env: &mut impl Env) {
         if self.has_paused(env.uptime()) {
             self.sync.forget();
@@ -71,7 +74,7 @@ impl Shard {
         self.begin_pass(|_| true, env);
     }
 
-    /// At a tick: what was asked long ago is asked again, and what waited for the tick goes on.
+    /// Resends a pass's overdue requests, and resumes it if it was waiting for the tick.
     fn ask_again(&mut self, peer: NodeId, env: &mut impl Env) {
         let Some(pass) = self.sync.passes.get_mut(&peer) else { return };
         if pass.silent >= ASKED_AGAIN {
@@ -84,9 +87,9 @@ impl Shard {
         self.compare_on(peer, env);
     }
 
-    /// Begins a pass with the next peer of which this is wanted.
+    /// Begins a pass with the next peer whose last result satisfies `is_wanted`.
     fn begin_pass(&mut self, is_wanted: impl Fn(Option<&u64>) -> bool, env: &mut impl Env) {
-        // What one peer brings the next one need not bring, too.
+        // While one pass is fetching records, a second would fetch the same ones.
         if self.sync.fills() || self.sync.passes.len() >= self.config.bounds.passes {
             return;
         }
@@ -101,7 +104,7 @@ impl Shard {
         self.ask_digest(peer, number, env);
     }
 
-    /// The next exchange of a pass, or its end.
+    /// Starts the next exchange of a pass, or completes the pass.
     pub(crate) fn compare_on(&mut self, peer: NodeId, env: &mut impl Env) {
         let Some(mut pass) = self.sync.passes.remove(&peer) else { return };
         let is_clean = self.sync.lacked.get(&peer) == Some(&0);
@@ -109,7 +112,7 @@ impl Shard {
             if !pass.left_out {
                 self.sync.lacked.insert(peer, pass.lacked);
             }
-            // Those that were not compared with yet do not wait for a tick each.
+            // Move straight on to a peer that has no result yet, instead of waiting one tick for each.
             self.begin_pass(|lacked| lacked.is_none(), env);
             return;
         }
@@ -142,7 +145,7 @@ impl Shard {
         self.ask_slots(peer, SlotsRequest::Versions { pass, ranges }, env);
     }
 
-    /// Answers a peer's versions with the records that it lacks, and asks for those that we lack.
+    /// Answers a peer's versions with the records that it lacks, and requests those that we lack.
     pub(crate) fn compare_versions(
         &mut self,
         from: NodeId,
@@ -164,14 +167,14 @@ impl Shard {
         self.send(from, ShardBody::SlotsAnswer { shard, answer }, env);
     }
 
-    /// Compares a range as far as the answer has room for what the peer lacks.
+    /// Compares a range, stopping early if the records that the peer lacks exhaust the budget.
     fn compare_range(&self, range: Range, room: &mut Room) -> Compared {
         if room.is_over() {
             return Compared::nothing(range, false);
         }
         let Range { slot, after, upto, versions } = range;
         let theirs: BTreeMap<Key, Version> = versions.into_iter().collect();
-        // Each of ours is one of theirs, or takes room: more than so many are not looked at.
+        // Each local record either has an entry in `theirs` or consumes budget, which bounds how many need reading.
         let most = theirs.len() + room.records;
         let (ours, is_all) = self.store.versions(slot, after.as_ref(), most);
         let is_in_range = |key: &Key| upto.as_ref().is_none_or(|upto| key <= upto);
@@ -194,14 +197,14 @@ impl Shard {
         }
         let upto = if is_cut { reached } else { upto };
         let is_compared = |key: &Key| !is_cut || upto.as_ref().is_some_and(|upto| key <= upto);
-        // What a pass of our own is about to bring is not asked for.
+        // Do not request records that one of our own passes is about to fetch.
         let mut passes = self.sync.passes.values();
         let is_filled = passes.any(|pass| pass.fills() && pass.slots.contains_key(&slot));
         let lacks = |(key, version): &(&Key, &Version)| {
             !is_filled
                 && is_compared(key)
                 && self.store.version(key.as_bytes()).is_none_or(|ours| **version > ours)
-                // Whether it was deleted since shows when this node asks.
+                // Only a request of our own can show whether such a record was deleted.
                 && !self.is_too_late(slot, key, **version)
         };
         let want = theirs.iter().filter(lacks).map(|(key, _)| key.clone()).collect();
@@ -209,7 +212,8 @@ impl Shard {
         Compared { slot, after, upto, is_last, records, want }
     }
 
-    /// A peer answered our versions: merges what it has newer, sends what it lacks, and goes on.
+    /// Handles a peer's response to our versions: merges its newer records, sends those that it lacks, and continues
+    /// the pass.
     pub(crate) fn newer(
         &mut self,
         from: NodeId,
@@ -231,7 +235,7 @@ impl Shard {
             let is_awaited = cursor.is_some_and(|cursor| cursor.after == after);
             let (merged, lacked) = self.merge_synced(slot, records, is_awaited, env);
             let sent = self.send_records(from, (slot, &want), &mut bytes_left, env);
-            // An answer that comes twice is merged, and moves nothing.
+            // A duplicate response is merged, but does not advance the pass.
             let Some(pass) = pass.as_mut().filter(|_| is_awaited) else { continue };
             let Some(cursor) = pass.slots.get_mut(&slot) else { continue };
             pass.silent = 0;
@@ -255,9 +259,10 @@ impl Shard {
         }
     }
 
-    /// Merges what a peer sent of its own accord, for we lacked it.
+    /// Merges records that a peer pushed because we lacked them.
     ///
-    /// An old owner hands over while the ring is joint, and then nothing is collected.
+    /// Records from an old replica on a joint ring bypass the horizon check, because nothing is purged while the ring
+    /// is joint.
     pub(crate) fn delta(
         &mut self,
         (from, epoch): (NodeId, Epoch),
@@ -271,7 +276,8 @@ impl Shard {
         }
     }
 
-    /// How many records were missing or older here, and how many of these are not on their way in any case.
+    /// Merges records from a peer. Returns how many were missing or older here, and how many of those are too old to be
+    /// writes in flight.
     fn merge_synced(
         &mut self,
         slot: Slot,
@@ -285,7 +291,7 @@ impl Shard {
                 env.note(Note::TooLate);
                 continue;
             }
-            // A key is merged where it belongs, whatever the message says.
+            // Ignore a key that does not hash to the slot that the message names.
             if slot_of(key.as_bytes(), self.ring.size()) == slot
                 && self.merge(slot, &key, &record, env)
             {
@@ -297,18 +303,18 @@ impl Shard {
         (merged, lacked)
     }
 
-    /// Whether a version is too old for its write to be under way.
+    /// Returns whether a version is too old for its write to be in flight.
     fn is_settled(&self, version: Version, env: &impl Env) -> bool {
         version.timestamp.plus(Micros(2 * self.config.request_timeout.0)) < env.now()
     }
 
-    /// What one answer is followed by, at most.
+    /// Returns the maximum number of bytes to send after one response.
     pub(crate) fn bytes_at_once(&self) -> usize {
         self.config.bounds.bytes_sent.saturating_mul(MOST_MESSAGES)
     }
 
-    /// Sends records, of so many bytes about: tells how many of them are not on their way in any case. Of many large ones it
-    /// sends some: whoever lacks the others finds that out when it compares.
+    /// Sends the records of `keys`, up to about `bytes_left`. Returns how many of them are too old to be writes in
+    /// flight. The peer finds any unsent records in a later comparison.
     pub(crate) fn send_records(
         &self,
         to: NodeId,
@@ -337,15 +343,15 @@ impl Shard {
         settled
     }
 
-    /// Whether so much time went by since the last tick that this node did nothing for a while.
+    /// Returns whether the last tick is so long ago that this node must have been paused.
     pub(crate) fn has_paused(&self, uptime: Micros) -> bool {
         let limit = 2 * (self.config.sync_every.0 + self.config.request_timeout.0);
         let has_ticks = self.config.sync_every.0 > 0;
         has_ticks && uptime.0.saturating_sub(self.sync.ticked.0) > limit
     }
 
-    /// The peers that the last whole comparison with found something to be lacking here, or that were not
-    /// compared with on this ring, or since a pause. Nobody waits for one who is evicted.
+    /// Returns the peers whose last complete pass found records missing here, or that have no complete pass since the
+    /// last ring change or pause. Evicted members are excluded.
     pub(crate) fn peers_to_compare(&self, uptime: Micros) -> BTreeSet<NodeId> {
         if self.config.sync_every.0 == 0 {
             return BTreeSet::new();

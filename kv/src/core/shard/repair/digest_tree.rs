@@ -1,9 +1,9 @@
-//! Anti-entropy's first part: which slots differ.
+//! The anti-entropy hash tree, which finds the slots that differ between two replicas.
 //!
-//! A slot's digest is made of its records, a group's of its slots, and one digest of all groups: equal replicas
-//! compare no more than that one. Where it differs, they compare those of the groups, and then those of the slots of
-//! the groups that differ. All of them are about the slots that both nodes own and that both shards have. The peer
-//! tells its digest first, for only it knows how many shards it has.
+//! The tree has three levels: slots, groups of slots, and a root. Equal replicas exchange only the root. If it differs,
+//! they compare the group digests, and then the slot digests of the groups that differ. Every digest covers only the
+//! slots that both nodes replicate and both shards handle. The peer sends its root first, because only it knows its
+//! shard count.
 //!
 //! Source: DeCandia et al., "Dynamo" (2007), section 4.7, with three levels in place of a binary tree.
 
@@ -20,10 +20,10 @@ use crate::core::{
     types::{NodeId, Slot},
 };
 
-/// A shard of a peer: its number, and how many there are.
+/// A shard's index, and the shard count of its node.
 type Part = (u16, u16);
 
-/// Whether a shard has a slot.
+/// Returns whether a slot maps to a shard.
 fn is_in(slot: Slot, (part, parts): Part) -> bool {
     parts > 0 && slot.0 % parts == part
 }
@@ -33,7 +33,8 @@ impl Shard {
         (self.config.shard, self.config.shards)
     }
 
-    /// Whether this node and a peer both own every slot, on a joint ring as old owners: there are so few members.
+    /// Returns whether the cluster is so small that this node and a peer both replicate every slot. On a joint ring,
+    /// only the old replica sets count.
     fn shares_all(&self, peer: NodeId) -> bool {
         let members = self.ring.members();
         let is_old = |node| members.get(node).is_some_and(|member| member.state.is_old());
@@ -41,7 +42,7 @@ impl Shard {
             && [self.config.node, peer].iter().all(is_old)
     }
 
-    /// The digests of all groups, of the slots that a peer's shard has and owns as well.
+    /// Returns the group digests over the slots shared with a peer's shard.
     pub(crate) fn groups_shared(&self, peer: NodeId, theirs: Part) -> [u64; GROUPS] {
         let (shard, shards) = self.part();
         let has_ours = theirs.1 > 0 && shards % theirs.1 == 0 && shard % theirs.1 == theirs.0;
@@ -51,7 +52,7 @@ impl Shard {
         }
     }
 
-    /// The slots of a group that a peer's shard has and owns as well, with or without records.
+    /// Returns the slots of a group that are shared with a peer's shard, including empty ones.
     fn slots_shared(&self, group: u8, peer: NodeId, theirs: Part) -> impl Iterator<Item = Slot> {
         let first = u16::from(group).saturating_mul(GROUP_SLOTS);
         let upto = first.saturating_add(GROUP_SLOTS).min(self.ring.size());
@@ -60,17 +61,18 @@ impl Shard {
         (first..upto).map(Slot).filter(is_shared)
     }
 
-    /// Asks a peer for its digest of all that we share.
+    /// Requests a peer's root digest over the shared slots.
     pub(crate) fn ask_digest(&self, peer: NodeId, pass: u64, env: &mut impl Env) {
         self.ask_slots(peer, SlotsRequest::Compare { shards: self.config.shards, pass }, env);
     }
 
-    /// Most of what differs now will not in a moment: nothing is answered, and the peer asks again.
+    /// Returns whether this shard is catching up. Most differences are then about to disappear, so it ignores digest
+    /// requests and lets the peer retry.
     fn is_catching_up(&self, env: &impl Env) -> bool {
         self.sync.fills() || self.has_paused(env.uptime())
     }
 
-    /// Tells a peer's shard the digest of all that we share.
+    /// Sends a peer's shard the root digest over the shared slots.
     pub(crate) fn tell_digest(&self, from: NodeId, theirs: Part, pass: u64, env: &mut impl Env) {
         if self.is_catching_up(env) {
             return;
@@ -81,7 +83,7 @@ impl Shard {
         self.send(from, ShardBody::SlotsAnswer { shard: theirs.0, answer }, env);
     }
 
-    /// One of a peer's shards told its digest of all that we share.
+    /// Handles the root digest of a peer's shard, and sends our group digests if it differs.
     pub(crate) fn digest_told(
         &mut self,
         from: NodeId,
@@ -102,7 +104,7 @@ impl Shard {
         self.ask_slots(from, request, env);
     }
 
-    /// Answers the digests of a peer's groups with what is here in those that differ.
+    /// Answers a peer's group digests with our slot digests and record counts for the groups that differ.
     pub(crate) fn compare_groups(
         &self,
         from: NodeId,
@@ -126,7 +128,7 @@ impl Shard {
         self.send(from, ShardBody::SlotsAnswer { shard: theirs.0, answer }, env);
     }
 
-    /// One of a peer's shards told what it has in the groups that differ.
+    /// Handles a peer shard's slot digests for the groups that differ.
     pub(crate) fn differ(
         &mut self,
         from: NodeId,
@@ -156,7 +158,7 @@ impl Shard {
         self.listed(from, theirs, differ, env);
     }
 
-    /// Whether a pass waits to hear which slots of a peer's shard differ.
+    /// Returns whether a pass is waiting to learn which slots of a peer's shard differ.
     fn is_awaited(&self, from: NodeId, number: u64, theirs: Part) -> bool {
         let is_part = theirs.0 < theirs.1 && may_share(self.part(), theirs);
         let pass = self.sync.passes.get(&from).filter(|pass| pass.number == number);
@@ -164,7 +166,7 @@ impl Shard {
         is_part && pass.is_some_and(|pass| !is_heard(pass))
     }
 
-    /// It is known which slots of a peer's shard differ: the pass goes on with these.
+    /// Adds the differing slots of a peer's shard to the pass, and continues it.
     fn listed(
         &mut self,
         from: NodeId,
@@ -186,7 +188,7 @@ impl Shard {
     }
 }
 
-/// The digest of all groups.
+/// Returns the root digest: the XOR of the group digests.
 fn whole(groups: &[u64; GROUPS]) -> u64 {
     groups.iter().fold(0, |all, group| all ^ group)
 }

@@ -1,14 +1,15 @@
-//! Hints: what an owner did not acknowledge is kept for it, and sent once more until it does.
+//! Hinted handoff: redelivers writes to replicas that did not acknowledge them.
 //!
-//! A put is sent to all owners and answered when enough of them have it. The others are waited for until the request
-//! would time out. What one of them has not acknowledged then is a hint for it, and so is what a put that failed had
-//! written. While there are hints a timer offers each owner that they are for a page of them; one that answers gets
-//! the next page at once, a few times, so that one that was away has what it missed soon after it is back.
+//! A put succeeds once enough replicas have it, so a replica that is down or slow would stay stale until anti-entropy
+//! reaches the key. The coordinator therefore keeps waiting for the remaining acknowledgements until the request
+//! timeout, and then journals a *hint* for each silent replica. A put that times out leaves hints too. A timer sends
+//! each target one page of its hints, and each acknowledgement triggers the next page, up to a limit per tick, so a
+//! replica catches up soon after it returns.
 //!
-//! Hints never count: neither as acknowledgements nor as copies. Where this node is an owner too, anti-entropy would
-//! bring the same, only later, and so a hint may be refused where there are too many, and dropped when it is old. Where
-//! it is none, the hint has the record, and that matters if no owner has it. It goes to the owner that it is for; where
-//! that is an owner no more, or this node is leaving, to all, and the first one that takes it will tell the others.
+//! Hints never count as acknowledgements or as copies. If this node is a replica, anti-entropy would deliver the same
+//! record later, so hints can be bounded in number and age. If it is not, the hint holds the record, which may exist
+//! nowhere else. If the target is no longer a replica, or this node is leaving, such a hint goes to all replicas; the
+//! first acknowledgement completes it, and anti-entropy spreads the record.
 //!
 //! Source: DeCandia et al., "Dynamo" (2007), section 4.6.
 
@@ -27,14 +28,14 @@ use crate::core::{
     types::{Key, NodeId, OpId},
 };
 
-/// What puts that are answered may hold while some owner has not acknowledged them.
+/// The maximum total size of the answered puts that still await acknowledgements.
 const MOST_TRAILING_BYTES: usize = 32 << 20;
 
-/// Records for owners.
+/// Records to send, grouped by replica.
 type Parcels = BTreeMap<NodeId, Vec<(Key, Record)>>;
 
 impl Shard {
-    /// A put is answered. The owners that did not acknowledge it yet may be about to.
+    /// Keeps an answered put until its remaining acknowledgements arrive or it times out.
     pub(crate) fn trail(&mut self, op: OpId, put: Put, env: &mut impl Env) {
         if self.config.max_hints == 0 || put.is_complete() {
             return;
@@ -54,7 +55,7 @@ impl Shard {
         self.timeout.began(op, self.config.request_timeout, env);
     }
 
-    /// An owner acknowledged a put that is answered.
+    /// Counts a replica's acknowledgement of a put that has already been answered.
     pub(crate) fn trailed(&mut self, from: NodeId, op: OpId, again: bool) {
         if let btree_map::Entry::Occupied(mut put) = self.hints.trailing.entry(op) {
             put.get_mut().acknowledge(from, again, false);
@@ -64,7 +65,7 @@ impl Shard {
         }
     }
 
-    /// The time of a put is over: keeps what it wrote for the owners that did not acknowledge it.
+    /// Stores a hint for each replica that has not acknowledged a put.
     pub(crate) fn hint(&mut self, put: &Put, env: &mut impl Env) {
         let PutPhase::Writing { record, acknowledged, .. } = &put.phase else { return };
         let version = record.version;
@@ -73,7 +74,7 @@ impl Shard {
         }
         let held = self.store.version(put.key.as_bytes());
         let hint = match held.is_some_and(|held| held >= version) {
-            // A node that leaves hands the slot over, with this record: there is nothing else to remember.
+            // A leaving node hands over the slot, including this record, so no hint is needed.
             true if self.is_going() => return,
             true => Hint::Held(version),
             false => Hint::Kept(record.clone()),
@@ -89,7 +90,7 @@ impl Shard {
         let before = self.hints.get(owner, key).map(Hint::version);
         let is_full = self.hints.weight() >= self.config.max_hints;
         if is_full && self.hints.would_grow(owner, key, hint) {
-            // The slot's digests differ until the owner has the record: nobody has to remember that they do.
+            // No bookkeeping is needed: the slot's digests differ until the replica has the record.
             env.note(Note::HintRefused);
         } else if before.is_none_or(|before| before < hint.version()) {
             env.note(Note::HintKept);
@@ -98,7 +99,7 @@ impl Shard {
         }
     }
 
-    /// Puts back a hint that the journal holds.
+    /// Restores a hint from the journal.
     pub fn restore_hint(&mut self, owner: NodeId, key: &Key, hint: &Hint) {
         self.hints.insert(owner, key.clone(), hint.clone());
     }
@@ -110,16 +111,16 @@ impl Shard {
         }
     }
 
-    /// The timer fired.
+    /// Handles the hint timer.
     pub(crate) fn hint_tick(&mut self, env: &mut impl Env) {
         self.hints.is_armed = false;
         self.hint_round(env);
         self.arm_hints(env);
     }
 
-    /// Sends a page to each owner that hints wait for.
+    /// Sends a page of hints to each replica that has any waiting.
     pub(crate) fn hint_round(&mut self, env: &mut impl Env) {
-        // A node that leaves sends all its hints: new ones may come faster than a few pages go.
+        // A leaving node has no page limit, because new hints could otherwise arrive faster than they are sent.
         let pages = if self.is_going() { usize::MAX } else { self.config.bounds.pages };
         let owners = self.hints.owners();
         self.hints.pages = owners.iter().map(|owner| (*owner, pages)).collect();
@@ -127,7 +128,7 @@ impl Shard {
         self.tell_if_synced(env);
     }
 
-    /// Sends the next page of the hints for an owner, and forgets those that are not needed any more.
+    /// Sends the next page of a replica's hints, and drops those that are expired or obsolete.
     fn send_hints(&mut self, owner: NodeId, env: &mut impl Env) {
         let Some(pages) = self.hints.pages.get_mut(&owner).filter(|pages| **pages > 0) else {
             return;
@@ -168,15 +169,16 @@ impl Shard {
         self.forget_hints(owner, over, env);
     }
 
-    /// What is to be sent of a hint, and to whom. None: all who are to have it have it, or will be asked whether they do.
+    /// Returns the record to send for a hint, and its recipients. Returns `None` if the hint is obsolete, because the
+    /// replicas have the record or will get it through anti-entropy or a handover.
     fn addressed(&self, owner: NodeId, key: &Key, hint: &Hint) -> Option<(Record, Vec<NodeId>)> {
         let is_for_owner = self.is_for_owner(owner, key);
         match hint {
             Hint::Held(_) if is_for_owner => {
-                // Who gives up a slot forgets its records only when all owners have them.
+                // If the record is gone, all replicas have it: a node drops a slot only after they confirm.
                 self.store.get(key.as_bytes()).map(|record| (record, vec![owner]))
             }
-            // This node compares the slot with its owners, or hands it over to them.
+            // Anti-entropy or the handover of the slot delivers the record.
             Hint::Held(_) => None,
             Hint::Kept(record) if is_for_owner => Some((record.clone(), vec![owner])),
             Hint::Kept(record) => {
@@ -188,19 +190,19 @@ impl Shard {
         }
     }
 
-    /// Whether a hint goes to the owner that it is for, and to no other one.
+    /// Returns whether a hint goes only to its original target.
     fn is_for_owner(&self, owner: NodeId, key: &Key) -> bool {
         let owners = self.ring.owners(self.ring.slot_of(key.as_bytes()));
         !self.is_going() && owners.position(owner).is_some()
     }
 
-    /// Whether this node is no member, or will be none.
+    /// Returns whether this node is not a member, or will not be one after the current ring change.
     fn is_going(&self) -> bool {
         let member = self.ring.members().get(&self.config.node);
         member.is_none_or(|member| !member.state.is_new())
     }
 
-    /// By the version's clock, which no restart turns back.
+    /// Returns whether a hint has expired. Its age is that of its version, so a restart does not extend it.
     fn is_too_old(&self, version: Version, env: &impl Env) -> bool {
         version.timestamp.plus(self.config.hint_for) < env.now()
     }
@@ -212,7 +214,7 @@ impl Shard {
         }
     }
 
-    /// Somebody has hints for us.
+    /// Stores and acknowledges hints from a peer.
     pub(crate) fn hinted(
         &mut self,
         from: NodeId,
@@ -224,7 +226,7 @@ impl Shard {
         for (key, record) in records {
             let slot = self.ring.slot_of(key.as_bytes());
             if self.has(slot) && self.owns(slot, env) {
-                // One that comes too late is over as well.
+                // A hint that the GC horizon rejects is acknowledged too.
                 _ = self.store_write(slot, &key, &record, Timestamp(0), env);
                 versions.push((key, record.version));
             }
@@ -235,7 +237,7 @@ impl Shard {
         }
     }
 
-    /// An owner took hints.
+    /// Handles a replica's acknowledgement of hints: drops them and sends the next page.
     pub(crate) fn taken(
         &mut self,
         from: NodeId,
@@ -258,17 +260,17 @@ impl Shard {
         self.tell_if_synced(env);
     }
 
-    /// The hint that is kept of a key for an owner.
+    /// Returns the hint stored for a replica and key.
     pub fn hint_for(&self, owner: NodeId, key: &Key) -> Option<&Hint> {
         self.hints.get(owner, key)
     }
 
-    /// The bytes of the records that hints alone have.
+    /// Returns the size in bytes of the records that are held only in hints.
     pub fn hint_bytes(&self) -> usize {
         self.hints.bytes()
     }
 
-    /// Hints that wait, and puts that may become some.
+    /// Returns the number of stored hints, and of answered puts that may still become hints.
     pub fn hints(&self) -> (usize, usize) {
         (self.hints.len(), self.hints.trailing.len())
     }

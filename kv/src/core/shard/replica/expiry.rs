@@ -1,8 +1,9 @@
-//! Values that have a deadline.
+//! Expiry of values with a TTL.
 //!
-//! Whoever reads one whose deadline has passed is told that there is none. The owners make tombstones of them, each by
-//! itself and a few at a time, and forget these as they forget others (`collect.rs`). No message is needed: the version
-//! stays, so replicas of which one was sooner are equal. An owner that doubts its clock waits.
+//! A read treats an expired value as absent. In the background, each replica independently turns expired values into
+//! tombstones, in bounded steps, and those are purged like any other (`tombstone_gc.rs`). No messages are needed: the
+//! version does not change, so the digests stay equal even if one replica expires a value first. A replica that
+//! distrusts its clock waits.
 
 use crate::core::{
     env::{Env, Note, ShardTimer},
@@ -22,7 +23,7 @@ pub(crate) const NEXT_STEP: Micros = Micros(1_000);
 const NEXT_ROUND: Micros = Micros(100_000);
 
 impl Shard {
-    /// Arms the timer, unless it is armed or no value has a deadline.
+    /// Arms the expiry timer, unless it is already armed or no value has a TTL.
     fn arm_expiry(&mut self, after: Micros, env: &mut impl Env) {
         if !self.expires && self.store.mortal() > 0 {
             self.expires = true;
@@ -30,12 +31,12 @@ impl Shard {
         }
     }
 
-    /// Sees to it that values are looked for whose deadlines have passed, if any value has one.
+    /// Schedules an expiry sweep if any value has a TTL.
     pub(crate) fn watch_deadlines(&mut self, env: &mut impl Env) {
         self.arm_expiry(NEXT_ROUND, env);
     }
 
-    /// The timer fired.
+    /// Runs one step of the sweep if the clock is trusted, and rearms the timer.
     pub(crate) fn expire_tick(&mut self, env: &mut impl Env) {
         self.expires = false;
         let has_backlog = self.trusts_its_clock(env) && !self.sweep_expired(env);
@@ -58,8 +59,8 @@ impl Shard {
         is_complete
     }
 
-    /// Whether something may be forgotten for what the clock says. One that jumped is compared anew, and one that nobody can
-    /// compare may jump back.
+    /// Returns whether the clock is reliable enough to discard data. A clock that jumped must be measured again, and
+    /// one that cannot be compared with the peers' may jump back.
     pub(crate) fn trusts_its_clock(&mut self, env: &mut impl Env) -> bool {
         let has_jumped = self.guard.check_for_jump(env);
         if has_jumped {

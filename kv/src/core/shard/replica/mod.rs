@@ -1,4 +1,4 @@
-//! The replica: merges what coordinators and peers bring, and tells what it holds.
+//! The replica role: merges records from coordinators and peers, and serves reads.
 
 pub(super) mod expiry;
 pub(super) mod tombstone_gc;
@@ -12,11 +12,11 @@ use crate::core::{
     types::{Key, NodeId, Slot},
 };
 
-/// A record may have been deleted by a tombstone that was collected, so it was not taken.
+/// The record was rejected, because a purged tombstone may have deleted it.
 pub(super) struct TooLate;
 
 impl Shard {
-    /// Answers what a coordinator asks about a key.
+    /// Serves a coordinator's read or write of a key.
     pub(super) fn key_request(
         &mut self,
         from: NodeId,
@@ -43,12 +43,12 @@ impl Shard {
         self.send(from, answer, env);
     }
 
-    /// Merges a coordinator's record. Returns the version that this replica holds, if that is newer. The coordinator
-    /// knows that no tombstone up to `sure_upto` deleted the record.
+    /// Merges a coordinator's record, and returns this replica's version if that is newer. The coordinator has verified
+    /// that no tombstone up to `verified_upto` deleted the record.
     ///
     /// # Errors
     ///
-    /// The record may have been deleted by a tombstone that was collected.
+    /// [`TooLate`] if a purged tombstone may have deleted the record.
     pub(super) fn store_write(
         &mut self,
         slot: Slot,
@@ -59,8 +59,8 @@ impl Shard {
     ) -> Result<Option<Version>, TooLate> {
         if self.graves.horizon(slot) > sure_upto && self.is_too_late(slot, key, record.version) {
             env.note(Note::TooLate);
-            // To have no record is as good as to have that tombstone. But a delete that was acknowledged before may be
-            // later, and forgotten: the coordinator is to issue this one above it.
+            // An absent key is equivalent to this tombstone, so a delete succeeds. But a previously acknowledged delete
+            // may be newer and purged, so report the horizon, above which the coordinator reissues.
             let forgotten =
                 Version { timestamp: self.graves.horizon(slot), node: self.config.node };
             return if record.is_gone(env.now()) { Ok(Some(forgotten)) } else { Err(TooLate) };
@@ -71,18 +71,18 @@ impl Shard {
         }
     }
 
-    /// Where there is no record: up to when its tombstone may have been collected.
+    /// Returns the horizon for a read response: the slot's GC horizon if there is no record, and zero otherwise.
     pub(super) fn horizon_of(&self, slot: Slot, record: Option<&Record>) -> Timestamp {
         record.map_or(self.graves.horizon(slot), |_| Timestamp::default())
     }
 
-    /// Merges a record into the store and the journal. True when it won.
+    /// Merges a record into the store and journals it if it wins. Returns whether it won.
     ///
-    /// Whoever calls this knows that the record was not deleted by a tombstone that was collected: the record is not too
-    /// late, or an owner vouches for it.
+    /// The caller must know that no purged tombstone deleted the record: either it passes the horizon check, or a
+    /// replica vouches for it.
     ///
-    /// Acknowledging a record that lost is right too: what beat it is in the journal, and no
-    /// effect of this shard leaves before that is durable.
+    /// A record that loses may be acknowledged too: the winner is in the journal, and no output of this shard leaves
+    /// before that is durable.
     pub(super) fn merge(
         &mut self,
         slot: Slot,
@@ -99,8 +99,8 @@ impl Shard {
         won
     }
 
-    /// Whether this node owns the slot, now or when the ring is final. A peer that has our ring
-    /// never asks when we do not.
+    /// Returns whether this node is an old or new replica of the slot. A peer with the same ring sends requests only if
+    /// it is.
     pub(super) fn owns(&self, slot: Slot, env: &mut impl Env) -> bool {
         let owns = self.ring.owners(slot).position(self.config.node).is_some();
         if !owns {

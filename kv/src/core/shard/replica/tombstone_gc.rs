@@ -1,19 +1,20 @@
-//! Tombstones are collected: forgotten by all owners of a slot, once each of them had them.
+//! Tombstone GC: purges a tombstone once every replica of its slot has it.
 //!
-//! A tombstone older than `gc_grace` goes in two steps. The first owner of its slot asks the others whether they hold
-//! it, or anything newer. When all of them do, it forgets it, and tells them to. An owner that is away keeps the
-//! tombstones of its slots in place, however long that takes.
+//! Tombstones cannot be kept forever, but purging them by age alone lets a replica that missed the delete resurrect the
+//! value. So a tombstone older than `gc_grace` is purged by agreement, in two steps. The slot's first replica asks the
+//! others whether they hold the tombstone or something newer. If all do, it purges the tombstone and instructs them to.
+//! A replica that is down blocks GC of its slots for as long as it is down.
 //!
-//! What the tombstone hid may still come: with a late message, from a node that was an owner once, out of a backup.
-//! So whoever forgets one moves the slot's *horizon* past it, in the same journal entry. From then on a record up to
-//! the horizon is refused for a key that has none here, unless an owner answers with it that was asked after that:
-//! no owner holds what a collected tombstone hid. So at any time each owner has the tombstone, something newer, or a
-//! horizon past it. An owner that is new gets one of these with its pulls (`pull.rs`).
+//! The deleted value may still arrive, in a delayed message, from a former replica or from a backup. So a purge
+//! advances the slot's *GC horizon* past the tombstone, in the same journal entry. The replica then rejects any record
+//! at or below the horizon for a key that it does not hold, unless a replica returned that record to a request sent
+//! after the purge; no replica holds a value that a purged tombstone deleted. Thus every replica always has the
+//! tombstone, something newer, or a horizon above it. A new replica gets one of these from its pull (`pull.rs`).
 //!
-//! On a joint ring nothing is collected, for its new owners are only being filled.
+//! Nothing is purged on a joint ring, whose new replicas are still being filled.
 //!
-//! The effort follows the backlog. While rounds purge a good share of the records that they read, each is twice the size
-//! of the last, up to a limit, and starts when the last one ends. The other owners' replies pace them.
+//! The effort follows the backlog. While rounds purge a good share of the records that they read, each is twice the
+//! size of the last, up to a limit, and starts when the last one ends. The other replicas' replies pace them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,12 +30,12 @@ use crate::core::{
     types::{Key, NodeId, Slot},
 };
 
-/// Tombstones of a slot.
+/// A slot and some of its tombstones.
 type OfSlot = (Slot, Vec<(Key, Version)>);
 
-/// A round is given up when the timer fires for the nth time, if all owners that did not answer seem down.
+/// The ticks after which a round is abandoned, if every replica that has not responded appears to be down.
 pub(crate) const GIVEN_UP: u32 = 8;
-/// All slots are gone through so often within `gc_grace`.
+/// The number of passes over all slots per `gc_grace`.
 const TURNS: u64 = 16;
 /// There is a backlog while a round purges at least one in this many of the records that it reads.
 const BACKLOG_RATIO: usize = 16;
@@ -46,20 +47,22 @@ pub(crate) const MAX_ROUND_BYTES: usize = 128 * 1024;
 pub(crate) const BACKLOG_DELAY: Micros = Micros(1_000);
 
 impl Shard {
-    /// Whether a record may have been deleted by a tombstone that was collected.
+    /// Returns whether a purged tombstone may have deleted a record: the key is absent, and the version is at or below
+    /// the GC horizon.
     pub(crate) fn is_too_late(&self, slot: Slot, key: &Key, version: Version) -> bool {
         version.timestamp <= self.graves.horizon(slot)
             && self.store.version(key.as_bytes()).is_none()
     }
 
-    /// The timer fired: goes on with the round under way, or begins the next one.
+    /// Handles the GC timer: waits for the current round, abandons it, or begins the next one.
     pub(crate) fn collect_tick(&mut self, env: &mut impl Env) {
         if let Some(round) = &mut self.graves.round {
             round.waited += 1;
         }
         let is_given_up = self.graves.round.as_ref().is_some_and(|round| self.gives_up(round));
         let after = if is_given_up {
-            // Somebody is away. For these slots there is no haste until that changes; others may have other owners.
+            // A replica is down, so these slots can wait for the next pass. The remaining slots may have other
+            // replicas.
             (self.graves.round, self.graves.effort) = (None, 0);
             if self.graves.next.is_some() { self.config.pull_every } else { self.turn() }
         } else if self.graves.round.is_some() || self.begin_round(env) {
@@ -78,7 +81,8 @@ impl Shard {
         self.graves.effort > 0 && self.graves.round.is_none() && self.graves.next.is_some()
     }
 
-    /// Whether a round is given up. An owner that seems up has more time: it may be far away, or its disk busy.
+    /// Returns whether to abandon a round. A replica that appears to be up gets more time, since it may be distant or
+    /// have a busy disk.
     fn gives_up(&self, round: &Round) -> bool {
         let waited = u64::from(round.waited) * self.config.pull_every.0;
         let is_awaited = |(slot, due): (&Slot, &Due)| {
@@ -90,12 +94,13 @@ impl Shard {
             && (waited >= 2 * self.config.request_timeout.0 || !round.slots.iter().any(is_awaited))
     }
 
-    /// Between two times that all slots are gone through.
+    /// Returns the interval between passes over all slots.
     fn turn(&self) -> Micros {
         Micros(self.config.gc_grace.0 / TURNS).max(self.config.sync_every)
     }
 
-    /// Asks the other owners about the next few tombstones. False: all slots were gone through.
+    /// Asks the other replicas to confirm the next batch of tombstones. Returns false if the pass is over, or if GC
+    /// cannot run now.
     fn begin_round(&mut self, env: &mut impl Env) -> bool {
         if self.ring.is_joint() || !self.trusts_its_clock(env) {
             return false;
@@ -152,8 +157,8 @@ impl Shard {
         (slots, size - room)
     }
 
-    /// The first owner of a slot collects its tombstones. It skips the slot while another owner seems down, because that
-    /// owner would hold up the round for all other slots.
+    /// Returns whether this node drives GC for a slot, which is the first replica's job. It skips the slot while
+    /// another replica appears to be down, because that replica would stall the round for all other slots.
     fn collects(&self, slot: Slot) -> bool {
         let Some((first, others)) = self.ring.owners(slot).all().split_first() else {
             return false;
@@ -178,7 +183,7 @@ impl Shard {
         all.filter(|owner| *owner != self.config.node).collect()
     }
 
-    /// Another owner asks about tombstones: tells which of them this one lacks.
+    /// Answers a GC query with the tombstones that this replica lacks.
     pub(crate) fn asked_about(
         &mut self,
         from: NodeId,
@@ -204,7 +209,7 @@ impl Shard {
                 (slot, lacking.map(|(key, _)| key).collect())
             })
             .collect();
-        // What was asked before may be answered with what those tombstones hide.
+        // Responses to earlier anti-entropy requests may contain values that those tombstones deleted.
         for pass in self.sync.passes.values_mut() {
             only_forgotten.iter().for_each(|slot| pass.leave_out(*slot));
         }
@@ -214,12 +219,12 @@ impl Shard {
         }
     }
 
-    /// Whether this shard and a peer both have a slot of a ring that is final.
+    /// Returns whether the ring is final, and this shard and a peer both replicate the slot.
     fn shares_final(&self, slot: Slot, peer: NodeId) -> bool {
         !self.ring.is_joint() && self.has(slot) && self.shares(slot, peer)
     }
 
-    /// An owner told which tombstones it lacks.
+    /// Handles a replica's list of the tombstones that it lacks, which are excluded from the round.
     pub(crate) fn held(
         &mut self,
         from: NodeId,
@@ -246,7 +251,8 @@ impl Shard {
         }
     }
 
-    /// Forgets the tombstones of slots whose owners have all answered, and tells them to.
+    /// Purges the tombstones of the slots whose replicas have all responded, and instructs those replicas to do the
+    /// same.
     fn bury(&mut self, env: &mut impl Env) {
         let Some(mut round) = self.graves.round.take() else { return };
         let mut of_owners: BTreeMap<NodeId, Vec<OfSlot>> = BTreeMap::new();
@@ -276,7 +282,7 @@ impl Shard {
         }
     }
 
-    /// All owners had these tombstones.
+    /// Handles a purge request for tombstones that every replica has confirmed.
     pub(crate) fn collect(&mut self, from: NodeId, slots: Vec<OfSlot>, env: &mut impl Env) {
         for (slot, tombstones) in slots {
             if self.shares_final(slot, from) {
@@ -285,9 +291,9 @@ impl Shard {
         }
     }
 
-    /// Forgets tombstones, but for those that something newer has replaced.
+    /// Purges tombstones, except those that a newer record has replaced.
     fn forget_tombstones(&mut self, slot: Slot, tombstones: &[(Key, Version)], env: &mut impl Env) {
-        // A value that is over may not have become a tombstone here.
+        // Match by version, because an expired value may not have become a tombstone here yet.
         let is_it = |(key, version): &&(Key, Version)| self.store.version(key) == Some(*version);
         let gone: Vec<&(Key, Version)> = tombstones.iter().filter(is_it).collect();
         let Some(last) = gone.iter().map(|(_, version)| version.timestamp).max() else { return };
@@ -296,7 +302,7 @@ impl Shard {
         self.forget_up_to(slot, last, keys, env);
     }
 
-    /// Forgets records for which nothing up to this timestamp is taken from then on.
+    /// Removes records and advances the slot's GC horizon, in one journal entry.
     pub(crate) fn forget_up_to(
         &mut self,
         slot: Slot,
@@ -307,7 +313,7 @@ impl Shard {
         self.forget_some(slot, horizon, keys, true, env);
     }
 
-    /// The same of a part of a slot. Only with the last part does the journal say up to where it was forgotten.
+    /// Like [`Self::purge_up_to`], for one page of a slot. The new horizon is journaled only with the last page.
     pub(crate) fn forget_some(
         &mut self,
         slot: Slot,
@@ -321,7 +327,7 @@ impl Shard {
             self.store.remove(slot, key.as_bytes());
         }
         self.graves.raise(slot, horizon);
-        // What was asked before may be answered with what the tombstones hid.
+        // Responses to earlier anti-entropy requests may contain values that the tombstones deleted.
         for pass in self.sync.passes.values_mut() {
             pass.leave_out(slot);
         }

@@ -1,4 +1,4 @@
-//! Where the comparisons with the peers are.
+//! Anti-entropy state: the progress of the passes with each peer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,58 +8,57 @@ use crate::core::{
     types::{Key, NodeId, Slot},
 };
 
-/// Exchanges of a pass in a tick as long as it finds nothing: a large slot that is being written differs
-/// whenever it is looked at.
+/// The exchanges allowed per tick to a pass that finds nothing. Without a limit, a large slot under constant writes
+/// would be compared continuously, because its digests always differ.
 pub(crate) const IDLE_EXCHANGES: u32 = 64;
 
-/// Where the comparisons with the peers are.
+/// A shard's anti-entropy state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Comparisons {
-    /// With whom this shard compares.
+    /// The peers that this shard compares itself with.
     pub(crate) peers: Vec<NodeId>,
-    /// Counts passes: an answer to an older one is known as such, and each is about another peer.
+    /// The pass counter, which identifies responses to older passes and rotates through the peers.
     pub(crate) begun: u64,
     pub(crate) passes: BTreeMap<NodeId, Pass>,
-    /// How many records the last whole pass against a peer found to be lacking here, or the one under way
-    /// found so far. Absent: the peer was not compared with on this ring, or did not answer.
+    /// The number of records that the last complete pass with each peer found missing here, or that the current pass
+    /// has found so far. A peer is absent if it has not been compared with on this ring, or did not respond.
     pub(crate) lacked: BTreeMap<NodeId, u64>,
     /// The monotonic clock at the last tick.
     pub(crate) ticked: Micros,
 }
 
-/// A comparison with a peer that is under way.
+/// An anti-entropy pass in progress with one peer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Pass {
     pub(crate) number: u64,
-    /// Ticks since the peer was last heard of while it was awaited.
+    /// The ticks spent waiting for the peer since its last response.
     pub(crate) silent: u32,
-    /// Exchanges until the next tick, while nothing is found.
+    /// The exchanges left until the next tick, while the pass finds nothing.
     pub(crate) credit: u32,
-    /// How many shards the peer has, and those that told which slots differ. A peer that restarts may have more.
+    /// The peer's shard count, and its shards that have reported which slots differ. A restart may change the count.
     pub(crate) parts: u16,
     pub(crate) heard: BTreeSet<u16>,
-    /// All of them have.
+    /// Whether all of the peer's relevant shards have reported.
     pub(crate) is_listed: bool,
     /// The slots that differ and are still to be compared.
     pub(crate) slots: BTreeMap<Slot, Cursor>,
-    /// Those of them that were asked about.
+    /// The slots among those with a request in flight.
     pub(crate) asked: BTreeSet<Slot>,
-    /// Records that were lacking here.
+    /// The number of records found missing here.
     pub(crate) lacked: u64,
-    /// A slot was left to a later pass, so this one does not show that nothing is lacking.
+    /// Whether a slot was deferred to a later pass, in which case this pass cannot prove that nothing is missing.
     pub(crate) left_out: bool,
 }
 
-/// How far a slot is compared.
+/// The progress of a pass within one slot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Cursor {
     pub(crate) after: Option<Key>,
-    /// How many records more the peer has.
+    /// How many more records the peer has in the slot.
     pub(crate) more: u64,
 }
 
-/// The peers that own slots together with a node, and have to have what it has: on a joint ring the old owners. A new
-/// one pulls.
+/// Returns the peers that share slots with a node. On a joint ring only the old replicas take part; the new ones pull.
 fn peers(ring: &Ring, me: NodeId) -> Vec<NodeId> {
     let is_old =
         |node: &NodeId| ring.members().get(node).is_some_and(|member| member.state.is_old());
@@ -70,35 +69,35 @@ fn peers(ring: &Ring, me: NodeId) -> Vec<NodeId> {
 }
 
 impl Comparisons {
-    /// Those of a node on its first ring.
+    /// Creates the state for a node's initial ring.
     pub(crate) fn new(ring: &Ring, me: NodeId) -> Self {
         Self { peers: peers(ring, me), ..Self::default() }
     }
 
-    /// There is a new ring.
+    /// Resets the state for a new ring.
     pub(crate) fn adopt(&mut self, ring: &Ring, me: NodeId) {
         self.forget();
         self.peers = peers(ring, me);
     }
 
-    /// On a new ring, or after a pause of this node, nothing that was found before counts.
+    /// Discards all passes and their results, which a new ring or a pause of this node invalidates.
     pub(crate) fn forget(&mut self) {
         self.passes.clear();
         self.lacked.clear();
     }
 
-    /// Whether a pass is bringing records that were lacking.
+    /// Returns whether any pass is fetching missing records.
     pub(crate) fn fills(&self) -> bool {
         self.passes.values().any(Pass::fills)
     }
 
-    /// How many records more a peer has in slots that are still to be compared, while it is not known that
-    /// this shard has all of them: what is on its way counts in no other case.
+    /// Returns a lower bound on the missing records, from the slots that are still to be compared. Peers whose last
+    /// pass found nothing are ignored, so that writes in flight do not count.
     pub(crate) fn behind(&self) -> u64 {
         let is_clean = |peer: &NodeId| self.lacked.get(peer) == Some(&0);
         let open = self.passes.iter().filter(|(peer, _)| !is_clean(peer));
         let more = open.map(|(_, pass)| pass.slots.values().map(|cursor| cursor.more).sum());
-        // What one of them has the others may have too.
+        // The peers may have the same records, so take the maximum rather than the sum.
         more.max().unwrap_or(0)
     }
 }
@@ -119,7 +118,7 @@ impl Pass {
         }
     }
 
-    /// Leaves a slot to a later pass.
+    /// Defers a slot to a later pass.
     pub(crate) fn leave_out(&mut self, slot: Slot) {
         if self.slots.remove(&slot).is_some() {
             self.asked.remove(&slot);
@@ -127,7 +126,7 @@ impl Pass {
         }
     }
 
-    /// Whether it brings records that were lacking.
+    /// Returns whether this pass is fetching missing records.
     pub(crate) fn fills(&self) -> bool {
         self.lacked > 0 && self.silent == 0
     }
@@ -137,7 +136,7 @@ impl Pass {
     }
 }
 
-/// Whether two shards, each one of so many, can have a slot in common.
+/// Returns whether two shards, each given as its index and its node's shard count, can have a slot in common.
 pub(crate) fn may_share((shard, shards): (u16, u16), (other, others): (u16, u16)) -> bool {
     let common = gcd(shards, others);
     common > 0 && shard % common == other % common

@@ -1,4 +1,4 @@
-//! What a shard has still to hand over.
+//! Handover state: the slots that a shard must still transfer to their replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,18 +10,18 @@ use crate::core::{
     types::{Key, NodeId, Slot},
 };
 
-/// What is still to be handed over.
+/// A shard's outstanding handovers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Gives {
     pub(crate) slots: BTreeMap<Slot, Give>,
-    /// To whom something was offered that has not answered: how many rounds ago.
+    /// The nodes with an unanswered offer, and that offer's age in rounds.
     pub(crate) offered: BTreeMap<NodeId, u32>,
-    /// Slots that all who are to have them have, and that are being forgotten. On a newer ring what is left of
-    /// them is offered anew: it may be ours again.
+    /// Slots that every recipient has confirmed and that are being dropped. A newer ring cancels the drop, because the
+    /// slot may be ours again; otherwise the remaining records are offered again.
     pub(crate) drops: BTreeSet<Slot>,
 }
 
-/// How far the handover of a slot is.
+/// The progress of one slot's handover, allocated on first use.
 pub(crate) type Give = Sparse<Begun>;
 
 impl Usual for Begun {
@@ -29,19 +29,19 @@ impl Usual for Begun {
         &Self { confirmed: NodeSet::EMPTY, differ: NodeSet::EMPTY, after: BTreeMap::new() };
 }
 
-/// What the owners of a slot have answered.
+/// The replicas' responses to the handover of one slot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Begun {
-    /// The owners that have everything, as positions among the owners.
+    /// The replicas that have every record, as positions in the replica list.
     pub(crate) confirmed: NodeSet,
-    /// Those of the others that said that they do not hold the same: they are told the versions.
+    /// The replicas that reported a different digest. They are offered pages of versions.
     pub(crate) differ: NodeSet,
-    /// Up to where these have them.
+    /// The last key that each of those replicas has confirmed.
     pub(crate) after: BTreeMap<NodeId, Key>,
 }
 
 impl Gives {
-    /// What a ring asks of a shard that holds this.
+    /// Lists the handovers that a ring requires of a shard with this store.
     pub(crate) fn of(ring: &Ring, config: &ShardConfig, store: &Store) -> Self {
         let is_lost = |slot: &Slot| !ring.owners(*slot).is_new(config.node);
         let slots =
@@ -49,12 +49,12 @@ impl Gives {
         Self { slots, offered: BTreeMap::new(), drops: BTreeSet::new() }
     }
 
-    /// Whether others have all that they are to have.
+    /// Returns whether every recipient has confirmed every slot.
     pub(crate) fn is_handed_over(&self) -> bool {
         self.slots.is_empty()
     }
 
-    /// Slots that are still to be handed over or forgotten.
+    /// Returns the number of slots still to be handed over or dropped.
     pub(crate) fn len(&self) -> usize {
         self.slots.len() + self.drops.len()
     }

@@ -1,4 +1,4 @@
-//! What a shard keeps for owners that did not acknowledge it.
+//! Hint storage: writes kept for replicas that did not acknowledge them.
 
 use std::collections::{BTreeMap, btree_map};
 
@@ -8,24 +8,24 @@ use crate::core::{
     types::{Key, NodeId, OpId},
 };
 
-/// A record of the usual size has no more.
+/// The record size that counts as one hint toward the limit.
 const USUAL_BYTES: usize = 256;
 
-/// What a shard keeps for owners that did not acknowledge it.
+/// A shard's hints, and the completed puts that may still become hints.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Hints {
-    /// Puts that are answered, and that some owners have still to acknowledge: most will, in a moment.
+    /// Puts that have been answered but that some replicas have yet to acknowledge. Most acknowledge shortly.
     pub(crate) trailing: BTreeMap<OpId, Put>,
-    /// The bytes of their records.
+    /// The size of the trailing puts' records, in bytes.
     pub(crate) trailing_bytes: usize,
-    /// Those that did not in time, each with what it lacks. None of them lacks nothing.
+    /// The hints for each replica that did not acknowledge in time. No inner map is empty.
     waiting: BTreeMap<NodeId, BTreeMap<Key, Hint>>,
-    /// How many hints wait, and the bytes of their records.
+    /// The number of hints, and the size of their records in bytes.
     count: usize,
     bytes: usize,
-    /// Pages that may still be sent to each before the timer fires.
+    /// The pages that each replica may still be sent before the next tick.
     pub(crate) pages: BTreeMap<NodeId, usize>,
-    /// The timer is armed.
+    /// Whether the hint timer is armed.
     pub(crate) is_armed: bool,
 }
 
@@ -34,17 +34,17 @@ impl Hints {
         self.count
     }
 
-    /// The bytes of the records that they have themselves.
+    /// Returns the size in bytes of the records that the hints themselves hold.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// As [`Self::len`], but a record of many bytes counts for more than one.
+    /// Like [`Self::len`], but a large record counts as several hints.
     pub(crate) fn weight(&self) -> usize {
         self.count.max(self.bytes / USUAL_BYTES)
     }
 
-    /// Whether a hint takes more than the one in its place.
+    /// Returns whether a hint is new, or larger than the one that it would replace.
     pub(crate) fn would_grow(&self, owner: NodeId, key: &Key, hint: &Hint) -> bool {
         self.get(owner, key).is_none_or(|before| bytes(key, before) < bytes(key, hint))
     }
@@ -53,12 +53,12 @@ impl Hints {
         self.count == 0
     }
 
-    /// The owners that hints wait for.
+    /// Returns the replicas that have hints waiting.
     pub(crate) fn owners(&self) -> Vec<NodeId> {
         self.waiting.keys().copied().collect()
     }
 
-    /// The hints for an owner, ascending by key.
+    /// Returns the hints for a replica in key order.
     pub(crate) fn of(&self, owner: NodeId) -> impl Iterator<Item = (&Key, &Hint)> {
         self.waiting.get(&owner).into_iter().flatten()
     }
@@ -67,7 +67,7 @@ impl Hints {
         self.waiting.get(&owner)?.get(key)
     }
 
-    /// Keeps a hint, in place of an older one of that key.
+    /// Stores a hint, replacing any previous one for that replica and key.
     pub(crate) fn insert(&mut self, owner: NodeId, key: Key, hint: Hint) {
         self.bytes += bytes(&key, &hint);
         let of_owner = self.waiting.entry(owner).or_default();
@@ -91,21 +91,21 @@ impl Hints {
         }
     }
 
-    /// Panics when something that must always hold does not.
+    /// Checks the invariants, and panics on a violation.
     pub(crate) fn check(&self, me: NodeId) {
         let (mut count, mut held) = (0, 0);
         for (owner, hints) in &self.waiting {
-            assert_ne!(*owner, me, "a hint for this node itself");
+            assert_ne!(*owner, me, "a hint targets this node");
             count += hints.len();
             held += hints.iter().map(|(key, hint)| bytes(key, hint)).sum::<usize>();
         }
-        assert_eq!(self.count, count, "hints that were not counted");
-        assert_eq!(self.bytes, held, "bytes of hints that were not counted");
-        assert!(self.is_armed || self.is_empty(), "hints that nothing will send");
+        assert_eq!(self.count, count, "the hint count is wrong");
+        assert_eq!(self.bytes, held, "the hint byte count is wrong");
+        assert!(self.is_armed || self.is_empty(), "hints are waiting without a timer");
     }
 }
 
-/// What a hint holds that is not in the store.
+/// Returns the bytes that a hint holds outside the store.
 fn bytes(key: &Key, hint: &Hint) -> usize {
     match hint {
         Hint::Held(_) => 0,

@@ -36,7 +36,7 @@ use crate::core::{
     types::{Epoch, Incarnation, Key, NodeId, OpId, RequestId, Slot},
 };
 
-/// A request under way on its coordinator.
+/// A request in flight at its coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Pending {
     Put(Put),
@@ -53,7 +53,7 @@ impl Pending {
         }
     }
 
-    /// Tells the client that its request is given up.
+    /// Fails the request with a timeout, or with `Unavailable` if it is a write that has no version yet.
     pub(super) fn give_up(&self, env: &mut impl Env) {
         let (failure, note) = match self {
             Self::Put(put) => put.given_up(),
@@ -65,15 +65,14 @@ impl Pending {
     }
 }
 
-/// The requests that a timer's next firing is about: those that were under way when it was armed.
+/// The operations that a timer's next firing applies to: those that were in flight when it was armed.
 ///
-/// A timer per request would be a million live timers. A deadline per request would be a clock
-/// reading to compare with. This is neither: a request is swept between one and two periods after it
-/// began.
+/// This avoids both a timer per request, which could mean a million live timers, and a deadline per request, which
+/// needs a clock reading. A request is swept between one and two periods after it began.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Generation {
     pub(super) timer: ShardTimer,
-    /// Armed, and then about the operations before this one.
+    /// Set while the timer is armed. The next sweep covers the operations before this one.
     pub(super) before: Option<OpId>,
 }
 
@@ -82,7 +81,7 @@ impl Generation {
         Self { timer, before: None }
     }
 
-    /// An operation began.
+    /// Registers a new operation, arming the timer if necessary.
     pub(super) fn began(&mut self, op: OpId, period: Micros, env: &mut impl Env) {
         if self.before.is_none() {
             self.before = Some(op.next());
@@ -90,12 +89,13 @@ impl Generation {
         }
     }
 
-    /// The timer fired: tells the generation to sweep. Call [`Generation::rearm`] after the sweep.
+    /// Disarms the timer and returns the exclusive upper bound of the sweep. Call [`Generation::rearm`] after the
+    /// sweep.
     pub(super) fn fired(&mut self) -> Option<OpId> {
         self.before.take()
     }
 
-    /// After a sweep: the next generation is all that is under way now.
+    /// Starts the next generation after a sweep, with all operations that are now in flight.
     pub(super) fn rearm(&mut self, next: OpId, is_idle: bool, period: Micros, env: &mut impl Env) {
         if !is_idle {
             self.before = Some(next);
@@ -115,9 +115,9 @@ pub struct Shard {
     pub(super) store: Store,
     pub(super) clock: HybridClock,
     pub(super) guard: ClockGuard,
-    /// Members that did not answer lately: asked only where the others are too few.
+    /// Members that are currently unresponsive. They are queried only if the others are too few.
     pub(super) silent: Arc<BTreeSet<NodeId>>,
-    /// Smoothed round trip to the peers, in microseconds. Zero: not measured.
+    /// The smoothed round-trip time to the peers, in microseconds, or zero if not yet measured.
     pub(super) round_trip: u64,
     pub(super) next_op: OpId,
     pub(super) pending: BTreeMap<OpId, Pending>,
@@ -125,27 +125,27 @@ pub struct Shard {
     pub(super) timeout: Generation,
     pub(super) sync: Comparisons,
     pub(super) graves: Graves,
-    /// Counts ticks, so that each is about other peers.
+    /// Advances with each clock probe, to rotate through the peers.
     pub(super) probe_round: usize,
-    /// How often too little was known of the peers' clocks, one time after another.
+    /// The number of consecutive probe ticks at which too few peer clocks had been measured.
     pub(super) hasty: u8,
-    /// What this ring asks of the shard: slots to pull, and slots to hand over.
+    /// The slots that the current ring requires this shard to pull and to hand over.
     pub(super) pulls: Pulls,
     pub(super) gives: Gives,
-    /// The timer for both is armed.
+    /// Whether the timer for pulls and handovers is armed.
     pub(super) moves: bool,
     pub(super) hints: Hints,
-    /// The timer for values that have a deadline is armed.
+    /// Whether the expiry timer is armed.
     pub(super) expires: bool,
-    /// How many became tombstones.
+    /// The number of values that expired into tombstones.
     pub(super) expired: usize,
-    /// The topology was told that all of it is done.
+    /// Whether this shard has reported to the topology that its transfers for this ring are complete.
     pub(super) told: bool,
 }
 
 impl Shard {
-    /// A shard that goes on where its journal ended: at the floor of its clock, as the next
-    /// incarnation. Records follow by [`Shard::restore`], then [`Shard::start`].
+    /// Creates a shard from its recovered clock high-water mark and its new incarnation. Load the records with
+    /// [`Shard::restore`], then call [`Shard::start`].
     pub fn new(
         config: ShardConfig,
         ring: Arc<Ring>,
@@ -191,28 +191,28 @@ impl Shard {
         (u64::from(self.incarnation.0) << 32 | nth).wrapping_add(self.nonce)
     }
 
-    /// Puts back a record that the journal holds.
+    /// Restores a record from the journal.
     pub fn restore(&mut self, key: &Key, record: &Record) {
         let slot = self.ring.slot_of(key.as_bytes());
         self.store.merge(slot, key.as_bytes(), record);
     }
 
-    /// Puts back all records that the journal holds of this shard.
+    /// Replaces the store with one recovered from the journal.
     pub fn restore_all(&mut self, store: Store) {
         self.store = store;
     }
 
-    /// Puts back up to where tombstones of a slot were collected, as the journal says.
+    /// Restores a slot's GC horizon from the journal.
     pub fn restore_horizon(&mut self, slot: Slot, horizon: Timestamp) {
         self.graves.raise(slot, horizon);
     }
 
-    /// Up to where tombstones of a slot may have been collected.
+    /// Returns a slot's GC horizon: the timestamp up to which its tombstones may have been purged.
     pub fn horizon(&self, slot: Slot) -> Timestamp {
         self.graves.horizon(slot)
     }
 
-    /// Keeps an operation until it is answered, hedged or given up.
+    /// Tracks an operation as in flight, and arms the hedge and timeout timers.
     pub(super) fn keep(&mut self, op: OpId, pending: Pending, env: &mut impl Env) {
         self.pending.insert(op, pending);
         let hedge_after = self.hedge_after();
@@ -226,8 +226,8 @@ impl Shard {
         op
     }
 
-    /// When owners are late: after four round trips, within a tenth and ten times of the default. Whoever is asked then
-    /// has to have time for an answer, and for a write after it.
+    /// Returns the hedge delay: four round trips, clamped to between a tenth and ten times the configured default. It
+    /// is at most a third of the request timeout, which leaves time for the hedged request and a subsequent write.
     pub(super) fn hedge_after(&self) -> Micros {
         let default = self.config.hedge_after.0;
         let after = match self.round_trip {
@@ -237,13 +237,13 @@ impl Shard {
         Micros(after.min(self.config.request_timeout.0 / 3))
     }
 
-    /// Whether silent owners are to be asked now, or told of so many bytes, where the timer finds them silent for the nth time:
-    /// ever more rarely, and not before a large value can have arrived, and be on the owner's disk if it has to be there.
+    /// Returns whether to resend a request of `bytes` bytes on its `nth` hedge tick. Resends back off exponentially,
+    /// and start only after the payload has had time to arrive and, for a write, to be fsynced.
     pub(super) fn is_to_hedge(&self, nth: u32, bytes: usize, is_write: bool) -> bool {
-        /// Of a link that others use too.
+        /// The assumed throughput of a shared link.
         const BYTES_PER_MICRO: u64 = 10;
         let after = self.hedge_after().0.max(1);
-        // What was measured is a round trip without a sync. By default, the time is one for both.
+        // The measured round trip includes no fsync, while the configured default allows for both.
         let syncs = if is_write { self.config.hedge_after.0.saturating_sub(after) } else { 0 };
         let on_the_way = (bytes as u64 / BYTES_PER_MICRO + syncs) / after;
         let late = u64::from(nth).saturating_sub(on_the_way);
@@ -254,37 +254,37 @@ impl Shard {
         env.send(to, Message { epoch: self.ring.epoch(), body: body.into() });
     }
 
-    /// Asks all shards of a peer about many slots.
+    /// Sends a multi-slot request to all shards of a peer.
     pub(super) fn ask_slots(&self, to: NodeId, request: SlotsRequest, env: &mut impl Env) {
         self.send(to, ShardBody::SlotsRequest { shard: self.config.shard, request }, env);
     }
 
-    /// The epoch that this shard answers at.
+    /// Returns this shard's current epoch.
     pub fn epoch(&self) -> Epoch {
         self.ring.epoch()
     }
 
-    /// The record that this replica holds.
+    /// Returns this replica's record for a key.
     pub fn record(&self, key: &(impl AsRef<[u8]> + ?Sized)) -> Option<Record> {
         self.store.get(key)
     }
 
-    /// The version that this replica holds.
+    /// Returns this replica's version of a key.
     pub fn version(&self, key: &(impl AsRef<[u8]> + ?Sized)) -> Option<Version> {
         self.store.version(key)
     }
 
-    /// Which of these versions of keys it holds.
+    /// Returns, for each key and version, whether this replica holds it.
     pub fn holds(&self, records: &[(&[u8], Version)]) -> Vec<bool> {
         self.store.holds(records)
     }
 
-    /// All that this replica holds, ascending by key.
+    /// Returns all of this replica's records in key order.
     pub fn records(&self) -> Vec<(Key, Record)> {
         self.store.records()
     }
 
-    /// The next few records of a slot behind a key, as far as there is room, ascending by key; and whether they are the
+    /// Returns a slot's records following `after` in key order, as many as the budget allows, and whether they are the
     /// last.
     pub fn page(
         &self,
@@ -295,7 +295,7 @@ impl Shard {
         self.store.page(slot, after, room)
     }
 
-    /// Up to `most` keys with a value behind a key, ascending, and the key to continue behind if more may follow.
+    /// Returns up to `limit` live keys following `after` in key order, and the key to resume after if more may follow.
     pub fn live_keys(
         &self,
         slot: Slot,
@@ -306,17 +306,17 @@ impl Shard {
         self.store.live_keys(slot, after, most, now)
     }
 
-    /// Whether this node owns a slot. While the ring changes: whether it owned the slot before the change.
+    /// Returns whether this node is a replica of a slot. On a joint ring, only the old replica set counts.
     pub fn is_old_owner(&self, slot: Slot) -> bool {
         self.ring.owners(slot).is_old(self.config.node)
     }
 
-    /// What goes into one message.
+    /// Returns the budget for one message of at most `records` records.
     pub(super) fn room(&self, records: usize) -> Room {
         Room { records, bytes: self.config.bounds.bytes_sent }
     }
 
-    /// How many records of a slot are here that are not tombstones.
+    /// Returns the number of records in a slot, excluding tombstones.
     pub fn live_in(&self, slot: Slot) -> usize {
         self.store.live_in(slot)
     }
@@ -326,60 +326,60 @@ impl Shard {
         self.store.expiring_in(slot)
     }
 
-    /// The slots with records, and their digests.
+    /// Returns the non-empty slots with their digests.
     pub fn digests(&self) -> Vec<(Slot, u64)> {
         self.store.digests()
     }
 
-    /// Records here: all, and those that are not tombstones.
+    /// Returns the number of records, with and without tombstones.
     pub fn counts(&self) -> (usize, usize) {
         (self.store.len(), self.store.live())
     }
 
-    /// Values that have a deadline, and how many were over.
+    /// Returns the number of values that have a TTL, and the number that have expired.
     pub fn expiry(&self) -> (usize, usize) {
         (self.store.mortal(), self.expired)
     }
 
-    /// The bytes that the records take, tombstones included.
+    /// Returns the size of all records in bytes, including tombstones.
     pub fn record_bytes(&self) -> usize {
         self.store.bytes()
     }
 
-    /// Whether an answer to this operation is awaited, or may be later: it is under way, or did not begin.
+    /// Returns whether a response to this operation may still matter: the operation is in flight or has not begun.
     pub fn may_await(&self, op: OpId) -> bool {
         let is_under_way = self.pending.contains_key(&op) || self.hints.trailing.contains_key(&op);
         is_under_way || op >= self.next_op
     }
 
-    /// Whether this replica's clock is past a timestamp.
+    /// Returns whether this replica's clock has reached a timestamp.
     pub fn has_seen(&self, timestamp: Timestamp) -> bool {
         self.clock.has_seen(timestamp)
     }
 
-    /// Slots that this shard has still to pull, and slots that it has still to hand over.
+    /// Returns the number of slots still to pull, and the number still to hand over or drop.
     pub fn moving(&self) -> (usize, usize) {
         (self.pulls.len(), self.gives.len())
     }
 
-    /// Whether others have all that they are to have of this shard; it may still be forgetting that.
+    /// Returns whether all of this shard's handovers and hints are delivered. It may still be dropping the records.
     pub fn has_handed_over(&self) -> bool {
         self.gives.is_handed_over() && self.hints.is_empty()
     }
 
-    /// Requests under way.
+    /// Returns the number of requests in flight.
     pub fn in_flight(&self) -> usize {
         self.pending.len()
     }
 
-    /// Panics when something that must always hold does not. Looks at everything.
+    /// Checks every invariant, including those of the entire store, and panics on a violation.
     pub fn check_invariants(&self) {
         self.check_requests();
         self.store.check();
     }
 
-    /// The version of a key in its slot, after a check of the invariants that a step about this key can break: those of the slot only
-    /// if the step wrote something.
+    /// Returns a key's version after checking the invariants that a step on this key can break. The slot's invariants
+    /// are checked only if the step wrote something.
     pub fn checked_version(&self, slot: Slot, key: &Key, has_written: bool) -> Option<Version> {
         self.check_requests();
         if has_written {
@@ -390,17 +390,17 @@ impl Shard {
         Some(version)
     }
 
-    /// Panics when something is wrong with what is under way.
+    /// Checks the invariants of in-flight requests and hints, and panics on a violation.
     pub fn check_requests(&self) {
-        assert!(self.pending.len() <= self.config.max_in_flight, "more in flight than allowed");
+        assert!(self.pending.len() <= self.config.max_in_flight, "too many requests in flight");
         if let Some((last, _)) = self.pending.last_key_value() {
-            assert!(*last < self.next_op, "an operation from the future");
-            assert!(self.timeout.before.is_some(), "a request that nothing will time out");
-            assert!(self.hedge.before.is_some(), "a request that nothing will hedge");
+            assert!(*last < self.next_op, "a pending operation id was never issued");
+            assert!(self.timeout.before.is_some(), "a pending request has no timeout timer");
+            assert!(self.hedge.before.is_some(), "a pending request has no hedge timer");
         }
         assert!(
             self.hints.trailing.is_empty() || self.timeout.before.is_some(),
-            "a put that nothing makes a hint of"
+            "a trailing put has no timeout timer"
         );
         self.hints.check(self.config.node);
     }

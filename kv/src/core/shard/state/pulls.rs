@@ -1,4 +1,4 @@
-//! What a shard has still to pull.
+//! Pull state: the slots that a shard must still fetch from their old replicas.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,44 +10,45 @@ use crate::core::{
     types::{Key, NodeId, Slot},
 };
 
-/// Rounds without an answer after which an owner is asked again, and others are asked too.
+/// The rounds without a response after which a request is resent, and a pull also turns to other replicas.
 pub const SILENT_ROUNDS: u32 = 8;
 
-/// What is still to be pulled.
+/// A shard's outstanding pulls.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Pulls {
-    /// The slots whose turn it is, ascending.
+    /// The slots that are being pulled now, in ascending order.
     pub(crate) slots: Vec<(Slot, Pull)>,
-    /// How many come after them.
+    /// The number of slots queued behind them.
     later: usize,
-    /// From where on those are looked for.
+    /// The slot at which the search for queued slots resumes.
     next: u16,
-    /// Whom we asked and have not heard of: how many rounds ago.
+    /// The nodes with an unanswered request, and that request's age in rounds.
     pub(crate) asked: BTreeMap<NodeId, u32>,
-    /// Counts rounds.
+    /// The round counter.
     pub(crate) rounds: u32,
-    /// In how many of the slots something is being forgotten.
+    /// The number of active slots whose leftover records are being cleared.
     pub(crate) clearing: usize,
 }
 
-/// How far the pull of a slot is.
+/// The progress of one slot's pull.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Pull {
-    /// The old owners that sent all they have, as positions among the owners.
+    /// The old replicas that have sent all their records, as positions in the replica list.
     pub(crate) done: NodeSet,
-    /// Those of the others that were asked, and whose answer is on its way.
+    /// The replicas with a request in flight.
     pub(crate) asked: NodeSet,
     pub(crate) rest: Sparse<Rest>,
 }
 
-/// What only the pull of a slot with records has.
+/// The part of a pull's state that only a non-empty slot needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Rest {
-    /// Up to where the old owners are that have not sent all.
+    /// The last key received from each old replica that has more to send.
     pub(crate) after: BTreeMap<NodeId, Key>,
-    /// What was here before is being forgotten. The slot is pulled after that.
+    /// Set while leftover records are being cleared. The pull resumes afterwards.
     pub(crate) clears: Option<Clears>,
-    /// How often that was so. An answer to an earlier question says that somebody has the same as was here *then*.
+    /// The number of times that clearing restarted the pull. A response to an earlier attempt is invalid, because it
+    /// was compared with the slot's contents before the clearing.
     pub(crate) begun: u32,
 }
 
@@ -55,17 +56,17 @@ impl Usual for Rest {
     const USUAL: &Self = &Self { after: BTreeMap::new(), clears: None, begun: 0 };
 }
 
-/// Records of a slot that may have been deleted since are being forgotten.
+/// The progress of clearing a slot's leftover records, which may have been deleted since.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Clears {
-    /// Those up to this timestamp.
+    /// Records up to this timestamp are dropped.
     pub(crate) upto: Timestamp,
-    /// The last key that was looked at.
+    /// The last key examined.
     pub(crate) after: Option<Key>,
 }
 
 impl Pulls {
-    /// What a ring asks of a shard.
+    /// Lists the pulls that a ring requires of a shard.
     pub(crate) fn of(ring: &Ring, config: &ShardConfig) -> Self {
         let mut pulls = Self { next: config.shard, ..Self::default() };
         // Most members gain nothing by a change, and a ring has far fewer owner sets than slots.
@@ -76,7 +77,7 @@ impl Pulls {
         pulls
     }
 
-    /// The next slots have their turn when others are done: a ring may have thousands.
+    /// Activates queued slots as active ones complete. A ring change may queue thousands.
     pub(crate) fn go_on(&mut self, ring: &Ring, config: &ShardConfig) {
         let open = self.slots.len() - self.clearing;
         let room = config.bounds.slots_pulled.saturating_sub(open).min(self.later);
@@ -88,7 +89,8 @@ impl Pulls {
         }
     }
 
-    /// A shard of an old owner answered, and may be asked again. The owner's other shards answer for themselves.
+    /// Records a response from one shard of an old replica, so that its slots can be requested again. The replica's
+    /// other shards respond separately.
     pub(crate) fn answered(&mut self, ring: &Ring, from: NodeId, (shard, shards): (u16, u16)) {
         self.asked.remove(&from);
         let mut position = by_owners(ring, |owners| owners.position(from));
@@ -106,7 +108,7 @@ impl Pulls {
         self.len() == 0
     }
 
-    /// Whether a slot is still to be pulled, or is being pulled.
+    /// Returns whether a slot is being pulled or is queued.
     pub(crate) fn awaits(&self, slot: Slot, owners: &Owners, node: NodeId) -> bool {
         index_of(slot, &self.slots, 0).is_some()
             || (slot.0 >= self.next && Pull::of(owners, node).is_some())
@@ -117,7 +119,7 @@ impl Pulls {
     }
 }
 
-/// Where a slot is among ascending ones. Answers name slots in order, so it is likely to be at `guess`, or soon after it.
+/// Finds a slot in a sorted list. Responses list slots in order, so it is likely to be at or shortly after `guess`.
 #[inline]
 pub(crate) fn index_of(slot: Slot, slots: &[(Slot, Pull)], guess: usize) -> Option<usize> {
     const NEAR: usize = 8;
@@ -125,7 +127,7 @@ pub(crate) fn index_of(slot: Slot, slots: &[(Slot, Pull)], guess: usize) -> Opti
     near.or_else(|| slots.binary_search_by_key(&slot, |(slot, _)| *slot).ok())
 }
 
-/// A function of a slot's owners that remembers its last result: between two tokens all slots have the same owners.
+/// Memoizes the last result of a function of a slot's replicas. All slots between two tokens have the same replicas.
 pub(crate) fn by_owners<T: Copy>(ring: &Ring, of: impl Fn(&Owners) -> T) -> impl FnMut(Slot) -> T {
     let mut last: Option<(&Arc<Owners>, T)> = None;
     move |slot| {
@@ -137,8 +139,8 @@ pub(crate) fn by_owners<T: Copy>(ring: &Ring, of: impl Fn(&Owners) -> T) -> impl
     }
 }
 
-/// The same for a function of a slot's owners, of whose turn it is among them, and of whom its pull has asked and heard.
-/// Neighbouring slots mostly have come equally far.
+/// Memoizes a function of a slot's replicas, its first source, and its pull's `done` and `requested` sets. Neighboring
+/// slots usually have the same progress.
 pub(crate) fn by_progress(
     ring: &Ring,
     mut of: impl FnMut(Slot, &Owners, &Pull) -> NodeSet,
@@ -162,13 +164,14 @@ pub(crate) fn by_progress(
     }
 }
 
-/// Which of so many old owners is asked first: each slot begins with another one.
+/// Returns which of `old` replicas is tried first. It varies by slot, to spread the load.
 #[inline]
 fn turn(slot: Slot, old: usize) -> usize {
     usize::from(slot.0 % old as u16)
 }
 
-/// The slots that a shard has to pull, from some slot of its own on, each with the owners that it need not ask.
+/// Returns the slots that a shard must pull, starting at its slot `from`, each with the replicas that already count as
+/// done.
 fn wanted(ring: &Ring, config: &ShardConfig, from: u16) -> impl Iterator<Item = (Slot, NodeSet)> {
     let mut done = by_owners(ring, |owners| Pull::of(owners, config.node).map(|pull| pull.done));
     let slots = (from..ring.size()).step_by(usize::from(config.shards)).map(Slot);
@@ -176,12 +179,12 @@ fn wanted(ring: &Ring, config: &ShardConfig, from: u16) -> impl Iterator<Item = 
 }
 
 impl Pull {
-    /// What a node has to pull of a slot with these owners, if anything.
+    /// Returns the initial state of a node's pull of a slot with these replicas, or `None` if it has nothing to pull.
     fn of(owners: &Owners, node: NodeId) -> Option<Self> {
         if !owners.pulls(node) {
             return None;
         }
-        // Who was an owner before has what it has.
+        // An old replica counts as one of its own sources.
         let own = owners.position(node).filter(|at| owners.old().contains(*at));
         let pull = Self { done: own.into_iter().collect(), ..Self::default() };
         (!pull.is_done(owners)).then_some(pull)
@@ -192,8 +195,8 @@ impl Pull {
         self.done.and(owners.old()).len() >= owners.needed()
     }
 
-    /// The old owners to ask next, as positions among the owners: as many as are missing, but no more than so many, those
-    /// that answer first.
+    /// Returns the positions of the old replicas to request next: as many as are still needed, up to `limit`,
+    /// preferring responsive ones.
     #[inline]
     pub(crate) fn sources(
         &self,
@@ -203,7 +206,7 @@ impl Pull {
         most: usize,
     ) -> NodeSet {
         let missing = (owners.needed() - self.done.and(owners.old()).len()).min(most);
-        // The old owners come first.
+        // The old replicas come first in the replica list.
         let old = owners.old().len();
         let (mut at, mut count) = (turn(slot, old), 0);
         let (mut sources, answer) =
@@ -215,7 +218,7 @@ impl Pull {
             }
             at = if at + 1 == old { 0 } else { at + 1 };
         }
-        // Whoever is silent may still answer: it is asked beside those that replace it.
+        // A silent replica may still respond, so it is requested along with its substitutes.
         if count < missing { owners.old().without(self.done) } else { sources }
     }
 }

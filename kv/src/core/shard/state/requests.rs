@@ -1,4 +1,4 @@
-//! Requests under way on their coordinator.
+//! The coordinator's state for puts and gets in flight.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::core::{
     types::{Key, NodeId, OpId, RequestId, Slot, Value},
 };
 
-/// A put under way.
+/// A put in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Put {
     pub(crate) request: RequestId,
@@ -21,56 +21,56 @@ pub(crate) struct Put {
     pub(crate) slot: Slot,
     pub(crate) level: Level,
     pub(crate) phase: PutPhase,
-    /// How often the hedge timer found it unfinished.
+    /// The number of hedge ticks so far.
     pub(crate) hedges: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum PutPhase {
-    /// Owners are asked for their versions: nothing is written yet. The clock notes what they tell.
+    /// The coordinator reads the replicas' versions, and its clock observes them. Nothing is written yet.
     Asking {
-        /// What will be written.
+        /// The value to write, or `None` for a delete.
         value: Option<Value>,
-        /// Who told, at the epoch at which this round began.
+        /// The replicas that responded, at the epoch at which this round began.
         answered: Tally,
     },
-    /// The record is on its way to the owners.
+    /// The record has been sent to the replicas.
     Writing {
-        /// With its version.
+        /// The record, with its version.
         record: Record,
-        /// Who acknowledged this issue, at the epoch at which this round began.
+        /// The replicas that acknowledged this attempt, at the epoch at which this round began.
         acknowledged: Tally,
-        /// Which issue of the write this is.
+        /// The current attempt.
         issue: Issue,
     },
 }
 
-/// How often a write was given a version.
+/// The attempt that a write is in, which determines whether it can get another version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Issue {
-    /// Once, and no owner told of a newer one.
+    /// The first attempt. No replica has reported a newer version.
     First,
-    /// Once, and some owner told of a newer one. The clock is past it.
+    /// The first attempt, for which a replica reported a newer version. The clock has observed that version.
     Beaten,
-    /// Once, by the only one who owned the key before the change that is under way: whatever was acknowledged is there, so
-    /// nothing can beat this write but what is of the same time, and that may.
+    /// The first attempt, coordinated by the key's only old replica. That replica holds every acknowledged write, so
+    /// only a concurrent write can supersede this one, which is allowed.
     Sole,
-    /// Twice, and that is enough: whatever was acknowledged before the write began is older.
+    /// The second and last attempt. Its version is above every write that was acknowledged before this write began.
     Again,
-    /// The record of a backup came with its version, and keeps it. These owners did not take it, for it may have been
-    /// deleted since.
+    /// A record from a backup, which keeps its original version. The set holds the replicas that rejected it because it
+    /// may have been deleted since.
     Restored(NodeSet),
 }
 
 impl Issue {
-    /// Whether the version stays as it is, whatever owners tell.
+    /// Returns whether the version is final, whatever the replicas report.
     pub(crate) fn is_last(self) -> bool {
         matches!(self, Self::Again | Self::Restored(_))
     }
 }
 
 impl Put {
-    /// Whether it may still be given a version.
+    /// Returns whether the put may still be assigned a version.
     pub(crate) fn awaits_version(&self) -> bool {
         match self.phase {
             PutPhase::Asking { .. } => true,
@@ -81,8 +81,8 @@ impl Put {
         }
     }
 
-    /// Whether it is issued again when owners hold something newer. ONE and SESSION promise no order. At
-    /// LINEARIZABLE a majority told its versions before the put had one.
+    /// Returns whether the put is reissued if a replica holds a newer version. ONE and SESSION promise no write order,
+    /// and LINEARIZABLE reads a majority's versions before it assigns one.
     pub(crate) fn may_be_beaten(&self) -> bool {
         match self.level {
             Level::Quorum | Level::All => true,
@@ -90,7 +90,8 @@ impl Put {
         }
     }
 
-    /// An owner has the record, and something newer if it says so. False when it answers another issue.
+    /// Counts a replica's acknowledgement; `newer` is set if the replica holds a newer version. Returns false if the
+    /// acknowledgement is for another attempt.
     pub(crate) fn acknowledge(&mut self, from: NodeId, again: bool, newer: bool) -> bool {
         let may_be_beaten = self.may_be_beaten();
         let PutPhase::Writing { acknowledged, issue, .. } = &mut self.phase else { return false };
@@ -104,8 +105,8 @@ impl Put {
         true
     }
 
-    /// What is answered when an owner forgot deletes that are newer. A write begins with the time of now: it was
-    /// under way for as long as deletes are remembered, and other owners may have it.
+    /// Returns the failure to report when the record is at or below a replica's GC horizon. A client write starts with
+    /// the current time, so it has been in flight for the entire grace period, and other replicas may have accepted it.
     pub(crate) fn too_late(&self) -> Failure {
         match self.phase {
             PutPhase::Writing { issue: Issue::Restored(_), .. } => Failure::TooLate,
@@ -113,9 +114,12 @@ impl Put {
         }
     }
 
-    /// Notes that an owner refused the record, because it may have been deleted since. True: the put has failed. A
-    /// write fails at the first refusal, the record of a backup only when too few owners are left that may still take
-    /// it. Who gains the slot refuses what it lacks, and gets it soon if the others have it: only those know better.
+    /// Records that a replica rejected the record because it may have been deleted since. Returns whether the put has
+    /// failed.
+    ///
+    /// A client write fails at the first rejection. A restore fails only when too few replicas remain that could accept
+    /// it. Only old replicas' rejections count: an incoming replica rejects any old record that it lacks, and pulls it
+    /// soon if the others have it.
     pub(crate) fn note_refusal(&mut self, by: NodeId) -> bool {
         let PutPhase::Writing { acknowledged, issue: Issue::Restored(late), .. } = &mut self.phase
         else {
@@ -135,12 +139,12 @@ impl Put {
         !at_most.meets(self.level)
     }
 
-    /// Whether it has a version, which owners may have.
+    /// Returns whether the put has a version, in which case replicas may have stored it.
     pub(crate) fn is_writing(&self) -> bool {
         matches!(self.phase, PutPhase::Writing { .. })
     }
 
-    /// The bytes of its record.
+    /// Returns the size of the put's payload in bytes.
     pub(crate) fn bytes(&self) -> usize {
         match &self.phase {
             PutPhase::Asking { value, .. } => {
@@ -150,7 +154,7 @@ impl Put {
         }
     }
 
-    /// Whether enough owners have the record.
+    /// Returns whether enough replicas have acknowledged to meet the consistency level.
     pub(crate) fn is_acknowledged(&self) -> bool {
         match &self.phase {
             PutPhase::Asking { .. } => false,
@@ -158,7 +162,7 @@ impl Put {
         }
     }
 
-    /// Whether all owners have the record.
+    /// Returns whether all replicas have acknowledged.
     pub(crate) fn is_complete(&self) -> bool {
         match &self.phase {
             PutPhase::Asking { .. } => false,
@@ -166,7 +170,7 @@ impl Put {
         }
     }
 
-    /// What it means that this put gave up: before it has a version, nothing happened.
+    /// Returns the failure and counter for a timeout. A put without a version has written nothing.
     pub(crate) fn given_up(&self) -> (Failure, Note) {
         match self.phase {
             PutPhase::Asking { .. } => (Failure::Unavailable, Note::VersionsTimedOut),
@@ -175,64 +179,64 @@ impl Put {
     }
 }
 
-/// A get under way.
+/// A get in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Get {
     pub(crate) request: RequestId,
     pub(crate) key: Key,
     pub(crate) slot: Slot,
     pub(crate) level: Level,
-    /// At SESSION: no older version is an answer.
+    /// At SESSION, the oldest version that the client may be returned.
     pub(crate) at_least: Option<Version>,
-    /// A value up to this timestamp that an owner still has was never deleted.
+    /// A value up to this timestamp that a replica still holds is known not to have been deleted.
     pub(crate) sure_upto: Timestamp,
     pub(crate) phase: GetPhase,
-    /// How often the hedge timer found it unfinished.
+    /// The number of hedge ticks so far.
     pub(crate) hedges: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum GetPhase {
-    /// Owners are asked.
+    /// The coordinator queries the replicas.
     Asking {
-        /// Who answered.
+        /// The replicas that responded.
         answered: Tally,
-        /// What they answered, in their order.
+        /// Their responses, in order of arrival.
         answers: Vec<Answer>,
     },
-    /// Owners differed: the newest record is on its way to those who lack it.
+    /// Read repair: the responses differed, and the newest record has been sent to the stale replicas.
     Repairing {
         /// The newest record.
         record: Record,
-        /// Who has it.
+        /// The replicas known to hold it.
         holding: Tally,
     },
 }
 
 impl GetPhase {
-    /// Nobody has answered.
+    /// Returns the initial phase, with no responses.
     pub(crate) fn asking(owners: Arc<Owners>) -> Self {
         Self::Asking { answered: Tally::new(owners), answers: Vec::new() }
     }
 }
 
-/// What an owner holds of a key.
+/// One replica's response to a read.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Answer {
     pub(crate) from: NodeId,
     pub(crate) record: Option<Record>,
-    /// Where there is no record: it may have been deleted by a tombstone up to this timestamp, which was collected.
+    /// The replica's GC horizon. If it has no record, it may have purged a tombstone up to this timestamp.
     pub(crate) horizon: Timestamp,
 }
 
 impl Answer {
-    /// What it says of the key's versions.
+    /// Reduces the response to what version resolution needs.
     fn heard(&self, owners: &Owners) -> Heard {
         let version = self.record.as_ref().map(|record| record.version);
         Heard { is_old: owners.is_old(self.from), version, horizon: self.horizon }
     }
 
-    /// Whether the owner holds this record. To have collected a tombstone is as good as to hold it.
+    /// Returns whether the replica holds this record. A purged tombstone counts as held.
     pub(crate) fn has(&self, newest: Option<&Record>, now: Timestamp) -> bool {
         match (&self.record, newest) {
             (None, None) => true,
@@ -242,19 +246,19 @@ impl Answer {
     }
 }
 
-/// The newest record among the answers.
+/// Returns the newest record among the responses.
 pub(crate) fn newest(answers: &[Answer], owners: &Owners) -> Option<Record> {
     let newest = resolve::newest(answers.iter().map(|answer| answer.heard(owners)))?;
     answers[newest].record.clone()
 }
 
-/// Answers a read. A value whose deadline has passed is none.
+/// Replies to a read. An expired value is returned as deleted.
 pub(crate) fn reply_found(request: RequestId, found: Option<Record>, env: &mut impl Env) {
     let found = found.map(|record| record.at(env.now()));
     env.reply(request, Reply::Found(found));
 }
 
-/// Whether this value may have been deleted, and how late the tombstone was at most.
+/// Returns the GC horizon of a replica that may have purged a tombstone for the newest value, if there is one.
 pub(crate) fn doubt(
     answers: &[Answer],
     owners: &Owners,
@@ -266,13 +270,13 @@ pub(crate) fn doubt(
 }
 
 impl Get {
-    /// The request that writes the newest record back to an owner that lacks it.
+    /// Builds the read-repair write for a stale replica.
     pub(crate) fn written_back(&self, op: OpId, record: &Record) -> KeyRequest {
         let (key, record, sure_upto) = (self.key.clone(), record.clone(), self.sure_upto);
         KeyRequest::Write { op, again: false, key, record, sure_upto }
     }
 
-    /// What it means that this get gave up.
+    /// Returns the counter to increment when this get times out.
     pub(crate) fn timeout_note(&self) -> Note {
         match self.phase {
             GetPhase::Asking { .. } => Note::ReadTimedOut,
@@ -280,7 +284,7 @@ impl Get {
         }
     }
 
-    /// An owner acknowledged the write-back. True when the get is answered.
+    /// Counts a replica's acknowledgement of the read repair. Returns whether the get is complete.
     pub(crate) fn repaired(&mut self, from: NodeId, env: &mut impl Env) -> bool {
         if let GetPhase::Repairing { holding, .. } = &mut self.phase {
             holding.count(from);
@@ -288,7 +292,7 @@ impl Get {
         self.answer_if_repaired(env)
     }
 
-    /// Answers if a majority of the owners holds the newest record. True when it did.
+    /// Replies if a majority of the replicas holds the newest record. Returns whether it replied.
     pub(crate) fn answer_if_repaired(&self, env: &mut impl Env) -> bool {
         let GetPhase::Repairing { record, holding } = &self.phase else { return false };
         let enough = holding.meets(Level::Quorum);

@@ -1,23 +1,22 @@
-//! What owners say of a key when some of them may have forgotten that it was deleted.
+//! Resolution of replica responses for a key, allowing for tombstones that some replicas have purged.
 
 use crate::core::{record::Version, time::Timestamp};
 
-/// What an owner says of a key.
+/// One replica's response for a key.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Heard {
-    /// Whether it is an owner already, or one of those that stay.
+    /// Whether the replica is in the old replica set, which on a final ring is the only set.
     pub(crate) is_old: bool,
-    /// What it holds.
+    /// The version that the replica holds.
     pub(crate) version: Option<Version>,
-    /// Where it holds nothing: the key may have been deleted by a tombstone up to this timestamp, which was collected.
+    /// The replica's GC horizon. If it has no record, it may have purged a tombstone up to this timestamp.
     pub(crate) horizon: Timestamp,
 }
 
-/// Whose version is the newest.
+/// Returns the index of the newest response.
 ///
-/// A node that is to be an owner may hold something of before that was deleted since, by a tombstone that the old
-/// owners have collected. So what it holds does not count if it is as old as what an old owner may have collected. If
-/// a majority ever had it, an old owner that answers has it too.
+/// An incoming replica may hold a stale value whose tombstone the old replicas have purged, so its version is ignored
+/// at or below their GC horizon. No quorum write is lost that way: one of the old replicas that responded has it too.
 pub(crate) fn newest(all: impl Iterator<Item = Heard> + Clone) -> Option<usize> {
     let horizon = forgotten_upto(all.clone().filter(|heard| heard.is_old)).unwrap_or_default();
     let counts =
@@ -26,16 +25,16 @@ pub(crate) fn newest(all: impl Iterator<Item = Heard> + Clone) -> Option<usize> 
     versions.max().map(|(_, place)| place)
 }
 
-/// Whether a value of this version may have been deleted, and how late the tombstone was at most.
+/// Returns the highest GC horizon among the empty responses, if it could cover a tombstone for `value`.
 ///
-/// Some owner answered that it has nothing. It may have forgotten a tombstone by then, which all owners had before: also
-/// the one whose value this is, if it answered earlier. Whoever is asked from now on and still has the value shows that
-/// there was no such tombstone.
+/// A replica that returned nothing may have purged a tombstone. In that case every replica had the tombstone, including
+/// the one that returned the value, which must have responded earlier. So a replica that still has the value when
+/// queried from now on proves that there was no such tombstone.
 pub(crate) fn doubt(all: impl Iterator<Item = Heard>, value: Version) -> Option<Timestamp> {
     forgotten_upto(all).filter(|horizon| value.timestamp <= *horizon)
 }
 
-/// How late a tombstone may have been that one of those who have nothing has forgotten.
+/// Returns the highest GC horizon among the responses without a record.
 fn forgotten_upto(all: impl Iterator<Item = Heard>) -> Option<Timestamp> {
     all.filter(|heard| heard.version.is_none()).map(|heard| heard.horizon).max()
 }

@@ -1,4 +1,4 @@
-//! What is under way of listing the keys of a slot.
+//! The coordinator's state for a scan of one slot.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,40 +15,41 @@ use crate::core::{
     types::{Key, NodeId, RequestId, Slot},
 };
 
-/// Keys of a slot that are being listed.
+/// A scan in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct List {
     pub(crate) request: RequestId,
     pub(crate) slot: Slot,
-    /// The place of the first hash that is meant.
+    /// The hash position at which the scan starts.
     pub(crate) from: u32,
-    /// Who answered, at the epoch at which this round began.
+    /// The replicas that responded, at the epoch at which this round began.
     pub(crate) answered: Tally,
-    /// What they answered.
+    /// Their responses.
     told: Vec<Told>,
-    /// A value up to this timestamp that an owner still has was never deleted.
+    /// A value up to this timestamp that a replica still holds is known not to have been deleted.
     sure_upto: Timestamp,
-    /// The first hash that somebody left out.
+    /// The lowest hash position at which a response was truncated.
     next: Option<u32>,
-    /// How often the hedge timer found it unfinished.
+    /// The number of hedge ticks so far.
     pub(crate) hedges: u32,
 }
 
-/// What an owner has of the slot.
+/// One replica's page of the slot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Told {
     is_old: bool,
     horizon: Timestamp,
-    /// The version of each key, and whether it has a value.
+    /// The version of each key, and whether it is live.
     keys: BTreeMap<Key, (Version, bool)>,
 }
 
-/// What follows once a majority told what it has.
+/// The result of a scan round once a majority has responded.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// The answer.
+    /// The reply to the client.
     Reply(Reply),
-    /// A value may have been deleted by a tombstone up to this timestamp: all are to be asked once more.
+    /// A purged tombstone up to this timestamp may have deleted one of the values, so the replicas must be queried
+    /// again.
     Doubted(Timestamp),
 }
 
@@ -62,7 +63,7 @@ impl List {
         Self { request, slot, from, answered, told, sure_upto, next: None, hedges: 0 }
     }
 
-    /// What an owner has.
+    /// Adds a replica's response, unless it is a duplicate.
     pub(crate) fn hear(&mut self, from: NodeId, listed: Listed) {
         if !self.answered.count(from) {
             return;
@@ -74,7 +75,8 @@ impl List {
         self.next = [self.next, listed.next].into_iter().flatten().min();
     }
 
-    /// The outcome, once a majority told what it has. Beyond what one of them left out nobody knows all keys.
+    /// Returns the outcome once a majority has responded. The page ends where the shortest response ends, because the
+    /// keys beyond that point are incomplete.
     pub(crate) fn outcome(&self) -> Option<Outcome> {
         if !self.answered.meets(Level::Quorum) {
             return None;
@@ -91,8 +93,8 @@ impl List {
         Some(doubted.map_or(Outcome::Reply(Reply::Listed(live, self.next)), Outcome::Doubted))
     }
 
-    /// The newest version of a key, if that has a value. A value may be over by the clock of one owner, and not yet by that
-    /// of another.
+    /// Returns a key's newest version if it is live. Replicas' clocks may disagree on whether a value has expired; it
+    /// counts as expired if any replica reports so.
     fn live_version(&self, key: &Key) -> Option<Version> {
         let (version, _) = *self.told[newest(self.heard(key))?].keys.get(key)?;
         let mut all = self.told.iter().filter_map(|told| told.keys.get(key));

@@ -1,17 +1,17 @@
-//! State that few of many slots have.
+//! Lazily allocated per-slot state, for values that most slots leave at their default.
 
 use std::{
     hash::{Hash, Hasher},
     ops::{Deref, DerefMut},
 };
 
-/// What has a value that it nearly always has.
+/// A type with a constant default value.
 pub(crate) trait Usual: Clone + 'static {
-    /// That value.
+    /// The default value.
     const USUAL: &Self;
 }
 
-/// A value that takes no room until it is changed: one step may add thousands.
+/// A value that is allocated only when first modified, because one step may create thousands of them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sparse<T>(Option<Box<T>>);
 

@@ -1,4 +1,4 @@
-//! Tombstones that are being collected, and up to where those of each slot were.
+//! Tombstone GC state: the current round, and each slot's GC horizon.
 
 use std::collections::BTreeMap;
 
@@ -9,51 +9,51 @@ use crate::core::{
     types::{Key, Slot},
 };
 
-/// What a shard knows of tombstones that are no more, and of those that are to go.
+/// A shard's GC horizons and the progress of its tombstone GC.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Graves {
-    /// Per slot: no tombstone later than this was collected.
+    /// Each slot's GC horizon. No later tombstone has been purged.
     pub(crate) horizons: BTreeMap<Slot, Timestamp>,
-    /// Slots of which a part was forgotten up to the horizon, and the horizon that the journal has of them: whoever starts
-    /// again, or pulls them on a newer ring, has to begin anew.
+    /// Slots that are only partly cleared up to their horizon, with the horizon that the journal records for them.
+    /// After a restart, or a pull on a newer ring, the clearing must start over.
     pub(crate) unfinished: BTreeMap<Slot, Timestamp>,
-    /// Where the next round begins: in this slot, behind this key. None: with the first slot.
+    /// Where the next round resumes: in this slot, after this key. `None` starts at the first slot.
     pub(crate) next: Option<(Slot, Option<Key>)>,
-    /// The round under way.
+    /// The round in progress.
     pub(crate) round: Option<Round>,
-    /// Counts rounds: an answer to an older one is known as such.
+    /// The round counter, which identifies responses to older rounds.
     pub(crate) rounds: u64,
-    /// How many times the size of a round is doubled. Above zero, there is a backlog and rounds follow without delay.
+    /// The number of doublings of the round size. Above zero, there is a backlog and rounds follow without delay.
     pub(crate) effort: u32,
 }
 
-/// A few tombstones that the other owners are asked about.
+/// A batch of tombstones that the other replicas are being asked to confirm.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Round {
     pub(crate) number: u64,
     pub(crate) slots: BTreeMap<Slot, Due>,
-    /// How often the timer found it unfinished.
+    /// The number of ticks since the round began.
     pub(crate) waited: u32,
     /// Records read to find its tombstones, and tombstones purged so far.
     pub(crate) read: usize,
     pub(crate) purged: usize,
 }
 
-/// The tombstones of a slot that a round is about.
+/// One slot's tombstones in a round.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Due {
     pub(crate) tombstones: Vec<(Key, Version)>,
-    /// The owners that answered, as positions among the owners.
+    /// The replicas that responded, as positions in the replica list.
     pub(crate) answered: NodeSet,
 }
 
 impl Graves {
-    /// Up to where tombstones of a slot may have been collected.
+    /// Returns the timestamp up to which a slot's tombstones may have been purged.
     pub(crate) fn horizon(&self, slot: Slot) -> Timestamp {
         self.horizons.get(&slot).copied().unwrap_or_default()
     }
 
-    /// Tombstones up to this timestamp are no more.
+    /// Advances a slot's GC horizon to at least `to`.
     pub(crate) fn raise(&mut self, slot: Slot, to: Timestamp) {
         let horizon = self.horizons.entry(slot).or_default();
         *horizon = to.max(*horizon);

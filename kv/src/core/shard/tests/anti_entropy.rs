@@ -1,4 +1,4 @@
-//! Comparisons: how they go on, end, are given up, and what they tell of how far a node is behind.
+//! Tests of anti-entropy: how passes progress, complete and are abandoned, and the lag that they report.
 
 use proptest::prelude::*;
 
@@ -22,7 +22,7 @@ impl World {
         self.shards.get_mut(&NodeId(node)).unwrap().restore(&Key::trusted(key), record);
     }
 
-    /// Time goes by, in which everybody looked at the clock.
+    /// Advances the time without any shard detecting a pause.
     pub(super) fn wait(&mut self, micros: u64) {
         self.effects.now += micros;
         for shard in self.shards.values_mut() {
@@ -30,7 +30,7 @@ impl World {
         }
     }
 
-    /// Delivers what waits, and not what follows. True: nothing waited.
+    /// Delivers the queued messages, but not those that they cause. Returns true if the queue was empty.
     fn deliver_round(&mut self) -> bool {
         self.deliver(|_, _, _| true) == 0
     }
@@ -52,8 +52,8 @@ impl World {
     }
 }
 
-/// Two owners of everything: each holds keys that the other lacks, and older versions of some, many of one
-/// tag and some of none.
+/// Creates two replicas of every slot. Each holds keys that the other lacks, and older versions of some. Most keys
+/// share one hash tag.
 fn two_that_differ(keys: u64) -> World {
     let mut world = World::new(2, 2);
     for number in 0..keys {
@@ -178,7 +178,7 @@ fn a_node_knows_how_far_it_is_behind_until_a_whole_comparison_found_nothing() {
     let mut world = World::new(2, 2);
     world.wait(10_000_000);
     (0..100).for_each(|n| world.give(1, &format!("{{tag}}{n}"), &record(1, 1)));
-    assert_eq!(world.to_compare(2), [1], "it was not compared yet");
+    assert_eq!(world.to_compare(2), [1], "no pass has completed yet");
     world.tick(2);
     for name in ["compare", "digest", "groups", "differ"] {
         assert_eq!(world.deliver(|_, _, said| said == name), 1, "{name}");
@@ -192,12 +192,12 @@ fn a_node_knows_how_far_it_is_behind_until_a_whole_comparison_found_nothing() {
     assert_eq!(
         (world.behind(2).records_behind, world.to_compare(2)),
         (0, vec![1]),
-        "it lacked some"
+        "the pass found missing records"
     );
     world.tick(2);
     world.deliver_all();
     assert!(world.behind(2).is_nothing());
-    assert_eq!(world.to_compare(1), [2], "n1 did not ask");
+    assert_eq!(world.to_compare(1), [2], "n1 has run no pass");
     let first = world.shards[&NodeId(1)].ring.clone();
     let next = Arc::new(first.next(first.members().clone()).unwrap());
     (1..=2).for_each(|node| world.step(node, Input::Ring(next.clone())));
@@ -209,7 +209,7 @@ fn records_that_may_be_on_their_way_are_not_lacking() {
     let mut world = World::new(2, 2);
     world.wait(10_000_000);
     let now = world.effects.now().micros();
-    // As old as a request can be, and older.
+    // First a record exactly as old as a request can be, then an older one.
     world.give(1, "young", &record(now - 2 * TIMEOUT.0, 1));
     world.tick(2);
     world.deliver_all();
@@ -226,7 +226,7 @@ fn whoever_is_not_compared_with_yet_does_not_wait_for_a_tick_of_its_own() {
     world.tick(1);
     world.deliver_all();
     assert!(world.behind(1).is_nothing());
-    // From then on a tick is about one of them.
+    // From now on, each tick starts a pass with one peer.
     world.tick(1);
     assert_eq!(world.waiting.len(), 1);
 }
@@ -367,7 +367,7 @@ fn what_an_answer_has_no_room_for_comes_with_the_next() {
     assert_eq!(world.digests(1), world.digests(2));
 }
 
-/// A slot that is being written differs whenever it is looked at.
+/// A slot under constant writes differs at every comparison.
 #[test]
 fn what_is_young_is_compared_a_part_at_a_tick() {
     let mut world = World::new(2, 2);
@@ -408,11 +408,11 @@ fn after_a_pause_of_its_own_a_node_trusts_no_comparison() {
     world.tick(2);
     world.deliver_all();
     assert!(world.behind(2).is_nothing());
-    // An answer from before the pause lies in the socket.
+    // A response from before the pause waits in the socket.
     world.tick(2);
     world.effects.now += 8_000_000;
     assert_eq!(world.to_compare(2), [1]);
-    // So does a question: what differs now will not once it was filled.
+    // So does a request, which the node ignores until it has caught up.
     world.tick(1);
     world.deliver(|_, to, name| to == 2 && name == "compare");
     assert!(world.waiting.iter().all(|(_, _, message)| message.body.name() != "digest"));
@@ -430,7 +430,7 @@ fn after_a_pause_of_its_own_a_node_trusts_no_comparison() {
     world.waiting.retain(|(_, _, message)| is_late(&message.body));
     let late = world.waiting.remove(0);
     world.hear(2, late.0, late.2);
-    assert_eq!(world.to_compare(2), [1], "that one was given before");
+    assert_eq!(world.to_compare(2), [1], "the response predates the pause");
     world.deliver_all();
     assert!(world.behind(2).is_nothing());
 }
@@ -446,7 +446,7 @@ fn answers_that_come_twice_or_late_or_not_at_all_keep_no_owner_from_becoming_equ
                 let mut waiting = Vec::new();
                 for message in std::mem::take(&mut world.waiting) {
                     sent += 1;
-                    // No pattern, or the same message of each comparison would be lost.
+                    // Avoid a regular pattern, which would lose the same message of every pass.
                     match xxhash_rust::xxh3::xxh3_64(&sent.to_le_bytes()) % nth {
                         0 => {}
                         1 => held_back.push(message),
@@ -472,7 +472,7 @@ fn a_slot_that_is_always_being_written_is_compared_a_part_at_a_time() {
     });
     world.tick(2);
     world.deliver_all();
-    // One write is under way.
+    // One write is in flight.
     world.give(1, "{tag}", &record(1_000_000, 1));
     world.tick(2);
     let mut delivered = 0;
@@ -481,7 +481,7 @@ fn a_slot_that_is_always_being_written_is_compared_a_part_at_a_time() {
     }
     let versions = 4 * world.shards[&NodeId(1)].config.page;
     assert!(delivered < 2 * (2_000 / versions), "{delivered} messages");
-    assert_eq!(world.digests(1), world.digests(2), "but what it finds, it merges");
+    assert_eq!(world.digests(1), world.digests(2), "the differences found are merged");
 }
 
 #[test]
@@ -495,7 +495,7 @@ fn while_one_peer_brings_what_is_lacking_the_others_do_not_bring_it_too() {
     for _ in 0..6 {
         world.deliver(|_, _, _| true);
     }
-    assert_eq!(world.shards[&NodeId(3)].counts().0, 8, "the first answer came");
+    assert_eq!(world.shards[&NodeId(3)].counts().0, 8, "the first response arrived");
     (1..=2).for_each(|node| world.tick(node));
     let mut sent = [0; 2];
     while !world.waiting.is_empty() {
@@ -517,7 +517,7 @@ fn while_one_peer_brings_what_is_lacking_the_others_do_not_bring_it_too() {
     assert_eq!(sent[0] + sent[1], 492, "{sent:?}");
 }
 
-/// Found in review: where tombstones went all the time, each comparison began with the first key again.
+/// Otherwise continuous tombstone GC would restart every pass at its first key.
 #[test]
 fn a_comparison_goes_on_when_a_tombstone_of_another_slot_is_collected() {
     let mut world = World::new(2, 2);
@@ -532,7 +532,7 @@ fn a_comparison_goes_on_when_a_tombstone_of_another_slot_is_collected() {
         if lacking == 0 {
             return;
         }
-        // The small slot differs, and something of it is forgotten after each exchange.
+        // The small slot differs, and has a purge after every exchange.
         world.give(2, small, &record(2, 2));
         world.tick(1);
         while !world.deliver_round() {
@@ -541,17 +541,17 @@ fn a_comparison_goes_on_when_a_tombstone_of_another_slot_is_collected() {
         }
         lacking = lacks(&world);
     }
-    panic!("{lacking} are still lacking");
+    panic!("{lacking} records are still missing");
 }
 
 impl World {
-    /// Whether n1 and n2 both own a slot.
+    /// Returns whether n1 and n2 both replicate a slot.
     fn both_own(&self, slot: Slot) -> bool {
         let owners = self.shards[&NodeId(1)].ring.owners(slot);
         owners.is_old(NodeId(1)) && owners.is_old(NodeId(2))
     }
 
-    /// What n2 answers to n1 at once. All else that waits goes on waiting.
+    /// Sends a request from n1 to n2, and returns the immediate response. Other queued messages stay queued.
     fn answer_to(&mut self, request: SlotsRequest) -> Option<SlotsAnswer> {
         let (epoch, before) = (self.shards[&NodeId(2)].ring.epoch(), self.waiting.len());
         let body = ShardBody::SlotsRequest { shard: 0, request };
@@ -565,8 +565,8 @@ impl World {
         Some(answer.clone())
     }
 
-    /// n1 gets a record that n2 lacks, and asks it for its digest and about its groups: whether each is answered. An
-    /// answer has to show the difference.
+    /// Gives n1 a record that n2 lacks, and sends n2 a root digest request and n1's group digests. Returns whether each
+    /// was answered, and asserts that any response shows the difference.
     fn answers_a_peer_that_differs(&mut self, time: u64) -> [bool; 2] {
         let mut keys = (0..).map(|number| format!("new{number}"));
         let key = keys.find(|key| self.both_own(slot_of(key, RING_SIZE))).unwrap();
@@ -593,7 +593,7 @@ impl World {
     }
 }
 
-/// Two owners that hold the same old records of one slot.
+/// Creates two replicas that hold the same old records in one slot.
 fn two_that_agree(keys: usize) -> World {
     let mut world = World::new(2, 2);
     world.wait(10_000_000);
@@ -604,26 +604,26 @@ fn two_that_agree(keys: usize) -> World {
 }
 
 impl World {
-    /// n2 compares to the end, and finds that it lacks nothing.
+    /// Runs a complete pass on n2, and asserts that it has no lag.
     fn finds_nothing(&mut self) {
         self.tick(2);
         self.deliver_all();
         assert!(self.behind(2).is_nothing());
     }
 
-    /// n1 gets a record of the large slot whose write may still be under way.
+    /// Gives n1 a record in the large slot whose write may still be in flight.
     fn is_being_written(&mut self) {
         self.give(1, "{tag}young", &record(self.effects.now().micros(), 1));
     }
 
-    /// Delivers one message of each of these names, in this order.
+    /// Delivers one message of each name, in order.
     fn deliver_each(&mut self, names: &[&str]) {
         for name in names {
             assert_eq!(self.deliver(|_, _, said| said == *name), 1, "{name}");
         }
     }
 
-    /// n2 asks at a tick and hears nothing: after how many more ticks it gives n1 up.
+    /// Drops all of n2's requests, and returns the number of further ticks until it abandons the pass.
     fn ticks_until_given_up(&mut self) -> usize {
         let mut ticks = 0..100;
         let given_up = ticks.find(|_| {
@@ -631,11 +631,11 @@ impl World {
             self.waiting.clear();
             self.to_compare(2) == [1]
         });
-        given_up.expect("a silent peer is given up")
+        given_up.expect("a pass with a silent peer is abandoned")
     }
 }
 
-/// The messages by which a pass learns which slots differ.
+/// The messages through which a pass finds the slots that differ.
 const LISTING: [&str; 4] = ["compare", "digest", "groups", "differ"];
 
 #[test]
@@ -659,7 +659,7 @@ fn a_peer_has_as_long_to_answer_in_the_middle_of_a_pass_as_at_its_start() {
     at_start.finds_nothing();
     midway.finds_nothing();
     midway.is_being_written();
-    // The pass uses up its exchanges and waits for the tick, which is no silence of the peer.
+    // The pass uses up its exchanges and waits for the tick, which must not count as peer silence.
     midway.tick(2);
     midway.deliver_all();
     assert_eq!(midway.ticks_until_given_up(), at_start.ticks_until_given_up());
@@ -789,7 +789,7 @@ proptest! {
                 world.give(node, &key, &record(time, node));
             }
         }
-        // The questions come at any moment of a pass of its own.
+        // The requests arrive at an arbitrary point in n2's own pass.
         world.tick(2);
         for _ in 0..rounds {
             world.deliver_round();
@@ -799,7 +799,7 @@ proptest! {
         }
         let is_catching_up = has_paused || world.shards[&NodeId(2)].sync.fills();
         prop_assert_eq!(world.answers_a_peer_that_differs(1), [!is_catching_up; 2]);
-        // The silence ends.
+        // n2 finishes catching up.
         world.wait(0);
         world.deliver_all();
         prop_assert_eq!(world.answers_a_peer_that_differs(2), [true; 2]);

@@ -1,8 +1,8 @@
-//! How soon peers are asked for the time.
+//! Tests of clock probes and their schedule.
 
 use super::*;
 
-/// How long a node waits before each of its next looks at the clocks, while nobody answers.
+/// Fires n1's probe timer `ticks` times without replies, and returns the delay after each.
 fn waits(world: &mut World, looks: usize) -> Vec<u64> {
     let look = |_| {
         world.effects.timers.clear();
@@ -14,7 +14,7 @@ fn waits(world: &mut World, looks: usize) -> Vec<u64> {
 }
 
 impl World {
-    /// Puts a shard into n1 that judges clocks.
+    /// Replaces n1 with a shard whose clock guard is enabled.
     fn judging(&mut self, shard: u16) {
         let mut config = shard_of(1, 2, &ring(3, 3)).config;
         (config.max_clock_drift, config.probe_every) = (Micros(80_000), Micros(100_000));
@@ -23,7 +23,7 @@ impl World {
         self.shards.insert(NodeId(1), shard);
     }
 
-    /// Both peers of n1 tell the time.
+    /// Delivers probe replies from both of n1's peers.
     fn hear_the_time(&mut self) {
         let epoch = self.shards[&NodeId(1)].epoch();
         for peer in [2, 3] {
@@ -55,7 +55,7 @@ fn a_node_that_starts_writes_as_soon_as_its_peers_told_the_time() {
     let mut world = World::new(3, 3);
     world.judging(0);
     world.shards.get_mut(&NodeId(1)).unwrap().start(&mut world.effects);
-    assert_eq!(world.effects.sent.len(), 2, "it asks at once");
+    assert_eq!(world.effects.sent.len(), 2, "it probes immediately");
     world.effects.sent.clear();
     world.hear_the_time();
     world.put(1, "v", Level::One);
@@ -71,7 +71,7 @@ fn peers_that_do_not_answer_are_asked_in_haste_only_a_few_times() {
     assert_eq!(waits(&mut world, 2), [100_000, 100_000]);
 }
 
-/// Found by focused seeds: the node took its own clock for wrong, and refused writes.
+/// Otherwise the node could wrongly distrust its own clock, and reject writes.
 #[test]
 fn the_time_that_an_earlier_incarnation_asked_for_is_not_measured() {
     let mut world = World::new(3, 3);
@@ -81,7 +81,7 @@ fn the_time_that_an_earlier_incarnation_asked_for_is_not_measured() {
     world.shards.insert(NodeId(1), later.clone());
     for (asker, measured) in [(earlier, 0), (later, 1)] {
         let ShardBody::Probe { shard, sent } = asker.probe_at(world.effects.uptime()) else {
-            panic!("it is a probe")
+            panic!("expected a probe")
         };
         let body = ShardBody::ProbeReply { shard, sent, now: world.effects.now() };
         world.step(1, Input::Message(NodeId(2), Message { epoch: asker.epoch(), body }));

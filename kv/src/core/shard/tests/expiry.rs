@@ -1,4 +1,4 @@
-//! Values that have a deadline: who sees them, and what becomes of them.
+//! Tests of expiry: the visibility of values with a TTL, and their conversion to tombstones.
 
 use super::*;
 use crate::core::{
@@ -6,11 +6,11 @@ use crate::core::{
     time::Deadline,
 };
 
-/// When the value is over: so many microseconds after the beginning.
+/// The time at which the value has expired, in microseconds after the start of the test.
 const OVER: u64 = 6_000;
 
 impl World {
-    /// Stores a value that is over in the sixth millisecond.
+    /// Stores a value that expires after the fifth millisecond.
     pub(super) fn put_for_a_while(&mut self, node: u32) {
         let deadline = Deadline::try_from(1_005).unwrap();
         let value = Some(Value::trusted("v").until(Some(deadline)));
@@ -36,7 +36,7 @@ fn a_value_is_read_until_its_deadline_and_becomes_a_tombstone_of_its_version() {
     assert_eq!(world.reads(2).as_deref(), Some("v"));
     world.effects.timers.clear();
     world.step(3, Input::Timer(ShardTimer::Expire));
-    assert_eq!(world.effects.timers.len(), 1, "it looks again");
+    assert_eq!(world.effects.timers.len(), 1, "the timer is rearmed");
     assert_eq!(world.held(3).as_deref(), Some("v"));
     world.effects.now = OVER;
     assert_eq!(world.reads(2), None);
@@ -46,11 +46,11 @@ fn a_value_is_read_until_its_deadline_and_becomes_a_tombstone_of_its_version() {
     assert_eq!((world.held(3), world.shards[&NodeId(3)].version("k")), (None, version));
     assert_eq!(world.shards[&NodeId(3)].digests(), digests);
     assert_eq!(world.shards[&NodeId(3)].expiry(), (0, 1));
-    // One has a tombstone, and the others have a value: nothing is repaired.
+    // One replica has a tombstone and the others an expired value, which needs no repair.
     world.effects.notes.clear();
     assert_eq!(world.reads(1), None);
     assert!(!world.effects.notes.contains(&Note::ReadRepaired));
-    // Nothing is left to be over: the timer rests.
+    // No value with a TTL is left, so the timer is not rearmed.
     world.effects.timers.clear();
     world.step(3, Input::Timer(ShardTimer::Expire));
     assert!(world.effects.timers.is_empty());
@@ -104,7 +104,7 @@ fn who_doubts_its_clock_ends_nothing() {
     assert!(world.effects.timers.iter().any(|(timer, _)| *timer == ShardTimer::Expire));
 }
 
-/// Found by seed 1638 of the simulation.
+/// Regression test for simulation seed 1638.
 #[test]
 fn a_clock_that_jumps_for_a_moment_ends_nothing() {
     for nodes in [1, 3] {
@@ -148,7 +148,7 @@ fn an_owner_that_shows_a_value_says_that_it_lacks_the_tombstone() {
         }
     };
     assert_eq!(lacks(OVER - 1), 1);
-    assert_eq!(lacks(OVER), 0, "it is over here too, though still a value");
+    assert_eq!(lacks(OVER), 0, "an expired value counts as the tombstone");
 }
 
 #[test]

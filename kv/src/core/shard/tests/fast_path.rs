@@ -1,4 +1,4 @@
-//! Local requests do what the coordinators would, or nothing.
+//! Tests of the fast path, which must either match the general coordinator or do nothing.
 
 use proptest::{collection::vec, option, prelude::*};
 
@@ -10,7 +10,7 @@ fn local<'a>(key: &'a str, value: Option<&'a str>, level: Level) -> Local<'a> {
     Local { slot, key: key.as_bytes(), value, level }
 }
 
-/// Whether a node does a request for the key "k". If not, it has changed no record.
+/// Returns whether a node serves a request for key "k" on the fast path. If not, asserts that no record changed.
 fn does(world: &mut World, node: u32, value: Option<&str>, level: Level) -> bool {
     let shard = world.shards.get_mut(&NodeId(node)).unwrap();
     let (before, mut effects) = (shard.records(), Effects::default());
@@ -66,10 +66,10 @@ fn with_several_owners_only_a_get_at_one_is_local_and_only_at_an_old_owner() {
             assert_eq!(does(&mut world, 1, None, level), level == Level::One, "{level}");
         }
     }
-    assert!(!does(&mut World::joined_by_a_second(), 2, None, Level::One), "it is being filled");
+    assert!(!does(&mut World::joined_by_a_second(), 2, None, Level::One), "n2 is still joining");
     let mut world = World::new(2, 1);
     let both = [1, 2].map(|node| does(&mut world, node, None, Level::One));
-    assert_eq!(both.iter().filter(|is_done| **is_done).count(), 1, "one of them is no owner");
+    assert_eq!(both.iter().filter(|is_done| **is_done).count(), 1, "only one node is a replica");
 }
 
 #[test]
@@ -91,11 +91,11 @@ fn a_put_is_left_to_the_coordinator_if_something_newer_may_be_there() {
     let ahead = Timestamp::from_micros(1_000_000);
     let mut world = World::new(1, 1);
     world.shards.get_mut(&NodeId(1)).unwrap().restore_horizon(slot_of_k(), ahead);
-    assert!(!does(&mut world, 1, Some("v"), Level::Quorum), "a tombstone that was collected");
+    assert!(!does(&mut world, 1, Some("v"), Level::Quorum), "below the GC horizon");
     let mut world = World::new(1, 1);
     let record = Record { version: Version { timestamp: ahead, node: NodeId(2) }, value: None };
     world.shards.get_mut(&NodeId(1)).unwrap().restore(&Key::trusted("k"), &record);
-    assert!(!does(&mut world, 1, Some("v"), Level::Quorum), "a record");
+    assert!(!does(&mut world, 1, Some("v"), Level::Quorum), "a newer record exists");
 }
 
 #[test]

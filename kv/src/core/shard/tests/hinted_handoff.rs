@@ -1,9 +1,9 @@
-//! Hints: what an owner did not acknowledge comes to it later.
+//! Tests of hinted handoff.
 
 use super::*;
 use crate::core::record::Hint;
 
-/// So many shards with room for so many hints.
+/// Creates a cluster of `nodes` shards that each store up to `max_hints` hints.
 fn world(nodes: usize, max_hints: usize) -> World {
     let mut world = World::new(nodes, 3);
     world.shards.values_mut().for_each(|shard| shard.config.max_hints = max_hints);
@@ -22,7 +22,7 @@ fn noted(world: &World, note: Note) -> usize {
     world.effects.notes.iter().filter(|noted| **noted == note).count()
 }
 
-/// The joint ring in which a member leaves, and the one after it.
+/// Returns the joint ring in which a member leaves, and the final ring after it.
 fn without(ring: &Ring, node: NodeId) -> (Arc<Ring>, Arc<Ring>) {
     let mut members = ring.members().clone();
     members.get_mut(&node).unwrap().state = MemberState::Leaving;
@@ -32,7 +32,8 @@ fn without(ring: &Ring, node: NodeId) -> (Arc<Ring>, Arc<Ring>) {
     (Arc::new(joint), Arc::new(last))
 }
 
-/// A put through a node that does not own the key, of which no owner hears. The node, and the world.
+/// Times out a put that reaches no replica, from a coordinator that is not a replica. Returns the coordinator and the
+/// cluster.
 fn unheard(nodes: usize, is_it: impl Fn(NodeId) -> bool) -> (u32, World) {
     let mut world = world(nodes, 8);
     let owners = owners(&ring(nodes, 3));
@@ -64,10 +65,10 @@ fn an_owner_that_was_away_gets_what_it_missed_and_no_slot_is_compared() {
     world.deliver(|_, to, _| to == 1);
     assert!(matches!(world.replies()[..], [Reply::Written(_)]));
     world.waiting.clear();
-    assert_eq!(hints(&world, 1), (0, 1), "it may still acknowledge");
+    assert_eq!(hints(&world, 1), (0, 1), "n3 may still acknowledge");
     world.step(1, Input::Timer(ShardTimer::Timeout));
     assert_eq!((hints(&world, 1), world.held(3)), ((1, 0), None));
-    // It is still away.
+    // n3 is still down.
     world.step(1, Input::Timer(ShardTimer::Hint));
     world.waiting.clear();
     world.step(1, Input::Timer(ShardTimer::Hint));
@@ -134,13 +135,13 @@ fn a_hint_for_an_owner_that_left_goes_to_the_owners_of_now() {
     let (joint, last) = without(&first, left);
     let stays_out = |node: NodeId| !owners(&last).contains(&node);
     let (outsider, mut world) = unheard(5, stays_out);
-    // Only the hint for the one that leaves is left.
+    // Keep only the hint for the leaving replica.
     for owner in owners(&first).into_iter().filter(|owner| *owner != left) {
         let shard = world.shards.get_mut(&NodeId(outsider)).unwrap();
         shard.hints.remove(owner, &Key::trusted("k"));
     }
     world.step(outsider, Input::Ring(joint));
-    assert_eq!(hints(&world, outsider), (1, 0), "it is an owner until the ring is final");
+    assert_eq!(hints(&world, outsider), (1, 0), "the target is a replica until the ring is final");
     world.waiting.clear();
     (1..=5).for_each(|node| world.step(node, Input::Ring(last.clone())));
     world.waiting.clear();
@@ -162,7 +163,7 @@ fn who_leaves_is_not_done_before_an_owner_has_what_it_keeps_for_others() {
     world.step(outsider, Input::Timer(ShardTimer::Pull));
     assert!(!world.shards[&NodeId(outsider)].has_handed_over());
     assert_eq!(world.effects.synced, []);
-    // The other two are away.
+    // The other two replicas are down.
     let taker = owners(&joint)[1].0;
     world.waiting.retain(|(from, to, _)| [outsider, taker].contains(&to.0) && from.0 == outsider);
     world.deliver(|_, _, name| name == "hints");
@@ -184,7 +185,7 @@ fn there_are_no_more_hints_than_there_is_room_for_and_who_lacks_one_is_found_by_
     assert_eq!([2, 3].map(|node| world.held(node)), [Some("v".into()), Some("v".into())]);
 }
 
-/// The mistake of stores that count from when the process saw the owner go: a restart began that anew.
+/// Counting from when the process saw the replica go down would let every restart extend a hint's life.
 #[test]
 fn a_hint_is_as_old_as_its_version_whenever_the_node_started() {
     let (outsider, mut world) = unheard(4, |_| true);
@@ -219,10 +220,10 @@ fn a_round_sends_so_many_pages_of_hints_to_an_owner_and_the_next_one_goes_on() {
         world.deliver_all();
         waiting.push(hints(&world, 1).0);
     }
-    assert_eq!(waiting, [3, 0], "a page has two");
+    assert_eq!(waiting, [3, 0], "a page holds two hints");
 }
 
-/// Found in review: a node that is written to brought more than it got rid of, and its leave did not end.
+/// Otherwise a node under write load could gain hints faster than it delivers them, and never finish leaving.
 #[test]
 fn who_leaves_gets_rid_of_all_its_hints_at_once() {
     let mut world = world(4, 16);
@@ -248,7 +249,7 @@ fn an_owner_keeps_no_second_copy_of_a_record_for_its_hints() {
     assert_eq!((hints(&world, 1), world.shards[&NodeId(1)].hint_bytes()), ((2, 0), 0));
 }
 
-/// Three of these fit into what answered puts may hold, and four do not.
+/// Returns a value of which three, but not four, fit within the byte limit for trailing puts.
 fn large_value() -> String {
     "v".repeat(9 << 20)
 }

@@ -1,4 +1,4 @@
-//! Puts at LINEARIZABLE, which ask for versions first.
+//! Tests of LINEARIZABLE puts, which query the replicas' versions first.
 
 use super::*;
 
@@ -26,7 +26,7 @@ fn a_linearizable_put_that_no_majority_answers_is_unavailable_and_writes_nothing
     let mut world = World::new(3, 3);
     world.put(1, "v", Level::Linearizable);
     world.step(1, Input::Timer(ShardTimer::Hedge));
-    assert_eq!(world.waiting.len(), 4, "the silent ones are asked again");
+    assert_eq!(world.waiting.len(), 4, "the silent replicas are queried again");
     world.step(1, Input::Timer(ShardTimer::Timeout));
     assert_eq!(world.replies(), [Reply::Failed(Failure::Unavailable)]);
     world.deliver_all();
@@ -50,7 +50,7 @@ fn a_linearizable_put_asks_anew_on_a_newer_ring_until_it_has_a_version() {
     let next = Arc::new(first.next(first.members().clone()).unwrap());
     world.put(1, "v", Level::Linearizable);
     (1..=3).for_each(|node| world.step(node, Input::Ring(next.clone())));
-    // What was asked at the earlier epoch is refused; what was asked anew is answered.
+    // The queries from the earlier epoch are fenced, and the restarted ones are answered.
     world.deliver(|_, _, name| name == "read");
     assert_eq!(world.deliver(|_, _, name| name == "fenced"), 2);
     assert_eq!(world.deliver(|_, _, name| name == "found"), 2);

@@ -1,4 +1,4 @@
-//! Shards by hand: every message is delivered, or not, by the test.
+//! Shard unit tests. The test decides whether and when each message is delivered.
 
 mod anti_entropy;
 mod clock_probe;
@@ -33,11 +33,11 @@ use crate::core::{
     types::{Epoch, Incarnation, Key, NodeId, OpId, RequestId, Slot, Value},
 };
 
-/// Collects what a step does.
+/// A test environment that records the effects of a step.
 #[derive(Default)]
 struct Effects {
     now: u64,
-    /// How far the wall clock is ahead of that.
+    /// The wall clock's offset from `now`, in microseconds.
     jumped_by: u64,
     sent: Vec<(NodeId, Message)>,
     replies: Vec<(RequestId, Reply)>,
@@ -126,11 +126,11 @@ fn slot_of_k() -> Slot {
     slot_of("k", RING_SIZE)
 }
 
-/// Shards n1, n2, … and the messages between them.
+/// A test cluster: shards n1, n2, … and the messages between them.
 struct World {
     shards: BTreeMap<NodeId, Shard>,
     effects: Effects,
-    /// Messages that wait: from, to, what.
+    /// Undelivered messages: sender, receiver, message.
     waiting: Vec<(NodeId, NodeId, Message)>,
 }
 
@@ -142,7 +142,7 @@ impl World {
         Self { shards, effects: Effects::default(), waiting: Vec::new() }
     }
 
-    /// n1 was alone, and n2 joins: each key is to be on both.
+    /// Creates a joint ring in which n2 joins n1, so that both will replicate every key.
     fn joined_by_a_second() -> Self {
         let mut world = Self::new(2, 2);
         let ring = world.shards[&NodeId(1)].ring.clone();
@@ -185,7 +185,8 @@ impl World {
         );
     }
 
-    /// Delivers the waiting messages that `wanted` takes: from, to, name. Those that follow wait.
+    /// Delivers the queued messages whose sender, receiver and name satisfy `wanted`. Any messages that they cause are
+    /// queued.
     fn deliver(&mut self, wanted: impl Fn(u32, u32, &str) -> bool) -> usize {
         let (now, later) = std::mem::take(&mut self.waiting)
             .into_iter()
@@ -199,7 +200,7 @@ impl World {
         count
     }
 
-    /// A message arrives, as the node hands it on.
+    /// Delivers one message, routing it as the node would.
     fn hear(&mut self, node: u32, from: NodeId, message: Message) {
         let Message { epoch, body } = message;
         let input = match body {
@@ -208,7 +209,9 @@ impl World {
                 Input::KeyRequest(from, slot, Message { epoch, body })
             }
             Body::Shard(body) => Input::Message(from, Message { epoch, body }),
-            Body::Topology(_) | Body::Gossip(_) => panic!("a shard says {body}"),
+            Body::Topology(_) | Body::Gossip(_) => {
+                panic!("a shard sent a non-shard message: {body}")
+            }
         };
         self.step(node, input);
     }
@@ -217,13 +220,13 @@ impl World {
         while self.deliver(|_, _, _| true) > 0 {}
     }
 
-    /// The same, and what is for one node is lost.
+    /// Delivers all messages, except that those for node `down` are lost.
     fn deliver_all_but(&mut self, away: u32) {
         while self.deliver(|_, to, _| to != away) > 0 {}
         self.waiting.clear();
     }
 
-    /// How many messages go to owners that stay silent, in each of the next turns.
+    /// Fires the hedge timer 16 times, and returns the number of messages sent at each tick.
     fn asks_again(&mut self, node: u32) -> [usize; 16] {
         std::array::from_fn(|_| {
             self.waiting.clear();
@@ -255,14 +258,14 @@ fn value_of(reply: &Reply) -> Option<&str> {
 fn a_put_at_quorum_is_answered_when_a_majority_has_it() {
     let mut world = World::new(3, 3);
     world.put(1, "v", Level::Quorum);
-    assert!(world.replies().is_empty(), "one of three is no majority");
+    assert!(world.replies().is_empty(), "one of three is not a majority");
     world.deliver(|_, to, _| to == 2);
     world.deliver(|_, to, _| to == 1);
     assert!(matches!(world.replies()[..], [Reply::Written(_)]));
     assert_eq!((world.held(1), world.held(3)), (Some("v".into()), None));
 }
 
-/// Links count them, so that small messages go first.
+/// Peer links use the size to send small messages first.
 #[test]
 fn a_message_weighs_what_its_records_do() {
     let weight = |world: &World, name: &str| {
@@ -288,18 +291,18 @@ fn a_message_weighs_what_its_records_do() {
     }
 }
 
-/// Stories are told by it.
+/// The simulator's traces rely on this.
 #[test]
 fn a_message_names_the_operation_that_it_is_about() {
     let mut world = World::new(3, 3);
     let first = OpId::first_of(0, Incarnation(1));
-    assert!(world.shards[&NodeId(1)].may_await(first), "it did not begin");
+    assert!(world.shards[&NodeId(1)].may_await(first), "the operation has not begun");
     world.put(1, "v", Level::All);
     for name in ["write", "written"] {
         assert!(world.waiting.iter().all(|(.., message)| message.body.op() == Some(first)));
         assert_eq!(world.deliver(|_, _, said| said == name), 2);
     }
-    assert!(!world.shards[&NodeId(1)].may_await(first), "it is over");
+    assert!(!world.shards[&NodeId(1)].may_await(first), "the operation is complete");
     assert!(world.shards[&NodeId(1)].may_await(first.next()));
 }
 
@@ -317,7 +320,7 @@ fn an_acknowledgement_that_comes_twice_counts_once() {
     let twice = world.waiting.iter().find(|(from, ..)| *from == NodeId(2)).unwrap().clone();
     world.waiting.push(twice);
     assert_eq!(world.deliver(|from, to, _| (from, to) == (2, 1)), 2);
-    assert!(world.replies().is_empty(), "two of five are no majority");
+    assert!(world.replies().is_empty(), "two of five are not a majority");
     world.deliver_all();
     assert!(matches!(world.replies()[..], [Reply::Written(_)]));
 }
@@ -351,7 +354,7 @@ fn answers_of_an_earlier_epoch_do_not_count() {
     let next = Arc::new(first.next(first.members().clone()).unwrap());
     world.step(1, Input::Ring(next));
     world.deliver(|_, to, name| name == "written" && to == 1);
-    assert!(world.replies().is_empty(), "they were given at the earlier epoch");
+    assert!(world.replies().is_empty(), "the acks are from the earlier epoch");
 }
 
 #[test]
@@ -388,7 +391,11 @@ fn a_request_is_given_up_at_the_second_firing_at_the_latest() {
     assert_eq!(armed.map(|(_, after)| *after).collect::<Vec<_>>(), [TIMEOUT]);
     world.get(1, Level::Quorum);
     world.step(1, Input::Timer(ShardTimer::Timeout));
-    assert_eq!(world.replies(), [Reply::Failed(Failure::Timeout)], "the first one only");
+    assert_eq!(
+        world.replies(),
+        [Reply::Failed(Failure::Timeout)],
+        "only the first request times out"
+    );
     world.step(1, Input::Timer(ShardTimer::Timeout));
     assert_eq!(world.replies(), [Reply::Failed(Failure::Timeout)]);
     world.effects.timers.clear();
@@ -403,12 +410,12 @@ fn silent_owners_are_asked_again_ever_more_rarely() {
     assert_eq!(world.asks_again(1), [2, 2, 0, 2, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 2]);
 }
 
-/// Found in review: a large value was sent again and again before it can have arrived.
+/// A large value must not be resent before it can have arrived.
 #[test]
 fn owners_have_time_to_get_a_large_value() {
     let mut world = World::new(3, 3);
     world.put(1, &"v".repeat(10_000), Level::Quorum);
-    // A link takes ten bytes in a microsecond, and a turn has a hundred.
+    // A link carries ten bytes per microsecond, and a hedge tick is 100 microseconds.
     assert_eq!(world.asks_again(1), [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 2, 0, 2, 0, 0]);
 }
 
@@ -459,11 +466,11 @@ fn what_is_read_elsewhere_moves_the_clock_on() {
     assert_eq!(
         world.held(1),
         Some("v".into()),
-        "the later write wins, whatever the wall clock says"
+        "the later write wins regardless of the wall clock"
     );
 }
 
-/// After how long owners that are late are helped out, with these round trips to a peer.
+/// Returns the hedge delay after measuring these round trips to a peer.
 fn hedged_after(round_trips: &[u64]) -> u64 {
     let mut world = World::new(3, 3);
     let epoch = world.shards[&NodeId(1)].epoch();
@@ -480,14 +487,14 @@ fn hedged_after(round_trips: &[u64]) -> u64 {
 
 #[test]
 fn owners_are_late_after_four_round_trips_within_bounds() {
-    // A request has 1,000, and whoever is asked later needs time for an answer.
+    // The request timeout is 1,000, and a hedged request needs time for its response.
     for (round_trips, after) in [
         (&[][..], 100),
         (&[50], 200),
         (&[50, 90], 220),
         (&[1], 10),
         (&[9_000], 333),
-        // Peers that were busy for a moment.
+        // The peer is briefly slow.
         (&[50, 9_000], 224),
         (&[9_000, 50], 200),
     ] {
@@ -495,5 +502,5 @@ fn owners_are_late_after_four_round_trips_within_bounds() {
     }
     let mut shard = shard_of(1, 1, &ring(3, 3));
     (shard.config.request_timeout, shard.round_trip) = (Micros(10_000), 9_000);
-    assert_eq!(shard.hedge_after(), Micros(1_000), "ten times of the default");
+    assert_eq!(shard.hedge_after(), Micros(1_000), "ten times the default");
 }

@@ -1,11 +1,11 @@
-//! Puts that owners hold something newer than: issued again at QUORUM and ALL, and at no other level.
+//! Tests of puts that meet a newer version on a replica. They are reissued at QUORUM and ALL, and at no other level.
 
 use super::*;
 
-/// Far ahead of the clock of n1.
+/// A time far ahead of n1's clock.
 const AHEAD: u64 = 5_000_000;
 
-/// n2 and the `writer` hold "ahead", by a clock that is ahead, and n1 knows nothing of it.
+/// Creates a cluster in which n2 and `writer` hold "ahead", written with a fast clock, and n1 has not seen it.
 fn ahead(nodes: usize, writer: u32) -> (World, Version) {
     let mut world = World::new(nodes, nodes);
     (world.effects.now, world.effects.replies) = (AHEAD, Vec::new());
@@ -18,14 +18,14 @@ fn ahead(nodes: usize, writer: u32) -> (World, Version) {
     (world, version)
 }
 
-/// Whether the write was issued again, and then not once more.
+/// Returns whether a write was reissued, and asserts that it happened at most once.
 fn reissued(world: &World) -> bool {
     let count = world.effects.notes.iter().filter(|note| **note == Note::WriteReissued).count();
-    assert!(count <= 1, "once is enough");
+    assert!(count <= 1, "a write is reissued at most once");
     count == 1
 }
 
-/// A newer ring of the same members.
+/// Returns a newer ring with the same members.
 fn next_ring(world: &World) -> Arc<Ring> {
     let ring = &world.shards[&NodeId(1)].ring;
     Arc::new(ring.next(ring.members().clone()).unwrap())
@@ -45,7 +45,7 @@ fn a_put_at_quorum_beats_what_a_majority_was_told_before_though_its_clock_is_beh
     assert!(world.held(1) == Some("v".into()) && !reissued(&world));
     world.deliver(|_, to, _| to == 2);
     world.deliver(|from, _, _| from == 2);
-    assert!(reissued(&world), "n2 tells that it holds something newer");
+    assert!(reissued(&world), "n2 reports a newer version");
     assert!(world.replies().is_empty(), "no other owner has the second version");
     world.deliver(|_, to, _| to == 2);
     world.deliver(|from, _, _| from == 2);
@@ -60,7 +60,7 @@ fn a_put_at_all_is_issued_again_when_all_have_told() {
     world.put(1, "v", Level::All);
     world.deliver(|_, to, _| to == 2);
     world.deliver(|from, _, _| from == 2);
-    assert!(!reissued(&world), "n3 did not tell yet");
+    assert!(!reissued(&world), "n3 has not acknowledged yet");
     world.deliver_all();
     assert!(reissued(&world));
     assert!(written(&world.replies()) > ahead);
@@ -118,7 +118,7 @@ fn what_an_owner_told_on_an_older_ring_is_kept() {
     world.deliver(|from, _, _| from == 2);
     let next = next_ring(&world);
     (1..=5).for_each(|node| world.step(node, Input::Ring(next.clone())));
-    // Neither holds anything newer.
+    // Neither n4 nor n5 holds a newer version.
     world.deliver(|_, to, name| name == "write" && (to == 4 || to == 5));
     world.deliver(|from, _, name| name == "written" && (from == 4 || from == 5));
     assert!(reissued(&world));
@@ -180,7 +180,7 @@ fn what_owners_told_on_an_older_ring_does_not_count_on_the_next() {
     (1..=5).for_each(|node| world.step(node, Input::Ring(next.clone())));
     world.deliver(|_, to, name| name == "read" && to == 3);
     world.deliver(|from, _, name| name == "found" && from == 3);
-    assert_eq!(world.held(1), None, "n1 and n3 are no majority");
+    assert_eq!(world.held(1), None, "n1 and n3 are not a majority");
     world.deliver_all();
     written(&world.replies());
 }
@@ -191,7 +191,7 @@ fn a_put_at_another_level_has_one_version() {
     world.put(1, "v", Level::One);
     world.deliver_all();
     assert!(written(&world.replies()) < ahead, "ONE promises no order");
-    // At LINEARIZABLE, something newer is written after the versions were told.
+    // At LINEARIZABLE, a newer write arrives after the version query.
     let mut world = World::new(3, 3);
     world.put(1, "v", Level::Linearizable);
     world.deliver(|_, to, name| name == "read" && to == 2);
@@ -226,7 +226,7 @@ fn after_a_pause_no_put_gets_another_version() {
     assert_eq!(world.replies(), [Reply::Failed(Failure::Timeout)], "it may have taken effect");
     world.deliver_all();
     assert!(!reissued(&world) && world.replies().is_empty());
-    // One that has its second version is finished.
+    // A put that already has its second version completes.
     let (mut world, ahead) = self::ahead(3, 3);
     world.put(1, "v", Level::Quorum);
     world.deliver(|_, to, _| to == 2);
@@ -237,19 +237,19 @@ fn after_a_pause_no_put_gets_another_version() {
     assert!(written(&world.replies()) > ahead);
 }
 
-/// Found in review: its client had written something else by then, and that was gone.
+/// A new version could overwrite what the client has written since.
 #[test]
 fn a_put_that_its_client_gave_up_gets_no_other_version() {
     let (mut world, ahead) = ahead(3, 3);
     world.put(1, "given up", Level::Quorum);
     world.step(1, Input::GivenUp(RequestId(2)..=RequestId(9)));
-    assert!(world.replies().is_empty(), "another one");
+    assert!(world.replies().is_empty(), "the range excludes this request");
     world.step(1, Input::GivenUp(RequestId(0)..=RequestId(1)));
     assert_eq!(world.replies(), [Reply::Failed(Failure::Timeout)], "it may have taken effect");
     world.deliver_all();
     assert!(!reissued(&world) && world.replies().is_empty());
     assert_eq!(world.shards[&NodeId(2)].version("k"), Some(ahead));
-    // One without a version is not written.
+    // A put without a version is not written.
     world.put(1, "given up", Level::Linearizable);
     world.step(1, Input::GivenUp(RequestId(1)..=RequestId(1)));
     assert_eq!(world.replies(), [Reply::Failed(Failure::Unavailable)]);
@@ -257,7 +257,8 @@ fn a_put_that_its_client_gave_up_gets_no_other_version() {
     assert_eq!(world.held(3).as_deref(), Some("ahead"));
 }
 
-/// The only owner of a key is asked for two writes while it gives the key to the other member. Nobody has heard of them.
+/// Submits two writes to a key's only replica while it hands the key over to the other member. No message is delivered
+/// yet.
 fn two_writes_while_a_slot_moves() -> (World, u32, Arc<Ring>) {
     let mut world = World::new(2, 1);
     let owner = *world.owners().first().unwrap();
@@ -269,12 +270,11 @@ fn two_writes_while_a_slot_moves() -> (World, u32, Arc<Ring>) {
     (world, owner, joint)
 }
 
-/// Found in review: of two writes that one client sent at once, the first could win for good while its only owner gave the key
-/// to another member.
+/// Of two pipelined writes, the first must not win while the key's only replica hands it over.
 #[test]
 fn writes_of_the_only_owner_keep_their_order_while_their_slot_moves() {
     let (mut world, ..) = two_writes_while_a_slot_moves();
-    // The second one overtakes the first.
+    // The second write overtakes the first.
     world.waiting.reverse();
     world.deliver_all();
     assert_eq!(world.replies().len(), 2);
@@ -282,7 +282,7 @@ fn writes_of_the_only_owner_keep_their_order_while_their_slot_moves() {
     assert_eq!([1, 2].map(|node| world.held(node).unwrap()), ["second"; 2]);
 }
 
-/// Found in review: the same could happen where the change was over before the other member had answered.
+/// The order must also hold if the ring change completes before the other member has acknowledged.
 #[test]
 fn of_two_writes_that_outlive_the_move_of_their_slot_the_first_does_not_win() {
     let (mut world, owner, joint) = two_writes_while_a_slot_moves();
@@ -297,7 +297,7 @@ fn of_two_writes_that_outlive_the_move_of_their_slot_the_first_does_not_win() {
     assert_eq!(world.held(3 - owner).as_deref(), Some("second"));
 }
 
-/// Found in review: another member was the only owner by then, and what it had acknowledged stayed.
+/// The other member is already the only replica, and has acknowledged a write that the later one must supersede.
 #[test]
 fn who_does_not_know_yet_that_it_is_no_owner_writes_what_is_newer() {
     let mut world = World::new(2, 1);

@@ -1,4 +1,4 @@
-//! Reads: whom they ask, and what they do where owners differ.
+//! Tests of reads: replica selection, read repair and hedging.
 
 use super::*;
 
@@ -13,7 +13,7 @@ fn a_quorum_read_that_finds_owners_differ_repairs_a_majority_before_it_answers()
     world.deliver(|_, to, name| name == "write" && to == holder);
     world.waiting.clear();
     world.get(outsider, Level::Quorum);
-    // Whoever is asked answers; the hedge asks the rest. Its first firing is about the write alone.
+    // Hedge, so that every replica is queried. The first tick covers only the write.
     world.step(outsider, Input::Timer(ShardTimer::Hedge));
     world.step(outsider, Input::Timer(ShardTimer::Hedge));
     world.deliver(|_, _, name| name == "read");
@@ -21,7 +21,7 @@ fn a_quorum_read_that_finds_owners_differ_repairs_a_majority_before_it_answers()
     while world.deliver(|from, _, name| name == "found" && from == holder) > 0 {}
     world.deliver(|_, _, name| name == "found");
     assert!(world.effects.notes.contains(&Note::ReadRepaired));
-    assert!(world.replies().is_empty(), "the repair is on its way");
+    assert!(world.replies().is_empty(), "the repair is in flight");
     world.deliver(|_, _, name| name == "write");
     world.deliver(|_, _, name| name == "written");
     assert_eq!(world.replies().iter().find_map(value_of), Some("v"));
@@ -29,7 +29,7 @@ fn a_quorum_read_that_finds_owners_differ_repairs_a_majority_before_it_answers()
     assert!(holders >= 2, "a majority holds it");
 }
 
-/// An owner lacks a value that is as old as what it has collected: all are asked once more.
+/// A replica lacks a value that is at its GC horizon, so the read is repeated.
 #[test]
 fn who_is_asked_once_more_has_as_much_time_as_before() {
     let mut world = World::new(3, 3);
@@ -45,7 +45,7 @@ fn who_is_asked_once_more_has_as_much_time_as_before() {
     world.deliver(|_, _, name| name == "read");
     world.deliver(|_, _, name| name == "found");
     assert!(world.effects.notes.contains(&Note::ReadDoubted));
-    // The first turn is that of requests from before.
+    // The first tick covers only earlier requests.
     assert_eq!(world.asks_again(1)[..10], [0, 2, 2, 0, 2, 0, 0, 0, 2, 0]);
 }
 
@@ -56,7 +56,7 @@ fn a_session_read_goes_from_owner_to_owner_until_one_is_new_enough() {
     world.waiting.clear();
     let version = world.shards[&NodeId(1)].version("k");
     world.replies();
-    // n2 and n3 have nothing: for whoever saw nothing that is an answer.
+    // n2 and n3 have nothing, which is a valid result for a session that has seen nothing.
     world.get_at_least(2, None);
     assert_eq!(world.replies(), [Reply::Found(None)]);
     world.get_at_least(2, version);
@@ -99,12 +99,12 @@ fn a_read_does_not_wait_for_an_owner_that_did_not_answer_lately() {
         asked
     };
     assert_eq!(asked(&mut world, &[2]), BTreeSet::from([3]));
-    assert_eq!(asked(&mut world, &[2, 3]), BTreeSet::from([2, 3]), "somebody has to answer");
+    assert_eq!(asked(&mut world, &[2, 3]), BTreeSet::from([2, 3]), "a quorum needs a silent one");
     assert_eq!(asked(&mut world, &[]), BTreeSet::from([2, 3]));
     assert_eq!(world.replies().len(), 30);
 }
 
-/// Found in review: it refused what it was to write back to itself, never asked itself again, and answered TIMEOUT.
+/// The coordinator rejects its own read repair. Without a second read it would time out.
 #[test]
 fn who_takes_over_meanwhile_that_deletes_were_forgotten_reads_once_more() {
     let mut world = World::joined_by_a_second();
@@ -125,7 +125,7 @@ fn silent_owners_are_asked_once_at_once_and_again_when_the_largest_answer_could_
         [|world| world.get(1, Level::Quorum), |world| world.put(1, "v", Level::Linearizable)];
     for request in requests {
         let mut world = World::new(3, 3);
-        // A value may have 200 bytes, and a link takes ten in a microsecond: that is ten turns.
+        // A value may have 200 bytes, and a link carries ten per microsecond, so a response may take ten ticks.
         world.shards.get_mut(&NodeId(1)).unwrap().config.hedge_after = Micros(2);
         request(&mut world);
         assert_eq!(world.asks_again(1), [2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 2, 0, 2, 0, 0]);

@@ -1,4 +1,4 @@
-//! Slots that change hands: page by page, and whatever is lost on the way.
+//! Tests of pulls and handovers, including paging and message loss.
 
 use super::*;
 use crate::core::{
@@ -12,14 +12,14 @@ fn key(number: usize) -> String {
     format!("{{tag}}{number}")
 }
 
-/// n1, n2 and n3 have some records of one slot. Then n4 joins and n3 leaves.
+/// A ring change in which n4 joins and n3 leaves. n1, n2 and n3 hold some records of one slot.
 struct Change {
     world: World,
     last: Arc<Ring>,
 }
 
 impl Change {
-    /// With a record that n3 alone has, or with none.
+    /// Starts the change, optionally with a record that only n3 holds.
     fn begun(only_of_n3: Option<&str>) -> Self {
         let mut world = World::new(4, 3);
         let mut members: BTreeMap<NodeId, Member> = world.shards[&NodeId(1)].ring.members().clone();
@@ -42,8 +42,7 @@ impl Change {
         Self { world, last }
     }
 
-    /// Rounds of pulls and offers in which one message of `nth` is lost, until n4, and n3 if it is to offer
-    /// anything, are through.
+    /// Runs transfer rounds, losing one message in `nth`, until n4 is done, and n3 too if `offers` is set.
     fn rounds(&mut self, nth: u64, offers: bool) {
         let mut sent = 0u64;
         for _ in 0..5_000 {
@@ -54,7 +53,7 @@ impl Change {
             while !self.world.waiting.is_empty() {
                 self.world.waiting.retain(|(_, _, message)| {
                     sent += 1;
-                    // No pattern, or the same message of each round would be lost.
+                    // Avoid a regular pattern, which would lose the same message of every round.
                     let is_lost =
                         xxhash_rust::xxh3::xxh3_64(&sent.to_le_bytes()).is_multiple_of(nth);
                     !is_lost && (offers || message.body.name() != "offer")
@@ -64,7 +63,7 @@ impl Change {
         }
     }
 
-    /// The change after this one.
+    /// Returns the joint ring of a following change, which puts n1 in this state.
     fn next_in_which_n1_is(&self, state: MemberState) -> Arc<Ring> {
         let mut members = self.last.members().clone();
         members.get_mut(&NodeId(1)).unwrap().state = state;
@@ -82,7 +81,7 @@ impl Change {
 }
 
 impl World {
-    /// A replica holds a record of this key.
+    /// Stores a record for a key on one node.
     fn hold(&mut self, node: u32, key: &str) {
         let version = Version { timestamp: Timestamp(1), node: NodeId(1) };
         let record = Record { version, value: Some(Value::trusted("v")) };
@@ -94,7 +93,7 @@ impl World {
 fn who_gains_a_slot_pulls_it_page_by_page_and_all_of_it_though_messages_are_lost() {
     for nth in [3, 5, 1_000] {
         let mut change = Change::begun(None);
-        assert_eq!(change.moving(4).0, usize::from(RING_SIZE), "whether it has records or not");
+        assert_eq!(change.moving(4).0, usize::from(RING_SIZE), "empty slots are pulled too");
         change.rounds(nth, false);
         assert_eq!(change.moving(4).0, 0, "one message of {nth} is lost");
         assert_eq!(change.lacks(4), Vec::<String>::new());
@@ -126,7 +125,7 @@ fn who_starts_while_slots_move_tells_that_it_has_nothing_to_do() {
 }
 
 impl World {
-    /// What is offered in the messages that are on their way.
+    /// Returns the offers in the queued messages.
     fn offers(&self) -> Vec<Offer> {
         let said = self.waiting.iter().map(|(.., message)| &message.body);
         let offers = said.filter_map(|body| match body {
@@ -195,7 +194,7 @@ fn slots_that_wait_for_a_silent_owner_keep_no_others_from_their_turn() {
     assert_eq!(confirmed.collect::<Vec<_>>(), [2; SLOTS], "all but n4 have them");
 }
 
-/// The joint ring in which a member leaves.
+/// Returns the joint ring in which a member leaves.
 pub(super) fn leaving(shard: &Shard, node: u32) -> Arc<Ring> {
     let mut members = shard.ring.members().clone();
     members.get_mut(&NodeId(node)).unwrap().state = MemberState::Leaving;
@@ -230,7 +229,7 @@ fn a_joining_member_awaits_each_of_its_slots() {
 fn an_offer_is_about_more_than_one_record() {
     let mut change = Change::begun(None);
     change.rounds(u64::MAX, false);
-    // None of three others holds the same.
+    // All three recipients have reported a different digest.
     change.world.waiting.clear();
     let gives = &mut change.world.shards.get_mut(&NodeId(3)).unwrap().gives;
     gives.offered.clear();
@@ -275,7 +274,7 @@ fn the_next_page_is_asked_of_about_as_many_slots_as_the_last_one_had() {
         change.world.pulled().len()
     };
     assert_eq!((asked_after(1, 1), asked_after(20, 1)), (32, 40));
-    // Found in review: the slots that were left out were asked for after the answers of other shards, and came twice.
+    // With several shards, a limited request would make the omitted slots arrive twice.
     assert!(asked_after(1, 2) > 32);
 }
 
@@ -312,11 +311,11 @@ fn what_others_have_is_handed_over_before_it_is_forgotten() {
         (1..=4).for_each(|node| change.world.hold(node, &key(number)));
     }
     (1..=4).for_each(|node| change.world.step(node, Input::Ring(change.last.clone())));
-    assert!(!change.world.shards[&NodeId(3)].has_handed_over(), "n4 was not asked");
+    assert!(!change.world.shards[&NodeId(3)].has_handed_over(), "n4 has not confirmed yet");
     while change.world.deliver(|_, _, _| true) > 0 {}
     assert!(change.world.shards[&NodeId(3)].has_handed_over());
     change.world.step(3, Input::Timer(ShardTimer::Pull));
-    assert_eq!(change.moving(3), (0, 1), "it forgets in rounds");
+    assert_eq!(change.moving(3), (0, 1), "the slot is dropped in batches");
     let held = change.world.shards[&NodeId(3)].counts().0;
     assert!(0 < held && held < many, "{held} of {many}");
 }
@@ -326,14 +325,14 @@ fn while_a_change_is_under_way_old_owners_get_what_is_given_up_too() {
     let mut change = Change::begun(None);
     change.rounds(1_000, true);
     let joint = change.next_in_which_n1_is(MemberState::Leaving);
-    // n3 learns of its own leave when the next change has begun.
+    // n3 learns that it has left only after the next change has begun.
     (1..=4).for_each(|node| change.world.step(node, Input::Ring(joint.clone())));
     for _ in 0..100 {
         change.world.step(3, Input::Timer(ShardTimer::Pull));
         while change.world.deliver(|from, to, _| (from, to) != (3, 1)) > 0 {}
         change.world.waiting.clear();
     }
-    assert_eq!(change.lacks(3), Vec::<String>::new(), "n1 would be an owner, were it given up");
+    assert_eq!(change.lacks(3), Vec::<String>::new(), "a cancel would keep n1 a replica");
     change.rounds(1_000, true);
     assert_eq!(change.lacks(3).len(), KEYS);
 }
@@ -349,7 +348,7 @@ fn nobody_waits_for_an_owner_who_is_evicted_to_take_what_is_given_up() {
     assert_eq!(change.lacks(3).len(), KEYS);
 }
 
-/// Found in review: the answer to a question of before a crash ended the pull after it.
+/// A response to a request from before a crash must not complete the pull after it.
 #[test]
 fn a_pull_after_a_restart_is_told_from_the_one_before() {
     let change = Change::begun(None);
@@ -361,7 +360,7 @@ fn a_pull_after_a_restart_is_told_from_the_one_before() {
 }
 
 impl World {
-    /// Which slots are asked of whom in the messages that are on their way, and in which attempt.
+    /// Returns the attempt id for each replica and slot in the queued pull requests.
     fn pulled(&self) -> BTreeMap<(NodeId, Slot), u32> {
         let asked = self.waiting.iter().flat_map(|(_, to, message)| match &message.body {
             Body::Shard(ShardBody::SlotsRequest {
@@ -373,7 +372,7 @@ impl World {
     }
 }
 
-/// Found in review: the first shard to answer had the others asked once more for everything, and they sent it twice.
+/// A response from one shard must not cause the other shards' slots to be requested and sent twice.
 #[test]
 fn a_slot_is_asked_for_once_though_other_shards_of_its_owner_answer_first() {
     let Change { mut world, .. } = Change::begun(None);
@@ -393,7 +392,7 @@ fn a_slot_is_asked_for_once_though_other_shards_of_its_owner_answer_first() {
     world.waiting.clear();
     world.step(4, Input::Timer(ShardTimer::Pull));
     let next = world.pulled();
-    assert!(!next.is_empty(), "the next slots have their turn");
+    assert!(!next.is_empty(), "the next slots are requested");
     assert!(next.keys().all(|slot| !asked.contains_key(slot)));
 }
 

@@ -1,4 +1,4 @@
-//! Records of a backup.
+//! Tests of restoring records from a backup.
 
 use super::*;
 
@@ -30,7 +30,7 @@ fn a_restored_record_keeps_its_version_and_loses_to_what_is_newer() {
         assert_eq!(restore(&mut world, &lost, Level::All), [Reply::Written(lost.version)]);
         assert_eq!(world.held(3).as_deref(), Some("new"));
     }
-    // What is written after a restore is newer than what was restored, whatever the clock says.
+    // A write after a restore supersedes the restored record, regardless of the wall clock.
     let ahead = record(5_000_000, Some("ahead"));
     restore(&mut world, &ahead, Level::Quorum);
     assert_eq!(world.held(2).as_deref(), Some("ahead"));
@@ -46,7 +46,7 @@ fn a_record_from_the_future_is_refused() {
     let mut effects = Effects::default();
     let mut shard = shard_of(1, 1, &ring);
     shard.guard = ClockGuard::new(Micros(80_000));
-    // The clock says 1,000,000, and half of the bound is allowed.
+    // The clock reads 1,000,000, and a record may be ahead by half the skew bound.
     for (micros, is_taken) in [(1_040_000, true), (1_040_001, false), (u64::MAX >> 10, false)] {
         let (key, record) = (Key::trusted("k"), record(micros, Some("v")));
         let request = Request::Restore { key, record: record.clone(), level: Level::One };
@@ -70,7 +70,7 @@ fn silent_owners_are_told_of_a_restored_record_ever_more_rarely() {
     assert_eq!(world.asks_again(1)[..9], [2, 2, 0, 2, 0, 0, 0, 2, 0]);
 }
 
-/// Found in review: `restore --anew` wrote the old value over a newer one that it was not told of.
+/// A premature TOOLATE would make `restore --anew` write the old value over a newer one.
 #[test]
 fn a_restored_record_that_one_owner_may_have_forgotten_is_judged_by_the_others() {
     let horizon = Timestamp::from_micros(9_000_000);
@@ -92,16 +92,16 @@ fn a_restored_record_that_one_owner_may_have_forgotten_is_judged_by_the_others()
     let mut world = World::new(3, 3);
     [2, 3].into_iter().for_each(|node| forgets(&mut world, node));
     let too_late = [Reply::Failed(Failure::TooLate)];
-    assert_eq!(restore(&mut world, &old, Level::Quorum), too_late, "so says a majority");
+    assert_eq!(restore(&mut world, &old, Level::Quorum), too_late, "a majority rejects it");
 }
 
-/// A node has the newer value.
+/// Stores the newer value on a node.
 fn has_new(world: &mut World, node: u32) {
     let new = record(2_000, Some("new"));
     world.shards.get_mut(&NodeId(node)).unwrap().restore(&Key::trusted("k"), &new);
 }
 
-/// n1 has the newer value, and n2, which joins, knows only that deletes were forgotten.
+/// Creates a cluster in which n1 has the newer value, and the joining n2 has only a GC horizon above it.
 fn joined_by_one_that_lacks_it() -> World {
     let mut world = World::joined_by_a_second();
     has_new(&mut world, 1);
@@ -110,12 +110,13 @@ fn joined_by_one_that_lacks_it() -> World {
     world
 }
 
-/// Found in review: `restore --anew` wrote the old value over a newer one, because who had just joined had not pulled that.
+/// A joining node has not pulled the newer value yet. Its rejection must not make `restore --anew` overwrite that
+/// value.
 #[test]
 fn a_restored_record_that_a_new_owner_may_have_forgotten_is_judged_by_the_old_ones() {
     let mut world = joined_by_one_that_lacks_it();
     let old = record(1_000, Some("old"));
-    assert_eq!(restore(&mut world, &old, Level::Quorum), [], "it is not known yet");
+    assert_eq!(restore(&mut world, &old, Level::Quorum), [], "the outcome is still open");
     has_new(&mut world, 2);
     world.step(1, Input::Timer(ShardTimer::Hedge));
     world.deliver_all();
@@ -123,7 +124,7 @@ fn a_restored_record_that_a_new_owner_may_have_forgotten_is_judged_by_the_old_on
     assert_eq!(world.held(2).as_deref(), Some("new"));
 }
 
-/// Found in review: it never asked itself again, and answered TIMEOUT.
+/// Without a local retry, the restore would time out.
 #[test]
 fn a_new_owner_that_refused_a_restored_record_takes_it_once_it_has_pulled_the_key() {
     let mut world = joined_by_one_that_lacks_it();
@@ -132,7 +133,7 @@ fn a_new_owner_that_refused_a_restored_record_takes_it_once_it_has_pulled_the_ke
     let request = Request::Restore { key, record: old.clone(), level };
     world.step(2, Input::Request(RequestId(3), slot_of_k(), request));
     world.deliver_all();
-    assert_eq!(world.replies(), [], "it is not known yet");
+    assert_eq!(world.replies(), [], "the outcome is still open");
     has_new(&mut world, 2);
     world.step(2, Input::Timer(ShardTimer::Hedge));
     assert_eq!(world.replies(), [Reply::Written(old.version)]);

@@ -1,4 +1,4 @@
-//! Which keys a slot has: a majority of its owners says so.
+//! Tests of scans, which merge the keys of a majority of a slot's replicas.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +12,7 @@ use crate::core::{
 };
 
 impl World {
-    /// Asks a node for the keys of the slot that all keys here have, from a place on: those that are told, and where the next
-    /// ones begin.
+    /// Scans the test keys' slot through a node, from a hash position. Returns the keys and the next position.
     fn list(&mut self, node: u32, from: u32) -> (BTreeSet<String>, Option<u32>) {
         self.replies();
         self.step(node, Input::List(RequestId(3), slot_of("{k}", RING_SIZE), from));
@@ -26,7 +25,7 @@ impl World {
         )
     }
 
-    /// Writes a key at QUORUM, whose record some owners get.
+    /// Writes a key at QUORUM, delivering the record only to the replicas that satisfy `receives`.
     fn put_of(&mut self, key: &str, value: Option<&str>, hears: impl Fn(u32) -> bool) {
         let request = Request::Put {
             key: Key::trusted(key),
@@ -35,7 +34,7 @@ impl World {
         };
         self.step(1, Input::Request(RequestId(1), slot_of("{k}", RING_SIZE), request));
         self.deliver(|_, to, name| name == "write" && hears(to));
-        // The rest is lost.
+        // The other writes are lost.
         self.waiting.retain(|(_, _, message)| message.body.name() != "write");
         self.deliver_all();
     }
@@ -78,8 +77,8 @@ fn a_key_is_listed_whoever_missed_it_and_one_that_was_deleted_is_not() {
     }
 }
 
-/// Found by the simulation, seed 20008755: the old owners had deleted the key and forgot that, and who takes its slot over
-/// had it once.
+/// The old replicas have deleted the key and purged its tombstone, and the incoming replica has a leftover value.
+/// (Simulation seed 20008755.)
 #[test]
 fn a_key_that_was_deleted_is_not_listed_for_what_a_new_owner_has_of_before() {
     let mut world = joined_by_one_that_has(&[old(0, Some("v"))]);
@@ -88,7 +87,7 @@ fn a_key_that_was_deleted_is_not_listed_for_what_a_new_owner_has_of_before() {
     }
 }
 
-/// An owner lacks a value that is as old as what it has collected: all are asked once more.
+/// A replica lacks a value that is at its GC horizon, so the scan is repeated.
 #[test]
 fn a_key_as_old_as_what_was_collected_is_listed() {
     let mut world = World::new(3, 3);
@@ -111,18 +110,18 @@ fn pages_one_after_the_other_have_all_keys_of_a_slot_and_each_once() {
     keys.iter().for_each(|key| world.put_of(key, Some("v"), |_| true));
     let (mut found, mut next, mut pages) = (BTreeSet::new(), Some(0), 0);
     while let Some(from) = next {
-        // Another one is asked each time.
+        // Use a different coordinator for each page.
         let (page, more) = world.list(1 + pages % 3, from);
         assert!(page.len() <= 256 && more.is_none_or(|more| more > from));
         for key in page {
-            assert!(found.insert(key), "a key comes twice");
+            assert!(found.insert(key), "a key was returned twice");
         }
         (next, pages) = (more, pages + 1);
     }
     assert_eq!((found, pages), (keys, 3));
 }
 
-/// Another owner may know that it was deleted.
+/// The replica whose page was truncated may have a tombstone for the key.
 #[test]
 fn a_key_that_an_owner_left_out_is_not_told() {
     let mut keys = ["{k}1", "{k}2"].map(Key::trusted);
@@ -177,7 +176,7 @@ fn who_is_asked_for_a_slot_that_there_is_not_says_nothing() {
     }
 }
 
-/// Found in review: SCAN at a healthy node left out what an owner took for over whose clock was ahead.
+/// A replica whose clock is ahead must not hide live keys from a SCAN at a healthy node.
 #[test]
 fn an_owner_whose_clock_may_be_off_does_not_say_what_is_over() {
     let mut world = World::new(3, 3);
@@ -186,7 +185,7 @@ fn an_owner_whose_clock_may_be_off_does_not_say_what_is_over() {
     world.step(1, Input::List(RequestId(3), slot_of_k(), 0));
     let now = world.effects.now;
     for node in [2, 3] {
-        // It has compared its clock with nobody's.
+        // The replica has measured no peer's clock.
         world.shards.get_mut(&NodeId(node)).unwrap().guard = ClockGuard::new(Micros(80_000));
     }
     world.effects.now = 1_000_000;

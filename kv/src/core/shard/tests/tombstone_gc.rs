@@ -1,4 +1,4 @@
-//! Tombstones: when they are collected, and what comes after that.
+//! Tests of tombstone GC, and of operations after a purge.
 
 use super::*;
 use crate::core::shard::{
@@ -6,14 +6,14 @@ use crate::core::shard::{
     state::requests::{Answer, newest},
 };
 
-/// Longer than tombstones are kept.
+/// A duration longer than the GC grace period.
 const LONG: u64 = 20_000;
 
 fn slot() -> Slot {
     slot_of_k()
 }
 
-/// A record of the key, so many microseconds after the beginning.
+/// Returns a record written `at` microseconds after the start of the test.
 pub(super) fn old(at: u64, value: Option<&str>) -> Record {
     let version = Version { timestamp: Timestamp::from_micros(1_000_000 + at), node: NodeId(1) };
     Record { version, value: value.map(Value::trusted) }
@@ -25,13 +25,13 @@ impl World {
         self.step(node, Input::Request(RequestId(1), slot(), put));
     }
 
-    /// The first owner of the key's slot, and the others.
+    /// Returns the replicas of the key's slot, starting with the first.
     pub(super) fn owners(&self) -> Vec<u32> {
         let ring = &self.shards[&NodeId(1)].ring;
         ring.owners(slot()).all().iter().map(|owner| owner.0).collect()
     }
 
-    /// All nodes go on to collect, and everything arrives that they say.
+    /// Fires the GC timer on every node, and delivers all resulting messages.
     fn collect(&mut self) {
         for node in self.shards.keys().map(|node| node.0).collect::<Vec<_>>() {
             self.step(node, Input::Timer(ShardTimer::Collect));
@@ -39,7 +39,7 @@ impl World {
         self.deliver_all();
     }
 
-    /// n4 pulls all that it gains.
+    /// Runs n4's pulls to completion.
     fn pull(&mut self) {
         for _ in 0..1_000 {
             self.step(4, Input::Timer(ShardTimer::Pull));
@@ -70,7 +70,7 @@ impl World {
     }
 }
 
-/// Three owners of a key that was deleted long ago.
+/// Creates three replicas with a tombstone older than the grace period.
 fn deleted() -> World {
     let mut world = World::new(3, 3);
     world.put(1, "v", Level::All);
@@ -82,7 +82,7 @@ fn deleted() -> World {
     world
 }
 
-/// The same, and the tombstone is collected.
+/// Like [`deleted`], with the tombstone purged.
 fn collected() -> World {
     let mut world = deleted();
     world.collect();
@@ -95,7 +95,7 @@ fn a_tombstone_that_every_owner_has_is_forgotten_when_it_is_old() {
     let mut world = deleted();
     world.effects.now -= LONG;
     world.collect();
-    assert!(!world.holds_nothing(), "it is young");
+    assert!(!world.holds_nothing(), "the tombstone is within the grace period");
     world.wait(LONG);
     world.collect();
     assert!(world.holds_nothing());
@@ -120,21 +120,21 @@ fn tombstones_are_looked_for_often_within_the_time_for_which_they_are_kept() {
     let after = |world: &World| world.effects.timers.last().copied();
     let turn = Micros(config.gc_grace.0 / 16);
     assert_eq!(after(&world), Some((ShardTimer::Collect, turn)));
-    // Where there are some, more may follow.
+    // After finding tombstones, the next round follows sooner.
     world.delete(1, Level::One);
     world.wait(LONG);
     world.step(1, Input::Timer(ShardTimer::Collect));
     assert_eq!(after(&world), Some((ShardTimer::Collect, config.pull_every)));
 }
 
-/// Found in review: what was deleted a moment ago seemed a day old.
+/// A clock that is ahead would make a recent tombstone look old.
 #[test]
 fn who_doubts_its_clock_collects_nothing() {
     let mut world = deleted();
     let first = world.owners()[0];
     world.shards.get_mut(&NodeId(first)).unwrap().guard = ClockGuard::new(Micros(1));
     world.collect();
-    assert!(!world.holds_nothing(), "nobody was asked for the time");
+    assert!(!world.holds_nothing(), "no peer clock was measured");
 }
 
 #[test]
@@ -159,14 +159,17 @@ fn an_owner_that_is_away_or_lacks_the_tombstone_keeps_it_everywhere() {
     world.wait(LONG);
     world.collect();
     assert_eq!(world.held(last).as_deref(), Some("v"));
-    assert!(owners[..2].iter().all(|owner| world.version(*owner).is_some()), "one lacks it");
+    assert!(
+        owners[..2].iter().all(|owner| world.version(*owner).is_some()),
+        "a replica lacks the tombstone"
+    );
     assert!(world.effects.notes.contains(&Note::TombstoneLacked));
     for _ in 0..100 {
         world.step(owners[0], Input::Timer(ShardTimer::Collect));
         world.deliver(|_, to, _| to != last);
         world.waiting.clear();
     }
-    assert!(owners[..2].iter().all(|owner| world.version(*owner).is_some()), "one is away");
+    assert!(owners[..2].iter().all(|owner| world.version(*owner).is_some()), "a replica is down");
 }
 
 #[test]
@@ -174,7 +177,7 @@ fn owners_that_are_silent_about_tombstones_are_given_up_after_some_turns() {
     let mut world = deleted();
     let first = world.owners()[0];
     world.step(first, Input::Timer(ShardTimer::Collect));
-    // Other slots were not looked at yet.
+    // Other slots remain to be examined.
     world.shards.get_mut(&NodeId(first)).unwrap().graves.next = Some((Slot(0), None));
     let mut turns = 0;
     while world.shards[&NodeId(first)].graves.round.is_some() {
@@ -183,9 +186,9 @@ fn owners_that_are_silent_about_tombstones_are_given_up_after_some_turns() {
     }
     let config = world.shards[&NodeId(first)].config.clone();
     let long = u32::try_from(2 * config.request_timeout.0 / config.pull_every.0).unwrap();
-    assert_eq!(turns, long, "they may be far away");
+    assert_eq!(turns, long, "the replicas may be distant");
     assert_eq!(world.effects.timers.last(), Some(&(ShardTimer::Collect, config.pull_every)));
-    // Those that do not answer at all are not waited for.
+    // The round does not wait as long for replicas that appear to be down.
     let others: BTreeSet<NodeId> = world.owners()[1..].iter().copied().map(NodeId).collect();
     world.shards.get_mut(&NodeId(first)).unwrap().graves.next = None;
     world.step(first, Input::Timer(ShardTimer::Collect));
@@ -197,7 +200,7 @@ fn owners_that_are_silent_about_tombstones_are_given_up_after_some_turns() {
     assert!(world.shards[&NodeId(first)].graves.round.is_none());
 }
 
-/// Found in review: between continents no tombstone ever went.
+/// Otherwise a cluster with intercontinental latencies would never purge a tombstone.
 #[test]
 fn an_owner_that_answers_late_about_tombstones_is_heard() {
     let mut world = deleted();
@@ -218,7 +221,7 @@ fn what_a_collected_tombstone_hid_does_not_come_back_from_a_late_message() {
     world.say(1, 2, ShardBody::Delta { slot: slot(), records });
     assert_eq!(world.version(2), None);
     world.write(2, old(2 * LONG, Some("new")));
-    assert_eq!(world.held(2).as_deref(), Some("new"), "what is newer is taken");
+    assert_eq!(world.held(2).as_deref(), Some("new"), "a record above the horizon is accepted");
 }
 
 #[test]
@@ -230,7 +233,7 @@ fn an_answer_from_before_a_tombstone_was_collected_does_not_bring_back_what_it_h
         world.shards.get_mut(&NodeId(node)).unwrap().restore(&Key::trusted("k"), &record);
     };
     restore(&mut world, last, old(0, Some("v")));
-    // The first owner compares with the last one, whose answer is late.
+    // The first replica runs anti-entropy with the last, whose response is delayed.
     while !world.waiting.iter().any(|(_, _, message)| message.body.name() == "newer") {
         world.step(first, Input::Timer(ShardTimer::Sync));
         while world.deliver(|from, to, name| {
@@ -273,21 +276,23 @@ fn a_read_finds_nothing_at_every_level_while_some_owners_have_forgotten_the_tomb
         let mut world = deleted();
         let first = world.owners()[0];
         world.step(first, Input::Timer(ShardTimer::Collect));
-        // The others do not hear that they may forget it.
+        // The purge requests to the other replicas are lost.
         while world.deliver(|_, _, name| name != "collect") > 0 {}
         world.waiting.clear();
         assert!(world.version(first).is_none());
         for node in world.owners() {
             world.get(node, level);
             world.deliver_all();
-            let [Reply::Found(found)] = &world.replies()[..] else { panic!("not one answer") };
+            let [Reply::Found(found)] = &world.replies()[..] else {
+                panic!("expected exactly one reply")
+            };
             assert!(found.as_ref().is_none_or(|found| found.value.is_none()), "{found:?}");
         }
-        assert!(!world.effects.notes.contains(&Note::ReadRepaired), "as good as the tombstone");
+        assert!(!world.effects.notes.contains(&Note::ReadRepaired), "a purge counts as held");
     }
 }
 
-/// Found by a hunt: the coordinator had a value, and while it asked, the others got a tombstone and forgot it.
+/// The coordinator reads its own value. Before the others respond, they receive a tombstone and purge it.
 #[test]
 fn a_value_that_was_deleted_and_forgotten_while_owners_were_asked_is_not_found() {
     for level in [Level::Quorum, Level::All, Level::Linearizable] {
@@ -312,7 +317,8 @@ fn a_value_that_was_deleted_and_forgotten_while_owners_were_asked_is_not_found()
     }
 }
 
-/// An owner that lacks an old value says that its slot forgot newer deletes: that is no reason to drop the value.
+/// A replica that lacks an old value reports a GC horizon above it. That alone does not mean that the value was
+/// deleted.
 #[test]
 fn a_value_that_an_owner_lacks_is_found_though_its_slot_forgot_newer_deletes() {
     let mut world = collected();
@@ -324,18 +330,18 @@ fn a_value_that_an_owner_lacks_is_found_though_its_slot_forgot_newer_deletes() {
         }
     }
     world.replies();
-    // Found in review: this failed where the owner that is behind was needed, because the third one is down.
+    // The third replica is down, so the read needs the stale one.
     let away = world.owners()[2];
     for node in [world.owners()[0], behind] {
         world.get(node, Level::Quorum);
         world.deliver_all_but(away);
-        // It may have asked the one that is away, twice.
+        // Both rounds of the read may have gone to the replica that is down.
         for _ in 0..2 {
             world.step(node, Input::Timer(ShardTimer::Hedge));
             world.deliver_all_but(away);
         }
         assert_eq!(world.replies(), [Reply::Found(Some(record.clone()))], "by n{node}");
-        assert_eq!(world.version(behind), Some(record.version), "it is written back");
+        assert_eq!(world.version(behind), Some(record.version), "read repair restores the value");
         world.shards.get_mut(&NodeId(behind)).unwrap().store.remove(slot(), b"k");
     }
 }
@@ -350,12 +356,12 @@ fn a_session_that_saw_a_key_finds_nothing_when_its_tombstone_was_collected() {
         world.deliver_all();
         assert_eq!(world.replies().pop(), Some(Reply::Found(None)), "{seen:?}");
     }
-    // Found in review: it waited for an owner that was away.
+    // The read must not wait for a replica that is down.
     let away = world.owners().into_iter().find(|owner| *owner != 1).unwrap();
     for _ in 0..8 {
         world.get_at_least(1, tombstone);
         world.deliver_all_but(away);
-        // None: the owner that is away was asked.
+        // There is no reply yet if the read went to the replica that is down.
         let reply = world.replies().pop();
         assert!(reply.is_none_or(|reply| reply == Reply::Found(None)));
         world.step(1, Input::Timer(ShardTimer::Hedge));
@@ -365,7 +371,7 @@ fn a_session_that_saw_a_key_finds_nothing_when_its_tombstone_was_collected() {
     }
     world.get_at_least(1, Some(old(2 * LONG, None).version));
     world.deliver_all();
-    assert_eq!(world.replies().pop(), Some(Reply::Failed(Failure::Stale)), "that is newer");
+    assert_eq!(world.replies().pop(), Some(Reply::Failed(Failure::Stale)), "above the horizon");
 }
 
 #[test]
@@ -380,7 +386,7 @@ fn a_record_of_a_backup_that_may_have_been_deleted_is_refused() {
     assert!(world.holds_nothing());
 }
 
-/// Found by whole servers, seed 1770: the client was told of a record to be restored.
+/// The failure must be TIMEOUT. TOOLATE is only for restores. (Full-server simulation, seed 1770.)
 #[test]
 fn a_write_that_was_under_way_for_longer_than_deletes_are_remembered_has_no_known_outcome() {
     let mut world = World::new(4, 3);
@@ -400,7 +406,8 @@ fn a_write_that_was_under_way_for_longer_than_deletes_are_remembered_has_no_know
     assert!(world.holds_nothing());
 }
 
-/// n1, n2 and n3 have deleted the key and forgot that. Now n4, which has this of it, joins, and n3 leaves.
+/// Creates a cluster in which n1, n2 and n3 have deleted the key and purged its tombstone. Then n4 joins with
+/// `leftovers` for the key, and n3 leaves.
 pub(super) fn joined_by_one_that_has(had: &[Record]) -> World {
     let mut world = World::new(4, 3);
     let first = world.shards[&NodeId(1)].ring.clone();
@@ -436,7 +443,7 @@ pub(super) fn joined_by_one_that_has(had: &[Record]) -> World {
     world
 }
 
-/// It is read again, and what an owner still has then was not deleted.
+/// The read is repeated, and a value that a replica still holds then was not deleted.
 #[test]
 fn a_value_as_old_as_what_was_collected_is_found() {
     let mut world = World::new(3, 3);
@@ -449,7 +456,7 @@ fn a_value_as_old_as_what_was_collected_is_found() {
         }
     }
     world.get(1, Level::Quorum);
-    // n1 itself does not take it back: the third owner is asked, too.
+    // n1 rejects the read repair, so the third replica is needed too.
     for _ in 0..2 {
         world.deliver_all();
         world.step(1, Input::Timer(ShardTimer::Hedge));
@@ -474,7 +481,7 @@ fn what_an_old_owner_hands_over_was_not_deleted() {
     }
 }
 
-/// It may hold millions.
+/// A slot may hold millions of leftovers.
 #[test]
 fn what_was_deleted_since_is_forgotten_some_records_at_a_time() {
     let mut world = joined_by_one_that_has(&[]);
@@ -490,21 +497,21 @@ fn what_was_deleted_since_is_forgotten_some_records_at_a_time() {
         world.step(4, Input::Timer(ShardTimer::Pull));
         world.deliver_all();
     }
-    assert_eq!(held(&world), all - at_a_time, "it begins at once");
-    // Who starts again now does not take the slot for one that is clear.
+    assert_eq!(held(&world), all - at_a_time, "clearing starts immediately");
+    // A restart at this point must not treat the slot as cleared.
     let Some(Entry::Collected(_, horizon, keys)) = world.effects.entries.last() else { panic!() };
     assert_eq!((*horizon, keys.len()), (Timestamp::default(), at_a_time));
-    // Nor does who hears of a newer ring.
+    // Nor must a newer ring.
     let ring = world.shards[&NodeId(1)].ring.clone();
     let next = Arc::new(ring.next(ring.members().clone()).unwrap());
     (1..=4).for_each(|node| world.step(node, Input::Ring(next.clone())));
     world.pull();
-    assert_eq!(held(&world), 1, "one is younger than what was collected");
+    assert_eq!(held(&world), 1, "one record is above the horizon");
     let Some(Entry::Collected(_, horizon, _)) = world.effects.entries.last() else { panic!() };
     assert!(*horizon > Timestamp::default());
 }
 
-/// A tombstone of that very time may have been collected.
+/// A tombstone with exactly the horizon's timestamp may have been purged.
 #[test]
 fn what_a_new_owner_holds_counts_if_it_is_later_than_what_was_collected() {
     let first = ring(4, 3);
@@ -549,11 +556,11 @@ fn nothing_is_collected_while_slots_move() {
     }
 }
 
-/// n4 had the key once. n1, n2 and n3 have deleted it since and forgot that. Now n4 joins and n3 leaves.
+/// n4 has a leftover value that n1, n2 and n3 have since deleted and purged. Then n4 joins and n3 leaves.
 #[test]
 fn who_gains_a_slot_forgets_what_was_deleted_since_it_had_it() {
     let mut world = joined_by_one_that_has(&[old(0, Some("v"))]);
-    // It is an owner already, and has not heard of the delete.
+    // n4 is already a replica, and knows nothing of the delete.
     world.replies();
     world.get(4, Level::Quorum);
     world.deliver(|_, _, name| name == "read");
@@ -565,8 +572,8 @@ fn who_gains_a_slot_forgets_what_was_deleted_since_it_had_it() {
     assert!(world.shards[&NodeId(4)].version("{k}other").is_some());
 }
 
-/// Found by a hunt, as the loss of a write that was ok: an old owner said twice that it has the same as the new one. The
-/// first answer let the new one forget what it had, and after the second it took the slot for pulled.
+/// An old replica reports twice that its digest equals the new replica's. The first response makes the new replica
+/// clear the slot. If the second then completed the pull, an acknowledged write would be lost.
 #[test]
 fn an_answer_of_before_a_slot_was_forgotten_does_not_end_its_pull() {
     let mut world = joined_by_one_that_has(&[]);
@@ -590,7 +597,7 @@ fn an_answer_of_before_a_slot_was_forgotten_does_not_end_its_pull() {
     let late = answers.split_off(answers.len() / 2);
     world.waiting = answers;
     world.deliver_all();
-    // It forgets.
+    // n4 clears the slot.
     world.step(4, Input::Timer(ShardTimer::Pull));
     world.waiting = late;
     world.deliver_all();
@@ -604,7 +611,7 @@ fn what_comes_to_a_new_owner_while_it_asks_may_have_been_deleted_too() {
     let mut world = joined_by_one_that_has(&[]);
     world.step(4, Input::Timer(ShardTimer::Pull));
     world.deliver(|from, _, name| from == 4 && name == "pull");
-    // Somebody restores a backup: the old owners refuse the record, and the new one knows of no delete.
+    // A backup is restored. The old replicas reject the record, but the new one knows of no delete.
     world.write(4, old(0, Some("v")));
     assert_eq!(world.held(4).as_deref(), Some("v"));
     world.deliver_all();
@@ -640,7 +647,8 @@ fn a_shard_that_may_not_collect_looks_again_no_sooner_than_an_idle_one() {
     assert_eq!(joint, idle);
 }
 
-/// Owners of one slot with `count` records, of which every `nth` is a tombstone that is due. A round starts at 8 records.
+/// Creates the replicas of one slot with `count` records, of which every `nth` is a tombstone due for GC. A round
+/// starts at 8 records.
 fn with_backlog(nodes: usize, count: usize, nth: usize, key_length: usize) -> World {
     let mut world = World::new(nodes, nodes);
     for shard in world.shards.values_mut() {
