@@ -1,8 +1,8 @@
-//! stateright's actors around the core: its [`Out`] as one more environment.
+//! The stateright actor that wraps the core, with [`Out`] as its environment.
 //!
-//! An actor is a node with one shard and its topology. What it kept of its journal is stateright's
-//! storage. Clients are no actors: a request arrives, and its answer is seen, within the step that
-//! causes it, which leaves the least freedom to the store.
+//! An actor is a node with one shard and a topology. Its recovered journal is stateright's storage. Clients are not
+//! actors: a request arrives, and its reply is observed, within the step that causes it, which gives the store the
+//! least freedom.
 
 use sim::text::as_text::AsText as _;
 use std::{borrow::Cow, sync::Arc, time::Duration};
@@ -25,45 +25,45 @@ use kv::{
 };
 use stateright::actor::{Actor, Command, Id, Out};
 
-/// What actors say.
+/// A message between actors.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Said {
-    /// A node to a node.
+    /// A message from a peer.
     Peer(Message),
-    /// A client to a node.
+    /// A request from a client.
     Ask(RequestId, Request),
-    /// An operator, or the outcome of a decision, to a node.
+    /// A ring input, from an operator or from a decision.
     Change(RingInput),
-    /// A node to a client.
+    /// A reply to a client.
     Answer(RequestId, Reply),
 }
 
-/// What a node is told of rings.
+/// An input that concerns the ring.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RingInput {
-    /// This change is wanted.
+    /// An operator requests this change.
     Change(Change),
-    /// This ring is decided.
+    /// This ring has been decided.
     Install(Arc<Ring>),
 }
 
-/// Answers go to this actor, which there is not.
+/// The id to which replies are addressed. No such actor exists.
 pub const CLIENTS: usize = 1_000;
 
 /// A node of a model.
 #[derive(Clone, Debug)]
 pub struct Node {
-    /// Its first ring.
+    /// The initial ring.
     pub ring: Arc<Ring>,
-    /// What its wall clock says, always: the hybrid clock's logical part moves on by itself.
+    /// The constant wall clock. Only the logical part of the hybrid clock advances.
     pub now: Timestamp,
-    /// Whether it may crash, and so keeps a journal.
+    /// Whether the node may crash, and so keeps a journal.
     pub keeps_journal: bool,
-    /// Whether it collects tombstones that are older than its clock.
+    /// Whether the node purges tombstones that are older than its clock.
     pub collects: bool,
-    /// How many hints it keeps at most.
+    /// The maximum number of hints.
     pub max_hints: usize,
-    /// Records that it starts with. If there are any, a page has one record.
+    /// The initial records. If there are any, the page size is one record.
     pub held: Arc<[(Key, Record)]>,
 }
 
@@ -72,32 +72,32 @@ pub struct Node {
 pub struct State {
     /// The only shard.
     pub shard: Shard,
-    /// The ring.
+    /// The topology state machine.
     pub topology: Topology,
-    /// What the journal holds; nothing, where no node crashes.
+    /// The contents of the journal. Not maintained in models without crashes.
     pub kept: Recovered,
-    /// What it holds without records that its disk may not have yet: peers were asked about them, and nobody was told
-    /// anything that rests on them.
+    /// The journal without its possibly unsynced records, if it has any. Those records may have been sent to peers, but
+    /// no output that depends on their durability has left.
     pub safe: Option<Recovered>,
 }
 
-/// What a node reacts to.
+/// An input to a node.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// A client asks.
+    /// A client request.
     Request(RequestId, Request),
-    /// A client asks for the keys of this one's slot, from its place on.
+    /// A client request to scan this key's slot, starting at the key's hash position.
     List(RequestId, Key),
-    /// A peer says something.
+    /// A message from a peer.
     Message(NodeId, Message),
-    /// A timer of a machine fires.
+    /// A state machine's timer fires.
     Timer(Alarm),
-    /// Something about rings.
+    /// A ring input.
     Ring(RingInput),
 }
 
 impl State {
-    /// Starts a node on what its journal holds.
+    /// Starts a node from its recovered journal.
     pub fn start(
         node: NodeId,
         config: &NodeConfig,
@@ -118,7 +118,7 @@ impl State {
         self.topology.ring().slot_of(key.as_str())
     }
 
-    /// One step, as the node's message handlers make it.
+    /// Handles one event, routing it as the real node does.
     pub fn handle(&mut self, event: Event, env: &mut (impl Env + TopologyEnv)) {
         match event {
             Event::Request(id, request) => {
@@ -155,7 +155,7 @@ impl State {
                         let message = Message { epoch, body };
                         self.topology.handle(TopologyInput::Message(from, message), env);
                     }
-                    // It advises, and no promise rests on it: no model has one.
+                    // Models have no failure detector, because it is advisory and no guarantee depends on it.
                     Body::Gossip(_) => {}
                 }
                 if let Some(epoch) = seen {
@@ -166,17 +166,17 @@ impl State {
     }
 }
 
-/// The node of an actor, and back: actors count from 0, nodes from 1.
+/// Returns the node id of an actor. Actors count from 0, and nodes from 1.
 pub fn node_of(id: Id) -> NodeId {
     NodeId(u32::try_from(usize::from(id) + 1).expect("few actors"))
 }
 
-/// The actor of a node.
+/// Returns the actor id of a node.
 pub fn actor_of(node: NodeId) -> Id {
     Id::from(node.0 as usize - 1)
 }
 
-/// The settings of a model's shard: periods do not matter, for timers fire at any time.
+/// Returns the configuration of a model's node. Intervals are irrelevant, because timers may fire at any time.
 pub fn config() -> NodeConfig {
     NodeConfig {
         shards: 1,
@@ -262,11 +262,11 @@ impl Publish for Step<'_> {
     }
 
     fn confirmed(&mut self, _era: u64, _epoch: Epoch) {
-        unreachable!("no node of a model stands still: that is the simulation's");
+        unreachable!("models have no pauses; the simulation covers them");
     }
 }
 
-/// Whether it waits for no record: timers, and what peers are asked about keys.
+/// Returns whether a command may leave before records are durable. Timers and key requests to peers may.
 fn leaves_at_once(command: &Command<Said, Alarm, (), Recovered>) -> bool {
     match command {
         Command::Send(_, Said::Peer(message)) => matches!(message.body, Body::KeyRequest(_)),
@@ -276,8 +276,8 @@ fn leaves_at_once(command: &Command<Said, Alarm, (), Recovered>) -> bool {
 }
 
 impl Node {
-    /// Acts; then the journal is durable, but for records that nothing rests on yet, a new ring reaches the shard, and what
-    /// the shard has done for it the topology.
+    /// Runs a step and its consequences. The journal becomes durable, except for records on which no output depends
+    /// yet. Then any new ring is passed to the shard, and any completed transfer is reported to the topology.
     fn run(
         &self,
         state: &mut State,
@@ -356,7 +356,7 @@ impl Actor for Node {
             Said::Peer(message) => Event::Message(node_of(from), message),
             Said::Ask(request, what) => Event::Request(request, what),
             Said::Change(input) => Event::Ring(input),
-            Said::Answer(..) => unreachable!("{id:?} asked nothing"),
+            Said::Answer(..) => unreachable!("{id:?} is not a client"),
         };
         self.step(state.to_mut(), event, out);
     }

@@ -1,8 +1,8 @@
-//! Orrery's model checker: every order of events of a small cluster, around the very state machines
-//! that serve.
+//! Orrery's model checker. It explores every order of events in a small cluster that runs the production state
+//! machines.
 //!
-//! [`actor`] lets stateright run a [`kv::core::shard::Shard`] with its [`kv::core::topology::Topology`]; no protocol
-//! logic is written twice. [`world`] says what may happen, and each model has a file of its own.
+//! [`actor`] lets stateright run a [`kv::core::shard::Shard`] with its [`kv::core::topology::Topology`], so no protocol
+//! logic is duplicated. [`world`] defines the possible actions, and [`models`] defines the models.
 
 #[macro_use]
 mod aliases;
@@ -18,7 +18,7 @@ pub mod world;
 
 use kv::core::quorum::Level;
 
-/// All models: first those on one ring, whose paths the simulation can take too.
+/// Returns all models, starting with those on a single ring, whose paths the simulator can replay.
 pub fn all() -> Vec<world::ClusterModel> {
     vec![
         models::put_get::model(Level::Quorum),

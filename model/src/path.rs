@@ -4,10 +4,10 @@ use crate::world::{Action, ModelState};
 
 /// A path through a model.
 pub struct ModelPath {
-    /// What it shows.
+    /// The property of which the path is an example or counterexample.
     pub property: &'static str,
-    /// Its steps.
+    /// The actions, in order.
     pub actions: Vec<Action>,
-    /// Where it ends.
+    /// The final state.
     pub last: ModelState,
 }

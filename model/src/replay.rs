@@ -1,4 +1,4 @@
-//! From a path through a model to a scenario: the simulation delivers in exactly that order.
+//! Conversion of a model path into a scenario, whose script makes the simulator take the same steps in the same order.
 
 use harness::{
     scenario::{
@@ -24,19 +24,20 @@ use stateright::Model as _;
 
 use crate::world::{Action, Ask, ClusterModel, Envelope, Hashed, ModelState, Setup};
 
-/// How coarse the simulated clocks are: they stand still while the script runs, as those of models do.
+/// The resolution of the simulated clocks. It is so coarse that they do not advance during the script, like a model's
+/// clocks.
 const TICK_US: u64 = 1_000_000;
 
-/// Why there is no scenario for a path of a model whose rings change.
-const NO_RINGS: &str = "a script has no steps that decide rings and let nodes learn of them";
+/// The reason why a model with ring changes cannot be replayed.
+const NO_RINGS: &str = "scripts cannot express ring changes";
 
-/// Why there is none for one of a model in which values have deadlines.
-const NO_DEADLINES: &str = "a deadline is a time by clocks that stand still in a model, and those of a simulation are seconds apart";
+/// The reason why a model with expiring values cannot be replayed.
+const NO_DEADLINES: &str = "expiry times do not carry over: a model's clocks are frozen, and the simulated ones are seconds apart";
 
-/// Why there is none for a path on which a node loses power.
-const NO_POWER: &str = "a node loses what it did not sync, and a script has no such step";
+/// The reason why a path with a power failure cannot be replayed.
+const NO_POWER: &str = "scripts cannot express a power failure";
 
-/// Why the simulation cannot take a path of a model, where it cannot.
+/// Returns the reason why the simulator cannot replay a path, if it cannot.
 pub fn why_not<'a>(
     setup: &Setup,
     path: impl IntoIterator<Item = &'a Action>,
@@ -55,7 +56,7 @@ pub fn why_not<'a>(
     path.into_iter().any(loses_power).then_some(NO_POWER)
 }
 
-/// The scenario that takes the same path. None where there is none: see [`why_not`].
+/// Returns the scenario that replays a path, or `None` if there is none: see [`unsupported_reason`].
 pub fn scenario<'a>(
     setup: &Setup,
     path: impl IntoIterator<Item = &'a Action> + Clone,
@@ -77,9 +78,9 @@ pub fn scenario<'a>(
     let mut waiting = Waiting::of(setup);
     let script = path.into_iter().map(|action| {
         let step = match action {
-            Action::Ask(client) => {
-                ScriptStep::Ask(places[*client].next().expect("a client has a plan"))
-            }
+            Action::Ask(client) => ScriptStep::Ask(
+                places[*client].next().expect("the client's plan has another request"),
+            ),
             Action::Deliver(envelope) => ScriptStep::Deliver(waiting.take(envelope)),
             Action::Lose(envelope) => ScriptStep::Lose(waiting.take(envelope)),
             Action::Double(envelope) => {
@@ -90,7 +91,7 @@ pub fn scenario<'a>(
             Action::Fire(node, timer) => ScriptStep::Fire(node.0, timer.name()),
             Action::Crash(node) => ScriptStep::Crash(node.0),
             Action::LosePower(_) | Action::Decide | Action::Learn(..) | Action::Change(_) => {
-                unreachable!("there is no scenario then")
+                unreachable!("unsupported paths are rejected above")
             }
         };
         waiting.follow(action);
@@ -124,7 +125,7 @@ fn nodes(setup: &Setup) -> scenario::Cluster {
         config: NodeConfig {
             shards: 1,
             sync_every: Micros::from_millis(200),
-            // The models' clocks are not judged.
+            // Models run without the clock guard.
             max_clock_drift: Micros(0),
             gc_grace: Micros(u64::from(setup.budget.collects > 0)),
             max_hints: setup.max_hints,
@@ -142,9 +143,8 @@ fn nodes(setup: &Setup) -> scenario::Cluster {
     }
 }
 
-/// The messages on their way, in the order in which they were sent. A state has them in the order of their
-/// hashes; but two answers to one question have the same name, and the simulation tells them apart by their
-/// age.
+/// The messages in flight, in the order in which they were sent. A model state orders them by hash, but two responses
+/// to one request have the same name, and the simulator distinguishes them by age.
 struct Waiting {
     model: ClusterModel,
     world: ModelState,
@@ -159,7 +159,7 @@ impl Waiting {
         Self { model, world, sent }
     }
 
-    /// The message leaves: this is how a script names it.
+    /// Removes a message, and returns the name by which a script refers to it.
     fn take(&mut self, envelope: &Hashed<Envelope>) -> Wire {
         let named = |envelope: &Envelope| Wire {
             from: envelope.from.0,
@@ -168,17 +168,17 @@ impl Waiting {
             after: 0,
         };
         let at = self.sent.iter().position(|other| other == envelope);
-        let at = at.expect("a path has messages that were sent");
+        let at = at.expect("a path delivers only messages that were sent");
         let wire = named(envelope);
         let after = self.sent[..at].iter().filter(|other| named(other) == wire).count();
         self.sent.remove(at);
         Wire { after, ..wire }
     }
 
-    /// Takes the step in the model: what is on its way and was not is new.
+    /// Applies an action to the model, and appends the messages that it sent.
     fn follow(&mut self, action: &Action) {
         let next = self.model.next_state(&self.world, action.clone());
-        self.world = next.expect("a path has steps that can be taken");
+        self.world = next.expect("every action of a path is enabled");
         let mut known = self.sent.clone();
         for envelope in &self.world.network {
             match known.iter().position(|other| other == envelope) {

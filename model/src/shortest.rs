@@ -1,9 +1,10 @@
-//! The shortest paths to what a model shows: the same ones in every run, whatever the number of threads.
+//! Shortest-path search for examples and counterexamples. The result is the same in every run, with any number of
+//! threads.
 //!
-//! stateright's own search says *whether* a property is violated. Its path there is any: each discovery
-//! replaces the one before as long as another property is open, and several threads do not keep to the order
-//! of depth. So the states are gone through once more, level by level, as far as the last path that is wanted.
-//! Each level is expanded by all threads, and put together in the order of its states and their actions.
+//! stateright's own search decides *whether* a property is violated, but its path is arbitrary: each discovery replaces
+//! the previous one while another property is open, and its threads do not visit states in order of depth. So this
+//! module searches again, level by level, until it has the requested paths. All threads expand each level, and their
+//! results are merged in the order of the states and their actions.
 
 use std::{collections::HashSet, hash::Hasher as _};
 
@@ -15,19 +16,19 @@ use crate::{
     world::{Action, ClusterModel, ModelState},
 };
 
-/// States of a level that each thread expands before the results are put together.
+/// The number of states that each thread expands before the results are merged.
 const PART: usize = 512;
 
-/// When a search is over.
+/// The condition that ends a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Until {
-    /// Each of the properties was shown.
+    /// A path has been found for every property.
     All,
-    /// A state shows any of them.
+    /// A path has been found for any property.
     Any,
 }
 
-/// A state that is known, and how it was reached: from which one, by which of its actions.
+/// How a visited state was reached: the index of its parent, and of the parent's action.
 struct Origin {
     from: usize,
     turn: usize,
@@ -40,14 +41,14 @@ struct Search<'a> {
     origins: Vec<Origin>,
 }
 
-/// A state, and its place among all that are known.
+/// A state with its index among the visited states.
 type Placed = (usize, ModelState);
 
-/// A state that one of a level leads to: its hash, its origin, and itself.
+/// A successor state with its hash and origin.
 type Successor = (u64, Origin, ModelState);
 
-/// The shortest paths to states that show these properties of a model: to one that violates it, or is its
-/// example. `progress` is told how many states there are so far, and how deep they lie.
+/// Returns the shortest path for each named property: a counterexample of an `always` property, or an example of a
+/// `sometimes` property. `progress` receives the number of states visited and the current depth.
 pub fn shortest(
     model: &ClusterModel,
     names: &[&'static str],
@@ -101,7 +102,7 @@ fn fingerprint(world: &ModelState) -> u64 {
 }
 
 impl Search<'_> {
-    /// All states that a level leads to and that were not known.
+    /// Returns the unvisited successors of a level.
     fn expand(&mut self, level: &[Placed], progress: impl Fn(usize)) -> Vec<Placed> {
         let mut next = Vec::new();
         for parts in level.chunks(self.threads * PART) {
@@ -111,7 +112,10 @@ impl Search<'_> {
                     .chunks(PART)
                     .map(|part| scope.spawn(move || search.successors(part)))
                     .collect();
-                spawned.into_iter().map(|part| part.join().expect("no step panics")).collect()
+                spawned
+                    .into_iter()
+                    .map(|part| part.join().expect("a search thread panicked"))
+                    .collect()
             });
             next.extend(self.add(successors.into_iter().flatten()));
             progress(self.known.len());
@@ -134,7 +138,7 @@ impl Search<'_> {
         all
     }
 
-    /// Of states that are alike the first one counts.
+    /// Marks states as visited and returns the new ones. Of equal states, the first is kept.
     fn add(&mut self, successors: impl Iterator<Item = Successor>) -> Vec<Placed> {
         let mut added = Vec::new();
         for (hash, origin, world) in successors {
@@ -161,7 +165,10 @@ impl Search<'_> {
             self.model.actions(&last, &mut choice);
             let action = choice.swap_remove(turn);
             choice.clear();
-            last = self.model.next_state(&last, action.clone()).expect("it was taken before");
+            last = self
+                .model
+                .next_state(&last, action.clone())
+                .expect("the search already took this action");
             actions.push(action);
         }
         ModelPath { property, actions, last }

@@ -1,10 +1,9 @@
-//! The other way round: a simulated run is checked against the model. Each recorded step must be
-//! possible in the model (the message was sent, the timer is armed, the request is new), and must have
-//! the same effects there, to the end of the trace.
+//! The trace check, which verifies a simulated run against the model. Every recorded step must be enabled in the model
+//! (the message was sent, the timer is armed, the request is new), and must have the same effects there.
 //!
-//! The model runs the machines by itself, from their inputs and clock readings alone. What it shares
-//! with the simulated node is the core; what it checks is everything around it: locks, batches, the gate
-//! of the journal, the recovery, the network, the clocks.
+//! The model runs the state machines itself, from only their inputs and clock readings. It shares the core with the
+//! simulated node, and so checks everything around the core: locks, batches, the durability barrier, recovery, the
+//! network and the clocks.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -28,89 +27,89 @@ use sim::system::trace::{Effects, Given, Moved};
 
 use crate::actor::{Event, State};
 
-/// A step that is none of the model's.
+/// A recorded step that the model does not allow.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error("step {at}: {why}")]
 pub struct Mismatch {
-    /// Which step.
+    /// The index of the step.
     pub at: usize,
-    /// Why.
+    /// The reason for the mismatch.
     pub why: Why,
 }
 
-/// Why a step is none of the model's.
+/// The reason why the model does not allow a step.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Why {
-    /// Something happens to a node that does not run.
-    #[error("the node does not run")]
+    /// An input was delivered to a node that is not running.
+    #[error("the node is not running")]
     DoesNotRun,
-    /// A request's number comes twice.
-    #[error("{0:?} is asked twice")]
+    /// A request id was submitted twice.
+    #[error("{0:?} was submitted twice")]
     AskedTwice(RequestId),
-    /// So does its answer.
-    #[error("{0:?} is answered twice")]
+    /// A request was answered twice.
+    #[error("{0:?} was answered twice")]
     AnsweredTwice(RequestId),
-    /// A message arrives that its sender did not send to this receiver.
+    /// A message arrived that its sender never sent to this receiver.
     #[error("{from} never sent {message:?} to {to}")]
     NeverSent {
-        /// From whom it comes.
+        /// The claimed sender.
         from: NodeId,
-        /// At whom it arrives.
+        /// The receiver.
         to: NodeId,
         /// The message.
         message: Box<Message>,
     },
-    /// A timer fires that is not armed.
+    /// A timer fired that was not armed.
     #[error("{} of {node} is not armed", alarm.name())]
     NotArmed {
-        /// Whose it is.
+        /// The timer's node.
         node: NodeId,
         /// The timer.
         alarm: Alarm,
     },
-    /// More of a journal is durable than there is of it, or less than before.
+    /// The durable position moved backwards, or past the end of the journal.
     #[error("{upto} entries of {node} cannot be durable")]
     NotDurable {
-        /// Whose journal it is.
+        /// The journal's node.
         node: NodeId,
-        /// How many entries are said to be durable.
+        /// The number of entries claimed to be durable.
         upto: u64,
     },
-    /// A step does something else in the model.
+    /// The step has different effects in the model.
     #[error("{what}: the model has {model}, the run had {recorded}")]
     Differs {
-        /// Which effects.
+        /// The kind of effects that differ.
         what: &'static str,
-        /// What the model does.
+        /// The effects in the model.
         model: String,
-        /// What the run did.
+        /// The effects in the recorded run.
         recorded: String,
     },
 }
 
-/// Messages and answers that wait for the journal.
+/// Messages and replies held until the journal is durable.
 struct Gated {
     after: u64,
     messages: Vec<(NodeId, Message)>,
     replies: Vec<(RequestId, Reply)>,
 }
 
-/// A node, as the model sees it.
+/// The model's state of a node.
 #[derive(Default)]
 struct Node {
     state: Option<State>,
-    /// What was appended to the journal, and how much of it is durable.
+    /// The journal entries, and how many of them are durable.
     journal: Vec<Entry>,
     durable: u64,
-    /// The highest entry of the shard: what it does leaves after that is durable.
+    /// The position of the last journal entry. Outputs are held until it is durable.
     highest: u64,
-    /// The highest one that is no record: requests to peers wait for that only.
+    /// The position of the last entry that is not a record. Requests to peers wait only for this one.
     no_record: u64,
     gate: VecDeque<Gated>,
     armed: BTreeSet<Alarm>,
 }
 
-/// The environment of a step: the readings that were recorded, and the effects.
+/// The environment of a step: the recorded clock readings, and the effects produced.
 struct Step {
     now: Timestamp,
     uptime: Micros,
@@ -165,36 +164,36 @@ impl Trace for Step {
 
 impl Progress for Step {
     fn synced(&mut self, _epoch: Epoch) {
-        unreachable!("the traces that are checked have no joint ring");
+        unreachable!("checked traces have no joint ring");
     }
 }
 
 impl Publish for Step {
     fn publish(&mut self, _ring: Arc<Ring>) {
-        unreachable!("the traces that are checked have one ring");
+        unreachable!("checked traces have one ring");
     }
 
     fn confirmed(&mut self, _era: u64, _epoch: Epoch) {
-        unreachable!("the traces that are checked have no pause");
+        unreachable!("checked traces have no pause");
     }
 }
 
-/// A run, followed step by step.
+/// Replays a recorded run in the model, step by step.
 pub struct Follower {
     config: NodeConfig,
     ring: Arc<Ring>,
     nodes: BTreeMap<NodeId, Node>,
-    /// Everything that was ever sent: the network may repeat.
+    /// Every message ever sent, since the network may duplicate any of them.
     sent: Vec<(NodeId, NodeId, Message)>,
     asked: BTreeSet<RequestId>,
     answered: BTreeSet<RequestId>,
 }
 
-/// Follows a trace of nodes with this configuration on this ring: how many steps there were.
+/// Checks a trace of nodes with this configuration and ring. Returns the number of steps.
 ///
 /// # Errors
 ///
-/// The first step that is none of the model's.
+/// The first step that the model does not allow.
 pub fn follow(trace: &[Moved], config: &NodeConfig, ring: &Arc<Ring>) -> Result<usize, Mismatch> {
     let mut follower = Follower {
         config: config.clone(),
@@ -254,7 +253,7 @@ impl Follower {
         Ok(())
     }
 
-    /// Checks that the model allows what the node was given, and notes it.
+    /// Checks that the model allows a step's input, and records it.
     fn check_input(&mut self, moved: &Moved) -> Result<(), Why> {
         match &moved.given {
             Given::Start | Given::Crash => Ok(()),
@@ -295,7 +294,7 @@ impl Follower {
 
 impl Node {
     fn crash(&mut self) {
-        let durable = usize::try_from(self.durable).expect("fits");
+        let durable = usize::try_from(self.durable).expect("the journal length fits in usize");
         self.journal.truncate(durable);
         *self = Self {
             journal: std::mem::take(&mut self.journal),
@@ -304,7 +303,7 @@ impl Node {
         };
     }
 
-    /// Takes a step's entries and timers; holds back, and lets through, what the journal allows.
+    /// Applies a step's journal entries and timers, and holds or releases its outputs as the durability barrier would.
     fn gate(&mut self, effects: &mut Effects) {
         for entry in &effects.entries {
             self.journal.push(entry.clone());
@@ -346,7 +345,7 @@ fn compare(model: &Effects, recorded: &Effects) -> Result<(), Why> {
     Ok(())
 }
 
-/// What happens to a trace so that it is no longer one of the model's: for tests of this check.
+/// Alters the last write message in a trace, to test that the check rejects it. Returns whether there was one.
 pub fn tamper_with_message(trace: &mut [Moved]) -> bool {
     trace.iter_mut().rev().any(|moved| match &mut moved.given {
         Given::Message(
@@ -360,7 +359,7 @@ pub fn tamper_with_message(trace: &mut [Moved]) -> bool {
     })
 }
 
-/// As [`tamper_with_message`], with the clock that a put saw.
+/// Like [`tamper_with_message`], but alters the clock reading of a put.
 pub fn tamper_with_clock(trace: &mut [Moved]) -> bool {
     trace.iter_mut().rev().any(|moved| match &moved.given {
         Given::Request(_, Request::Put { .. }) if !moved.effects.entries.is_empty() => {

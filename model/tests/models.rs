@@ -1,6 +1,6 @@
-//! Every model is explored to its end and holds, has as many states as it once had, and what must be
-//! possible in it is. And every path that a model shows is one that the simulated nodes take too, but for
-//! those of ring changes: a script has no steps that decide rings and let nodes learn of them.
+//! Tests of the models. Each is explored completely, satisfies its properties, has its pinned state count, and reaches
+//! its required states. The simulator replays every reported path that a script can express, which excludes ring
+//! changes.
 
 use harness::scenario::script::ScriptStep;
 use kv::core::{
@@ -32,7 +32,7 @@ fn all() -> Vec<Explored> {
     model::all().into_iter().map(explored).collect()
 }
 
-/// Whether the simulation ended an operation as the model did.
+/// Returns whether an operation had the same outcome in the simulation as in the model.
 fn is_same(modelled: &Outcome, simulated: &Done) -> bool {
     let Outcome::Answered { reply, .. } = modelled else {
         return simulated.outcome == system::Outcome::Unknown("node crashed");
@@ -49,7 +49,7 @@ fn is_same(modelled: &Outcome, simulated: &Done) -> bool {
     }
 }
 
-/// The path is taken by the simulation, and ends alike. False where there is no scenario, for a reason.
+/// Replays a path in the simulator, and asserts the same outcomes. Returns false if the path is unsupported.
 fn is_replayed(setup: &Setup, path: &ModelPath) -> bool {
     let name = format!("{}: {}", setup.name, path.property);
     let Some(written) = replay::scenario(setup, &path.actions) else {
@@ -67,12 +67,12 @@ fn is_replayed(setup: &Setup, path: &ModelPath) -> bool {
     true
 }
 
-/// Whether a read found this value.
+/// Returns whether a read returned this value.
 fn holds(reply: &Reply, value: &str) -> bool {
     matches!(reply, Reply::Found(Some(Record { value: Some(held), .. })) if held.as_str() == value)
 }
 
-/// An answer to a read, with the first value.
+/// Returns whether a message is a read response with the first value.
 fn is_old_answer(body: &Body) -> bool {
     let Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Found { record, .. })) = body else {
         return false;
@@ -80,8 +80,8 @@ fn is_old_answer(body: &Body) -> bool {
     holds(&Reply::Found(record.clone()), "a")
 }
 
-/// n1 is asked twice and answers twice, with what it held then: the second answer comes first. The simulation
-/// must be told which of the two, because they have the same name.
+/// n1 responds twice to one read, with different values, and the second response arrives first. Both messages have the
+/// same name, so the script must specify which one to deliver.
 #[test]
 fn of_two_answers_with_one_name_the_simulation_takes_the_one_that_the_path_takes() {
     const LATER_FIRST: &str = "the later answer is read, and the earlier one waits";
@@ -93,7 +93,7 @@ fn of_two_answers_with_one_name_the_simulation_takes_the_one_that_the_path_takes
             vec![put(1, "b", Level::One)],
         ],
         budget: Budget { hedges: 1, doubles: 1, ..Budget::default() },
-        // What n2 reads is n1's.
+        // With n3 down, n2 must read from n1.
         dead: vec![NodeId(3)],
         ..Setup::default()
     };
@@ -104,13 +104,14 @@ fn of_two_answers_with_one_name_the_simulation_takes_the_one_that_the_path_takes
     });
     let paths = shortest(&model, &[LATER_FIRST], Until::All, 2, &|_, _| {});
     let [path] = &paths[..] else { panic!("{} paths", paths.len()) };
-    let written = replay::scenario(&model.setup, &path.actions).expect("one ring for ever");
+    let written =
+        replay::scenario(&model.setup, &path.actions).expect("a single-ring path can be replayed");
     let is_later = |step: &ScriptStep| matches!(step, ScriptStep::Deliver(wire) if wire.after == 1);
     assert!(written.script.iter().any(is_later), "{:#?}", written.script);
     assert!(is_replayed(&model.setup, path));
 }
 
-/// One test, so that the models have all cores one after the other.
+/// A single test, so that each model in turn has all cores.
 #[test]
 fn every_model_holds_to_its_end_and_its_paths_are_taken_by_the_simulation_too() {
     let mut paths = 0;
@@ -134,7 +135,7 @@ fn planted(model: ClusterModel) -> ClusterModel {
     })
 }
 
-/// The paths to what is violated, by 1, 2 and 3 threads.
+/// Returns the counterexamples found with 1, 2 and 3 threads.
 fn paths(
     model: impl Fn() -> ClusterModel,
     stop_at_first: bool,
@@ -151,19 +152,19 @@ fn are_the_same(paths: &[Vec<(&'static str, Vec<Action>)>], lengths: &[(&str, us
     for violated in paths {
         let found: Vec<_> = violated.iter().map(|(name, path)| (*name, path.len())).collect();
         assert_eq!(found, lengths);
-        assert_eq!(violated, &paths[0], "another number of threads, another path");
+        assert_eq!(violated, &paths[0], "the path depends on the thread count");
     }
 }
 
 #[test]
 fn the_path_to_a_violation_is_the_shortest_one_whatever_the_threads() {
-    // Somebody asks, another node is asked, and it answers: with one's own that is a majority.
+    // Three steps: the client's request, a replica's receipt of it, and the response that completes the majority.
     let explored_to_its_end = paths(|| planted(put_get::model(Level::Quorum)), false);
     are_the_same(&explored_to_its_end, &[(PLANTED, 3)]);
     let stopped = paths(|| planted(register::model()), true);
     are_the_same(&stopped, &[(PLANTED, 3)]);
     let at_one = paths(|| put_get::model(Level::One), false);
-    // A put ends with the first acknowledgement, its own node's, and another node is read: two steps.
+    // Two steps: the put completes with the coordinator's own acknowledgement, and the get reads another node.
     are_the_same(&at_one, &[("P3: a read after an ok write finds it", 2)]);
 }
 
@@ -182,6 +183,6 @@ fn at_one_a_read_may_miss_an_ok_write_and_the_model_finds_that() {
     let options = Options { threads: 1, ..Options::default() };
     let explored = explore(put_get::model(Level::One), &options, &|_, _, _| {});
     let violated: Vec<&str> = explored.violated.iter().map(|path| path.property).collect();
-    // The promise of QUORUM alone is violated.
+    // Only the guarantee that needs QUORUM is violated.
     assert_eq!(violated, ["P3: a read after an ok write finds it"]);
 }

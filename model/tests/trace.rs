@@ -1,4 +1,4 @@
-//! Simulated runs of model-sized clusters are runs of the model, step by step, to their ends.
+//! Tests that simulated runs of model-sized clusters are also runs of the model, step by step.
 
 use std::sync::Arc;
 
@@ -15,18 +15,18 @@ use sim::{
 
 const SEEDS: u64 = 200;
 
-/// A seed's scenario with three nodes of one shard, on one ring.
+/// Returns a seed's scenario, restricted to three single-shard nodes on one ring.
 fn scenario(seed: u64) -> Scenario {
     let fixed =
         Fixed { nodes: Some(3), replication: Some(3), operations: Some(60), ..Fixed::default() };
     let mut scenario = generate::scenario(seed, &fixed);
     scenario.cluster.config.shards = 1;
     scenario.cluster.shards.clear();
-    // No model has a detector: nothing rests on it.
+    // Models have no failure detector, since no guarantee depends on it.
     scenario.cluster.config.detect_every = Micros(0);
-    // Nor a disk: what is not durable is lost.
+    // Models have no disk: entries that are not durable are lost.
     (scenario.cluster.journal, scenario.cluster.opened) = (None, 0);
-    // Nor does a node of a model stand still.
+    // Models have no pauses.
     scenario.cluster.config.pause_after = Micros(u64::MAX);
     (scenario.changes, scenario.stale) = (Vec::new(), None);
     scenario
@@ -36,7 +36,7 @@ fn ring(scenario: &Scenario) -> Arc<Ring> {
     StoreOperator::new(scenario).birth()
 }
 
-/// What the run broke is for the simulation to say: here its steps are looked at.
+/// Records the steps of a run. Property violations are left to the simulation's own tests.
 fn recorded(seed: u64) -> (Scenario, Vec<Moved>) {
     let scenario = scenario(seed);
     let trace = nodes::run_recorded(&scenario);

@@ -1,14 +1,14 @@
-//! P1: two conflicting puts and a delete through different coordinators, a message lost, a node that
-//! crashes: when all is quiet and the owners compared their digests, they hold the same.
+//! Convergence (P1): two conflicting puts and a delete through different coordinators, with one lost message and one
+//! crash. Once the cluster is idle and anti-entropy has run, all replicas are equal.
 //!
-//! One of the puts is at QUORUM, and issued again where the others beat it. The others are at ONE: were they issued again
-//! too, there would be too many states.
+//! One put is at QUORUM, and is reissued if the others supersede it. The others are at ONE, because reissuing them too
+//! would produce too many states.
 
 use kv::core::quorum::Level;
 
 use crate::world::{Budget, ClusterModel, Outcome, Setup, delete, put};
 
-/// The model.
+/// Returns the `convergence` model.
 pub fn model() -> ClusterModel {
     let plans = vec![
         vec![put(1, "a", Level::Quorum)],

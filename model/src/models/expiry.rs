@@ -1,17 +1,17 @@
-//! P17 and P11 of values that have a deadline. Over a value that stays one is written that is over at once, by the clocks of
-//! most. Its owners make a tombstone of it, and collect that, while messages of before are on their way.
+//! Expiry (P17) and no resurrection (P11). A value without a TTL is overwritten by one that has already expired on most
+//! clocks. The replicas turn that into a tombstone and purge it while older messages are in flight.
 
 use kv::core::{env::Reply, quorum::Level, record::Record, ring::RING_SIZE};
 
 use crate::world::{Budget, ClusterModel, KEY, ModelState, Setup, get, put, put_until, ring_of};
 
-/// The client that reads.
+/// The index of the reading client.
 const READER: usize = 1;
 
-/// The deadline, in milliseconds.
+/// The expiry time, in milliseconds.
 const ENDS_MS: u64 = 1;
 
-/// The first owner of the key, which collects, another one, and the last one.
+/// Returns the key's three replicas in order. The first drives tombstone GC.
 fn owners() -> (u32, u32, u32) {
     let ring = ring_of(3, RING_SIZE);
     let all = ring.owners(ring.slot_of(KEY)).all();
@@ -36,7 +36,7 @@ fn setup(late_us: u64) -> Setup {
     }
 }
 
-/// By all clocks it is over.
+/// Returns the `expiry` model, in which the value has expired on every clock.
 pub fn over() -> ClusterModel {
     let setup = Setup {
         name: "expiry",
@@ -63,7 +63,7 @@ pub fn over() -> ClusterModel {
         })
 }
 
-/// By the clock of one owner it is still there.
+/// Returns the `expiry-late` model, in which the value has not expired on one replica's clock.
 pub fn late() -> ClusterModel {
     let setup = Setup {
         name: "expiry-late",
@@ -85,10 +85,10 @@ pub fn late() -> ClusterModel {
 
 fn newest(world: &ModelState) -> kv::core::record::Version {
     let held = world.held().flatten().map(|record| record.version);
-    held.max().expect("somebody holds something")
+    held.max().expect("some node holds a record")
 }
 
-/// Whether a record has a value that is not for ever.
+/// Returns whether a record has a value with a TTL.
 fn has_deadline(record: &Record) -> bool {
     record.value.as_ref().is_some_and(|value| value.deadline().is_some())
 }

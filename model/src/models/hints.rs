@@ -1,11 +1,11 @@
-//! Hints alone: a put whose coordinator does not own the key, messages lost, an owner that crashes. No digest is compared,
-//! and yet each owner has what was written, once no hint waits.
+//! Hinted handoff without anti-entropy: a put whose coordinator is not a replica, with lost messages and a replica that
+//! crashes. Once no hints remain, every replica has the write.
 
 use kv::core::{quorum::Level, types::NodeId};
 
 use crate::world::{Budget, ClusterModel, KEY, ModelState, Setup, put, ring_of};
 
-/// The model.
+/// Returns the `hints` model.
 pub fn model() -> ClusterModel {
     let ring = ring_of(4, kv::core::ring::RING_SIZE);
     let owners = ring.owners(ring.slot_of(KEY)).all().to_vec();
@@ -35,7 +35,7 @@ pub fn model() -> ClusterModel {
         })
 }
 
-/// Hints, and puts that may become some.
+/// Returns the number of hints, plus the puts that may still become hints.
 fn waiting(world: &ModelState) -> usize {
     let of = |(hints, puts): (usize, usize)| hints + puts;
     world.nodes.iter().map(|node| of(node.shard.hints())).sum()

@@ -1,5 +1,4 @@
-//! The next ring is decided once: whoever proposes what, whatever is lost, and whoever crashes and
-//! starts again.
+//! Ring agreement: at most one ring is decided per epoch, despite competing proposals, lost messages and crashes.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -13,8 +12,8 @@ use crate::world::{Budget, ClusterModel, ModelState, Setup, ring_of};
 
 const SLOTS: u16 = 8;
 
-/// Of the messages, those that decide. Who is told the outcome decides nothing, so nobody is: that leaves the
-/// others the most time to decide otherwise.
+/// Selects the messages that take part in a decision. The outcome is not announced, which gives the other nodes the
+/// most time to decide differently.
 fn speaks(body: &Body) -> bool {
     let Body::Topology(TopologyBody::Paxos(paxos)) = body else { return false };
     match paxos {
@@ -38,7 +37,7 @@ fn base(setup: Setup) -> ClusterModel {
     )
 }
 
-/// Whether a ring like this one was decided.
+/// Returns whether a ring that satisfies the predicate was decided.
 fn decided(world: &ModelState, is_it: impl Fn(&Ring) -> bool) -> bool {
     world.nodes.iter().any(|node| is_it(node.topology.ring()))
 }
@@ -51,7 +50,7 @@ fn join(address: &str, instance: u64) -> Change {
     Change::Join(Joiner::new(address, instance))
 }
 
-/// Two members propose different rings at once.
+/// Returns the `paxos` model, in which two members propose different rings concurrently.
 pub fn model() -> ClusterModel {
     base(Setup {
         name: "paxos",
@@ -67,7 +66,7 @@ pub fn model() -> ClusterModel {
     .sometimes("the second proposal is decided", |_, world| decided(world, |ring| has(ring, "y:1")))
 }
 
-/// On a joint ring: its change is given up by one, while another drops a member from it.
+/// Returns the `paxos-joint` model, in which one member cancels a ring change while another evicts a member.
 pub fn joint() -> ClusterModel {
     let first = ring_of(3, SLOTS);
     let mut members = first.members().clone();

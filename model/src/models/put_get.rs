@@ -1,11 +1,11 @@
-//! The smallest model: three replicas, a client that writes through one and then reads through
-//! another, and a client that reads at any time. All orders of messages.
+//! The smallest model: three replicas, a client that writes through one node and then reads through another, and a
+//! client that reads at any time. Messages arrive in any order.
 
 use kv::core::{env::Reply, quorum::Level};
 
 use crate::world::{Budget, ClusterModel, ModelState, Setup, get, put};
 
-/// The clients.
+/// The indices of the clients.
 const WRITER: usize = 0;
 const READER: usize = 1;
 
@@ -15,7 +15,7 @@ fn has_read(world: &ModelState, client: usize, something: bool) -> bool {
     world.replies(client).any(wanted)
 }
 
-/// The model, with all requests at one level.
+/// Returns the `put-get` model, with all requests at one level.
 pub fn model(level: Level) -> ClusterModel {
     let setup = Setup {
         name: "put-get",

@@ -1,5 +1,5 @@
-//! QUORUM: reads see what quorum writes and reads ended with before (P3, P4), and writes beat it (P6), though the clock
-//! of their coordinator is behind.
+//! QUORUM: reads see all completed quorum writes and reads (P3, P4), and writes supersede them (P6), even if the
+//! coordinator's clock is behind.
 
 use kv::core::{env::Reply, quorum::Level};
 
@@ -7,7 +7,7 @@ use crate::world::{ClusterModel, ModelState, Setup, get, put};
 
 const LEVEL: Level = Level::Quorum;
 
-/// Two writers, one after the other where they please, and a reader.
+/// Returns the `quorum` model: two writers, concurrent or sequential, and a reader.
 pub fn model() -> ClusterModel {
     let plans = vec![
         vec![put(1, "a", LEVEL)],
@@ -27,7 +27,8 @@ pub fn model() -> ClusterModel {
         .sometimes("a read finds nothing", |_, world| finds(world, false))
 }
 
-/// A write is issued again, and what was said of its first issue is late.
+/// Returns the `quorum-again` model, in which a write is reissued and acknowledgements of its first attempt arrive
+/// late.
 pub fn again() -> ClusterModel {
     let setup = Setup {
         name: "quorum-again",

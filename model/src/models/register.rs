@@ -1,4 +1,4 @@
-//! LINEARIZABLE as a register: stateright's own tester looks at every history.
+//! LINEARIZABLE as a register: stateright's linearizability tester checks every history.
 
 use kv::core::{
     env::{Failure, Reply},
@@ -29,7 +29,7 @@ fn reads(world: &ModelState, value: &str) -> bool {
     (0..world.clients.len()).any(|client| world.replies(client).any(found))
 }
 
-/// Two writers and a reader; messages may be late for ever.
+/// Returns the `register` model: two writers and a reader, with unbounded message delays.
 pub fn model() -> ClusterModel {
     let plans: Vec<Vec<Ask>> = vec![
         vec![put(1, "a", LEVEL)],
@@ -49,7 +49,7 @@ pub fn model() -> ClusterModel {
     base(setup).sometimes("a read finds the other value", |_, world| reads(world, "b"))
 }
 
-/// A writer and a reader that reads twice; a message may be lost, and timers fire early.
+/// Returns the `register-lossy` model: a writer and a client that reads twice, with message loss and early timers.
 pub fn lossy() -> ClusterModel {
     let plans = vec![vec![put(1, "a", LEVEL)], vec![get(2, LEVEL), get(3, LEVEL)]];
     let budget = Budget { losses: 1, doubles: 1, hedges: 1, timeouts: 1, ..Budget::default() };

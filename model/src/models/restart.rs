@@ -1,11 +1,11 @@
-//! A coordinator that crashes between two writes: what it issues afterwards is newer than what it
-//! issued before, though its journal is all that it remembers.
+//! Versions across a crash: a coordinator that restarts between two writes, with only its journal, issues versions
+//! above all its earlier ones.
 
 use kv::core::quorum::Level;
 
 use crate::world::{Budget, ClusterModel, Outcome, Setup, get, put};
 
-/// The model.
+/// Returns the `restart` model.
 pub fn model() -> ClusterModel {
     let level = Level::Quorum;
     let setup = Setup {

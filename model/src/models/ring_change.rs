@@ -1,7 +1,8 @@
-//! P3 and P4 hold across a change of the ring (P12). The rings are decided one after the other, each node
-//! learns of them when it pleases, and coordinators are at any epoch: who is replaced still serves
-//! clients by its old ring. [`cancelled`] is a change that is given up, and [`left`] one whose leaving member
-//! drops nothing that an owner lacks.
+//! Safe reconfiguration (P12): P3 and P4 hold across ring changes.
+//!
+//! The rings are decided in order, and each node learns of them at any time, so coordinators may be at any epoch: a
+//! replaced node still serves clients on its old ring. [`cancelled`] covers a canceled change, and [`left`] checks that
+//! a leaving member drops nothing that a replica lacks. Below, A to D stand for the nodes n1 to n4.
 
 use std::sync::Arc;
 
@@ -18,13 +19,13 @@ use crate::world::{
     Ask, Budget, ClusterModel, KEY, ModelState, Setup, delete, get, hands_over, put, ring_of,
 };
 
-/// Few slots: the one of the key, and some that stay empty.
+/// A small ring: the key's slot, and a few that stay empty.
 const SLOTS: u16 = 4;
 
-/// No change but that all who had to report did: the joint ring is followed by its final one.
+/// The empty change, which follows a joint ring with its final ring once all required nodes have reported.
 const DONE: &[Change] = &[];
 
-/// A ring of three members, and what these changes make of it, one after the other.
+/// Returns a ring of three members, followed by the rings that these changes produce.
 fn rings(changes: &[&[Change]]) -> Vec<Arc<Ring>> {
     rings_from(3, changes)
 }
@@ -53,8 +54,7 @@ fn leave(node: u32) -> Change {
     Change::Leave(NodeId(node))
 }
 
-/// Of the messages, those that quorums rest on. What is offered and handed over by who gives a slot up is
-/// [`left`]'s.
+/// Selects the messages on which quorums depend. Only [`left`] adds the handover messages.
 fn speaks(body: &Body) -> bool {
     match body {
         Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Fenced { .. })) => false,
@@ -63,7 +63,7 @@ fn speaks(body: &Body) -> bool {
     }
 }
 
-/// Whether a message is one by which a new owner pulls.
+/// Returns whether a message is part of a pull.
 fn pulls(body: &Body) -> bool {
     matches!(
         body,
@@ -78,7 +78,7 @@ fn base(setup: Setup) -> ClusterModel {
     seen(ClusterModel::new(Setup { speaks, ..setup }))
 }
 
-/// The first client writes, the second reads: on all rings.
+/// Adds the reachability properties for models in which the first client writes and the second reads.
 fn seen(cluster: ClusterModel) -> ClusterModel {
     cluster
         .sometimes("a write ends on a joint ring", |cluster, world| {
@@ -103,7 +103,7 @@ fn is_joint(cluster: &ClusterModel, epoch: Epoch) -> bool {
     cluster.rings().iter().any(|ring| ring.epoch() == epoch && ring.is_joint())
 }
 
-/// The versions of the first client's writes, and on which rings they ended.
+/// Returns the versions of the first client's writes, and the epochs at which they completed.
 fn written(world: &ModelState) -> impl Iterator<Item = (Version, Epoch)> + '_ {
     world.answers(0).filter_map(|(reply, epoch)| match reply {
         Reply::Written(version) => Some((*version, epoch)),
@@ -116,25 +116,25 @@ fn plans(writer: u32, readers: [u32; 2]) -> Vec<Vec<Ask>> {
     vec![vec![put(writer, "a", level)], readers.map(|node| get(node, level)).to_vec()]
 }
 
-/// ABC -> ABD: D is pulled for, C was taken for dead and is not.
+/// ABC -> ABD: D joins and pulls, and C is evicted although it is alive.
 fn abd(name: &'static str, about: &'static str, plans: Vec<Vec<Ask>>) -> Setup {
     let (clocks, rings) = (vec![1, 1, 1, 1], rings(&[&[join("node4:1"), evict(3)], DONE]));
     Setup { name, about, clocks, plans, rings, ..Setup::default() }
 }
 
-/// ABC -> ABD: C writes by its old ring.
+/// ABC -> ABD: C writes on its old ring.
 pub fn replaced() -> ClusterModel {
     let about = "a member is replaced by another, and goes on writing";
     base(Setup { states: 507_209, ..abd("ring-replaced", about, plans(3, [1, 4])) })
 }
 
-/// ABC -> ABD: C reads by its old ring.
+/// ABC -> ABD: C reads on its old ring.
 pub fn stale() -> ClusterModel {
     let about = "a member is replaced by another, and goes on reading";
     base(Setup { states: 417_228, ..abd("ring-stale", about, plans(1, [3, 4])) })
 }
 
-/// ABC -> A: who stays pulls from those who go.
+/// ABC -> A: the remaining node pulls from the evicted ones.
 pub fn shrunk() -> ClusterModel {
     base(Setup {
         name: "ring-shrunk",
@@ -162,7 +162,7 @@ pub fn dead() -> ClusterModel {
     })
 }
 
-/// ABC -> ABD -> D, the second change while the first is under way.
+/// ABC -> ABD -> D: the second change starts while the first is in progress.
 pub fn again() -> ClusterModel {
     base(Setup {
         name: "ring-again",
@@ -175,10 +175,10 @@ pub fn again() -> ClusterModel {
     })
 }
 
-/// ABC -> ABD, given up: ABC again. D writes, which was to be a member and is not.
+/// ABC -> ABD, canceled back to ABC. D writes, although it never becomes a member.
 ///
-/// What holds here rests on the joint quorums: each has a majority of ABC, whatever its epoch. Nobody pulls,
-/// for no ring comes of it: D has what it is sent. Of the reads of one node only every other one asks D.
+/// Safety rests on the joint quorums, each of which includes a majority of ABC at any epoch. Pulls are omitted because
+/// the change never completes, so D has only the writes that it is sent. Only every other read of a node queries D.
 pub fn cancelled() -> ClusterModel {
     let setup = Setup {
         name: "ring-cancelled",
@@ -193,8 +193,8 @@ pub fn cancelled() -> ClusterModel {
     seen(ClusterModel::new(setup))
 }
 
-/// ABC -> ACD: B leaves, and hands over what nobody else may have, for one acknowledgement is all that its
-/// write waits for. D does not ask it for what it wrote: it pulls from A and C.
+/// ABC -> ACD: B leaves, and hands over a write that may exist nowhere else, because it was made at ONE. D pulls from A
+/// and C, and so does not get the write from B that way.
 pub fn left() -> ClusterModel {
     let level = Level::Quorum;
     let setup = Setup {
@@ -205,7 +205,7 @@ pub fn left() -> ClusterModel {
         plans: vec![vec![put(2, "a", Level::One)], vec![get(4, level), get(1, level)]],
         rings: rings(&[&[join("node4:1"), leave(2)], DONE]),
         speaks: |body| speaks(body) || hands_over(body),
-        // It offers again what was lacking, and all once more on the last ring.
+        // B offers the missing records again, and then everything again on the final ring.
         budget: Budget { pulls: 2, ..Budget::default() },
         patient: Some(NodeId(2)),
         ..Setup::default()
@@ -222,7 +222,7 @@ pub fn left() -> ClusterModel {
         })
 }
 
-/// AB -> CD: nobody stays who was an owner, and B writes by its old ring.
+/// AB -> CD: every replica is replaced, and B writes on its old ring.
 pub fn both() -> ClusterModel {
     base(Setup {
         name: "ring-both",
@@ -235,7 +235,7 @@ pub fn both() -> ClusterModel {
     })
 }
 
-/// ABC -> ABD, and the slot has more records than a page: C writes while D pulls what is on both sides of the key.
+/// ABC -> ABD with a slot of several pages: C writes while D pulls the records on both sides of the key.
 pub fn paged() -> ClusterModel {
     let level = Level::Quorum;
     let plans = vec![vec![put(3, "a", level)], vec![get(4, level)]];
@@ -243,14 +243,14 @@ pub fn paged() -> ClusterModel {
     base(Setup { states: 465_375, others: 2, ..abd("ring-paged", about, plans) })
 }
 
-/// AB -> AC or BC: who stays collects the tombstone of the key, before the change or after it. What the tombstone hid does
-/// not come back: not with what C pulls, nor with a message that arrives once more, nor from who is replaced.
+/// AB -> AC or BC: the remaining node purges the key's tombstone, before or after the change. The deleted value must
+/// not return through C's pull, a duplicated message or the replaced node.
 pub fn deleted() -> ClusterModel {
     let level = Level::Quorum;
     let first = ring_of(2, SLOTS);
     let stays = first.owners(first.slot_of(KEY)).all()[0].0;
     let goes = 3 - stays;
-    // The clock of who collects is ahead of that by which the key was deleted: the tombstone is old.
+    // The purging node's clock is ahead of the delete's, so the tombstone is due for GC.
     let clocks = (1..=3).map(|node| if node == stays { 9 } else { 1 }).collect();
     let setup = Setup {
         name: "ring-deleted",
@@ -268,7 +268,7 @@ pub fn deleted() -> ClusterModel {
             is_collected(world) && world.decided == 1
         })
         .sometimes("the tombstone is collected after the change", |cluster, world| {
-            // It was written on the last ring.
+            // The delete completed on the final ring.
             is_collected(world) && written(world).nth(1).is_some_and(|it| it.1 == last(cluster))
         })
         .sometimes("a read finds nothing once it is collected", |_, world| {
@@ -280,7 +280,7 @@ fn is_collected(world: &ModelState) -> bool {
     world.collected().0 > 0
 }
 
-/// Whether a message is one by which tombstones are collected.
+/// Returns whether a message is part of tombstone GC.
 fn collects(body: &Body) -> bool {
     matches!(
         body,
@@ -293,8 +293,7 @@ fn collects(body: &Body) -> bool {
     )
 }
 
-/// ABC -> ABD at LINEARIZABLE: two writes one after the other, and the clock of the second writer is
-/// behind.
+/// ABC -> ABD at LINEARIZABLE: two sequential writes, with the second coordinator's clock behind.
 pub fn register() -> ClusterModel {
     let level = Level::Linearizable;
     let plans = vec![vec![put(3, "a", level), put(1, "b", level)]];
@@ -313,7 +312,7 @@ pub fn register() -> ClusterModel {
         })
 }
 
-/// ABC -> ABD at QUORUM: two writes one after the other, and the clock of the second writer is behind.
+/// ABC -> ABD at QUORUM: two sequential writes, with the second coordinator's clock behind.
 pub fn later() -> ClusterModel {
     let level = Level::Quorum;
     let plans = vec![vec![put(3, "a", level), put(1, "b", level)]];
@@ -329,8 +328,8 @@ pub fn later() -> ClusterModel {
         })
 }
 
-/// ABC -> ACD: C, which D pulls from, crashes and starts again from its journal, and B writes by its old
-/// ring. Nobody has to ask B for what it wrote.
+/// ABC -> ACD: C, from which D pulls, crashes and restarts from its journal, while B writes on its old ring. No node
+/// needs to fetch the write from B.
 pub fn crash() -> ClusterModel {
     let level = Level::Quorum;
     base(Setup {

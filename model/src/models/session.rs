@@ -1,4 +1,4 @@
-//! SESSION: a client that goes from node to node reads what it wrote and what it read before.
+//! Session guarantees: a client that moves between nodes reads its own writes, and its reads are monotonic.
 
 use kv::core::{env::Reply, quorum::Level};
 use sim::text::as_text::AsText as _;
@@ -15,7 +15,7 @@ fn has_read(world: &ModelState, number: usize, value: &str) -> bool {
     }
 }
 
-/// The model.
+/// Returns the `session` model.
 pub fn model() -> ClusterModel {
     let level = Level::Session;
     let setup = Setup {

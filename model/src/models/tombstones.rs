@@ -1,25 +1,25 @@
-//! P11: a key is written and deleted, its tombstone is collected, and messages of before are still on their way. A node
-//! that is behind may compare with another one at any time.
+//! No resurrection (P11): a key is written and deleted, and its tombstone is purged while older messages are still in
+//! flight.
 
 use kv::core::{env::Reply, quorum::Level, ring::RING_SIZE};
 
 use crate::world::{Budget, ClusterModel, KEY, Setup, delete, get, put, ring_of};
 
-/// The clients.
+/// The indices of the clients.
 const WRITER: usize = 0;
 const READER: usize = 1;
 
-/// The first owner of the key, which collects, and another one.
+/// Returns the key's first replica, which drives tombstone GC, and its second.
 fn owners() -> (u32, u32) {
     let ring = ring_of(3, RING_SIZE);
     let all = ring.owners(ring.slot_of(KEY)).all();
     (all[0].0, all[1].0)
 }
 
-/// The model.
+/// Returns the `tombstones` model.
 pub fn model() -> ClusterModel {
     let (first, other) = owners();
-    // Its clock is ahead of that by which the key was deleted: the tombstone is old.
+    // The first replica's clock is ahead of the delete's, so the tombstone is due for GC.
     let clocks = (1..=3).map(|node| if node == first { 9 } else { 1 }).collect();
     let plans = vec![
         vec![put(other, "a", Level::Quorum), delete(other, Level::Quorum)],

@@ -1,4 +1,4 @@
-//! What may happen next.
+//! The actions that are enabled in a state, and their cost to the fault budget.
 
 use kv::{
     core::{
@@ -13,19 +13,19 @@ use super::{Action, ClusterModel, Envelope, Hashed, ModelState, hands_over};
 use crate::actor::node_of;
 
 impl ClusterModel {
-    /// Whether a node may still crash.
+    /// Returns whether a node may still crash.
     pub(super) fn may_crash(&self, world: &ModelState, node: NodeId) -> bool {
         let frail = &self.setup.frail;
         world.budget.crashes > 0 && (frail.is_empty() || frail.contains(&node))
     }
 
-    /// Whether a node may make another round of pulls and offers.
+    /// Returns whether a node may run another round of pulls and handover offers.
     fn may_move_on(&self, world: &ModelState, node: NodeId) -> bool {
         let is_over = || world.network.iter().all(|envelope| !hands_over(&envelope.message.body));
         self.setup.patient.is_none_or(|patient| patient == node && is_over())
     }
 
-    /// The timers that may fire: at any time while the budget lasts, and whenever nothing else happens.
+    /// Adds the timers that may fire: at any time while the budget lasts, and some whenever the network is empty.
     pub(super) fn timer_actions(&self, world: &ModelState, actions: &mut Vec<Action>) {
         let is_still = world.network.is_empty();
         let is_served = self.is_served(world);
@@ -83,7 +83,8 @@ impl ClusterModel {
         }
     }
 
-    /// A joint ring becomes final once all have reported who must.
+    /// Returns whether the next ring may be decided. A joint ring becomes final only after all required nodes have
+    /// reported.
     fn may_decide(&self, world: &ModelState) -> bool {
         let last = &self.rings[world.decided - 1];
         self.reporters[world.decided - 1].iter().all(|node| {
@@ -92,8 +93,9 @@ impl ClusterModel {
         })
     }
 
-    /// A message of a later epoch than its receiver's waits until that one has learned of the ring: in
-    /// truth it is dropped, as is seen here, and sent again.
+    /// Returns whether a message can be delivered. One from a later epoch is delayed until its receiver has learned of
+    /// the ring. That stands for the real behavior, in which it is dropped and resent, and applies only if the receiver
+    /// really ignores it.
     pub(super) fn can_arrive(&self, world: &ModelState, envelope: &Hashed<Envelope>) -> bool {
         let node = &world.nodes[envelope.to.0 as usize - 1];
         self.rings.len() == 1 || envelope.message.epoch <= node.shard.epoch() || {

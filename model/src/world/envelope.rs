@@ -1,4 +1,4 @@
-//! What is on its way between nodes, and its hash.
+//! Messages in flight, and shared values with cached hashes.
 
 use std::{
     fmt,
@@ -9,12 +9,12 @@ use std::{
 use kv::core::{message::Message, types::NodeId};
 use xxhash_rust::xxh3::Xxh3;
 
-/// A value with its hash, which is taken once: states share what did not change.
+/// A shared value with a cached hash, so that states can share their unchanged parts.
 #[derive(Clone)]
 pub struct Hashed<T>(Arc<(u64, T)>);
 
 impl<T: Hash> Hashed<T> {
-    /// Takes the hash.
+    /// Wraps a value and computes its hash.
     pub fn new(value: T) -> Self {
         let mut hasher = Xxh3::new();
         value.hash(&mut hasher);
@@ -52,14 +52,14 @@ impl<T: fmt::Debug> fmt::Debug for Hashed<T> {
     }
 }
 
-/// A message on its way.
+/// A message in flight.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Envelope {
-    /// Who sent it.
+    /// The sender.
     pub from: NodeId,
-    /// Whom it is for.
+    /// The receiver.
     pub to: NodeId,
-    /// What it says.
+    /// The message.
     pub message: Message,
 }
 

@@ -1,8 +1,7 @@
-//! The world of a model: nodes, the messages between them, clients, and what may still go wrong.
+//! The cluster model: nodes, messages in flight, clients, and the remaining fault budget.
 //!
-//! stateright's own `ActorModel` is not used: it forgets deliveries without an effect, so that a
-//! network never falls silent, and it does not bound how many messages are lost or how often nodes
-//! crash. The actors are stateright's all the same.
+//! stateright's own `ActorModel` is not used. It ignores deliveries that have no effect, so the network never drains,
+//! and it cannot bound the number of lost messages or crashes. The nodes are still stateright actors.
 
 mod actions;
 mod envelope;
@@ -38,127 +37,127 @@ pub use self::{
 };
 use crate::actor::{Node, node_of};
 
-/// How a request ended for its client.
+/// The outcome of a request, as its client sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// It was answered.
+    /// The client got a reply.
     Answered {
-        /// What it was answered.
+        /// The reply.
         reply: Reply,
-        /// On which ring its node did so.
+        /// The coordinator's epoch when it replied.
         epoch: Epoch,
     },
-    /// Its node crashed.
+    /// The coordinator crashed.
     Unknown,
 }
 
-/// A client: asks one request after the other.
+/// A client, which submits its requests one at a time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Client {
-    /// How the requests ended.
+    /// The outcomes of its completed requests.
     pub outcomes: Vec<Outcome>,
-    /// One is under way. The version that it must find, if it is a read that promises any, or beat, if it is a
-    /// write that promises that.
+    /// Set while a request is in flight. The inner value is the version that a read must at least return, or that a
+    /// write must exceed, if its level guarantees one.
     pub waiting: Option<Option<Version>>,
 }
 
-/// A state. It shares with the one before it what the step between them left alone.
+/// A state of the model. It shares all unchanged parts with its predecessor.
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub struct ModelState {
     /// The nodes.
     pub nodes: Vec<Hashed<NodeState>>,
-    /// Their timers that are armed.
+    /// The armed timers of each node.
     pub timers: Arc<Vec<BTreeSet<Alarm>>>,
-    /// Messages on their way, in the order of their hashes.
+    /// The messages in flight, ordered by hash.
     pub network: Vec<Hashed<Envelope>>,
     /// The clients.
     pub clients: Arc<Vec<Client>>,
-    /// What may still go wrong.
+    /// The remaining fault budget.
     pub budget: Budget,
-    /// How many comparisons of digests were made at the end.
+    /// The number of final anti-entropy passes that have been started.
     pub rounds: usize,
-    /// What stateright's tester was told, and whether it agrees.
+    /// stateright's linearizability tester, and whether the history is linearizable so far.
     pub history: Option<(Hashed<Tester>, bool)>,
-    /// How many rings of the setup's list are decided.
+    /// The number of the setup's rings that have been decided.
     pub decided: usize,
-    /// Which changes of the setup's list were asked for.
+    /// For each of the setup's changes, whether it has been requested.
     pub changes: Vec<bool>,
-    /// A promise that a step broke.
+    /// The property that a step violated, if any.
     pub broken: Option<&'static str>,
 }
 
-/// What happens next.
+/// A transition of the model.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
-    /// A client asks its next request.
+    /// A client submits its next request.
     Ask(usize),
     /// A message arrives.
     Deliver(Hashed<Envelope>),
     /// A message is lost.
     Lose(Hashed<Envelope>),
-    /// A message arrives, and will arrive once more.
+    /// A message arrives, and a duplicate stays in flight.
     Double(Hashed<Envelope>),
     /// A timer fires.
     Fire(NodeId, Alarm),
-    /// A node crashes, and starts again from its journal.
+    /// A node crashes and restarts from its journal.
     Crash(NodeId),
-    /// The same, and its disk did not have all of it yet.
+    /// A node crashes and restarts without its unsynced records.
     LosePower(NodeId),
-    /// The next ring of the setup's list is decided.
+    /// The setup's next ring is decided.
     Decide,
-    /// A node learns of this ring of the setup's list.
+    /// A node learns of the setup's ring with this index.
     Learn(NodeId, usize),
-    /// Somebody asks for this change of the setup's list.
+    /// An operator requests the setup's change with this index.
     Change(usize),
 }
 
-/// A model: its setup, and what must hold.
+/// A model: a setup and its properties.
 pub struct ClusterModel {
-    /// What decides it.
+    /// The model's parameters.
     pub setup: Setup,
     rings: Vec<Arc<Ring>>,
     held: Vec<Arc<[(Key, Record)]>>,
     properties: Vec<Property<ClusterModel>>,
-    /// Whether messages that do nothing, now or later, are dropped.
+    /// Whether messages that can never have an effect are pruned.
     forgets: bool,
-    /// For each ring that ends a change: who must have reported before it is decided.
+    /// For each ring that completes a change, the nodes that must report before it is decided.
     reporters: Vec<BTreeSet<NodeId>>,
     reactions: Reactions,
 }
 
-/// Why a step broke a promise.
+/// The names of the safety properties that a step can violate.
 pub mod broken {
-    /// The core's own checks.
+    /// The core's own assertions.
     pub const INVARIANT: &str = "the core's invariants hold";
-    /// P0.
+    /// P0, read validity.
     pub const P0: &str = "P0: a read finds what was written, or nothing";
-    /// P1.
+    /// P1, convergence.
     pub const P1: &str = "P1: quiet owners are equal, and not older than an ok write";
-    /// P2.
+    /// P2, monotonic replicas.
     pub const P2: &str = "P2: a replica's version never goes back";
-    /// P3 and P4.
+    /// P3 and P4, quorum visibility and monotonic reads.
     pub const P3_P4: &str = "P3, P4: quorum reads see quorum writes and reads that ended before";
-    /// P6, and more: writes beat what reads found, too.
+    /// P6, write order, strengthened: a write also supersedes what earlier reads returned.
     pub const P6: &str = "P6: quorum writes beat quorum writes and reads that ended before";
-    /// P7.
+    /// P7, session guarantees.
     pub const P7: &str = "P7: a session reads what it wrote or read before, or newer, or fails";
-    /// What a node that gives up a slot must have made sure of.
+    /// A node drops a record only after every replica has it.
     pub const DROPPED: &str = "nobody drops what an owner of the newest ring lacks";
-    /// P11.
+    /// P11, no resurrection.
     pub const P11: &str = "P11: once a tombstone is collected no owner has what it hid";
-    /// P9.
+    /// P9, unique versions.
     pub const P9: &str = "P9: a version names one write";
 }
 
 impl ClusterModel {
-    /// A model in which only the promises that every step keeps are looked at.
+    /// Creates a model with only the properties that are checked at every step.
     pub fn new(setup: Setup) -> Self {
         let rings = match setup.rings.is_empty() {
             true => vec![Arc::new(ring_of(setup.clocks.len(), RING_SIZE))],
             false => setup.rings.clone(),
         };
         let always = |name, holds| Property::always(name, holds);
-        // All that a step can break: what is left out here would end paths and not be told.
+        // Every property that a step can violate must be listed, or its violation would silently end a path.
         let properties = vec![
             always(broken::INVARIANT, |_, world: &ModelState| {
                 world.broken != Some(broken::INVARIANT)
@@ -184,29 +183,29 @@ impl ClusterModel {
         Self { setup, rings, held, properties, forgets: true, reporters, reactions }
     }
 
-    /// The same, but every message stays on its way until it arrives or is lost: as in the simulation.
+    /// Disables pruning, so that every message stays in flight until it is delivered or lost, as in the simulation.
     pub fn without_forgetting(self) -> Self {
         Self { forgets: false, ..self }
     }
 
-    /// The rings of the model, in their order.
+    /// Returns the model's rings, in order.
     pub fn rings(&self) -> &[Arc<Ring>] {
         &self.rings
     }
 
-    /// Something else that must hold.
+    /// Adds a property that must hold in every state.
     pub fn always(mut self, name: &'static str, holds: fn(&Self, &ModelState) -> bool) -> Self {
         self.properties.push(Property::always(name, holds));
         self
     }
 
-    /// Something that must be possible.
+    /// Adds a property that must hold in some reachable state.
     pub fn sometimes(mut self, name: &'static str, holds: fn(&Self, &ModelState) -> bool) -> Self {
         self.properties.push(Property::sometimes(name, holds));
         self
     }
 
-    /// P11: nobody holds what a tombstone hid that was collected.
+    /// Adds P11: no node holds a value that a purged tombstone deleted.
     pub fn buries(self) -> Self {
         self.always(broken::P11, |_, world| {
             let collected = world.collected();
@@ -214,12 +213,12 @@ impl ClusterModel {
         })
     }
 
-    /// P1, which is looked at when nothing is left to happen.
+    /// Adds P1, which is checked in quiescent states.
     pub fn converges(self) -> Self {
         self.always(broken::P1, Self::is_equal).sometimes("all is quiet", Self::is_quiescent)
     }
 
-    /// The versions that the owners of the newest ring have, old and new.
+    /// Returns the key's version on each old and new replica of the latest decided ring.
     pub fn owned(&self, world: &ModelState) -> impl Iterator<Item = Option<Version>> {
         let ring = &self.rings[world.decided - 1];
         let owners = ring.owners(ring.slot_of(KEY)).all().iter();
@@ -248,7 +247,7 @@ impl ClusterModel {
         }
     }
 
-    /// What a client asks next.
+    /// Returns the request that a client can submit next.
     fn next_ask(&self, world: &ModelState, client: usize) -> Option<&Ask> {
         let Client { outcomes, waiting } = &world.clients[client];
         let is_next = |ask: &&Ask| !self.setup.dead.contains(&ask.node);
@@ -258,19 +257,19 @@ impl ClusterModel {
         }
     }
 
-    /// Whether all clients are through with their plans.
+    /// Returns whether all clients have completed their plans.
     pub fn is_served(&self, world: &ModelState) -> bool {
         let mut all = world.clients.iter().zip(&self.setup.plans);
         all.all(|(client, plan)| client.outcomes.len() == plan.len())
     }
 
-    /// The comparisons of digests at the end: each node with each other.
+    /// Returns the number of final anti-entropy passes: one for each ordered pair of nodes.
     fn rounds(&self) -> usize {
         let nodes = self.setup.clocks.len();
         if self.setup.converges { nodes * (nodes - 1) } else { 0 }
     }
 
-    /// Whether nothing is left to happen.
+    /// Returns whether the network is empty, and all requests and final anti-entropy passes are done.
     pub fn is_quiescent(&self, world: &ModelState) -> bool {
         world.network.is_empty() && self.is_served(world) && world.rounds == self.rounds()
     }
@@ -292,19 +291,19 @@ impl ModelState {
 
     fn remove(&mut self, envelope: &Hashed<Envelope>) {
         let at = self.network.iter().position(|other| other == envelope);
-        self.network.remove(at.expect("only messages on their way arrive"));
+        self.network.remove(at.expect("the message is in flight"));
     }
 
     fn has_two_values_of_one_version(&self) -> bool {
         let held = || self.nodes.iter().filter_map(|node| node.record.as_ref());
-        // A value that has a deadline may be over for one of them.
+        // A value with a TTL may have expired on only one of the nodes.
         let in_the_end = |record: &Record| record.clone().at(Timestamp(u64::MAX));
         let differ =
             |one: &Record, other: &Record| one != other && in_the_end(one) != in_the_end(other);
         held().any(|one| held().any(|other| one.version == other.version && differ(one, other)))
     }
 
-    /// The newest version that a request at QUORUM or above ended with.
+    /// Returns the newest version that a completed request at QUORUM or above wrote or returned.
     fn newest_ended(&self, cluster: &ClusterModel) -> Option<Version> {
         let all = self.clients.iter().zip(&cluster.setup.plans);
         let ended = all.flat_map(|(client, plan)| client.outcomes.iter().zip(plan));
@@ -312,7 +311,7 @@ impl ModelState {
         majority.filter_map(|(outcome, _)| outcome.version()).max()
     }
 
-    /// What a client was answered, and on which rings.
+    /// Returns a client's replies, each with its coordinator's epoch.
     pub fn answers(&self, client: usize) -> impl Iterator<Item = (&Reply, Epoch)> {
         self.clients[client].outcomes.iter().filter_map(|outcome| match outcome {
             Outcome::Answered { reply, epoch } => Some((reply, *epoch)),
@@ -320,43 +319,43 @@ impl ModelState {
         })
     }
 
-    /// What a client was answered.
+    /// Returns a client's replies.
     pub fn replies(&self, client: usize) -> impl Iterator<Item = &Reply> {
         self.answers(client).map(|(reply, _)| reply)
     }
 
-    /// Whether a client's request ended in this failure.
+    /// Returns whether any request ended in this failure.
     pub fn has_failure(&self, failure: Failure) -> bool {
         let mut all = (0..self.clients.len()).flat_map(|client| self.replies(client));
         all.any(|reply| *reply == Reply::Failed(failure))
     }
 
-    /// Whether a write that was issued again is on its way.
+    /// Returns whether a reissued write is in flight.
     pub fn has_reissued(&self) -> bool {
         let is_it =
             |body: &Body| matches!(body, Body::KeyRequest(KeyRequest::Write { again: true, .. }));
         self.network.iter().any(|envelope| is_it(&envelope.message.body))
     }
 
-    /// The last tombstones that were collected anywhere are of this time, or there were none.
+    /// Returns the highest GC horizon of the key's slot on any node, or zero if nothing was purged.
     pub fn collected(&self) -> Timestamp {
         let slot = self.nodes[0].topology.ring().slot_of(KEY);
         self.nodes.iter().map(|node| node.shard.horizon(slot)).max().unwrap_or_default()
     }
 
-    /// Whether a tombstone was collected anywhere.
+    /// Returns whether any node has purged a tombstone.
     pub fn has_collected(&self) -> bool {
         self.collected().0 > 0
     }
 
-    /// What each owner holds.
+    /// Returns each node's record of the key.
     pub fn held(&self) -> impl Iterator<Item = Option<Record>> {
         self.nodes.iter().map(|node| node.record.clone())
     }
 }
 
 impl Outcome {
-    /// The version that an ok request is about.
+    /// Returns the version that a successful request wrote or returned.
     pub fn version(&self) -> Option<Version> {
         let Outcome::Answered { reply, .. } = self else { return None };
         match reply {
@@ -401,7 +400,7 @@ impl Model for ClusterModel {
         if world.broken.is_some() {
             return;
         }
-        // Faults end before the owners compare their digests for the last time.
+        // Faults stop before the final anti-entropy passes.
         let is_faulty = world.rounds == 0;
         let clients = 0..world.clients.len();
         actions.extend(clients.filter(|c| self.next_ask(world, *c).is_some()).map(Action::Ask));

@@ -1,4 +1,4 @@
-//! A node acts, and what others notice of it is taken down: once for each state of it and each thing that happens.
+//! Execution of node transitions. Each pair of node state and stimulus is run once, and its effects are cached.
 
 use std::{
     borrow::Cow,
@@ -18,11 +18,11 @@ use super::{
 use crate::actor::{CLIENTS, Node, RingInput, Said, actor_of, node_of};
 
 thread_local! {
-    /// A panic is a violated promise, and is told as such.
+    /// Set during a step, in which a panic is reported as a violated property.
     static IS_STEP: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Lets panics of the core within a step print nothing: a broken invariant is a violated promise.
+/// Silences panics of the core during a step. They are reported as violations of the invariant property instead.
 pub fn quiet_panics() {
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -40,7 +40,7 @@ fn quietly(act: impl FnOnce()) -> std::thread::Result<()> {
 }
 
 impl ClusterModel {
-    /// What a node does, which is in this state, when something happens to it.
+    /// Returns the reaction of a node in this state to a stimulus, from the cache if possible.
     pub(super) fn reaction(
         &self,
         at: usize,
@@ -58,7 +58,7 @@ impl ClusterModel {
         })
     }
 
-    /// Lets a node act.
+    /// Runs the node's state machines on a stimulus.
     fn react(&self, at: usize, before: &NodeState, happens: &Happening<'_>) -> Reaction {
         let (node, id) = (self.node(at), Id::from(at));
         let (mut out, mut state) = (Out::new(), Cow::Borrowed(&before.state));
@@ -102,7 +102,7 @@ impl ClusterModel {
             let horizon = after.shard.horizon(after.topology.ring().slot_of(KEY));
             let (had, has) = (before.version(), after.version());
             let is_collected = had.is_some_and(|had| had.timestamp <= horizon);
-            // Nobody was told of what its disk did not have.
+            // A power failure may lose unsynced records, which were never acknowledged.
             reaction.goes_back = has < had && !(has.is_none() && is_collected) && !loses_power;
             reaction.is_same = after == *before;
             reaction.is_same_shard = after.shard == before.shard;
@@ -111,7 +111,7 @@ impl ClusterModel {
         reaction
     }
 
-    /// What others notice of what a node did; and whether it says nothing, and waits for nothing.
+    /// Returns the externally visible effects of a step, and whether it sent nothing and armed no timer.
     pub(super) fn effects(&self, at: usize, out: Out<Node>) -> (Vec<Effect>, bool) {
         let (mut effects, mut is_silent) = (Vec::new(), true);
         for command in out {
@@ -132,7 +132,7 @@ impl ClusterModel {
                     effects.push(Effect::Answers(request, reply));
                 }
                 Command::SetTimer(timer, _) => {
-                    // Rings are learned by [`Action::Learn`](super::Action::Learn).
+                    // Ignore the fetch timer: nodes learn of rings through `Action::Learn`.
                     is_silent &= timer == Alarm::Topology(TopologyTimer::Fetch);
                     effects.push(Effect::Arms(timer));
                 }
@@ -140,7 +140,7 @@ impl ClusterModel {
                 | Command::CancelTimer(_)
                 | Command::ChooseRandom(..)
                 | Command::Save(_) => {
-                    unreachable!("nodes do none of this")
+                    unreachable!("nodes never issue these commands")
                 }
             }
         }

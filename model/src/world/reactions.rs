@@ -1,5 +1,5 @@
-//! What nodes do, remembered: a node in one state to which one thing happens always does the same. In most steps of a
-//! model it has done so before, while other nodes were in other states.
+//! The cache of node transitions. A node's reaction depends only on its state and the stimulus, and most steps of a
+//! model repeat a pair that was already seen with the other nodes in different states.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -27,14 +27,14 @@ use super::{
 };
 use crate::actor::State;
 
-/// Parts of the memory, each with a lock of its own.
+/// The number of cache partitions, each with its own lock.
 const PARTS: usize = 64;
 
-/// The state of a node, with what it holds of the key.
+/// The state of a node, with its record of the key cached.
 #[derive(Clone, Debug)]
 pub struct NodeState {
     pub(super) state: State,
-    /// What it holds.
+    /// The node's record of the key.
     pub record: Option<Record>,
 }
 
@@ -44,7 +44,7 @@ impl NodeState {
         Self { state, record }
     }
 
-    /// The version that it holds.
+    /// Returns the node's version of the key.
     pub fn version(&self) -> Option<Version> {
         self.record.as_ref().map(|record| record.version)
     }
@@ -70,74 +70,74 @@ impl Hash for NodeState {
     }
 }
 
-/// Something that happens to a node.
+/// A stimulus: an event to which a node reacts.
 #[derive(Debug, Hash)]
 pub(super) enum Happening<'a> {
-    /// A client asks.
+    /// A client submits a request.
     Asked(RequestId, &'a Request),
     /// A message arrives.
     Arrives(&'a Hashed<Envelope>),
     /// A timer fires.
     Fires(Alarm),
-    /// It crashes, and starts again from its journal.
+    /// The node crashes and restarts from its journal.
     Crashes,
-    /// The same, and its disk did not have all of it yet.
+    /// The node crashes and restarts without its unsynced records.
     LosesPower,
-    /// It learns of this ring of the setup's list.
+    /// The node learns of the setup's ring with this index.
     Learns(usize),
-    /// Somebody asks it for this change of the setup's list.
+    /// An operator requests the setup's change with this index.
     Changes(usize),
 }
 
-/// What a node does then.
+/// A node's reaction to a stimulus.
 pub(super) struct Reaction {
-    /// Its state afterwards. None: one of the core's invariants does not hold.
+    /// The next state, or `None` if one of the core's invariants failed.
     pub(super) after: Option<Hashed<NodeState>>,
-    /// What others notice of it.
+    /// The externally visible effects.
     pub(super) effects: Vec<Effect>,
-    /// It says nothing, and waits for nothing.
+    /// Whether the node sent nothing and armed no timer.
     pub(super) is_silent: bool,
-    /// Its state is as before; or at least its shard's.
+    /// Whether the node's state is unchanged, and whether its shard's is.
     pub(super) is_same: bool,
     pub(super) is_same_shard: bool,
-    /// It holds an older version of the key, or none any more, though no tombstone of it was collected.
+    /// Whether the key's version decreased, or its record vanished without a purge.
     pub(super) goes_back: bool,
 }
 
-/// What others notice.
+/// An externally visible effect of a step.
 pub(super) enum Effect {
-    /// It sends a message.
+    /// The node sends a message.
     Sends(Hashed<Envelope>),
-    /// It answers a client.
+    /// The node replies to a client.
     Answers(RequestId, Reply),
-    /// It arms a timer.
+    /// The node arms a timer.
     Arms(Alarm),
 }
 
-/// What judges the history of the clients. An operation is named by its client and its number.
+/// The checker of client histories. An operation is identified by its client and sequence number.
 pub(super) type Tester = LinearizabilityTester<(usize, usize), Register<Option<Value>>>;
 
-/// What is added to a history.
+/// An event in a client history.
 #[derive(Hash)]
 pub(super) enum Told {
     /// An operation begins.
     Invoked(RegisterOp<Option<Value>>),
-    /// It ends.
+    /// An operation completes.
     Returned(RegisterRet<Option<Value>>),
 }
 
-/// What was found out so far.
+/// The cache, partitioned by hash.
 #[derive(Default)]
 pub(super) struct Reactions(Vec<Mutex<Part>>);
 
-/// A part of it.
+/// One partition of the cache.
 #[derive(Default)]
 pub(super) struct Part {
-    /// By the hashes of a state and of what happens.
+    /// Reactions, keyed by the hashes of the state and the stimulus.
     pub(super) reactions: FxHashMap<(u64, u64), Arc<Reaction>>,
-    /// By their hashes: equal states are one.
+    /// Interned states, keyed by hash.
     states: FxHashMap<u64, Hashed<NodeState>>,
-    /// By the hashes of a history and of what is added to it: the longer history, and whether it is linearizable.
+    /// Extended histories and whether they are linearizable, keyed by the hashes of the history and the new event.
     histories: FxHashMap<(u64, u64), (Hashed<Tester>, bool)>,
 }
 
@@ -146,13 +146,14 @@ impl Reactions {
         Self((0..PARTS).map(|_| Mutex::default()).collect())
     }
 
-    /// What is known of a state, by its hash.
+    /// Locks the partition for a hash.
     pub(super) fn part(&self, hash: u64) -> MutexGuard<'_, Part> {
-        let place = usize::try_from(hash % PARTS as u64).expect("there are few");
+        let place = usize::try_from(hash % PARTS as u64).expect("a partition index fits in usize");
         self.0[place].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A history with something added, and whether it is linearizable. There are far fewer histories than states.
+    /// Returns a history extended by an event, and whether it is linearizable. The result is cached, since there are
+    /// far fewer histories than states.
     pub(super) fn tell(
         &self,
         before: &Hashed<Tester>,
@@ -168,14 +169,14 @@ impl Reactions {
                 Told::Invoked(what) => tester.on_invoke(op, what.clone()),
                 Told::Returned(answer) => tester.on_return(op, answer.clone()),
             }
-            .expect("a client asks one thing at a time, and is answered once");
+            .expect("each operation is invoked once and returns at most once");
             let is_consistent = tester.is_consistent();
             (Hashed::new(tester), is_consistent)
         };
         self.part(key.0).histories.entry(key).or_insert_with(judge).clone()
     }
 
-    /// The same state as others have it.
+    /// Interns a state, so that equal states share one allocation.
     pub(super) fn share(&self, state: Hashed<NodeState>) -> Hashed<NodeState> {
         let hash = state.fingerprint();
         self.part(hash).states.entry(hash).or_insert(state).clone()

@@ -1,4 +1,4 @@
-//! What decides a model.
+//! The parameters of a model: clients, fault budget and rings.
 
 use std::sync::Arc;
 
@@ -12,43 +12,43 @@ use kv::core::{
     types::{Key, NodeId, Value},
 };
 
-/// The key of all models.
+/// The key that all models use.
 pub const KEY: &str = "k";
 
-/// A request of a client's plan.
+/// A request in a client's plan.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Ask {
-    /// The node that is asked.
+    /// The coordinator.
     pub node: NodeId,
-    /// What.
+    /// The request.
     pub request: Request,
 }
 
-/// Stores a value.
+/// Plans a put through a node.
 pub fn put(node: u32, value: &str, level: Level) -> Ask {
     let (key, value) = (Key::trusted(KEY), Some(Value::trusted(value)));
     Ask { node: NodeId(node), request: Request::Put { key, value, level } }
 }
 
-/// Stores a value that is there until so many milliseconds by the clocks.
+/// Plans a put of a value that expires at `ms` milliseconds on the nodes' clocks.
 pub fn put_until(node: u32, value: &str, ms: u64, level: Level) -> Ask {
     let (key, value) = (Key::trusted(KEY), Value::trusted(value).until(ms.try_into().ok()));
     Ask { node: NodeId(node), request: Request::Put { key, value: Some(value), level } }
 }
 
-/// Deletes.
+/// Plans a delete through a node.
 pub fn delete(node: u32, level: Level) -> Ask {
     let key = Key::trusted(KEY);
     Ask { node: NodeId(node), request: Request::Put { key, value: None, level } }
 }
 
-/// Reads.
+/// Plans a get through a node.
 pub fn get(node: u32, level: Level) -> Ask {
     let (key, at_least) = (Key::trusted(KEY), None);
     Ask { node: NodeId(node), request: Request::Get { key, level, at_least } }
 }
 
-/// Whether a message is one by which a slot is handed over.
+/// Returns whether a message is part of a slot handover.
 pub fn hands_over(body: &Body) -> bool {
     matches!(
         body,
@@ -60,65 +60,66 @@ pub fn hands_over(body: &Body) -> bool {
     )
 }
 
-/// How often something may go wrong, or happen early.
+/// The fault budget: how many times each fault or optional timer may occur.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Budget {
     /// Messages lost.
     pub losses: u8,
     /// Messages delivered twice.
     pub doubles: u8,
-    /// Nodes that crash, and start again from their journals.
+    /// Crashes, each followed by a restart from the journal.
     pub crashes: u8,
-    /// Hedge timers that fire while messages are on their way.
+    /// Hedge timers that fire while messages are in flight.
     pub hedges: u8,
-    /// Timeouts that fire while messages are on their way.
+    /// Timeouts that fire while messages are in flight.
     pub timeouts: u8,
-    /// Comparisons of digests that begin while requests are under way.
+    /// Anti-entropy passes that start before all requests are complete.
     pub syncs: u8,
-    /// Proposers that try again.
+    /// Retries by Paxos proposers.
     pub proposals: u8,
-    /// Further rounds of pulls and offers.
+    /// Additional rounds of pulls and handover offers.
     pub pulls: u8,
-    /// Rounds in which tombstones are collected: those with an earlier time than the collector's clock.
+    /// Tombstone GC rounds, which purge the tombstones older than the node's clock.
     pub collects: u8,
 }
 
-/// What decides a model.
+/// The parameters of a model.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// Its name.
+    /// The name that selects the model on the command line.
     pub name: &'static str,
-    /// What it is about, in a line.
+    /// A one-line description.
     pub about: &'static str,
-    /// How many distinct states there are, as it was once counted.
+    /// The expected number of distinct states. A different count fails the check.
     pub states: usize,
-    /// What the nodes' wall clocks say. As many as there are nodes.
+    /// The constant wall clock of each node, in microseconds. The length is the number of nodes.
     pub clocks: Vec<u64>,
-    /// The plans of the clients.
+    /// The requests of each client, in order.
     pub plans: Vec<Vec<Ask>>,
-    /// What may go wrong.
+    /// The fault budget.
     pub budget: Budget,
-    /// Whether, when all is quiet, each two nodes compare digests.
+    /// Whether every pair of nodes runs anti-entropy once the cluster is idle.
     pub converges: bool,
     /// Whether histories are tested for linearizability.
     pub is_register: bool,
-    /// The rings that are decided, one after the other; the nodes start with the first. Empty: one ring of
-    /// all nodes, for ever.
+    /// The rings that are decided, in order. The nodes start with the first. If empty, there is one permanent ring of
+    /// all nodes.
     pub rings: Vec<Arc<Ring>>,
-    /// Changes of the ring that somebody asks a node for.
+    /// The ring changes that an operator requests, each from a node.
     pub changes: Vec<(NodeId, Change)>,
-    /// Whether such a message is sent at all. All others are lost.
+    /// Selects the messages that are sent. All others are dropped.
     pub speaks: fn(&Body) -> bool,
-    /// Nodes that are dead from the beginning.
+    /// The nodes that are down from the start.
     pub dead: Vec<NodeId>,
-    /// The nodes that may crash. Empty: all.
+    /// The nodes that may crash. If empty, all may.
     pub frail: Vec<NodeId>,
-    /// Who alone makes further rounds of pulls and offers, each when all messages of handing over have
-    /// arrived. None: all nodes do, at any time.
+    /// The only node that runs additional transfer rounds, and only while no handover message is in flight. If `None`,
+    /// any node may at any time.
     pub patient: Option<NodeId>,
-    /// How many hints a node keeps at most: none, where hints are not what a model is about.
+    /// The maximum number of hints per node. Zero except in models of hinted handoff.
     pub max_hints: usize,
-    /// How many other records of the key's slot its first owners hold. If there are any, a page has one record.
+    /// The number of other records that the initial replicas hold in the key's slot. If nonzero, the page size is one
+    /// record.
     pub others: usize,
 }
 
@@ -146,12 +147,12 @@ impl Default for Setup {
 }
 
 impl Setup {
-    /// R.
+    /// Returns the replication factor.
     pub fn replication(&self) -> usize {
         self.clocks.len().min(3)
     }
 
-    /// What a node holds at first: records on both sides of the key, as keys are ordered.
+    /// Returns a node's initial records, which lie on both sides of the key in key order.
     pub(super) fn held(&self, ring: &Ring, node: NodeId) -> Arc<[(Key, Record)]> {
         let slot = ring.slot_of(KEY);
         if ring.owners(slot).position(node).is_none() {
@@ -167,8 +168,8 @@ impl Setup {
     }
 }
 
-/// The first ring of so many members, the same as in the simulation; each key is on three of them.
+/// Returns the initial ring for a number of members, as in the simulation, with a replication factor of up to three.
 pub fn ring_of(members: usize, size: u16) -> Ring {
     let addresses: Vec<String> = (1..=members).map(|node| format!("node{node}:1")).collect();
-    Ring::form(&addresses, members.min(3), size).expect("few members fit")
+    Ring::form(&addresses, members.min(3), size).expect("a small cluster fits in the ring")
 }

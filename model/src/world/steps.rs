@@ -1,4 +1,4 @@
-//! What a node does when something happens to it, and what comes of it.
+//! Model steps: applying a node's reaction to the state, and checking the per-step properties.
 
 use std::sync::Arc;
 
@@ -21,17 +21,17 @@ use super::{
 };
 use crate::actor::State;
 
-/// Whether a message may change its receiver, now or later, while that one does not crash.
+/// Returns whether a message may affect its receiver, now or later, provided that the receiver does not crash.
 fn may_matter(receiver: &State, body: &Body) -> bool {
     let State { shard, topology, .. } = receiver;
     let promised = topology.acceptor().promised;
     match body {
         Body::Topology(TopologyBody::Paxos(paxos)) => match paxos {
-            // The next ballot of a proposer is above all that it promised, to itself too.
+            // A proposer's next ballot is above every ballot that it has promised, including its own.
             Paxos::Promise { ballot, .. } | Paxos::Accepted { ballot } => {
                 topology.ballot() == Some(*ballot) || promised.is_none_or(|p| p < *ballot)
             }
-            // Refused at once: who asked goes on as if it had heard nothing.
+            // A lower ballot is rejected immediately, and the proposer continues as if it had no response.
             Paxos::Prepare { ballot } | Paxos::Accept { ballot, .. } => {
                 promised.is_none_or(|p| p <= *ballot)
             }
@@ -53,7 +53,7 @@ fn may_matter(receiver: &State, body: &Body) -> bool {
 }
 
 impl ClusterModel {
-    /// Something happens to a node.
+    /// Applies a stimulus to a node.
     pub(super) fn step(&self, world: &mut ModelState, node: NodeId, happens: &Happening<'_>) {
         let at = node.0 as usize - 1;
         let before = world.nodes[at].clone();
@@ -76,8 +76,8 @@ impl ClusterModel {
         }
     }
 
-    /// What it breaks that a node no longer has this version of the key. No owner may lose it, on its own
-    /// ring: and who is none may forget it once each owner of the newest ring has it.
+    /// Returns the property, if any, that a node violates by losing this version of the key. A replica on the node's
+    /// own ring must never lose it. Any other node may drop it once every replica of the latest ring has it.
     fn is_broken_by_going_back(
         &self,
         world: &ModelState,
@@ -93,9 +93,9 @@ impl ClusterModel {
         self.owned(world).any(|held| held < before).then_some(broken::DROPPED)
     }
 
-    /// Drops answers that nobody awaits, and proposals that come too late: their arrival changes nothing,
-    /// now or later. That a node which may crash remembers afterwards what it promised, or under which
-    /// names it asked, is not to be taken for granted.
+    /// Prunes responses that no operation awaits, and outdated proposals, since they can never have an effect. Messages
+    /// to a node that may still crash are kept: the model must not assume that it remembers its promises and operation
+    /// ids.
     fn forget_dead_messages(&self, world: &mut ModelState) {
         let mut network = std::mem::take(&mut world.network);
         network.retain(|envelope| {
@@ -105,9 +105,9 @@ impl ClusterModel {
         world.network = network;
     }
 
-    /// Drops messages of older epochs than that of their receiver, once it is seen that they do nothing:
-    /// epochs only grow, so they never will. That a crash makes none forget its epoch is not taken for
-    /// granted.
+    /// Prunes messages from an epoch older than their receiver's, after checking that they have no effect. Epochs only
+    /// grow, so they never will. Messages to a node that may still crash are kept: the model must not assume that it
+    /// remembers its epoch.
     pub(super) fn forget_fenced_messages(&self, world: &mut ModelState) {
         let mut network = std::mem::take(&mut world.network);
         network.retain(|envelope| {
@@ -121,7 +121,7 @@ impl ClusterModel {
         world.network = network;
     }
 
-    /// What a node would do if a message arrived now.
+    /// Returns the receiver's reaction if a message arrived now.
     pub(super) fn on_arrival(
         &self,
         world: &ModelState,
@@ -154,7 +154,7 @@ impl ClusterModel {
             Request::Get { level, .. } | Request::Put { level, .. } if level.is_majority() => {
                 world.newest_ended(self)
             }
-            // As a connection does, with room for all keys.
+            // Track the session's version as a connection does, with unlimited capacity.
             Request::Get { level: Level::Session, at_least, .. } => {
                 let seen = world.clients[client].outcomes.iter().filter_map(Outcome::version).max();
                 *at_least = seen;
@@ -178,7 +178,7 @@ impl ClusterModel {
     fn answered(&self, world: &mut ModelState, at: usize, request: RequestId, reply: Reply) {
         let client = usize::try_from(request.0 >> 8).expect("few clients");
         let number = usize::try_from(request.0 & 0xff).expect("few requests");
-        // A node that crashed cannot answer: its client has gone on.
+        // Ignore a reply to a request that its client abandoned when the node crashed.
         let is_awaited = world.clients[client].outcomes.len() == number;
         let Some(needs) = world.clients_mut()[client].waiting.take_if(|_| is_awaited) else {
             return;
@@ -189,7 +189,7 @@ impl ClusterModel {
             world.broken = Some(broken::P6);
         }
         if let Reply::Found(record) = &reply {
-            // Whoever finds nothing may be told of a tombstone that was collected.
+            // An empty result may stand for a purged tombstone.
             let is_collected =
                 record.is_none() && needs.is_some_and(|needs| needs.timestamp <= world.collected());
             if !is_collected && record.as_ref().map(|record| record.version) < needs {
@@ -207,7 +207,7 @@ impl ClusterModel {
                 Reply::Found(found) => Some(RegisterRet::ReadOk(
                     found.as_ref().and_then(|record| record.value.clone()),
                 )),
-                // It may have happened, or may happen still: it stays open.
+                // A failed operation may have taken effect, or still may, so it stays open in the history.
                 Reply::Listed(..) | Reply::Failed(_) => None,
             };
             if let Some(answer) = answer {
@@ -216,12 +216,12 @@ impl ClusterModel {
                 (*tester, *agrees) = (told, *agrees && is_consistent);
             }
         }
-        // A step takes a node to one ring at most, and answers come after that.
+        // A step installs at most one ring, and its replies come after that.
         let epoch = world.nodes[at].shard.epoch();
         world.clients_mut()[client].outcomes.push(Outcome::Answered { reply, epoch });
     }
 
-    /// Whether a request wrote what was found.
+    /// Returns whether some request wrote the record that a read returned.
     pub(super) fn was_written(&self, world: &ModelState, found: Option<&Record>) -> bool {
         let Some(record) = found else { return true };
         world.clients.iter().zip(&self.setup.plans).any(|(client, plan)| {
@@ -233,7 +233,7 @@ impl ClusterModel {
                     }
                     Outcome::Answered { .. } | Outcome::Unknown => false,
                 };
-                // A value that has a deadline may be over.
+                // A value with a TTL may be returned as a tombstone.
                 let is_it = matches!(&ask.request, Request::Put { value, .. } if *value == record.value
                     || record.value.is_none()
                         && value.as_ref().is_some_and(|value| value.deadline().is_some()));
@@ -255,8 +255,8 @@ impl ClusterModel {
     }
 
     pub(super) fn fire(&self, world: &mut ModelState, node: NodeId, timer: Alarm) {
-        // One firing stands for as many as it takes until an owner counts as silent, or until a proposer
-        // that heard another takes its turn.
+        // One firing stands for as many as it takes for a replica to count as silent, or for a proposer that deferred
+        // to another to propose.
         let times = match timer {
             Alarm::Shard(_, ShardTimer::Pull) => SILENT_ROUNDS,
             Alarm::Topology(TopologyTimer::Propose) => 2,
