@@ -1,6 +1,6 @@
-//! A lock that node 1 keeps for all, with a mistake: who holds it is in memory only, so that after a crash another
-//! client gets it too. It is a [`System`] of its own, with all that one has to say. Without arguments it finds a seed
-//! that shows the mistake; a seed replays that one; `mended` runs the same nodes with a journal.
+//! A lock service on node 1, with a bug: the holder is kept only in memory, so after a crash a second client can
+//! acquire the lock. The example implements [`System`] directly. With no argument, it finds a failing seed. Pass a seed
+//! to replay it, or `mended` to run the nodes with a journal.
 use std::{collections::BTreeMap, env::args, io};
 
 use harness::{
@@ -20,7 +20,7 @@ use harness::{
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantArray};
 
-/// What a client does.
+/// A client operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Action {
     Acquire,
@@ -40,14 +40,14 @@ impl scenario::Action for Action {
     }
 }
 
-/// The same on its way to a node: a release names the ticket under which the lock was acquired.
+/// A client request. A release carries the ticket under which the lock was acquired.
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum Ask {
     Acquire,
     Release(u64),
 }
 
-/// What nodes say to each other, each with the ticket of the operation.
+/// A message between nodes. Each starts with the operation's ticket.
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum Message {
     Acquire(u64),
@@ -55,7 +55,7 @@ pub(crate) enum Message {
     Say(u64, Reply),
 }
 
-/// What a client is told.
+/// A reply to a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Reply {
     Granted,
@@ -63,20 +63,20 @@ pub(crate) enum Reply {
     Released,
 }
 
-/// A node, with a journal or without.
+/// A node. `MENDED` enables the journal.
 pub(crate) struct Node<const MENDED: bool> {
     me: u32,
     /// The ticket under which the lock was acquired, if it is held.
     holder: Option<u64>,
-    /// What may be said once so many entries of the journal are durable.
+    /// Messages that wait for a journal position to be durable: the position, the receiver, and the message.
     held_back: Vec<(u64, u32, Message)>,
 }
 
-/// The system.
+/// The system under test.
 pub(crate) struct Lock<const MENDED: bool>;
 
 impl<const MENDED: bool> Node<MENDED> {
-    /// The lock changes hands, and somebody is told.
+    /// Changes the holder and sends `response`, which waits for the journal if there is one.
     fn hold(&mut self, holder: Option<u64>, to: u32, say: Message, io: &Io<Lock<MENDED>>) {
         self.holder = holder;
         match MENDED {
@@ -97,7 +97,7 @@ impl<const MENDED: bool> System for Lock<MENDED> {
     type Ask = Ask;
     type Reply = Reply;
     type Answer = Reply;
-    /// The ticket under which it holds the lock.
+    /// The ticket under which the client holds the lock.
     type Client = Option<u64>;
     type Wish = ();
     type Change = ();
@@ -183,10 +183,10 @@ impl<const MENDED: bool> Operated for Lock<MENDED> {
     type Operator = Idle;
 }
 
-/// What is promised.
+/// The properties of a lock.
 #[derive(Clone, Copy, Debug, VariantArray, IntoStaticStr)]
 pub(crate) enum Promise {
-    /// No two clients hold the lock at a time.
+    /// Mutual exclusion: no two clients hold the lock at once.
     OneHolder,
 }
 
@@ -207,7 +207,7 @@ impl<const MENDED: bool> Judged for Lock<MENDED> {
 
 impl Property<Vec<Done<Action, Reply>>> for Promise {
     fn judge(self, history: &Vec<Done<Action, Reply>>, _: &mut Tally) -> Result<(), Violation> {
-        // Moments: a client has the lock from its answer to its next release.
+        // A client holds the lock from the return of its acquire to the invocation of its next release.
         let mut moments: BTreeMap<u64, (u32, usize, bool)> = BTreeMap::new();
         for (place, done) in history.iter().enumerate() {
             match done.action {
@@ -240,7 +240,7 @@ impl<const MENDED: bool> Narrated for Lock<MENDED> {
     type Narrator = narrator::Plain;
 }
 
-/// A seed's scenario.
+/// Generates the scenario of a seed.
 pub(crate) fn scenario(seed: u64, nodes: u32) -> Scenario<Plain, Action, ()> {
     swarm::scenario(seed, nodes, 3, &[Action::Acquire, Action::Release])
 }

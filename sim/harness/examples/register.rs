@@ -1,12 +1,11 @@
-//! A register that a majority keeps, with a mistake: a read answers without a write-back, so that a later read
-//! of other nodes may find less. Source: Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing
-//! Systems" (1995). Without arguments it finds a seed that shows it; a seed replays that one; `mended` runs the
-//! same nodes with the write-back.
+//! The ABD register (Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing Systems", 1995) with a bug:
+//! reads skip the write-back, so a later read of another majority can return an older value. With no argument, finds a
+//! failing seed. Pass a seed to replay it, or `mended` to run the nodes with the write-back.
 use std::{collections::BTreeMap, env::args, io};
 
 use harness::prelude::*;
 
-/// When a value was put, and through which node.
+/// The timestamp of a put, and the node that coordinated it.
 pub(crate) type Value = (u64, u32);
 
 #[derive(Clone, Debug, Hash)]
@@ -17,14 +16,14 @@ pub(crate) enum Message {
     Found(u64, Value),
 }
 
-/// A node, with the write-back or without.
+/// A node. `MENDED` enables the write-back.
 pub(crate) struct Node<const MENDED: bool> {
     me: u32,
     nodes: u32,
     held: Value,
-    /// Who answered the read, or the write (true), of each operation, and with which value.
+    /// The responses so far, by sender, for each operation's read phase (false) or write phase (true).
     asked: BTreeMap<(u64, bool), BTreeMap<u32, Value>>,
-    /// What may be said once so many entries of the journal are durable.
+    /// Messages that wait for a journal position to be durable: the position, the receiver, and the message.
     held_back: Vec<(u64, u32, Message)>,
 }
 
@@ -35,7 +34,7 @@ impl<const MENDED: bool> Node<MENDED> {
         (1..=self.nodes).for_each(|node| io.send(node, message.clone()));
     }
 
-    /// A node answered: the newest value, once a majority did.
+    /// Records a response. Returns the newest value once a majority has responded.
     fn count(&mut self, of: (u64, bool), from: u32, value: Value) -> Option<Value> {
         let answers = self.asked.get_mut(&of)?;
         answers.insert(from, value);

@@ -1,7 +1,7 @@
-//! What goes wrong in a run.
+//! Faults that a scenario can inject.
 //!
-//! To add a fault: name it here, apply it in `run/faults.rs`, and draw it in `swarm.rs`. The compiler asks for
-//! all three, and a sweep in which it never happens fails.
+//! To add a fault, declare it here, apply it in `run/faults.rs`, and generate it in `explore/swarm.rs`. The compiler
+//! enforces all three, and a sweep that never injects it fails.
 
 use serde::{Deserialize, Serialize};
 use strum::{EnumDiscriminants, IntoStaticStr, VariantArray};
@@ -11,101 +11,103 @@ use crate::{
     util::text::{TIED, count, length, nodes},
 };
 
-/// Something that goes wrong for a while.
+/// A fault with its start time and duration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Fault {
-    /// When it begins, in milliseconds.
+    /// The start time, in milliseconds.
     pub at_ms: u64,
-    /// How long it lasts, in milliseconds. All end when the run heals.
+    /// The duration, in milliseconds. Every fault ends at the latest when the run heals.
     pub for_ms: u64,
-    /// What it is.
+    /// The kind of fault.
     pub kind: FaultKind,
 }
 
-/// What goes wrong.
+/// A kind of fault, with its parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, EnumDiscriminants)]
 #[strum_discriminants(
     name(FaultName),
     derive(PartialOrd, Ord, Hash, VariantArray, IntoStaticStr),
-    doc = "The kinds of faults, by name."
+    doc = "A kind of fault, without its parameters."
 )]
 pub enum FaultKind {
-    /// These nodes stop at once and start again at the end: what was not durable is lost.
+    /// Power failure of these nodes, which lose unsynced data. They restart when the fault ends.
     #[strum_discriminants(strum(serialize = "crash"))]
     Crash(Vec<u32>),
-    /// All nodes that run stop at once and start again at the end: what was not durable is lost.
+    /// Power failure of all running nodes, which lose unsynced data. They restart when the fault ends.
     #[strum_discriminants(strum(serialize = "crash of all"))]
     CrashAll,
-    /// This node loses power in the middle of a step, and soon starts again. Steps without effects do not count.
+    /// Power failure of one node in the middle of a step. The node restarts soon after. Steps without effects do not
+    /// count.
     #[strum_discriminants(strum(serialize = "crash within a step"))]
     CrashPoint {
         /// The node.
         node: u32,
-        /// How many steps it completes first.
+        /// The number of steps that the node completes first.
         steps: u32,
-        /// How many outputs of the next step still leave it: first its answers, then its messages.
+        /// The number of outputs of the next step that are still sent: replies first, then messages.
         outputs: u32,
     },
-    /// This node's process ends in order, its disk is damaged, and it starts again at the end.
+    /// Disk corruption (bit rot): the node shuts down cleanly, its disk is corrupted, and it restarts when the fault
+    /// ends.
     #[strum_discriminants(strum(serialize = "rot"))]
     Rot(u32),
-    /// This node's disk has no room for anything new.
+    /// The node's disk is full.
     #[strum_discriminants(strum(serialize = "full disk"))]
     FullDisk(u32),
-    /// Each sync of this node's disk takes so many microseconds longer.
+    /// Each fsync of the node's disk takes this many microseconds longer.
     #[strum_discriminants(strum(serialize = "slow disk"))]
     SlowDisk(u32, u64),
-    /// This node does nothing, and then all that it missed at once.
+    /// Process pause: the node handles no input, and receives its entire backlog when the fault ends.
     #[strum_discriminants(strum(serialize = "pause"))]
     Pause(u32),
-    /// As a pause, and the next request of each client goes to this node: it lies in its socket.
+    /// A pause during which each client's next request goes to the paused node, and waits in its socket.
     #[strum_discriminants(strum(serialize = "pause with requests"))]
     Stall(u32),
-    /// What this node sends and receives takes so many microseconds longer.
+    /// Messages to and from the node take this many microseconds longer.
     #[strum_discriminants(strum(serialize = "slow node"))]
     Slow(u32, u64),
-    /// No message between these nodes and the others.
+    /// Network partition between these nodes and all others.
     #[strum_discriminants(strum(serialize = "partition"))]
     Partition(Vec<u32>),
-    /// No message from the first to the second.
+    /// Asymmetric partition: drops messages from the first set of nodes to the second.
     #[strum_discriminants(strum(serialize = "one-way partition"))]
     OneWay(Vec<u32>, Vec<u32>),
-    /// As a partition, on and off every so many milliseconds.
+    /// A partition that toggles off and on at this interval, in milliseconds.
     #[strum_discriminants(strum(serialize = "flapping partition"))]
     Flapping(Vec<u32>, u64),
-    /// Every link loses, doubles and reorders so many more, in thousandths.
+    /// Lossy network: raises the loss, duplication and reordering rates of every link.
     #[strum_discriminants(strum(serialize = "storm"))]
     Storm {
-        /// Lost.
+        /// The additional loss rate, in thousandths.
         loss: u32,
-        /// Doubled.
+        /// The additional duplication rate, in thousandths.
         duplicate: u32,
-        /// Reordered.
+        /// The additional reordering rate, in thousandths.
         reorder: u32,
     },
-    /// Latencies have a long tail: one of x messages takes more than x times as long as usual, up to a few seconds.
+    /// Long-tailed latency: one message in x takes more than x times the normal latency, up to a few seconds.
     #[strum_discriminants(strum(serialize = "long tail"))]
     LongTail,
-    /// This node's wall clock jumps by so many microseconds, and back at the end.
+    /// The node's wall clock jumps by this many microseconds, and jumps back when the fault ends.
     #[strum_discriminants(strum(serialize = "clock jump"))]
     ClockJump(u32, i64),
 }
 
 impl FaultName {
-    /// As logs and tables have it.
+    /// Returns the name used in logs and tables.
     pub fn name(self) -> &'static str {
         self.into()
     }
 }
 
 impl FaultKind {
-    /// As logs and tables have it.
+    /// Returns the name used in logs and tables.
     pub fn name(&self) -> &'static str {
         FaultName::from(self).name()
     }
 
-    /// The nodes that it names.
+    /// Returns the nodes that the fault names explicitly.
     pub fn nodes(&self) -> Vec<u32> {
         match self {
             FaultKind::Crash(nodes)
@@ -124,7 +126,8 @@ impl FaultKind {
         }
     }
 
-    /// Whether it parts nodes from each other, in one direction at least: operators are told while one is on.
+    /// Returns whether the fault is a partition, in at least one direction. The operator is informed while one is
+    /// active.
     pub fn is_partition(&self) -> bool {
         match FaultName::from(self) {
             FaultName::Partition | FaultName::OneWay | FaultName::Flapping => true,
@@ -143,9 +146,9 @@ impl FaultKind {
         }
     }
 
-    /// Whether its numbers are of a size that a run can have.
+    /// Checks that the fault's parameters are in range.
     pub(crate) fn check(&self) -> Sense {
-        let most = i64::try_from(MAX_US).expect("an hour");
+        let most = i64::try_from(MAX_US).expect("one hour fits in i64");
         match self {
             FaultKind::Flapping(_, period_ms) => {
                 within("a flapping partition's period", *period_ms, 1..=MAX_MS)
@@ -169,63 +172,67 @@ impl FaultKind {
         }
     }
 
-    /// How a story tells that it begins.
+    /// Describes the start of the fault, for a story.
     pub fn beginning(&self) -> String {
         match self {
-            FaultKind::Crash(of) => format!("{} crash, and lose what is not durable", nodes(of)),
-            FaultKind::CrashAll => "all nodes crash, and lose what is not durable".into(),
+            FaultKind::Crash(of) => format!("crash of {}, losing unsynced data", nodes(of)),
+            FaultKind::CrashAll => "crash of all nodes, losing unsynced data".into(),
             FaultKind::CrashPoint { node, steps, outputs } => {
                 let (steps, outputs) = (count(*steps, "more step"), count(*outputs, "output"));
-                format!("n{node} will crash after {steps}, and {outputs} of the next one")
+                format!("n{node} will crash after {steps} and {outputs} of the next step")
             }
-            FaultKind::LongTail => "some messages take much longer than usual".into(),
-            FaultKind::Rot(node) => format!("n{node} ends, and its disk is damaged"),
+            FaultKind::LongTail => "long-tailed latency on all links".into(),
+            FaultKind::Rot(node) => format!("n{node} shuts down for disk corruption"),
             FaultKind::FullDisk(node) => format!("n{node}'s disk is full"),
             FaultKind::SlowDisk(node, by_us) => {
-                format!("n{node}'s disk is slow: each sync takes {} longer", length(*by_us))
+                format!("n{node}'s disk is slow: each fsync takes {} longer", length(*by_us))
             }
-            FaultKind::Pause(node) => format!("n{node} stands still"),
+            FaultKind::Pause(node) => format!("n{node} paused"),
             FaultKind::Stall(node) => {
-                format!("n{node} stands still, with the next request of each client in its socket")
+                format!("n{node} paused, with each client's next request waiting in its socket")
             }
             FaultKind::Slow(node, by_us) => {
                 let by = length(*by_us);
-                format!("n{node} is slow: all that it sends and receives takes {by} longer")
+                format!("n{node} is slow: messages to and from it take {by} longer")
             }
             FaultKind::Partition(side) => {
-                format!("partition: {} apart from all others", nodes(side))
+                format!("partition: {} isolated from all other nodes", nodes(side))
             }
             FaultKind::OneWay(from, to) => {
-                format!("one-way partition: nothing from {} reaches {}", nodes(from), nodes(to))
+                format!(
+                    "one-way partition: messages from {} to {} are dropped",
+                    nodes(from),
+                    nodes(to)
+                )
             }
             FaultKind::Flapping(side, period_ms) => {
                 let (side, every) = (nodes(side), length(period_ms * 1_000));
                 format!(
-                    "flapping partition: {side} apart from all others, off and on every {every}"
+                    "flapping partition: {side} isolated from all other nodes, toggling every {every}"
                 )
             }
             FaultKind::Storm { loss, duplicate, reorder } => {
-                let fates = [(*loss, "lost"), (*duplicate, "doubled"), (*reorder, "reordered")];
-                format!("network storm: of all messages {} beside the usual", shares(fates))
+                let fates = [(*loss, "lost"), (*duplicate, "duplicated"), (*reorder, "reordered")];
+                format!("lossy network: an extra {}", shares(fates))
             }
             FaultKind::ClockJump(node, by_us) => {
-                let way = if *by_us < 0 { "back" } else { "ahead" };
-                format!("the clock of n{node} jumps {way} by {}", length(by_us.unsigned_abs()))
+                let way = if *by_us < 0 { "back" } else { "forward" };
+                format!("n{node}'s clock jumps {way} by {}", length(by_us.unsigned_abs()))
             }
         }
     }
 
-    /// How a story tells that it ends.
+    /// Describes the end of the fault, for a story.
     pub fn ending(&self) -> String {
         match self {
-            FaultKind::Crash(of) => format!("{} may start again", nodes(of)),
-            FaultKind::CrashAll => "all nodes may start again".into(),
-            FaultKind::CrashPoint { node, .. } => format!("n{node} is no longer about to crash"),
-            FaultKind::LongTail => "new messages take as long as usual".into(),
-            FaultKind::Rot(node) => format!("n{node} may start again"),
-            FaultKind::FullDisk(node) => format!("n{node}'s disk has room again"),
+            FaultKind::Crash(of) => format!("{} may restart", nodes(of)),
+            FaultKind::CrashAll => "all nodes may restart".into(),
+            FaultKind::CrashPoint { node, .. } => format!("n{node}'s crash point is disarmed"),
+            FaultKind::LongTail => "long-tailed latency ends".into(),
+            FaultKind::Rot(node) => format!("n{node} may restart"),
+            FaultKind::FullDisk(node) => format!("n{node}'s disk is no longer full"),
             FaultKind::SlowDisk(node, _) => format!("n{node}'s disk is no longer slow"),
-            FaultKind::Pause(node) | FaultKind::Stall(node) => format!("n{node} goes on"),
+            FaultKind::Pause(node) | FaultKind::Stall(node) => format!("n{node} resumed"),
             FaultKind::Slow(node, _) => format!("n{node} is no longer slow"),
             FaultKind::Partition(side) => format!("the partition of {} ends", nodes(side)),
             FaultKind::OneWay(from, to) => {
@@ -234,13 +241,13 @@ impl FaultKind {
             FaultKind::Flapping(side, _) => {
                 format!("the flapping partition of {} ends", nodes(side))
             }
-            FaultKind::Storm { .. } => "the network storm ends".into(),
-            FaultKind::ClockJump(node, _) => format!("the clock of n{node} jumps back"),
+            FaultKind::Storm { .. } => "the network is no longer lossy".into(),
+            FaultKind::ClockJump(node, _) => format!("n{node}'s clock jump is reverted"),
         }
     }
 }
 
-/// How many messages more than usual have each of these fates, in thousandths.
+/// Formats the nonzero rates, given in thousandths, as labelled percentages.
 fn shares(of: [(u32, &str); 3]) -> String {
     let some = of.into_iter().filter(|(per_mille, _)| *per_mille > 0);
     let shares = some.map(|(share, fate)| format!("{}.{}{TIED}% {fate}", share / 10, share % 10));

@@ -1,139 +1,142 @@
-//! A journal that a system brings along: its own code, on a simulated [`crate::disk`] of bytes.
+//! Support for a system's own journal (write-ahead log): its real code, run on a simulated byte-level [`crate::disk`].
 //!
-//! A system without one has a list of entries that is kept perfectly ([`crate::world::disk`]). With one, that list
-//! remains as what should be on the disk: a start compares what the system's code finds with it.
+//! By default, a node's journal is an ideal list of entries ([`crate::world::disk`]). If the system has its own
+//! journal, that list serves as the reference model: at each start, the harness compares the recovered entries with it.
 //!
-//! # What is held against it
+//! # Checked properties
 //!
-//! - All that a sync had ended for is found after any crash, also of all nodes at once.
-//! - Of the rest, what is found is what was appended up to some write, and nothing behind it.
-//! - What is found says what the list says up to there, however much of it was cleaned away.
-//! - A whole disk does not pass for a damaged one.
+//! - Every entry covered by a completed fsync survives any crash, even of all nodes at once.
+//! - Of the unsynced entries, recovery returns a prefix that ends at a write boundary.
+//! - The recovered entries are equivalent to that prefix of the list, however much was compacted.
+//! - An intact disk is never reported as corrupt.
 
 use strum::{IntoStaticStr, VariantArray};
 
 use crate::record::tally::{Gate, Tally, Topic};
 
-/// A journal that is open.
+/// An open journal that the system under test implements.
 pub trait OwnJournal<E> {
-    /// Does a part of what can be done beside writing: makes room, or cleans, if it is long for what still counts.
-    /// `live`: the bytes that do, about. Returns entries of which those that still count have to be appended once more, before the next write.
+    /// Performs one increment of maintenance: preallocates space, or compacts if the journal is large relative to
+    /// `live`, its approximate number of live bytes. Returns the entries being compacted; the node must re-append the
+    /// live ones before the next write.
     ///
     /// # Errors
     ///
-    /// The disk fails.
+    /// Fails if the disk fails.
     fn tidy(&mut self, live: u64, tally: &mut Tally) -> Result<Vec<E>, Failed>;
 
-    /// Writes these entries. They are safe after the next sync. Without entries, it writes that all is safe, if that
-    /// is not on the disk. Returns a mark: the next start says up to which mark it found all.
+    /// Writes `entries`, which become durable at the next sync. With no entries, records that all earlier writes are
+    /// durable, unless the disk already has that record. Returns a *mark*, the position of this write; recovery reports
+    /// the mark up to which it found everything.
     ///
     /// # Errors
     ///
-    /// The disk fails.
+    /// Fails if the disk fails.
     fn write(&mut self, entries: &[E], tally: &mut Tally) -> Result<u64, Failed>;
 
-    /// Makes safe what was written.
+    /// Makes all written entries durable (fsync).
     ///
     /// # Errors
     ///
-    /// The disk fails.
+    /// Fails if the disk fails.
     fn sync(&mut self) -> Result<(), Failed>;
 }
 
-/// The disk failed: the process has to end.
+/// A disk error that forces the process to exit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failed {
-    /// There is no room. Nothing is lost, and a process that starts when there is can go on.
+    /// The disk is full. Nothing is lost, and a process that starts once there is space can continue.
     Full,
-    /// What it says.
+    /// Any other I/O error, with its message.
     Broken(String),
 }
 
-/// A journal that was opened, and what was in it.
+/// The result of recovery: an open journal and its contents.
 pub struct Opened<E> {
-    /// The journal.
+    /// The open journal.
     pub journal: Box<dyn OwnJournal<E>>,
-    /// Its entries, in order: without those that were cleaned away.
+    /// The recovered entries in order, without those that compaction removed.
     pub entries: Vec<E>,
-    /// Up to which mark it has all. Zero: it is new.
+    /// The mark up to which all writes were recovered. Zero for a new journal.
     pub mark: u64,
 }
 
-/// Why a journal was not opened.
+/// An error from opening a journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unopened<E> {
-    /// The disk failed: the process has to end, and the next one may have more luck.
+    /// The disk failed. The process must exit, and the next start may succeed.
     Failed(Failed),
-    /// Something that was safe is not as it was written: what is damaged, and the entries that can be read.
+    /// Durable data is corrupt: a description of the corruption, and the entries that can be salvaged.
     Damaged(String, Vec<E>),
 }
 
-/// The disks of the nodes' own journals, and how often they fail.
+/// The configuration of the nodes' simulated disks, including their fault rates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Disks {
-    /// The bytes of a sector: each is written by itself.
+    /// The sector size in bytes. Each sector is written independently.
     pub sector_bytes: usize,
-    /// So many syncs fail at most, before the faults are healed. The process ends, and another one starts.
+    /// The maximum number of failed fsyncs before the faults heal. After each, the process exits and restarts.
     pub sync_fails: u32,
-    /// One in so many syncs fails, as long as any may. At least 1.
+    /// One fsync in this many fails, until `sync_fails` is used up. At least 1.
     pub sync_fails_one_in: u32,
-    /// So many starts are interrupted at most, before the faults are healed: the power fails in the middle.
+    /// The maximum number of startups that a power failure interrupts before the faults heal.
     pub cut_starts: u32,
 }
 
-/// What should happen now and then where nodes have journals of their own.
+/// Coverage events ("sometimes assertions") for systems with their own journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, VariantArray, IntoStaticStr)]
 pub enum Sometimes {
     /// Entries were written.
     #[strum(serialize = "journal written")]
     Written,
-    /// They were made safe.
+    /// Written entries were fsynced.
     #[strum(serialize = "journal synced")]
     Synced,
-    /// A node started on what its journal had.
+    /// A node recovered from its journal.
     #[strum(serialize = "started from a journal on a disk")]
     Started,
-    /// What was not safe was there all the same.
+    /// Unsynced entries survived a crash.
     #[strum(serialize = "what was not synced survived a crash")]
     Survived,
-    /// What was not safe was lost.
+    /// Unsynced entries were lost in a power failure.
     #[strum(serialize = "what was not synced was lost with the power")]
     Lost,
-    /// Of what was not safe a part was there, and was cut off.
+    /// Recovery truncated a torn write at the end of the journal.
     #[strum(serialize = "a torn end of a journal was cut")]
     TailCut,
-    /// A segment was used again.
+    /// A segment was recycled.
     #[strum(serialize = "a segment was used again")]
     Reused,
-    /// What still counts of the oldest segment was written once more.
+    /// Compaction rewrote the live entries of the oldest segment.
     #[strum(serialize = "a journal was cleaned")]
     Cleaned,
-    /// A sync failed, and the process ended.
+    /// An fsync failed, and the process exited.
     #[strum(serialize = "a sync failed")]
     FailedSync,
-    /// There was no room for what was to be written, and the process ended.
+    /// A write found the disk full, and the process exited.
     #[strum(serialize = "a process ended because its disk was full")]
     FullDisk,
-    /// A node started though its disk was full.
+    /// A node started although its disk was full.
     #[strum(serialize = "a node started on a full disk")]
     StartedFull,
-    /// Two sectors of a disk changed places.
+    /// Two sectors of a disk were swapped.
     #[strum(serialize = "a sector of a disk was put elsewhere")]
     Swapped,
-    /// A start found that the journal was damaged.
+    /// Recovery detected a corrupt journal.
     #[strum(serialize = "a journal was found to be damaged")]
     Damaged,
-    /// A node began with what could be read of a damaged journal.
+    /// A node started with the entries salvaged from a corrupt journal.
     #[strum(serialize = "a node began with what could be read of a damaged journal")]
     HeadStart,
-    /// The power failed while a journal was opened.
+    /// The power failed during recovery.
     #[strum(serialize = "the power failed while a journal was opened")]
     CutStart,
 }
 
-/// The gates of systems whose nodes have journals of their own.
+/// Returns the coverage assertions for systems with their own journal.
 ///
-/// That a torn end is cut has none: only one in some hundred runs has it. What tests the journal alone has to see to that.
+/// [`Sometimes::TailCut`] is excluded, because it occurs in only one of several hundred runs. The journal's own tests
+/// must cover it.
 pub fn gates() -> Vec<Gate> {
     let name = |name: &Sometimes| Gate::new(Topic::Event, <&str>::from(name));
     let often = Sometimes::VARIANTS.iter().filter(|what| **what != Sometimes::TailCut);

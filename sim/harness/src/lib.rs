@@ -1,42 +1,39 @@
-//! Deterministic simulation of a distributed system: seeded faults, checks, stories and replays.
+//! Deterministic simulation testing for distributed systems: seeded fault injection, checkers, failure traces and
+//! replay.
 //!
-//! One queue of events moves a whole cluster on, in one thread. A seed decides which messages are lost, doubled
-//! and held back, which nodes crash and stand still, how their clocks lie, and what clients ask; so a run that
-//! fails can be run again, byte for byte. What is tested is the program itself: it is given one input at a
-//! time, and has effects through its [`system::Io`] alone.
+//! One event queue drives an entire cluster on a single thread. A seed determines which messages are lost, duplicated
+//! or reordered, which nodes crash or pause, how their clocks are skewed, and what clients request, so a failing run
+//! can be replayed byte for byte. The harness runs your real code: each node is a state machine that takes one input at
+//! a time, and acts only through its [`system::Io`].
 //!
-//! # What is tested, and by what
+//! # Traits to implement
 //!
-//! - [`system::System`]: what a node is; its messages, timers and journal; what clients ask and are told.
-//! - [`watch::Watch`]: looks at each step, and says at once what it violates.
-//! - [`operator::Operator`]: asks nodes for changes, starts more of them, and says what is unsettled.
-//! - [`property::Property`]: judges a run that is over, from plain evidence.
-//! - [`story::narrator::Narrator`]: the system's own words in the story of a run.
-//! - [`journal::OwnJournal`]: a journal that its nodes bring along, on a simulated disk, if they do.
+//! - [`system::System`]: the system under test, with its nodes, messages, timers, journal entries and client requests.
+//! - [`watch::Watch`]: invariants, checked after every step.
+//! - [`operator::Operator`]: performs administrative operations, starts more nodes, and decides when the cluster has
+//!   converged.
+//! - [`property::Property`]: checkers of a finished run, which take plain values.
+//! - [`story::narrator::Narrator`]: formats the system's values in a *story*, the readable trace of a run.
+//! - [`journal::OwnJournal`]: optional; the system's real write-ahead log, run on a simulated disk.
 //!
-//! Everything else is here: the [`fault`]s, the [`world`] with its network, clocks and disks, a [`disk`] of
-//! bytes that tears and rots, the phases of a [`run`], its [`history`] and [`log`], [`scenario`]s and their
-//! text, scripts that leave nothing to chance, a [`sweep`] over many seeds, and the [`tally`], whose gates fail
-//! a sweep in which something never happened.
+//! The harness provides the rest: [`fault`]s, the simulated [`world`] with its network, clocks and disks, a byte-level
+//! [`disk`] with torn writes and bit rot, the phases of a [`run`], its [`history`] and event [`log`], [`scenario`]s and
+//! their file format, scripted schedules, a [`sweep`] over many seeds, and the counters of a [`tally`], whose coverage
+//! assertions fail a sweep that never exercised some event.
 //!
-//! # An example
+//! # Example
 //!
-//! A register that a majority of nodes keeps, with a mistake. `cargo run -p harness --example register` finds
-//! it:
+//! A majority-replicated register with a bug. `cargo run -p harness --example register` finds the bug:
 //!
 //! ```no_run
 #![doc = include_str!("../examples/register.rs")]
 //! ```
 //!
-//! `examples/lock.rs` is a [`system::System`] with all that one has to say: clients that remember, a journal, a
-//! property of its own.
+//! `examples/lock.rs` implements [`system::System`] directly, with stateful clients, a journal and a custom property.
 //!
 //! # Phases
 //!
-//! A run has a load under faults. Then all faults are healed: messages arrive again, though links stay as slow
-//! as they were. The cluster has to converge within the scenario's time (the operators say when it has), and
-//! then each node has to serve. What a run violates is told with the seed, a story, and the command that
-//! replays it.
+//! A run first applies a load under faults. Then all faults heal: messages are delivered again, although links keep their base latency. The cluster must converge within the scenario's time limit, as judged by the operator, and then every node must serve requests. A violation is reported with the seed, a story, and the command that replays it.
 
 mod check;
 pub mod disk;
@@ -58,7 +55,7 @@ pub use self::explore::{breed, hunt, novelty, report, search, shrink, swarm, swe
 pub use self::record::{history, log, tally, trace};
 pub use self::util::{panics, random, text};
 
-/// What a test of a register needs.
+/// The imports needed to test a register.
 pub mod prelude {
     pub use crate::{
         explore::search::search,

@@ -1,4 +1,4 @@
-//! The operators of a run: they ask nodes for changes, start further processes, and say what is unsettled.
+//! The simulated operator: sends administrative requests, starts more processes, and detects convergence.
 
 use crate::{
     check::watch::Watched,
@@ -7,102 +7,104 @@ use crate::{
     world::World,
 };
 
-/// A system that has operators.
+/// A system that has an operator.
 pub trait Operated: Watched {
-    /// The operators: [`Idle`] where nobody asks for anything.
+    /// The operator's type. Use [`Idle`] if the system has no administrative operations.
     type Operator: Operator<Self>;
-    /// The property that a cluster violates that does not converge in time.
+    /// The name of the property that is violated if the cluster does not converge in time.
     const CONVERGENCE: &str = "convergence";
 }
 
-/// The operators.
+/// The simulated administrator of a cluster.
 pub trait Operator<S: Watched>: Sized {
-    /// The operators of a scenario.
+    /// Creates the operator for a scenario.
     fn new(scenario: &ScenarioOf<S>) -> Self;
 
-    /// What the first nodes start with.
+    /// Returns the start arguments of the initial nodes.
     fn birth(&self) -> S::Birth;
 
-    /// When to look first, in microseconds of the run. None: there is nothing to do.
+    /// Returns the time of the first call to [`Operator::look`], in microseconds since the run began, or `None` if
+    /// there is nothing to do.
     fn first_look(&self) -> Option<u64> {
         None
     }
 
-    /// Looks at the cluster, and does what is due; is told whether a partition is on. Returns the nodes that die
-    /// for good now. To be asked again, it uses [`World::wake_operator`].
+    /// Polls the cluster and performs the operations that are due. `is_parted` is true during a partition. Returns the
+    /// nodes that fail permanently now. Call [`World::wake_operator`] to schedule the next poll.
     fn look(&mut self, world: &mut World<S>, is_parted: bool) -> Vec<u32> {
         let _ = (world, is_parted);
         Vec::new()
     }
 
-    /// A node died for good, and its disk is lost.
+    /// Called when a node has failed permanently and lost its disk.
     fn died(&mut self, world: &mut World<S>, node: u32) {
         let _ = (world, node);
     }
 
-    /// Whether the others can do without a node whose disk is about to be damaged. Where they cannot, it is not.
+    /// Returns whether the cluster can tolerate losing this node's data. If not, the harness does not corrupt its disk.
     fn may_lose(&self, node: u32) -> bool {
         let _ = node;
         true
     }
 
-    /// A node found when it started that its journal is damaged. It is about to die for good. These entries can be
-    /// read: another node may begin with them.
+    /// Called when a node finds its journal corrupt at startup, just before it fails permanently. `readable` holds the
+    /// salvaged entries, with which a replacement node may start.
     fn damaged(&mut self, world: &mut World<S>, node: u32, readable: Vec<S::Entry>) {
         let _ = (world, node, readable);
     }
 
-    /// A client is about to ask a node.
+    /// Called just before a client sends a request to a node.
     fn asked(&mut self, world: &mut World<S>, node: u32, action: &S::Action) {
         let _ = (world, node, action);
     }
 
-    /// A fault began.
+    /// Called when a fault begins.
     fn fault_began(&mut self, world: &mut World<S>, kind: &FaultKind) {
         let _ = (world, kind);
     }
 
-    /// The run went on to another phase.
+    /// Called when the run enters a new phase.
     fn phase_began(&mut self) {}
 
-    /// Why the cluster has not converged, if it has not. Asked again and again once faults are healed.
+    /// Returns the reason why the cluster has not converged, or `None` if it has. Polled after the faults have healed.
     fn unsettled(&mut self, world: &World<S>) -> Option<String> {
         let _ = world;
         None
     }
 
-    /// Why the others have not converged without nodes that are still cut off, if they have not.
+    /// Like [`Operator::unsettled`], but for the rest of the cluster while the nodes in `cut_off` are still
+    /// partitioned.
     fn unsettled_without(&mut self, world: &World<S>, cut_off: &[u32]) -> Option<String> {
         let _ = (world, cut_off);
         None
     }
 
-    /// What the auditor asks of which nodes while others are cut off: all of it has to be answered. Nothing, where the
-    /// others cannot do without them any more.
+    /// Like [`Operator::audit`], but while the nodes in `cut_off` are still partitioned. Return no requests if the rest
+    /// of the cluster can no longer serve without them.
     fn audit_without(&self, history: &[DoneOf<S>], cut_off: &[u32]) -> Vec<(u32, S::Action)> {
         let _ = (history, cut_off);
         Vec::new()
     }
 
-    /// What the auditor asks of which nodes once the cluster has converged: all of it has to be answered.
+    /// Returns the final requests (the *audit*) to send after convergence, each with its target node. All must succeed.
     fn audit(&self, world: &World<S>, history: &[DoneOf<S>]) -> Vec<(u32, S::Action)> {
         let _ = (world, history);
         Vec::new()
     }
 
-    /// Whether the auditor may ask a node still.
+    /// Returns whether the auditor may still send requests to this node.
     fn may_be_audited(&self, node: u32) -> bool {
         let _ = node;
         true
     }
 
-    /// The run is over, and these faults had flapped.
+    /// Called when the run ends. `flapped` lists the flapping partitions that toggled at least once.
     fn over(&mut self, world: &mut World<S>, flapped: &[&FaultKind]) {
         let _ = (world, flapped);
     }
 }
 
-/// Nobody asks for anything, and whatever runs has converged.
+/// An operator that does nothing, and always considers the cluster converged.
 pub struct Idle;
 
 impl<S: Watched> Operator<S> for Idle

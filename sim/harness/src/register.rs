@@ -1,7 +1,7 @@
-//! The smallest system: nodes that keep one value, which clients put and get.
+//! A ready-made system: a replicated read/write register.
 //!
-//! A [`Protocol`] says what the nodes do. The rest of a [`System`] is here: what clients ask, and that no
-//! operation goes back.
+//! You implement the nodes as a [`Protocol`]. This module supplies the rest of a [`System`]: the clients, and the check
+//! that no operation observes an older value than one that completed before it.
 
 use std::{fmt::Debug, hash::Hash, marker::PhantomData};
 
@@ -27,34 +27,34 @@ use crate::{
     world::World,
 };
 
-/// How the nodes keep a value.
+/// A node of a replicated register.
 pub trait Protocol: Sized + 'static {
-    /// What they say to each other.
+    /// A message between nodes.
     type Message: Clone + Debug + Hash;
-    /// A value, which is its own version: of two, the greater one is newer.
+    /// A value, which doubles as its version: the greater of two values is the newer.
     type Value: Clone + Debug + Hash + Ord;
 
-    /// A node of so many starts, on what its journal kept.
+    /// Starts node `me` in a cluster of `nodes` nodes. `kept` holds the values recovered from its journal.
     fn start(me: u32, nodes: u32, kept: Vec<Self::Value>) -> Self;
 
-    /// A client puts a value, or gets one: to be answered by [`Io::answer`], under the ticket.
+    /// Handles a client request. Reply by passing `ticket` to [`Io::answer`].
     fn ask(&mut self, ticket: u64, action: Action, io: &Io<Register<Self>>);
 
-    /// A message arrives.
+    /// Handles a message from another node.
     fn message(&mut self, from: u32, message: Self::Message, io: &Io<Register<Self>>);
 
-    /// So many entries of the journal are durable.
+    /// Handles a completed fsync: the first `upto` journal entries are durable.
     fn durable(&mut self, upto: u64, io: &Io<Register<Self>>) {
         let _ = (upto, io);
     }
 }
 
-/// What a client does.
+/// A client operation on the register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Action {
-    /// It puts a value.
+    /// Writes a value.
     Put,
-    /// It gets the value.
+    /// Reads the value.
     Get,
 }
 
@@ -71,7 +71,7 @@ impl scenario::Action for Action {
     }
 }
 
-/// The system whose nodes follow a protocol.
+/// The [`System`] whose nodes run the protocol `P`.
 pub struct Register<P>(PhantomData<P>);
 
 impl<P: Protocol> System for Register<P> {
@@ -130,11 +130,11 @@ impl<P: Protocol> Operated for Register<P> {
     type Operator = Idle;
 }
 
-/// What is promised of a register.
+/// The properties of a register.
 #[derive(Clone, Copy, Debug, VariantArray, IntoStaticStr)]
 pub enum Promise {
-    /// What an operation saw, every operation that begins later sees too, or something newer; and each put is
-    /// newer than all that had ended when it began.
+    /// Real-time order: once an operation has returned a value, every get that starts later returns that value or a
+    /// newer one, and every put that starts later writes a newer one.
     NeverBack,
 }
 
@@ -168,7 +168,7 @@ impl<V: Clone + Debug + Ord> Property<Vec<Done<Action, V>>> for Promise {
         };
         let (place, found) = (begun.place, begun.version);
         let what = format!(
-            "op {place} began after op {before} had ended with {newer:?}, and ended with {}",
+            "op {before} completed with {newer:?}; op {place} started later and returned {}",
             found.map_or("nothing".into(), |found| format!("{found:?}"))
         );
         Err(Violation::new(self, what).shown_by("the register", &[before, place]))
@@ -188,7 +188,7 @@ impl<P: Protocol> Narrated for Register<P> {
     type Narrator = narrator::Plain;
 }
 
-/// A seed's scenario of so many nodes: more gets than puts.
+/// Generates the scenario of a seed for `nodes` nodes, with twice as many gets as puts.
 pub fn scenario(seed: u64, nodes: u32) -> Scenario<Plain, Action, ()> {
     swarm::scenario(seed, nodes, 4, &[Action::Put, Action::Get, Action::Get])
 }

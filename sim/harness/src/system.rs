@@ -1,7 +1,7 @@
-//! What is tested: a program of which several nodes run, and the clients that use it.
+//! The system under test: a program that runs on several nodes, and its clients.
 //!
-//! A node is given one input at a time, and has effects through its [`Io`] only. Whatever else it would ask of
-//! the world (the time, randomness, threads) makes a run that cannot be repeated.
+//! A node takes one input at a time, and acts only through its [`Io`]. Any other access to the environment (time,
+//! randomness, threads) makes runs nondeterministic.
 
 use std::{cell::RefCell, fmt::Debug, hash::Hash, rc::Rc};
 
@@ -19,39 +19,40 @@ use crate::{
     world::disk::Journal,
 };
 
-/// What is tested. Nodes are numbered from 1, and shown as n1, n2, …
+/// The system under test. Nodes are numbered from 1, and displayed as n1, n2, …
 pub trait System: Sized + 'static {
-    /// Whether a node answers each operation once: a second answer is then a violation, and so is none. Else both are ignored.
+    /// Whether a node must reply to each operation exactly once. If true, a duplicate or missing reply is a violation;
+    /// otherwise both are ignored.
     const ANSWERS_ONCE: bool = false;
 
-    /// The cluster, as scenarios have it.
+    /// The cluster configuration, as stored in scenarios.
     type Setup: Setup;
-    /// What a node's process is started with.
+    /// The arguments that a process starts with.
     type Birth: Clone;
-    /// A node that runs.
+    /// The state of a running node.
     type Node;
-    /// What nodes say to each other.
+    /// A message between nodes.
     type Message: Clone + Debug + Hash;
-    /// A timer of a node.
+    /// The identifier of a node's timer.
     type Timer: Clone + Debug + Hash + Ord;
-    /// What a node's journal keeps.
+    /// An entry of a node's journal (write-ahead log).
     type Entry: Clone + Debug;
-    /// What clients do, as scenarios have it.
+    /// A client operation, as stored in scenarios.
     type Action: Action;
-    /// The same on its way to a node.
+    /// A client request, as a node receives it. [`System::ask`] builds it from an action.
     type Ask: Clone + Debug;
-    /// What a node answers.
+    /// A node's reply to a request.
     type Reply: Clone + Debug + Hash;
-    /// What a reply tells a client that has its answer.
+    /// The client-visible result of a successful operation. [`System::outcome`] derives it from a reply.
     type Answer: Clone + Debug;
-    /// What a client remembers between its operations.
+    /// The session state that a client keeps between operations.
     type Client;
-    /// What operators want changed, as scenarios have it.
+    /// An administrative operation, as stored in scenarios.
     type Wish: crate::scenario::Wish + Clone + Debug + PartialEq + Serialize + DeserializeOwned;
-    /// What an operator asks a node for.
+    /// An administrative request, as a node receives it from the operator.
     type Change: Clone + Debug + Hash;
 
-    /// Starts a node, on what its journal kept.
+    /// Starts node number `node`. `kept` holds the entries recovered from its journal.
     fn start(
         setup: &Self::Setup,
         node: u32,
@@ -60,12 +61,11 @@ pub trait System: Sized + 'static {
         io: Io<Self>,
     ) -> Self::Node;
 
-    /// Opens the journal that a node brings along, on its machine's disk. Asked only where [`Setup::disks`] says that
-    /// there are disks.
+    /// Opens the system's own journal on the host's disk. Called only if [`Setup::disks`] returns `Some`.
     ///
     /// # Errors
     ///
-    /// It cannot be opened.
+    /// Fails if the disk fails or the journal is corrupt.
     fn open_journal(
         setup: &Self::Setup,
         node: u32,
@@ -73,91 +73,92 @@ pub trait System: Sized + 'static {
         tally: &mut Tally,
     ) -> Result<Opened<Self::Entry>, Unopened<Self::Entry>> {
         let _ = (setup, node, disk, tally);
-        unreachable!("nodes with disks bring journals along")
+        unreachable!("a system with disks must implement open_journal")
     }
 
-    /// Whether entries that were found in a node's own journal say what these ones say, of which some were cleaned
-    /// away.
+    /// Returns whether the entries recovered from a node's own journal (`found`) are equivalent to those `appended`,
+    /// some of which compaction may have removed.
     fn says_the_same(found: &[Self::Entry], appended: &[Self::Entry]) -> bool {
         let _ = (found, appended);
         true
     }
 
-    /// How many bytes still count of a node's own journal, about.
+    /// Returns the approximate number of live bytes in a node's own journal.
     fn live(node: &Self::Node) -> u64 {
         let _ = node;
         0
     }
 
-    /// A node's own journal is cleaned: the node appends those of these entries once more that still count.
+    /// Compacts a node's own journal: the node re-appends those of `entries` that are still live.
     fn append_again(node: &Self::Node, entries: Vec<Self::Entry>) {
         let _ = (node, entries);
     }
 
-    /// Gives a node something. A panic is a violated invariant.
+    /// Handles one input. A panic counts as an invariant violation.
     fn step(node: &mut Self::Node, input: Input<Self>, io: &Io<Self>);
 
-    /// Lets a node look at its clocks, as its process does also when nothing happens.
+    /// Handles a periodic tick, on which a node can read its clocks even while it is idle.
     fn look(node: &mut Self::Node) {
         let _ = node;
     }
 
-    /// How often a node looks at its clocks, in microseconds. None: it does not.
+    /// Returns the interval between ticks ([`System::look`]) in microseconds, or `None` for no ticks.
     fn look_every_us(setup: &Self::Setup) -> Option<u64> {
         let _ = setup;
         None
     }
 
-    /// Panics where an invariant of a node is violated: asked when a cluster has converged.
+    /// Asserts a node's internal invariants, and panics if one is violated. Called once the cluster has converged.
     fn check(node: &Self::Node) {
         let _ = node;
     }
 
-    /// Whether a node that is kept behind does not get this message.
+    /// Returns whether this message is withheld from the scenario's [stale](Scenario::stale) node.
     fn is_news(message: &Self::Message) -> bool {
         let _ = message;
         false
     }
 
-    /// Whether a story may tell of this message.
+    /// Returns whether this message may appear in a story.
     fn is_told(message: &Self::Message) -> bool {
         let _ = message;
         true
     }
 
-    /// A message in logs.
+    /// Formats a message for the event log.
     fn show_message(message: &Self::Message) -> String {
         format!("{message:?}")
     }
 
-    /// A timer in logs.
+    /// Formats a timer for the event log.
     fn show_timer(timer: &Self::Timer) -> String {
         format!("{timer:?}")
     }
 
-    /// A reply in logs.
+    /// Formats a reply for the event log.
     fn show_reply(reply: &Self::Reply) -> String {
         format!("{reply:?}")
     }
 
-    /// How a script names a message.
+    /// Returns the name by which scripts refer to a message.
     fn message_name(message: &Self::Message) -> String {
         Self::show_message(message)
     }
 
-    /// How a script names a timer.
+    /// Returns the name by which scripts refer to a timer.
     fn timer_name(timer: &Self::Timer) -> String {
         Self::show_timer(timer)
     }
 
-    /// How long a client waits for an answer, in microseconds.
+    /// Returns the client timeout, in microseconds.
     fn patience_us(setup: &Self::Setup) -> u64;
 
-    /// A client that did nothing yet.
+    /// Creates the session state of a new client.
     fn client(setup: &Self::Setup) -> Self::Client;
 
-    /// A client asks a node that runs. No two operations have one ticket, so it can name who asked. The auditor, which
-    /// asks the nodes when the cluster has converged, is no client and remembers nothing.
+    /// Builds the request that a client sends to a running node. `ticket` is the operation's unique id, so it can also
+    /// identify the requester. `client` is `None` for the auditor, which sends the final requests after convergence and
+    /// has no session state.
     fn ask(
         client: Option<&mut Self::Client>,
         ticket: u64,
@@ -166,7 +167,7 @@ pub trait System: Sized + 'static {
         tally: &mut Tally,
     ) -> Self::Ask;
 
-    /// What a reply tells the client.
+    /// Interprets a reply as the outcome of the operation `done`.
     fn outcome(
         client: Option<&Self::Client>,
         done: &DoneOf<Self>,
@@ -174,69 +175,69 @@ pub trait System: Sized + 'static {
         node: Option<&Self::Node>,
     ) -> Outcome<Self::Answer>;
 
-    /// An operation is over, and the client may remember something of it.
+    /// Updates a client's session state when one of its operations ends.
     fn ended(client: &mut Self::Client, ticket: u64, done: &DoneOf<Self>) {
         let _ = (client, ticket, done);
     }
 
-    /// An answer came to a client that had given up.
+    /// Handles a reply that arrives after its client has timed out.
     fn came_too_late(outcome: &Outcome<Self::Answer>, tally: &mut Tally) {
         let _ = (outcome, tally);
     }
 
-    /// The same operation, asked again after it failed.
+    /// Prepares a failed action of the auditor for a retry.
     fn again(action: &mut Self::Action) {
         let _ = action;
     }
 }
 
-/// A scenario of a system.
+/// The scenario type of the system `S`.
 pub type ScenarioOf<S> = Scenario<<S as System>::Setup, <S as System>::Action, <S as System>::Wish>;
 
-/// An operation of a system's history.
+/// An operation in a history of the system `S`.
 pub type DoneOf<S> = Done<<S as System>::Action, <S as System>::Answer>;
 
-/// What a node is given.
+/// An input to a node.
 #[derive_where(Clone, Debug)]
 pub enum Input<S: System> {
-    /// A node's message arrives.
+    /// A message from another node: the sender, and the message.
     Message(u32, S::Message),
-    /// A client asks; the ticket names its operation.
+    /// A client request: the operation's id (its *ticket*), and the request.
     Ask(u64, S::Ask),
-    /// A timer fires.
+    /// A timer that has fired.
     Timer(S::Timer),
-    /// So many entries of its journal are durable.
+    /// A completed fsync: the number of journal entries that are now durable.
     Durable(u64),
-    /// An operator asks for a change.
+    /// An administrative request from the operator.
     Change(S::Change),
 }
 
-/// What a node did, up to its next input.
+/// The outputs of one step of a node.
 #[derive_where(Clone, Debug, Default)]
 pub struct Effects<S: System> {
-    /// Entries for its journal.
+    /// The entries appended to the journal.
     pub entries: Vec<S::Entry>,
-    /// Timers that it armed, and after how many microseconds they fire.
+    /// The timers set, each with its delay in microseconds.
     pub timers: Vec<(S::Timer, u64)>,
-    /// Branches that it counted.
+    /// The names of the rare paths that the node counted with [`Io::note`].
     pub notes: Vec<&'static str>,
-    /// Messages that left it.
+    /// The messages sent, each with its receiver.
     pub messages: Vec<(u32, S::Message)>,
-    /// Answers that left it, by the tickets of their operations.
+    /// The replies to clients, each with its operation's ticket.
     pub replies: Vec<(u64, S::Reply)>,
 }
 
-/// What a node's [`Io`] shares with its host: the step's clock readings, and its effects.
+/// State shared between a node's [`Io`] and its host: the step's clock readings, the journal and the effects.
 #[derive_where(Default)]
 pub(crate) struct Shared<S: System> {
     pub(crate) now_us: u64,
     pub(crate) uptime_us: u64,
     pub(crate) journal: Journal<S::Entry>,
-    /// But for the entries, which are in the journal.
+    /// The step's effects, except for its entries, which are in `journal`.
     pub(crate) effects: Box<Effects<S>>,
 }
 
-/// A node's way to the world.
+/// A node's interface to its environment: clocks, timers, journal and network.
 #[derive_where(Clone, Default)]
 pub struct Io<S: System>(pub(crate) Rc<RefCell<Shared<S>>>);
 
@@ -251,44 +252,45 @@ impl<S: System> Io<S> {
         self.0.borrow().uptime_us
     }
 
-    /// Arms a timer: it fires after so many microseconds, as an input. Each that is armed fires, though it be like
-    /// another; a crash voids them all.
+    /// Sets a timer that fires as an [`Input::Timer`] after `after_us` microseconds. Equal timers are not merged: each
+    /// one fires. A crash cancels all timers.
     pub fn set_timer(&self, timer: S::Timer, after_us: u64) {
         self.0.borrow_mut().effects.timers.push((timer, after_us));
     }
 
-    /// Appends to the journal; says after how many entries this one is durable, those from before a restart
-    /// included. That becomes known by [`Input::Durable`]: what rests on the entry must wait for it.
+    /// Appends an entry to the journal, and returns its 1-based position, which counts entries from before a restart.
+    /// The entry is durable once [`Input::Durable`] reports that position or a later one; any output that depends on
+    /// the entry must wait until then.
     pub fn append(&self, entry: S::Entry) -> u64 {
         self.0.borrow_mut().journal.append(entry)
     }
 
-    /// How many entries the journal has.
+    /// Returns the number of entries in the journal, durable or not.
     pub fn appended(&self) -> usize {
         self.0.borrow().journal.len()
     }
 
-    /// How many entries of the journal are durable.
+    /// Returns the number of durable entries in the journal.
     pub fn durable(&self) -> u64 {
         self.0.borrow().journal.durable()
     }
 
-    /// Counts a branch that is seldom taken.
+    /// Increments the coverage counter of a rare code path.
     pub fn note(&self, name: &'static str) {
         self.0.borrow_mut().effects.notes.push(name);
     }
 
-    /// Sends a message. One to the node itself travels the network like any other.
+    /// Sends a message. A message to the node itself crosses the network like any other.
     pub fn send(&self, to: u32, message: S::Message) {
         self.0.borrow_mut().effects.messages.push((to, message));
     }
 
-    /// Sends several messages, in this order.
+    /// Sends several messages, in order.
     pub fn send_all(&self, messages: impl Iterator<Item = (u32, S::Message)>) {
         self.0.borrow_mut().effects.messages.extend(messages);
     }
 
-    /// Answers a client.
+    /// Replies to the client operation with this ticket.
     pub fn answer(&self, ticket: u64, reply: S::Reply) {
         self.0.borrow_mut().effects.replies.push((ticket, reply));
     }

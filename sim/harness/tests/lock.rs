@@ -1,6 +1,6 @@
-//! The example of a whole system: its mistake is found, and the mended nodes hold.
+//! Tests of the lock example: the harness finds its bug, and the fixed version passes.
 
-#[allow(dead_code, reason = "what the example's main needs is not needed here")]
+#[allow(dead_code, reason = "the tests do not call the example's main")]
 #[path = "../examples/lock.rs"]
 mod example;
 

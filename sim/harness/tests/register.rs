@@ -1,6 +1,6 @@
-//! The example: its mistake is found, told and replayed, and the mended nodes hold.
+//! Tests of the register example: the harness finds, reports and replays its bug, and the fixed version passes.
 
-#[allow(dead_code, reason = "what the example's main needs is not needed here")]
+#[allow(dead_code, reason = "the tests do not call the example's main")]
 #[path = "../examples/register.rs"]
 mod example;
 
@@ -57,11 +57,11 @@ fn the_mistake_is_found_told_and_replayed_byte_for_byte() {
     assert!(told.starts_with(&format!("seed {seed}: 5 nodes; 100 operations")), "{told}");
     assert!(told.contains("violated: NeverBack: op "), "{told}");
     assert!(told.lines().any(|line| line.starts_with('>')), "{told}");
-    // From its text too.
+    // The scenario also replays from its serialized form.
     let read = Scenario::parse(&scenario.text()).unwrap();
     let again = run::<Mistaken>(&read, true);
     assert_eq!((again.text, again.hash), (verdict.text, verdict.hash));
-    // The write-back mends just that.
+    // The write-back fixes this scenario.
     assert_eq!(run::<Mended>(&scenario, false).violation, None);
 }
 
@@ -70,8 +70,8 @@ fn with_the_write_back_many_seeds_hold_and_all_that_may_happen_does() {
     let swept = swept(2_000, false);
     assert!(swept.failed.is_empty(), "{:?}", swept.failed);
     let mut gates = Gate::usual();
-    // Clocks are true, stalls are not drawn, nobody has a disk of its own, nobody is kept behind, and no operator
-    // asks anything while some nodes stay cut off.
+    // These scenarios have no clock faults, stalls, simulated disks or stale node, and the idle operator sends no audit
+    // while nodes stay partitioned.
     let never = [
         "clock jump",
         "pause with requests",
@@ -88,7 +88,7 @@ fn with_the_write_back_many_seeds_hold_and_all_that_may_happen_does() {
     assert_eq!(swept.tally.missing(&gates), Vec::<String>::new());
 }
 
-/// A put through n1 that reaches n1 and n2 alone, then a get through n3 and n4, step by step.
+/// Scripts a put through n1 that reaches only n1 and n2, then a get through n3 that reads n3 and n1.
 #[test]
 fn a_script_leaves_nothing_to_chance() {
     let mut scenario = register::scenario(0, 3);
@@ -124,12 +124,12 @@ fn a_script_leaves_nothing_to_chance() {
     assert_eq!(verdict.violation, None, "{}", verdict.text.unwrap());
     let answers: Vec<_> = verdict.history.iter().map(|done| done.outcome.answer()).collect();
     assert_eq!(answers, [Some(&(1_700_000_000_000_001, 1)); 2]);
-    // What does not fit is told.
+    // A step that cannot be executed is reported.
     scenario.script.push(Deliver(write(3)));
     let violation = run::<Mistaken>(&scenario, false).violation.unwrap();
     assert_eq!(violation.property, "script");
     assert!(
-        violation.what.starts_with("step 11 does not fit: no such message waits"),
+        violation.what.starts_with("step 11 cannot be executed: no such message is pending"),
         "{violation}"
     );
 }
@@ -138,7 +138,7 @@ fn a_script_leaves_nothing_to_chance() {
 fn what_fails_is_made_small_and_the_same_however_many_attempts_run_at_a_time() {
     let mut all = (0..1_000).map(|seed| {
         let mut scenario = register::scenario(seed, 5);
-        // A crash point counts steps, so the operations before it stay.
+        // A crash point counts steps, so shrinking could not remove the operations before it.
         scenario.faults.retain(|fault| !matches!(fault.kind, FaultKind::CrashPoint { .. }));
         scenario
     });
@@ -146,19 +146,19 @@ fn what_fails_is_made_small_and_the_same_however_many_attempts_run_at_a_time() {
     let scenario = scenario.expect("a thousand seeds are enough");
     let shrink = |jobs| {
         let budget = Budget { time: Duration::from_secs(600), jobs };
-        shrink::<Mistaken>(&scenario, budget, run, |_| {}).expect("it fails")
+        shrink::<Mistaken>(&scenario, budget, run, |_| {}).expect("the scenario fails")
     };
     let (one, several) = (shrink(1), shrink(3));
     assert!(one.is_done && several.is_done);
     assert_eq!(one.scenario, several.scenario);
-    // A put that is under way, a get that sees it, and one that does not.
+    // The minimal case is an in-flight put, a get that observes it, and a get that does not.
     let Scenario { operations, faults, network, .. } = &one.scenario;
     assert!(operations.len() <= 3 && faults.is_empty(), "{}", one.scenario.text());
     assert!(network.schedule.as_ref().is_some_and(|few| few.len() <= 5), "{network:?}");
     let read = Scenario::parse(&one.scenario.text()).unwrap();
     let violation = run::<Mistaken>(&read, false).violation.unwrap();
     assert_eq!(violation.property, "NeverBack");
-    // The mended nodes fail in none.
+    // The fixed nodes pass, so there is nothing to shrink.
     let budget = Budget { time: Duration::from_secs(600), jobs: 1 };
     assert!(harness::shrink::shrink::<Mended>(&scenario, budget, run, |_| {}).is_none());
 }

@@ -1,23 +1,24 @@
-//! Whether operations that followed each other in time saw what was there before them.
+//! Real-time order check: an operation must observe everything that completed before it started.
 
-/// Something that must be seen by whatever begins later: since when, which version, which operation.
+/// A version that all later operations must observe: the completion time, the version, and the operation's index.
 pub type Seen<V> = (u64, V, usize);
 
-/// Something that began.
+/// An operation to check against those that completed before it started.
 #[derive(Clone, Debug)]
 pub struct Begun<V> {
-    /// When.
+    /// The invocation time.
     pub at: u64,
-    /// With which version. None: it found nothing.
+    /// The version that the operation wrote or read. `None` if a read found nothing.
     pub version: Option<V>,
-    /// Which operation.
+    /// The operation's index in the history.
     pub place: usize,
-    /// Whether it must be newer than all that was seen before; if not, it may be the same.
+    /// Whether the version must be strictly newer than all earlier ones. A read may return an equal version.
     pub is_write: bool,
 }
 
-/// Finds an operation that began after something was seen and is older: sorts both by time, and walks
-/// along with the newest version seen so far. O(n log n).
+/// Finds a stale operation: one that started after a newer version was observed. Returns it with that observation.
+///
+/// Sorts both lists by time, and sweeps them while tracking the newest version so far. O(n log n).
 pub fn overtaken<V: Ord + Clone>(
     mut seen: Vec<Seen<V>>,
     mut begun: Vec<Begun<V>>,
@@ -57,10 +58,10 @@ mod tests {
         let seen = || vec![(5, 2, 0), (3, 1, 1)];
         let is_found = |begun| overtaken(seen(), vec![begun]).is_some();
         assert!(is_found(begun(6, Some(1), false)));
-        assert!(is_found(begun(6, None, false)), "nothing is older than anything");
-        assert!(!is_found(begun(6, Some(2), false)), "a read may find the same");
-        assert!(is_found(begun(6, Some(2), true)), "a write may not be the same");
-        assert!(!is_found(begun(5, Some(1), false)), "it began before the other had ended");
+        assert!(is_found(begun(6, None, false)), "an absent value is older than any version");
+        assert!(!is_found(begun(6, Some(2), false)), "a read may return an equal version");
+        assert!(is_found(begun(6, Some(2), true)), "a write must have a newer version");
+        assert!(!is_found(begun(5, Some(1), false)), "the operations are concurrent");
         assert!(!is_found(begun(4, Some(1), false)));
         assert!(is_found(begun(4, Some(0), false)));
     }

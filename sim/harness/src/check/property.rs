@@ -1,4 +1,4 @@
-//! What must hold of a run, judged when it is over.
+//! Properties: checkers of a finished run.
 
 use strum::VariantArray;
 
@@ -10,16 +10,16 @@ use crate::{
     world::World,
 };
 
-/// A system whose runs are judged.
+/// A system whose finished runs are checked against properties.
 pub trait Judged: Operated {
-    /// What the properties look at: plain values, so that each can be tested by hand.
+    /// The input of the checkers. Use plain values, so that each checker can be tested with handwritten input.
     type Evidence;
-    /// The properties, an enum without fields. All are judged, in their order.
+    /// The properties, as a fieldless enum. All variants are checked, in declaration order.
     type Property: Property<Self::Evidence>;
-    /// What a node has of a key in the end, for the story of a violation.
+    /// A node's final state for one key, shown in the story of a violation.
     type Held: Clone;
 
-    /// What a run that is over shows.
+    /// Collects the checkers' input from a finished run.
     fn evidence(
         scenario: &ScenarioOf<Self>,
         world: &World<Self>,
@@ -27,24 +27,24 @@ pub trait Judged: Operated {
         history: &[DoneOf<Self>],
     ) -> Self::Evidence;
 
-    /// What each node that runs has of a key.
+    /// Returns each running node's final state for `key`.
     fn held(world: &World<Self>, operator: &Self::Operator, key: &str) -> Vec<(u32, Self::Held)> {
         let _ = (world, operator, key);
         Vec::new()
     }
 }
 
-/// The properties of a system.
+/// The properties of a system, checked against evidence of type `E`.
 pub trait Property<E>: VariantArray + Copy + 'static {
-    /// Judges the evidence. What it meets on the way may be counted.
+    /// Checks this property. The checker may count coverage events in `tally`.
     ///
     /// # Errors
     ///
-    /// What violates it.
+    /// Returns the violation if the property does not hold.
     fn judge(self, evidence: &E, tally: &mut Tally) -> Result<(), Violation>;
 }
 
-/// Judges all properties: the first violation, with the names of the others.
+/// Checks all properties. Returns the first violation, with the names of any other violated properties.
 pub fn judge<E, P: Property<E>>(evidence: &E, tally: &mut Tally) -> Option<Violation> {
     let mut violated: Vec<Violation> =
         P::VARIANTS.iter().filter_map(|property| property.judge(evidence, tally).err()).collect();

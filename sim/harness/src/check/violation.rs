@@ -1,24 +1,24 @@
-//! A property that was violated.
+//! Property violations.
 
 use std::fmt;
 
-/// A property that was violated.
+/// A violation of a property or invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Its name.
+    /// The name of the property.
     pub property: &'static str,
-    /// What happened.
+    /// A description of the violation.
     pub what: String,
-    /// The key that it is about.
+    /// The key involved, if any.
     pub key: Option<String>,
-    /// The operations that show it, as places in the history.
+    /// The operations that demonstrate the violation, as indices into the history.
     pub operations: Vec<usize>,
-    /// Further properties that the run violated.
+    /// The names of other properties that the run violated.
     pub also: Vec<&'static str>,
 }
 
 impl Violation {
-    /// A violated property, and what happened.
+    /// Creates a violation of `property` with the description `what`.
     pub fn new(property: impl Into<&'static str>, what: impl Into<String>) -> Self {
         Self {
             property: property.into(),
@@ -29,13 +29,13 @@ impl Violation {
         }
     }
 
-    /// The same, about a key.
+    /// Sets the key involved.
     pub fn about(mut self, key: impl Into<String>) -> Self {
         self.key = Some(key.into());
         self
     }
 
-    /// The same, shown by operations on a key.
+    /// Sets the key involved, and the operations that demonstrate the violation.
     pub fn shown_by(mut self, key: impl Into<String>, operations: &[usize]) -> Self {
         self.key = Some(key.into());
         self.operations = operations.to_vec();

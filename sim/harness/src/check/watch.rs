@@ -1,4 +1,4 @@
-//! What looks at each step of a run, and says at once what it violates.
+//! Step invariants: checks that run after every step, and fail the run immediately.
 
 use super::violation::Violation;
 use crate::{
@@ -7,48 +7,48 @@ use crate::{
     world::host::Hosts,
 };
 
-/// A system of which each step is looked at.
+/// A system with step invariants.
 pub trait Watched: System {
-    /// What looks: `()` where nothing is to be looked at.
+    /// The invariant checker. Use `()` for none.
     type Watch: Watch<Self>;
-    /// The property that a node's own journal violates that lost what was safe.
+    /// The name of the property that is violated if a node's own journal loses durable entries.
     const DURABILITY: &str = "durability";
 }
 
-/// What a watch sees.
+/// The context passed to an invariant checker.
 pub struct Scene<'a, S: System> {
     /// Microseconds since the run began.
     pub at_us: u64,
-    /// The nodes' settings.
+    /// The cluster configuration.
     pub setup: &'a S::Setup,
     /// The nodes and their journals.
     pub hosts: &'a Hosts<S>,
-    /// To count what should happen now and then.
+    /// The run's counters, for coverage events.
     pub tally: &'a mut Tally,
-    /// To tell a story more than the log has.
+    /// The event log, for adding lines to the story.
     pub log: &'a mut Log<S>,
 }
 
-/// Looks at each step.
+/// An invariant checker, which observes every step of a run.
 pub trait Watch<S: System>: Sized {
-    /// Begins, before any node has started; what they will start with may violate something already.
+    /// Creates the checker before any node starts. Also returns a violation if the initial state already has one.
     fn new(setup: &S::Setup, birth: &S::Birth) -> (Self, Option<Violation>);
 
-    /// A node has started, on what its journal kept.
+    /// Checks a node that has just started and recovered its journal.
     ///
     /// # Errors
     ///
-    /// What is violated by that.
+    /// Returns the violation if an invariant does not hold.
     fn started(&mut self, scene: &mut Scene<'_, S>, node: u32) -> Result<(), Violation> {
         let _ = (scene, node);
         Ok(())
     }
 
-    /// A node took a step, and has appended to its journal from there on.
+    /// Checks a node after a step. The entries that the step appended start at journal index `from`.
     ///
     /// # Errors
     ///
-    /// What is violated by that.
+    /// Returns the violation if an invariant does not hold.
     fn stepped(
         &mut self,
         scene: &mut Scene<'_, S>,
@@ -59,11 +59,11 @@ pub trait Watch<S: System>: Sized {
         Ok(())
     }
 
-    /// The entries of a node's journal from here to there have become durable.
+    /// Checks a node after its journal entries `from..upto` have become durable.
     ///
     /// # Errors
     ///
-    /// What is violated by that.
+    /// Returns the violation if an invariant does not hold.
     fn synced(
         &mut self,
         scene: &mut Scene<'_, S>,
@@ -75,11 +75,11 @@ pub trait Watch<S: System>: Sized {
         Ok(())
     }
 
-    /// A client has an answer, which this operation will end with.
+    /// Checks the successful result with which the operation `done` is about to complete.
     ///
     /// # Errors
     ///
-    /// What is violated by that.
+    /// Returns the violation if an invariant does not hold.
     fn answered(
         &mut self,
         scene: &mut Scene<'_, S>,

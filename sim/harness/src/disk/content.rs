@@ -1,48 +1,48 @@
-//! The bytes of one file: what reads see, what is on the platter, and what is on its way there.
+//! The contents of one file: the page cache, the platter, and the dirty sectors between them.
 
 use std::{collections::BTreeMap, ops::Range};
 
 use crate::util::random::Random;
 
-/// How many contents of a sector are kept between two syncs: those before the last four are not tried.
+/// The number of versions of a sector kept between fsyncs. Older versions never survive a power failure.
 const MOST_VERSIONS: usize = 4;
-/// Which share of the sectors survives a loss of power: one of these for each file and loss.
+/// The probabilities that a dirty sector survives a power failure. One is drawn per file and failure.
 const SHARES: [f64; 5] = [0.0, 0.1, 0.5, 0.9, 1.0];
 
-/// What the disk does with the next write.
+/// A fault to inject into the next write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WriteFault {
-    /// It says that it is safe, and does nothing.
+    /// The write is reported as durable, but is not persisted.
     Lost,
-    /// It writes to another place: this seed says where.
+    /// The write goes to another location, which this seed determines.
     Misdirected(u64),
 }
 
-/// What the next sync does with a sector.
+/// The effect of the next fsync on a sector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     Written,
     Strays(WriteFault),
-    /// A sync failed, and the system takes the sector for clean.
+    /// An fsync failed, and the kernel considers the sector clean.
     Dropped,
 }
 
-/// The bytes of a file, twice. The platter is never longer than the cache.
+/// The two copies of a file's bytes. The platter is never longer than the cache.
 #[derive(Clone, Debug, Default)]
 struct Image {
-    /// As reads see them.
+    /// The bytes that reads see.
     cache: Vec<u8>,
-    /// As a loss of power leaves them, if nothing more arrives.
+    /// The bytes that survive a power failure if no dirty sector is written back.
     platter: Vec<u8>,
 }
 
 impl Image {
-    /// These bytes arrive on the platter, which is that long.
+    /// Copies a range from the cache to the platter, which must already be long enough.
     fn settle(&mut self, range: Range<usize>) {
         self.platter[range.clone()].copy_from_slice(&self.cache[range]);
     }
 
-    /// The same where the platter may be shorter: it grows.
+    /// Copies a range from the cache to the platter, extending the platter if needed.
     fn settle_and_grow(&mut self, range: Range<usize>) {
         let length = self.platter.len().max(range.start);
         self.platter.resize(length, 0);
@@ -52,50 +52,51 @@ impl Image {
     }
 }
 
-/// A sector at one time.
+/// One version of a sector's contents.
 #[derive(Clone, Debug)]
 struct Version {
     real: Vec<u8>,
-    /// Where the ideal is another one.
+    /// The contents on a fault-free disk, if tracked separately.
     ideal: Option<Vec<u8>>,
 }
 
-/// A sector that was written since the last sync.
+/// A sector written since the last fsync.
 #[derive(Clone, Debug)]
 struct Pending {
-    /// What it was after each write: the system may send any of them to the platter at any time. What the last write
-    /// made of it is in the cache, and is copied only when the next write comes, or the power fails.
+    /// The contents after each write; the kernel may write back any of them at any time. The latest version is in the
+    /// cache, and is copied here only at the next write or a power failure.
     versions: Vec<Version>,
     fate: Fate,
 }
 
-/// The bytes of one file.
+/// The contents of one file.
 #[derive(Clone, Debug)]
 pub(super) struct Content {
     sector_bytes: usize,
     real: Image,
-    /// What a disk without faults would have: what differs on the platters is damaged. None: it is the same.
+    /// The contents on a fault-free disk; any difference between the platters is corruption. `None` means equal to
+    /// `real`.
     ideal: Option<Image>,
     pending: BTreeMap<usize, Pending>,
 }
 
-/// What a loss of power did to a file.
+/// The effect of a power failure on a file.
 #[derive(Debug, Default)]
 pub(super) struct Loss {
-    /// Sectors whose last content is not there.
+    /// The sectors whose latest contents were lost.
     pub(super) lost: Vec<usize>,
-    /// The sector of which a part is new.
+    /// The torn sector, if any.
     pub(super) torn: Option<usize>,
 }
 
-/// A sector that a sync left out, although it said that all is safe.
+/// A sector that an fsync reported as durable, but lost or misdirected.
 pub(super) struct Stray {
     pub(super) sector: usize,
     pub(super) fault: WriteFault,
     pub(super) bytes: Vec<u8>,
 }
 
-/// Where a sector is torn, and whether its beginning is what is new.
+/// The offset at which a sector is torn, and whether the part before it is the new one.
 #[derive(Clone, Copy)]
 struct Tear {
     at: usize,
@@ -103,7 +104,7 @@ struct Tear {
 }
 
 impl Tear {
-    /// A tear that shows: on both sides of it something changed.
+    /// Draws a visible tear, which has changed bytes on both sides.
     fn draw(old: &[u8], new: &[u8], random: &mut Random) -> Option<Self> {
         let changed: Vec<usize> = (0..old.len()).filter(|at| old[*at] != new[*at]).collect();
         let (first, last) = (*changed.first()?, *changed.last()?);
@@ -119,7 +120,7 @@ impl Tear {
     }
 }
 
-/// A whole sector: beyond the end of the file it is of zeros.
+/// Returns a full sector, zero-padded beyond the end of the file.
 fn sector(of: &[u8], index: usize, size: usize) -> Vec<u8> {
     let from = (index * size).min(of.len());
     let mut bytes = of[from..(from + size).min(of.len())].to_vec();
@@ -127,7 +128,7 @@ fn sector(of: &[u8], index: usize, size: usize) -> Vec<u8> {
     bytes
 }
 
-/// Puts as much of a sector as the file is long.
+/// Copies a sector into a file, truncated at the end of the file.
 fn put(into: &mut [u8], index: usize, sector: &[u8]) {
     let from = (index * sector.len()).min(into.len());
     let count = sector.len().min(into.len() - from);
@@ -143,7 +144,7 @@ impl Content {
         std::iter::once(&mut self.real).chain(&mut self.ideal)
     }
 
-    /// From here on the file differs from what it would be on a disk without faults.
+    /// Starts tracking the fault-free image separately, before a fault makes the real one diverge.
     fn differ(&mut self) {
         if self.ideal.is_none() {
             self.ideal = Some(self.real.clone());
@@ -164,7 +165,7 @@ impl Content {
         self.real.cache.len()
     }
 
-    /// Writes at a place, which may be beyond the end. The gap needs no write: it is of zeros anyway.
+    /// Writes at an offset, which may be beyond the end. The gap reads as zeros, and is not marked dirty.
     pub(super) fn write(&mut self, at: usize, bytes: &[u8], fault: Option<WriteFault>) {
         let end = at + bytes.len();
         for index in at / self.sector_bytes..end.div_ceil(self.sector_bytes) {
@@ -179,9 +180,9 @@ impl Content {
         }
     }
 
-    /// A sector is about to be written.
+    /// Marks a sector dirty before a write to it.
     fn touch(&mut self, index: usize, fault: Option<WriteFault>) {
-        // Most writes go on behind all that waits.
+        // Most writes append after all dirty sectors, and have no earlier version to save.
         if self.pending.last_key_value().is_some_and(|(last, _)| *last >= index) {
             self.keep_version(index);
         }
@@ -193,7 +194,7 @@ impl Content {
         };
     }
 
-    /// Copies what the last write made of a sector, if the system still means to write that.
+    /// Saves the latest version of a sector, if the sector is dirty.
     fn keep_version(&mut self, index: usize) {
         let pending = self.pending.get_mut(&index);
         let Some(pending) = pending.filter(|pending| pending.fate != Fate::Dropped) else { return };
@@ -206,7 +207,7 @@ impl Content {
         });
     }
 
-    /// Makes all of it safe, or says so: the sectors that strayed are not.
+    /// Fsyncs the file. Returns the sectors that a write fault kept from becoming durable.
     pub(super) fn sync(&mut self) -> Vec<Stray> {
         if self.pending.values().all(|pending| pending.fate == Fate::Written) {
             for (first, count) in stretches(std::mem::take(&mut self.pending).into_keys()) {
@@ -236,14 +237,14 @@ impl Content {
         strays
     }
 
-    /// The bytes of a sector that are the file's.
+    /// Returns the byte range of a sector, clamped to the file's length.
     fn range(&self, index: usize) -> Range<usize> {
         let from = index * self.sector_bytes;
         from.min(self.length())..(from + self.sector_bytes).min(self.length())
     }
 
-    /// A sync fails: some sectors arrive, and the system forgets that it has to write the others, of which there is
-    /// one at least. Says which.
+    /// Simulates a failed fsync: some dirty sectors are persisted, and the others, at least one, are marked clean
+    /// without being written. Returns the latter.
     pub(super) fn fail_sync(&mut self, random: &mut Random) -> Vec<usize> {
         let dirty: Vec<usize> = self.dirty().collect();
         if dirty.is_empty() {
@@ -264,12 +265,12 @@ impl Content {
         dropped
     }
 
-    /// The sectors that the system still means to write.
+    /// Iterates over the sectors that the kernel still intends to write back.
     fn dirty(&self) -> impl Iterator<Item = usize> {
         self.pending.iter().filter(|(_, pending)| pending.fate != Fate::Dropped).map(|(n, _)| *n)
     }
 
-    /// A sector arrives on the platter without a sync.
+    /// Writes back one sector without an fsync.
     fn arrive(&mut self, index: usize) {
         self.pending.remove(&index);
         let end = ((index + 1) * self.sector_bytes).min(self.length());
@@ -285,7 +286,7 @@ impl Content {
         }
     }
 
-    /// The machine loses power: the platter is all there is, with what arrived on it before.
+    /// Simulates a power failure: some dirty sectors reach the platter, which then replaces the cache.
     pub(super) fn power_off(&mut self, random: &mut Random) -> Loss {
         for index in self.dirty().collect::<Vec<_>>() {
             self.keep_version(index);
@@ -309,7 +310,7 @@ impl Content {
         loss
     }
 
-    /// Of a growth nothing is kept, all, or a part.
+    /// Draws the file's length after a power failure. None, all or part of any unsynced growth survives.
     fn surviving_length(&self, random: &mut Random) -> usize {
         let (least, most) = (self.real.platter.len(), self.length());
         match random.random_range(0..3_u32) {
@@ -319,13 +320,13 @@ impl Content {
         }
     }
 
-    /// Leaves a sector that is partly new. False: nothing of it shows, or it would not have been written.
+    /// Tears a sector. Returns false if no tear would be visible, or the sector would not have been written.
     fn tear(&mut self, index: usize, pending: &Pending, random: &mut Random) -> bool {
         let (Fate::Written, Some(new)) = (pending.fate, pending.versions.last()) else {
             return false;
         };
         let old = sector(&self.real.platter, index, self.sector_bytes);
-        // Beyond the end nothing shows.
+        // Bytes beyond the end of the file are not visible.
         let within = (self.real.platter.len() - index * self.sector_bytes).min(self.sector_bytes);
         let Some(tear) = Tear::draw(&old[..within], &new.real[..within], random) else {
             return false;
@@ -338,7 +339,7 @@ impl Content {
         true
     }
 
-    /// Whether the last content of a sector is there after a loss of power. One before it may be.
+    /// Randomly persists one version of a dirty sector. Returns whether the latest version survived.
     fn survive(
         &mut self,
         index: usize,
@@ -357,23 +358,23 @@ impl Content {
         which + 1 == pending.versions.len() && index * self.sector_bytes < self.real.platter.len()
     }
 
-    /// The sectors on the platter on whose way there nothing is.
+    /// Iterates over the platter's sectors that have no pending write.
     pub(super) fn at_rest(&self) -> impl Iterator<Item = usize> {
         let count = self.real.platter.len().div_ceil(self.sector_bytes);
         (0..count).filter(|index| !self.pending.contains_key(index))
     }
 
-    /// How many bytes of a sector are the file's.
+    /// Returns the number of bytes of a sector that lie within the file.
     pub(super) fn bytes_of(&self, sector: usize) -> usize {
         self.length().saturating_sub(sector * self.sector_bytes).min(self.sector_bytes)
     }
 
-    /// A sector as it is on the platter: beyond the end it is of zeros.
+    /// Returns a sector of the platter, zero-padded beyond the end of the file.
     pub(super) fn sector(&self, index: usize) -> Vec<u8> {
         sector(&self.real.platter, index, self.sector_bytes)
     }
 
-    /// Damages a sector that is at rest. It is in no cache: reads see it.
+    /// Corrupts a sector at rest. Such a sector is not cached, so reads see the corruption.
     pub(super) fn damage(&mut self, index: usize, bytes: &[u8]) {
         self.differ();
         put(&mut self.real.platter, index, bytes);
@@ -381,7 +382,7 @@ impl Content {
         put(&mut self.real.cache, index, &bytes);
     }
 
-    /// What is not to be written any more is read from the platter from now on.
+    /// Evicts the clean sectors from the cache, so that reads see the platter's contents.
     pub(super) fn drop_cache(&mut self) {
         self.differ();
         let dirty: Vec<usize> = self.dirty().collect();
@@ -393,7 +394,7 @@ impl Content {
         }
     }
 
-    /// Where the platter is not as a disk without faults would have it: places and lengths.
+    /// Returns the offset and length of each range in which the platter differs from a fault-free one.
     pub(super) fn damaged(&self) -> Vec<(usize, usize)> {
         let Some(ideal) = &self.ideal else { return Vec::new() };
         let pairs = self.real.platter.iter().zip(&ideal.platter).enumerate();
@@ -401,7 +402,7 @@ impl Content {
     }
 }
 
-/// Numbers in order as stretches of neighbours: their firsts, and how many.
+/// Groups ascending numbers into consecutive runs, and returns the start and length of each.
 pub(super) fn stretches(numbers: impl IntoIterator<Item = usize>) -> Vec<(usize, usize)> {
     let mut found: Vec<(usize, usize)> = Vec::new();
     for number in numbers {

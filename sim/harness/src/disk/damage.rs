@@ -1,15 +1,15 @@
-//! What a disk did: for logs, stories and tallies.
+//! Reports of disk faults and activity, for logs, stories and counters.
 
 use std::fmt;
 
-/// A stretch of a file, by the name that it had then.
+/// A byte range of a file (an extent).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    /// The file.
+    /// The file's name at the time of the report.
     pub file: String,
-    /// Where it begins, in bytes.
+    /// The offset, in bytes.
     pub at: u64,
-    /// How long it is, in bytes.
+    /// The length, in bytes.
     pub length: u64,
 }
 
@@ -21,28 +21,28 @@ impl fmt::Display for Place {
     }
 }
 
-/// Damage that was done to what is safe, or said to be.
+/// Corruption or loss of data that is durable, or is reported as durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Damage {
-    /// A bit of a byte at rest is another: bit 0 is the lowest.
+    /// A bit flip in data at rest.
     Flipped {
-        /// The byte.
+        /// The affected byte.
         place: Place,
-        /// The bit, from 0 to 7.
+        /// The bit, from 0 (least significant) to 7.
         bit: u32,
     },
-    /// Two sectors at rest are in each other's place.
+    /// Two sectors at rest were swapped.
     Swapped(Place, Place),
-    /// A write went to another place, and a sync said that it is safe.
+    /// A misdirected write, which an fsync reported as durable.
     Misdirected {
-        /// Where it should be.
+        /// The intended location.
         meant: Place,
-        /// What it overwrote. None: there was nothing else on the disk.
+        /// The location that was overwritten. `None` if the disk held nothing else.
         hit: Option<Place>,
     },
-    /// A write went nowhere, and a sync said that it is safe.
+    /// A lost write, which an fsync reported as durable.
     Lost(Place),
-    /// A sync failed, and the system does not write this any more: a later sync says that all is safe.
+    /// Data that a failed fsync marked clean. It is never written back, although a later fsync succeeds.
     Dropped(Place),
 }
 
@@ -50,50 +50,52 @@ impl fmt::Display for Damage {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Damage::Flipped { place, bit } => write!(to, "bit {bit} of {place} flips"),
-            Damage::Swapped(one, other) => write!(to, "{one} and {other} change places"),
+            Damage::Swapped(one, other) => write!(to, "{one} and {other} are swapped"),
             Damage::Misdirected { meant, hit: Some(hit) } => {
-                write!(to, "a write of {meant} goes to {hit}")
+                write!(to, "a write of {meant} is misdirected to {hit}")
             }
             Damage::Misdirected { meant, hit: None } => {
-                write!(to, "a write of {meant} goes to a place that is no file's")
+                write!(to, "a write of {meant} is misdirected to unallocated space")
             }
-            Damage::Lost(place) => write!(to, "a write of {place} is said to be safe, and lost"),
-            Damage::Dropped(place) => write!(to, "a sync fails, and {place} are dropped"),
+            Damage::Lost(place) => {
+                write!(to, "a write of {place} is reported as durable, but lost")
+            }
+            Damage::Dropped(place) => write!(to, "an fsync fails, and {place} are dropped"),
         }
     }
 }
 
-/// What a loss of power did.
+/// The effects of a power failure.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PowerLoss {
-    /// Sectors whose last content is not there: they are as the last sync left them, as a write since then left them,
-    /// of zeros, or beyond the end of the file.
+    /// The sectors whose latest contents were lost. Each has its synced contents, an intermediate version or zeros, or
+    /// lies beyond the end of the file.
     pub lost: Vec<Place>,
-    /// Sectors of which a part is new.
+    /// The torn sectors, which are partly new and partly old.
     pub torn: Vec<Place>,
-    /// How many of the last changes of names are lost.
+    /// The number of trailing directory operations that were lost.
     pub names: usize,
 }
 
-/// How much a disk did.
+/// A disk's activity counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Bytes that were written.
+    /// Bytes written.
     pub written_bytes: u64,
-    /// Syncs of files that succeeded, or seemed to.
+    /// File fsyncs that reported success.
     pub syncs: u64,
-    /// Syncs of names that succeeded.
+    /// Successful directory fsyncs.
     pub name_syncs: u64,
-    /// Syncs that failed.
+    /// Failed fsyncs.
     pub failed_syncs: u64,
-    /// Writes and new files for which there was no room.
+    /// Writes and file creations that failed because the disk was full.
     pub refused: u64,
-    /// Losses of power.
+    /// Power failures.
     pub power_losses: u64,
-    /// Sectors whose last content was lost with the power.
+    /// Sectors whose latest contents were lost in a power failure.
     pub lost_sectors: u64,
-    /// Sectors that were torn.
+    /// Torn sectors.
     pub torn_sectors: u64,
-    /// Changes of names that were lost with the power.
+    /// Directory operations lost in a power failure.
     pub lost_names: u64,
 }

@@ -1,4 +1,4 @@
-//! What goes wrong with a disk: the power, and the disk itself.
+//! Disk fault injection: power failures, failed fsyncs and corruption.
 
 use std::{io, ops::Range};
 
@@ -13,13 +13,13 @@ use crate::util::random::Random;
 /// A sector of a file.
 type Sector = (Id, usize);
 
-/// What a sync says that fails.
+/// Returns the error of a failed fsync.
 fn failed() -> io::Error {
     io::Error::other("the disk failed to write")
 }
 
 impl State {
-    /// So many sectors of a file, as far as the file goes.
+    /// Returns the extent of `count` sectors of a file, clamped to its length.
     fn place(&mut self, id: Id, first: usize, count: usize) -> Place {
         let content = self.content(id);
         let length: usize = (first..first + count).map(|sector| content.bytes_of(sector)).sum();
@@ -32,12 +32,12 @@ impl State {
         found.map(|(first, count)| self.place(id, first, count)).collect()
     }
 
-    /// The machine loses power, and has it again.
+    /// Simulates a power failure and the reboot after it.
     pub(super) fn power_off(&mut self, random: &mut Random) -> PowerLoss {
         let ids: Vec<Id> = self.files.keys().copied().collect();
         let mut done = PowerLoss::default();
         for id in ids {
-            // Places are told with the names and the lengths from before.
+            // Work on a copy, so that extents are reported with the names and lengths from before the failure.
             let mut after = self.content(id).clone();
             let loss = after.power_off(random);
             let (lost, torn) = (loss.lost.len(), loss.torn.iter().count());
@@ -74,7 +74,7 @@ impl State {
         Ok(())
     }
 
-    /// A failure leaves the names as they are: they are not safe, and a later sync tries again.
+    /// Fsyncs the directory. After a failure, the operations stay unsynced, and a later fsync can persist them.
     pub(super) fn sync_names(&mut self) -> io::Result<()> {
         if self.next_sync.take().is_some() {
             self.counts.failed_syncs += 1;
@@ -85,7 +85,7 @@ impl State {
         Ok(())
     }
 
-    /// Neighbours of which a sync said that they are safe.
+    /// Applies and records the write fault of adjacent sectors that an fsync reported as durable.
     fn stray(&mut self, id: Id, run: &[Stray]) {
         let Some(first) = run.first() else { return };
         let meant = self.place(id, first.sector, run.len());
@@ -99,7 +99,7 @@ impl State {
         self.damage.push(damage);
     }
 
-    /// A write goes to another place. None: there is none.
+    /// Writes misdirected sectors to a random other location, and returns it. Returns `None` if there is none.
     fn hit(&mut self, id: Id, own: &Range<usize>, run: &[Stray], seed: u64) -> Option<Place> {
         let mut others = self.at_rest();
         others.retain(|(of, sector)| *of != id || !own.contains(sector));
@@ -111,7 +111,7 @@ impl State {
         let (victim, start) = others[first];
         let mut count = 0;
         for stray in run {
-            // The run ends with the file, and before what is not at rest.
+            // Stop at the end of the file, or at a sector that is not at rest.
             if others.get(first + count) != Some(&(victim, start + count)) {
                 break;
             }
@@ -121,7 +121,7 @@ impl State {
         Some(self.place(victim, start, count))
     }
 
-    /// All sectors at rest of the files that have names, in the order of the names.
+    /// Returns all sectors at rest of the linked files, in name order.
     fn at_rest(&mut self) -> Vec<Sector> {
         let ids: Vec<Id> = self.names.now().values().copied().collect();
         let sectors = |id: Id| {
@@ -196,7 +196,7 @@ impl State {
         }
     }
 
-    /// The sector at rest that begins there, and is a whole one.
+    /// Returns the sector that starts at this offset, which must be complete and at rest.
     fn sector_at(&mut self, (name, at): (&str, u64)) -> io::Result<Sector> {
         let id = self.names.get(name)?;
         let (size, at) = (self.sector_bytes, usize::try_from(at).unwrap_or(usize::MAX));
@@ -215,7 +215,7 @@ impl State {
         damage
     }
 
-    /// Where the platter is not as a disk without faults would have it.
+    /// Returns the extents in which the platter differs from a fault-free one.
     pub(super) fn damaged(&mut self) -> Vec<Place> {
         let files: Vec<(String, Id)> =
             self.names.now().iter().map(|(name, id)| (name.clone(), *id)).collect();
@@ -230,7 +230,7 @@ impl State {
     }
 }
 
-/// Whether a sector goes on where a run of others ends, and the same happened to it.
+/// Returns whether `next` directly follows `run`, and has the same fault.
 fn follows(run: &[Stray], next: &Stray) -> bool {
     run.last().is_some_and(|last| last.sector + 1 == next.sector && last.fault == next.fault)
 }

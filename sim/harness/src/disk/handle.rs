@@ -1,4 +1,4 @@
-//! What a process and a world hold of a disk.
+//! The public handles to a simulated disk and its files.
 
 use std::{cell::RefCell, collections::BTreeMap, fmt, io, ops::Range, rc::Rc};
 
@@ -10,16 +10,16 @@ use super::{
 };
 use crate::util::random::Random;
 
-/// The bytes of one sector of most disks.
+/// The sector size of most disks.
 const USUAL_SECTOR_BYTES: usize = 512;
 
-/// A machine's disk, with one folder of files. Clones are the same disk.
+/// A host's disk, which holds one directory of files. Clones refer to the same disk.
 #[derive(Clone)]
 pub struct Disk(Rc<RefCell<State>>);
 
-/// A file that is open. Clones are the same file.
+/// An open file. Clones refer to the same file.
 ///
-/// It is dead after [`Disk::kill`] and [`Disk::power_off`]: all operations fail.
+/// The handle becomes stale after [`Disk::kill`] or [`Disk::power_off`], and all its operations then fail.
 #[derive(Clone)]
 pub struct File {
     disk: Rc<RefCell<State>>,
@@ -34,16 +34,16 @@ impl Default for Disk {
     }
 }
 
-/// What a process does.
+/// File system operations.
 impl Disk {
-    /// An empty disk with sectors of so many bytes: what is written to one sector may be there in part, and the order
-    /// of sectors is open. The default is 512; many disks have 4,096.
+    /// Creates an empty disk with sectors of `bytes` bytes. A write to a sector may be torn, and sectors persist in any
+    /// order. The default is 512; many disks have 4,096.
     ///
     /// # Panics
     ///
-    /// The size is no power of two.
+    /// Panics if the size is not a power of two.
     pub fn with_sectors(bytes: usize) -> Self {
-        assert!(bytes.is_power_of_two(), "sectors of {bytes} bytes");
+        assert!(bytes.is_power_of_two(), "sector size {bytes} is not a power of two");
         Self(Rc::new(RefCell::new(State::new(bytes))))
     }
 
@@ -51,21 +51,21 @@ impl Disk {
         File { disk: Rc::clone(&self.0), id, life: state.life, _held: state.hold(id) }
     }
 
-    /// The names of all files, in order.
+    /// Lists the names of all files, sorted.
     ///
     /// # Errors
     ///
-    /// No fault makes it fail: it is as it is of real files.
+    /// Never fails. It returns a `Result` to match a real file system.
     pub fn names(&self) -> io::Result<Vec<String>> {
         Ok(self.0.borrow().names.now().keys().cloned().collect())
     }
 
-    /// Makes an empty file.
+    /// Creates an empty file.
     ///
     /// # Errors
     ///
-    /// [`io::ErrorKind::AlreadyExists`], [`io::ErrorKind::StorageFull`], or [`io::ErrorKind::InvalidFilename`] where
-    /// the name is not a plain one of 1 to 255 bytes. Nothing happened.
+    /// [`io::ErrorKind::AlreadyExists`], [`io::ErrorKind::StorageFull`], or [`io::ErrorKind::InvalidFilename`] unless
+    /// the name is a single path component of 1 to 255 bytes. Nothing is changed.
     pub fn create(&self, name: &str) -> io::Result<File> {
         let mut state = self.0.borrow_mut();
         state.changes()?;
@@ -84,16 +84,16 @@ impl Disk {
         Ok(self.file(&mut state, id))
     }
 
-    /// Gives a file another name, and takes that of another file if there is one: it is gone then.
+    /// Renames a file, replacing any existing file called `to`.
     ///
     /// # Errors
     ///
-    /// [`io::ErrorKind::NotFound`] or [`io::ErrorKind::InvalidFilename`]. Nothing happened.
+    /// [`io::ErrorKind::NotFound`] or [`io::ErrorKind::InvalidFilename`]. Nothing is changed.
     pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.change(|state| state.names.rename(from, to))
     }
 
-    /// Takes a file's name away. Who has it open can go on with it.
+    /// Unlinks a file. Open handles to it stay usable.
     ///
     /// # Errors
     ///
@@ -102,12 +102,12 @@ impl Disk {
         self.change(|state| state.names.remove(name))
     }
 
-    /// Makes all names safe, as they are now.
+    /// Fsyncs the directory, making all its current entries durable.
     ///
     /// # Errors
     ///
-    /// After [`Disk::fail_next_sync`]: the names are as safe as before, and a later sync makes them safe. Or after
-    /// [`Disk::stop_after`], as with all that changes something.
+    /// Fails after [`Disk::fail_next_sync`]; nothing changes, and a later call can succeed. Like every mutation, it
+    /// also fails after [`Disk::stop_after`].
     pub fn sync_names(&self) -> io::Result<()> {
         self.change(State::sync_names)
     }
@@ -123,7 +123,7 @@ impl File {
     fn state<T>(&self, act: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
         let mut state = self.disk.borrow_mut();
         if state.life != self.life {
-            return Err(io::Error::other("the process that opened this file is no more"));
+            return Err(io::Error::other("stale file handle: its process has exited"));
         }
         act(&mut state)
     }
@@ -132,140 +132,145 @@ impl File {
         self.state(|state| state.changes().and_then(|()| act(state)))
     }
 
-    /// Its length in bytes.
+    /// Returns the file's length in bytes.
     ///
     /// # Errors
     ///
-    /// The file is dead.
+    /// Fails if the handle is stale.
     pub fn length(&self) -> io::Result<u64> {
         self.state(|state| Ok(state.content(self.id).length() as u64))
     }
 
-    /// Reads from a place on until `into` is full or the file ends: says how many bytes.
+    /// Reads from offset `at` until `into` is full or the file ends. Returns the number of bytes read.
     ///
     /// # Errors
     ///
-    /// The file is dead.
+    /// Fails if the handle is stale.
     pub fn read_at(&self, at: u64, into: &mut [u8]) -> io::Result<usize> {
         self.state(|state| Ok(state.read(self.id, at, into)))
     }
 
-    /// Writes at a place, all of it. Between the end of the file and the place there are zeros.
+    /// Writes all of `bytes` at offset `at`. Any gap after the end of the file reads as zeros.
     ///
     /// # Errors
     ///
-    /// [`io::ErrorKind::StorageFull`]: what there was room for is written. [`io::ErrorKind::FileTooLarge`] beyond 256
-    /// MiB: nothing is written. Or the file is dead.
+    /// [`io::ErrorKind::StorageFull`], after writing the part that fits. [`io::ErrorKind::FileTooLarge`] beyond 256
+    /// MiB, with nothing written. Also fails if the handle is stale.
     pub fn write_at(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
         self.change(|state| state.write(self.id, at, bytes))
     }
 
-    /// Makes safe what was written to the file, and its length.
+    /// Fsyncs the file, making its contents and length durable.
     ///
     /// # Errors
     ///
-    /// After [`Disk::fail_next_sync`], or the file is dead.
+    /// Fails after [`Disk::fail_next_sync`], or if the handle is stale.
     pub fn sync(&self) -> io::Result<()> {
         self.change(|state| state.sync(self.id))
     }
 }
 
-/// What goes wrong.
+/// Fault injection.
 impl Disk {
-    /// The process ends at once: what it wrote is there, and as safe as before. Its files are dead.
+    /// Kills the process. Its writes stay in the page cache, and its file handles become stale.
     pub fn kill(&self) {
         self.0.borrow_mut().end_life();
     }
 
-    /// The machine loses power, and has it again: what is not safe may be lost. All files are dead.
+    /// Simulates a power failure and reboot. Unsynced data may be lost, and all file handles become stale.
     pub fn power_off(&self, random: &mut Random) -> PowerLoss {
         self.0.borrow_mut().power_off(random)
     }
 
-    /// The system's memory is short: it reads all that it does not have to write from the disk from now on.
+    /// Evicts all clean data from the page cache, as under memory pressure, so that reads see the platter.
     pub fn drop_cache(&self) {
         self.0.borrow_mut().files.values_mut().for_each(|kept| kept.content.drop_cache());
     }
 
-    /// A bit at rest flips. None: nothing is at rest.
+    /// Flips a random bit of the data at rest, which is durable and has no pending write. Returns `None` if there is
+    /// none.
     pub fn flip_bit(&self, random: &mut Random) -> Option<Damage> {
         self.0.borrow_mut().flip_bit(random)
     }
 
-    /// This bit at rest flips: of the byte at a place, from 0, the lowest, to 7.
+    /// Flips `bit` (0 is the least significant) of the byte at offset `at` of a file.
     ///
     /// # Errors
     ///
-    /// [`io::ErrorKind::NotFound`], or [`io::ErrorKind::InvalidInput`]: it is no bit, or not at rest.
+    /// [`io::ErrorKind::NotFound`], or [`io::ErrorKind::InvalidInput`] if `bit` is above 7 or the byte is not at rest.
     pub fn flip_bit_at(&self, name: &str, at: u64, bit: u32) -> io::Result<Damage> {
         self.0.borrow_mut().flip_bit_at(name, at, bit)
     }
 
-    /// Two sectors at rest, of one file or of two, change places. None: there are no two that differ, at least from the
-    /// one that was drawn.
+    /// Swaps two random sectors at rest, of the same file or of different files. Returns `None` if no two such sectors
+    /// differ.
     pub fn swap_sectors(&self, random: &mut Random) -> Option<Damage> {
         self.0.borrow_mut().swap_sectors(random)
     }
 
-    /// The two sectors at rest that have these places, each by its file and where it begins, change places.
+    /// Swaps two sectors at rest, each given by its file name and start offset.
     ///
     /// # Errors
     ///
-    /// [`io::ErrorKind::NotFound`], or [`io::ErrorKind::InvalidInput`]: they are not two whole sectors at rest.
+    /// [`io::ErrorKind::NotFound`], or [`io::ErrorKind::InvalidInput`] unless they are two distinct, complete sectors
+    /// at rest.
     pub fn swap_sectors_at(&self, one: (&str, u64), other: (&str, u64)) -> io::Result<Damage> {
         self.0.borrow_mut().swap_sectors_at(one, other)
     }
 
-    /// The next sync of the file that is written next leaves out the sectors of that write, and says that all is safe.
+    /// Injects a lost write: the fsync after the next write succeeds without persisting that write's sectors.
     pub fn lose_next_write(&self) {
         self.0.borrow_mut().next_write = Some(WriteFault::Lost);
     }
 
-    /// As [`Disk::lose_next_write`], and the sectors go to another place, which is drawn when the sync comes.
+    /// Injects a misdirected write. Like [`Disk::lose_next_write`], but the sectors overwrite another location, which
+    /// is chosen at the fsync.
     pub fn misdirect_next_write(&self, random: &mut Random) {
         let seed = random.random_range(0..=u64::MAX);
         self.0.borrow_mut().next_write = Some(WriteFault::Misdirected(seed));
     }
 
-    /// The next sync fails, of a file or of the names. A part of what one of a file should write is not written by any
-    /// later one.
+    /// Makes the next fsync of a file or of the directory fail. For a file, some dirty sectors are then marked clean,
+    /// and no later fsync persists them.
     pub fn fail_next_sync(&self, random: &mut Random) {
         self.0.borrow_mut().next_sync = Some(random.random_range(0..=u64::MAX));
     }
 
-    /// After so many more changes (writes, syncs, and what is done to names) all of them fail, up to the next
-    /// [`Disk::power_off`], which is to follow. So the power fails in the middle of something.
+    /// Allows `changes` more mutations (writes, fsyncs and directory operations), and fails all later ones until the
+    /// next [`Disk::power_off`], which the caller should then invoke. This simulates a power failure in the middle of
+    /// an operation.
     pub fn stop_after(&self, changes: u64) {
         self.0.borrow_mut().changes_left = Some(changes);
     }
 
-    /// The power does not fail in the middle of something any more, if nothing failed by it.
+    /// Cancels [`Disk::stop_after`].
     pub fn go_on(&self) {
         self.0.borrow_mut().changes_left = None;
     }
 
-    /// There is room for so many bytes, or for any. It may be less than what is there. Each file takes whole sectors,
-    /// and one more for itself.
+    /// Sets the capacity in bytes, or removes the limit with `None`. It may be below the current usage. Each file
+    /// occupies whole sectors, plus one for its metadata.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.0.borrow_mut().capacity_bytes = bytes;
     }
 
-    /// What the files take of the capacity, in bytes.
+    /// Returns the space that the files occupy, in bytes.
     pub fn used_bytes(&self) -> u64 {
         self.0.borrow_mut().used_bytes()
     }
 
-    /// Every sync takes so much longer, in microseconds. The disk keeps the figure only, for the world.
+    /// Sets the extra latency of every fsync, in microseconds. The disk only stores the value; the simulation applies
+    /// it.
     pub fn set_latency_us(&self, latency_us: u64) {
         self.0.borrow_mut().latency_us = latency_us;
     }
 
-    /// How much longer every sync takes, in microseconds.
+    /// Returns the extra latency of every fsync, in microseconds.
     pub fn latency_us(&self) -> u64 {
         self.0.borrow().latency_us
     }
 
-    /// Nothing goes wrong any more: there is room, no delay, and what was to go wrong next does not. Damage stays.
+    /// Removes the capacity limit, the extra latency and all armed faults. Existing corruption remains.
     pub fn heal(&self) {
         let mut state = self.0.borrow_mut();
         (state.capacity_bytes, state.latency_us) = (None, 0);
@@ -273,15 +278,15 @@ impl Disk {
     }
 }
 
-/// What a judge asks.
+/// Inspection, for checkers.
 impl Disk {
-    /// The same, as another disk: names, files, and what is not safe of them. No file of it is open.
+    /// Returns an independent copy of the disk, including its unsynced state. No file of the copy is open.
     #[must_use]
     pub fn copy(&self) -> Self {
         Self(Rc::new(RefCell::new(self.0.borrow().copy())))
     }
 
-    /// All files with their names, as a process sees them.
+    /// Returns the contents of all files by name, as a process sees them.
     pub fn seen(&self) -> BTreeMap<String, Vec<u8>> {
         let state = self.0.borrow();
         let of =
@@ -289,7 +294,7 @@ impl Disk {
         state.names.now().iter().map(of).collect()
     }
 
-    /// All files with their names, as they are on the platter: what a loss of power leaves at least.
+    /// Returns the durable contents of all files by name: the state after a power failure that loses all unsynced data.
     pub fn safe(&self) -> BTreeMap<String, Vec<u8>> {
         let state = self.0.borrow();
         let of =
@@ -297,19 +302,19 @@ impl Disk {
         state.names.safe().iter().map(of).collect()
     }
 
-    /// The damage that was done since the start, in order, with the names of that time. Some of it may be
-    /// overwritten by now.
+    /// Returns all corruption injected so far, in order, with the file names of that time. Some may have been
+    /// overwritten since.
     pub fn damage(&self) -> Vec<Damage> {
         self.0.borrow().damage.clone()
     }
 
-    /// What is damaged now, by file and place: where the platter is not as that of a disk would be that keeps what it
-    /// says. What a loss of power did to writes that were not safe is no damage.
+    /// Returns the extents that are corrupt now, by file and offset: those in which the platter differs from a
+    /// fault-free disk's. Unsynced writes that a power failure lost or tore do not count.
     pub fn damaged(&self) -> Vec<Place> {
         self.0.borrow_mut().damaged()
     }
 
-    /// Whether any of these bytes of a file is damaged now.
+    /// Returns whether any byte in this range of a file is corrupt now.
     pub fn is_damaged(&self, file: &str, bytes: &Range<u64>) -> bool {
         let overlaps = |place: Place| {
             place.file == file && place.at < bytes.end && bytes.start < place.at + place.length
@@ -317,7 +322,7 @@ impl Disk {
         self.damaged().into_iter().any(overlaps)
     }
 
-    /// How much it did.
+    /// Returns the activity counters.
     pub fn counts(&self) -> Counts {
         self.0.borrow().counts
     }

@@ -1,81 +1,80 @@
-//! A simulated disk: one folder of files, as a process sees them, and what is left of them when the power fails.
+//! A simulated disk: one directory of files, with a page cache, power failures and storage faults.
 //!
-//! A system writes its journal to it, as bytes, and finds out on a start what is still there. The disk knows no
-//! entries. It draws from the streams that it is given, so that a seed gives the same bytes again.
+//! A system writes its journal to the disk as bytes, and recovers what is left at its next start. The disk knows
+//! nothing about entries. It draws only from the random streams that it is given, so a seed always yields the same
+//! bytes.
 //!
-//! # An example
+//! # Example
 //!
-//! A program writes and does not sync. The machine loses power, and in some runs the greeting is gone:
+//! A program writes a file without fsync. After a power failure, the contents are missing in some runs:
 //!
 //! ```
 //! use harness::{disk::Disk, random::Random};
 //!
-//! fn greets(disk: &Disk, syncs: bool) -> std::io::Result<()> {
+//! fn write_greeting(disk: &Disk, fsync: bool) -> std::io::Result<()> {
 //!     let file = disk.create("greeting")?;
 //!     file.write_at(0, b"hello")?;
-//!     if syncs {
+//!     if fsync {
 //!         file.sync()?;
 //!         disk.sync_names()?;
 //!     }
 //!     Ok(())
 //! }
 //!
-//! let keeps = |seed: u64, syncs: bool| {
+//! let survives = |seed: u64, fsync: bool| {
 //!     let disk = Disk::default();
-//!     greets(&disk, syncs).unwrap();
+//!     write_greeting(&disk, fsync).unwrap();
 //!     disk.power_off(&mut Random::new(seed, "power"));
 //!     disk.seen().get("greeting").is_some_and(|text| text == b"hello")
 //! };
-//! assert!((0..100).all(|seed| keeps(seed, true)));
-//! assert!((0..100).any(|seed| keeps(seed, false)), "it may be there all the same");
-//! assert!(!(0..100).all(|seed| keeps(seed, false)), "and nobody should rely on that");
+//! assert!((0..100).all(|seed| survives(seed, true)));
+//! assert!((0..100).any(|seed| survives(seed, false)), "unsynced data may survive");
+//! assert!(!(0..100).all(|seed| survives(seed, false)), "but not always");
 //! ```
 //!
-//! # What is safe
+//! # Durability
 //!
-//! Reads see the system's cache. A loss of power leaves the platter.
+//! Reads see the page cache. Only the *platter*, the persistent medium, survives a power failure.
 //!
-//! - [`File::sync`] makes safe what was written to the file, and its length. It does not make its name safe, though
-//!   some file systems do so.
-//! - [`Disk::sync_names`] makes safe all names, as they are. It makes no bytes safe: a new file that took the name of
-//!   an old one may be found empty.
-//! - [`Disk::kill`] ends the process. All that it wrote is there, and as safe as before.
-//! - [`Disk::power_off`] is a loss of power. It ends the process too.
+//! - [`File::sync`] (fsync) makes the file's contents and length durable. It does not make the directory entry durable,
+//!   although some file systems do.
+//! - [`Disk::sync_names`] (fsync of the directory) makes all directory entries durable, but no file contents: a new
+//!   file that was renamed over an old one may be empty after a crash.
+//! - [`Disk::kill`] kills the process. Its writes stay visible, and are no more or less durable than before.
+//! - [`Disk::power_off`] simulates a power failure, which also kills the process.
 //!
-//! # What a system must survive
+//! # Fault model
 //!
-//! **A crash**, on any number of nodes at once, also on all of them. What was safe is there. Of the rest:
+//! **Crashes**, on any number of nodes at once, including all. Durable data survives. Unsynced data is subject to:
 //!
-//! - *Lost and reordered.* Each sector that was written since the last sync is as that sync left it, or as any of the
-//!   last four writes since then left it, whatever became of the others.
-//! - *Torn.* In one sector of a file, a part from its beginning, or up to its end, is new and the rest is old. Bytes
-//!   that the write did not change are as they were (SQLite calls this "powersafe overwrite").
-//! - *Short, or of zeros.* A file that grew is as long as the last sync left it, as long as it was, or of any length
-//!   between. Of the new part, sectors that did not arrive are of zeros. They are never the bytes of another file:
-//!   ext4 (`data=ordered`) and xfs keep them from showing.
-//! - *Names.* The changes of names since the last sync of names survive up to one of them, and those after it do not: a
-//!   new file may be gone, one that was removed or renamed may be back. File systems that journal their metadata keep
-//!   this order (ext4, xfs), but POSIX does not promise it.
+//! - *Lost and reordered writes.* Each sector written since the last fsync independently keeps its synced contents, or
+//!   the result of any of the last four writes to it.
+//! - *Torn writes.* In one sector per file, a prefix or suffix is new and the rest is old. Bytes that the write did not
+//!   change are preserved (SQLite calls this "powersafe overwrite").
+//! - *Truncation and zero fill.* A file that grew has any length between its synced length and its latest one. Lost
+//!   sectors in the new part read as zeros, never as another file's data: ext4 (`data=ordered`) and xfs prevent that.
+//! - *Lost directory operations.* Only a prefix of the operations since the last directory fsync survives: a new file
+//!   may vanish, and a removed or renamed one may reappear. File systems that journal their metadata (ext4, xfs)
+//!   preserve this order, but POSIX does not promise it.
 //!
-//! **A broken disk**, on at most so many nodes that of every record an undamaged copy remains. A system must detect it,
-//! and must not answer with what is damaged. [`Disk::damaged`] says what is, so that a scenario can keep to this.
+//! **Silent corruption**, on few enough nodes that an intact copy of every record remains. A system must detect it, and
+//! must not serve corrupt data. [`Disk::damaged`] reports what is corrupt, so that a scenario can respect this limit.
 //!
-//! - *Damage at rest.* A bit flips ([`Disk::flip_bit`]), or two sectors change places ([`Disk::swap_sectors`]). Reads
-//!   see it at once: no cache holds what is at rest.
-//! - *A misdirected write* ([`Disk::misdirect_next_write`]) arrives at another place, and what was there is gone.
-//! - *A lying disk* ([`Disk::lose_next_write`]) says that a write is safe, and has lost it. Of both, reads see what was
-//!   written until the power fails or the cache is dropped ([`Disk::drop_cache`]).
+//! - *Corruption at rest.* A bit flips ([`Disk::flip_bit`]), or two sectors are swapped ([`Disk::swap_sectors`]). Reads
+//!   see it immediately, because data at rest is not cached.
+//! - *Misdirected writes* ([`Disk::misdirect_next_write`]) land at another location, and overwrite its data.
+//! - *Lost writes* ([`Disk::lose_next_write`]) are reported as durable, but never reach the platter. After a lost or
+//!   misdirected write, reads see the new data until the power fails or the cache is dropped ([`Disk::drop_cache`]).
 //!
-//! **A disk that fails openly**, on any number of nodes. It ends or delays the process, and nothing is lost that was
-//! acknowledged.
+//! **Detectable failures**, on any number of nodes. They stop or delay the process, but lose no acknowledged data.
 //!
-//! - *A full disk* ([`Disk::set_capacity`]) refuses new files, and writes for which there is no room, after it took the
-//!   part for which there is. What is overwritten in its place needs no room.
-//! - *A failed sync* ([`Disk::fail_next_sync`]). Some sectors arrived. The system takes the others for clean, and reads
-//!   show them, but no later sync writes them, unless they are written again: a process that tries once more is told
-//!   that all is safe. Source: Rebello et al., "Can Applications Recover from fsync Failures?" (2020), with what
-//!   PostgreSQL's developers met in 2018. A failed sync of names leaves them as safe as they were.
-//! - *A slow disk* ([`Disk::set_latency_us`]). The world asks for the figure, and delays the syncs.
+//! - *A full disk* ([`Disk::set_capacity`]) rejects new files. A write that does not fit fails after writing the part
+//!   that does. Overwriting in place needs no space.
+//! - *A failed fsync* ([`Disk::fail_next_sync`]) persists only some sectors. The kernel marks the others clean: reads
+//!   still see them, but no later fsync persists them unless they are rewritten, so a retried fsync falsely succeeds.
+//!   Source: Rebello et al., "Can Applications Recover from fsync Failures?" (2020), and PostgreSQL's experience in
+//!   2018. A failed directory fsync changes nothing.
+//! - *A slow disk* ([`Disk::set_latency_us`]). The simulation reads the latency, and delays each fsync by it.
 
 mod content;
 mod damage;

@@ -1,14 +1,14 @@
-//! The names in a folder: as they are now, and as a loss of power leaves them.
+//! The directory: its current entries, and those that survive a power failure.
 
 use std::{collections::BTreeMap, io};
 
 use crate::util::random::Random;
 
-/// A file, whatever its name.
+/// A file's identity, independent of its name, like an inode number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Id(pub(super) u64);
 
-/// A change of a name that is not safe yet.
+/// A directory operation that is not yet durable.
 #[derive(Clone, Debug)]
 enum Change {
     Given(String, Id),
@@ -30,22 +30,22 @@ impl Change {
     }
 }
 
-/// The names in a folder.
+/// The entries of a directory.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Names {
     now: BTreeMap<String, Id>,
     safe: BTreeMap<String, Id>,
-    /// What was changed since, in order.
+    /// The operations since the last directory fsync, in order.
     changes: Vec<Change>,
 }
 
 impl Names {
-    /// All, as they are now, in order.
+    /// Returns the current entries.
     pub(super) fn now(&self) -> &BTreeMap<String, Id> {
         &self.now
     }
 
-    /// All that are safe.
+    /// Returns the durable entries.
     pub(super) fn safe(&self) -> &BTreeMap<String, Id> {
         &self.safe
     }
@@ -54,14 +54,14 @@ impl Names {
         self.now.get(name).copied().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    /// A file's name, for logs.
+    /// Returns a file's name, for logs.
     pub(super) fn name(&self, id: Id) -> String {
         let mut all = self.now.iter().chain(&self.safe);
         all.find(|(_, of)| **of == id)
-            .map_or_else(|| "a file without a name".to_string(), |(name, _)| name.clone())
+            .map_or_else(|| "an unlinked file".to_string(), |(name, _)| name.clone())
     }
 
-    /// Whether a file has a name, or may have one after a loss of power.
+    /// Returns whether a file has a name, or could regain one after a power failure.
     pub(super) fn mention(&self, id: Id) -> bool {
         let given = |change: &Change| matches!(change, Change::Given(_, of) if *of == id);
         self.now.values().chain(self.safe.values()).any(|of| *of == id)
@@ -73,7 +73,7 @@ impl Names {
         self.changes.push(change);
     }
 
-    /// Whether a new file may have this name.
+    /// Checks that a name is valid and unused.
     pub(super) fn is_free(&self, name: &str) -> io::Result<()> {
         let is_plain = (1..=255).contains(&name.len())
             && ![".", ".."].contains(&name)
@@ -112,7 +112,7 @@ impl Names {
         self.changes.clear();
     }
 
-    /// The machine loses power: the first so many of the changes are kept. Says how many are lost.
+    /// Simulates a power failure, which keeps a random prefix of the unsynced operations. Returns the number lost.
     pub(super) fn power_off(&mut self, random: &mut Random) -> usize {
         let kept = random.random_range(0..=self.changes.len());
         self.changes[..kept].iter().for_each(|change| change.apply(&mut self.safe));

@@ -1,4 +1,4 @@
-//! The state of one machine's disk, and what a process does with it.
+//! The state of a host's disk, and its file operations.
 
 use std::{collections::BTreeMap, io, rc::Rc};
 
@@ -8,31 +8,31 @@ use super::{
     names::{Id, Names},
 };
 
-/// No file grows longer: a wrong offset should fail, and not use up the memory of the simulation.
+/// The maximum file size, so that a wrong offset fails instead of exhausting the simulation's memory.
 const MOST_FILE_BYTES: u64 = 1 << 28;
 
-/// A file, and who has it open.
+/// A file's contents, and the reference count of its open handles.
 #[derive(Debug)]
 pub(super) struct Kept {
     pub(super) content: Content,
     handles: Rc<()>,
 }
 
-/// One machine's disk.
+/// The state of a host's disk.
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) sector_bytes: usize,
     pub(super) names: Names,
     pub(super) files: BTreeMap<Id, Kept>,
     next: u64,
-    /// Which life of the machine's process this is: files that an earlier one opened are dead.
+    /// The generation of the host's process. Handles from earlier generations are stale.
     pub(super) life: u64,
     pub(super) capacity_bytes: Option<u64>,
     pub(super) latency_us: u64,
-    /// What is to go wrong next. The numbers are seeds.
+    /// The faults armed for the next write and the next fsync. The numbers are seeds.
     pub(super) next_write: Option<WriteFault>,
     pub(super) next_sync: Option<u64>,
-    /// After so many more changes all operations fail: the power is about to fail.
+    /// The number of mutations that still succeed before an imminent power failure.
     pub(super) changes_left: Option<u64>,
     pub(super) damage: Vec<Damage>,
     pub(super) counts: Counts,
@@ -56,7 +56,7 @@ impl State {
         }
     }
 
-    /// The same, as another disk: nobody has its files open.
+    /// Returns an independent copy with no open files.
     pub(super) fn copy(&self) -> Self {
         let files = self.files.iter().map(|(id, kept)| {
             (*id, Kept { content: kept.content.clone(), handles: Rc::default() })
@@ -71,10 +71,10 @@ impl State {
         copy
     }
 
-    /// Somebody changes something. It fails where the power is about to fail.
+    /// Counts one mutation, or fails if `changes_left` is used up.
     pub(super) fn changes(&mut self) -> io::Result<()> {
         match &mut self.changes_left {
-            Some(0) => Err(io::Error::other("the power fails")),
+            Some(0) => Err(io::Error::other("power failure")),
             Some(left) => {
                 *left -= 1;
                 Ok(())
@@ -84,25 +84,25 @@ impl State {
     }
 
     pub(super) fn kept(&mut self, id: Id) -> &mut Kept {
-        self.files.get_mut(&id).expect("a file that is open, or has a name, is kept")
+        self.files.get_mut(&id).expect("an open or linked file exists")
     }
 
     pub(super) fn content(&mut self, id: Id) -> &mut Content {
         &mut self.kept(id).content
     }
 
-    /// What a handle holds, so that its file is kept.
+    /// Returns the reference with which a handle keeps its file alive.
     pub(super) fn hold(&mut self, id: Id) -> Rc<()> {
         Rc::clone(&self.kept(id).handles)
     }
 
-    /// The files that nobody has open, and that no name can come back for, are gone.
+    /// Frees the files that are not open, and that have no name and cannot regain one.
     fn forget(&mut self) {
         let names = &self.names;
         self.files.retain(|id, kept| Rc::strong_count(&kept.handles) > 1 || names.mention(*id));
     }
 
-    /// All handles are dead.
+    /// Makes all handles stale.
     pub(super) fn end_life(&mut self) {
         self.life += 1;
         self.changes_left = None;
@@ -110,20 +110,20 @@ impl State {
         self.forget();
     }
 
-    /// A file takes a sector for itself, and its bytes whole ones.
+    /// Returns the number of sectors that a file occupies: its contents, rounded up, plus one for metadata.
     fn taken_sectors(&self, length: u64) -> u64 {
         1 + length.div_ceil(self.sector_bytes as u64)
     }
 
-    /// What the files take, in bytes: those that are removed too, while they are open or a loss of power may bring
-    /// their names back.
+    /// Returns the space in use, in bytes. Unlinked files count while they are open or a power failure could restore
+    /// them.
     pub(super) fn used_bytes(&mut self) -> u64 {
         self.forget();
         let sectors = |kept: &Kept| self.taken_sectors(kept.content.length() as u64);
         self.files.values().map(sectors).sum::<u64>() * self.sector_bytes as u64
     }
 
-    /// For how many more sectors there is room.
+    /// Returns the number of free sectors.
     fn free_sectors(&mut self) -> u64 {
         let Some(capacity) = self.capacity_bytes else { return u64::MAX };
         capacity.saturating_sub(self.used_bytes()) / self.sector_bytes as u64
@@ -143,7 +143,7 @@ impl State {
         Ok(id)
     }
 
-    /// Writes what there is room for, and fails if that is not all.
+    /// Writes as much as fits, and fails if that is not everything.
     pub(super) fn write(&mut self, id: Id, at: u64, bytes: &[u8]) -> io::Result<()> {
         let place = at.checked_add(bytes.len() as u64).filter(|end| *end <= MOST_FILE_BYTES);
         let place = place.and_then(|_| usize::try_from(at).ok());
@@ -165,7 +165,7 @@ impl State {
         Ok(())
     }
 
-    /// The bytes of a file, from a place on.
+    /// Reads from offset `at`, and returns the number of bytes read.
     pub(super) fn read(&mut self, id: Id, at: u64, into: &mut [u8]) -> usize {
         let all = self.content(id).cache();
         let from = usize::try_from(at).unwrap_or(usize::MAX).min(all.len());

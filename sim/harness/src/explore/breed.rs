@@ -1,20 +1,20 @@
-//! New scenarios from two others: parts of one go into the other, and things are made to happen at the same time.
+//! Scenario mutation and crossover: mixes parts of two scenarios, and aligns faults with other events in time.
 
 use super::shrink::Simpler;
 use crate::{scenario::Operation, system::ScenarioOf, util::random::Random};
 
-/// How often a child is tried that makes sense, before the parent is taken as it is, with other dice.
+/// The number of attempts at a valid child, before falling back to the parent with a new seed.
 const TRIES: usize = 20;
 
-/// A system whose scenarios can be bred.
+/// A system whose scenarios can be mutated and crossed over.
 pub trait Bred: Simpler {
-    /// Makes what an operation writes different from what the others write, if that has to be.
+    /// Makes the value that an action writes unique, using the operation's `number`, if the system requires that.
     fn make_unique(action: &mut Self::Action, number: usize) {
         let _ = (action, number);
     }
 }
 
-/// A scenario that is much like the first one, with something of the second.
+/// Returns a mutation of `one` that may include parts of `other`.
 pub fn breed<S: Bred>(
     one: &ScenarioOf<S>,
     other: &ScenarioOf<S>,
@@ -38,7 +38,7 @@ pub fn breed<S: Bred>(
 
 fn change<S: Bred>(child: &mut ScenarioOf<S>, other: &ScenarioOf<S>, random: &mut Random) {
     match random.random_range(0..10_u32) {
-        // The same with other dice: the order of messages, mostly.
+        // Change only the seed, which mostly changes the order of messages.
         0 | 1 => child.seed = random.random_range(0..u64::MAX),
         2 => mix(&mut child.faults, &other.faults, random),
         3 => mix(&mut child.changes, &other.changes, random),
@@ -55,7 +55,7 @@ fn change<S: Bred>(child: &mut ScenarioOf<S>, other: &ScenarioOf<S>, random: &mu
     child.changes.sort_by_key(|change| change.at_ms);
 }
 
-/// Some of both lists.
+/// Keeps a random subset of `list`, and adds a random subset of `other`.
 fn mix<T: Clone>(list: &mut Vec<T>, other: &[T], random: &mut Random) {
     let keeps = [0.5, 0.8, 1.0][random.random_range(0..3_usize)];
     list.retain(|_| random.random_bool(keeps));
@@ -66,7 +66,7 @@ fn mix<T: Clone>(list: &mut Vec<T>, other: &[T], random: &mut Random) {
     }
 }
 
-/// The operations of the one up to somewhere, and then those of the other.
+/// Replaces a suffix of the child's operations with a suffix of the other scenario's.
 fn follow<S: Bred>(child: &mut ScenarioOf<S>, other: &ScenarioOf<S>, random: &mut Random) {
     let kept = random.random_range(0..=child.operations.len());
     child.operations.truncate(kept);
@@ -79,7 +79,7 @@ fn follow<S: Bred>(child: &mut ScenarioOf<S>, other: &ScenarioOf<S>, random: &mu
     }));
 }
 
-/// A fault begins when another thing does, or ends, or a little later.
+/// Moves a fault to start at, or just after, the start or end of a fault or the time of a change.
 fn meet<S: Bred>(child: &mut ScenarioOf<S>, random: &mut Random) {
     let faults = child.faults.iter().flat_map(|fault| [fault.at_ms, fault.at_ms + fault.for_ms]);
     let moments: Vec<u64> = faults.chain(child.changes.iter().map(|change| change.at_ms)).collect();

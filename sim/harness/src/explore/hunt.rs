@@ -1,9 +1,8 @@
-//! Guided search: scenarios that show much that is rare, and are short, are kept, and others are bred from these.
+//! Coverage-guided search: keeps a corpus of short scenarios that hit many rare events, and mutates them.
 //!
-//! A mistake hides where several rare things meet. Runs that show most of them are long, and cost so much that they find
-//! less in the same time: so what counts is how rare a run is for its length. Every other scenario is a fresh one: what is
-//! kept would become all alike. Scenarios are made and judged a batch at a time: the same hunt gives the same scenarios,
-//! however many of them run at once.
+//! Bugs hide where several rare events coincide. The runs that hit the most rare events are long, and find fewer bugs
+//! per unit of time, so the score is rarity relative to length. Every second scenario is freshly generated, to keep the
+//! corpus diverse. Scenarios are generated and scored in batches, so a search is deterministic for any number of jobs.
 
 use std::{
     collections::BTreeMap,
@@ -23,41 +22,41 @@ use crate::{
     util::random::Random,
 };
 
-/// So many scenarios are made before the next ones can learn from them.
+/// The number of scenarios generated between updates of the corpus.
 const BATCH: usize = 16;
-/// So many are kept. With fewer of them, what is bred is too much alike.
+/// The size of the corpus. A smaller one yields mutants that are too similar.
 const KEPT: usize = 200;
 
-/// What to hunt.
+/// The parameters of a coverage-guided search.
 #[derive(Clone, Copy, Debug)]
 pub struct Hunt {
-    /// Decides all.
+    /// The seed, which determines the entire search.
     pub seed: u64,
-    /// So many scenarios are run.
+    /// The maximum number of scenarios to run.
     pub runs: u64,
-    /// So many at a time.
+    /// The number of scenarios to run in parallel.
     pub jobs: usize,
 }
 
-/// What a hunt came to.
+/// The result of a coverage-guided search.
 pub struct Hunted<S> {
-    /// How many scenarios were run.
+    /// The number of scenarios run.
     pub runs: u64,
-    /// The first one that fails, which run it was, and what it violates.
+    /// The first failing scenario, its 1-based run number, and its violation.
     pub failed: Option<(S, u64, Violation)>,
-    /// What was seen, and what others are bred from.
+    /// The coverage and the corpus.
     pub kept: Kept<S>,
-    /// CPU time of making, running and judging the scenarios.
+    /// The CPU time spent generating, running and checking scenarios.
     pub cpu: Duration,
 }
 
-/// What was counted, and the runs that showed most of what is rare, for their lengths.
+/// The corpus: the scenarios with the rarest coverage for their length, and the coverage so far.
 #[derive(Debug)]
 pub struct Kept<S> {
-    /// In how many runs each thing was counted.
+    /// The number of runs that hit each counter.
     seen: BTreeMap<String, u32>,
     runs: u32,
-    /// By how rare they are, and then by their numbers.
+    /// The scenarios, ordered by score and then by run number.
     rarest: BTreeMap<(u64, u32), S>,
 }
 
@@ -68,12 +67,12 @@ impl<S> Default for Kept<S> {
 }
 
 impl<S: Clone> Kept<S> {
-    /// How many things were counted.
+    /// Returns the number of distinct counters hit.
     pub fn len(&self) -> usize {
         self.seen.len()
     }
 
-    /// Whether nothing was.
+    /// Returns whether no counter has been hit.
     pub fn is_empty(&self) -> bool {
         self.seen.is_empty()
     }
@@ -93,15 +92,15 @@ impl<S: Clone> Kept<S> {
         }
     }
 
-    /// One of them.
+    /// Picks a random scenario from the corpus.
     fn pick(&self, random: &mut Random) -> Option<&S> {
         let place = random.random_range(0..self.rarest.len().max(1));
         self.rarest.values().nth(place)
     }
 }
 
-/// Hunts until something fails, or all was run. `fresh` makes the scenario of a seed. `progress` is told how many
-/// scenarios were run, and how many things were seen.
+/// Searches until a scenario fails or the budget of runs is spent. `fresh` generates the scenario of a seed. `progress`
+/// receives the number of runs so far and the number of distinct counters hit.
 pub fn hunt<S: Judged + Bred>(
     what: Hunt,
     fresh: impl Fn(u64) -> ScenarioOf<S>,
@@ -141,7 +140,7 @@ where
     hunted
 }
 
-/// What a run came to.
+/// The parts of a verdict that the search needs.
 struct Came {
     violation: Option<Violation>,
     tally: Tally,
@@ -149,7 +148,7 @@ struct Came {
     cpu: Duration,
 }
 
-/// Runs scenarios, several at a time, each on a fresh thread. None begins once one has failed.
+/// Runs scenarios in parallel, each on a fresh thread. No scenario starts after one has failed.
 fn run_all<S: Judged>(
     all: &[ScenarioOf<S>],
     jobs: usize,
@@ -179,7 +178,8 @@ where
     };
     let mut came = std::thread::scope(|scope| {
         let workers: Vec<_> = (0..jobs.max(1)).map(|_| scope.spawn(work)).collect();
-        let done = workers.into_iter().flat_map(|worker| worker.join().expect("nobody panics"));
+        let done =
+            workers.into_iter().flat_map(|worker| worker.join().expect("workers do not panic"));
         done.collect::<Vec<(usize, Came)>>()
     });
     came.sort_by_key(|(place, _)| *place);
@@ -210,6 +210,6 @@ mod tests {
         assert_eq!(kept.pick(&mut random), None);
         ["one", "other"].iter().for_each(|one| kept.add(one, &Tally::of_events(&["a"]), 1));
         let others = (0..1_000).filter(|_| kept.pick(&mut random) == Some(&"other")).count();
-        assert!((400..600).contains(&others), "a half, and not {others} of 1000");
+        assert!((400..600).contains(&others), "expected about half, got {others} of 1000");
     }
 }

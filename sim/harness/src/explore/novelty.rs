@@ -1,9 +1,9 @@
-//! What runs of a sweep showed together, and how likely the next one shows something new.
+//! Pairwise coverage of a sweep, and an estimate of the chance that the next run covers something new.
 //!
-//! What is seldom in a run by itself is covered soon. Mistakes live where two such things meet: so *pairs* of what was
-//! counted in one run are looked at. How likely the next run has a pair that none had is estimated from those runs whose
-//! pairs no other run had (Good, "The Population Frequencies of Species and the Estimation of Population Parameters",
-//! 1953, after Turing): each run could have been the last one, and that often it would have shown something new.
+//! Individual rare events are covered quickly, but bugs hide where two of them coincide, so coverage counts the *pairs*
+//! of counters that one run hits. The chance of a new pair is the Good-Turing estimate (Good, "The Population
+//! Frequencies of Species and the Estimation of Population Parameters", 1953): the share of runs with a pair that no
+//! other run has. Any run could have been the last, and exactly those runs would then have covered something new.
 
 use std::collections::{BTreeMap, BTreeSet, hash_map::Entry};
 
@@ -11,18 +11,18 @@ use rustc_hash::FxHashMap;
 
 use crate::record::tally::Tally;
 
-/// The pairs that runs showed.
+/// The pairwise coverage of a set of runs.
 #[derive(Clone, Debug, Default)]
 pub struct Novelty {
-    /// The places of names in pairs.
+    /// The index of each counter name, as used in `pairs`.
     names: BTreeMap<String, u32>,
-    /// Who showed a pair first, and whether it was the only one.
+    /// For each pair, the seed that hit it first, and whether no other run has hit it.
     pairs: FxHashMap<(u32, u32), (u64, bool)>,
     runs: u64,
 }
 
 impl Novelty {
-    /// Adds what the run of a seed counted. How many of its pairs are new.
+    /// Adds the counters of one seed's run. Returns the number of new pairs.
     pub fn add(&mut self, seed: u64, tally: &Tally) -> usize {
         self.runs += 1;
         let mut places = Vec::new();
@@ -46,13 +46,13 @@ impl Novelty {
         new
     }
 
-    /// How many pairs there are.
+    /// Returns the number of distinct pairs covered.
     pub fn pairs(&self) -> usize {
         self.pairs.len()
     }
 
-    /// How many runs there were, and how many of them showed a pair that no other one did. Their share is about how
-    /// likely the next run shows something new.
+    /// Returns the number of runs, and the number of runs with a pair that no other run has. Their ratio estimates the
+    /// chance that the next run covers a new pair.
     pub fn alone(&self) -> (u64, u64) {
         let alone = self.pairs.values().filter(|(_, is_alone)| *is_alone);
         let seeds: BTreeSet<u64> = alone.map(|(seed, _)| *seed).collect();
@@ -81,7 +81,7 @@ mod tests {
     fn the_estimate_is_near_to_what_comes() {
         const NAMES: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
         let mut random = Random::new(1, "novelty");
-        // The later a name, the less likely it is.
+        // Each name is half as likely as the one before it.
         let mut next = || -> Tally {
             let is_in =
                 |(place, _): &(usize, &&'static str)| random.random_range(0..1_u32 << place) == 0;
@@ -96,6 +96,6 @@ mod tests {
         let share = alone as f64 / runs as f64;
         let new = (0..2_000).filter(|_| novelty.clone().add(999, &next()) > 0).count();
         let came = new as f64 / 2_000.0;
-        assert!((share - came).abs() < 0.05, "estimated {share}, came {came}");
+        assert!((share - came).abs() < 0.05, "estimated {share}, observed {came}");
     }
 }

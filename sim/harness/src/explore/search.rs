@@ -1,4 +1,4 @@
-//! Looks for a seed that fails, and tells its story: the shortest way to use the harness.
+//! The simplest entry point of the harness: finds a failing seed and prints its story.
 
 use std::{io, ops::Range};
 
@@ -10,12 +10,12 @@ use crate::{
     util::text::{print, width},
 };
 
-/// Runs seeds until one fails, all cores at it, and prints its story and the command that replays it: `replay`
-/// with the seed behind it. Whether all held.
+/// Runs `seeds` on all cores until one fails, then prints its story and the replay command, which is `replay` followed
+/// by the seed. Returns whether all seeds passed.
 ///
 /// # Errors
 ///
-/// The output cannot be written.
+/// Fails if stdout cannot be written.
 pub fn search<S: Narrated>(
     seeds: Range<u64>,
     scenario: impl Fn(u64) -> ScenarioOf<S> + Sync,
@@ -27,12 +27,12 @@ pub fn search<S: Narrated>(
     let swept = sweep(&what, |seed, keep_text| run::<S>(&scenario(seed), keep_text), |_| {})?;
     let ms = swept.wall.as_millis();
     let Some(failed) = swept.failed.first() else {
-        print(&format!("{} seeds held, in {ms} ms", swept.seeds))?;
+        print(&format!("{} seeds passed in {ms} ms", swept.seeds))?;
         return Ok(true);
     };
     let scenario = scenario(failed.seed);
     print(&story::<S>(&scenario, &run(&scenario, true), width()))?;
-    print(&format!("{} seeds run, in {ms} ms; the same again:", swept.seeds))?;
+    print(&format!("{} seeds run in {ms} ms; to replay:", swept.seeds))?;
     print(&format!("  {replay} {}", failed.seed))?;
     Ok(false)
 }

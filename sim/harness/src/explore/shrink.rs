@@ -1,10 +1,10 @@
-//! Makes a scenario that fails as small as it can be, while it violates the same property.
+//! Shrinking: minimizes a failing scenario while it still violates the same property.
 //!
-//! Parts are taken away as delta debugging does it (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing
-//! Input", 2002): operations, faults, changes, and the choices of the network, each of which is on a schedule by then,
-//! so that none depends on what was taken away. Between that, what is left is made simpler: fewer nodes, true clocks,
-//! shorter times. Several attempts run at a time, and the first one in order counts: however many those are, the result
-//! is the same, unless time runs out.
+//! Delta debugging (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002) removes
+//! operations, faults, changes and message fates. The fates are first made an explicit schedule, so that none depends
+//! on what was removed. Between removals, the rest is simplified: fewer nodes, perfect clocks, shorter times.
+//! Candidates run in parallel, but the first failing one in list order wins, so the result does not depend on the
+//! number of jobs unless time runs out.
 
 use std::{
     ops::Range,
@@ -27,67 +27,69 @@ use crate::{
     },
 };
 
-/// So many words tell one violated invariant from another.
+/// The number of leading words that distinguish one invariant violation from another.
 const FIRST_WORDS: usize = 4;
 
-/// How much may be spent.
+/// The resource limits for shrinking.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
-    /// How long it may take.
+    /// The time limit.
     pub time: Duration,
-    /// How many attempts run at a time.
+    /// The number of candidates to run in parallel.
     pub jobs: usize,
 }
 
-/// A scenario that fails, and how it came to be.
+/// The result of shrinking.
 #[derive(Clone, Debug)]
 pub struct Shrunk<S> {
-    /// The smallest scenario so far.
+    /// The smallest failing scenario so far.
     pub scenario: S,
-    /// What it violates.
+    /// The scenario's violation.
     pub violation: Violation,
-    /// How many scenarios were run.
+    /// The number of scenarios run.
     pub runs: usize,
-    /// Whether nothing was left to try.
+    /// Whether shrinking ran out of candidates, rather than out of time.
     pub is_done: bool,
 }
 
-/// A system whose scenarios can be made simpler.
+/// A system whose scenarios can be shrunk.
 pub trait Simpler: System {
-    /// Whether what the system promises holds in such a scenario: a cluster of which a majority dies promises nothing,
-    /// and to find that it keeps no promise then says nothing of a mistake.
+    /// Returns whether a scenario is within the system's fault budget, so that its guarantees apply. A violation
+    /// outside the budget, such as after losing a majority, does not indicate a bug.
     fn is_fair(scenario: &ScenarioOf<Self>) -> bool {
         let _ = scenario;
         true
     }
 
-    /// Clusters that are simpler than this one, the simplest first, for so many nodes as operations and faults name.
+    /// Returns simpler cluster configurations, simplest first. `named` is the highest node that the scenario refers to.
     fn simpler_clusters(setup: &Self::Setup, named: u32) -> Vec<Self::Setup> {
         let _ = (setup, named);
         Vec::new()
     }
 
-    /// The same operations with simpler keys or values. Each list has to be simpler by some measure, or shrinking has no end.
+    /// Returns variants of the operations with simpler keys or values. Each must be strictly simpler by some measure,
+    /// or shrinking does not terminate.
     fn simpler_operations(all: &[Operation<Self::Action>]) -> Vec<Vec<Operation<Self::Action>>> {
         let _ = all;
         Vec::new()
     }
 }
 
-/// Parts of a scenario, as a list of which some can be taken away.
+/// Accessors for one of a scenario's lists, from which items can be removed.
 struct Parts<C, A, W> {
     count: fn(&Scenario<C, A, W>) -> usize,
     take: fn(&mut Scenario<C, A, W>, Range<usize>),
 }
 
-/// The first of some scenarios that fails.
+/// The first failing scenario in a list of candidates.
 struct Found<S> {
     place: usize,
     scenario: S,
     violation: Violation,
 }
 
-/// With how many seeds a scenario is tried. Short ones are run in no time, and chance has seldom much to do with them.
+/// Returns the number of seeds to try a candidate with. Short scenarios are cheap to run, and a scripted or scheduled
+/// one hardly depends on its seed.
 fn tries<C, A, W>(scenario: &Scenario<C, A, W>) -> u64 {
     match scenario.operations.len() {
         _ if scenario.network.schedule.is_some() || !scenario.script.is_empty() => 1,
@@ -102,12 +104,12 @@ struct Shrinking<'a, S: Judged, R, P> {
     best: Shrunk<ScenarioOf<S>>,
     until: Instant,
     jobs: usize,
-    /// With how many seeds a scenario is tried at most, for now.
+    /// The current limit on the number of seeds per candidate.
     most_seeds: u64,
 }
 
-/// Shrinks a scenario that fails: `run` runs one, and keeps what it tells if it is told to. `progress` sees each
-/// scenario that is smaller than those before. None: it does not fail.
+/// Shrinks a failing scenario. `run` runs a scenario; its second argument is `keep_text`. `progress` receives each
+/// improvement. Returns `None` if the scenario does not fail.
 pub fn shrink<S: Judged + Simpler>(
     scenario: &ScenarioOf<S>,
     budget: Budget,
@@ -133,7 +135,7 @@ where
         let mut spread = scenario.clone();
         spread.operations = first.history.iter().enumerate().filter_map(at_its_time::<S>).collect();
         shrinking.first_of(vec![spread]);
-        // Mostly operations on other keys have no part in it.
+        // Operations on other keys are usually irrelevant.
         if let Some(key) = &shrinking.best.violation.key.clone() {
             let of_key = |from: &ScenarioOf<S>| {
                 let mut scenario = from.clone();
@@ -143,7 +145,7 @@ where
             shrinking.first_of(vec![of_key(&shrinking.best.scenario), of_key(scenario)]);
         }
         shrinking.go_on();
-        // Little is left, and chance decides less and less.
+        // The scenario is small now, so replace the network's randomness with an explicit schedule.
         let mut scheduled = shrinking.best.scenario.clone();
         scheduled.network.schedule = Some(caught(|| run(&scheduled, true)).sent);
         shrinking.first_of(vec![scheduled]);
@@ -153,7 +155,7 @@ where
     Some(shrinking.best)
 }
 
-/// An operation that waits for no other one: it has a client of its own, and begins when it did.
+/// Converts an operation into an independent one, with its own client and its original start time.
 fn at_its_time<S: System>((place, done): (usize, &DoneOf<S>)) -> Option<Operation<S::Action>> {
     let (after_us, client) = (done.invoked_us, u32::try_from(place).ok()?);
     (done.client != AUDITOR).then(|| Operation {
@@ -170,8 +172,8 @@ where
     R: Fn(&ScenarioOf<S>, bool) -> Verdict<S> + Sync,
     P: Fn(&Shrunk<ScenarioOf<S>>) + Sync,
 {
-    /// Until nothing gets smaller. Large cuts of all kinds come before small ones of any kind: they take few runs, and
-    /// make all later runs shorter.
+    /// Shrinks to a fixed point. Coarse cuts of all lists come before fine cuts of any, because they need few runs and
+    /// shorten all later ones.
     fn go_on(&mut self) {
         for (pieces, seeds) in [(8, 1), (16, 3)] {
             self.most_seeds = seeds;
@@ -193,9 +195,9 @@ where
         }
     }
 
-    /// Takes away parts of all kinds, with each list cut into about so many pieces at most.
+    /// Removes items from every list, splitting each into at most about `pieces` chunks.
     fn cut(&mut self, pieces: usize) {
-        // A script names operations by their places.
+        // A script refers to operations by index.
         if self.best.scenario.script.is_empty() {
             let operations = Parts {
                 count: |s| s.operations.len(),
@@ -213,8 +215,8 @@ where
         self.settle_messages(pieces);
     }
 
-    /// One client does as much as it can. That comes last: its operations wait for each other, and then each is needed to
-    /// delay the next.
+    /// Moves as many operations as possible to one client. This pass is last, because a client's operations are
+    /// sequential, and each then becomes necessary to delay the next.
     fn merge_clients(&mut self) {
         if !has_few_operations(&self.best.scenario) {
             return;
@@ -232,11 +234,12 @@ where
         Instant::now() >= self.until
     }
 
-    /// Takes away what is not needed: first all, then halves, and so on, until what is left has too many pieces.
+    /// Removes unneeded chunks of a list: first all of it, then halves, and so on until there would be over `pieces`
+    /// chunks.
     fn take_away(&mut self, parts: &Parts<S::Setup, S::Action, S::Wish>, pieces: usize) {
         let mut size = (parts.count)(&self.best.scenario);
         while size > 0 && size >= (parts.count)(&self.best.scenario) / pieces && !self.is_over() {
-            // From the end: what is late rests on what is early.
+            // Start at the end, because later items depend on earlier ones.
             let mut end = (parts.count)(&self.best.scenario);
             while end > 0 && !self.is_over() {
                 let ends: Vec<usize> =
@@ -256,7 +259,7 @@ where
         }
     }
 
-    /// The network's choices: first those that are nothing special, then one by one.
+    /// Shrinks the network schedule: first removes all ordinary deliveries at once, then the other fates in chunks.
     fn settle_messages(&mut self, pieces: usize) {
         if self.best.scenario.network.schedule.is_none() {
             return;
@@ -280,7 +283,7 @@ where
         );
     }
 
-    /// Heals sooner: what clients did not begin by then is left out.
+    /// Moves healing earlier, which skips the operations that have not started by then.
     fn shorten(&mut self) {
         while !self.is_over() {
             let some = [1, 2, 4, 6, 7].map(|eighths| {
@@ -294,7 +297,7 @@ where
         }
     }
 
-    /// Makes what is left simpler, in one pass: what was in vain is not tried again after each success.
+    /// Applies the simplifications in one pass, without retrying rejected ones after each success.
     fn simplify(&mut self) {
         let mut in_vain = 0;
         while !self.is_over() {
@@ -304,8 +307,8 @@ where
         }
     }
 
-    /// Runs scenarios, several at a time: the place of the first one that still violates the property. It is the
-    /// smallest one then.
+    /// Runs candidates in parallel. The first one that still violates the property becomes the best scenario; returns
+    /// its index.
     fn first_of(&mut self, scenarios: Vec<ScenarioOf<S>>) -> Option<usize> {
         let (next, runs) = (AtomicUsize::new(0), AtomicUsize::new(0));
         let found = Mutex::new(None::<Found<ScenarioOf<S>>>);
@@ -315,10 +318,10 @@ where
                 let is_first = |found: &Option<Found<_>>| {
                     found.as_ref().is_none_or(|first| place < first.place)
                 };
-                let is_needed = is_first(&found.lock().expect("nobody panics"));
+                let is_needed = is_first(&found.lock().expect("lock is not poisoned"));
                 let Some(scenario) = scenarios.get(place).filter(|_| is_needed) else { return };
                 let Some((scenario, violation)) = self.fails(scenario, &runs) else { continue };
-                let mut found = found.lock().expect("nobody panics");
+                let mut found = found.lock().expect("lock is not poisoned");
                 if is_first(&found) {
                     *found = Some(Found { place, scenario, violation });
                 }
@@ -328,8 +331,9 @@ where
             (0..self.jobs.min(scenarios.len())).for_each(|_| drop(scope.spawn(look)));
         });
         self.best.runs += runs.into_inner();
-        let Found { place, scenario, violation } = found.into_inner().expect("nobody panics")?;
-        // It is told as what it was at first.
+        let Found { place, scenario, violation } =
+            found.into_inner().expect("lock is not poisoned")?;
+        // Keep reporting the original property.
         let property = self.best.violation.property;
         let violation = match violation.property == property {
             true => violation,
@@ -343,7 +347,7 @@ where
         Some(place)
     }
 
-    /// Whether a scenario violates the property, and how. Where chance decides of messages, with other dice perhaps.
+    /// Returns the scenario and its violation if it still violates the property, possibly under another seed.
     fn fails(
         &self,
         scenario: &ScenarioOf<S>,
@@ -359,7 +363,7 @@ where
             let mut scenario = scenario.clone();
             scenario.seed = scenario.seed.wrapping_add(more);
             runs.fetch_add(1, Ordering::Relaxed);
-            // A fresh thread: what one does must not depend on what ran before it.
+            // Use a fresh thread, so that a run cannot depend on the runs before it.
             let run = || caught(|| (self.run)(&scenario, false)).violation;
             let violation = std::thread::scope(|scope| scope.spawn(run).join()).ok().flatten()?;
             is_same(&self.best.violation, &violation).then_some((scenario, violation))
@@ -367,8 +371,8 @@ where
     }
 }
 
-/// Whether a run failed as the first one did. Several mistakes violate "invariant": what is said of it tells them apart, but
-/// for the numbers and names in it.
+/// Returns whether `other` is the same failure as `first`. Many bugs violate "invariant", so those are distinguished by
+/// the first words of their messages, ignoring numbers and names.
 fn is_same(first: &Violation, other: &Violation) -> bool {
     let words = |of: &Violation| -> Vec<String> {
         let is_word = |word: &&str| word.chars().all(char::is_alphabetic);
@@ -380,13 +384,13 @@ fn is_same(first: &Violation, other: &Violation) -> bool {
     }
 }
 
-/// Whether its operations can be looked at one by one.
+/// Returns whether the scenario is small enough to shrink one operation at a time.
 fn has_few_operations<C, A, W>(scenario: &Scenario<C, A, W>) -> bool {
     scenario.operations.len() <= 20 && scenario.script.is_empty()
 }
 
-/// A small scenario without one of its operations, in all the ways in which its schedule may have to follow. A message is
-/// known by its number on its link, and the operation may have sent one or two before it.
+/// Returns the variants of a small scenario that lack one operation, with every plausible renumbering of the schedule.
+/// Messages are numbered per link, and the removed operation may have sent one or two before a scheduled one.
 fn renumbered<C: Clone, A: Clone, W: Clone>(
     scenario: &Scenario<C, A, W>,
 ) -> Vec<Scenario<C, A, W>> {
@@ -413,7 +417,7 @@ fn renumbered<C: Clone, A: Clone, W: Clone>(
     all
 }
 
-/// Scenarios that are simpler than this one, those that are simpler by far first.
+/// Returns simplifications of a scenario, the most aggressive first.
 fn simpler<S: Simpler>(scenario: &ScenarioOf<S>) -> Vec<ScenarioOf<S>> {
     let mut all = Vec::new();
     let mut with = |change: &dyn Fn(&mut ScenarioOf<S>)| {
@@ -443,7 +447,7 @@ fn simpler<S: Simpler>(scenario: &ScenarioOf<S>) -> Vec<ScenarioOf<S>> {
     for place in 0..scenario.changes.len() {
         with(&|s| s.changes[place].at_ms /= 2);
     }
-    // One by one only where few are left.
+    // Simplify individual operations only when few remain.
     if has_few_operations(scenario) {
         for operations in S::simpler_operations(&scenario.operations) {
             with(&|s| s.operations.clone_from(&operations));

@@ -1,5 +1,5 @@
-//! From a seed to faults, networks and small scenarios. Each seed switches its own subset, so that rare combinations come up as
-//! often as common ones.
+//! Scenario generation by swarm testing: derives faults, networks and small scenarios from a seed. Each seed enables
+//! its own subset of features, so that rare combinations occur as often as common ones.
 //!
 //! Source: Groce et al., "Swarm Testing" (2012).
 
@@ -14,15 +14,15 @@ use crate::{
     world::network::{Link, Network},
 };
 
-/// A slow disk takes so many microseconds longer for a sync: some longer than a client waits.
+/// The range of a slow disk's extra fsync latency, in microseconds. Some values exceed the client timeout.
 const SLOWER_US: Range<u64> = 10_000..1_000_000;
 
-/// One of a list that is not empty.
+/// Picks a random item of a non-empty list.
 pub fn pick<T: Clone>(from: &[T], random: &mut Random) -> T {
     from[random.random_range(0..from.len())].clone()
 }
 
-/// A part of a list that is not empty.
+/// Picks a random non-empty subset of a non-empty list.
 pub fn subset<T: Clone>(of: &[T], random: &mut Random) -> Vec<T> {
     let chosen: Vec<T> = of.iter().filter(|_| random.random_bool(0.5)).cloned().collect();
     if chosen.is_empty() { vec![pick(of, random)] } else { chosen }
@@ -44,7 +44,7 @@ fn link(random: &mut Random) -> Link {
     }
 }
 
-/// A network of so many nodes: in some seeds some of its links are different.
+/// Generates a network for `nodes` nodes. In some seeds, some links differ from the default.
 pub fn network(nodes: u32, random: &mut Random) -> Network {
     let usual = link(random);
     let mut links = Vec::new();
@@ -63,7 +63,7 @@ pub fn network(nodes: u32, random: &mut Random) -> Network {
     Network { usual, links, schedule: None }
 }
 
-/// Nodes stand in two or three zones, and those of different ones are far from each other.
+/// Assigns the nodes to two or three zones, with high latency between zones.
 fn between_zones(nodes: u32, random: &mut Random) -> Vec<(u32, u32, Link)> {
     let count = random.random_range(2..=3_u32);
     let zones: Vec<u32> = (0..nodes).map(|_| random.random_range(0..count)).collect();
@@ -75,14 +75,15 @@ fn between_zones(nodes: u32, random: &mut Random) -> Vec<(u32, u32, Link)> {
     apart.map(|(from, to)| (from, to, far)).collect()
 }
 
-/// Which faults a seed has, and how they come, within a load of so many milliseconds. Of `first` nodes one may
-/// have a wrong clock; faults may hit any of `nodes`, those that come later too.
+/// Generates a seed's faults for a load of `load_ms` milliseconds. Clock faults hit one of the `first` initial nodes.
+/// Other faults may hit any of `nodes`, including those that join later.
 pub fn faults(first: u32, nodes: u32, load_ms: u64, random: &mut Random) -> Vec<Fault> {
     if random.random_bool(0.1) {
         return Vec::new();
     }
     let kinds = FaultName::VARIANTS.iter().copied().filter(|name| {
-        // Some are drawn by themselves, and a node alone has nobody to tell it the time.
+        // Some kinds have their own generators. A single node gets no clock faults, because it has no peer to compare
+        // with.
         let is_drawn_apart = match name {
             FaultName::Stall
             | FaultName::CrashAll
@@ -103,7 +104,7 @@ pub fn faults(first: u32, nodes: u32, load_ms: u64, random: &mut Random) -> Vec<
         !is_drawn_apart && (nodes > 1 || *name != FaultName::ClockJump)
     });
     let names = subset(&kinds.collect::<Vec<_>>(), random);
-    // One clock of a cluster may be wrong by any amount.
+    // Only one clock per cluster may be arbitrarily wrong.
     let wrong_clock = random.random_range(1..=first);
     let count = random.random_range(1..=6);
     (0..count)
@@ -142,7 +143,7 @@ fn fault(name: FaultName, nodes: u32, wrong_clock: u32, random: &mut Random) -> 
             FaultKind::Flapping(side, random.random_range(20..500))
         }
         FaultName::ClockJump => FaultKind::ClockJump(
-            // With one node nobody tells it the time.
+            // A single node has no peer to compare its clock with.
             wrong_clock,
             if nodes == 1 {
                 0
@@ -158,8 +159,8 @@ fn fault(name: FaultName, nodes: u32, wrong_clock: u32, random: &mut Random) -> 
     }
 }
 
-/// A seed's scenario of a system without settings or operators: so many nodes and clients, these actions, and every
-/// kind of fault but for wrong clocks.
+/// Generates a seed's scenario for a system without settings or an operator. The clients pick from `actions`. The
+/// faults are of every kind except clock faults, disk faults and stalls.
 pub fn scenario<A: Clone, W>(
     seed: u64,
     nodes: u32,
@@ -194,7 +195,7 @@ pub fn scenario<A: Clone, W>(
     }
 }
 
-/// In some seeds, up to so many of these nodes stay cut off when all else is healed.
+/// In some seeds, picks up to `most` nodes that stay partitioned after all other faults heal.
 pub fn cut_off(nodes: u32, most: u32, random: &mut Random) -> Vec<u32> {
     if most == 0 || !random.random_bool(0.25) {
         return Vec::new();
@@ -204,8 +205,8 @@ pub fn cut_off(nodes: u32, most: u32, random: &mut Random) -> Vec<u32> {
     (0..count).map(|_| nodes.swap_remove(random.random_range(0..nodes.len()))).collect()
 }
 
-/// In some seeds, a node stands still with a request of each client in its socket, mostly for so long that they
-/// give up and go on with others.
+/// In some seeds, generates a pause with a request from each client waiting in the node's socket. It usually lasts long
+/// enough for the clients to time out and continue with other nodes.
 pub fn stall(nodes: u32, load_ms: u64, timeout_us: u64, random: &mut Random) -> Option<Fault> {
     if !random.random_bool(0.35) {
         return None;
@@ -217,7 +218,7 @@ pub fn stall(nodes: u32, load_ms: u64, timeout_us: u64, random: &mut Random) -> 
     Some(Fault { at_ms, for_ms, kind })
 }
 
-/// In some seeds all nodes crash at once, somewhere in a load of so many milliseconds.
+/// In some seeds, generates a simultaneous crash of all nodes during a load of `load_ms` milliseconds.
 pub fn crash_of_all(load_ms: u64, random: &mut Random) -> Option<Fault> {
     if !random.random_bool(0.25) {
         return None;
@@ -227,8 +228,8 @@ pub fn crash_of_all(load_ms: u64, random: &mut Random) -> Option<Fault> {
     Some(Fault { at_ms, for_ms, kind: FaultKind::CrashAll })
 }
 
-/// In some seeds one of these nodes starts several times within a short time, while what its earlier lives sent is still
-/// under way, and what is answered to them.
+/// In some seeds, generates a burst of restarts of one node, while messages from its earlier incarnations and the
+/// responses to them are still in flight.
 pub fn restarts(nodes: u32, load_ms: u64, random: &mut Random) -> Vec<Fault> {
     if !random.random_bool(0.25) {
         return Vec::new();
@@ -245,7 +246,7 @@ pub fn restarts(nodes: u32, load_ms: u64, random: &mut Random) -> Vec<Fault> {
         .collect()
 }
 
-/// In some seeds the disk of one of these nodes is damaged: the system says whether it can be.
+/// In some seeds, generates corruption of one node's disk. The caller decides whether the system supports it.
 pub fn rot(nodes: u32, load_ms: u64, random: &mut Random) -> Option<Fault> {
     if !random.random_bool(0.4) {
         return None;
@@ -256,25 +257,25 @@ pub fn rot(nodes: u32, load_ms: u64, random: &mut Random) -> Option<Fault> {
     Some(Fault { at_ms, for_ms, kind })
 }
 
-/// In some seeds the disk of one of these nodes is full for a while: the system says whether it has disks.
+/// In some seeds, generates a temporarily full disk. Use it only for systems with disks.
 pub fn full_disk(nodes: u32, load_ms: u64, random: &mut Random) -> Option<Fault> {
     for_a_while(0.25, load_ms, random, |random| FaultKind::FullDisk(random.random_range(1..=nodes)))
 }
 
-/// In some seeds the disk of one of these nodes is slow for a while: the system says whether it has disks.
+/// In some seeds, generates a temporarily slow disk. Use it only for systems with disks.
 pub fn slow_disk(nodes: u32, load_ms: u64, random: &mut Random) -> Option<Fault> {
     for_a_while(0.25, load_ms, random, |random| {
         FaultKind::SlowDisk(random.random_range(1..=nodes), random.random_range(SLOWER_US))
     })
 }
 
-/// In some seeds one of these nodes crashes in the middle of a step, and in some, latencies have a long tail for a while.
+/// In some seeds, generates a crash in the middle of a step; in some, a period of long-tailed latency.
 pub fn crash_point_and_long_tail(nodes: u32, load_ms: u64, random: &mut Random) -> Vec<Fault> {
     let draw = |name| for_a_while(0.15, load_ms, random, |random| fault(name, nodes, 1, random));
     [FaultName::CrashPoint, FaultName::LongTail].into_iter().filter_map(draw).collect()
 }
 
-/// In a share of the seeds, a fault that lasts up to half of the load.
+/// With probability `share`, generates a fault that lasts up to half of the load.
 fn for_a_while(
     share: f64,
     load_ms: u64,

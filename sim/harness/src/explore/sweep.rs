@@ -1,4 +1,4 @@
-//! Many seeds, each on a fresh thread, over all cores.
+//! Sweeps: run many seeds in parallel, each on a fresh thread.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,18 +26,18 @@ use crate::{
     world::INVARIANT,
 };
 
-/// What to sweep.
+/// The parameters of a sweep.
 #[derive(Clone, Debug)]
 pub struct Sweep {
     /// The first seed.
     pub from: u64,
-    /// How many seeds.
+    /// The number of seeds.
     pub seeds: u64,
-    /// How many at a time.
+    /// The number of seeds to run in parallel.
     pub jobs: usize,
-    /// Stop at the first seed that fails.
+    /// Whether to stop at the first failing seed.
     pub stop_at_first: bool,
-    /// Where to write each seed's log.
+    /// The directory for each seed's event log, if any.
     pub logs: Option<PathBuf>,
 }
 
@@ -46,36 +46,36 @@ pub struct Sweep {
 pub struct Failed {
     /// The seed.
     pub seed: u64,
-    /// What was violated.
+    /// The violation.
     pub violation: Violation,
 }
 
-/// What a sweep showed.
+/// The result of a sweep.
 #[derive(Clone, Debug, Default)]
 pub struct Swept {
-    /// Seeds that were run.
+    /// The number of seeds run.
     pub seeds: u64,
-    /// Those that failed, by seed.
+    /// The failures, sorted by seed.
     pub failed: Vec<Failed>,
-    /// What was counted.
+    /// The counters, summed over all runs.
     pub tally: Tally,
-    /// What was counted together.
+    /// The pairwise coverage.
     pub novelty: Novelty,
-    /// Events in all logs.
+    /// The total number of events.
     pub events: u64,
-    /// A number that is the same whenever these seeds give the same logs, event for event.
+    /// A combined hash of all event logs. It is equal whenever the same seeds produce the same logs.
     pub hash: u64,
     /// Simulated time, in microseconds.
     pub simulated_us: u64,
-    /// The seed that took longest to converge after healing, and how long, in microseconds.
+    /// The seed that took longest to converge after healing, and its time in microseconds.
     pub slowest: Option<(u64, u64)>,
     /// CPU time of the runs.
     pub cpu: Duration,
-    /// Time that passed.
+    /// Elapsed wall-clock time.
     pub wall: Duration,
 }
 
-/// Runs something on the current thread; a panic is a violated invariant.
+/// Calls `run` on the current thread, and turns a panic into an invariant violation.
 pub fn caught<S: Judged>(run: impl FnOnce() -> Verdict<S>) -> Verdict<S> {
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| panicked(&*panic))
 }
@@ -85,19 +85,19 @@ fn panicked<S: Judged>(panic: &(dyn std::any::Any + Send)) -> Verdict<S> {
     Verdict { violation: Some(Violation::new(INVARIANT, what)), ..Verdict::default() }
 }
 
-/// The CPU time of this thread. Asked of the kernel directly: a runtime may replace the C library's clocks.
+/// Returns this thread's CPU time. Uses a direct system call, because a simulation runtime may override libc's clocks.
 pub fn thread_cpu() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
     Duration::new(seconds, u32::try_from(time.tv_nsec).unwrap_or(0))
 }
 
-/// Sweeps: `run` makes and runs the scenario of a seed, and keeps the log's text if it is told to. Tells
-/// `progress` how many seeds are done after each.
+/// Runs a sweep. `run` generates and runs the scenario of a seed; its second argument is `keep_text`. After each seed,
+/// `progress` receives the number of seeds completed.
 ///
 /// # Errors
 ///
-/// A log cannot be written.
+/// Fails if a log cannot be written.
 pub fn sweep<S: Judged>(
     what: &Sweep,
     run: impl Fn(u64, bool) -> Verdict<S> + Sync,
@@ -123,24 +123,24 @@ pub fn sweep<S: Judged>(
                         return;
                     }
                     let seed = what.from.wrapping_add(turn);
-                    // A fresh thread: what a seed does must not depend on what ran before it.
+                    // Use a fresh thread, so that a run cannot depend on the runs before it.
                     under_way.begin(seed);
                     let fresh = std::thread::scope(|s| s.spawn(|| one(what, seed, &run)).join());
                     under_way.end(seed);
                     let (verdict, cpu) = match fresh {
                         Ok(Ok(done)) => done,
                         Ok(Err(error)) => {
-                            *failure.lock().expect("no panic in here") = Some(error);
+                            *failure.lock().expect("lock is not poisoned") = Some(error);
                             stop.store(true, Ordering::Relaxed);
                             return;
                         }
-                        // Outside of the run: what it showed is let go, say.
+                        // The panic happened outside the run, for example while dropping its verdict.
                         Err(panic) => (Kept::of(panicked::<S>(&*panic)), Duration::ZERO),
                     };
                     if verdict.violation.is_some() && what.stop_at_first {
                         stop.store(true, Ordering::Relaxed);
                     }
-                    let mut total = total.lock().expect("no panic in here");
+                    let mut total = total.lock().expect("lock is not poisoned");
                     add(&mut total, seed, verdict, cpu);
                     progress(total.seeds);
                 }
@@ -153,21 +153,21 @@ pub fn sweep<S: Judged>(
             resume_unwind(panic);
         }
     });
-    if let Some(error) = failure.into_inner().expect("no panic in here") {
+    if let Some(error) = failure.into_inner().expect("lock is not poisoned") {
         return Err(error);
     }
-    let mut swept = total.into_inner().expect("no panic in here");
+    let mut swept = total.into_inner().expect("lock is not poisoned");
     swept.failed.sort_by_key(|failed| failed.seed);
     swept.wall = started.elapsed();
     Ok(swept)
 }
 
-/// A seed takes a few seconds. One that runs for this long is named.
+/// A seed normally takes a few seconds. One that runs this long is reported as slow.
 const SLOW: Duration = Duration::from_secs(60);
-/// One that runs for this long has an endless loop.
+/// A seed that runs this long is assumed to be in an infinite loop.
 const ENDLESS: Duration = Duration::from_secs(900);
 
-/// The seeds that run, and since when.
+/// The running seeds and their start times.
 #[derive(Default)]
 struct UnderWay {
     seeds: Mutex<BTreeMap<u64, Instant>>,
@@ -176,26 +176,26 @@ struct UnderWay {
 
 impl UnderWay {
     fn begin(&self, seed: u64) {
-        self.seeds.lock().expect("no panic in here").insert(seed, Instant::now());
+        self.seeds.lock().expect("lock is not poisoned").insert(seed, Instant::now());
     }
 
     fn end(&self, seed: u64) {
-        self.seeds.lock().expect("no panic in here").remove(&seed);
+        self.seeds.lock().expect("lock is not poisoned").remove(&seed);
     }
 
-    /// Names those that take long. A loop without an end cannot be stopped, so the process ends.
+    /// Reports slow seeds. An infinite loop cannot be interrupted, so a hung seed makes the process exit.
     fn watch(&self) {
         let mut named = BTreeSet::new();
         while !self.is_over.load(Ordering::Relaxed) {
             std::thread::park_timeout(Duration::from_secs(5));
-            for (seed, since) in self.seeds.lock().expect("no panic in here").iter() {
+            for (seed, since) in self.seeds.lock().expect("lock is not poisoned").iter() {
                 let took = since.elapsed();
                 if took >= SLOW && named.insert(*seed) {
                     say(format_args!("seed {seed} has been running for {} s", took.as_secs()));
                 }
                 if took >= ENDLESS {
                     say(format_args!(
-                        "seed {seed} FAILED: it does not end; --seed {seed} runs just that"
+                        "seed {seed} FAILED: it does not terminate; run it alone with --seed {seed}"
                     ));
                     std::process::exit(1);
                 }
@@ -204,12 +204,12 @@ impl UnderWay {
     }
 }
 
-/// A line for whoever looks.
+/// Prints a line to stderr, ignoring errors.
 fn say(line: Arguments<'_>) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 
-/// What a sweep keeps of a verdict.
+/// The parts of a verdict that a sweep needs.
 struct Kept {
     violation: Option<Violation>,
     events: u64,
@@ -243,14 +243,14 @@ fn one<S: Judged>(
 fn add(total: &mut Swept, seed: u64, verdict: Kept, cpu: Duration) {
     total.seeds += 1;
     total.events += verdict.events;
-    // A sum: the order in which seeds end is no matter.
+    // Addition makes the hash independent of the order in which seeds finish.
     total.hash = total.hash.wrapping_add(xxh3_64_with_seed(&verdict.hash.to_le_bytes(), seed));
     total.simulated_us += verdict.simulated_us;
     total.cpu += cpu;
     total.tally.merge(&verdict.tally);
     total.novelty.add(seed, &verdict.tally);
     if let Some(took) = verdict.converged_us {
-        // Of equals the first seed, whichever ended first.
+        // Break ties by the lower seed, regardless of which finished first.
         let is_slower = |slowest: (u64, u64)| {
             (took, std::cmp::Reverse(seed)) > (slowest.1, std::cmp::Reverse(slowest.0))
         };

@@ -1,21 +1,21 @@
-//! What clients did and what they were told: the evidence that properties look at.
+//! Histories: the clients' operations and their outcomes, which property checkers examine.
 
-/// An answer that came too late is counted for each action apart.
+/// The reason for an [`Outcome::Unknown`] that timed out. Unlike other reasons, it is counted separately per action.
 pub const TIMEOUT: &str = "timeout";
 
-/// How an operation ended, as its client knows.
+/// The outcome of an operation, as its client observed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome<R> {
-    /// It was answered.
+    /// The operation succeeded, with this result.
     Ok(R),
-    /// Nothing happened.
+    /// The operation definitely did not take effect, for this reason.
     Failed(&'static str),
-    /// It may have happened, or may happen still.
+    /// The outcome is indeterminate: the operation may have taken effect, or may do so later.
     Unknown(&'static str),
 }
 
 impl<R> Outcome<R> {
-    /// The answer.
+    /// Returns the result if the operation succeeded.
     pub fn answer(&self) -> Option<&R> {
         match self {
             Outcome::Ok(answer) => Some(answer),
@@ -24,23 +24,24 @@ impl<R> Outcome<R> {
     }
 }
 
-/// An operation in a history. Moments are numbers of events: no two are the same.
+/// An operation in a history, completed or not (an *op* in Jepsen). Logical times are event numbers, so no two are
+/// equal.
 #[derive(Clone, Debug)]
 pub struct Done<A, R> {
     /// The client.
     pub client: u32,
-    /// The node that it asked.
+    /// The node that received the request.
     pub node: u32,
-    /// What was asked.
+    /// The requested action.
     pub action: A,
-    /// When it was asked.
+    /// The logical time of the invocation.
     pub invoked: u64,
-    /// When it was asked, in microseconds of the run.
+    /// The time of the invocation, in microseconds since the run began.
     pub invoked_us: u64,
-    /// When it ended. None: it did not.
+    /// The logical time of the completion. `None` while the operation is pending.
     pub returned: Option<u64>,
-    /// When it ended, in microseconds of the run.
+    /// The time of the completion, in microseconds since the run began.
     pub returned_us: Option<u64>,
-    /// How it ended: unknown until it does.
+    /// The outcome, which is unknown until the operation completes.
     pub outcome: Outcome<R>,
 }

@@ -1,6 +1,6 @@
-//! The event log of a run: hashed in sweeps, written as text for people and for comparisons.
+//! The event log of a run. Sweeps only hash it; replays also keep it as text, for reading and diffing.
 //!
-//! Both ways see the same events in the same order, so equal texts are equal hashes.
+//! The hash and the text cover the same events in the same order, so equal texts imply equal hashes.
 
 use std::{
     fmt,
@@ -13,44 +13,44 @@ use rustc_hash::FxHasher;
 
 use crate::{fault::FaultKind, scenario::script::ScriptStep, system::System, world::network::Fate};
 
-/// Something that happened.
+/// An event in the log.
 #[derive_where(Hash)]
 pub enum Event<'a, S: System> {
-    /// A node sent a message: its number, sender, receiver.
+    /// A message was sent: id, sender, receiver, message and fate.
     Sent(u64, u32, u32, &'a S::Message, Fate),
-    /// A message arrived.
+    /// A message was delivered: id and receiver.
     Arrived(u64, u32),
-    /// A message arrived at a node that does not run.
+    /// A message reached a node that is down: id and receiver.
     ArrivedNowhere(u64, u32),
-    /// The script lost a message.
+    /// The script dropped a message: id and receiver.
     LostByScript(u64, u32),
-    /// A timer fired.
+    /// A node's timer fired.
     Fired(u32, &'a S::Timer),
-    /// A journal was synced, so many entries are durable.
+    /// An fsync completed: node and number of durable entries.
     Synced(u32, u64),
-    /// A client asked: operation, client, node.
+    /// An operation was invoked: history index, client, node and action.
     Invoked(usize, u32, u32, &'a S::Action),
-    /// A client was answered.
+    /// An operation received a reply: history index and reply.
     Answered(usize, &'a S::Reply),
-    /// A client was not answered: the node does not run, crashed, or is silent.
+    /// An operation failed or has an unknown outcome, for example after a crash or timeout: history index and reason.
     Unanswered(usize, &'static str),
-    /// A node took a branch that is seldom taken.
+    /// A node took a rare code path.
     Noted(u32, &'static str),
     /// A fault began.
     FaultBegan(&'a FaultKind),
     /// A fault ended.
     FaultEnded(&'a FaultKind),
-    /// A node stopped, and so many entries were lost.
+    /// A node stopped: node and number of unsynced entries.
     Stopped(u32, usize),
     /// A node started.
     Started(u32),
-    /// A node was asked for a change.
+    /// A node received an administrative request.
     Changed(u32, &'a S::Change),
-    /// A step of the script is taken.
+    /// A script step was executed: index and step.
     Script(usize, &'a ScriptStep),
-    /// The run went on to another phase.
+    /// The run entered a new phase.
     Phase(&'static str),
-    /// A node found so many entries in its own journal, and so many are lost.
+    /// A node recovered its own journal: node, entries recovered and entries lost.
     Found(u32, u64, usize),
 }
 
@@ -63,11 +63,11 @@ impl<S: System> fmt::Display for Event<'_, S> {
             }
             Event::Arrived(id, to) => write!(f, "n{to} <- #{id}"),
             Event::ArrivedNowhere(id, to) => write!(f, "n{to} is down, #{id} is lost"),
-            Event::LostByScript(id, to) => write!(f, "n{to} never gets #{id}"),
+            Event::LostByScript(id, to) => write!(f, "script drops #{id} to n{to}"),
             Event::Fired(node, timer) => write!(f, "n{node} {}", S::show_timer(timer)),
             Event::Synced(node, upto) => write!(f, "n{node} synced {upto}"),
             Event::Invoked(op, client, node, action) => {
-                write!(f, "op{op} c{client} asks n{node}: {action:?}")
+                write!(f, "op{op} c{client} -> n{node}: {action:?}")
             }
             Event::Answered(op, reply) => write!(f, "op{op} {}", S::show_reply(reply)),
             Event::Unanswered(op, why) => write!(f, "op{op} unanswered: {why}"),
@@ -76,46 +76,46 @@ impl<S: System> fmt::Display for Event<'_, S> {
             Event::FaultEnded(kind) => write!(f, "fault ends: {kind:?}"),
             Event::Stopped(node, lost) => write!(f, "n{node} stops, {lost} entries lost"),
             Event::Started(node) => write!(f, "n{node} starts"),
-            Event::Changed(node, change) => write!(f, "n{node} is asked for {change:?}"),
+            Event::Changed(node, change) => write!(f, "operator -> n{node}: {change:?}"),
             Event::Script(at, step) => write!(f, "step {at}: {step}"),
             Event::Phase(phase) => write!(f, "--- {phase}"),
             Event::Found(node, upto, lost) => {
-                write!(f, "n{node} finds {upto} entries, and {lost} are lost")
+                write!(f, "n{node} recovers {upto} entries, {lost} lost")
             }
         }
     }
 }
 
-/// What a story may tell of a run.
+/// An event that may appear in a story.
 #[derive_where(Clone, Debug)]
 pub enum Happened<S: System> {
-    /// A node sent a message: its number, sender, receiver.
+    /// A message was sent: id, sender, receiver, message and fate.
     Sent(u64, u32, u32, S::Message, Fate),
-    /// A message arrived.
+    /// The message with this id was delivered.
     Arrived(u64),
-    /// A message arrived at a node that does not run.
+    /// The message with this id reached a node that is down.
     ArrivedNowhere(u64),
-    /// The script lost a message.
+    /// The script dropped the message with this id.
     LostByScript(u64),
-    /// A client asked: a place in the history.
+    /// The operation at this history index was invoked.
     Invoked(usize),
-    /// It was answered, or gave up.
+    /// The operation at this history index completed or timed out.
     Ended(usize),
     /// A fault began.
     FaultBegan(FaultKind),
     /// A fault ended.
     FaultEnded(FaultKind),
-    /// A node stopped, and so many entries of its journal were lost.
+    /// A node stopped: node and number of unsynced entries.
     Stopped(u32, usize),
     /// A node started.
     Started(u32),
-    /// A node was asked for a change.
+    /// A node received an administrative request.
     Asked(u32, S::Change),
-    /// A step of the script is taken.
+    /// A script step was executed: index and step.
     Script(usize, ScriptStep),
-    /// The run went on to another phase.
+    /// The run entered a new phase.
     Phase(&'static str),
-    /// Something of the system's own: whose line it is, and what happened.
+    /// A system-specific line: label and text.
     Said(&'static str, String),
 }
 
@@ -139,7 +139,7 @@ impl<S: System> Happened<S> {
             Event::Changed(node, change) => Happened::Asked(*node, (*change).clone()),
             Event::Script(at, step) => Happened::Script(*at, (*step).clone()),
             Event::Phase(name) => Happened::Phase(name),
-            // An answer that comes too late is none: the run says when an operation ends.
+            // The run reports the end of an operation itself, because a late reply does not count.
             Event::Answered(..) | Event::Unanswered(..) => return None,
             Event::Fired(..) | Event::Synced(..) | Event::Noted(..) | Event::Found(..) => {
                 return None;
@@ -148,8 +148,8 @@ impl<S: System> Happened<S> {
     }
 }
 
-/// Where the logs of two runs part: the number of the first event that differs, the event before it, and both versions. None:
-/// they are the same, byte for byte.
+/// Describes where two logs diverge: the number of the first differing event, the event before it, and both versions.
+/// Returns `None` if the logs are byte-identical.
 pub fn first_difference(one: &str, other: &str) -> Option<String> {
     let (mut one, mut other) = (one.split_inclusive('\n'), other.split_inclusive('\n'));
     let (mut number, mut before) = (1, "(the start)");
@@ -161,19 +161,19 @@ pub fn first_difference(one: &str, other: &str) -> Option<String> {
                 let [before, one, other] =
                     [Some(before), one, other].map(|line| line.map_or("(the end)", str::trim));
                 return Some(format!(
-                    "event {number} differs, after\n  {before}\none run has\n  {one}\nand the other\n  {other}"
+                    "event {number} differs, after\n  {before}\nfirst run:\n  {one}\nsecond run:\n  {other}"
                 ));
             }
         }
     }
 }
 
-/// What happened, and when, in microseconds of the run.
+/// The events for a story, each with its time in microseconds since the run began.
 pub type Told<S> = Vec<(u64, Happened<S>)>;
 
-/// The log of a run.
+/// The event log of a run.
 pub struct Log<S: System> {
-    /// Events consist of small numbers, and this hash takes one multiplication for each.
+    /// Events consist of small integers, and this hasher needs only one multiplication for each.
     hash: FxHasher,
     text: Option<String>,
     told: Told<S>,
@@ -181,13 +181,13 @@ pub struct Log<S: System> {
 }
 
 impl<S: System> Log<S> {
-    /// An empty log that keeps its text, and what a story tells, or only hashes.
+    /// Creates an empty log. With `keep_text`, it also keeps the text and the story events; otherwise it only hashes.
     pub fn new(keep_text: bool) -> Self {
         let text = keep_text.then(String::new);
         Self { hash: FxHasher::default(), text, told: Vec::new(), events: 0 }
     }
 
-    /// Something happened, so many microseconds into the run.
+    /// Records an event that happened `at` microseconds into the run.
     #[inline]
     pub fn record(&mut self, at: u64, event: &Event<'_, S>) {
         self.events += 1;
@@ -202,29 +202,29 @@ impl<S: System> Log<S> {
     fn write(&mut self, at: u64, event: &Event<'_, S>) {
         if let Some(text) = &mut self.text {
             writeln!(text, "{:>10}.{:03} {event}", at / 1_000, at % 1_000)
-                .expect("a string takes all text");
+                .expect("writing to a String cannot fail");
             self.told.extend(Happened::of(event).map(|happened| (at, happened)));
         }
     }
 
-    /// Something happened that only a story tells: the log has it in other words.
+    /// Records an event for the story only. It affects neither the hash nor the text.
     pub fn tell(&mut self, at: u64, happened: impl FnOnce() -> Happened<S>) {
         if self.text.is_some() {
             self.told.push((at, happened()));
         }
     }
 
-    /// The log's hash.
+    /// Returns the hash of all events so far.
     pub fn hash(&self) -> u64 {
         self.hash.finish()
     }
 
-    /// How many events there were.
+    /// Returns the number of events so far.
     pub fn events(&self) -> u64 {
         self.events
     }
 
-    /// The log's text, and what a story tells, if they were kept.
+    /// Returns the log's text and the story events, if they were kept.
     pub fn into_text(self) -> (Option<String>, Told<S>) {
         (self.text, self.told)
     }
@@ -237,7 +237,7 @@ mod tests {
     #[test]
     fn the_first_event_that_differs_is_named() {
         assert_eq!(first_difference("a\nb\n", "a\nb\n"), None);
-        let told = "event 2 differs, after\n  a\none run has\n  b\nand the other\n  c";
+        let told = "event 2 differs, after\n  a\nfirst run:\n  b\nsecond run:\n  c";
         assert_eq!(first_difference("a\nb\nd\n", "a\nc\ne\n").unwrap(), told);
         assert!(first_difference("a\nb\n", "a\n").unwrap().ends_with("(the end)"));
     }

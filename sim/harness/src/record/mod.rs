@@ -1,4 +1,4 @@
-//! What a run records: its history, event log, counters and trace.
+//! Records of a run: its history, event log, counters and step trace.
 
 pub mod history;
 pub mod log;

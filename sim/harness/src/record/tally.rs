@@ -1,7 +1,7 @@
-//! What happened how often, and what must have happened at least once: the gates.
+//! Counters, and coverage assertions (*gates*) on them.
 //!
-//! A harness in which a fault, a fate or a rare branch never happens has stopped testing it, and nothing
-//! fails. So a sweep asks that each was seen.
+//! If a fault, message outcome or rare path stops occurring, the harness silently stops testing it. A sweep therefore
+//! asserts that each occurred at least once.
 
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -10,64 +10,64 @@ use strum::{IntoStaticStr, VariantArray};
 
 use crate::{fault::FaultName, world::network::Counted};
 
-/// What is counted.
+/// A category of counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Topic {
-    /// Operations, by what was asked and how it ended.
+    /// Operations, by action and outcome.
     Operation,
-    /// Faults that began, by kind.
+    /// Injected faults, by kind.
     Fault,
-    /// Messages, by fate.
+    /// Messages, by outcome.
     Message,
-    /// Branches of the nodes that are seldom taken.
+    /// Rare code paths that nodes report with [`crate::system::Io::note`].
     Note,
-    /// Whatever else should happen now and then.
+    /// All other coverage events.
     Event,
 }
 
-/// What should happen now and then in runs of any system.
+/// Coverage events ("sometimes assertions") that apply to any system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, VariantArray, IntoStaticStr)]
 pub enum Sometimes {
-    /// A crash lost entries.
+    /// A crash lost unsynced entries.
     #[strum(serialize = "crash lost entries")]
     CrashLost,
-    /// A node crashed before all messages and answers of a step had left it.
+    /// A node crashed before it had sent all messages and replies of a step.
     #[strum(serialize = "a crash cut a step short")]
     StepCutShort,
-    /// A node crashed as soon as they had.
+    /// A node crashed right after it had sent all outputs of a step.
     #[strum(serialize = "a crash came right after a step")]
     CrashAfterStep,
-    /// A node started on what its journal kept.
+    /// A node restarted from a non-empty journal.
     #[strum(serialize = "restarted from journal")]
     Restarted,
-    /// A node held something back until its journal was durable.
+    /// A step began an fsync and sent nothing, so its outputs waited for durability.
     #[strum(serialize = "waited for the journal")]
     Waited,
-    /// A client asked a node that stood still.
+    /// A client sent a request to a paused node.
     #[strum(serialize = "a request lay in the socket of a node that stood still")]
     Stalled,
-    /// Some nodes stayed cut off, and the others converged and served.
+    /// The rest of the cluster converged and served while some nodes stayed partitioned.
     #[strum(serialize = "the others did without those who stayed cut off")]
     DidWithout,
 }
 
-/// Something that a sweep must have counted: names, of which one is enough.
+/// A coverage assertion: a sweep must increment at least one of these counters.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Gate {
-    /// Of which topic.
+    /// The category of the counters.
     pub topic: Topic,
-    /// The names.
+    /// The names of the counters.
     pub any_of: Vec<Cow<'static, str>>,
 }
 
 impl Gate {
-    /// A gate of one name.
+    /// Creates an assertion on a single counter.
     pub fn new(topic: Topic, name: impl Into<Cow<'static, str>>) -> Self {
         Self { topic, any_of: vec![name.into()] }
     }
 
-    /// The gates that any system has: every fault, every fate of a message, and what its nodes' crashes do.
+    /// Returns the default assertions: every kind of fault, every message outcome, and every [`Sometimes`] event.
     pub fn usual() -> Vec<Self> {
         let faults = FaultName::VARIANTS.iter().map(|fault| Self::new(Topic::Fault, fault.name()));
         let fates = Counted::VARIANTS.iter().map(|fate| Self::new(Topic::Message, fate.name()));
@@ -76,62 +76,62 @@ impl Gate {
         faults.chain(fates).chain(events).collect()
     }
 
-    /// For people.
+    /// Returns the assertion's display name.
     pub fn name(&self) -> String {
         self.any_of.join(" or ")
     }
 }
 
-/// Counts.
+/// A set of named counters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally(BTreeMap<(Topic, Cow<'static, str>), u64>);
 
 impl Tally {
-    /// Counts one.
+    /// Increments a counter.
     pub fn add(&mut self, topic: Topic, name: impl Into<Cow<'static, str>>) {
         self.add_many(topic, name, 1);
     }
 
-    /// Counts something that should happen now and then.
+    /// Increments the counter of a coverage event ([`Topic::Event`]).
     pub fn sometimes(&mut self, what: impl Into<&'static str>) {
         self.add(Topic::Event, what.into());
     }
 
-    /// Counts several.
+    /// Adds `count` to a counter.
     pub fn add_many(&mut self, topic: Topic, name: impl Into<Cow<'static, str>>, count: u64) {
         if count > 0 {
             *self.0.entry((topic, name.into())).or_default() += count;
         }
     }
 
-    /// Adds another tally.
+    /// Adds all counters of `other` to this tally.
     pub fn merge(&mut self, other: &Tally) {
         for ((topic, name), count) in &other.0 {
             self.add_many(*topic, name.clone(), *count);
         }
     }
 
-    /// How often something was counted.
+    /// Returns the value of a counter.
     pub fn count(&self, topic: Topic, name: &str) -> u64 {
         self.of(topic).find(|(of, _)| *of == name).map_or(0, |(_, count)| count)
     }
 
-    /// What was counted of a topic, by name.
+    /// Iterates over the counters of a topic, in name order.
     pub fn of(&self, topic: Topic) -> impl Iterator<Item = (&str, u64)> {
         self.0.iter().filter(move |((t, _), _)| *t == topic).map(|((_, name), n)| (&**name, *n))
     }
 
-    /// The names of all that was counted, each with its topic.
+    /// Iterates over the names of all nonzero counters, each prefixed with its topic.
     pub fn names(&self) -> impl Iterator<Item = String> {
         self.0.keys().map(|(topic, name)| format!("{topic:?} {name}"))
     }
 
-    /// All that was counted of a topic.
+    /// Returns the sum of a topic's counters.
     pub fn total(&self, topic: Topic) -> u64 {
         self.of(topic).map(|(_, count)| count).sum()
     }
 
-    /// The gates that were never passed.
+    /// Returns the names of the assertions that are not met.
     pub fn missing(&self, gates: &[Gate]) -> Vec<String> {
         let is_passed =
             |gate: &&Gate| gate.any_of.iter().any(|name| self.count(gate.topic, name) > 0);
@@ -139,7 +139,7 @@ impl Tally {
     }
 }
 
-/// Counts of names that come in most steps. They are told apart by their addresses, which is cheaper than by their letters.
+/// Counters for the hot path. Names are compared by address, which is cheaper than comparing their contents.
 #[derive(Default)]
 pub(crate) struct Frequent(Vec<(&'static str, u64)>);
 
@@ -151,7 +151,7 @@ impl Frequent {
         }
     }
 
-    /// A name may have several addresses: the tally adds up their counts.
+    /// Drains the counters into `tally`, which merges equal names that have different addresses.
     pub(crate) fn move_to(&mut self, topic: Topic, tally: &mut Tally) {
         self.0.drain(..).for_each(|(name, count)| tally.add_many(topic, name, count));
     }
@@ -159,7 +159,7 @@ impl Frequent {
 
 #[cfg(test)]
 impl Tally {
-    /// These events, each once.
+    /// Creates a tally that counts each of these events once.
     pub(crate) fn of_events(names: &[&'static str]) -> Self {
         let mut tally = Self::default();
         names.iter().for_each(|name| tally.add(Topic::Event, *name));

@@ -1,32 +1,32 @@
-//! What every node of a run was given, what its clocks showed, and what it did: so that another engine
-//! can say whether it should have.
+//! Step traces: each node's inputs, clock readings and effects, so that another engine can check the run for
+//! conformance.
 
 use derive_where::derive_where;
 
 use crate::system::{Effects, Input, System};
 
-/// What a node was given.
+/// The cause of a recorded step.
 #[derive_where(Clone, Debug)]
 pub enum Given<S: System> {
-    /// It starts, on what its journal kept.
+    /// The node started and recovered its journal.
     Start,
-    /// It stops at once, and loses what is not durable.
+    /// The node crashed and lost its unsynced entries.
     Crash,
-    /// Anything else.
+    /// The node received an input.
     Input(Input<S>),
 }
 
-/// A step of a run.
+/// One recorded step of a node.
 #[derive_where(Clone, Debug)]
 pub struct RecordedStep<S: System> {
     /// The node.
     pub node: u32,
-    /// Its wall clock, in microseconds since the Unix epoch.
+    /// The node's wall clock, in microseconds since the Unix epoch.
     pub now_us: u64,
-    /// Its monotonic clock, in microseconds since it started.
+    /// The node's monotonic clock, in microseconds since it started.
     pub uptime_us: u64,
-    /// What it was given.
+    /// The cause of the step.
     pub given: Given<S>,
-    /// What it did.
+    /// The outputs of the step.
     pub effects: Effects<S>,
 }

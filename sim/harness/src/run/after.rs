@@ -1,4 +1,4 @@
-//! What comes after the load: all faults are healed, the cluster converges, and then has to serve.
+//! The phases after the load: healing, convergence, and the final audit.
 
 use super::{Phase, Run, clients::AUDITOR};
 use crate::{
@@ -8,16 +8,16 @@ use crate::{
     world::Wake,
 };
 
-/// How often the cluster is looked at while it converges, in microseconds.
+/// The interval between convergence checks, in microseconds.
 const LOOK_EVERY_US: u64 = 250_000;
-/// The property that a cluster violates that has converged and does not serve.
+/// The property that is violated if a converged cluster does not serve requests.
 const LIVENESS: &str = "liveness";
 
-/// How many times a client's patience an operation may take once the cluster is well.
+/// The time limit for one audit operation, as a multiple of the client timeout.
 const TRIES: u64 = 4;
 
 impl<S: Judged> Run<'_, S> {
-    /// All faults end. Those who are to stay cut off do so until the others have shown that they can do without them.
+    /// Ends all faults. The `cut_off` nodes stay partitioned until the others have converged and served without them.
     pub(super) fn heal(&mut self) {
         let cut_off = &self.scenario.cut_off;
         match cut_off.is_empty() {
@@ -42,8 +42,8 @@ impl<S: Judged> Run<'_, S> {
         self.world.wake(self.world.at() + LOOK_EVERY_US, Wake::Phase);
     }
 
-    /// When the phase after healing must be over. What the audit wrote gets as long to be everywhere; but each of its
-    /// operations has to succeed soon, for all is well by then.
+    /// Returns the deadline of the current phase. The audit's writes get the full convergence time to reach every
+    /// replica, but each audit operation must succeed quickly, because the cluster is healthy by then.
     fn deadline(&self) -> u64 {
         let whole = self.scenario.converge_within_ms * 1_000;
         match self.phase {
@@ -57,19 +57,19 @@ impl<S: Judged> Run<'_, S> {
         }
     }
 
-    /// Why the phase has to go on, if it has to.
+    /// Returns the reason why the current phase cannot end yet, if any.
     fn unsettled(&mut self) -> Option<String> {
         if self.phase == Phase::ConvergeWithout {
             return self.operator.unsettled_without(&self.world, &self.scenario.cut_off);
         }
         let unsettled = self.operator.unsettled(&self.world);
         match self.waiting.len() {
-            // What a client gave up may be answered late.
+            // An operation that timed out may still get a late reply.
             0 if self.phase == Phase::Settle => {
                 unsettled.or_else(|| self.never_answered().map(|violation| violation.what))
             }
             0 => unsettled,
-            waiting => Some(format!("{waiting} operations were not answered")),
+            waiting => Some(format!("{waiting} operations are still pending")),
         }
     }
 
@@ -106,7 +106,7 @@ impl<S: Judged> Run<'_, S> {
                 let (within, healed) = (
                     self.scenario.converge_within_ms,
                     match self.phase {
-                        Phase::ConvergeWithout => "all others were healed",
+                        Phase::ConvergeWithout => "all reachable nodes were healed",
                         _ => "all faults were healed",
                     },
                 );
@@ -116,7 +116,7 @@ impl<S: Judged> Run<'_, S> {
         }
     }
 
-    /// The auditor asks what the operators want asked.
+    /// Starts the auditor on the operator's list of requests.
     fn begin_serving(&mut self, phase: Phase, name: &'static str, audit: Vec<(u32, S::Action)>) {
         self.enter(phase, name);
         self.world.network.begin_audit();
@@ -126,17 +126,17 @@ impl<S: Judged> Run<'_, S> {
     }
 
     pub(super) fn go_on_serving(&mut self) {
-        // A change that was being decided when all seemed over may still take a node away.
+        // A change that was still being decided when the cluster appeared converged may yet remove a node.
         let before = self.audit.len();
         self.audit.retain(|(node, _)| self.operator.may_be_audited(*node));
         if self.audit.len() < before {
-            // The next one has all of its time.
+            // The next request gets its full time limit.
             self.audit_since = self.world.at();
         }
         match self.audit.front().cloned() {
             Some((node, action)) => self.invoke(AUDITOR, node, action),
             None if self.phase == Phase::ServeWithout => self.heal_the_rest(),
-            // What the auditor wrote is to be everywhere too.
+            // The auditor's writes must also reach every replica.
             None => {
                 self.enter(Phase::Settle, "settle");
                 self.world.wake(self.world.at(), Wake::Phase);
@@ -144,7 +144,7 @@ impl<S: Judged> Run<'_, S> {
         }
     }
 
-    /// The auditor goes on, or tries again until the time is over.
+    /// Advances the audit after a success, or retries the request until its deadline.
     pub(super) fn audited(&mut self, place: usize) {
         let done = &self.history[place];
         match &done.outcome {
@@ -156,7 +156,7 @@ impl<S: Judged> Run<'_, S> {
             Outcome::Failed(why) | Outcome::Unknown(why) => {
                 if self.world.at() >= self.deadline() {
                     let (node, action) = (done.node, &done.action);
-                    let what = format!("after healing n{node} does not serve {action:?}: {why}");
+                    let what = format!("after healing, n{node} failed to serve {action:?}: {why}");
                     self.fail(Violation::new(LIVENESS, what));
                     return;
                 }

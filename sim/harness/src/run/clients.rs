@@ -1,4 +1,4 @@
-//! The clients of a run: each does its operations one after the other.
+//! Simulated clients. Each runs its operations sequentially.
 
 use super::{Phase, Run};
 use crate::{
@@ -13,9 +13,9 @@ use crate::{
     world::{INVARIANT, Wake},
 };
 
-/// The client that asks the nodes when the cluster has converged.
+/// The client number of the auditor, which sends the final requests after convergence.
 pub const AUDITOR: u32 = u32::MAX;
-/// A client waited in vain.
+/// The reason for an unknown outcome when the client times out.
 const NO_ANSWER: &str = "no answer";
 
 impl<S: Judged> Run<'_, S> {
@@ -74,7 +74,7 @@ impl<S: Judged> Run<'_, S> {
     pub(super) fn take_answers(&mut self) {
         let mut answers = std::mem::take(&mut self.world.answers);
         for (ticket, reply) in answers.drain(..) {
-            let place = usize::try_from(ticket).expect("a place in the history");
+            let place = usize::try_from(ticket).expect("a ticket is a history index");
             let is_late = !self.waiting.contains(&place);
             if !is_late {
                 self.world.record(&Event::Answered(place, &reply));
@@ -95,7 +95,7 @@ impl<S: Judged> Run<'_, S> {
                 false => self.end(place, outcome),
             }
         }
-        // Its room is kept, unless the auditor went on and was answered at once.
+        // Reuse the buffer, unless the auditor's next request has already put a reply in the new one.
         if self.world.answers.is_empty() {
             self.world.answers = answers;
         }
@@ -107,7 +107,7 @@ impl<S: Judged> Run<'_, S> {
         }
     }
 
-    /// Whether each node has answered all that it was asked, in time or not, unless it ended meanwhile.
+    /// Returns a violation if a node never replied to an operation, even late, although it has not stopped since.
     pub(super) fn never_answered(&self) -> Option<Violation> {
         if !S::ANSWERS_ONCE || !self.scenario.script.is_empty() {
             return None;
@@ -120,11 +120,11 @@ impl<S: Judged> Run<'_, S> {
                 && host.is_some_and(|of| of.node.is_some() && of.starts == self.starts[*place])
         };
         let (place, done) = self.history.iter().enumerate().find(is_it)?;
-        let what = format!("n{} never answers operation {place}", done.node);
+        let what = format!("n{} never replied to operation {place}", done.node);
         Some(Violation::new(INVARIANT, what))
     }
 
-    /// An operation is over for its client.
+    /// Completes an operation, and schedules its client's next one.
     pub(super) fn end(&mut self, place: usize, outcome: Outcome<S::Answer>) {
         let at = self.world.at();
         if let Outcome::Failed(why) | Outcome::Unknown(why) = &outcome {
@@ -142,7 +142,7 @@ impl<S: Judged> Run<'_, S> {
             Outcome::Unknown(TIMEOUT) => (done.action.name(), TIMEOUT),
             Outcome::Failed(why) | Outcome::Unknown(why) => ("", why),
         };
-        // By their addresses: the tally adds up the counts of equal names.
+        // Compare names by address. The tally merges equal names later.
         let is_it = |of: &(&str, &str)| std::ptr::eq(of.0, ended.0) && std::ptr::eq(of.1, ended.1);
         match self.ended.iter_mut().find(|(of, _)| is_it(of)) {
             Some((_, count)) => *count += 1,

@@ -1,4 +1,4 @@
-//! The faults of a run: each begins, and ends in time or when the run heals.
+//! Fault injection. Each fault ends after its duration, or when the run heals.
 
 use super::{Phase, Run};
 use crate::{
@@ -103,7 +103,7 @@ impl<S: Judged> Run<'_, S> {
         }
     }
 
-    /// A process ends in order, and its disk is damaged if the others can do without it.
+    /// Shuts a node down cleanly, and corrupts its disk if the cluster can tolerate losing it.
     fn rot(&mut self, node: u32) {
         let is_closed = self.world.close_own(node);
         self.crash(node, Ending::Process);
@@ -121,26 +121,26 @@ impl<S: Judged> Run<'_, S> {
         }
     }
 
-    /// A node found that its journal is damaged: it never starts again.
+    /// Handles a node that found its journal corrupt. The node never restarts.
     pub(super) fn damaged(&mut self, node: u32, readable: Vec<S::Entry>) {
         self.operator.damaged(&mut self.world, node, readable);
         self.die(node);
     }
 
-    /// A process ended by itself. Another one takes its place after a while.
+    /// Handles a process that exited on its own, and schedules its restart.
     pub(super) fn ended(&mut self, node: u32, ending: Ending) {
         self.crash(node, ending);
         let at = self.world.at() + self.world.stays_away_us();
         self.world.wake(at, Wake::Restart(node));
     }
 
-    /// Whether a partition is on.
+    /// Returns whether any partition is active.
     pub(super) fn is_parted(&self) -> bool {
         let active = self.scenario.faults.iter().zip(&self.active_faults);
         active.filter(|(_, active)| **active).any(|(fault, _)| fault.kind.is_partition())
     }
 
-    /// A node dies for good, and its disk is lost.
+    /// Fails a node permanently, with the loss of its disk.
     pub(super) fn die(&mut self, node: u32) {
         self.crash(node, Ending::Power);
         self.operator.died(&mut self.world, node);

@@ -1,4 +1,4 @@
-//! One run: load under faults, then healing, then convergence, then service; and the verdict.
+//! Execution of one scenario: load under faults, healing, convergence, the final audit, and the verdict.
 
 mod after;
 pub mod clients;
@@ -24,38 +24,38 @@ use crate::{
     world::{Turn, Wake, World, network::Sent},
 };
 
-/// What a run showed.
+/// The result of a run.
 #[derive_where(Default)]
 pub struct Verdict<S: Judged> {
-    /// The first property that was violated, if any.
+    /// The first violation, if any.
     pub violation: Option<Violation>,
-    /// The log's hash.
+    /// The hash of the event log.
     pub hash: u64,
-    /// The log's text, if it was asked for.
+    /// The text of the event log, if the run had `keep_text`.
     pub text: Option<String>,
-    /// What a story tells, if the text was asked for.
+    /// The events for the story, if the run had `keep_text`.
     pub told: Told<S>,
-    /// Events in the log.
+    /// The number of events in the log.
     pub events: u64,
-    /// What was counted.
+    /// The run's counters.
     pub tally: Tally,
-    /// What clients did.
+    /// The history of client operations.
     pub history: Vec<DoneOf<S>>,
-    /// What each node held of the violation's key in the end.
+    /// Each node's final state for the violation's key.
     pub held: Vec<(u32, S::Held)>,
-    /// How long the run was, in microseconds of simulated time.
+    /// The length of the run, in microseconds of simulated time.
     pub simulated_us: u64,
-    /// How long after healing the cluster had converged, if it had.
+    /// The time from healing to convergence in microseconds, if the cluster converged.
     pub converged_us: Option<u64>,
-    /// The CPU time of other threads that the run took.
+    /// The CPU time that the run used on other threads.
     pub cpu_beside: Duration,
-    /// What each node was given and did, if it was recorded.
+    /// Each node's inputs and effects, if [`Run::record_steps`] was called.
     pub trace: Vec<RecordedStep<S>>,
-    /// What became of each message, if the text was asked for.
+    /// The fate of each message, if the run had `keep_text`.
     pub sent: Vec<Sent>,
 }
 
-/// Runs a scenario to its end. `keep_text`: keep the log's text, and what a story tells.
+/// Runs a scenario to completion. With `keep_text`, the verdict includes the log's text and the story events.
 pub fn run<S: Judged>(scenario: &ScenarioOf<S>, keep_text: bool) -> Verdict<S> {
     let mut run = Run::new(scenario, keep_text);
     while let Some(at) = run.next_at() {
@@ -66,10 +66,10 @@ pub fn run<S: Judged>(scenario: &ScenarioOf<S>, keep_text: bool) -> Verdict<S> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// Nothing has begun.
+    /// The run has not started.
     Ready,
     Load,
-    /// All is healed but for the nodes that stay cut off.
+    /// All faults have healed, but the `cut_off` nodes are still partitioned.
     ConvergeWithout,
     ServeWithout,
     Converge,
@@ -78,46 +78,46 @@ enum Phase {
     Over,
 }
 
-/// A run, to be driven from one moment to the next: by [`run`], or by a runtime of its own.
+/// A run in progress. [`run`], or a runtime of the caller's, advances it from one event time to the next.
 pub struct Run<'a, S: Judged> {
     scenario: &'a ScenarioOf<S>,
     world: World<S>,
     operator: S::Operator,
-    /// What each client has still to do, as places in the scenario's list.
+    /// Each client's remaining operations, as indices into the scenario's list.
     clients: Vec<VecDeque<usize>>,
-    /// What each client remembers.
+    /// Each client's session state.
     memories: Vec<S::Client>,
-    /// What the auditor has still to do, and when it began with the first of it.
+    /// The auditor's remaining requests. `audit_since` is when it first tried the front one.
     audit: VecDeque<(u32, S::Action)>,
     audit_since: u64,
     history: Vec<DoneOf<S>>,
-    /// How many operations of each name ended how. Of those that failed, or may have, no name is asked for.
+    /// Operation counts by action name and outcome. The name is empty unless the operation succeeded or timed out.
     ended: Vec<((&'static str, &'static str), u64)>,
-    /// Which start of its node each operation was asked of.
+    /// For each operation, the incarnation of the node that received it.
     starts: Vec<u32>,
-    /// Operations that wait for an answer, as places in the history.
+    /// The operations that await a reply, as indices into the history.
     waiting: Vec<usize>,
     active_faults: Vec<bool>,
-    /// Whom each crash of all stopped.
+    /// The nodes that each `CrashAll` fault stopped, by fault index.
     all_crashed: Vec<(usize, Vec<u32>)>,
-    /// Whom each client asks next, whatever the scenario says: a node that stands still.
+    /// For each client, the stalled node that gets its next request, overriding the scenario.
     diverted: Vec<Option<u32>>,
-    /// Whether a node has answered each operation, in time or not.
+    /// For each operation, whether the node has replied, even late.
     answered: Vec<bool>,
-    /// Flapping partitions that are off at the moment.
+    /// For each fault, whether it is a flapping partition that is currently off.
     flapped_off: Vec<bool>,
-    /// Those that were off at any time.
+    /// For each fault, whether it is a flapping partition that has ever been off.
     flapped: Vec<bool>,
     moment: u64,
     phase: Phase,
-    /// When the phase began that is to end in time.
+    /// The time of the last healing, from which the convergence deadline counts.
     healed_at: u64,
     converged_us: Option<u64>,
     violation: Option<Violation>,
 }
 
 impl<'a, S: Judged> Run<'a, S> {
-    /// A run of a scenario, which begins when it is first asked what happens next.
+    /// Creates a run, which starts at the first call to [`Run::next_at`].
     pub fn new(scenario: &'a ScenarioOf<S>, keep_text: bool) -> Self {
         let operator = S::Operator::new(scenario);
         let mut world = World::new(scenario, &operator.birth(), Log::new(keep_text));
@@ -155,17 +155,17 @@ impl<'a, S: Judged> Run<'a, S> {
         }
     }
 
-    /// Records what each node is given and does.
+    /// Enables recording of each node's inputs and effects.
     pub fn record_steps(&mut self) {
         self.world.trace = Some(Vec::new());
     }
 
-    /// Shows each message that leaves a node, and when it does.
+    /// Installs a callback that receives every message sent, with its send time.
     pub fn meter(&mut self, meter: impl FnMut(u64, &S::Message) + 'static) {
         self.world.meter = Some(Box::new(meter));
     }
 
-    /// The moment of what happens next, in microseconds of the run. None: the run is over.
+    /// Returns the time of the next event in microseconds since the run began, or `None` if the run has ended.
     pub fn next_at(&mut self) -> Option<u64> {
         if self.phase == Phase::Ready {
             self.begin();
@@ -173,7 +173,7 @@ impl<'a, S: Judged> Run<'a, S> {
         self.world.next_at().filter(|_| self.phase != Phase::Over)
     }
 
-    /// Lets all happen that happens at that moment.
+    /// Processes all events that are scheduled for the time `at`.
     pub fn advance(&mut self, at: u64) {
         while self.phase != Phase::Over && self.world.next_at() == Some(at) {
             match self.world.turn() {
@@ -192,7 +192,7 @@ impl<'a, S: Judged> Run<'a, S> {
         }
     }
 
-    /// Processes ended by themselves, or found their journals damaged.
+    /// Handles processes that exited on their own or found their journals corrupt.
     fn take_ends(&mut self) {
         for (node, ending) in std::mem::take(&mut self.world.ended) {
             self.ended(node, ending);
@@ -262,7 +262,7 @@ impl<'a, S: Judged> Run<'a, S> {
         self.phase = Phase::Over;
     }
 
-    /// Judges a run that is over.
+    /// Finishes the run, checks its properties, and returns the verdict.
     pub fn close(mut self) -> Verdict<S> {
         self.violation = self.violation.take().or_else(|| self.never_answered());
         self.world.close();

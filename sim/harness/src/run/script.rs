@@ -1,4 +1,4 @@
-//! The part of a run in which a script decides what happens.
+//! The scripted part of a run.
 
 use super::{Phase, Run};
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
 };
 
 impl<S: Judged> Run<'_, S> {
-    /// The next step of the script; after the last one all goes its usual way.
+    /// Executes step `at` of the script. After the last step, normal random scheduling resumes.
     pub(super) fn script(&mut self, at: usize) {
         let Some(step) = self.scenario.script.get(at) else {
             self.enter(Phase::Load, "the script is over");
@@ -31,7 +31,10 @@ impl<S: Judged> Run<'_, S> {
             | ScriptStep::Double(_)
             | ScriptStep::Fire(..) => {
                 if let Err(why) = self.world.script_step(step) {
-                    self.fail(Violation::new("script", format!("step {at} does not fit: {why}")));
+                    self.fail(Violation::new(
+                        "script",
+                        format!("step {at} cannot be executed: {why}"),
+                    ));
                 }
             }
         }

@@ -1,15 +1,16 @@
-//! Where a part of a scenario is in its text, so that whoever edits it finds what makes no sense.
+//! Source locations: finds a value in a scenario's RON text, so that validation errors can give a line and column.
 
-/// From a value to a part of it.
+/// One component of the path to a nested value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The field of this name.
+    /// The field with this name.
     Field(String),
-    /// The item at this place, from 0.
+    /// The list item at this 0-based index.
     Item(usize),
 }
 
-/// The line and the column, from 1, where a part of a text in RON begins. None: it has no such part.
+/// Returns the 1-based line and column at which the value at `path` starts in the RON `text`, or `None` if there is no
+/// such value.
 pub fn place(text: &str, path: &[Step]) -> Option<(usize, usize)> {
     let mut at = 0;
     for step in path {
@@ -26,7 +27,7 @@ pub fn place(text: &str, path: &[Step]) -> Option<(usize, usize)> {
     Some((text[..at].matches('\n').count() + 1, line.chars().count() + 1))
 }
 
-/// Where the parts begin of the value that is at a place.
+/// Returns the start offsets of the children of the value at offset `from`.
 fn parts(text: &str, from: usize) -> Vec<usize> {
     let (mut parts, mut depth, mut is_new) = (Vec::new(), 0_usize, false);
     let mut at = from;
@@ -47,7 +48,7 @@ fn parts(text: &str, from: usize) -> Vec<usize> {
                 ',' => is_new |= depth == 1,
                 _ => {}
             }
-            // Behind its end, or it has no parts.
+            // The value has ended, or has no children.
             if depth == 0 && (ends || letter == ',') {
                 break;
             }
@@ -57,7 +58,7 @@ fn parts(text: &str, from: usize) -> Vec<usize> {
     parts
 }
 
-/// How long the next piece is: a string, a comment or a letter; and whether it says nothing.
+/// Returns the length of the next token (a string, comment or character), and whether it is whitespace or a comment.
 fn token(text: &str) -> (usize, bool) {
     let upto = |end: &str| text[2..].find(end).map_or(text.len(), |at| 2 + at + end.len());
     if text.starts_with("//") {

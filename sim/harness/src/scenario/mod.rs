@@ -1,4 +1,4 @@
-//! Everything that decides a run, as a value and as a text that people read and edit (RON).
+//! Scenarios: the complete input of a run, as a value and as an editable RON file.
 
 pub mod location;
 pub mod script;
@@ -27,89 +27,94 @@ use crate::{
     },
 };
 
-/// Changes of a run at most.
+/// The maximum number of administrative operations in a run.
 const MOST_CHANGES: usize = 100;
-/// Clients of a run at most.
+/// The maximum number of clients in a run.
 const MOST_CLIENTS: u32 = 10_000;
-/// How often timers may fire until all is healed: a replay keeps what comes of each, which is a gigabyte then.
+/// The maximum number of timer firings before the run heals. A replay keeps the events of each, which takes about a
+/// gigabyte at this limit.
 const MOST_FIRINGS: u64 = 2_000_000;
-/// Nodes of a run at most, without those that changes bring.
+/// The maximum number of initial nodes. Administrative operations may add more.
 const MOST_NODES: u32 = 100;
 
-/// Everything that decides a run: of a system with this setup, whose clients do these actions, and whose
-/// operators want these changes.
+/// The complete input of a run. `C` is the cluster configuration, `A` a client operation, and `W` an administrative
+/// operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario<C, A, W> {
-    /// The version of the file's format.
+    /// The version of the file format.
     #[serde(default)]
     pub version: FileVersion,
-    /// Decides what the lists below leave open: which message is lost, how long each takes.
+    /// The seed of all choices that the other fields leave open, such as message loss and latency.
     pub seed: u64,
-    /// The cluster: its nodes and their settings.
+    /// The cluster configuration.
     pub cluster: C,
-    /// The network without faults.
+    /// The baseline behavior of the network, without faults.
     pub network: Network,
-    /// What operators want changed.
+    /// The administrative operations.
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<Wanted<W>>,
-    /// A node that is kept behind until the faults are healed: the system says what it does not hear of.
+    /// A node that is kept stale until the faults heal. [`crate::system::System::is_news`] selects the messages
+    /// withheld from it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stale: Option<u32>,
-    /// Nodes that stay cut off from all others for a while when all else is healed: the others have to converge and to
+    /// Nodes that stay partitioned for a while after all other faults heal. The rest of the cluster must converge and
     /// serve without them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cut_off: Vec<u32>,
-    /// What clients do. Those of one client run one after the other, in this order.
+    /// The client workload. Each client runs its operations sequentially, in this order.
     pub operations: Vec<Operation<A>>,
-    /// What goes wrong.
+    /// The faults to inject.
     pub faults: Vec<Fault>,
-    /// Where nothing is left to chance: what happens first, step by step. Clients ask only what it says.
+    /// An explicit schedule, executed step by step at the start of the run. If there is one, clients send only the
+    /// operations that it names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub script: Vec<ScriptStep>,
-    /// When faults end, in milliseconds. What the clients did not begin by then is left out.
+    /// The time at which all faults heal, in milliseconds. Operations not started by then are skipped.
     pub heal_at_ms: u64,
-    /// How long after that the cluster may take to converge, in milliseconds.
+    /// The time limit for convergence after healing, in milliseconds.
     pub converge_within_ms: u64,
 }
 
-/// A cluster, as the harness sees it.
+/// A cluster configuration.
 pub trait Setup: Clone + Debug + PartialEq + Serialize + DeserializeOwned {
-    /// How many nodes run at first: n1, n2, …
+    /// Returns the number of initial nodes: n1, n2, …
     fn nodes(&self) -> u32;
 
-    /// The clocks of the nodes; nodes beyond the list have true ones.
+    /// Returns the nodes' clock settings. Initial nodes beyond the end of the list have perfect clocks.
     fn clocks(&self) -> &[ClockSpec];
 
-    /// How long a sync of a journal takes, from and to, in microseconds.
+    /// Returns the minimum and maximum fsync latency, in microseconds.
     fn sync_us(&self) -> (u64, u64);
 
-    /// The disks of the journals that the nodes bring along. None: each node's journal is a list of entries.
+    /// Returns the disk configuration if the system has its own journal. With `None`, each journal is an ideal list of
+    /// entries.
     fn disks(&self) -> Option<Disks> {
         None
     }
 
-    /// How often timers fire in the whole cluster, whatever else happens.
+    /// Returns how many periodic timers fire per second in the entire cluster. Validation uses it to bound a run's
+    /// size.
     fn firings_per_second(&self) -> u64 {
         0
     }
 
-    /// What else has to make sense, with so many changes.
+    /// Validates the system's own settings, for a scenario with `changes` administrative operations.
     ///
     /// # Errors
     ///
-    /// What makes no sense, in a sentence.
+    /// Returns a description of the invalid setting.
     fn check(&self, changes: usize) -> Sense {
         let _ = changes;
         Ok(())
     }
 
-    /// The clock of a node.
+    /// Returns a node's clock settings.
     fn clock(&self, node: u32) -> ClockSpec {
         self.clocks().get(node as usize - 1).copied().unwrap_or_default()
     }
 
-    /// The cluster in a few words: how the story of a run begins.
+    /// Returns a short description of the cluster, for the first line of a story.
     fn words(&self) -> String {
         match self.nodes() {
             1 => "1 node".into(),
@@ -118,15 +123,15 @@ pub trait Setup: Clone + Debug + PartialEq + Serialize + DeserializeOwned {
     }
 }
 
-/// A cluster that has no settings of its own.
+/// A cluster configuration without system-specific settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plain {
-    /// How many nodes run: n1, n2, …
+    /// The number of nodes: n1, n2, …
     pub nodes: u32,
-    /// How long a sync of a journal takes, from and to, in microseconds.
+    /// The minimum and maximum fsync latency, in microseconds.
     pub sync_us: (u64, u64),
-    /// Each node's clock; nodes beyond the list have a true one.
+    /// The nodes' clock settings. Nodes beyond the end of the list have perfect clocks.
     pub clocks: Vec<ClockSpec>,
 }
 
@@ -144,9 +149,9 @@ impl Setup for Plain {
     }
 }
 
-/// What an operator wants.
+/// An administrative operation.
 pub trait Wish {
-    /// The node that it names, if it names one.
+    /// Returns the node that the operation refers to, if any.
     fn node(&self) -> Option<u32> {
         None
     }
@@ -154,68 +159,69 @@ pub trait Wish {
 
 impl Wish for () {}
 
-/// A change that an operator wants.
+/// An administrative operation with its scheduled time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Wanted<W> {
-    /// When it is asked for first, in milliseconds.
+    /// The time of the first attempt, in milliseconds.
     pub at_ms: u64,
-    /// What.
+    /// The operation.
     pub kind: W,
 }
 
-/// What a client does.
+/// One operation of the client workload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Operation<A> {
-    /// Which client.
+    /// The client's number.
     pub client: u32,
-    /// How long it waits after its last operation, in microseconds.
+    /// The delay after the client's previous operation (think time), in microseconds.
     pub after_us: u64,
-    /// The node that it asks.
+    /// The node that receives the request.
     pub node: u32,
-    /// What it asks.
+    /// The action to request.
     pub action: A,
 }
 
-/// What a client asks.
+/// A client action, such as a read or a write.
 pub trait Action: Clone + Debug + PartialEq + Hash + Serialize + DeserializeOwned {
-    /// What it is about: operations on one key are judged together.
+    /// Returns the key that the action accesses. Operations on one key are checked together.
     fn key(&self) -> &str;
 
-    /// A short name for tables: what is asked, and how.
+    /// Returns a short name of the action and its mode, for counters and tables.
     fn name(&self) -> &'static str;
 
-    /// The value that it writes, where a value that is read has to name its write: no other write of the key has it.
+    /// Returns the value written, if checkers identify writes by their values. Validation rejects two writes of one
+    /// value to the same key.
     fn unique(&self) -> Option<&str> {
         None
     }
 }
 
-/// Why a text is not a valid scenario.
+/// An error from parsing a scenario.
 #[derive(Debug, thiserror::Error)]
 pub enum ScenarioError {
-    /// It cannot be read: where, and why.
+    /// A syntax or validation error at a known position.
     #[error("line {line}, column {column}: {why}")]
     Text {
-        /// Line, from 1.
+        /// The 1-based line.
         line: usize,
-        /// Column, from 1.
+        /// The 1-based column.
         column: usize,
-        /// Why.
+        /// The error message.
         why: String,
     },
-    /// It makes no sense.
+    /// A validation error without a position.
     #[error(transparent)]
     Sense(#[from] NoSense),
 }
 
 impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A, W> {
-    /// Reads a scenario.
+    /// Parses and validates a scenario in RON.
     ///
     /// # Errors
     ///
-    /// Where and why the text is none, or which number makes no sense.
+    /// Returns the syntax or validation error, with its position if known.
     pub fn parse(text: &str) -> Result<Self, ScenarioError> {
         let scenario: Self = ron::from_str(text).map_err(|error| ScenarioError::Text {
             line: error.span.end.line,
@@ -231,24 +237,24 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
         Ok(scenario)
     }
 
-    /// Writes a scenario so that [`Scenario::parse`] reads it.
+    /// Serializes the scenario in the format that [`Scenario::parse`] reads.
     pub fn text(&self) -> String {
         let config = ron::ser::PrettyConfig::new().depth_limit(3);
         ron::ser::to_string_pretty(self, config).expect("a scenario is plain data")
     }
 
-    /// Whether what it names exists, and its numbers are of a size that a run can have.
+    /// Validates the scenario: the nodes and operations that it refers to must exist, and its numbers must be in range.
     ///
     /// # Errors
     ///
-    /// What makes no sense, in a sentence.
+    /// Returns a description of the first invalid value.
     pub fn check(&self) -> Sense {
         let nodes = self.cluster.nodes();
         within("cluster.nodes", nodes, 1..=MOST_NODES)?;
         self.cluster.check(self.changes.len())?;
         let clocks = self.cluster.clocks();
         if clocks.len() > nodes as usize {
-            let what = format!("cluster.clocks has {} clocks, and nodes is {nodes}", clocks.len());
+            let what = format!("cluster.clocks has {} clocks, but nodes is {nodes}", clocks.len());
             return no_sense_of("cluster.clocks", what);
         }
         each("cluster.clocks", clocks, check_clock)?;
@@ -272,7 +278,7 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
         self.check_script()
     }
 
-    /// A run has an end, and room in memory.
+    /// Bounds the number of timer firings, so that the run terminates and fits in memory.
     fn check_firings(&self) -> Sense {
         let firings = self.cluster.firings_per_second().saturating_mul(self.heal_at_ms) / 1_000;
         match firings <= MOST_FIRINGS {
@@ -280,14 +286,14 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
             false => no_sense_of(
                 "heal_at_ms",
                 format!(
-                    "until then timers of the nodes fire {firings} times, and may {MOST_FIRINGS} times: make it earlier, \
-                     or what nodes do regularly rarer"
+                    "timers would fire {firings} times before heal_at_ms, but the limit is {MOST_FIRINGS}; lower \
+                     heal_at_ms or lengthen the timer intervals"
                 ),
             ),
         }
     }
 
-    /// A node that is named exists. Each change may bring one.
+    /// Checks that a node exists. Each administrative operation may add one node.
     fn known(&self, node: u32, what: &str) -> Sense {
         let changes = u32::try_from(self.changes.len()).unwrap_or(u32::MAX);
         let first = self.cluster.nodes();
@@ -299,10 +305,10 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
             0 => String::new(),
             _ => format!(", those beyond {first} only if they join"),
         };
-        no_sense(format!("{what} names node {node}; there are nodes 1 to {nodes}{joined}"))
+        no_sense(format!("{what} refers to node {node}; valid nodes are 1 to {nodes}{joined}"))
     }
 
-    /// What is read names its write.
+    /// Checks that written values are unique per key, so that a read identifies its write.
     fn check_values(&self) -> Sense {
         let mut written = BTreeMap::new();
         for (place, operation) in self.operations.iter().enumerate() {
@@ -310,8 +316,8 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
             let Some(value) = operation.action.unique() else { continue };
             if let Some(before) = written.insert((key, value), place) {
                 let what = format!(
-                    "operations {before} and {place} both write {value:?} to {key:?}; each write of a key needs a \
-                     value of its own, so that a read tells them apart"
+                    "operations {before} and {place} both write {value:?} to {key:?}; values must be unique \
+                     per key, so that a read identifies its write"
                 );
                 return no_sense(what).map_err(|why| why.in_item("operations", place));
             }
@@ -347,11 +353,11 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
         let mut asked = BTreeSet::new();
         each("script", &self.script, |step| match step {
             ScriptStep::Ask(place) if *place >= self.operations.len() => {
-                no_sense(format!("the script asks operation {place}, which there is not"))
+                no_sense(format!("the script invokes operation {place}, which does not exist"))
             }
-            // A value names the write that wrote it: no write can be made twice.
+            // A value identifies its write, so no operation may run twice.
             ScriptStep::Ask(place) if !asked.insert(place) => {
-                no_sense(format!("the script asks operation {place} twice"))
+                no_sense(format!("the script invokes operation {place} twice"))
             }
             ScriptStep::Ask(_) => Ok(()),
             ScriptStep::Deliver(wire) | ScriptStep::Lose(wire) | ScriptStep::Double(wire) => {
@@ -363,14 +369,14 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
     }
 }
 
-/// Whether each item of a list makes sense.
+/// Validates each item of the field `list`, and adds the item's path to any error.
 fn each<'a, T>(list: &str, items: &'a [T], mut check: impl FnMut(&'a T) -> Sense) -> Sense {
     let mut items = items.iter().enumerate();
     items.try_for_each(|(at, item)| check(item).map_err(|why| why.in_item(list, at)))
 }
 
 fn check_clock(clock: &ClockSpec) -> Sense {
-    let most = i64::try_from(MAX_US).expect("an hour");
+    let most = i64::try_from(MAX_US).expect("one hour fits in i64");
     within("a clock's tick_us", clock.tick_us, 1..=1_000_000)?;
     within("a clock's offset_us", clock.offset_us, -most..=most)?;
     within("a clock's drift_ppm", clock.drift_ppm, -100_000..=100_000)

@@ -1,6 +1,6 @@
-//! A script: the part of a run in which nothing is left to chance. Messages and timers wait until the script
-//! names them, journals are durable at once, and time hardly passes. That is how a model checker's
-//! counterexample is replayed.
+//! Scripts: explicit schedules that replace randomness at the start of a run. Messages and timers stay pending until
+//! the script names them, journal entries are durable immediately, and almost no time passes. Scripts replay a model
+//! checker's counterexamples.
 
 use std::fmt;
 
@@ -9,34 +9,34 @@ use serde::{Deserialize, Serialize};
 /// A step of a script.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ScriptStep {
-    /// The client of this operation, a place in the scenario's list, asks.
+    /// Invokes the operation at this index in the scenario's list.
     Ask(usize),
-    /// A message arrives.
+    /// Delivers a pending message.
     Deliver(Wire),
-    /// A message is lost.
+    /// Drops a pending message.
     Lose(Wire),
-    /// A message arrives, and will arrive once more.
+    /// Delivers a message, and keeps a duplicate pending.
     Double(Wire),
-    /// A timer of a node fires, by its name.
+    /// Fires a node's timer, identified by name.
     Fire(u32, String),
-    /// A node crashes, and starts again at once.
+    /// Crashes a node, and restarts it immediately.
     Crash(u32),
 }
 
 impl fmt::Display for ScriptStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Ask(place) => write!(f, "operation {place} is asked for"),
+            Self::Ask(place) => write!(f, "invoke operation {place}"),
             Self::Deliver(wire) => write!(f, "deliver {wire}"),
-            Self::Lose(wire) => write!(f, "lose {wire}"),
-            Self::Double(wire) => write!(f, "deliver, and keep, {wire}"),
-            Self::Fire(node, timer) => write!(f, "{timer} of n{node} fires"),
-            Self::Crash(node) => write!(f, "n{node} crashes and starts again"),
+            Self::Lose(wire) => write!(f, "drop {wire}"),
+            Self::Double(wire) => write!(f, "deliver and duplicate {wire}"),
+            Self::Fire(node, timer) => write!(f, "fire timer {timer} of n{node}"),
+            Self::Crash(node) => write!(f, "crash and restart n{node}"),
         }
     }
 }
 
-/// A message, as a script names it.
+/// A script's reference to a pending message.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Wire {
@@ -44,10 +44,10 @@ pub struct Wire {
     pub from: u32,
     /// The receiver.
     pub to: u32,
-    /// What it says, in the system's words for it.
+    /// The message's name, as [`crate::system::System::message_name`] returns it.
     pub says: String,
-    /// How many of those that are alike are passed over, the oldest first: a message that was doubled counts
-    /// as one that was sent just then.
+    /// The number of identical pending messages to skip, oldest first. A duplicate counts as sent when it was
+    /// duplicated.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub after: usize,
 }
@@ -61,31 +61,31 @@ impl fmt::Display for Wire {
         write!(f, "{} from n{} to n{}", self.says, self.from, self.to)?;
         match self.after {
             0 => Ok(()),
-            after => write!(f, ", after {after} like it"),
+            after => write!(f, ", skipping {after} identical"),
         }
     }
 }
 
-/// What the script names does not wait, or cannot happen.
+/// An error for a script step that cannot be executed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unfit {
-    /// There is no such message.
-    #[error("no such message waits: {wanted:?}; there are {there:?}")]
+    /// No pending message matches the step.
+    #[error("no such message is pending: {wanted:?}; pending messages: {there:?}")]
     Message {
-        /// What the script names.
+        /// The message that the step names.
         wanted: Wire,
-        /// What waits.
+        /// The pending messages.
         there: Vec<String>,
     },
-    /// There is no such timer.
+    /// The timer is not armed.
     #[error("{timer} of node {node} is not armed")]
     Timer {
         /// The node.
         node: u32,
-        /// What the script names.
+        /// The timer that the step names.
         timer: String,
     },
-    /// The script is over.
+    /// The script has already ended.
     #[error("the script has ended")]
     Over,
 }

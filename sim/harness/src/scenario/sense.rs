@@ -1,15 +1,15 @@
-//! Whether the numbers of a scenario are of a size that a run can have.
+//! Scenario validation: range checks and their errors.
 
 use std::fmt::Display;
 
 use super::location::Step;
 
-/// The longest time of a scenario, in milliseconds: one hour.
+/// The maximum time or duration in a scenario, in milliseconds: one hour.
 pub const MAX_MS: u64 = 3_600_000;
-/// The same in microseconds.
+/// [`MAX_MS`] in microseconds.
 pub const MAX_US: u64 = MAX_MS * 1_000;
 
-/// What makes no sense about a scenario, in a sentence, and where that is.
+/// A validation error: a message, and the path to the invalid value in the scenario.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what}")]
 pub struct NoSense {
@@ -18,14 +18,14 @@ pub struct NoSense {
 }
 
 impl NoSense {
-    /// The same of a part of this field.
+    /// Prefixes the error's path with the field `name`.
     #[must_use]
     pub fn in_field(mut self, name: &str) -> Self {
         self.path.splice(0..0, fields(name));
         self
     }
 
-    /// The same of an item of this list.
+    /// Prefixes the error's path with item `place` of the field `list`.
     #[must_use]
     pub fn in_item(mut self, list: &str, place: usize) -> Self {
         self.path.insert(0, Step::Item(place));
@@ -33,7 +33,7 @@ impl NoSense {
     }
 }
 
-/// The way to what has such a name. A name for people has none.
+/// Parses a dotted field name into a path. A descriptive name, such as "a link's loss", yields an empty path.
 fn fields(name: &str) -> Vec<Step> {
     let is_field = |letter: char| letter.is_ascii_lowercase() || letter == '_' || letter == '.';
     match name.chars().all(is_field) {
@@ -42,20 +42,20 @@ fn fields(name: &str) -> Vec<Step> {
     }
 }
 
-/// Whether something makes sense.
+/// The result of a validation.
 pub type Sense = Result<(), NoSense>;
 
-/// Says what makes no sense.
+/// Returns a validation error with the message `what`.
 pub fn no_sense(what: impl Into<String>) -> Sense {
     Err(NoSense { what: what.into(), path: Vec::new() })
 }
 
-/// Says what makes no sense about the field of this name.
+/// Returns a validation error for the field `name`.
 pub fn no_sense_of(name: &str, what: impl Into<String>) -> Sense {
     Err(NoSense { what: what.into(), path: fields(name) })
 }
 
-/// A number that is out of its range is named, with the range.
+/// Checks that `number` is in `range`. The error gives the name, the value and the range.
 pub fn within<T: PartialOrd + Display>(
     name: &str,
     number: T,
@@ -65,23 +65,23 @@ pub fn within<T: PartialOrd + Display>(
         true => Ok(()),
         false => {
             let (least, most) = (range.start(), range.end());
-            no_sense_of(name, format!("{name} is {number}, and must be from {least} to {most}"))
+            no_sense_of(name, format!("{name} is {number}, but must be from {least} to {most}"))
         }
     }
 }
 
-/// A range of microseconds.
+/// Checks that `(from, to)` is an ordered range of microseconds that ends at or before [`MAX_US`].
 pub fn range_us(name: &str, (from, to): (u64, u64)) -> Sense {
     match from <= to && to <= MAX_US {
         true => Ok(()),
         false => no_sense_of(
             name,
-            format!("{name}: ({from}, {to}) is no range of microseconds up to {MAX_US}"),
+            format!("{name}: ({from}, {to}) is not a range of microseconds up to {MAX_US}"),
         ),
     }
 }
 
-/// The shares of messages that are lost, doubled and reordered.
+/// Checks that the loss, duplication and reordering rates are at most 1,000 thousandths.
 pub(crate) fn thousandths(whose: &str, loss: u32, duplicate: u32, reorder: u32) -> Sense {
     for (name, number) in [("loss", loss), ("duplicate", duplicate), ("reorder", reorder)] {
         within(&format!("{whose} {name}"), number, 0..=1_000)?;

@@ -1,12 +1,12 @@
-//! The version of the format of scenario files.
+//! The version of the scenario file format.
 
 use serde::{Deserialize, Serialize};
 
-/// It rises when a field changes its meaning, or goes. A new field with a default leaves older files as they are.
+/// Incremented when a field is removed or changes its meaning. A new field with a default needs no new version.
 const CURRENT: u32 = 1;
 
-/// The version of a scenario file. It is the first field, so a file of another version is refused before any of it is read.
-/// A file that names none has version 1.
+/// The format version of a scenario file. It is the first field, so a file of another version is rejected before the
+/// rest is parsed. A file without the field has version 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "u32", into = "u32")]
 pub struct FileVersion;
@@ -25,7 +25,7 @@ impl TryFrom<u32> for FileVersion {
             return Ok(Self);
         }
         Err(format!(
-            "the file has version {version}, and this program reads version {CURRENT}: replay it with the program that wrote it"
+            "the file has version {version}, but this program reads version {CURRENT}: replay it with the program that wrote it"
         ))
     }
 }

@@ -1,4 +1,4 @@
-//! What happened, as lines in the order of time.
+//! Selection and formatting of a story's lines, in time order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,30 +13,30 @@ use crate::{
     world::network::Fate,
 };
 
-/// Operations that a story tells of at most, beside those that show the violation.
+/// The maximum number of operations in a story, besides those that show the violation.
 const MOST_OPERATIONS: usize = 20;
-/// Messages that a story tells of at most: the last ones.
+/// The maximum number of messages in a story. The latest ones are kept.
 const MOST_MESSAGES: usize = 24;
 
 /// A line of a story.
 pub struct Line {
-    /// When, in microseconds of the run.
+    /// The time, in microseconds since the run began.
     pub at_us: u64,
-    /// Whether it shows the violation.
+    /// Whether the line shows the violation.
     pub is_marked: bool,
-    /// Whose line it is: `op 3`, `fault`, `ring`.
+    /// The label column, such as `op 3`, `fault` or `ring`.
     pub of: String,
-    /// What happened.
+    /// The description of the event.
     pub text: String,
 }
 
-/// The lines of a run, and how many operations and messages were left out.
+/// The lines of a story, and the numbers of omitted operations and messages.
 pub struct Lines {
-    /// In the order of time.
+    /// The lines, in time order.
     pub lines: Vec<Line>,
-    /// Earlier operations that are not told of.
+    /// The number of earlier operations omitted.
     pub left_out: usize,
-    /// Earlier messages that are not told of.
+    /// The number of earlier messages omitted.
     pub messages_left_out: usize,
 }
 
@@ -44,26 +44,26 @@ struct Teller<'a, S: Narrated> {
     scenario: &'a ScenarioOf<S>,
     verdict: &'a Verdict<S>,
     narrator: &'a mut S::Narrator,
-    /// Whether all is about one key.
+    /// Whether the story covers a single key.
     is_of_a_key: bool,
-    /// The operations that are told of, and those that show the violation.
+    /// The operations to show. `marked` has those that show the violation.
     told: BTreeSet<usize>,
     marked: BTreeSet<usize>,
-    /// Messages on their way: sender, receiver, what they say, and when they were sent.
+    /// The messages sent, by id: sender, receiver, message and send time.
     flying: BTreeMap<u64, (u32, u32, &'a S::Message, u64)>,
     /// The nodes that have started.
     started: BTreeSet<u32>,
-    /// Faults that are on, and of which nobody felt anything.
+    /// Active faults that had no effect, because their nodes had not started.
     unfelt: Vec<&'a FaultKind>,
-    /// The other faults that are on.
+    /// All other active faults.
     active: Vec<&'a FaultKind>,
-    /// The step of the script that is taken.
+    /// The current step of the script.
     step: Option<usize>,
     changes: BTreeSet<String>,
     lines: Vec<Line>,
 }
 
-/// Tells of a run.
+/// Builds the lines of a run's story.
 pub fn lines<S: Narrated>(
     scenario: &ScenarioOf<S>,
     verdict: &Verdict<S>,
@@ -74,7 +74,7 @@ pub fn lines<S: Narrated>(
     let marked: BTreeSet<usize> =
         violation.iter().flat_map(|violation| violation.operations.iter().copied()).collect();
     let (told, left_out) = chosen(verdict, narrator, key, &marked);
-    // What nodes end with matters where that is wrong; else nothing does that came later.
+    // Events after the last marked operation matter only if the violation concerns the final state.
     let ends = marked.iter().filter_map(|place| verdict.history.get(*place)?.returned_us).max();
     let ends = ends.filter(|_| violation.is_some_and(|v| !narrator.is_about_the_end(v.property)));
     let mut teller = Teller {
@@ -108,7 +108,7 @@ pub fn lines<S: Narrated>(
     Lines { lines: joined(lines), left_out, messages_left_out }
 }
 
-/// The last operations up to the last one that shows the violation, and those that belong to these.
+/// Selects the most recent operations up to the last marked one, plus related ones. Also returns the number omitted.
 fn chosen<S: Narrated>(
     verdict: &Verdict<S>,
     narrator: &S::Narrator,
@@ -127,7 +127,7 @@ fn chosen<S: Narrated>(
     (told, left_out)
 }
 
-/// The beginning and the end of an operation are one line where nothing is told of between them.
+/// Merges the invocation and the completion of an operation into one line if they are adjacent.
 fn joined(lines: Vec<Line>) -> Vec<Line> {
     let mut joined: Vec<Line> = Vec::new();
     for line in lines {
@@ -141,7 +141,7 @@ fn joined(lines: Vec<Line>) -> Vec<Line> {
     joined
 }
 
-/// How the end of an operation begins.
+/// The prefix of a line that reports an operation's completion.
 const ENDS: &str = "… ";
 
 impl<'a, S: Narrated> Teller<'a, S> {
@@ -162,9 +162,9 @@ impl<'a, S: Narrated> Teller<'a, S> {
             }
             Happened::Arrived(id) => self.message(at, *id, ""),
             Happened::ArrivedNowhere(id) => {
-                self.message(at, *id, "LOST: its receiver does not run");
+                self.message(at, *id, "DROPPED (receiver down)");
             }
-            Happened::LostByScript(id) => self.message(at, *id, "LOST"),
+            Happened::LostByScript(id) => self.message(at, *id, "DROPPED (by script)"),
             Happened::FaultBegan(kind) if !self.strikes(kind) => self.unfelt.push(kind),
             Happened::FaultBegan(kind) => {
                 let is_it = |fault: &&Fault| fault.kind == *kind && fault.at_ms * 1_000 == at;
@@ -179,20 +179,19 @@ impl<'a, S: Narrated> Teller<'a, S> {
             Happened::Stopped(node, lost) => {
                 let entries = if *lost == 1 { "entry" } else { "entries" };
                 let were = if *lost == 1 { "was" } else { "were" };
-                let text =
-                    format!("n{node} stops; {lost} {entries} of its journal {were} not durable");
+                let text = format!("n{node} stops; {lost} journal {entries} {were} not durable");
                 self.say(at, "node", text);
             }
             Happened::Started(node) => {
                 self.started.insert(*node);
-                // That all start at the beginning goes without saying.
+                // The initial start of each node is not worth a line.
                 if at > 0 {
                     self.say(at, "node", format!("n{node} starts"));
                 }
             }
             Happened::Asked(node, change) => {
                 let (of, text) = self.narrator.change(*node, change);
-                // What does not show is asked for again and again.
+                // The operator retries a change until it takes effect, so show only the first attempt.
                 if self.changes.insert(format!("{change:?}")) {
                     self.say(at, of, text);
                 }
@@ -215,7 +214,7 @@ impl<'a, S: Narrated> Teller<'a, S> {
         self.say(at, "fault", text);
     }
 
-    /// Nothing happens to processes that nobody has started yet.
+    /// Returns whether a fault has any effect. Process faults do not affect a node that has never started.
     fn strikes(&self, kind: &FaultKind) -> bool {
         match kind {
             FaultKind::Crash(nodes) => nodes.iter().any(|node| self.started.contains(node)),
@@ -231,8 +230,14 @@ impl<'a, S: Narrated> Teller<'a, S> {
         let text = match name {
             "load" => return,
             "heal" => "all faults are healed",
-            "serve" => "the cluster has converged; every node is asked",
-            "settle" => "every node has served",
+            "serve" => "the cluster has converged; final audit begins",
+            "settle" => "final audit complete",
+            "heal all but those who stay cut off" => {
+                "all faults are healed, but some nodes stay partitioned"
+            }
+            "serve without them" => "the reachable nodes have converged; their audit begins",
+            "the script is over" => "end of script",
+            "over" => "end of run",
             other => other,
         };
         self.say(at, "phase", text);
@@ -245,7 +250,7 @@ impl<'a, S: Narrated> Teller<'a, S> {
                 let text = format!("the {timer} timer of n{node} fires");
                 self.say(at, format!("step {number}"), text);
             }
-            // What these do is told of as it happens.
+            // These steps appear through the events that they cause.
             ScriptStep::Ask(_)
             | ScriptStep::Deliver(_)
             | ScriptStep::Lose(_)
@@ -264,7 +269,7 @@ impl<'a, S: Narrated> Teller<'a, S> {
             client => format!("c{client}"),
         };
         let action = self.narrator.action(&done.action, !self.is_of_a_key);
-        let text = format!("{client} asks n{}: {action}", done.node);
+        let text = format!("{client} -> n{}: {action}", done.node);
         let is_marked = self.marked.contains(&place);
         self.lines.push(Line { at_us: at, is_marked, of: format!("op {place}"), text });
     }
@@ -288,7 +293,7 @@ impl<'a, S: Narrated> Teller<'a, S> {
         self.lines.push(Line { at_us: at, is_marked, of: format!("op {place}"), text });
     }
 
-    /// A message that arrived, or did not: told of where it mattered.
+    /// Adds a line for a delivered or dropped message, if the narrator considers it relevant.
     fn message(&mut self, at: u64, id: u64, lost: &str) {
         let Some((from, to, message, sent_us)) = self.flying.get(&id).copied() else { return };
         let (arrives, is_scripted) = (lost.is_empty(), self.step.is_some());
@@ -318,11 +323,11 @@ fn overlap(one: &FaultKind, other: &FaultKind) -> bool {
     effect(one) == effect(other) && share_a_node
 }
 
-/// Why a message never arrives. None: it does.
+/// Returns the label of a dropped message, or `None` if the message is not dropped.
 fn lost(fate: Fate) -> Option<&'static str> {
     match fate {
-        Fate::Lost => Some("LOST by chance"),
-        Fate::Cut => Some("LOST: the link is cut"),
+        Fate::Lost => Some("DROPPED (random loss)"),
+        Fate::Cut => Some("DROPPED (link cut)"),
         Fate::Arrives(_) | Fate::Twice(..) | Fate::HeldBack(_) | Fate::Waits => None,
     }
 }

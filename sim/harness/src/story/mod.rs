@@ -1,5 +1,5 @@
-//! The story of a run: one list in the order of time, of what clients did, what went wrong meanwhile, what
-//! operators changed, and the few messages that mattered; then what was violated, and what each node held.
+//! Stories: readable failure traces. A story lists client operations, faults, administrative changes and the relevant
+//! messages in time order, followed by each node's final state and the violation.
 
 mod lines;
 pub mod narrator;
@@ -21,10 +21,10 @@ use crate::{
     util::text::{TIED, ms, nodes, wrapped},
 };
 
-/// Where the texts of lines begin.
+/// The column at which the text of a line starts.
 const INDENT: usize = 22;
 
-/// Tells the story of a run, in lines of so many characters.
+/// Formats the story of a run, wrapped to `width` characters.
 pub fn story<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>, width: usize) -> String {
     let mut narrator = S::Narrator::new(verdict);
     let lines::Lines { lines, left_out, messages_left_out } =
@@ -38,7 +38,7 @@ pub fn story<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>, width:
     }
     for (count, what) in [(left_out, "operations"), (messages_left_out, "messages")] {
         if count > 0 {
-            say(&format!("{count} earlier {what} are left out; --log FILE writes all."), 2);
+            say(&format!("{count} earlier {what} omitted; --log FILE writes every event."), 2);
         }
     }
     say(&format!("{:>12}", "ms"), 0);
@@ -51,7 +51,7 @@ pub fn story<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>, width:
         Some(violation) => {
             for (node, held) in &verdict.held {
                 let held = narrator.held(key.unwrap_or_default(), held);
-                say(&format!("{:>12}  n{node}, {held}", "in the end"), INDENT);
+                say(&format!("{:>12}  n{node}, {held}", "final state"), INDENT);
             }
             let what = narrator.named(key.unwrap_or_default(), &violation.what);
             say(&format!("violated: {}", Violation { what, ..violation.clone() }), 2);
@@ -70,7 +70,7 @@ fn beginning<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> Str
     let mut text = format!("seed {}: {words}; {}", scenario.seed, count(operations, "operation"));
     let asked = verdict.history.iter().filter(|done| done.client != AUDITOR).count();
     if asked < operations {
-        let _ = write!(text, " ({asked} were begun before all was healed)");
+        let _ = write!(text, " ({asked} started before healing)");
     }
     for (number, what) in [
         (scenario.faults.len(), "fault"),
@@ -83,20 +83,19 @@ fn beginning<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> Str
     }
     let late = scenario.faults.iter().filter(|fault| fault.at_ms >= scenario.heal_at_ms).count();
     if late > 0 {
-        let _ =
-            write!(text, "; {} would begin when all is healed, and does not", count(late, "fault"));
+        let _ = write!(text, "; {} skipped (scheduled after healing)", count(late, "fault"));
     }
     if let Some(node) = scenario.stale {
         let _ = write!(text, "; n{node} {}", S::BEHIND);
     }
     if !scenario.cut_off.is_empty() {
-        let _ = write!(text, "; {} stay cut off for longer", nodes(&scenario.cut_off));
+        let _ = write!(text, "; partitioned after healing: {}", nodes(&scenario.cut_off));
     }
     let _ = write!(text, "; {} events, log hash {:016x}", verdict.events, verdict.hash);
     text
 }
 
-/// The same for programs.
+/// Returns the violation and the history of a run as JSON.
 pub fn json<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> Value {
     let violation = verdict.violation.as_ref().map(|violation| {
         let held = verdict.held.iter().map(|(node, held)| S::held_json(*node, held));

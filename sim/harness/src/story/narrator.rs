@@ -1,4 +1,4 @@
-//! What a system says in a story in its own words.
+//! System-specific formatting for stories (failure traces).
 
 use std::collections::BTreeSet;
 
@@ -6,86 +6,87 @@ use serde_json::{Value, json};
 
 use crate::{check::property::Judged, run::Verdict, scenario::Action as _, system::DoneOf};
 
-/// A system whose runs are told as stories.
+/// A system whose runs can be printed as stories.
 pub trait Narrated: Judged {
-    /// Its words: [`Plain`] where its values tell enough by themselves.
+    /// The formatter. Use [`Plain`] if the `Debug` output of the system's values is readable enough.
     type Narrator: Narrator<Self>;
-    /// What one change is called.
+    /// The noun for one administrative operation, in a story's header.
     const CHANGE: &str = "change";
-    /// What is said of a node that is kept behind.
-    const BEHIND: &str = "is kept behind until the faults are healed";
+    /// The phrase that follows the stale node's name in a story's header.
+    const BEHIND: &str = "is kept stale until the faults are healed";
 
-    /// What a node had in the end, for programs.
+    /// Converts a node's final state to JSON.
     fn held_json(node: u32, held: &Self::Held) -> Value {
         let _ = held;
         json!({ "node": node })
     }
 
-    /// What a client was told, for programs.
+    /// Converts an operation's result to JSON.
     fn answer_json(answer: &Self::Answer) -> Value {
         json!(format!("{answer:?}"))
     }
 }
 
-/// Whose message it is, and how it goes.
+/// A message that a story may show, with its delivery status.
 pub struct Message<'a, M> {
     /// The sender.
     pub from: u32,
     /// The receiver.
     pub to: u32,
-    /// What it says.
+    /// The message itself.
     pub message: &'a M,
-    /// Whether it arrives.
+    /// Whether the message was delivered.
     pub arrives: bool,
-    /// Whether a script decides: then all of its steps are told of.
+    /// Whether a script controls the run, in which case every step should be shown.
     pub is_scripted: bool,
 }
 
-/// The words of a system.
+/// A formatter of a system's values for stories.
 pub trait Narrator<S: Judged>: Sized {
-    /// For the story of a run.
+    /// Creates the formatter for one run.
     fn new(verdict: &Verdict<S>) -> Self;
 
-    /// What a reader has to know of a story about a key.
+    /// Returns the legend of a story about `key`.
     fn legend(&self, key: &str) -> Option<String> {
         Some(format!("The key is {key:?}; > marks the operations that show the violation."))
     }
 
-    /// Further operations that belong to those that show the violation: the writes of what they found, say.
+    /// Returns more operations to show with the `marked` ones, such as the writes of the values that they read.
     fn related(&self, verdict: &Verdict<S>, marked: &BTreeSet<usize>) -> BTreeSet<usize> {
         let _ = (verdict, marked);
         BTreeSet::new()
     }
 
-    /// Whether a violation is about what nodes hold in the end, so that all up to it matters.
+    /// Returns whether a property concerns the nodes' final state, so that the story must continue to the end of the
+    /// run.
     fn is_about_the_end(&self, property: &str) -> bool {
         let _ = property;
         false
     }
 
-    /// What a client asks; without the key where all is about one.
+    /// Formats a client action. `with_key` is false if the story covers a single key.
     fn action(&self, action: &S::Action, with_key: bool) -> String {
         let _ = with_key;
         format!("{action:?}")
     }
 
-    /// What it is answered.
+    /// Formats the result of a successful operation.
     fn answer(&self, done: &DoneOf<S>, answer: &S::Answer) -> String {
         let _ = done;
         format!("ok {answer:?}")
     }
 
-    /// What a node is asked for by an operator: who says so, and what.
+    /// Formats an administrative request to a node. Returns the line's label and text.
     fn change(&self, node: u32, change: &S::Change) -> (&'static str, String) {
-        ("change", format!("n{node} is asked for {change:?}"))
+        ("change", format!("operator -> n{node}: {change:?}"))
     }
 
-    /// A message is sent, so many microseconds into the run.
+    /// Observes a message that was sent `at` microseconds into the run.
     fn sent(&mut self, verdict: &Verdict<S>, at: u64, from: u32, message: &S::Message) {
         let _ = (verdict, at, from, message);
     }
 
-    /// What a message says, if that mattered.
+    /// Formats a message, or returns `None` to omit it as irrelevant.
     fn message(
         &mut self,
         verdict: &Verdict<S>,
@@ -95,20 +96,20 @@ pub trait Narrator<S: Judged>: Sized {
         Some(S::show_message(message.message))
     }
 
-    /// What a node holds in the end.
+    /// Formats a node's final state for `key`.
     fn held(&self, key: &str, held: &S::Held) -> String {
         let _ = (key, held);
         String::new()
     }
 
-    /// The text of a violation, in the story's words.
+    /// Rewrites the description of a violation to use the story's short names.
     fn named(&self, key: &str, text: &str) -> String {
         let _ = key;
         text.to_string()
     }
 }
 
-/// Tells what there is as it is.
+/// The default narrator, which uses `Debug` formatting.
 pub struct Plain;
 
 impl<S: Judged> Narrator<S> for Plain {
@@ -117,7 +118,7 @@ impl<S: Judged> Narrator<S> for Plain {
     }
 }
 
-/// Whether an operation is about the key of a story, if it is about one.
+/// Returns whether an operation accesses the story's key. Always true if the story has no key.
 pub(crate) fn is_about<S: Judged>(done: &DoneOf<S>, key: Option<&str>) -> bool {
     key.is_none_or(|key| done.action.key() == key)
 }

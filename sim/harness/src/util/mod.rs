@@ -1,4 +1,4 @@
-//! Helpers that know nothing of a run.
+//! Utilities that do not depend on the simulation.
 
 pub mod panics;
 pub mod random;

@@ -1,9 +1,9 @@
-//! The random numbers of a run, pinned: a seed and a scenario draw the same numbers for ever.
+//! A stable random number generator: a given seed and scenario produce the same numbers in every release.
 //!
-//! The words come from ChaCha, whose output is fixed by its specification. How a range or a coin is made of
-//! words is *not* fixed by anybody: the crate `rand` changed it from 0.8 to 0.9, and may do so again, which
-//! would roll anew every seed and every scenario that is kept. So that is written out here, exactly as rand
-//! 0.9 and 0.10 do it, and a test holds both against each other for as long as they agree.
+//! The raw words come from ChaCha, whose output is fixed by its specification. No specification fixes how words map to
+//! ranges and booleans: `rand` changed that between 0.8 and 0.9, and another change would invalidate every saved seed
+//! and scenario. This module therefore implements the mapping itself, exactly as rand 0.9 and 0.10 do, and a test
+//! compares the two for as long as they agree.
 //!
 //! Source: Canon's method, in rand's `uniform_int.rs`; the bias is below one in 2^32 for 32-bit ranges.
 
@@ -20,29 +20,29 @@ use xxhash_rust::xxh3::xxh3_64;
 pub struct Random(ChaCha8Rng);
 
 impl Random {
-    /// An independent stream for one purpose: what one purpose draws leaves the others alone.
+    /// Creates an independent stream for one `purpose`. Drawing from it does not affect the seed's other streams.
     pub fn new(seed: u64, purpose: &str) -> Self {
         let mut words = ChaCha8Rng::seed_from_u64(seed);
         words.set_stream(xxh3_64(purpose.as_bytes()));
         Self(words)
     }
 
-    /// A number of a range that is not empty.
+    /// Returns a uniform sample from a non-empty range.
     pub fn random_range<T, R: Drawn<T>>(&mut self, range: R) -> T {
         range.draw(self)
     }
 
-    /// True with this probability, from 0 to 1.
+    /// Returns true with the given probability, which must be between 0 and 1.
     pub fn random_bool(&mut self, probability: f64) -> bool {
-        assert!((0.0..=1.0).contains(&probability), "{probability} is no probability");
+        assert!((0.0..=1.0).contains(&probability), "{probability} is not a probability");
         if probability == 1.0 {
             return true;
         }
-        // 2^64 is a number that a float has exactly.
+        // 2^64 is exactly representable as an `f64`.
         self.0.next_u64() < (probability * 18_446_744_073_709_551_616.0) as u64
     }
 
-    /// A number below `count`; any number where that is zero, which stands for 2^32.
+    /// Returns a number below `count`, where zero stands for 2^32.
     #[inline]
     fn below_u32(&mut self, count: u32) -> u32 {
         let word = self.0.next_u32();
@@ -58,7 +58,7 @@ impl Random {
         high + u32::from(low.checked_add(more).is_none())
     }
 
-    /// A number below `count`; any number where that is zero, which stands for 2^64.
+    /// Returns a number below `count`, where zero stands for 2^64.
     #[inline]
     fn below_u64(&mut self, count: u64) -> u64 {
         let word = self.0.next_u64();
@@ -75,17 +75,17 @@ impl Random {
     }
 }
 
-/// A range of which a number can be drawn.
+/// A range that can be sampled, like rand's `SampleRange`.
 pub trait Drawn<T> {
-    /// Draws it.
+    /// Returns a uniform sample from the range.
     fn draw(self, random: &mut Random) -> T;
 }
 
-/// A kind of number that can be drawn.
+/// An integer type that can be sampled, like rand's `SampleUniform`.
 pub trait Number: Copy + PartialOrd + std::fmt::Debug {
-    /// The number before this one.
+    /// Returns `self - 1`.
     fn before(self) -> Self;
-    /// Draws one of these and those between.
+    /// Returns a uniform sample from `least..=most`.
     fn between(least: Self, most: Self, random: &mut Random) -> Self;
 }
 
@@ -103,7 +103,7 @@ impl<T: Number> Drawn<T> for RangeInclusive<T> {
     }
 }
 
-/// Numbers that are drawn from words of their own width.
+/// Implements [`Number`] for integers that are sampled from words of their own width.
 macro_rules! numbers {
     ($($number:ty, $unsigned:ty, $below:ident;)*) => {
         $(
@@ -128,7 +128,7 @@ numbers! {
     i64, u64, below_u64;
 }
 
-/// Places in lists: drawn from words of 32 bits, whatever the machine.
+/// Indices are sampled from 32-bit words, so that results do not depend on the platform.
 impl Number for usize {
     fn before(self) -> Self {
         self - 1
@@ -148,8 +148,8 @@ mod tests {
 
     use super::*;
 
-    /// The numbers that seed 7 has always drawn. If this fails, every seed and every scenario that is
-    /// kept has become another one: mend the draws, and leave these numbers alone.
+    /// Pins the numbers that seed 7 produces. If this fails, every saved seed and scenario has changed its meaning: fix
+    /// the generator, not these numbers.
     #[test]
     fn the_first_draws_of_a_seed_are_what_they_always_were() {
         let mut random = Random::new(7, "pinned");
@@ -171,8 +171,8 @@ mod tests {
         assert_eq!(drawn, pinned);
     }
 
-    /// The stored numbers are rand's too: whoever upgrades it and sees this fail keeps the draws above, and
-    /// drops this test.
+    /// Checks that sampling matches rand's. If an upgrade of rand breaks this test, keep our implementation and delete
+    /// the test.
     #[test]
     fn ranges_and_coins_are_drawn_as_rand_draws_them() {
         for seed in 0..500 {
@@ -181,7 +181,7 @@ mod tests {
             let most = ours.random_range(1..=u32::MAX);
             assert_eq!(most, theirs.random_range(1..=u32::MAX));
             for _ in 0..40 {
-                // Large ranges are those in which a second word is needed now and then.
+                // Large ranges sometimes need a second word.
                 assert_eq!(ours.random_range(0..most), theirs.random_range(0..most));
                 let wide = i64::MIN..=i64::from(most);
                 assert_eq!(ours.random_range(wide.clone()), theirs.random_range(wide));

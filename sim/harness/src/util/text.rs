@@ -1,21 +1,21 @@
-//! Texts for people, as wide as their terminal.
+//! Text formatting and wrapping for terminals.
 
 use std::{fmt::Display, io::Write as _};
 
-/// What is taken for a terminal's width where there is none.
+/// The width to assume when there is no terminal.
 const USUAL: usize = 80;
-/// Lines are no shorter, and tables no wider, whatever the terminal.
+/// The bounds on the width, whatever the terminal reports.
 const LEAST: usize = 40;
 const MOST: usize = 160;
 
-/// How many characters fit into a line of the standard output: COLUMNS says so, or the terminal.
+/// Returns the output width in characters, from `COLUMNS` or else from the terminal.
 pub fn width() -> usize {
     let told = std::env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok());
     let asked = || comfy_table::Table::new().width().map(usize::from);
     told.or_else(asked).unwrap_or(USUAL).clamp(LEAST, MOST)
 }
 
-/// Prints a result. A reader that went away is no error of ours; an output that cannot be written is one.
+/// Prints a line to stdout. Ignores a broken pipe, and returns any other write error.
 pub fn print(text: &str) -> std::io::Result<()> {
     match writeln!(std::io::stdout(), "{text}") {
         Err(why) if why.kind() != std::io::ErrorKind::BrokenPipe => Err(why),
@@ -23,21 +23,19 @@ pub fn print(text: &str) -> std::io::Result<()> {
     }
 }
 
-/// Prints a line of news beside the result. Whoever cannot be told has the result and the exit code.
+/// Prints a status line to stderr. Ignores write errors, because the result and the exit code do not depend on it.
 pub fn tell(line: &str) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 
-/// A line, with its end, cut into several between words where it is too long. All but the first begin with so many
-/// spaces.
+/// Word-wraps a line to `width`, and appends a newline. Continuation lines are indented by `indent` spaces.
 pub fn wrapped(line: &str, width: usize, indent: usize) -> String {
     let first = line.len() - line.trim_start().len();
     let (spaces, words) = line.split_at(first);
     packed(words.split(' ').map(str::to_string), width, spaces, indent)
 }
 
-/// Items, with commas between them, in as many lines of a width as they take. One that is longer is cut between
-/// its words.
+/// Joins items with commas, and wraps between items at `width`. An item longer than a line is word-wrapped.
 pub fn listed(items: &[String], width: usize) -> String {
     let last = items.len().saturating_sub(1);
     let comma = |place| if place < last { "," } else { "" };
@@ -46,13 +44,13 @@ pub fn listed(items: &[String], width: usize) -> String {
     lines.lines().map(|line| wrapped(line, width, 2)).collect::<String>().trim_end().to_string()
 }
 
-/// Characters of a key or a value that are shown at most.
+/// The maximum number of characters shown of a key or value.
 const MOST_TEXT: usize = 24;
 
-/// Stands between a number and its unit, so that no line ends there.
+/// A non-breaking space, which keeps a number and its unit on one line.
 pub const TIED: char = '\u{a0}';
 
-/// A time, in the unit that suits it.
+/// Formats a duration given in microseconds, in a suitable unit.
 pub fn length(us: u64) -> String {
     match us {
         0..1_000 => format!("{us}{TIED}us"),
@@ -61,18 +59,18 @@ pub fn length(us: u64) -> String {
     }
 }
 
-/// A moment of the run in milliseconds.
+/// Formats a time given in microseconds as milliseconds with three decimals.
 pub fn ms(us: u64) -> String {
     format!("{}.{:03}", us / 1_000, us % 1_000)
 }
 
-/// A number of things: `1 seed`, `2 seeds`.
+/// Formats a count with its noun: `1 seed`, `2 seeds`.
 pub fn count<N: Display + PartialEq + From<u8>>(number: N, one: &str) -> String {
     let plural = if number == N::from(1) { "" } else { "s" };
     format!("{number} {one}{plural}")
 }
 
-/// The names of nodes: `n1, n2 and n3`.
+/// Formats a list of nodes: `n1, n2 and n3`.
 pub fn nodes(of: &[u32]) -> String {
     let names: Vec<String> = of.iter().map(|node| format!("n{node}")).collect();
     match names.split_last() {
@@ -82,7 +80,7 @@ pub fn nodes(of: &[u32]) -> String {
     }
 }
 
-/// A text in quotes, cut where it is long.
+/// Quotes a string, truncating it if it is long.
 pub fn quoted(of: &str) -> String {
     match of.chars().count() > MOST_TEXT {
         true => format!("{:?}…", of.chars().take(MOST_TEXT).collect::<String>()),
@@ -90,7 +88,7 @@ pub fn quoted(of: &str) -> String {
     }
 }
 
-/// As many parts in each line as there is room for.
+/// Fills each line greedily with as many parts as fit in `width`.
 fn packed(parts: impl Iterator<Item = String>, width: usize, first: &str, indent: usize) -> String {
     let (mut text, mut line) = (String::new(), first.to_string());
     let mut is_empty = true;
@@ -102,7 +100,7 @@ fn packed(parts: impl Iterator<Item = String>, width: usize, first: &str, indent
             line = " ".repeat(indent);
             is_empty = true;
         }
-        // Further spaces between two words are kept, but not at the beginning of a line.
+        // Repeated spaces between words are kept, except at the start of a line.
         if is_empty && part.is_empty() {
             continue;
         }

@@ -1,71 +1,70 @@
 //! A node's clocks.
 //!
-//! The wall clock starts off by an offset, drifts, and jumps forwards and backwards. The monotonic clock
-//! only drifts.
+//! The wall clock has an initial offset, drifts, and can jump in either direction. The monotonic clock only drifts.
 
 use serde::{Deserialize, Serialize};
 
-/// True time at the start of a run, in microseconds since the Unix epoch. It is large enough for clocks
-/// that are years behind.
+/// True time at the start of a run, in microseconds since the Unix epoch. It is large enough for clocks that are years
+/// behind.
 pub const START_US: u64 = 1_700_000_000_000_000;
 
 /// How a node's clocks differ from true time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClockSpec {
-    /// How far ahead of true time the wall clock starts, in microseconds.
+    /// The wall clock's initial offset from true time, in microseconds. Positive is ahead.
     pub offset_us: i64,
-    /// How much faster than true time it runs, in millionths.
+    /// The drift rate, in parts per million. Positive is fast.
     pub drift_ppm: i64,
-    /// How coarse it is: it shows multiples of this many microseconds.
+    /// The wall clock's resolution, in microseconds.
     pub tick_us: u64,
 }
 
 impl Default for ClockSpec {
-    /// A true clock.
+    /// Returns a perfect clock.
     fn default() -> Self {
         Self { offset_us: 0, drift_ppm: 0, tick_us: 1 }
     }
 }
 
-/// A node's clocks. All moments are microseconds of the run.
+/// A node's wall clock and monotonic clock. Every `at` is true time, in microseconds since the run began.
 #[derive(Clone, Copy, Debug)]
 pub struct NodeClock {
     spec: ClockSpec,
     jumped_us: i64,
-    /// What a monotonic clock would have shown then that had run from the beginning.
+    /// The drifted time of the last boot, from which uptime counts.
     booted: u64,
 }
 
 impl NodeClock {
-    /// The clocks of a node that starts at the beginning of the run.
+    /// Creates the clocks of a node that boots at the start of the run.
     pub fn new(spec: ClockSpec) -> Self {
         Self { spec, jumped_us: 0, booted: 0 }
     }
 
-    /// The node starts (again).
+    /// Resets the monotonic clock, as at a start or restart.
     pub fn boot(&mut self, at: u64) {
         self.booted = self.drifted(at);
     }
 
-    /// The wall clock jumps.
+    /// Steps the wall clock by `by_us` microseconds.
     pub fn jump(&mut self, by_us: i64) {
         self.jumped_us += by_us;
     }
 
-    /// What the wall clock shows at a moment of true time, in microseconds since the Unix epoch.
+    /// Returns the wall clock's reading at the time `at`, in microseconds since the Unix epoch.
     #[inline]
     pub fn wall_us(&self, at: u64) -> u64 {
         let shown = signed(START_US + self.drifted(at)) + self.spec.offset_us + self.jumped_us;
         let shown = shown.max(1).unsigned_abs();
-        // Each step of a node reads it.
+        // Every step reads the clock, so avoid the division in the common case.
         match self.spec.tick_us {
             1 => shown,
             tick => shown - shown % tick,
         }
     }
 
-    /// What the monotonic clock shows, in microseconds since the node started.
+    /// Returns the monotonic clock's reading, in microseconds since the node started.
     #[inline]
     pub fn uptime_us(&self, at: u64) -> u64 {
         self.drifted(at) - self.booted

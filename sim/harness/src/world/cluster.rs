@@ -1,4 +1,4 @@
-//! The simulated cluster: unchanged nodes, plugged into a world that one queue of events moves on.
+//! The simulated cluster: unmodified nodes in an environment that one event queue drives.
 
 use std::{
     collections::BTreeMap,
@@ -30,21 +30,21 @@ use crate::{
     },
 };
 
-/// The property that a panic violates.
+/// The name of the property that a panic violates.
 pub const INVARIANT: &str = "invariant";
 
-/// What a turn of the handle shows to the run.
+/// The result of processing one event.
 pub enum Turn {
-    /// A node moved. It may have answered clients.
+    /// The event was for a node, which may have replied to clients.
     Moved,
-    /// The time has come for something.
+    /// A wake-up of the run is due.
     Wake(Wake),
 }
 
-/// Is shown each message as it leaves its node, and when.
+/// A callback that receives every message sent, with its send time.
 pub type Meter<S> = Box<dyn FnMut(u64, &<S as System>::Message)>;
 
-/// The simulated cluster.
+/// The simulated cluster and its environment.
 pub struct World<S: Watched> {
     pub(super) at: u64,
     pub(super) queue: Queue<S>,
@@ -54,42 +54,42 @@ pub struct World<S: Watched> {
     /// The network between nodes.
     pub(crate) network: SimNetwork,
     disks: Random,
-    /// Of the disks on which nodes keep journals of their own.
+    /// The fault injector for the disks, if the system has its own journal.
     pub(super) disk_faults: Option<DiskFaults>,
-    /// Processes that ended by themselves: they are to be stopped, and others start later.
+    /// Processes that exited on their own. The run stops them and schedules their restarts.
     pub(crate) ended: Vec<(u32, Ending)>,
-    /// Where nodes will lose power, by the places of these faults in the scenario.
+    /// The armed crash points, by fault index.
     pub(crate) crash_points: BTreeMap<usize, CrashPoint>,
-    /// Nodes that found that their journals are damaged, and what can be read.
+    /// Nodes that found their journals corrupt, with the salvaged entries.
     pub(crate) damaged: Vec<(u32, Vec<S::Entry>)>,
     /// The event log.
     pub log: Log<S>,
-    /// What was counted.
+    /// The run's counters.
     pub tally: Tally,
     counted: [u64; Counted::VARIANTS.len()],
     notes: Frequent,
     events: Frequent,
     sent: u64,
-    /// Empty: only the room of what a step did before is kept.
+    /// An empty buffer, kept to reuse the previous step's allocations.
     spare: Option<Box<Effects<S>>>,
-    /// Answers to clients, to be taken after each turn.
+    /// Replies to clients, which the run drains after each event.
     pub(crate) answers: Vec<(u64, S::Reply)>,
-    /// What looks at each step.
+    /// The invariant checker.
     pub watch: S::Watch,
-    /// The first property that was violated within a step.
+    /// The first violation detected during a step.
     pub(crate) violated: Option<Violation>,
-    /// A node that is kept behind.
+    /// The node that is kept stale.
     pub(crate) behind: Option<u32>,
-    /// While a script decides: what waits for it.
+    /// The pending messages and timers, while a script is running.
     pub(super) waiting: Option<Waiting<S>>,
-    /// What each node was given and did, if it is recorded.
+    /// Each node's inputs and effects, if recording is enabled.
     pub(crate) trace: Option<Vec<RecordedStep<S>>>,
-    /// Is shown each message, if anything is.
+    /// The callback for sent messages, if any.
     pub(crate) meter: Option<Meter<S>>,
 }
 
 impl<S: Watched> World<S> {
-    /// The nodes of a scenario, not started yet.
+    /// Creates the hosts of a scenario without starting their nodes.
     pub(crate) fn new(scenario: &ScenarioOf<S>, birth: &S::Birth, log: Log<S>) -> Self {
         let setup = &scenario.cluster;
         let host = |number: u32| {
@@ -126,22 +126,22 @@ impl<S: Watched> World<S> {
         }
     }
 
-    /// Microseconds since the run began.
+    /// Returns the current time, in microseconds since the run began.
     pub fn at(&self) -> u64 {
         self.at
     }
 
-    /// The nodes' settings.
+    /// Returns the cluster configuration.
     pub fn setup(&self) -> &S::Setup {
         &self.setup
     }
 
-    /// When the next thing happens.
+    /// Returns the time of the next event.
     pub(crate) fn next_at(&mut self) -> Option<u64> {
         self.queue.next_at()
     }
 
-    /// Lets the next thing happen.
+    /// Processes the next event.
     pub(crate) fn turn(&mut self) -> Option<Turn> {
         self.at = self.queue.next_at()?;
         match self.queue.take() {
@@ -151,7 +151,7 @@ impl<S: Watched> World<S> {
         Some(Turn::Moved)
     }
 
-    /// Nothing goes wrong any more with the network and the disks.
+    /// Ends all network and disk faults.
     pub(crate) fn heal(&mut self) {
         self.network.heal();
         self.behind = None;
@@ -159,27 +159,27 @@ impl<S: Watched> World<S> {
         self.hosts.0.iter_mut().filter_map(|host| host.own.as_mut()).for_each(Own::heal);
     }
 
-    /// Wakes the run later.
+    /// Schedules a wake-up of the run.
     pub(crate) fn wake(&mut self, at: u64, wake: Wake) {
         self.queue.push(at, Due::Wake(wake));
     }
 
-    /// Lets the operators look again at a time.
+    /// Schedules a call to [`crate::operator::Operator::look`] at the time `at`.
     pub fn wake_operator(&mut self, at: u64) {
         self.wake(at, Wake::Operator);
     }
 
-    /// Somebody asks a node for a change. In vain, if it does not run.
+    /// Sends an administrative request to a node. The request is dropped if the node is down.
     pub fn change(&mut self, node: u32, change: S::Change) {
         self.later(Due::Change { node, change: Box::new(change) });
     }
 
-    /// Lets something happen at once, but not now.
+    /// Schedules an event one microsecond from now.
     pub(super) fn later(&mut self, due: Due<S>) {
         self.queue.push(self.at + 1, due);
     }
 
-    /// A client asks a node that runs.
+    /// Delivers a client request to a running node.
     pub(crate) fn ask(&mut self, to: u32, ticket: u64, ask: S::Ask) {
         if self.hosts.get(to).is_some_and(|host| host.paused > 0) {
             self.tally.sometimes(Sometimes::Stalled);
@@ -199,7 +199,7 @@ impl<S: Watched> World<S> {
         self.counted[what as usize] += 1;
     }
 
-    /// Lets the watch look at something; the first violation is kept.
+    /// Runs a check with the invariant checker. Only the first violation is kept.
     pub fn look(
         &mut self,
         look: impl FnOnce(&mut S::Watch, &mut Scene<'_, S>) -> Result<(), Violation>,
@@ -211,7 +211,7 @@ impl<S: Watched> World<S> {
         }
     }
 
-    /// Something happens to a node: now, or after its pause.
+    /// Delivers an event to its node, or adds it to the backlog if the node is paused.
     pub(super) fn act(&mut self, due: Due<S>) {
         let node = match &due {
             Due::Arrive { to, .. } | Due::Ask { to, .. } => *to,
@@ -219,10 +219,10 @@ impl<S: Watched> World<S> {
             | Due::Synced { node, .. }
             | Due::Rested { node, .. }
             | Due::Change { node, .. } => *node,
-            Due::Wake(_) => unreachable!("taken by turn"),
+            Due::Wake(_) => unreachable!("wake-ups are not delivered to nodes"),
         };
         let Some(host) = self.host(node) else {
-            // A member whose process did not start yet.
+            // The receiver is a member whose process has not started yet.
             if let Due::Arrive { .. } = due {
                 self.count(Counted::Nowhere);
             }
@@ -255,7 +255,7 @@ impl<S: Watched> World<S> {
                 self.record(&Event::Changed(node, &*change));
                 self.step(node, Some(Input::Change(*change)));
             }
-            // Of an earlier start.
+            // The event belongs to an earlier incarnation.
             Due::Timer { .. } | Due::Synced { .. } | Due::Rested { .. } | Due::Wake(_) => {}
         }
     }
@@ -271,14 +271,14 @@ impl<S: Watched> World<S> {
             shared.journal.end_sync();
             (before, shared.journal.durable())
         };
-        let place = |n: u64| usize::try_from(n).expect("fits");
+        let place = |n: u64| usize::try_from(n).expect("fits in usize");
         self.look(|watch, scene| watch.synced(scene, node, place(before), place(durable)));
         self.record(&Event::Synced(node, durable));
         self.step(node, Some(Input::Durable(durable)));
         self.may_rest(node);
     }
 
-    /// Lets a node take a step, and takes its effects. Without an input, it looks at its clocks.
+    /// Runs one step of a node and applies its effects. Without an input, the node only catches up on its ticks.
     pub(super) fn step(&mut self, id: u32, mut input: Option<Input<S>>) {
         let at = self.at;
         let looks = self.looks(id);
@@ -311,7 +311,7 @@ impl<S: Watched> World<S> {
         self.take_effects(id, entries_before, given);
     }
 
-    /// What is asked of a node now has the time of now, and not that of its last step.
+    /// Refreshes a node's clock readings, so that queries see the current time rather than that of its last step.
     pub(crate) fn look_at_clocks(&mut self, node: u32) {
         let at = self.at;
         if let Some(host) = self.host(node) {
@@ -320,8 +320,7 @@ impl<S: Watched> World<S> {
         }
     }
 
-    /// When a node looked at its clocks since it did so last, as a process does also when nothing happens: made
-    /// up for when something does.
+    /// Returns the times of the ticks that a node is due. Ticks are not queued, but replayed before the next step.
     fn looks(&mut self, id: u32) -> impl Iterator<Item = u64> + use<S> {
         let (at, every) = (self.at, S::look_every_us(&self.setup));
         let before = self.host(id).map_or(at, |host| host.looked);
@@ -387,7 +386,7 @@ impl<S: Watched> World<S> {
         }
     }
 
-    /// Begins a sync of a node's journal, if it is time for one.
+    /// Begins an fsync of a node's journal if one is needed, and returns whether it did.
     fn begins_sync(&mut self, id: u32) -> bool {
         let Some(host) = self.host(id) else { return false };
         match host.own.is_some() {
@@ -403,7 +402,7 @@ impl<S: Watched> World<S> {
         effects: &Effects<S>,
         entries_before: usize,
     ) {
-        // What operators ask is followed by no other engine.
+        // No other engine models administrative requests.
         let (Some(trace), false) =
             (&mut self.trace, matches!(given, Given::Input(Input::Change(_))))
         else {
@@ -447,11 +446,11 @@ impl<S: Watched> World<S> {
             Fate::Lost => self.count(Counted::Lost),
             Fate::Cut if withheld => self.count(Counted::Withheld),
             Fate::Cut => self.count(Counted::Cut),
-            Fate::Waits => unreachable!("the network decides, not the script"),
+            Fate::Waits => unreachable!("only scripted messages wait"),
         }
     }
 
-    /// Checks all invariants of all nodes that run.
+    /// Checks the internal invariants of all running nodes.
     pub(crate) fn check_everything(&mut self) {
         for id in self.hosts.nodes() {
             let Some(node) = self.hosts.node(id) else { continue };
@@ -462,7 +461,7 @@ impl<S: Watched> World<S> {
         }
     }
 
-    /// Puts the frequent counts into the tally.
+    /// Moves the hot-path counters into the tally.
     pub(crate) fn close(&mut self) {
         self.notes.move_to(Topic::Note, &mut self.tally);
         self.events.move_to(Topic::Event, &mut self.tally);

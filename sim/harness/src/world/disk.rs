@@ -1,35 +1,35 @@
-//! A node's journal, kept perfectly: what was synced survives a crash, and the rest is lost.
+//! The ideal journal: fsynced entries survive a crash, and all others are lost.
 //!
-//! Where a node brings a journal of its own along ([`crate::journal`]), this is what should be in it: what becomes of
-//! the rest is known when it is opened again.
+//! If the system has its own journal ([`crate::journal`]), this one is the reference model, and recovery determines
+//! which unsynced entries survived.
 
-/// A journal.
+/// An ideal journal: a list of entries with a durable prefix.
 #[derive(Debug)]
 pub struct Journal<E> {
     entries: Vec<E>,
     durable: usize,
-    /// How many entries the sync that is under way will make durable.
+    /// The number of entries that will be durable when the fsync in progress completes.
     syncing: Option<usize>,
 }
 
 impl<E> Journal<E> {
-    /// Appends an entry; says after how many entries it is durable.
+    /// Appends an entry, and returns its 1-based position.
     pub fn append(&mut self, entry: E) -> u64 {
         self.entries.push(entry);
         self.entries.len() as u64
     }
 
-    /// How many entries are durable.
+    /// Returns the number of durable entries.
     pub fn durable(&self) -> u64 {
         self.durable as u64
     }
 
-    /// Whether something is new, and no sync is under way.
+    /// Returns whether there are unsynced entries and no fsync is in progress.
     pub fn needs_sync(&self) -> bool {
         self.syncing.is_none() && self.durable < self.entries.len()
     }
 
-    /// Begins a sync of all that was appended, unless one is under way or nothing is new.
+    /// Begins an fsync of all appended entries if [`Journal::needs_sync`], and returns whether it did.
     pub fn begin_sync(&mut self) -> bool {
         let needed = self.needs_sync();
         if needed {
@@ -38,14 +38,14 @@ impl<E> Journal<E> {
         needed
     }
 
-    /// The sync is done.
+    /// Completes the fsync in progress.
     pub fn end_sync(&mut self) {
         if let Some(upto) = self.syncing.take() {
             self.durable = upto;
         }
     }
 
-    /// The machine loses power: how many entries are lost.
+    /// Simulates a power failure: discards the unsynced entries, and returns their number.
     pub fn crash(&mut self) -> usize {
         let lost = self.entries.len() - self.durable;
         self.entries.truncate(self.durable);
@@ -53,31 +53,31 @@ impl<E> Journal<E> {
         lost
     }
 
-    /// The machine loses power, and nobody knows yet what of the rest is lost: how many entries are not durable.
+    /// Simulates a crash whose losses recovery will determine. Returns the number of unsynced entries, and keeps them.
     pub fn stop(&mut self) -> usize {
         self.syncing = None;
         self.entries.len() - self.durable
     }
 
-    /// So many entries were found: they are durable, and the rest is lost. Says how many were durable, and how many
-    /// are lost.
+    /// Applies the result of recovery: the first `upto` entries are durable, and the rest are lost. Returns the
+    /// previous number of durable entries, and the number lost.
     pub fn found(&mut self, upto: u64) -> (u64, usize) {
         let before = self.durable();
-        self.durable = usize::try_from(upto).expect("fits");
+        self.durable = usize::try_from(upto).expect("fits in usize");
         (before, self.crash())
     }
 
-    /// What was appended from a place on.
+    /// Returns the entries from index `from` on.
     pub fn since(&self, from: usize) -> &[E] {
         &self.entries[from..]
     }
 
-    /// How many entries there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there are none.
+    /// Returns whether the journal has no entries.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -100,11 +100,11 @@ mod tests {
         assert!(journal.begin_sync() && !journal.begin_sync());
         journal.append('b');
         journal.end_sync();
-        assert_eq!(journal.durable(), 1, "b came after the sync had begun");
+        assert_eq!(journal.durable(), 1, "b was appended after the fsync began");
         assert!(journal.begin_sync());
         assert_eq!(journal.crash(), 1);
         assert_eq!(journal.since(0), ['a']);
-        assert!(!journal.begin_sync(), "nothing is new");
+        assert!(!journal.begin_sync(), "no entry is unsynced");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The machines of a simulation: on each a node may run, with its clocks and its journal.
+//! Hosts: the simulated machines. Each has clocks and a journal, and may run a node.
 
 use std::cell::Ref;
 
@@ -8,21 +8,21 @@ use crate::{
     world::{clock::NodeClock, own_disk::Own, queue::Due},
 };
 
-/// Where in its steps a node will lose power. It need not have started yet.
+/// The point within a future step at which a node loses power. The node need not have started yet.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CrashPoint {
     pub(crate) node: u32,
-    /// How many steps with effects it completes first. None: the point has been reached.
+    /// The number of steps with effects to complete first. `None` once the point is reached.
     pub(crate) steps: Option<u32>,
-    /// How many answers and messages of the next one still leave it.
+    /// The number of replies and messages that the crashing step still sends.
     pub(crate) outputs: u32,
 }
 
 impl CrashPoint {
-    /// The node takes a step with effects: how many of its outputs leave, if it crashes in that step.
+    /// Counts a step with effects. If the node crashes in this step, returns how many of its outputs are sent.
     pub(crate) fn pass(&mut self) -> Option<usize> {
         self.steps = self.steps.and_then(|steps| steps.checked_sub(1));
-        // After a pause a node takes several steps before the run can stop it: nothing of the later ones leaves.
+        // After a pause, a node takes several steps before the run can stop it. The later steps send nothing.
         self.steps.is_none().then(|| std::mem::take(&mut self.outputs) as usize)
     }
 }
@@ -30,27 +30,27 @@ impl CrashPoint {
 /// A machine on which a node may run.
 pub(crate) struct Host<S: System> {
     pub(crate) clock: NodeClock,
-    /// When its wall clock jumped last.
+    /// The time of the wall clock's last jump.
     pub(crate) jumped: Option<u64>,
     pub(crate) io: Io<S>,
-    /// Its disk, where the node brings a journal along.
+    /// The disk, if the system has its own journal.
     pub(crate) own: Option<Own<S::Entry>>,
     pub(crate) node: Option<S::Node>,
-    /// What its process starts with. None: it is not to be started.
+    /// The start arguments of the process. `None` if it must not start.
     pub(crate) birth: Option<S::Birth>,
-    /// How often the node was started: timers and syncs of earlier starts are void.
+    /// The number of starts (the incarnation). Timers and fsyncs of earlier incarnations are ignored.
     pub(crate) starts: u32,
-    /// How many faults keep it down, and how many keep it paused.
+    /// The numbers of active faults that keep the node down, and paused.
     pub(crate) down: u32,
     pub(crate) paused: u32,
-    /// What happened while it was paused.
+    /// The events that arrived while the node was paused.
     pub(crate) backlog: Vec<Due<S>>,
-    /// When it looked at its clocks last because nothing else happened.
+    /// The time of the last tick.
     pub(crate) looked: u64,
 }
 
 impl<S: System> Host<S> {
-    /// A machine whose node was not started yet.
+    /// Creates a host whose node has not started.
     pub(crate) fn new(clock: NodeClock, disks: Option<Disks>) -> Self {
         Self {
             clock,
@@ -68,7 +68,7 @@ impl<S: System> Host<S> {
     }
 }
 
-/// All machines.
+/// All hosts of the simulation, with their nodes and journals.
 pub struct Hosts<S: System>(pub(crate) Vec<Host<S>>);
 
 impl<S: System> Hosts<S> {
@@ -80,40 +80,40 @@ impl<S: System> Hosts<S> {
         self.0.get_mut((node as usize).checked_sub(1)?)
     }
 
-    /// The numbers of all nodes that run or ran.
+    /// Returns the numbers of all hosts, whether or not their nodes are running.
     pub fn nodes(&self) -> impl Iterator<Item = u32> + use<S> {
-        1..=u32::try_from(self.0.len()).expect("few machines")
+        1..=u32::try_from(self.0.len()).expect("the host count fits in u32")
     }
 
-    /// The numbers of all nodes that run, or are to start again.
+    /// Returns the numbers of the nodes that are running or will restart.
     pub fn that_go_on(&self) -> impl Iterator<Item = u32> {
         self.nodes().filter(|node| self.get(*node).is_some_and(|host| host.birth.is_some()))
     }
 
-    /// A node, if it runs.
+    /// Returns a node's state, if it is running.
     pub fn node(&self, node: u32) -> Option<&S::Node> {
         self.get(node)?.node.as_ref()
     }
 
-    /// What a node's wall clock showed at a time of the run, in microseconds since the Unix epoch. Nothing where it jumped
-    /// since.
+    /// Returns a node's wall clock reading at the time `at`, in microseconds since the Unix epoch. Returns `None` if
+    /// the clock has jumped since.
     pub fn wall_us(&self, node: u32, at: u64) -> Option<u64> {
         let host = self.get(node).filter(|host| host.jumped.is_none_or(|jumped| jumped < at))?;
         Some(host.clock.wall_us(at))
     }
 
-    /// What a node's journal has, durable or not. Nothing where there is no such machine.
+    /// Returns a node's journal entries from index `from` on, durable or not. Returns `None` if there is no such host.
     pub fn entries(&self, node: u32, from: usize) -> Option<Ref<'_, [S::Entry]>> {
         let shared = self.get(node)?.io.0.borrow();
         Some(Ref::map(shared, |shared| shared.journal.since(from)))
     }
 
-    /// Whether a node's disk was damaged: it may have lost what it had for certain.
+    /// Returns whether a node's disk was corrupted, so that it may have lost durable entries.
     pub fn is_rotten(&self, node: u32) -> bool {
         self.get(node).is_some_and(|host| host.own.as_ref().is_some_and(|own| own.is_rotten))
     }
 
-    /// Whether something leaves a node by its last step: messages or answers.
+    /// Returns whether a node's current step sends any message or reply.
     pub fn says_something(&self, node: u32) -> bool {
         self.get(node).is_some_and(|host| {
             let effects = &host.io.0.borrow().effects;
@@ -121,18 +121,18 @@ impl<S: System> Hosts<S> {
         })
     }
 
-    /// Whether such a message leaves a node by its last step.
+    /// Returns whether a node's current step sends a message that matches the predicate.
     pub fn sends(&self, node: u32, is_it: impl Fn(&S::Message) -> bool) -> bool {
         self.get(node).is_some_and(|host| {
             host.io.0.borrow().effects.messages.iter().any(|(_, message)| is_it(message))
         })
     }
 
-    /// What a node's journal has for certain.
+    /// Returns a node's durable journal entries.
     pub fn durable_entries(&self, node: u32) -> Option<Ref<'_, [S::Entry]>> {
         let shared = self.get(node)?.io.0.borrow();
         Some(Ref::map(shared, |shared| {
-            let durable = usize::try_from(shared.journal.durable()).expect("fits");
+            let durable = usize::try_from(shared.journal.durable()).expect("fits in usize");
             &shared.journal.since(0)[..durable]
         }))
     }

@@ -1,4 +1,4 @@
-//! Nodes that bring journals along: their processes open them, write, sync and clean, and end when the disk fails.
+//! The driver of a system's own journal: recovery, writes, fsyncs, compaction, and process exit on disk errors.
 
 use crate::{
     check::{
@@ -14,13 +14,13 @@ use crate::{
     },
 };
 
-/// A journal to which nothing came for so long says that all is safe, in microseconds.
+/// The idle time after which a journal records that all its writes are durable, in microseconds.
 const REST_US: u64 = 100_000;
-/// A process that ended by itself starts again after so many microseconds, from and to.
+/// The range of delays before a process that exited on its own restarts, in microseconds.
 const AWAY_US: (u64, u64) = (20_000, 1_000_000);
 
 impl<S: Watched> World<S> {
-    /// A node's process opens its journal: the entries that are in it. None: it cannot, and ends.
+    /// Opens a node's journal, and returns the recovered entries. Returns `None` if that fails and the process exits.
     pub(super) fn open_own(&mut self, id: u32) -> Option<Vec<S::Entry>> {
         let disk = self.host(id)?.own.as_ref()?.disk.clone();
         let is_new = disk.names().is_ok_and(|names| names.is_empty());
@@ -45,22 +45,22 @@ impl<S: Watched> World<S> {
                 None
             }
             Err(Unopened::Damaged(what, _)) => {
-                let what = format!("the journal of n{id} passes for damaged: {what}");
+                let what = format!("n{id}'s intact journal was reported as corrupt: {what}");
                 self.violated.get_or_insert(Violation::new(S::DURABILITY, what));
                 None
             }
         }
     }
 
-    /// A node's process ends in order: all that it wrote is safe, and its journal says so. False: it does not run, or
-    /// fails at that.
+    /// Shuts a journal down cleanly: fsyncs it, and records that all writes are durable. Returns false if the node is
+    /// down or the disk fails.
     pub(crate) fn close_own(&mut self, id: u32) -> bool {
         let Self { hosts, tally, .. } = self;
         let host = hosts.get_mut(id).filter(|host| host.node.is_some());
         host.and_then(|host| host.own.as_mut()).is_some_and(|own| own.close(tally).is_ok())
     }
 
-    /// A disk whose process is gone is damaged.
+    /// Corrupts the disk of a stopped node.
     pub(crate) fn rot(&mut self, id: u32) {
         let Some((own, faults)) = self.own(id) else { return };
         own.is_rotten = true;
@@ -70,14 +70,14 @@ impl<S: Watched> World<S> {
         }
     }
 
-    /// One fault more, or less, keeps a node's disk full.
+    /// Adds or removes one fault that keeps a node's disk full.
     pub(crate) fn fill_disk(&mut self, id: u32, on: bool) {
         if let Some((own, _)) = self.own(id) {
             own.fill(on);
         }
     }
 
-    /// A node's disk takes so much longer for a sync, or no longer.
+    /// Adds or removes `by_us` of fsync latency on a node's disk.
     pub(crate) fn slow_down_disk(&mut self, id: u32, by_us: u64, on: bool) {
         if let Some((own, _)) = self.own(id) {
             let now = own.disk.latency_us();
@@ -85,19 +85,19 @@ impl<S: Watched> World<S> {
         }
     }
 
-    /// How much longer than usual a sync of a node's disk takes.
+    /// Returns the extra fsync latency of a node's disk.
     pub(super) fn slower_us(&mut self, id: u32) -> u64 {
         self.own(id).map_or(0, |(own, _)| own.disk.latency_us())
     }
 
-    /// A node that starts for the first time begins with these entries.
+    /// Sets the salvaged entries that a node gets at its first start.
     pub(super) fn begin_own(&mut self, id: u32, entries: Vec<S::Entry>) {
         if let Some((own, _)) = self.own(id) {
             own.head_start = entries;
         }
     }
 
-    /// What a node is to begin with is made safe before it starts.
+    /// Makes a node's salvaged entries durable before it starts.
     fn write_head_start(&mut self, id: u32) -> Result<Vec<S::Entry>, Failed> {
         let Self { hosts, tally, .. } = self;
         let Some(host) = hosts.get_mut(id) else { return Ok(Vec::new()) };
@@ -113,7 +113,7 @@ impl<S: Watched> World<S> {
         Ok(journal.since(0).to_vec())
     }
 
-    /// What was found is held against what was appended.
+    /// Checks the recovered entries against the reference journal.
     fn opened_own(
         &mut self,
         id: u32,
@@ -125,18 +125,18 @@ impl<S: Watched> World<S> {
         let durable = host.io.0.borrow().journal.durable();
         if upto < durable {
             let what =
-                format!("of n{id}'s journal {durable} entries were safe, and {upto} are there");
+                format!("n{id}'s journal had {durable} durable entries, but recovered {upto}");
             self.violated.get_or_insert(Violation::new(S::DURABILITY, what));
             return None;
         }
         let (before, lost) = host.io.0.borrow_mut().journal.found(upto);
         let says_the_same = S::says_the_same(&entries, host.io.0.borrow().journal.since(0));
         if !says_the_same {
-            let what = format!("n{id}'s journal does not say what its first {upto} entries said");
+            let what = format!("n{id}'s recovered journal differs from its first {upto} entries");
             self.violated.get_or_insert(Violation::new(S::DURABILITY, what));
             return None;
         }
-        let place = |n: u64| usize::try_from(n).expect("fits");
+        let place = |n: u64| usize::try_from(n).expect("fits in usize");
         self.look(|watch, scene| watch.synced(scene, id, place(before), place(upto)));
         self.record(&Event::Found(id, upto, lost));
         if is_new {
@@ -156,7 +156,7 @@ impl<S: Watched> World<S> {
         Some(entries)
     }
 
-    /// The process that has a node's own journal open ends.
+    /// Stops the process that has a node's journal open.
     pub(super) fn stop_own(&mut self, id: u32, ending: Ending) {
         let Self { hosts, disk_faults: Some(faults), .. } = self else { return };
         if let Some(own) = hosts.get_mut(id).and_then(|host| host.own.as_mut()) {
@@ -164,7 +164,7 @@ impl<S: Watched> World<S> {
         }
     }
 
-    /// A node's own journal is tidied, and what was appended is written: whether a sync begins.
+    /// Runs journal maintenance, and writes the newly appended entries. Returns whether an fsync begins.
     pub(super) fn write_own(&mut self, id: u32) -> bool {
         let Self { hosts, tally, .. } = self;
         let Some(host) = hosts.get_mut(id) else { return false };
@@ -187,7 +187,7 @@ impl<S: Watched> World<S> {
         }
     }
 
-    /// What was written to a node's own journal is made safe. False: it is not, and the process ends.
+    /// Fsyncs a node's own journal. Returns false if that fails, in which case the process exits.
     pub(super) fn sync_own(&mut self, id: u32) -> bool {
         let Some((own, faults)) = self.own(id) else { return true };
         faults.before_sync(&own.disk);
@@ -203,14 +203,14 @@ impl<S: Watched> World<S> {
         }
     }
 
-    /// A node's own disk, and what may go wrong with it.
+    /// Returns a node's storage and the fault injector.
     fn own(&mut self, id: u32) -> Option<(&mut Own<S::Entry>, &mut DiskFaults)> {
         let Self { hosts, disk_faults, .. } = self;
         let host = hosts.get_mut(id)?;
         Some((host.own.as_mut()?, disk_faults.as_mut()?))
     }
 
-    /// Looks later whether a node's own journal has nothing to do.
+    /// Schedules an idle check of a node's own journal, if all its entries are durable.
     pub(super) fn may_rest(&mut self, id: u32) {
         let (at, is_scripted) = (self.at, self.waiting.is_some());
         let Some(host) = self.host(id) else { return };
@@ -221,7 +221,8 @@ impl<S: Watched> World<S> {
         }
     }
 
-    /// Nothing came for a while: a journal says that all is safe.
+    /// Makes the journal record that all writes are durable, unless an entry was appended since the check was
+    /// scheduled.
     pub(super) fn rested(&mut self, id: u32, entries: usize) {
         let Self { hosts, tally, .. } = self;
         let Some(host) = hosts.get_mut(id) else { return };
@@ -235,13 +236,13 @@ impl<S: Watched> World<S> {
         }
     }
 
-    /// How long it takes until another process takes the place of one that ended by itself, in microseconds.
+    /// Draws the delay before a process that exited on its own restarts, in microseconds.
     pub(crate) fn stays_away_us(&mut self) -> u64 {
         let faults = self.disk_faults.as_mut();
         faults.map_or(AWAY_US.0, |faults| faults.random().random_range(AWAY_US.0..AWAY_US.1))
     }
 
-    /// A node's disk failed, so that its process has to end.
+    /// Makes a node's process exit after a disk error.
     fn disk_failed(&mut self, id: u32, why: &Failed) {
         if self.ended.iter().all(|(of, _)| *of != id) {
             self.happens(
@@ -255,7 +256,7 @@ impl<S: Watched> World<S> {
         }
     }
 
-    /// Something that happens to a node's own journal is logged and counted.
+    /// Logs and counts a journal event.
     fn happens(&mut self, id: u32, what: Sometimes) {
         let name = <&str>::from(what);
         self.record(&Event::Noted(id, name));

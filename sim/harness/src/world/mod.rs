@@ -1,4 +1,4 @@
-//! What nodes live in: clocks that lie, a network that loses, a disk, power that fails.
+//! The simulated environment: skewed clocks, a lossy network, disks and power failures.
 
 pub mod clock;
 mod cluster;

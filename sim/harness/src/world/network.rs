@@ -1,6 +1,6 @@
-//! The network between nodes: each message may be lost, doubled, held back, or cut off.
+//! The simulated network: each message may be lost, duplicated, reordered, or dropped by a partition.
 //!
-//! Links have no memory and promise no order.
+//! Links are memoryless, and do not preserve order.
 
 use std::collections::BTreeMap;
 
@@ -12,102 +12,102 @@ use super::schedule::Schedule;
 pub use super::schedule::{Fate, Sent};
 use crate::util::random::Random;
 
-/// A long tail makes a message take up to so many times as long.
+/// The maximum factor by which a long tail multiplies a latency.
 const LONGEST_TAIL: u64 = 1_024;
-/// It adds at most so many microseconds.
+/// The maximum delay that a long tail adds, in microseconds.
 const LONGEST_TAIL_US: u64 = 5_000_000;
 
-/// The network without faults.
+/// The network configuration: its baseline behavior without faults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Network {
-    /// What holds of links that are not listed.
+    /// The default link, used for every pair of nodes that `links` does not list.
     pub usual: Link,
-    /// Links that are different: sender, receiver.
+    /// Per-link overrides: sender, receiver and link.
     pub links: Vec<(u32, u32, Link)>,
-    /// What becomes of single messages: any other one takes as short as it can. Without it chance decides.
+    /// Explicit fates of individual messages. Unlisted messages get the minimum latency. With `None`, fates are random.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<Vec<Sent>>,
 }
 
 impl Network {
-    /// A network of equal links.
+    /// Creates a network in which all links are equal.
     pub fn of(usual: Link) -> Self {
         Self { usual, links: Vec::new(), schedule: None }
     }
 }
 
-/// One direction between two nodes.
+/// The behavior of a link, in one direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Link {
-    /// How long a message takes, from and to, in microseconds.
+    /// The minimum and maximum latency, in microseconds.
     pub latency_us: (u64, u64),
-    /// Messages lost, in thousandths.
+    /// The loss rate, in thousandths.
     pub loss: u32,
-    /// Messages delivered twice, in thousandths.
+    /// The duplication rate, in thousandths.
     pub duplicate: u32,
-    /// Messages held back so long that later ones overtake them, in thousandths.
+    /// The reordering rate, in thousandths: the share of messages that are delayed so that later ones overtake them.
     pub reorder: u32,
 }
 
-/// What is counted of messages.
+/// The message counters, by outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, IntoStaticStr)]
 pub enum Counted {
-    /// It arrived at a node that runs.
+    /// Delivered to a running node.
     #[strum(serialize = "delivered")]
     Delivered,
-    /// It arrives twice.
+    /// Duplicated.
     #[strum(serialize = "doubled")]
     Doubled,
-    /// It is held back.
+    /// Delayed, so that later messages overtake it.
     #[strum(serialize = "held back")]
     HeldBack,
-    /// It is lost by chance.
+    /// Dropped by random loss.
     #[strum(serialize = "lost")]
     Lost,
-    /// Its link is cut.
+    /// Dropped by a partition.
     #[strum(serialize = "cut")]
     Cut,
-    /// It arrived at a node that does not run.
+    /// Dropped because the receiver is down.
     #[strum(serialize = "to a node that is down")]
     Nowhere,
-    /// It would have told a node that is kept behind.
+    /// Withheld from the stale node.
     #[strum(serialize = "withheld")]
     Withheld,
 }
 
 impl Counted {
-    /// As tables have it.
+    /// Returns the name used in tables.
     pub fn name(self) -> &'static str {
         self.into()
     }
 }
 
-/// The network.
+/// The state of the simulated network, including its active faults.
 #[derive(Debug)]
 pub struct SimNetwork {
     usual: Link,
     links: FxHashMap<(u32, u32), Link>,
-    /// How many faults cut a link.
+    /// The number of active faults that cut each link.
     cuts: BTreeMap<(u32, u32), u32>,
-    /// Nodes that are cut off from all others.
+    /// Groups of nodes that are partitioned from all others.
     islands: Vec<Vec<u32>>,
-    /// How much longer messages of a node take.
+    /// The extra latency of each slow node, in microseconds.
     slow: BTreeMap<u32, u64>,
     storm: (u32, u32, u32),
-    /// How many faults give latencies a long tail.
+    /// The number of active long-tail faults.
     long_tails: u32,
-    /// From now on nothing is lost.
+    /// Whether the network has healed, after which no message is lost.
     is_healed: bool,
-    /// Whether requests have to succeed now.
+    /// Whether the audit has begun, after which requests must succeed.
     is_audited: bool,
     random: Random,
     schedule: Schedule,
 }
 
 impl SimNetwork {
-    /// A network without faults.
+    /// Creates a network with no active faults.
     pub fn new(spec: &Network, random: Random) -> Self {
         let links = spec.links.iter().map(|(from, to, link)| ((*from, *to), *link)).collect();
         let (cuts, islands, slow) = (BTreeMap::new(), Vec::new(), BTreeMap::new());
@@ -128,27 +128,27 @@ impl SimNetwork {
         }
     }
 
-    /// Remembers what becomes of each message.
+    /// Starts recording the fate of each message.
     pub(crate) fn remember(&mut self) {
         self.schedule.known = Some(Vec::new());
     }
 
-    /// What became of the messages, if it was remembered.
+    /// Takes the recorded fates, if any.
     pub(crate) fn known(&mut self) -> Vec<Sent> {
         self.schedule.known.take().unwrap_or_default()
     }
 
-    /// Cuts a link once more, or mends one cut.
+    /// Adds (`on`) or removes one cut of the link from `from` to `to`. The link is down while any cut remains.
     pub fn cut(&mut self, from: u32, to: u32, on: bool) {
         let cuts = self.cuts.entry((from, to)).or_default();
         *cuts = if on { *cuts + 1 } else { cuts.saturating_sub(1) };
-        // Each message looks here.
+        // Keep the map small, because every message consults it.
         if *cuts == 0 {
             self.cuts.remove(&(from, to));
         }
     }
 
-    /// Cuts nodes off from all others, those that join later too, or no longer.
+    /// Starts (`on`) or ends a partition between `island` and all other nodes, including those that join later.
     pub fn isolate(&mut self, island: &[u32], on: bool) {
         if on {
             self.islands.push(island.to_vec());
@@ -157,7 +157,7 @@ impl SimNetwork {
         }
     }
 
-    /// Makes a node slower or faster.
+    /// Adds `by_us`, which may be negative, to the latency of messages to and from a node.
     pub fn slow_down(&mut self, node: u32, by_us: i64) {
         let slow = self.slow.entry(node).or_default();
         *slow = slow.saturating_add_signed(by_us);
@@ -166,20 +166,20 @@ impl SimNetwork {
         }
     }
 
-    /// Adds to what every link does.
+    /// Adjusts the loss, duplication and reordering rates of every link by these amounts, in thousandths.
     pub fn storm(&mut self, loss: i64, duplicate: i64, reorder: i64) {
         let add = |to: u32, by: i64| u32::try_from((i64::from(to) + by).max(0)).unwrap_or(1_000);
         let (l, d, r) = self.storm;
         self.storm = (add(l, loss), add(d, duplicate), add(r, reorder));
     }
 
-    /// One fault more, or less, gives latencies a long tail.
+    /// Adds (`on`) or removes one long-tail latency fault.
     pub fn lengthen_tail(&mut self, on: bool) {
         self.long_tails = if on { self.long_tails + 1 } else { self.long_tails.saturating_sub(1) };
     }
 
-    /// Ends all faults. Links stay as they are without faults, but lose nothing any more: convergence
-    /// is promised once messages arrive.
+    /// Ends all faults. Links return to their baseline, but with no loss, because convergence is promised only once
+    /// messages are delivered.
     pub fn heal(&mut self) {
         self.cuts.clear();
         self.islands.clear();
@@ -191,13 +191,13 @@ impl SimNetwork {
         self.is_healed = true;
     }
 
-    /// From now on requests have to succeed. A schedule may still have the delays of a fault that was taken away, or that
-    /// ended later: these do not count any more.
+    /// Marks the start of the audit, whose requests must succeed. From now on, scheduled delays that only a fault could
+    /// cause are ignored: shrinking may have removed or shortened that fault.
     pub(crate) fn begin_audit(&mut self) {
         self.is_audited = true;
     }
 
-    /// Decides what becomes of a message.
+    /// Decides the fate of the next message on a link.
     pub fn fate(&mut self, from: u32, to: u32) -> Fate {
         let parts = |island: &Vec<u32>| island.contains(&from) != island.contains(&to);
         let is_cut = self.cuts.contains_key(&(from, to)) || self.islands.iter().any(parts);
@@ -213,14 +213,14 @@ impl SimNetwork {
             return if is_cut { Fate::Cut } else { draw() };
         }
         let fate = self.schedule.next((from, to), is_cut, draw);
-        // A run from which something was taken away heals sooner than the one in which the message was lost.
+        // A shrunk run may heal earlier than the run in which this message was lost.
         let fate = fate.filter(|fate| !(self.is_healed && *fate == Fate::Lost));
         let fate = fate.filter(|fate| !self.is_audited || needs_no_fault(*fate, link));
         fate.unwrap_or(Fate::Arrives(extra + least))
     }
 }
 
-/// Whether [`by_chance`] can delay a message like this on a link without faults.
+/// Returns whether [`by_chance`] can produce this delay on a link without faults.
 fn needs_no_fault(fate: Fate, link: Link) -> bool {
     let (_, most) = link.latency_us;
     match fate {
@@ -230,17 +230,17 @@ fn needs_no_fault(fate: Fate, link: Link) -> bool {
     }
 }
 
-/// What a long tail adds to the latency of a message: a Pareto distribution of shape 1.
+/// Draws the extra latency of a long tail, from a Pareto distribution of shape 1.
 fn tail_us(link: Link, random: &mut Random) -> u64 {
     let times = LONGEST_TAIL / random.random_range(1..=LONGEST_TAIL);
     ((times - 1) * link.latency_us.1).min(LONGEST_TAIL_US)
 }
 
-/// One message over a link, in a storm, that takes so much longer.
+/// Draws the fate of one message, given the extra rates in `storm` and the `extra` latency.
 fn by_chance(link: Link, storm: (u32, u32, u32), extra: u64, random: &mut Random) -> Fate {
     let (loss, duplicate, reorder) = storm;
     let (least, most) = link.latency_us;
-    // One draw decides between the fates, and each fate draws its own times.
+    // One draw selects the fate, and each fate then draws its own latencies.
     let dice = random.random_range(0..1_000);
     let mut latency = || extra + random.random_range(least..=most);
     let upto_lost = link.loss + loss;
@@ -266,7 +266,7 @@ mod tests {
         SimNetwork::new(&Network::of(usual), Random::new(1, "network"))
     }
 
-    /// Found by shrinking: one failure of the audit became another one, whose cause was the delay of a slow node.
+    /// Regression test: shrinking once turned an audit failure into a different one, caused by a slow node's delay.
     #[test]
     fn the_delays_of_a_fault_do_not_last_into_the_audit() {
         let usual = Link { latency_us: (10, 20), loss: 0, duplicate: 0, reorder: 0 };
@@ -286,7 +286,10 @@ mod tests {
         network.cut(1, 2, true);
         network.cut(1, 2, false);
         assert_eq!(network.fate(1, 2), Fate::Cut);
-        assert!(matches!(network.fate(2, 1), Fate::Arrives(10..=20)), "the other way is open");
+        assert!(
+            matches!(network.fate(2, 1), Fate::Arrives(10..=20)),
+            "the reverse direction is not cut"
+        );
         network.cut(1, 2, false);
         assert!(matches!(network.fate(1, 2), Fate::Arrives(_)));
     }

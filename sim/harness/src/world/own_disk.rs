@@ -1,4 +1,4 @@
-//! A machine's disk with the journal that its node brings along, and what is known of what should be on it.
+//! A host's storage: its disk, the system's own journal on it, and the bookkeeping needed to check recovery.
 
 use super::disk::Journal;
 use crate::{
@@ -8,36 +8,36 @@ use crate::{
     util::random::Random,
 };
 
-/// One in so many starts is cut off, as long as any may be.
+/// A power failure interrupts one start in this many, until `cut_starts` is used up.
 const STARTS_TO_A_CUT: u32 = 4;
-/// A start that is cut off has made fewer changes of the disk than so many.
+/// An interrupted start makes fewer than this many changes to the disk.
 const CHANGES_BEFORE_A_CUT: u64 = 8;
 
-/// At most so many bits flip when a disk rots, all in one stretch of a file: what is damaged at many places at once may
-/// leave nothing that tells.
+/// The maximum number of bits that bit rot flips, all within one block of a file. Corruption in many places at once
+/// could erase all evidence of itself.
 const MOST_FLIPS: u32 = 8;
 const STRETCH_BYTES: u64 = 512;
 
-/// How a process ends that did not mean to.
+/// The way in which a process crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ending {
-    /// The process alone: what it wrote is in the system's cache.
+    /// Only the process dies. Its writes remain in the page cache.
     Process,
-    /// The machine loses power.
+    /// The host loses power.
     Power,
 }
 
-/// A machine's disk, and its journal while it is open.
+/// A host's disk, and its journal while that is open.
 pub(crate) struct Own<E> {
     pub(crate) disk: Disk,
     journal: Option<Box<dyn OwnJournal<E>>>,
-    /// Each write that may not be safe, and the last ones that are: its mark, and up to which entry it went.
+    /// The mark and the entry count of every write that may be unsynced, and of the last durable ones.
     written: Vec<(u64, u64)>,
-    /// What the node begins with when it starts for the first time.
+    /// The salvaged entries that the node gets at its first start.
     pub(crate) head_start: Vec<E>,
-    /// Something was damaged that was safe.
+    /// Whether durable data was corrupted.
     pub(crate) is_rotten: bool,
-    /// How many faults keep the disk full.
+    /// The number of active faults that keep the disk full.
     full: u32,
 }
 
@@ -48,8 +48,7 @@ impl<E> Own<E> {
         Self { disk, journal: None, written, head_start, is_rotten: false, full: 0 }
     }
 
-    /// One fault more, or less, keeps the disk full: what is there can be overwritten, and nothing else has room. A disk
-    /// on which nothing is yet is not filled.
+    /// Adds or removes one full-disk fault. A full disk accepts only overwrites. An empty disk is never made full.
     pub(crate) fn fill(&mut self, on: bool) {
         let is_used = self.disk.names().is_ok_and(|names| !names.is_empty());
         self.full = if on { self.full + 1 } else { self.full.saturating_sub(1) };
@@ -60,18 +59,18 @@ impl<E> Own<E> {
         }
     }
 
-    /// Whether the disk is full.
+    /// Returns whether a full-disk fault is active.
     pub(crate) fn is_full(&self) -> bool {
         self.full > 0
     }
 
-    /// The disk has room and is as fast as ever.
+    /// Ends all faults of the disk.
     pub(crate) fn heal(&mut self) {
         self.full = 0;
         self.disk.heal();
     }
 
-    /// The process ends.
+    /// Crashes the process.
     pub(crate) fn stop(&mut self, ending: Ending, random: &mut Random) {
         self.journal = None;
         match ending {
@@ -80,7 +79,8 @@ impl<E> Own<E> {
         }
     }
 
-    /// The journal is open: its entries, and up to which of those that were ever appended they go.
+    /// Takes over a recovered journal. Returns its entries, and the length of the prefix of all appended entries that
+    /// they represent.
     pub(crate) fn opened(&mut self, opened: Opened<E>) -> (Vec<E>, u64) {
         let Opened { journal, entries, mark } = opened;
         let found = self.written.iter().rev().find(|(of, _)| *of <= mark);
@@ -96,17 +96,17 @@ impl<E> Own<E> {
         self.journal.as_mut().map_or(Ok(Vec::new()), |journal| journal.tidy(live, tally))
     }
 
-    /// Writes what is not durable.
+    /// Writes the entries of `list` that are not durable.
     pub(crate) fn write(&mut self, list: &Journal<E>, tally: &mut Tally) -> Result<(), Failed> {
         let Some(journal) = &mut self.journal else { return Ok(()) };
-        let from = usize::try_from(list.durable()).expect("fits");
+        let from = usize::try_from(list.durable()).expect("fits in usize");
         let mark = journal.write(list.since(from), tally)?;
         self.written.push((mark, list.len() as u64));
         tally.sometimes(Sometimes::Written);
         Ok(())
     }
 
-    /// Makes safe what was written, and says so.
+    /// Fsyncs all writes, and durably records that they are durable.
     pub(crate) fn close(&mut self, tally: &mut Tally) -> Result<(), Failed> {
         self.sync()?;
         let Some(journal) = &mut self.journal else { return Ok(()) };
@@ -115,7 +115,7 @@ impl<E> Own<E> {
         self.sync()
     }
 
-    /// Makes safe what was written, or fails.
+    /// Fsyncs all writes.
     pub(crate) fn sync(&mut self) -> Result<(), Failed> {
         let Some(journal) = &mut self.journal else { return Ok(()) };
         journal.sync()?;
@@ -125,7 +125,7 @@ impl<E> Own<E> {
     }
 }
 
-/// How often disks still fail.
+/// The disk fault injector, with its remaining fault budget.
 pub(crate) struct DiskFaults {
     disks: Disks,
     random: Random,
@@ -138,12 +138,12 @@ impl DiskFaults {
         Self { disks, random: Random::new(seed, "disk faults"), swaps }
     }
 
-    /// The faults are healed.
+    /// Stops injecting faults.
     pub(crate) fn heal(&mut self) {
         (self.disks.sync_fails, self.disks.cut_starts) = (0, 0);
     }
 
-    /// Lets the next sync of a disk fail, now and then.
+    /// Randomly makes the disk's next fsync fail.
     pub(crate) fn before_sync(&mut self, disk: &Disk) {
         if self.disks.sync_fails > 0
             && self.random.random_range(0..self.disks.sync_fails_one_in) == 0
@@ -153,7 +153,7 @@ impl DiskFaults {
         }
     }
 
-    /// Cuts a start off, now and then: true if it may be.
+    /// Randomly arms a power failure during startup, and returns whether it did.
     pub(crate) fn before_start(&mut self, disk: &Disk) -> bool {
         let cuts = self.disks.cut_starts > 0 && self.random.random_range(0..STARTS_TO_A_CUT) == 0;
         if cuts {
@@ -163,7 +163,7 @@ impl DiskFaults {
         cuts
     }
 
-    /// Some bits flip that are at rest, all in one stretch of a file that is not of zeros.
+    /// Flips a few bits in nonzero durable bytes, all within one block of a file.
     pub(crate) fn rot(&mut self, disk: &Disk) {
         let places = |(name, bytes): (String, Vec<u8>)| -> Vec<(String, u64)> {
             let some = (0_u64..).zip(bytes).filter(|(_, byte)| *byte != 0);
@@ -179,15 +179,15 @@ impl DiskFaults {
             let near = all.iter().filter(|(of, at)| of == name && stretch.contains(at));
             let near: Vec<u64> = near.map(|(_, at)| *at).collect();
             let at = near[self.random.random_range(0..near.len())];
-            // What is not at rest is left alone.
+            // The flip fails, harmlessly, if the sector has a pending write.
             drop(disk.flip_bit_at(name, at, self.random.random_range(0..8)));
         }
     }
 
-    /// In some runs, a sector that is not of zeros changes places with one that is: what it held is damaged, and found
-    /// where it does not belong. Whether it did.
+    /// In half of the cases, swaps a nonzero sector with a zeroed one, so that data is both lost and misplaced. Returns
+    /// whether it did.
     ///
-    /// No two that both hold something: what is damaged at many places at once may leave nothing that tells.
+    /// Two nonzero sectors are never swapped: corruption in many places at once could erase all evidence of itself.
     pub(crate) fn swap(&mut self, disk: &Disk) -> bool {
         if self.swaps.random_bool(0.5) {
             return false;
@@ -208,7 +208,7 @@ impl DiskFaults {
         disk.swap_sectors_at((&one.0, one.1), (&other.0, other.1)).is_ok()
     }
 
-    /// What a loss of power does, and how long a process stays away that ended.
+    /// Returns the random stream for power failures and restart delays.
     pub(crate) fn random(&mut self) -> &mut Random {
         &mut self.random
     }
@@ -218,7 +218,7 @@ impl DiskFaults {
 mod tests {
     use super::*;
 
-    /// Marks its writes by their number.
+    /// A journal whose marks count its writes.
     struct Numbered(u64);
 
     impl OwnJournal<char> for Numbered {
@@ -236,7 +236,7 @@ mod tests {
         }
     }
 
-    /// A journal that was opened with all up to a mark: up to which entry it goes.
+    /// Simulates a recovery up to `mark`, and returns the number of entries that it covers.
     fn open(own: &mut Own<char>, mark: u64) -> u64 {
         let journal = Box::new(Numbered(mark));
         own.opened(Opened { journal, entries: Vec::new(), mark }).1
@@ -248,11 +248,11 @@ mod tests {
         for (found, wanted) in [(0, 0), (1, 2), (2, 2), (3, 3), (4, 3), (5, 4)] {
             let (mut own, mut list, mut tally) =
                 (Own::new(&disks), Journal::default(), Tally::default());
-            assert_eq!(open(&mut own, 0), 0, "it is new");
+            assert_eq!(open(&mut own, 0), 0, "the journal is new");
             list.append('a');
             list.append('b');
             own.write(&list, &mut tally).unwrap();
-            // This one says that all is safe. The write before it may be all that is found.
+            // This write records durability. Recovery may find only the write before it.
             own.close(&mut tally).unwrap();
             let safe = open(&mut own, 2);
             assert_eq!(list.found(safe), (0, 0));
@@ -272,7 +272,7 @@ mod tests {
         let disks = Disks { sector_bytes: 512, sync_fails: 0, sync_fails_one_in: 1, cut_starts: 0 };
         let mut own: Own<char> = Own::new(&disks);
         own.fill(true);
-        assert!(own.disk.create("first").is_ok(), "a disk on which nothing is yet is not filled");
+        assert!(own.disk.create("first").is_ok(), "an empty disk is never made full");
         own.fill(false);
         own.fill(true);
         own.fill(true);

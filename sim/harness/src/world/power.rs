@@ -1,4 +1,4 @@
-//! Nodes that start, stop, stand still, and whose clocks jump.
+//! Node lifecycle: starts, crashes, pauses and clock jumps.
 
 use crate::{
     check::watch::{Watch as _, Watched},
@@ -14,8 +14,8 @@ use crate::{
 };
 
 impl<S: Watched> World<S> {
-    /// A further process starts, with these entries in its journal if it brings one along. Numbers below its own that were not used are those of processes that never
-    /// started.
+    /// Starts an additional node. If the system has its own journal, `head_start` holds its initial entries, such as
+    /// those salvaged from a corrupt journal. Unused node numbers below `node` become hosts that never start.
     pub fn join(&mut self, node: u32, birth: S::Birth, head_start: Vec<S::Entry>) {
         while self.hosts.0.len() < node as usize {
             let clocks = self.setup.clocks();
@@ -30,7 +30,7 @@ impl<S: Watched> World<S> {
         self.start(node);
     }
 
-    /// A node stops, and is never started again.
+    /// Stops a node permanently.
     pub fn retire(&mut self, node: u32) {
         self.crash(node, Ending::Power);
         if let Some(host) = self.host(node) {
@@ -38,7 +38,7 @@ impl<S: Watched> World<S> {
         }
     }
 
-    /// Starts a node: anew, or on what its journal kept.
+    /// Starts or restarts a node, recovering its journal.
     pub(crate) fn start(&mut self, id: u32) {
         let (at, setup) = (self.at, self.setup.clone());
         let Some(host) = self.host(id) else { return };
@@ -68,7 +68,7 @@ impl<S: Watched> World<S> {
         self.take_effects(id, entries_before, Some(Box::new(Given::Start)));
     }
 
-    /// A node stops at once: what was not durable is lost, or may be, where it has a journal of its own.
+    /// Crashes a node. Unsynced entries are lost; with the system's own journal, some may survive.
     pub(crate) fn crash(&mut self, id: u32, ending: Ending) {
         self.stop_own(id, ending);
         self.crash_points.retain(|_, point| point.node != id || point.steps.is_some());
@@ -94,7 +94,8 @@ impl<S: Watched> World<S> {
         }
     }
 
-    /// A node took a step. If a crash point of it is in that step, what would leave after that point never does. Whether it is.
+    /// Applies a node's crash points to a step, discarding the outputs after the crash. Returns whether the node
+    /// crashes.
     #[cold]
     pub(super) fn pass_crash_point(
         &mut self,
@@ -108,7 +109,7 @@ impl<S: Watched> World<S> {
         }
         let points = self.crash_points.values_mut().filter(|point| point.node == id);
         let Some(leave) = points.filter_map(CrashPoint::pass).min() else { return false };
-        // Answers leave first: a client knows of something that no peer hears of.
+        // Replies are sent first, so that a client can learn of something that no peer receives.
         effects.messages.truncate(leave.saturating_sub(effects.replies.len()));
         effects.replies.truncate(leave);
         if self.ended.iter().all(|(of, _)| *of != id) {
@@ -121,18 +122,18 @@ impl<S: Watched> World<S> {
         true
     }
 
-    /// One fault less keeps a node down.
+    /// Removes one fault that keeps a node down, and starts the node if none remains.
     pub(crate) fn restart(&mut self, id: u32) {
         let Some(host) = self.host(id) else { return };
         host.down = host.down.saturating_sub(1);
         self.start(id);
     }
 
-    /// One fault more, or less, keeps a node from doing anything.
+    /// Adds or removes one fault that keeps a node paused.
     pub(crate) fn pause(&mut self, id: u32, on: bool) {
         let at = self.at;
         if on && self.host(id).is_some_and(|host| host.paused == 0) {
-            // Up to now it looked at its clocks, and in the pause it does not.
+            // Deliver the ticks that are due so far. The node gets none during the pause.
             self.step(id, None);
         }
         let Some(host) = self.host(id) else { return };
@@ -145,7 +146,7 @@ impl<S: Watched> World<S> {
         }
     }
 
-    /// A node's wall clock jumps.
+    /// Steps a node's wall clock.
     pub(crate) fn jump(&mut self, id: u32, by_us: i64) {
         let at = self.at;
         if let Some(host) = self.host(id) {

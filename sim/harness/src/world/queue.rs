@@ -1,33 +1,33 @@
-//! What is to come in a simulation, in the order of time.
+//! The simulation's event queue.
 
 use crate::{system::System, world::wheel::Wheel};
 
-/// What a run is woken for.
+/// A scheduled wake-up of the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wake {
-    /// A client goes on.
+    /// This client invokes its next operation.
     Client(usize),
-    /// A client stops waiting for an operation.
+    /// The operation at this history index times out.
     GiveUp(usize),
-    /// A fault begins.
+    /// The fault at this index begins.
     FaultBegins(usize),
-    /// A fault ends.
+    /// The fault at this index ends.
     FaultEnds(usize),
     /// A flapping partition turns on or off.
     Flap(usize, bool),
-    /// A process starts in the place of one that ended by itself.
+    /// A process that exited on its own restarts.
     Restart(u32),
-    /// The operators look.
+    /// The operator polls the cluster.
     Operator,
-    /// The next step of the script.
+    /// The script step at this index is due.
     Script(usize),
-    /// The phase is looked at.
+    /// The run checks whether the current phase can advance.
     Phase,
 }
 
-/// Something that comes.
+/// A queued event.
 pub(crate) enum Due<S: System> {
-    /// A message, by its number.
+    /// The delivery of a message.
     Arrive {
         to: u32,
         from: u32,
@@ -39,7 +39,7 @@ pub(crate) enum Due<S: System> {
         ticket: u64,
         ask: S::Ask,
     },
-    /// Timers and syncs of a node's earlier starts are void.
+    /// Timers and fsyncs are ignored unless `starts` is the node's current incarnation.
     Timer {
         node: u32,
         starts: u32,
@@ -49,7 +49,7 @@ pub(crate) enum Due<S: System> {
         node: u32,
         starts: u32,
     },
-    /// Nothing came to a node's own journal since it had so many entries.
+    /// An idle check of a node's own journal, which had `entries` entries when the check was scheduled.
     Rested {
         node: u32,
         starts: u32,
@@ -62,5 +62,5 @@ pub(crate) enum Due<S: System> {
     Wake(Wake),
 }
 
-/// What is to come.
+/// Events in time order.
 pub(crate) type Queue<S> = Wheel<Due<S>>;

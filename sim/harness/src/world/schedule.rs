@@ -1,7 +1,7 @@
-//! What became of single messages, one by one: a run's choices of chance as a list, of which any can be taken away.
+//! Network schedules: a run's random message fates as an explicit list, from which shrinking can remove any item.
 //!
-//! Chance decides of one message after the other, so that a run with one message less is another run. On a schedule
-//! each message is known by its link and its number there: what is left out changes nothing else.
+//! Random fates are drawn in sequence, so removing one message changes all later ones. A schedule identifies each
+//! message by its link and its sequence number on that link, so removing an item affects nothing else.
 
 use std::collections::BTreeMap;
 
@@ -9,64 +9,64 @@ use serde::{Deserialize, Serialize};
 
 use crate::scenario::sense::{MAX_US, Sense, no_sense, within};
 
-/// What becomes of a message.
+/// The fate of a message: whether and when it is delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Fate {
-    /// It arrives after so many microseconds.
+    /// Delivered after this many microseconds.
     Arrives(u64),
-    /// It arrives twice.
+    /// Duplicated: delivered after each of these delays, in microseconds.
     Twice(u64, u64),
-    /// It is held back, so that later ones overtake it.
+    /// Reordered: delivered after this many microseconds, long enough for later messages to overtake it.
     HeldBack(u64),
-    /// It is lost by chance.
+    /// Dropped by random loss.
     Lost,
-    /// It is lost because the link is cut.
+    /// Dropped by a partition.
     Cut,
-    /// It waits for the script.
+    /// Pending until the script delivers or drops it.
     Waits,
 }
 
 impl Fate {
-    /// Whether it can be on a schedule.
+    /// Checks that this fate is valid in a schedule.
     pub(crate) fn check(self) -> Sense {
         match self {
             Fate::Arrives(after) | Fate::HeldBack(after) => {
-                within("what a message of the schedule takes", after, 0..=MAX_US)
+                within("a scheduled message's delay", after, 0..=MAX_US)
             }
             Fate::Twice(first, second) => {
-                within("what a message of the schedule takes", first.max(second), 0..=MAX_US)
+                within("a scheduled message's delay", first.max(second), 0..=MAX_US)
             }
             Fate::Lost => Ok(()),
             Fate::Cut => no_sense(
-                "a message of the schedule is Cut: links are cut by faults; it may be Lost",
+                "a scheduled message cannot be Cut, because only faults cut links; use Lost",
             ),
-            Fate::Waits => no_sense("a message of the schedule Waits: only a script lets it go on"),
+            Fate::Waits => no_sense("Waits is not allowed in a schedule; use a script"),
         }
     }
 }
 
-/// A message, and what becomes of it.
+/// An item of a network schedule: a message and its fate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sent {
-    /// Who sent it.
+    /// The sender.
     pub from: u32,
-    /// To whom.
+    /// The receiver.
     pub to: u32,
-    /// How many messages went the same way before.
+    /// The message's sequence number: the number of earlier messages on the same link.
     pub after: u64,
-    /// What becomes of it.
+    /// The message's fate.
     pub fate: Fate,
 }
 
-/// The messages of a run so far.
+/// The state of replaying or recording a schedule.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
-    /// How many went each way.
+    /// The number of messages sent on each link.
     counts: BTreeMap<(u32, u32), u64>,
-    /// What is decided. None: chance decides.
+    /// The fates to replay. With `None`, fates are random.
     decided: Option<BTreeMap<(u32, u32, u64), Fate>>,
-    /// What became of them, if that is to be known.
+    /// The fates so far, if recording is enabled.
     pub(super) known: Option<Vec<Sent>>,
 }
 
@@ -77,12 +77,12 @@ impl Schedule {
         Self { decided, ..Self::default() }
     }
 
-    /// Whether nothing is decided, and nothing is to be remembered.
+    /// Returns whether the schedule is neither replayed nor recorded.
     pub(super) fn is_unused(&self) -> bool {
         self.decided.is_none() && self.known.is_none()
     }
 
-    /// The next message of a link. None: it is not on the schedule.
+    /// Returns the fate of a link's next message, or `None` if the replayed schedule does not list it.
     pub(super) fn next(
         &mut self,
         (from, to): (u32, u32),
@@ -98,7 +98,7 @@ impl Schedule {
             None => Some(chance()),
         };
         if let (Some(known), Some(fate)) = (&mut self.known, fate) {
-            // A schedule can do without the fault that cut the link.
+            // Record a loss, so that the schedule does not depend on the fault that cut the link.
             let fate = if is_cut { Fate::Lost } else { fate };
             known.push(Sent { from, to, after, fate });
         }

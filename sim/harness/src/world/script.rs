@@ -1,4 +1,4 @@
-//! A world in which a script decides which message arrives and which timer fires.
+//! Scripted scheduling: the script decides which message is delivered and which timer fires.
 
 use crate::{
     check::watch::Watched,
@@ -8,12 +8,12 @@ use crate::{
 };
 
 impl<S: Watched> World<S> {
-    /// From now on messages and timers wait for the script.
+    /// Holds all messages and timers for the script from now on.
     pub(crate) fn begin_script(&mut self) {
         self.waiting = Some(Waiting::default());
     }
 
-    /// Takes a step of the script that is about messages or timers. Fails when it does not fit.
+    /// Executes a script step that concerns a message or timer. Fails if that is not pending.
     pub(crate) fn script_step(&mut self, step: &ScriptStep) -> Result<(), Unfit> {
         let waiting = self.waiting.as_mut().ok_or(Unfit::Over)?;
         match step {
@@ -40,7 +40,7 @@ impl<S: Watched> World<S> {
         Ok(())
     }
 
-    /// What still waits goes its usual way from now on.
+    /// Returns the pending messages and timers to normal scheduling.
     pub(crate) fn end_script(&mut self) {
         let Some(waiting) = self.waiting.take() else { return };
         let (messages, timers) = waiting.into_all();

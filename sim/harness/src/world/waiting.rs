@@ -1,4 +1,4 @@
-//! What waits for the script, while one decides.
+//! The messages and timers that are pending while a script runs.
 
 use std::collections::BTreeSet;
 
@@ -9,13 +9,13 @@ use crate::{
     system::System,
 };
 
-/// A message on its way: its number, sender, receiver, and what it says.
+/// A pending message: id, sender, receiver and message.
 pub(crate) type Flying<S> = (u64, u32, u32, <S as System>::Message);
 
-/// Timers that are armed: of which node, and which.
+/// The armed timers, each with its node.
 pub(crate) type Armed<S> = BTreeSet<(u32, <S as System>::Timer)>;
 
-/// What waits for the script.
+/// The messages and timers that a script can choose from.
 #[derive_where(Default)]
 pub(crate) struct Waiting<S: System> {
     messages: Vec<Flying<S>>,
@@ -31,7 +31,7 @@ impl<S: System> Waiting<S> {
         self.timers.insert((node, timer));
     }
 
-    /// The timers of a node are gone with it.
+    /// Cancels the timers of a stopped node.
     pub(crate) fn stopped(&mut self, node: u32) {
         self.timers.retain(|(of, _)| *of != node);
     }

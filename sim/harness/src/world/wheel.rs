@@ -1,7 +1,8 @@
-//! A priority queue for times: a timing wheel, with a sorted list for the present tick and a heap for the far future.
+//! A priority queue keyed by time: a timing wheel, with a sorted list for the current tick and a heap for the far
+//! future.
 //!
-//! Most of what a simulation queues comes within seconds. It lies unsorted in the bucket of its tick, and is sorted only
-//! among the few items of that tick.
+//! Most simulation events are due within seconds. Such an event stays unsorted in the bucket of its tick, and is sorted
+//! only against the few others in that tick.
 //!
 //! Source: Varghese and Lauck, "Hashed and Hierarchical Timing Wheels" (1987).
 
@@ -9,10 +10,10 @@ use std::{cmp::Reverse, collections::BinaryHeap};
 
 /// The length of a tick.
 const TICK_US: u64 = 1_024;
-/// Buckets of the wheel: a turn takes four seconds.
+/// The number of buckets. One revolution takes about four seconds.
 const BUCKETS: usize = 4_096;
 
-/// When an item comes, its number among all that were ever queued, and where it is.
+/// An item's sort key (due time, then insertion order), and its index in `items`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     at: u64,
@@ -20,29 +21,29 @@ struct Rank {
     place: u32,
 }
 
-/// An item, and what a turn of the wheel reads before it is taken: small items share a line of the processor's cache with that.
+/// An item with the fields that advancing the wheel reads, so that a small item shares their cache line.
 struct Queued<T> {
     at: u64,
     order: u64,
-    /// The place of the item before it in its bucket.
+    /// The index of the previous item in the same bucket.
     before: Option<u32>,
     item: Option<T>,
 }
 
-/// Items in the order of their times. Those of one time are in the order in which they were queued.
+/// A queue of items in time order. Items with equal times are in insertion order.
 pub(crate) struct Wheel<T> {
     items: Vec<Queued<T>>,
-    /// The places that have no item.
+    /// The unused indices of `items`.
     free: Vec<u32>,
     order: u64,
-    /// The tick that the wheel is at.
+    /// The current tick.
     tick: u64,
-    /// All items up to the end of that tick. The next one is the last.
+    /// All items due by the end of the current tick, in descending order.
     near: Vec<Rank>,
-    /// For each bucket: whether it has items, and the place of the last one.
+    /// A bitmap of the non-empty buckets. `last` has the index of each bucket's last item.
     filled: [u64; BUCKETS / 64],
     last: Box<[u32; BUCKETS]>,
-    /// Items that were a turn or more ahead when they were queued.
+    /// Items that were at least one revolution ahead when they were queued.
     far: BinaryHeap<Reverse<Rank>>,
 }
 
@@ -62,15 +63,15 @@ impl<T> Default for Wheel<T> {
 }
 
 impl<T> Wheel<T> {
-    /// Queues an item for a time, in microseconds. Inlined, so that the item is made where it stays: a copy of what was just
-    /// written in small parts has to wait for all of them.
+    /// Queues an item for the time `at`, in microseconds. Inlined so that the item is constructed in place: copying a
+    /// value that was just written field by field causes a store-forwarding stall.
     #[inline(always)]
     pub(crate) fn push(&mut self, at: u64, item: T) {
-        // The place is empty: there is nothing to drop.
+        // The slot is empty, so skip the drop check.
         std::mem::forget(self.place_for(at).replace(item));
     }
 
-    /// Where an item is to be put that comes at a time.
+    /// Allocates and links a slot for an item that is due at `at`.
     fn place_for(&mut self, at: u64) -> &mut Option<T> {
         let place = self.free.pop().unwrap_or_else(|| {
             self.items.push(Queued { at, order: 0, before: None, item: None });
@@ -83,7 +84,7 @@ impl<T> Wheel<T> {
         &mut queued.item
     }
 
-    /// Notes when an item comes. Returns the place of the one before it in its bucket.
+    /// Links an item into its bucket. Returns the index of the previous item in that bucket.
     #[inline]
     fn file(&mut self, rank: Rank) -> Option<u32> {
         let tick = rank.at / TICK_US;
@@ -98,7 +99,7 @@ impl<T> Wheel<T> {
         before
     }
 
-    /// The same of one that is too near or too far for the buckets.
+    /// Inserts an item that is too near or too far for the buckets.
     fn file_outside(&mut self, rank: Rank) {
         if rank.at / TICK_US > self.tick {
             return self.far.push(Reverse(rank));
@@ -111,7 +112,7 @@ impl<T> Wheel<T> {
         (self.filled[bucket / 64] >> (bucket % 64) & 1 == 1).then_some(self.last[bucket])
     }
 
-    /// When the next item comes.
+    /// Returns the due time of the next item.
     #[inline]
     pub(crate) fn next_at(&mut self) -> Option<u64> {
         if self.near.is_empty() {
@@ -120,15 +121,15 @@ impl<T> Wheel<T> {
         self.near.last().map(|rank| rank.at)
     }
 
-    /// Takes out the item whose time [`Self::next_at`] told.
+    /// Removes the item whose time [`Self::next_at`] returned.
     #[inline(always)]
     pub(crate) fn take(&mut self) -> T {
         let place = self.near.pop().expect("there is a next item").place;
         self.free.push(place);
-        self.items[place as usize].item.take().expect("a rank has an item")
+        self.items[place as usize].item.take().expect("a queued slot holds an item")
     }
 
-    /// Goes on to the next tick that has items.
+    /// Advances to the next tick that has items.
     fn turn(&mut self) {
         let far = self.far.peek().map(|Reverse(rank)| rank.at / TICK_US);
         let Some(tick) = self.next_filled().into_iter().chain(far).min() else { return };
@@ -147,7 +148,7 @@ impl<T> Wheel<T> {
         self.near.sort_unstable_by_key(|rank| Reverse(*rank));
     }
 
-    /// The next tick whose bucket has items.
+    /// Returns the next tick whose bucket is not empty.
     fn next_filled(&self) -> Option<u64> {
         let mut tick = self.tick;
         while tick - self.tick < BUCKETS as u64 {
@@ -195,7 +196,7 @@ mod tests {
                     assert_eq!(pop(&mut wheel), next, "seed {seed}");
                     now = next.map_or(now, |(at, _)| at);
                 }
-                // A look turns the wheel, and what is queued then may be before its tick.
+                // Peeking advances the wheel, so a later push may be due before the current tick.
                 if random.random_bool(0.3) {
                     assert_eq!(wheel.next_at(), sorted.first().map(|(at, _)| *at), "seed {seed}");
                 }

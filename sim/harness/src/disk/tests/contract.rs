@@ -1,4 +1,4 @@
-//! What a process may rely on while nothing goes wrong.
+//! Tests of the disk's behavior without faults.
 
 use std::io::ErrorKind;
 
@@ -42,7 +42,7 @@ fn a_file_that_is_open_outlives_its_name() {
     assert_eq!((file.length().unwrap(), next.length().unwrap()), (5, 0));
     let with_both = disk.used_bytes();
     drop(file);
-    assert!(disk.used_bytes() < with_both, "nobody can reach it any more");
+    assert!(disk.used_bytes() < with_both, "the unreachable file is freed");
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn a_killed_process_leaves_what_it_wrote_and_its_files_are_dead() {
     file.write_at(0, b"text").unwrap();
     disk.kill();
     assert_eq!(disk.seen()["a"], b"text");
-    assert_eq!(disk.safe().len(), 0, "it is as safe as before");
+    assert_eq!(disk.safe().len(), 0, "a kill makes nothing durable");
     for done in [file.sync(), file.write_at(0, b"x"), file.length().map(drop)] {
         assert_eq!(kind(done), ErrorKind::Other);
     }

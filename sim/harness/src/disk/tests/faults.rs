@@ -1,4 +1,4 @@
-//! What goes wrong with the disk itself.
+//! Tests of corruption, full disks and failed fsyncs.
 
 use std::io::ErrorKind;
 
@@ -9,7 +9,7 @@ fn place(file: &str, at: u64, length: u64) -> Place {
     Place { file: file.to_string(), at, length }
 }
 
-/// The disk after a loss of power that has nothing to lose.
+/// Returns a copy of a fully synced disk after a power failure.
 fn after_power_loss(disk: &Disk) -> Disk {
     let copy = disk.copy();
     copy.power_off(&mut random(0));
@@ -26,7 +26,7 @@ fn a_bit_at_rest_flips_and_is_told() {
         let Some(Damage::Flipped { place, bit }) = disk.flip_bit(&mut random(seed)) else {
             panic!("something is at rest");
         };
-        assert_eq!(place.file, "a", "the sector of b is on its way");
+        assert_eq!(place.file, "a", "the sector of b is dirty");
         let at = usize::try_from(place.at).unwrap();
         let mut wanted = before.clone();
         wanted.get_mut("a").unwrap()[at] ^= 1 << bit;
@@ -47,7 +47,7 @@ fn only_what_is_at_rest_can_be_named_for_a_flip() {
         assert_eq!(flip("a", at, bit), Err(ErrorKind::InvalidInput));
     }
     file.write_at(0, b"x").unwrap();
-    assert_eq!(flip("a", 9, 0), Err(ErrorKind::InvalidInput), "it is on its way");
+    assert_eq!(flip("a", 9, 0), Err(ErrorKind::InvalidInput), "the sector is dirty");
     assert_eq!(flip("a", 600, 7).unwrap().to_string(), "bit 7 of 1 byte at 600 of a flips");
     assert_eq!(disk.seen()["a"][600], 2 ^ 128);
 }
@@ -59,14 +59,14 @@ fn damage_lasts_until_its_bytes_are_written_again() {
     disk.flip_bit_at("a", 10, 0).unwrap();
     file.write_at(100, &[1; 100]).unwrap();
     file.sync().unwrap();
-    assert_eq!(disk.damaged(), [place("a", 10, 1)], "a write beside it leaves it as it is");
+    assert_eq!(disk.damaged(), [place("a", 10, 1)], "an adjacent write repairs nothing");
     assert!(disk.is_damaged("a", &(0..11)) && disk.is_damaged("a", &(10..200)));
     assert!(!disk.is_damaged("a", &(0..10)) && !disk.is_damaged("a", &(11..200)));
     assert!(!disk.is_damaged("b", &(0..200)));
     disk.rename("a", "b").unwrap();
-    assert_eq!(disk.damaged(), [place("b", 10, 1)], "it goes with the file");
+    assert_eq!(disk.damaged(), [place("b", 10, 1)], "corruption follows a rename");
     file.write_at(10, &[1]).unwrap();
-    assert!(disk.is_damaged("b", &(0..200)), "not before it is safe");
+    assert!(disk.is_damaged("b", &(0..200)), "the repair is not durable yet");
     file.sync().unwrap();
     assert_eq!((disk.damaged(), disk.damage().len()), (vec![], 1));
 }
@@ -80,7 +80,7 @@ fn two_sectors_at_rest_change_places() {
         safe_file(&disk, "b", &[9; 1_024]);
         let before = disk.seen();
         let Some(Damage::Swapped(one, other)) = disk.swap_sectors(&mut random(seed)) else {
-            panic!("there are some that differ");
+            panic!("some sectors differ");
         };
         let bytes = |from: &std::collections::BTreeMap<String, Vec<u8>>, place: &Place| {
             let at = usize::try_from(place.at).unwrap();
@@ -96,7 +96,7 @@ fn two_sectors_at_rest_change_places() {
     assert!((10..90).contains(&between_files));
     let disk = Disk::default();
     safe_file(&disk, "a", &[1; 1_024]);
-    assert_eq!(disk.swap_sectors(&mut random(0)), None, "they are the same");
+    assert_eq!(disk.swap_sectors(&mut random(0)), None, "the sectors are equal");
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn a_misdirected_write_is_missing_in_one_place_and_overwrites_another() {
         safe_file(&disk, "b", &[9; 700]);
         disk.misdirect_next_write(&mut random(seed));
         file.write_at(512, &[77; 512]).unwrap();
-        assert_eq!(disk.damage(), [], "nothing was said to be safe");
+        assert_eq!(disk.damage(), [], "no fsync has succeeded yet");
         file.sync().unwrap();
         let [Damage::Misdirected { meant, hit: Some(hit) }] = &disk.damage()[..] else {
             panic!("{:?}", disk.damage());
@@ -154,7 +154,7 @@ fn a_lying_disk_loses_a_write_that_it_said_is_safe() {
     let wanted = [[1; 512], [2; 512], [8; 512]].concat();
     assert_eq!(after_power_loss(&disk).seen()["a"], wanted);
     disk.drop_cache();
-    assert_eq!(disk.seen()["a"], wanted, "so it is when the cache is gone");
+    assert_eq!(disk.seen()["a"], wanted, "dropping the cache exposes the loss");
     assert_eq!(disk.damaged(), [place("a", 512, 512)]);
 }
 
@@ -190,10 +190,10 @@ fn a_full_disk_takes_the_part_for_which_there_is_room() {
     assert!(full(file.write_at(100, &[2; 2_000])));
     assert_eq!(disk.seen()["a"], [vec![1; 100], vec![2; 924]].concat());
     assert!(full(disk.create("b").map(drop)) && !disk.seen().contains_key("b"));
-    file.write_at(0, &[3; 1_024]).expect("it needs no room");
+    file.write_at(0, &[3; 1_024]).expect("an overwrite needs no space");
     assert!(full(file.write_at(5_000, b"x")));
     assert_eq!((file.length().unwrap(), disk.counts().refused), (1_024, 3));
-    file.sync().expect("what is there can be made safe");
+    file.sync().expect("fsync succeeds on a full disk");
     disk.set_capacity(None);
     file.write_at(1_024, &[2; 2_000]).unwrap();
     disk.create("b").unwrap();
@@ -210,7 +210,7 @@ fn removed_files_make_room_when_no_power_loss_can_bring_them_back() {
     disk.create("b").unwrap();
 }
 
-/// The trap that PostgreSQL's developers met: to sync again is not enough.
+/// The trap that PostgreSQL hit in 2018: retrying a failed fsync is not enough.
 #[test]
 fn after_a_failed_sync_the_next_one_says_that_all_is_safe_and_it_is_not() {
     let mut partly = 0;
@@ -220,7 +220,7 @@ fn after_a_failed_sync_the_next_one_says_that_all_is_safe_and_it_is_not() {
         disk.fail_next_sync(&mut random(seed));
         file.write_at(0, &[7; 1_536]).unwrap();
         assert_eq!(file.sync().unwrap_err().kind(), ErrorKind::Other);
-        assert_eq!(disk.damaged(), [], "nobody was told that it is safe");
+        assert_eq!(disk.damaged(), [], "no fsync has succeeded yet");
         file.sync().expect("the second one succeeds");
         assert_eq!(disk.seen()["a"], [7; 1_536], "reads still show it");
         let after = after_power_loss(&disk).seen().remove("a").unwrap();
@@ -234,7 +234,7 @@ fn after_a_failed_sync_the_next_one_says_that_all_is_safe_and_it_is_not() {
         assert_eq!(after_power_loss(&disk).seen()["a"], [7; 1_536], "it was written again");
         assert_eq!((disk.damaged(), disk.counts().failed_syncs), (vec![], 1));
     }
-    assert!((10..50).contains(&partly), "some sectors arrive: {partly}");
+    assert!((10..50).contains(&partly), "some sectors persist: {partly}");
 }
 
 #[test]

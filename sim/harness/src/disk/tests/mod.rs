@@ -1,4 +1,4 @@
-//! Each thing that a disk promises, and each that goes wrong with it.
+//! Tests of the simulated disk's guarantees and faults.
 
 mod contract;
 mod faults;
@@ -12,7 +12,7 @@ fn random(seed: u64) -> Random {
     Random::new(seed, "disk")
 }
 
-/// A file with these bytes, all of it safe.
+/// Creates a fully durable file with these bytes.
 fn safe_file(disk: &Disk, name: &str, bytes: &[u8]) -> File {
     let file = disk.create(name).unwrap();
     file.write_at(0, bytes).unwrap();
@@ -21,7 +21,7 @@ fn safe_file(disk: &Disk, name: &str, bytes: &[u8]) -> File {
     file
 }
 
-/// So many sectors of 512 bytes: of ones, of twos, and so on.
+/// Returns `count` sectors of 512 bytes, filled with ones, twos, and so on.
 fn sectors(count: u8) -> Vec<u8> {
     (1..=count).flat_map(|number| [number; 512]).collect()
 }

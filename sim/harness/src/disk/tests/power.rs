@@ -1,10 +1,10 @@
-//! What a loss of power does.
+//! Tests of power failures.
 
 use std::collections::BTreeSet;
 
 use super::*;
 
-/// What is left of a disk in many losses of power.
+/// Returns copies of a disk after many different power failures, each with its seed.
 fn losses(disk: &Disk) -> impl Iterator<Item = (u64, Disk)> {
     (0..400).map(|seed| {
         let copy = disk.copy();
@@ -13,12 +13,14 @@ fn losses(disk: &Disk) -> impl Iterator<Item = (u64, Disk)> {
     })
 }
 
-/// All that can be left of one file.
+/// Returns the distinct contents of one file after those power failures.
 fn left(disk: &Disk, name: &str) -> BTreeSet<Vec<u8>> {
-    losses(disk).map(|(_, disk)| disk.seen().remove(name).expect("its name is safe")).collect()
+    losses(disk)
+        .map(|(_, disk)| disk.seen().remove(name).expect("the directory entry is durable"))
+        .collect()
 }
 
-/// Which sectors have changed.
+/// Returns whether each sector differs.
 fn changed(old: &[u8], new: &[u8]) -> Vec<bool> {
     old.chunks(512).zip(new.chunks(512)).map(|(old, new)| old != new).collect()
 }
@@ -41,7 +43,7 @@ fn a_later_sector_survives_while_an_earlier_one_is_lost_and_the_reverse() {
     file.write_at(512, &[7; 512]).unwrap();
     let patterns: BTreeSet<Vec<bool>> =
         left(&disk, "a").iter().map(|bytes| changed(&sectors(2), bytes)).collect();
-    assert_eq!(patterns.len(), 4, "none, all, and one of both: {patterns:?}");
+    assert_eq!(patterns.len(), 4, "expected neither, either and both: {patterns:?}");
 }
 
 #[test]
@@ -52,14 +54,14 @@ fn a_sector_is_as_any_of_the_writes_since_the_sync_left_it() {
         file.write_at(0, text.as_bytes()).unwrap();
     }
     let found: Vec<Vec<u8>> = left(&disk, "a").into_iter().collect();
-    assert_eq!(found, [b"0", b"2", b"3", b"4", b"5"], "the last four are tried");
+    assert_eq!(found, [b"0", b"2", b"3", b"4", b"5"], "the last four versions can survive");
 }
 
 #[test]
 fn at_most_one_sector_of_a_file_is_torn_and_what_did_not_change_stays() {
     let disk = Disk::default();
     let file = safe_file(&disk, "a", &[1; 1_024]);
-    // The first byte of each sector does not change.
+    // The first byte of each sector stays the same.
     file.write_at(1, &[2; 511]).unwrap();
     file.write_at(513, &[2; 511]).unwrap();
     let (mut begins_new, mut begins_old) = (0, 0);

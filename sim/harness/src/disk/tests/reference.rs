@@ -1,4 +1,5 @@
-//! Any operations, beside a model that knows of each byte what a loss of power may leave.
+//! Property tests: random operations against a reference model that tracks each byte's possible values after a power
+//! failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +19,7 @@ enum Operation {
     DropCache,
     Kill,
     PowerOff(u64),
-    /// What goes wrong, and what it is drawn from.
+    /// A fault, and the seed of its random choices.
     Fault(Fault, u64),
 }
 
@@ -58,10 +59,10 @@ fn operation_or_fault() -> impl Strategy<Value = Operation> {
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// Values of which a byte has one. It is one value, unless the byte is damaged since a loss of power left any.
+/// The possible values of a byte. There is only one, unless the byte was corrupt when a power failure resolved it.
 type Values = BTreeSet<u8>;
 
-/// A file, and what may be left of each byte.
+/// A model of a file, with the values that each byte may have after a power failure.
 #[derive(Clone, Debug, Default)]
 struct Kept {
     bytes: Vec<Values>,
@@ -85,7 +86,7 @@ impl Kept {
         self.safe_length = self.bytes.len();
     }
 
-    /// This is left. What is damaged may have had any value that it may have.
+    /// Adopts the contents that survived a power failure. Corrupt bytes keep all their possible values.
     fn take(&mut self, left: &[u8], damaged: impl Fn(usize) -> bool) {
         let of = |(at, byte): (usize, &u8)| match damaged(at) {
             true => self.may[at].clone(),
@@ -95,7 +96,7 @@ impl Kept {
         self.sync();
     }
 
-    /// Whether a loss of power may leave this. Of damaged bytes nothing is said.
+    /// Returns whether a power failure may leave these contents. Corrupt bytes are unconstrained.
     fn allows(&self, left: &[u8], damaged: impl Fn(usize) -> bool) -> bool {
         (self.safe_length..=self.bytes.len()).contains(&left.len())
             && left
@@ -108,7 +109,7 @@ impl Kept {
 
 type Names = BTreeMap<&'static str, usize>;
 
-/// Each byte that is damaged.
+/// Returns the file and offset of each corrupt byte.
 fn damaged(disk: &Disk) -> BTreeSet<(String, usize)> {
     let bytes = |place: Place| {
         let bytes = place.at..place.at + place.length;
@@ -117,11 +118,11 @@ fn damaged(disk: &Disk) -> BTreeSet<(String, usize)> {
     disk.damaged().into_iter().flat_map(bytes).collect()
 }
 
-/// A disk, simply.
+/// The reference model of a disk.
 #[derive(Default)]
 struct Model {
     files: Vec<Kept>,
-    /// Which names were there after each change since the last sync of names.
+    /// The directory's state after each operation since the last directory fsync.
     names: Vec<Names>,
 }
 
@@ -145,7 +146,7 @@ impl Model {
         self.names.push(names);
     }
 
-    /// Whether a process sees what it should, but for what is damaged.
+    /// Returns whether reads match the model, except for corrupt bytes.
     fn sees(&self, disk: &Disk) -> bool {
         let (seen, damaged) = (disk.seen(), damaged(disk));
         seen.keys().eq(self.now().keys())
@@ -158,7 +159,7 @@ impl Model {
             })
     }
 
-    /// The machine lost power, and this is left: whether that may be.
+    /// Adopts the disk's state after a power failure, and returns whether the model allows it.
     fn take_power_loss(&mut self, disk: &Disk) -> bool {
         let (left, damaged) = (disk.seen(), damaged(disk));
         let fits = |names: &&Names| {
@@ -177,7 +178,7 @@ impl Model {
         true
     }
 
-    /// Does the same to both, and says whether they agree on whether it can be done.
+    /// Applies an operation to the model and the disk, and returns whether they agree on its result.
     fn apply(&mut self, disk: &Disk, operation: Operation) -> bool {
         match operation {
             Operation::Create(name) => {
@@ -257,14 +258,14 @@ impl Model {
         }
     }
 
-    /// A sync failed: a process that knows the trap ends, and reads what is on the platter.
+    /// Handles a failed fsync as a careful process does: it stops, and recovers from the platter.
     fn fail(&mut self, disk: &Disk) -> bool {
         disk.power_off(&mut random(disk.counts().syncs));
         self.take_power_loss(disk)
     }
 }
 
-/// No file of seeds is written: a failure prints the least operations that fail.
+/// Disables the regression file. A failure prints the minimal failing operations instead.
 fn cases() -> ProptestConfig {
     ProptestConfig {
         failure_persistence: None,
@@ -277,7 +278,7 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn nothing_that_is_safe_is_lost_and_nothing_is_there_that_was_never_written(
+    fn durable_data_survives_and_no_unwritten_data_appears(
         operations in prop::collection::vec(operation(), 1..40)
     ) {
         let disk = Disk::with_sectors(8);
@@ -291,7 +292,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_not_told_to_be_damaged_is_as_a_disk_without_faults_would_have_it(
+    fn bytes_not_reported_corrupt_match_a_fault_free_disk(
         operations in prop::collection::vec(operation_or_fault(), 1..40)
     ) {
         let disk = Disk::with_sectors(8);
