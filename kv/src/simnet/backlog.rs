@@ -1,4 +1,4 @@
-//! Connections that were made, and that nobody has taken yet.
+//! A listener's accept queue.
 
 use std::{
     collections::VecDeque,
@@ -9,7 +9,7 @@ use std::{
 
 use super::stream::TcpStream;
 
-/// Connections that nobody has taken yet.
+/// Established connections that have not been accepted yet.
 #[derive(Debug, Default)]
 pub struct Backlog {
     inner: Mutex<Inner>,
@@ -17,17 +17,17 @@ pub struct Backlog {
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// Each with the address of who made it.
+    /// Each connection with its peer's address.
     waiting: VecDeque<(TcpStream, SocketAddr)>,
     taker: Option<Waker>,
 }
 
 impl Backlog {
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("nobody panics while it is held")
+        self.inner.lock().expect("lock is not poisoned")
     }
 
-    /// Somebody connects.
+    /// Queues a new connection, and wakes the acceptor.
     pub fn push(&self, stream: TcpStream, from: SocketAddr) {
         let taker = {
             let mut inner = self.inner();
@@ -37,14 +37,14 @@ impl Backlog {
         taker.into_iter().for_each(Waker::wake);
     }
 
-    /// Closes all connections that nobody has taken.
+    /// Closes all queued connections.
     pub fn close(&self) {
         let waiting = std::mem::take(&mut self.inner().waiting);
-        // Closing them wakes others: not under the lock.
+        // Closing a stream wakes other tasks, so do it outside the lock.
         drop(waiting);
     }
 
-    /// Takes the first one.
+    /// Polls for the oldest queued connection.
     pub fn poll_take(&self, cx: &mut Context<'_>) -> Poll<(TcpStream, SocketAddr)> {
         let mut inner = self.inner();
         match inner.waiting.pop_front() {

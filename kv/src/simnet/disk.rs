@@ -1,18 +1,18 @@
-//! What the disk of a machine is like.
+//! The fault settings of a simulated host's disk.
 
 use std::time::Duration;
 
-/// What the disk of a machine is like.
+/// The latency and faults of a host's disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Disk {
-    /// How long it takes to make safe what was written.
+    /// The latency of an fsync.
     pub sync_time: Duration,
-    /// There is no room for anything new.
+    /// Whether the disk is full.
     pub is_full: bool,
-    /// So many syncs will fail.
+    /// The number of fsyncs that will still fail.
     pub failures: u32,
-    /// One sync in so many fails, as long as any will.
+    /// One fsync in this many fails, until `failures` is used up.
     pub fails_one_in: u32,
-    /// It was full, or a sync failed: a process may have ended for that.
+    /// Whether the disk was ever full or failed an fsync, which can explain a process's exit.
     pub had_faults: bool,
 }

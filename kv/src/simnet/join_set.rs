@@ -1,38 +1,38 @@
-//! Tasks whose results are waited for.
+//! A replacement for tokio's `JoinSet` under madsim.
 
 use std::{future::Future, future::poll_fn, pin::Pin, task::Poll};
 
 use madsim::task::{JoinError, JoinHandle, spawn};
 
-/// Tasks whose results are taken as they come, as tokio's of the same name.
+/// A set of tasks that are joined in completion order, like tokio's `JoinSet`.
 #[derive(Debug)]
 pub struct JoinSet<T>(Vec<JoinHandle<T>>);
 
 impl<T: Send + 'static> JoinSet<T> {
-    /// None yet.
+    /// Creates an empty set.
     #[must_use]
     pub fn new() -> Self {
         Self(Vec::new())
     }
 
-    /// Begins one.
+    /// Spawns a task into the set.
     pub fn spawn(&mut self, task: impl Future<Output = T> + Send + 'static) {
         self.0.push(spawn(task));
     }
 
-    /// How many did not end, or were not taken.
+    /// Returns the number of tasks that have not been joined.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
+    /// Returns whether the set is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The next that ends. None: there is none any more.
+    /// Waits for the next task to finish. Returns `None` if the set is empty.
     pub async fn join_next(&mut self) -> Option<Result<T, JoinError>> {
         poll_fn(|cx| {
             for place in 0..self.0.len() {

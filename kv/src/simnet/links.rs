@@ -1,4 +1,4 @@
-//! The links between machines: how slow they are, and whether anything passes.
+//! Links between hosts: their latency, loss and partitions.
 
 use std::{
     collections::BTreeMap,
@@ -13,7 +13,7 @@ use madsim::{
     time::TimeHandle,
 };
 
-/// A machine, by its address.
+/// A host, identified by its IP address.
 pub type Machine = IpAddr;
 
 /// The time until a lost segment is first retransmitted. It doubles with each further loss.
@@ -23,14 +23,14 @@ const MAX_RETRANSMISSIONS: u32 = 4;
 /// A reordered segment is late by this many latencies.
 const REORDER_LATENCIES: u32 = 10;
 
-/// What a link does to what passes, in one direction.
+/// The behavior of a link, in one direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// Nothing passes. What is under way waits.
+    /// Whether the link is partitioned. Data in flight waits until it heals.
     pub is_cut: bool,
-    /// How long it takes, from and to, in microseconds.
+    /// The minimum and maximum latency, in microseconds.
     pub latency_us: (u64, u64),
-    /// In how many cases out of a hundred what is written or read at a time is cut at a random place.
+    /// The percentage of reads and writes that are short, ending at a random length.
     pub cuts: u8,
     /// The share of segments that are lost and retransmitted, in thousandths.
     pub loss: u32,
@@ -45,7 +45,7 @@ impl Default for Link {
 }
 
 impl Link {
-    /// How long something takes now.
+    /// Draws a latency.
     pub fn latency(&self) -> Duration {
         let (from, to) = self.latency_us;
         Duration::from_micros(thread_rng().gen_range(from..=to.max(from)))
@@ -59,7 +59,7 @@ impl Link {
         Some(RETRANSMISSION_TIMEOUT * (2_u32.pow(losses) - 1) + self.latency() * latencies)
     }
 
-    /// How much passes at a time of so many bytes.
+    /// Returns how many of `size` bytes one read or write transfers.
     pub fn cut(&self, size: usize) -> usize {
         if size > 1 && thread_rng().gen_range(0..100) < self.cuts {
             return thread_rng().gen_range(1..=size);
@@ -68,7 +68,7 @@ impl Link {
     }
 }
 
-/// The links of a run.
+/// All links of a run.
 #[derive(Debug, Default)]
 pub struct Links {
     inner: Mutex<Inner>,
@@ -77,29 +77,29 @@ pub struct Links {
 #[derive(Debug, Default)]
 struct Inner {
     usual: Link,
-    /// Those that are not as usual.
+    /// The links that differ from the default.
     changed: BTreeMap<(Machine, Machine), Link>,
-    /// Of all that was written, when and where.
+    /// A hash of all writes, with their times and endpoints.
     digest: DefaultHasher,
 }
 
 impl Links {
-    /// All are as they usually are.
+    /// Creates links that all behave like `usual`.
     pub fn new(usual: Link) -> Self {
         Self { inner: Mutex::new(Inner { usual, ..Inner::default() }) }
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("nobody panics while it is held")
+        self.inner.lock().expect("lock is not poisoned")
     }
 
-    /// What the link does in this direction.
+    /// Returns the link from `from` to `to`.
     pub fn of(&self, from: Machine, to: Machine) -> Link {
         let inner = self.inner();
         inner.changed.get(&(from, to)).copied().unwrap_or(inner.usual)
     }
 
-    /// Changes one, in one direction: what it is now.
+    /// Changes a link in one direction, and returns its new state.
     pub fn change(&self, from: Machine, to: Machine, change: impl FnOnce(&mut Link)) -> Link {
         let mut inner = self.inner();
         let usual = inner.usual;
@@ -108,18 +108,18 @@ impl Links {
         *link
     }
 
-    /// All are as they usually are again.
+    /// Resets all links to the default.
     pub fn heal(&self) {
         self.inner().changed.clear();
     }
 
-    /// Notes what was written into a stream.
+    /// Adds a write to the digest.
     pub fn wrote(&self, from: Machine, to: Machine, bytes: &[u8]) {
         let now = TimeHandle::current().elapsed();
         (now, from, to, bytes).hash(&mut self.inner().digest);
     }
 
-    /// A hash of all that was noted.
+    /// Returns the hash of all writes so far.
     pub fn digest(&self) -> u64 {
         self.inner().digest.finish()
     }

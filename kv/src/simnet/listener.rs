@@ -1,4 +1,4 @@
-//! Who listens for connections.
+//! The simulated TCP listener.
 
 use std::{
     future::poll_fn,
@@ -10,7 +10,7 @@ use std::{
 
 use super::{backlog::Backlog, network::Network, stream::TcpStream};
 
-/// Listens for connections, as tokio's of the same name.
+/// A listening socket, like tokio's `TcpListener`.
 #[derive(Debug)]
 pub struct TcpListener {
     network: Arc<Network>,
@@ -19,11 +19,11 @@ pub struct TcpListener {
 }
 
 impl TcpListener {
-    /// Listens at a port of the machine that the caller runs on.
+    /// Listens on `address`, which belongs to the caller's host.
     ///
     /// # Errors
     ///
-    /// The address is none, or somebody listens there.
+    /// Fails if the address is invalid or in use.
     pub async fn bind(address: impl AsRef<str>) -> io::Result<Self> {
         let address: SocketAddr = address.as_ref().parse().map_err(io::Error::other)?;
         let (network, backlog) = (Network::current(), Arc::default());
@@ -31,30 +31,30 @@ impl TcpListener {
         Ok(Self { network, address, backlog })
     }
 
-    /// Where it listens.
+    /// Returns the listening address.
     ///
     /// # Errors
     ///
-    /// None.
+    /// Never fails.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         Ok(self.address)
     }
 
-    /// Takes a connection.
+    /// Accepts a connection.
     ///
     /// # Errors
     ///
-    /// None.
+    /// Never fails.
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         poll_fn(|cx| self.poll_accept(cx)).await
     }
 
-    /// The same.
+    /// Polls to accept a connection.
     pub fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<(TcpStream, SocketAddr)>> {
         self.backlog.poll_take(cx).map(Ok)
     }
 
-    /// Closes all connections that wait to be taken.
+    /// Closes all connections in the accept queue.
     pub fn close_waiting(&self) {
         self.backlog.close();
     }

@@ -1,10 +1,10 @@
-//! A simulated network of byte streams, for servers that run within madsim's runtime.
+//! A simulated network of TCP-like byte streams, for servers that run under madsim.
 //!
-//! madsim has streams of its own. Theirs stay silent for ever when a link was broken, and neither cut what is written
-//! nor close one side; these do. A server uses [`TcpListener`] and [`TcpStream`] as it would use tokio's. Who runs the
-//! simulation gives each process a machine ([`Network::start`]), and makes links slow, cuts and heals them.
+//! madsim's own streams hang forever after a link breaks, and support neither partial writes nor half-close; these
+//! streams do. A server uses [`TcpListener`] and [`TcpStream`] as it would use tokio's. The simulation driver starts
+//! each process on a host ([`Network::start`]), and slows, cuts and heals the links.
 //!
-//! What is random comes from madsim's generator: a seed decides it all.
+//! All randomness comes from madsim's generator, so the seed determines the run.
 
 mod backlog;
 mod disk;

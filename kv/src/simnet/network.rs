@@ -1,4 +1,4 @@
-//! The machines, and what runs and listens on them.
+//! The simulated hosts, with their processes, listeners, clocks and disks.
 
 use std::{
     cell::RefCell,
@@ -26,10 +26,10 @@ use super::{
     stream::TcpStream,
 };
 
-/// The machine of whoever runs in no process: clients.
+/// The host of tasks that belong to no simulated process, such as clients.
 pub const OUTSIDE: Machine = IpAddr::V4(Ipv4Addr::new(10, 255, 0, 1));
 
-/// A machine that hears nothing for so long of what it sent gives the connection up.
+/// The time after which connections over a cut link are reset, as with `TCP_USER_TIMEOUT`.
 const UNCONFIRMED: Duration = Duration::from_secs(5);
 
 thread_local! {
@@ -45,23 +45,23 @@ pub struct Network {
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// The processes that run, and where.
+    /// The host of each running process.
     machines: BTreeMap<NodeId, Machine>,
     disks: BTreeMap<Machine, Disk>,
-    /// How far ahead of the runtime's its wall clock is, in microseconds.
+    /// The offset of each host's wall clock from the runtime's, in microseconds.
     clocks: BTreeMap<Machine, i64>,
     listeners: BTreeMap<SocketAddr, Arc<Backlog>>,
-    /// Ports whose connections go to another machine.
+    /// Addresses whose connections are redirected to another host.
     redirects: BTreeMap<SocketAddr, Machine>,
-    /// Counts what was done to links: who gives up a connection looks whether it was cut all the time.
+    /// The number of link changes, with which a timeout detects that a link stayed cut throughout.
     changes: u64,
     pipes: Vec<Weak<Pipe>>,
-    /// Those who wait for a link to be healed.
+    /// The connection attempts that wait for a link to heal.
     waiting: Vec<Waker>,
 }
 
 impl Network {
-    /// A network for the run of this thread, in place of the one before.
+    /// Creates a network with `usual` as its default link, and makes it this thread's current network.
     pub fn install(usual: Link) -> Arc<Self> {
         let links = Arc::new(Links::new(usual));
         let network = Arc::new(Self { links, ..Self::default() });
@@ -69,24 +69,23 @@ impl Network {
         network
     }
 
-    /// The network of the run.
+    /// Returns this thread's current network.
     pub(crate) fn current() -> Arc<Self> {
         CURRENT.with_borrow(|current| current.clone().expect("a network was installed"))
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("nobody panics while it is held")
+        self.inner.lock().expect("lock is not poisoned")
     }
 
-    /// Starts a process on a machine: what it spawns there belongs to it, and ends with it.
+    /// Starts a process on a host. Tasks that the process spawns belong to it, and end with it.
     pub fn start(&self, machine: Machine) -> NodeHandle {
         let process = Handle::current().create_node().build();
         self.inner().machines.insert(process.id(), machine);
         process
     }
 
-    /// Kills a process. Whoever starts on its machine now finds its ports free, though the runtime drops its tasks a
-    /// moment later.
+    /// Kills a process. Its ports are free immediately, although the runtime drops its tasks slightly later.
     pub fn kill(&self, process: &NodeHandle) {
         self.end(process.id());
     }
@@ -101,32 +100,32 @@ impl Network {
         closed.iter().for_each(|backlog| backlog.close());
     }
 
-    /// Whether a process was neither killed nor ended.
+    /// Returns whether a process is still running.
     pub fn runs(&self, process: &NodeHandle) -> bool {
         self.inner().machines.contains_key(&process.id())
     }
 
-    /// Changes the disk of a machine.
+    /// Changes the disk settings of a host.
     pub fn change_disk(&self, machine: Machine, change: impl FnOnce(&mut Disk)) {
         change(self.inner().disks.entry(machine).or_default());
     }
 
-    /// Moves the wall clock of a machine, by microseconds.
+    /// Steps a host's wall clock by `by_us` microseconds.
     pub fn move_clock(&self, machine: Machine, by_us: i64) {
         *self.inner().clocks.entry(machine).or_default() += by_us;
     }
 
-    /// The machine that the caller runs on.
+    /// Returns the caller's host.
     fn here(&self) -> Machine {
         self.inner().machines.get(&madsim::plugin::node()).copied().unwrap_or(OUTSIDE)
     }
 
-    /// What a link does in one direction.
+    /// Returns the link from `from` to `to`.
     pub fn link(&self, from: Machine, to: Machine) -> Link {
         self.links.of(from, to)
     }
 
-    /// Changes what a link does in one direction.
+    /// Changes a link in one direction.
     pub fn change(&self, from: Machine, to: Machine, change: impl FnOnce(&mut Link)) {
         let link = self.links.change(from, to, change);
         let number = {
@@ -140,7 +139,7 @@ impl Network {
         }
     }
 
-    /// All links are as they usually are, also for the segments in flight.
+    /// Resets all links and wall clocks to their defaults. Segments in flight lose their extra delay.
     pub fn heal(&self) {
         self.links.heal();
         self.pipes().iter().for_each(|pipe| pipe.expedite());
@@ -151,7 +150,7 @@ impl Network {
         self.look_again();
     }
 
-    /// Breaks the streams over a link that stays cut for too long.
+    /// Resets the streams over a link that stays cut for too long.
     async fn give_up(self: Arc<Self>, from: Machine, to: Machine, number: u64) {
         sleep(UNCONFIRMED).await;
         if self.inner().changes == number || self.links.of(from, to).is_cut {
@@ -186,7 +185,7 @@ impl Network {
         self.pipes().iter().for_each(|pipe| pipe.look_again());
     }
 
-    /// A hash of all that was ever written, when, and from where to where: equal runs have equal ones.
+    /// Returns a hash of all writes, with their times and endpoints. Identical runs have equal digests.
     pub fn digest(&self) -> u64 {
         self.links.digest()
     }
@@ -208,7 +207,7 @@ impl Network {
 
     pub(crate) fn stop_listening(&self, address: SocketAddr, backlog: &Arc<Backlog>) {
         let mut inner = self.inner();
-        // Another process may listen there by now.
+        // Another process may have bound the address by now.
         if inner.listeners.get(&address).is_some_and(|listens| Arc::ptr_eq(listens, backlog)) {
             inner.listeners.remove(&address);
         }
@@ -238,19 +237,19 @@ impl Network {
     }
 }
 
-/// The machine that the caller runs on.
+/// Returns the caller's host.
 pub fn machine() -> Machine {
     Network::current().here()
 }
 
-/// The disk of the machine that the caller runs on.
+/// Returns the disk settings of the caller's host.
 pub fn disk() -> Disk {
     let network = Network::current();
     let here = network.here();
     network.inner().disks.get(&here).copied().unwrap_or_default()
 }
 
-/// Whether a sync of the disk of the caller's machine fails: one of many does, until as many have as will.
+/// Decides whether an fsync on the caller's host fails, according to [`Disk::failures`] and [`Disk::fails_one_in`].
 pub fn sync_fails() -> bool {
     let network = Network::current();
     let here = network.here();
@@ -264,7 +263,7 @@ pub fn sync_fails() -> bool {
     fails
 }
 
-/// The wall clock of the machine that the caller runs on.
+/// Returns the wall clock of the caller's host.
 pub fn wall_clock() -> SystemTime {
     let network = Network::current();
     let here = network.here();
@@ -274,27 +273,27 @@ pub fn wall_clock() -> SystemTime {
     if ahead_us < 0 { now - by } else { now + by }
 }
 
-/// Ends the caller's process. What called this does nothing more once it waits for something.
+/// Exits the caller's process. The calling task stops at its next await.
 pub fn end_process() {
     Network::current().end(madsim::plugin::node());
 }
 
-/// What an address stands for: itself.
+/// Parses a socket address. The simulation has no DNS.
 ///
 /// # Errors
 ///
-/// It is a name.
+/// Fails if `address` is not a literal IP address and port.
 pub async fn lookup_host(address: String) -> io::Result<impl Iterator<Item = SocketAddr>> {
     let address: SocketAddr = address.parse().map_err(io::Error::other)?;
     Ok([address].into_iter())
 }
 
 impl TcpStream {
-    /// Connects to who listens there.
+    /// Connects to the listener at `address`.
     ///
     /// # Errors
     ///
-    /// The address is none, or nobody listens.
+    /// Fails if the address is invalid, or if nothing listens there.
     pub async fn connect(address: impl AsRef<str>) -> io::Result<Self> {
         let address: SocketAddr = address.as_ref().parse().map_err(io::Error::other)?;
         Network::current().connect(address).await

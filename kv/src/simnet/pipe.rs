@@ -1,4 +1,4 @@
-//! One direction of a stream: bytes that are under way from one machine to another.
+//! One direction of a stream: the bytes in flight from one host to another.
 
 use std::{
     collections::VecDeque,
@@ -15,7 +15,7 @@ use tokio::io::ReadBuf;
 
 use super::links::{Link, Links, Machine};
 
-/// So many bytes may be under way: who writes more waits for the reader, as with a real socket.
+/// The maximum number of unread bytes. Beyond it, the writer waits for the reader, as with a real socket.
 const WINDOW: usize = 64 * 1024;
 
 /// One direction of a stream.
@@ -29,14 +29,14 @@ pub struct Pipe {
 
 #[derive(Debug, Default)]
 struct State {
-    /// What was written at a time, when it arrives, and how much of it was read.
+    /// The unread segments: arrival time, bytes, and the number of bytes already read.
     segments: VecDeque<(Instant, Vec<u8>, usize)>,
     held: usize,
-    /// When the last one arrives: nothing overtakes it.
+    /// The arrival time of the last segment, which later segments cannot overtake.
     last: Option<Instant>,
-    /// The writer closed it. The reader hears so after all that was written.
+    /// Whether the writer has closed the pipe. The reader sees end-of-file after all written data.
     is_ended: bool,
-    /// Why nothing goes through any more.
+    /// The error that broke the pipe, if any.
     broken: Option<ErrorKind>,
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -48,10 +48,10 @@ impl Pipe {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nobody panics while it is held")
+        self.state.lock().expect("lock is not poisoned")
     }
 
-    /// Writes some of it, as much as there is room for or as the network takes at a time.
+    /// Writes a prefix of `bytes`, limited by the window and by the link's short writes.
     pub fn poll_write(&self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let link = self.links.of(self.from, self.to);
         let mut state = self.state();
@@ -82,7 +82,7 @@ impl Pipe {
         Poll::Ready(Ok(size))
     }
 
-    /// Reads what has arrived. `until` sleeps until there is more.
+    /// Reads data that has arrived. `until` holds the timer for the next arrival.
     pub fn poll_read(
         &self,
         cx: &mut Context<'_>,
@@ -123,7 +123,7 @@ impl Pipe {
         }
     }
 
-    /// Nothing more is written.
+    /// Closes the write side.
     pub fn end(&self) {
         let latency = self.links.of(self.from, self.to).latency();
         let mut state = self.state();
@@ -136,12 +136,12 @@ impl Pipe {
         reader.into_iter().for_each(Waker::wake);
     }
 
-    /// The reader is gone: who writes on is told so.
+    /// Closes the read side, so that further writes fail with `BrokenPipe`.
     pub fn abandon(&self) {
         self.break_down(ErrorKind::BrokenPipe);
     }
 
-    /// Nothing goes through any more, and both ends are told why.
+    /// Breaks the pipe: discards its data, and makes both ends fail with this error.
     pub fn break_down(&self, why: ErrorKind) {
         let mut state = self.state();
         state.broken.get_or_insert(why);
@@ -161,7 +161,7 @@ impl Pipe {
         state.last = state.last.min(Some(latest));
     }
 
-    /// Something has changed on the way.
+    /// Wakes the reader after a link change.
     pub fn look_again(&self) {
         let waker = self.state().reader.take();
         waker.into_iter().for_each(Waker::wake);
@@ -169,7 +169,7 @@ impl Pipe {
 }
 
 impl State {
-    /// Moves what has arrived, in pieces as the network likes. Whether there was anything.
+    /// Copies bytes of the first segment into `into`, possibly as a short read. Returns whether it copied any.
     fn take(&mut self, into: &mut ReadBuf<'_>, link: &Link) -> bool {
         let Some((_, segment, read)) = self.segments.front_mut() else { return false };
         let rest = &segment[*read..];

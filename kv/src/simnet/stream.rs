@@ -1,4 +1,4 @@
-//! A stream between two machines.
+//! The simulated TCP stream.
 
 use std::{
     fmt, io,
@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::pipe::Pipe;
 
-/// A stream between two machines, as tokio's of the same name.
+/// A connection between two hosts, like tokio's `TcpStream`.
 pub struct TcpStream {
     reads: Arc<Pipe>,
     writes: Arc<Pipe>,
@@ -26,34 +26,34 @@ impl fmt::Debug for TcpStream {
 }
 
 impl TcpStream {
-    /// Both directions of one.
+    /// Creates a stream from the pipes of its two directions.
     pub fn new(reads: Arc<Pipe>, writes: Arc<Pipe>) -> Self {
         Self { reads, writes, until: None }
     }
 
-    /// Does nothing: what is written leaves at once.
+    /// Does nothing, because writes are always sent immediately.
     ///
     /// # Errors
     ///
-    /// None.
+    /// Never fails.
     pub fn set_nodelay(&self, _: bool) -> io::Result<()> {
         Ok(())
     }
 
-    /// Writes what there is room for, without a wait.
+    /// Writes as much as fits in the window, without waiting.
     ///
     /// # Errors
     ///
-    /// [`io::ErrorKind::WouldBlock`] where there is none, or the stream is broken.
+    /// [`io::ErrorKind::WouldBlock`] if the window is full. Also fails if the stream is broken.
     pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         at_once(self.writes.poll_write(&mut Context::from_waker(Waker::noop()), bytes))
     }
 
-    /// Reads what is there, without a wait.
+    /// Reads the data that has arrived, without waiting.
     ///
     /// # Errors
     ///
-    /// [`io::ErrorKind::WouldBlock`] where nothing is, or the stream is broken.
+    /// [`io::ErrorKind::WouldBlock`] if there is none. Also fails if the stream is broken.
     pub fn try_read(&self, into: &mut [u8]) -> io::Result<usize> {
         let mut into = ReadBuf::new(into);
         let mut cx = Context::from_waker(Waker::noop());

@@ -1,5 +1,5 @@
-//! A value that others wait to change, as tokio's module of the same name: that one wakes them in an order that it
-//! draws from a generator of the process, not of the run.
+//! A deterministic replacement for `tokio::sync::watch`, which wakes receivers in an order that does not depend on the
+//! run's seed.
 
 use std::{
     fmt,
@@ -21,28 +21,28 @@ struct State {
     waiting: Vec<Waker>,
 }
 
-/// Changes the value.
+/// The sending half of a watch channel.
 pub struct Sender<T>(Arc<Shared<T>>);
 
-/// Waits for changes.
+/// The receiving half of a watch channel.
 pub struct Receiver<T> {
     shared: Arc<Shared<T>>,
     seen: u64,
 }
 
-/// The sender is gone.
+/// The error returned when the sender has been dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecvError(());
 
 impl fmt::Display for RecvError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the sender is gone")
+        f.write_str("channel closed")
     }
 }
 
 impl std::error::Error for RecvError {}
 
-/// A value, and somebody who waits for changes.
+/// Creates a watch channel with an initial value.
 pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
     let sender = Sender::new(value);
     let receiver = sender.subscribe();
@@ -51,11 +51,11 @@ pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
 
 impl<T> Shared<T> {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nobody panics while it is held")
+        self.state.lock().expect("lock is not poisoned")
     }
 
     fn borrow(&self) -> RwLockReadGuard<'_, T> {
-        self.value.read().expect("nobody panics while it is held")
+        self.value.read().expect("lock is not poisoned")
     }
 
     fn wake(&self, change: impl FnOnce(&mut State)) {
@@ -68,32 +68,32 @@ impl<T> Shared<T> {
 }
 
 impl<T> Sender<T> {
-    /// A value that nobody waits for yet.
+    /// Creates a sender without receivers.
     pub fn new(value: T) -> Self {
         Self(Arc::new(Shared { value: RwLock::new(value), state: Mutex::default() }))
     }
 
-    /// One more who waits for changes, from now on.
+    /// Creates a receiver that sees changes from now on.
     #[must_use]
     pub fn subscribe(&self) -> Receiver<T> {
         Receiver { shared: self.0.clone(), seen: self.0.state().version }
     }
 
-    /// The value.
+    /// Borrows the current value.
     pub fn borrow(&self) -> RwLockReadGuard<'_, T> {
         self.0.borrow()
     }
 
-    /// Changes the value where `change` says that it did.
+    /// Modifies the value, and notifies the receivers if `change` returns true.
     pub fn send_if_modified(&self, change: impl FnOnce(&mut T) -> bool) -> bool {
-        let is_new = change(&mut self.0.value.write().expect("nobody panics while it is held"));
+        let is_new = change(&mut self.0.value.write().expect("lock is not poisoned"));
         if is_new {
             self.0.wake(|state| state.version += 1);
         }
         is_new
     }
 
-    /// Changes the value.
+    /// Modifies the value, and notifies the receivers.
     pub fn send_modify(&self, change: impl FnOnce(&mut T)) {
         self.send_if_modified(|value| {
             change(value);
@@ -101,7 +101,7 @@ impl<T> Sender<T> {
         });
     }
 
-    /// Puts another value in its place.
+    /// Replaces the value, notifies the receivers, and returns the previous value.
     pub fn send_replace(&self, with: T) -> T {
         let mut before = with;
         self.send_modify(|value| std::mem::swap(value, &mut before));
@@ -134,23 +134,23 @@ impl<T> Clone for Receiver<T> {
 }
 
 impl<T> Receiver<T> {
-    /// The value.
+    /// Borrows the current value.
     pub fn borrow(&self) -> RwLockReadGuard<'_, T> {
         self.shared.borrow()
     }
 
-    /// The value, which is no news any more.
+    /// Borrows the current value, and marks it as seen.
     pub fn borrow_and_update(&mut self) -> RwLockReadGuard<'_, T> {
         let value = self.shared.borrow();
         self.seen = self.shared.state().version;
         value
     }
 
-    /// Waits for a change that was not seen yet.
+    /// Waits for a change that this receiver has not seen.
     ///
     /// # Errors
     ///
-    /// There will be none.
+    /// Fails if the sender has been dropped.
     pub async fn changed(&mut self) -> Result<(), RecvError> {
         poll_fn(|cx| {
             let mut state = self.shared.state();
@@ -167,11 +167,11 @@ impl<T> Receiver<T> {
         .await
     }
 
-    /// Waits until the value is as it should be.
+    /// Waits until the value satisfies the predicate.
     ///
     /// # Errors
     ///
-    /// It never will be.
+    /// Fails if the sender is dropped first.
     pub async fn wait_for(
         &mut self,
         mut is_good: impl FnMut(&T) -> bool,

@@ -1,4 +1,4 @@
-//! What the simulated network promises to those who send over it, and what it does not.
+//! Tests of the simulated network's guarantees and faults.
 
 #![cfg(madsim)]
 
@@ -18,11 +18,11 @@ use pipes::{Link, Network, TcpListener, TcpStream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const SERVER: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1));
-/// Whoever runs in no process.
+/// The host of tasks that belong to no simulated process.
 const CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 255, 0, 1));
 const PORT: &str = "10.0.0.1:7000";
 
-/// Runs something for a few seeds, each with a network of its own.
+/// Runs a test for several seeds, each with its own network.
 fn for_some_seeds<F: Future<Output = ()>>(link: Link, run: impl Fn(Arc<Network>) -> F) {
     for seed in 0..20 {
         let runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
@@ -30,7 +30,7 @@ fn for_some_seeds<F: Future<Output = ()>>(link: Link, run: impl Fn(Arc<Network>)
     }
 }
 
-/// The first connection that somebody makes, and its other end.
+/// Opens a connection, and returns its client and server ends.
 async fn connection() -> (TcpStream, TcpStream) {
     let listener = TcpListener::bind(PORT).await.unwrap();
     let connecting = spawn(TcpStream::connect(PORT));
@@ -43,7 +43,7 @@ fn what_is_written_arrives_whole_and_in_order_however_it_is_cut() {
     let link = Link { cuts: 50, ..Link::default() };
     for_some_seeds(link, |_| async {
         let (mut one, mut other) = connection().await;
-        // More than may be under way.
+        // Send more than the window holds.
         let sent: Vec<u8> = (0..200_000_u32).map(|number| (number % 251) as u8).collect();
         let expected = sent.clone();
         let sending = spawn(async move { one.write_all(&sent).await });
@@ -63,7 +63,7 @@ fn a_link_that_is_cut_holds_back_what_is_sent_and_breaks_in_the_end() {
         cut(true);
         one.write_all(b"hello").await.unwrap();
         let waits = timeout(Duration::from_secs(1), other.read_exact(&mut found)).await;
-        assert!(waits.is_err(), "it passed: {found:?}");
+        assert!(waits.is_err(), "data crossed a cut link: {found:?}");
         cut(false);
         other.read_exact(&mut found).await.unwrap();
         assert_eq!(&found, b"hello");
@@ -96,7 +96,7 @@ fn whoever_follows_a_killed_process_finds_its_ports_free_and_its_streams_ended()
             let ended = timeout(Duration::from_secs(1), stream.read(&mut found)).await.unwrap();
             assert_eq!(ended.unwrap(), 0);
         }
-        assert!(TcpStream::connect(PORT).await.is_err(), "nobody listens");
+        assert!(TcpStream::connect(PORT).await.is_err(), "the port has no listener");
     });
 }
 
