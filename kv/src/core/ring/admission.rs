@@ -12,8 +12,8 @@ use super::{Change, Member, Ring};
 use crate::core::types::NodeId;
 
 impl Ring {
-    /// The ring that a member proposes: [`Ring::after`], with as many of the joins as may run at a time. The others wait for
-    /// a later ring.
+    /// Returns the ring that a member proposes: [`Ring::after`], limited to the joins that may run at a time. The other
+    /// joins wait for a later ring.
     pub(crate) fn proposal(&self, changes: &BTreeSet<Change>, is_synced: bool) -> Option<Ring> {
         let is_pending = |change: &&Change| {
             matches!(change, Change::Join(_))
@@ -40,8 +40,8 @@ impl Ring {
     }
 }
 
-/// The most joiners that are a minority of every new owner set, beside `staying` other members. An owner set of one or two
-/// has no minority: one joiner is admitted anyway, or such a cluster could never grow.
+/// Returns the maximum number of joiners that are a minority of every new owner set, given `staying` other members. A
+/// set of one or two has no minority, but one joiner is admitted anyway, or such a cluster could never grow.
 fn max_joiners(staying: usize, replication: usize) -> usize {
     ((replication - 1) / 2).min(staying.saturating_sub(1)).max(1)
 }

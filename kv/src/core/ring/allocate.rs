@@ -1,7 +1,7 @@
-//! Which tokens a member takes. Tokens are allocated, not drawn: a member that joins takes slots
-//! that even out how many slots each member has as a replica, and nobody else's tokens move.
+//! Token allocation. Tokens are computed, not random: a joining member takes the tokens that best balance the number of
+//! slots per replica, and no other member's tokens move.
 //!
-//! Everything here is a function of the ring alone: the same ring gives the same tokens.
+//! Allocation is a pure function of the ring.
 
 use std::collections::BTreeMap;
 
@@ -12,30 +12,30 @@ use super::{
 };
 use crate::core::types::{NodeId, Slot};
 
-/// Tokens of a member, where the ring has room for as many.
+/// The number of tokens per member, if the ring has enough slots.
 const TOKENS: usize = 16;
 
-/// Members of a first ring for which a slot more with each token is little of a share.
+/// The largest initial ring in which one extra slot per token is a negligible part of a member's share.
 const MOST_UNSKEWED: usize = 32;
 
-/// Tokens of a joining member, and how much evener gaps weigh: the choices that are tried until one
-/// is good enough. The first nearly always is; more tokens reach more members at once.
+/// Pairs of a joiner's token count and the weight of even gaps, tried in order until one is good enough. The first
+/// nearly always is. More tokens take load from more members at once.
 const TRIES: [(usize, f64); 8] =
     [(16, 1.0), (16, 2.0), (16, 4.0), (16, 0.5), (24, 1.0), (24, 2.0), (24, 4.0), (24, 0.5)];
 
-/// Good enough: the largest share of a member, as a multiple of the mean. Below what is promised,
-/// since the next to join builds on it.
+/// The target for the largest share, as a multiple of the mean. It is stricter than the documented bound, because the
+/// next join builds on this one.
 const GOAL: f64 = 1.03;
 
-/// The tokens of the members of a first ring: evenly spaced and taken in turn, so that every member
-/// is a replica of equally many slots.
+/// Returns the tokens of an initial ring's members: evenly spaced and assigned round-robin, so that every member
+/// replicates the same number of slots.
 pub fn initial(members: usize, size: u16) -> Vec<Vec<Slot>> {
     let each = TOKENS.min(usize::from(size) / members);
     let count = each * members;
-    // A round of turns is rounded like the next, so always the same members get a slot more. With
-    // many members that is much of a share: there each round is rounded in another way.
+    // Every round has the same rounding error, so the same members always get an extra slot. With many members that is
+    // a large part of a share, so each round is then offset differently.
     let skewed = members > MOST_UNSKEWED;
-    // The last slot of an interval is its token, since a token owns what is before it.
+    // A token owns the slots up to itself, so it is the last slot of its interval.
     let token = |round: usize, member: usize| {
         let skew = if skewed { members * round / each } else { 0 };
         let turn = round * members + member + 1;
@@ -45,15 +45,15 @@ pub fn initial(members: usize, size: u16) -> Vec<Vec<Slot>> {
     (0..members).map(|member| (0..each).map(|round| token(round, member)).collect()).collect()
 }
 
-/// The tokens of `joining` more members, each in ascending order. Members that leave do not count
-/// for the balance, but keep their slots.
+/// Allocates tokens for `joining` new members, each list in ascending order. Leaving members do not count toward the
+/// balance, but their tokens stay occupied.
 ///
-/// With one join after the other, from a first ring of one or of three to a hundred members, and R
-/// of 1, 3 and 5, no member has more than 1.05 times the mean, and a join moves at most 1.05 times
-/// the joiner's fair share. After members left the balance is worse; as many joins as there are
-/// replicas improve it (one may not: a joiner takes each slot from its last owner).
+/// For sequential joins from an initial ring of one or three members up to a hundred, with R of 1, 3 or 5, no member
+/// has more than 1.05 times the mean, and a join moves at most 1.05 times the joiner's fair share. The balance is worse
+/// after members have left. R joins improve it; a single join may not, because a joiner takes each slot from its last
+/// replica.
 ///
-/// Fails where the ring has no slot left for each of them, or would have too many members.
+/// Fails if the ring lacks a free slot for each joiner, or would have too many members.
 pub fn join(
     members: &BTreeMap<NodeId, Member>,
     joining: usize,
@@ -71,7 +71,8 @@ pub fn join(
     Ok(allocated)
 }
 
-/// Whether a ring with these members has room for `joining` more. Fails as [`join`] does, which takes far longer.
+/// Checks whether a ring with these members has capacity for `joining` more. It fails as [`join`] does, but is much
+/// faster.
 pub fn check_room(
     members: &BTreeMap<NodeId, Member>,
     joining: usize,
@@ -94,7 +95,7 @@ pub fn check_room(
     }
 }
 
-/// The layout of the members that stay.
+/// Returns the layout of the members that stay.
 fn layout(members: &BTreeMap<NodeId, Member>, size: u16) -> Result<Layout, RingError> {
     let mut layout = Layout::new(size);
     for (id, member) in members {
@@ -114,10 +115,10 @@ fn layout(members: &BTreeMap<NodeId, Member>, size: u16) -> Result<Layout, RingE
     Ok(layout)
 }
 
-/// The layout with one more member, which has at most `room` tokens and at least one.
+/// Returns the layout with one more member, which gets between one and `max_tokens` tokens.
 fn with_joiner(layout: &Layout, replication: usize, room: usize) -> Layout {
     let mut best: Option<(f64, Layout)> = None;
-    // Without room for more tokens, the later tries would repeat the earlier ones.
+    // Without capacity for more tokens, the later attempts would repeat the earlier ones.
     for (tokens, evenness) in
         TRIES.into_iter().filter(|(tokens, _)| *tokens == TOKENS || room > TOKENS)
     {
@@ -132,15 +133,16 @@ fn with_joiner(layout: &Layout, replication: usize, room: usize) -> Layout {
             break;
         }
     }
-    best.expect("there are tries").1
+    best.expect("at least one attempt ran").1
 }
 
-/// One token after the other, each where it does most good.
+/// Places a joiner's tokens greedily, each where it improves the balance most.
 fn try_joiner(layout: &Layout, replication: usize, tokens: usize, evenness: f64) -> Layout {
     let mut layout = layout.clone();
     let joiner = layout.add_member();
     let members = layout.members();
-    // Where all own all, any tokens are even: what counts is that later ones find good gaps.
+    // If every member owns every slot, any tokens are balanced; all that matters is to leave good gaps for later
+    // joiners.
     let owned_by_all = replication >= members;
     let depth = replication.min(members - 1).max(1);
     let gaps = evenness * (depth - 1) as f64 + if owned_by_all { 4.0 } else { 0.0 };
@@ -151,8 +153,8 @@ fn try_joiner(layout: &Layout, replication: usize, tokens: usize, evenness: f64)
         layout.insert(steps, joiner);
     }
     for own in layout.tokens_of(joiner).len()..tokens {
-        // With the first token a small part of the share, with the last one all of it: so there is
-        // no token that takes much while later ones find nothing to do.
+        // The target grows with each token up to the full share, so that no early token takes so much that later ones
+        // have nothing to balance.
         let part = (own + 1) as f64 / tokens as f64;
         let found = Choice::new(&layout, joiner, depth, part, weights).best();
         let Some(slot) = found else { break };
@@ -178,7 +180,7 @@ mod tests {
         (1..).map(NodeId).zip(tokens.into_iter().map(member)).collect()
     }
 
-    /// Each node of a first cluster works out the tokens of all by itself, and one of them may run another version.
+    /// Each initial member computes all tokens by itself, and members may run different releases.
     #[test]
     fn a_ring_has_the_tokens_that_it_always_had() {
         let hash = |tokens: &[Vec<Slot>]| {

@@ -1,9 +1,8 @@
-//! How a ring may follow another, and what of it is to be agreed on and reported.
+//! Membership changes: the legal transitions between rings, and the members that must agree and report.
 //!
-//! A final ring is followed by a joint one, whose old owner sets are the final ring's, or by a final one with
-//! the same owners, in which members say where clients reach them. A joint ring is
-//! followed by its final ring, by the old ring (cancelled), or by a joint ring with the same old sets, so
-//! that a member that dies in the midst of a change blocks nothing.
+//! A final ring is followed by a joint ring whose old replica sets are the final ring's, or by a final ring that
+//! differs only in client addresses. A joint ring is followed by its final ring, by the old ring (a cancellation), or
+//! by a joint ring with the same old sets, so that a member that dies during a change does not block it.
 
 use std::{
     borrow::Cow,
@@ -16,101 +15,101 @@ use serde::{Deserialize, Serialize};
 use super::{Member, MemberState, NodeSet, Owners, Ring, RingError, RingValue, allocate};
 use crate::core::types::{Ballot, Epoch, NodeId};
 
-/// A change of the ring that somebody asks for.
+/// A requested change of the ring.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Change {
-    /// A process wants to be a member.
+    /// Add a process as a new member.
     Join(Joiner),
-    /// A member hands over what it holds, and is one no more.
+    /// Decommission a member, which hands over its slots and then leaves.
     Leave(NodeId),
-    /// A member is gone for good: the others make do without it.
+    /// Remove a member that is permanently down, without waiting for it.
     Evict(NodeId),
-    /// The change that is under way in this joint ring is given up.
+    /// Cancel the change in progress in the joint ring of this epoch.
     Cancel(Epoch),
-    /// Clients reach a member at this address.
+    /// Set a member's client address.
     Client(NodeId, String),
 }
 
-/// A process that wants to be a member.
+/// A process that requests to join.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Joiner {
-    /// Where its peers reach it.
+    /// The peer address.
     pub address: String,
-    /// Tells it from any other process that joined from the same address. Not zero.
+    /// The nonzero instance id, which distinguishes this process from any other that joined from the same address.
     pub instance: u64,
-    /// Where clients reach it. Empty: it did not say so.
+    /// The client address, or empty if the joiner announced none.
     pub client: String,
-    /// Members that have the same address under another name: they are no more.
+    /// Members whose addresses resolve to the joiner's under another name. The joiner replaces them.
     pub replaces: BTreeSet<NodeId>,
 }
 
 impl Joiner {
-    /// A process that its peers reach here.
+    /// Creates a joiner with this peer address and instance id.
     pub fn new(address: impl Into<String>, instance: u64) -> Self {
         let (address, client, replaces) = (address.into(), String::new(), BTreeSet::new());
         Self { address, instance, client, replaces }
     }
 
-    /// Whether a member is another process at the address of this one, and so is no more.
+    /// Returns whether the joiner replaces a member, which is a different process at the same address.
     pub(super) fn takes_over(&self, id: NodeId, member: &Member) -> bool {
         let is_same = member.address == self.address || self.replaces.contains(&id);
         is_same && member.instance != self.instance
     }
 }
 
-/// Why a change is refused. Nothing happened.
+/// The reason that a change is rejected. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
-    /// No such member.
-    #[error("{0} is no member of the ring")]
+    /// The node is not a member.
+    #[error("{0} is not a member of the ring")]
     NoMember(NodeId),
-    /// Fewer members than replicas would stay.
+    /// Fewer members than the replication factor would remain.
     #[error(
-        "only {stay} {} would stay, and each key is on {replication}: add a member first, or evict \
-         the one that is gone for good",
+        "only {stay} {} would remain, but the replication factor is {replication}; add a member first, or evict this \
+         one if it is permanently down",
         if *stay == 1 { "member" } else { "members" }
     )]
     TooFew {
-        /// The members that would stay.
+        /// The number of members that would remain.
         stay: usize,
-        /// R.
+        /// The replication factor.
         replication: usize,
     },
-    /// The last member cannot go.
-    #[error("{0} is the last member: to end the cluster, stop its process")]
+    /// The last member cannot be removed.
+    #[error("{0} is the last member; to shut down the cluster, stop its process")]
     Last(NodeId),
-    /// Forced, though those that stay can decide.
+    /// A forced ring was requested, although the remaining members can decide a normal change.
     #[error(
-        "no loss has to be accepted: the members that stay are a majority, and have a majority of each \
-         key's owners. If some of them are permanently down too, name them all; otherwise evict without --accept-loss"
+        "--accept-loss is not needed: the remaining members are a majority, and include enough replicas of every \
+         key; evict without --accept-loss, or, if more members are permanently down, name them all"
     )]
     NoNeed,
-    /// The join of this process was given up.
+    /// This process's join was cancelled.
     #[error(
-        "its join was given up, by an operator or because it was silent; start it again to try anew"
+        "the join was cancelled by an operator, or because the node stopped responding; start it again to retry"
     )]
     GivenUp,
-    /// There is no change to give up.
-    #[error("ring {} has no change under way that could be given up", .0.0)]
+    /// No change is in progress.
+    #[error("nothing to cancel: no membership change is in progress at epoch {}", .0.0)]
     NothingToCancel(Epoch),
-    /// The ring is full.
+    /// The resulting ring would be invalid, usually because it is full.
     #[error(transparent)]
     Ring(#[from] RingError),
 }
 
-/// What a member promised and accepted about the ring after its own.
+/// The Paxos acceptor state of a member, for the next ring.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Acceptor {
-    /// No proposal below this is taken.
+    /// The highest promised ballot. Proposals below it are rejected.
     pub promised: Option<Ballot>,
-    /// The proposal that was taken last.
+    /// The last accepted proposal.
     pub accepted: Option<(Ballot, Arc<Ring>)>,
 }
 
 type Members = BTreeMap<NodeId, Member>;
 
 impl Ring {
-    /// Whether a change is done, or on its way in a joint ring: nobody has to ask for it again.
+    /// Returns whether a change is complete or in progress in this ring, and so need not be requested again.
     pub fn reflects(&self, change: &Change) -> bool {
         let state = |node: &NodeId| self.members().get(node).map(|member| member.state);
         match change {
@@ -126,7 +125,7 @@ impl Ring {
         }
     }
 
-    /// Whether a change can be asked for on this ring, and why not.
+    /// Checks whether a change may be requested on this ring.
     pub fn allows(&self, change: &Change) -> Result<(), ChangeError> {
         let stay = self.members().values().filter(|member| member.state.is_new()).count();
         let is_leave = matches!(change, Change::Leave(_));
@@ -149,11 +148,11 @@ impl Ring {
             Change::Leave(node) | Change::Evict(node) => match self.members().get(node) {
                 None => Err(ChangeError::NoMember(*node)),
                 Some(member) if !member.state.is_new() => Ok(()),
-                // Those who leave stay where nobody else does.
+                // The last staying member may be evicted if a leaving member can stay in its place.
                 Some(_) if stay == 1 && (is_leave || !is_left()) => Err(ChangeError::Last(*node)),
                 Some(_) => {
                     let (stay, replication) = (stay - 1, self.replication());
-                    // With fewer members than replicas, each key is on all of them anyway.
+                    // With fewer than R members, every member already holds every key.
                     match is_leave && stay + 1 == replication {
                         true => Err(ChangeError::TooFew { stay, replication }),
                         false => Ok(()),
@@ -171,20 +170,20 @@ impl Ring {
         }
     }
 
-    /// The next ring, if one is due: with as many of the changes as can be made now, or with the change
-    /// that is under way brought to its end, because all who had to report did.
+    /// Returns the next ring, if one is due. It either applies as many of `changes` as are possible now, or completes
+    /// the change in progress if `is_synced` is set, which means that all required members have reported.
     pub fn after(&self, changes: &BTreeSet<Change>, is_synced: bool) -> Option<Ring> {
         let members = match self.is_joint() {
-            // What clients are told comes after who owns what.
+            // Ownership changes take priority over client addresses.
             false => self.begin(changes).or_else(|| self.with_clients(changes)),
             true => self.go_on(changes, is_synced),
         };
-        // A change that the ring has no room for is refused when it is asked for, not here.
+        // A change that exceeds the ring's capacity is rejected when it is requested, not here.
         members.and_then(|members| self.next(members).ok())
     }
 
-    /// Whether [`Ring::after`] has a next ring. That ring is not made for it: most of the time goes into choosing tokens
-    /// for those who join, and into the owners of all slots.
+    /// Returns whether [`Ring::after`] would return a ring, without building it. Building is expensive, because it
+    /// allocates the joiners' tokens and computes the replicas of all slots.
     pub fn is_due(&self, changes: &BTreeSet<Change>, is_synced: bool) -> bool {
         let begins = |change: &Change| !self.reflects(change) && self.allows(change).is_ok();
         let is_client = |change: &&Change| matches!(change, Change::Client(..));
@@ -193,7 +192,7 @@ impl Ring {
                 let (clients, others): (Vec<&Change>, Vec<&Change>) =
                     changes.iter().partition(is_client);
                 others.into_iter().any(begins)
-                    // Of several addresses of one member the last one counts, and that may be the one that it has.
+                    // The last of a member's several addresses wins, and may equal its current one.
                     || !clients.is_empty() && self.with_clients(changes).is_some()
             }
             true => {
@@ -204,7 +203,7 @@ impl Ring {
         }
     }
 
-    /// From a final ring to a joint one.
+    /// Returns the members of the joint ring that follows this final ring.
     fn begin(&self, changes: &BTreeSet<Change>) -> Option<Members> {
         let mut ring = Cow::Borrowed(self);
         for change in changes {
@@ -214,7 +213,7 @@ impl Ring {
             let mut members = ring.members().clone();
             match change {
                 Change::Join(joiner) => {
-                    // Another process of this address is no more.
+                    // The joiner replaces any other process at its address.
                     let same = members.iter().filter(|(id, m)| joiner.takes_over(**id, m));
                     for id in same.map(|(id, _)| *id).collect::<Vec<_>>() {
                         go(&mut members, id, MemberState::Evicted);
@@ -233,7 +232,7 @@ impl Ring {
                 }
                 Change::Cancel(_) | Change::Client(..) => {}
             }
-            // Only the members are taken from this ring: the epoch counts once.
+            // Only the members of this intermediate ring are used, so the epoch advances just once.
             if let Ok(next) = ring.next(members) {
                 ring = Cow::Owned(next);
             }
@@ -241,7 +240,7 @@ impl Ring {
         ring.is_joint().then(|| ring.members().clone())
     }
 
-    /// The same members, at the addresses for clients that they say.
+    /// Returns the members with the requested client addresses, or `None` if nothing changes.
     fn with_clients(&self, changes: &BTreeSet<Change>) -> Option<Members> {
         let mut members = self.members().clone();
         for change in changes {
@@ -254,12 +253,12 @@ impl Ring {
         (members != *self.members()).then_some(members)
     }
 
-    /// From a joint ring to the next.
+    /// Returns the members of the ring that follows this joint ring.
     fn go_on(&self, changes: &BTreeSet<Change>, is_synced: bool) -> Option<Members> {
         if changes.contains(&Change::Cancel(self.epoch())) {
             return Some(self.settled(MemberState::is_old));
         }
-        // One by one: each may be allowed, and all of them together not.
+        // Apply evictions one by one: each may be allowed alone, but not all together.
         let mut ring = Cow::Borrowed(self);
         for gone in self.gone_by(changes) {
             if ring.reflects(&Change::Evict(gone)) || ring.allows(&Change::Evict(gone)).is_err() {
@@ -278,11 +277,13 @@ impl Ring {
         is_synced.then(|| self.settled(MemberState::is_new))
     }
 
-    /// Some were allowed to leave because others stay or join. Where one of those is gone now, as many stay as each key needs.
+    /// Reverts leaves as needed to keep R members. A leave was allowed because other members stay or join, and one of
+    /// those may now be gone.
     fn keep_enough(&self, before: &Members, members: &mut Members) {
         let count = |of: &Members| of.values().filter(|member| member.state.is_new()).count();
         let (stay, replication) = (count(members), self.replication());
-        // Where there were too few in any case, each key is on all of them: who leaves goes on, if not all do.
+        // If there were already fewer than R members, all of them hold every key, so leaves proceed unless no member
+        // would remain.
         let counts = count(before) >= replication || members.len() < before.len() || stay == 0;
         let missing = match stay < count(before) && counts {
             true => replication.saturating_sub(stay),
@@ -292,8 +293,8 @@ impl Ring {
         leaving.take(missing).for_each(|member| member.state = MemberState::Active);
     }
 
-    /// Members that these changes say are gone: who is to be evicted, and who is no more, because another
-    /// process of its address wants to join. (That one has to wait until the ring is final.)
+    /// Returns the members that `changes` evict, either directly or because another process at their address requests
+    /// to join. That joiner must wait until the ring is final.
     fn gone_by(&self, changes: &BTreeSet<Change>) -> BTreeSet<NodeId> {
         let mut gone = BTreeSet::new();
         for change in changes {
@@ -301,7 +302,7 @@ impl Ring {
                 Change::Evict(node) => {
                     gone.insert(*node);
                 }
-                // One whose join was given up is no more itself.
+                // A cancelled joiner replaces no member.
                 Change::Join(joiner) if self.gave_up(joiner.instance) => {}
                 Change::Join(joiner) => {
                     let members = self.members().iter();
@@ -314,7 +315,7 @@ impl Ring {
         gone
     }
 
-    /// Only these members, and all of them Active.
+    /// Returns the members whose state satisfies `stays`, all set to Active.
     fn settled(&self, stays: fn(MemberState) -> bool) -> Members {
         let members = self.members().iter().filter(|(_, member)| stays(member.state));
         let active = |(id, member): (&NodeId, &Member)| {
@@ -323,20 +324,21 @@ impl Ring {
         members.map(active).collect()
     }
 
-    /// Whether two rings have the same [`Ring::settled`] members. Each member asks that of each proposal: nothing is copied.
+    /// Returns whether two rings have the same [`Ring::settled`] members. It copies nothing, because every member runs
+    /// it on every proposal.
     fn settles_like(&self, other: &Ring, stays: fn(MemberState) -> bool) -> bool {
         let [ours, theirs] = [self, other].map(|ring| {
             let members = ring.members().iter().filter(move |(_, member)| stays(member.state));
             members.map(|(id, Member { address, client, instance, state: _, tokens })| {
-                // Many have said nothing of clients, and nothing is compared faster as none.
+                // Many client addresses are empty, and `None` compares faster than an empty string.
                 (id, address, Some(client).filter(|it| !it.is_empty()), instance, tokens)
             })
         });
         ours.eq(theirs)
     }
 
-    /// Whether of each slot, without these members, so many of the old owners are left as a new one has to
-    /// pull from. Where not, no change that replaces them ends.
+    /// Returns whether, without these members, every slot keeps enough old replicas for a new replica to pull from. If
+    /// not, no change that replaces them can complete.
     pub fn can_lose(&self, gone: &BTreeSet<NodeId>) -> bool {
         self.owner_sets().all(|owners| {
             let left = owners.members(owners.old()).filter(|node| !gone.contains(node));
@@ -344,17 +346,16 @@ impl Ring {
         })
     }
 
-    /// The ring that an operator installs at `me`, a node that stays, where a majority is gone for good, or too
-    /// many owners of some slot: final,
-    /// without these members, and of an epoch that no decision of theirs can reach. What only they held
-    /// is lost; what the others hold spreads by comparison.
+    /// Returns the ring that an operator forces on the surviving node `me`, after the permanent loss of a majority of
+    /// the members or of too many replicas of some slot. The ring is final, omits the members in `gone`, and has an
+    /// epoch that none of their decisions can reach. Data that only they held is lost; anti-entropy spreads the rest.
     pub fn forced(&self, me: NodeId, gone: &BTreeSet<NodeId>) -> Result<Ring, ChangeError> {
         const FORCED_AHEAD: u64 = 1_000;
         if let Some(unknown) = gone.iter().find(|node| !self.members().contains_key(node)) {
             return Err(ChangeError::NoMember(*unknown));
         }
         let stays = |(id, member): &(&NodeId, &Member)| {
-            // Those who evicted it may be gone themselves by now.
+            // `me` stays even if it was evicted: the members that evicted it may now be gone.
             !gone.contains(id) && (**id == me || member.state != MemberState::Evicted)
         };
         let active = |(id, member): (&NodeId, &Member)| {
@@ -369,7 +370,7 @@ impl Ring {
         Ok(RingValue { epoch, members, given_up, ..self.value.clone() }.try_into()?)
     }
 
-    /// Whether `next` is one of the rings that may follow this one.
+    /// Returns whether `next` is a legal successor of this ring.
     pub fn may_be_followed_by(&self, next: &Ring) -> bool {
         let (ours, theirs) = (&self.value, &next.value);
         let constant = |ring: &RingValue| (ring.cluster, ring.size, ring.replication, ring.limits);
@@ -391,7 +392,7 @@ impl Ring {
         }
     }
 
-    /// Whether two rings have the same members, and clients reach some of them elsewhere.
+    /// Returns whether two rings have the same members, and differ in at least one client address.
     fn differs_in_clients_from(&self, next: &Ring) -> bool {
         let without = |ring: &Ring| -> Members {
             let members = ring.members().iter();
@@ -400,9 +401,9 @@ impl Ring {
         self.members() != next.members() && without(self) == without(next)
     }
 
-    /// Whether these members can decide on the next ring: a majority of the old members. All that
-    /// agreement needs is that two majorities meet; were one of the new members needed too, a change whose
-    /// new members die could not even be given up.
+    /// Returns whether `nodes` can decide the next ring, which takes a majority of the old members. Agreement needs
+    /// only that any two majorities intersect. If it also required a majority of the new members, a change whose new
+    /// members die could not even be cancelled.
     pub fn is_majority(&self, nodes: &BTreeSet<NodeId>) -> bool {
         let old = self.members().iter().filter(|(_, member)| member.state.is_old());
         let (count, has) = old.fold((0, 0), |(count, has), (id, _)| {
@@ -411,8 +412,8 @@ impl Ring {
         has > count / 2
     }
 
-    /// The members that must report before a joint ring may become final: those that have to pull, and
-    /// those that leave and have something to hand over.
+    /// Returns the members that must report before a joint ring may become final: those that pull slots, and those that
+    /// leave and have slots to hand over.
     pub fn reporters(&self) -> BTreeSet<NodeId> {
         let mut reporters = BTreeSet::new();
         for owners in self.owner_sets() {
@@ -426,44 +427,44 @@ impl Ring {
 }
 
 impl Owners {
-    /// Whether a node is among the old owners.
+    /// Returns whether a node is in the old replica set.
     #[inline]
     pub fn is_old(&self, node: NodeId) -> bool {
         self.position(node).is_some_and(|at| self.old.contains(at))
     }
 
-    /// Whether a node is among the new owners.
+    /// Returns whether a node is in the new replica set.
     #[inline]
     pub fn is_new(&self, node: NodeId) -> bool {
         self.position(node).is_some_and(|at| self.new.contains(at))
     }
 
-    /// Who has to get what the old owners hold: those that gain the slot, and, where the set shrinks,
-    /// those that stay, for a write may have been acknowledged only by those who go.
+    /// Returns the replicas that must pull the slot: those that gain it and, if the set shrinks, also those that stay,
+    /// because only departing replicas may have acknowledged a write.
     pub fn pullers(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.members(self.pulling())
     }
 
-    /// The same, as positions among the owners.
+    /// Returns [`Owners::pullers`] as positions in the replica list.
     fn pulling(&self) -> NodeSet {
         let shrinks = self.new.len() < self.old.len();
         if shrinks { self.new } else { self.new.without(self.old) }
     }
 
-    /// Whether a node is one of those.
+    /// Returns whether a node must pull the slot.
     pub fn pulls(&self, node: NodeId) -> bool {
-        // Most changes leave most slots as they are.
+        // Most changes leave most slots untouched.
         self.old != self.new && self.position(node).is_some_and(|at| self.pulling().contains(at))
     }
 
-    /// From how many of the old owners one has to pull, so that each of their majorities is met.
+    /// Returns how many old replicas a puller must read from, to intersect every majority of them.
     #[inline]
     pub fn needed(&self) -> usize {
         self.old.len() - self.old.len() / 2
     }
 }
 
-/// A member is to go, as Leaving or as Evicted; one that only joins is left out at once.
+/// Marks a member as Leaving or Evicted. A member that is still joining is removed at once.
 fn go(members: &mut Members, node: NodeId, state: MemberState) {
     match members.get_mut(&node) {
         Some(member) if member.state == MemberState::Joining => drop(members.remove(&node)),

@@ -1,16 +1,15 @@
-//! The tokens of the members that count, and what each of these has by them.
+//! The allocator's working copy of a ring: the tokens of the members that stay, and each member's share.
 
 use crate::core::types::Slot;
 
-/// A token of a member, which is named by a small number of its own.
+/// A token: its slot, and its member's index in the layout.
 #[derive(Clone, Copy, Debug)]
 pub struct Token {
     pub at: usize,
     pub member: usize,
 }
 
-/// Tokens in the order of the ring. Slots may be taken that have no token here: those of members
-/// that leave.
+/// Tokens in ring order. A slot may be occupied without having a token here, if it holds a leaving member's token.
 #[derive(Clone, Debug)]
 pub struct Layout {
     size: usize,
@@ -20,25 +19,25 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// No tokens, of no members.
+    /// Creates an empty layout.
     pub fn new(size: u16) -> Self {
         let size = usize::from(size);
         Self { size, members: 0, tokens: Vec::new(), taken: vec![false; size] }
     }
 
-    /// Takes a slot away. False if it is none, or taken.
+    /// Marks a slot as occupied. Returns false if it is out of range or already occupied.
     pub fn take(&mut self, slot: Slot) -> bool {
         let slot = self.taken.get_mut(usize::from(slot.0));
         slot.is_some_and(|taken| !std::mem::replace(taken, true))
     }
 
-    /// One more member, without tokens.
+    /// Adds a member without tokens, and returns its index.
     pub fn add_member(&mut self) -> usize {
         self.members += 1;
         self.members - 1
     }
 
-    /// A token for a member, at a slot that the caller took, or knows to be free.
+    /// Adds a member's token at a slot that the caller has taken, or knows to be free.
     pub fn insert(&mut self, at: usize, member: usize) {
         self.taken[at] = true;
         let place = self.tokens.partition_point(|token| token.at < at);
@@ -57,36 +56,36 @@ impl Layout {
         &self.tokens
     }
 
-    /// How many slots no token is at.
+    /// Returns the number of unoccupied slots.
     pub fn free(&self) -> usize {
         self.taken.iter().filter(|taken| !**taken).count()
     }
 
-    /// The slots of a member's tokens, ascending.
+    /// Returns a member's tokens, in ascending order.
     pub fn tokens_of(&self, member: usize) -> Vec<Slot> {
         let own = self.tokens.iter().filter(|token| token.member == member);
         own.map(|token| Slot(u16::try_from(token.at).expect("below the ring's size"))).collect()
     }
 
-    /// The token before that at `index`, going round.
+    /// Returns the index of the previous token, wrapping around.
     pub fn before(&self, index: usize) -> usize {
         index.checked_sub(1).unwrap_or(self.tokens.len() - 1)
     }
 
-    /// How many slots belong to the token at `index` first: those after the token before it.
+    /// Returns the number of slots after the previous token, up to and including the token at `index`.
     pub fn gap(&self, index: usize) -> usize {
         let from = self.tokens[self.before(index)].at;
         let to = self.tokens[index].at;
         if to > from { to - from } else { to + self.size - from }
     }
 
-    /// The slot that is so many after one, going round once at most.
+    /// Returns the slot `steps` after `from`, wrapping around at most once.
     pub fn after(&self, from: usize, steps: usize) -> usize {
         (from + steps).checked_sub(self.size).unwrap_or(from + steps)
     }
 
-    /// The free slot nearest to the one `steps` after `from`, and after `from` by less than `within`;
-    /// how far after.
+    /// Finds the free slot nearest to `from + steps`, and less than `within` after `from`. Returns its distance from
+    /// `from`.
     pub fn free_near(&self, from: usize, steps: usize, within: usize) -> Option<usize> {
         let is_free = |steps: &usize| !self.taken[self.after(from, *steps)];
         let down = (1..=steps.min(within.saturating_sub(1))).rev().find(is_free);
@@ -98,7 +97,7 @@ impl Layout {
         }
     }
 
-    /// For each member, of how many slots it is among the first `depth` distinct members.
+    /// Returns, for each member, the number of slots for which it is among the first `depth` distinct members.
     pub fn shares(&self, depth: usize) -> Vec<usize> {
         let mut shares = vec![0; self.members];
         let mut seen = vec![usize::MAX; self.members];
@@ -119,13 +118,12 @@ impl Layout {
         shares
     }
 
-    /// For each token, who no longer owns the slots that belong to it first if `joiner` becomes an
-    /// owner: the last of `depth` distinct members. None where `joiner` is an owner, or there are
-    /// fewer members.
+    /// Returns, for each token, the member that loses the token's gap if `joiner` becomes a replica: the last of
+    /// `depth` distinct members. `None` if `joiner` is already a replica, or if there are fewer than `depth` members.
     pub fn losers(&self, depth: usize, joiner: usize) -> Vec<Option<usize>> {
         let count = self.tokens.len();
         let member = |index: usize| self.tokens[index.checked_sub(count).unwrap_or(index)].member;
-        // A window from each token to the last of its owners: its end never goes back.
+        // Slide a window from each token to its last replica. The window's end never moves back.
         let mut inside = vec![0u32; self.members];
         let (mut distinct, mut end) = (0, 0);
         let mut losers = Vec::with_capacity(count);

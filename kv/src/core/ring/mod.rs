@@ -1,7 +1,7 @@
-//! The ring as a value: who is a member, where each member sits, and who owns each slot.
+//! The ring: an immutable value that lists the members and their tokens, and so determines each slot's replicas.
 //!
-//! Source: DeCandia et al., "Dynamo" (2007), section 4.2 for the ring and its virtual nodes; the old
-//! and the new owner set of a joint ring follow Ongaro and Ousterhout, "Raft" (2014), section 6.
+//! Source: DeCandia et al., "Dynamo" (2007), section 4.2, for the ring and its virtual nodes. The old and new replica
+//! sets of a joint ring follow Ongaro and Ousterhout, "Raft" (2014), section 6.
 
 mod admission;
 pub mod allocate;
@@ -33,35 +33,36 @@ use crate::core::{
     types::{Epoch, Limits, NodeId, Slot},
 };
 
-/// The most members that a ring may have, those that join and leave included.
+/// The maximum number of members in a ring, including joining and leaving ones.
 pub const MAX_MEMBERS: usize = 200;
-/// The most tokens of a member: more than any is allocated.
+/// The maximum number of tokens per member. The allocator never assigns this many.
 const MOST_TOKENS: usize = 64;
-/// Joins that were given up and are remembered, so that who asks on is told: the oldest is forgotten first.
+/// The number of cancelled joins that a ring remembers, to reject joiners that keep retrying. The oldest is dropped
+/// first.
 const MOST_GIVEN_UP: usize = 64;
-/// The last epoch that a ring may have.
+/// The highest valid epoch.
 const MAX_EPOCH: Epoch = Epoch(1 << 62);
 
-/// What a member is doing.
+/// The state of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum MemberState {
-    /// In the new owner sets only: it is being filled.
+    /// In the new replica sets only, and pulling its slots.
     Joining,
-    /// In the old and in the new owner sets.
+    /// In both the old and the new replica sets.
     Active,
-    /// In the old owner sets only: it hands over what it holds.
+    /// In the old replica sets only, and handing over its slots.
     Leaving,
-    /// In the old owner sets only: it is gone for good, and nobody waits for it.
+    /// In the old replica sets only. The member is permanently down, and no step waits for it.
     Evicted,
 }
 
 impl MemberState {
-    /// Whether such a member is in the old owner sets.
+    /// Returns whether a member in this state is in the old replica sets.
     pub fn is_old(self) -> bool {
         self != Self::Joining
     }
 
-    /// Whether such a member is in the new owner sets.
+    /// Returns whether a member in this state is in the new replica sets.
     pub fn is_new(self) -> bool {
         matches!(self, Self::Joining | Self::Active)
     }
@@ -70,19 +71,19 @@ impl MemberState {
 /// A member of a ring.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Member {
-    /// Where its peers reach it.
+    /// The peer address.
     pub address: String,
-    /// Where clients reach it. Empty: it has not said so yet.
+    /// The client address, or empty if the member has not announced one yet.
     pub client: String,
-    /// Tells this process from any other that joined from the same address.
+    /// The instance id, which distinguishes this process from any other that joined from the same address.
     pub instance: u64,
-    /// What it is doing.
+    /// The membership state.
     pub state: MemberState,
-    /// The slots at which it sits: its virtual nodes, in ascending order.
+    /// The member's tokens (virtual nodes), in ascending order.
     pub tokens: Vec<Slot>,
 }
 
-/// Tells one cluster's rings from another's. Decided when the ring is formed, kept for ever.
+/// The id of a cluster. It is derived at bootstrap and never changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClusterId(pub u64);
@@ -93,94 +94,95 @@ impl fmt::Display for ClusterId {
     }
 }
 
-/// Why members do not make a ring.
+/// The reason that a ring is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RingError {
-    /// No member, or none that stays.
+    /// The old or the new set of members is empty.
     #[error("a ring needs at least one member that is not joining and one that is not leaving")]
     NoMembers,
-    /// More members than [`MAX_MEMBERS`], or than slots.
-    #[error("{given} members are too many: a ring of {size} slots has at most {limit}")]
+    /// There are more members than [`MAX_MEMBERS`], or than slots.
+    #[error("too many members ({given}): a ring of {size} slots allows at most {limit}")]
     TooManyMembers {
-        /// The members given.
+        /// The number of members.
         given: usize,
-        /// The limit.
+        /// The maximum number of members.
         limit: usize,
-        /// The ring's slots.
+        /// The number of slots.
         size: u16,
     },
-    /// R is not between 1 and the most members.
-    #[error("replication {replication} is not between 1 and {MAX_MEMBERS}")]
+    /// The replication factor is not between 1 and [`MAX_MEMBERS`].
+    #[error("replication factor {replication} is not between 1 and {MAX_MEMBERS}")]
     Replication {
-        /// The R given.
+        /// The replication factor.
         replication: usize,
-        /// The members given.
+        /// The number of members.
         members: usize,
     },
-    /// A member without tokens, with a token twice, or beyond the ring.
-    #[error("the tokens of member {0} are missing, out of range or another's")]
+    /// A member has no tokens, a duplicate token or a token out of range.
+    #[error("the tokens of member {0} are missing, out of range or duplicated")]
     Tokens(NodeId),
-    /// More tokens than a member ever has.
+    /// A member has too many tokens.
     #[error("member {0} has more than {MOST_TOKENS} tokens")]
     TooManyTokens(NodeId),
-    /// An epoch that no cluster reaches.
-    #[error("the epoch {} is beyond {}", .0.0, MAX_EPOCH.0)]
+    /// The epoch is higher than any real cluster reaches.
+    #[error("epoch {} exceeds the maximum of {}", .0.0, MAX_EPOCH.0)]
     Epoch(Epoch),
-    /// More joins that were given up than are remembered.
-    #[error("a ring remembers at most {MOST_GIVEN_UP} joins that were given up")]
+    /// The list of cancelled joins is too long.
+    #[error("the ring lists more than {MOST_GIVEN_UP} cancelled joins")]
     GivenUp,
-    /// A member whose id the ring has not handed out yet.
-    #[error("the ring has not handed out the id {0} yet")]
+    /// A member has an id that the ring has not yet assigned.
+    #[error("the ring has not yet assigned the member id {0}")]
     Id(NodeId),
-    /// Fewer slots without a token than members that join.
-    #[error("{joining} members cannot join: of {size} slots {free} are without a token")]
+    /// There are fewer free slots than joining members.
+    #[error("cannot add {joining} members: only {free} of {size} slots are free for tokens")]
     Full {
-        /// The ring's slots.
+        /// The number of slots.
         size: u16,
-        /// Slots without a token.
+        /// The number of slots without a token.
         free: usize,
-        /// The members that are to join.
+        /// The number of joining members.
         joining: usize,
     },
-    /// Two members have one address.
-    #[error("the address {0:?} is given twice")]
+    /// Two members have the same address.
+    #[error("duplicate member address {0:?}")]
     Address(String),
-    /// Keys or values may be longer than any cluster takes.
-    #[error("keys may have {} at most and values {}, not {} and {}", Limits::MOST.key, Limits::MOST.value, .0.key, .0.value)]
+    /// The key or value limit exceeds the hard limit.
+    #[error("the key and value limits may be at most {} and {}, not {} and {}", Limits::MOST.key, Limits::MOST.value, .0.key, .0.value)]
     Limits(Limits),
 }
 
-/// The value that all members agree on. Immutable: a change makes a ring of the next epoch.
+/// The membership and data placement that all members agree on. A ring is immutable: a change creates a ring of the
+/// next epoch.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "RingValue")]
 pub struct Ring {
     value: RingValue,
-    /// The value's hash, taken once: a model checker hashes rings in each state.
+    /// The cached hash of `value`. The model checker hashes rings in every state.
     fingerprint: u64,
-    /// Distinct owner sets, and which of them each slot has. Derived, so not part of equality.
+    /// The distinct replica sets; `table` maps each slot to one of them. Both are derived, and not part of equality.
     sets: Vec<Arc<Owners>>,
     table: Vec<u16>,
-    /// How many members are not joining.
+    /// The number of members that are not joining.
     old_members: usize,
     is_joint: bool,
-    /// What each member is doing.
+    /// The state of each member.
     states: NodeMap<MemberState>,
 }
 
-/// What of a ring is not derived.
+/// The serialized part of a ring, from which the rest is derived.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 struct RingValue {
     cluster: ClusterId,
     epoch: Epoch,
     size: u16,
     replication: usize,
-    /// The id of the next member that joins. Ids are never used again.
+    /// The id of the next member to join. Ids are never reused.
     next_id: NodeId,
     members: BTreeMap<NodeId, Member>,
-    /// Processes whose join was given up, the latest last. They may still ask: they are not to join after all.
+    /// The instance ids of cancelled joins, oldest first. These processes may still retry, and must be rejected.
     given_up: Vec<u64>,
-    /// How long keys and values may be. The same on each member: else one would refuse what another takes. Journals
-    /// rely on its being the last: older ones have rings without it.
+    /// The key and value limits. All members must share them, or one would reject what another accepts. This field must
+    /// stay last, because older journals hold rings without it.
     limits: Limits,
 }
 
@@ -234,8 +236,8 @@ impl TryFrom<RingValue> for Ring {
 }
 
 impl Ring {
-    /// The first ring of a cluster: `addresses` become the members n1, n2, … in their order.
-    /// The same list makes the same ring on each node.
+    /// Creates a cluster's initial ring. `addresses` become the members n1, n2, … in order, so the same list yields the
+    /// same ring on every node.
     pub fn form(addresses: &[String], replication: usize, size: u16) -> Result<Self, RingError> {
         let count = addresses.len();
         let limit = MAX_MEMBERS.min(usize::from(size));
@@ -269,7 +271,7 @@ impl Ring {
             .try_into()
     }
 
-    /// The first ring of a cluster in which keys and values may be so long. It is another cluster than with other limits.
+    /// Sets the key and value limits of an initial ring. Different limits yield a different cluster id.
     pub fn with_limits(self, limits: Limits) -> Result<Self, RingError> {
         if limits == self.value.limits {
             return Ok(self);
@@ -279,7 +281,7 @@ impl Ring {
         RingValue { cluster, limits, ..self.value }.try_into()
     }
 
-    /// The first ring of a cluster that has a name. It is another cluster than the nameless one of the same members.
+    /// Mixes a cluster name into the cluster id of an initial ring. An empty name changes nothing.
     pub fn named(self, name: &str) -> Result<Self, RingError> {
         if name.is_empty() {
             return Ok(self);
@@ -289,7 +291,7 @@ impl Ring {
         RingValue { cluster, ..self.value }.try_into()
     }
 
-    /// A later ring of the same cluster with other members.
+    /// Creates the ring of the next epoch, with these members.
     pub fn next(&self, members: BTreeMap<NodeId, Member>) -> Result<Self, RingError> {
         let epoch = Epoch(self.value.epoch.0 + 1);
         let above = members.keys().max().map_or(NodeId(1), |id| NodeId(id.0.saturating_add(1)));
@@ -298,12 +300,12 @@ impl Ring {
         RingValue { epoch, next_id, members, given_up, ..self.value.clone() }.try_into()
     }
 
-    /// Whether the join of a process was given up: by an operator, or because it was silent.
+    /// Returns whether a process's join was cancelled, by an operator or because the process stopped responding.
     pub fn gave_up(&self, instance: u64) -> bool {
         self.value.given_up.contains(&instance)
     }
 
-    /// The joins that were given up, once these are the members.
+    /// Returns the cancelled joins of a successor ring that has these members.
     fn given_up_with(&self, members: &BTreeMap<NodeId, Member>) -> Vec<u64> {
         let dropped = self.members().iter().filter(|(id, member)| {
             member.state == MemberState::Joining && !members.contains_key(id)
@@ -314,63 +316,63 @@ impl Ring {
         all
     }
 
-    /// Which cluster's ring this is.
+    /// Returns the cluster id.
     pub fn cluster(&self) -> ClusterId {
         self.value.cluster
     }
 
-    /// The number of this ring.
+    /// Returns the epoch.
     pub fn epoch(&self) -> Epoch {
         self.value.epoch
     }
 
-    /// The number of slots.
+    /// Returns the number of slots.
     pub fn size(&self) -> u16 {
         self.value.size
     }
 
-    /// R: on how many distinct members each key is.
+    /// Returns the replication factor R: the number of distinct members that store each key.
     pub fn replication(&self) -> usize {
         self.value.replication
     }
 
-    /// How long keys and values may be.
+    /// Returns the key and value limits.
     pub fn limits(&self) -> Limits {
         self.value.limits
     }
 
-    /// The members by id.
+    /// Returns the members by id.
     pub fn members(&self) -> &BTreeMap<NodeId, Member> {
         &self.value.members
     }
 
-    /// How many members are in the old owner sets: all but those that join.
+    /// Returns the number of old members: all except those that are joining.
     pub fn old_members(&self) -> usize {
         self.old_members
     }
 
-    /// Whether a member joins or leaves.
+    /// Returns whether a membership change is in progress.
     pub fn is_joint(&self) -> bool {
         self.is_joint
     }
 
-    /// What each member is doing: sooner found than the member.
+    /// Returns the state of each member, in a map that is faster to query than [`Ring::members`].
     pub fn states(&self) -> &NodeMap<MemberState> {
         &self.states
     }
 
-    /// Whether a node is a member.
+    /// Returns whether a node is a member.
     #[inline]
     pub fn has(&self, node: NodeId) -> bool {
         self.states.get(node).is_some()
     }
 
-    /// The slot of a key.
+    /// Returns the slot of a key.
     pub fn slot_of(&self, key: &(impl AsRef<[u8]> + ?Sized)) -> Slot {
         slot_of(key, self.value.size)
     }
 
-    /// The members that own a slot together with `node`, ascending, without `node`.
+    /// Returns the other members that share a slot with `node`, in ascending order.
     pub fn peers_of(&self, node: NodeId) -> Vec<NodeId> {
         let shared = self.sets.iter().filter(|owners| owners.position(node).is_some());
         let peers: NodeMap<()> =
@@ -378,12 +380,12 @@ impl Ring {
         peers.keys().filter(|peer| *peer != node).collect()
     }
 
-    /// The distinct owner sets of the ring.
+    /// Returns the ring's distinct replica sets.
     pub fn owner_sets(&self) -> impl Iterator<Item = &Owners> {
         self.sets.iter().map(Arc::as_ref)
     }
 
-    /// The owners of a slot.
+    /// Returns the replicas of a slot.
     #[inline]
     pub fn owners(&self, slot: Slot) -> &Arc<Owners> {
         let set = self.table[usize::from(slot.0)];
@@ -398,7 +400,7 @@ impl RingValue {
             let given = self.members.len();
             return Err(RingError::TooManyMembers { given, limit, size: self.size });
         }
-        // Those after it are still to be counted, too.
+        // Leave headroom, so that later epochs cannot overflow.
         if self.epoch > MAX_EPOCH {
             return Err(RingError::Epoch(self.epoch));
         }
@@ -425,7 +427,7 @@ impl RingValue {
             slot.is_some_and(|taken| !std::mem::replace(taken, true))
         };
         for (id, member) in &self.members {
-            // The owners of each are looked for: whoever sends us a ring must not keep us busy with that.
+            // Each token costs a replica lookup, so an unbounded number would let a peer's ring keep this node busy.
             if member.tokens.len() > MOST_TOKENS {
                 return Err(RingError::TooManyTokens(*id));
             }
@@ -585,7 +587,7 @@ mod tests {
         assert_eq!(forced(&[1, 2, 3]), Err(ChangeError::Ring(RingError::NoMembers)));
     }
 
-    /// Found in review: it was left out of its own ring, and nobody was left.
+    /// The surviving member must not be left out of its own forced ring, which would then be empty.
     #[test]
     fn a_member_goes_on_alone_though_those_that_are_gone_had_evicted_it() {
         let (me, gone) = (NodeId(1), [2, 3, 4].map(NodeId).into());
@@ -594,7 +596,7 @@ mod tests {
         assert_eq!(alone.members().keys().collect::<Vec<_>>(), [&me]);
     }
 
-    /// Found by trying: of four members one left and a dead one was evicted, and each key was on two in place of three.
+    /// If one of four members left while another was evicted, each key would have two replicas instead of three.
     #[test]
     fn who_was_to_leave_stays_when_another_one_is_evicted() {
         let changes = [Change::Leave(NodeId(1)), Change::Evict(NodeId(2))];
@@ -608,7 +610,7 @@ mod tests {
         }
     }
 
-    /// Found in review: two left because two had joined, one of these died, and the others were fewer than R.
+    /// Two members may leave because two join. If a joiner then dies, fewer than R members would remain.
     #[test]
     fn as_many_stay_as_each_key_needs_when_one_that_joined_for_them_is_gone() {
         let join = |name: &str, instance| Change::Join(Joiner::new(name, instance));

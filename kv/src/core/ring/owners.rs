@@ -1,16 +1,17 @@
-//! The owners of a slot, and sets of them.
+//! The replicas of a slot, and bit sets over them.
 
 use crate::core::types::NodeId;
 
-/// A set of positions in an owner list, at most 256.
+/// A bit set of up to 256 positions in a replica list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct NodeSet([u64; 4]);
 
 impl NodeSet {
-    /// No position.
+    /// The empty set.
     pub const EMPTY: Self = Self([0; 4]);
 
-    /// Just this position. Nearly always it is in the first word, and then the words can stay in registers.
+    /// Returns the set of one position. It is nearly always in the first word, and then the words can stay in
+    /// registers.
     #[inline]
     fn of(at: usize) -> Self {
         #[cold]
@@ -22,7 +23,7 @@ impl NodeSet {
         if at < 64 { Self([1 << at, 0, 0, 0]) } else { far(at) }
     }
 
-    /// Adds a position. False when it was there already.
+    /// Adds a position. Returns false if it was already present.
     #[inline]
     pub fn insert(&mut self, at: usize) -> bool {
         let fresh = !self.contains(at);
@@ -30,46 +31,46 @@ impl NodeSet {
         fresh
     }
 
-    /// Takes a position out.
+    /// Removes a position.
     #[inline]
     pub fn remove(&mut self, at: usize) {
         *self = self.without(Self::of(at));
     }
 
-    /// Whether the position is in the set.
+    /// Returns whether the position is in the set.
     #[inline]
     pub fn contains(self, at: usize) -> bool {
         if at < 64 { self.0[0] >> at & 1 == 1 } else { !self.and(Self::of(at)).is_empty() }
     }
 
-    /// How many positions are in the set.
+    /// Returns the number of positions in the set.
     #[inline]
     pub fn len(self) -> usize {
         let [first, rest @ ..] = self.0;
-        // Nearly always there are no more than 64 positions.
+        // Nearly always, only the first word is in use.
         let more = || rest.iter().map(|word| word.count_ones()).sum::<u32>();
         (first.count_ones() + if rest == [0; 3] { 0 } else { more() }) as usize
     }
 
-    /// Whether the set has no position.
+    /// Returns whether the set is empty.
     #[inline]
     pub fn is_empty(self) -> bool {
         self.0 == [0; 4]
     }
 
-    /// What both sets have.
+    /// Returns the intersection.
     #[inline]
     pub fn and(self, other: Self) -> Self {
         Self(std::array::from_fn(|word| self.0[word] & other.0[word]))
     }
 
-    /// What either set has.
+    /// Returns the union.
     #[inline]
     pub fn or(self, other: Self) -> Self {
         Self(std::array::from_fn(|word| self.0[word] | other.0[word]))
     }
 
-    /// What this set has and the other one lacks.
+    /// Returns the difference.
     #[inline]
     pub fn without(self, other: Self) -> Self {
         Self(std::array::from_fn(|word| self.0[word] & !other.0[word]))
@@ -86,51 +87,51 @@ impl FromIterator<usize> for NodeSet {
     }
 }
 
-/// The owners of a slot.
+/// The replicas of a slot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Owners {
-    /// All owners: the old ones in the ring's order, then those that are only in the new set.
+    /// All replicas: the old ones in ring order, then those that are only in the new set.
     pub(super) all: Vec<NodeId>,
-    /// Which of `all` are the old owners.
+    /// The positions of the old replicas in `all`.
     pub(super) old: NodeSet,
-    /// Which of `all` are the new owners. The same as `old` unless the ring is joint.
+    /// The positions of the new replicas in `all`. Equal to `old` unless the ring is joint.
     pub(super) new: NodeSet,
 }
 
 impl Owners {
-    /// All owners, old ones first.
+    /// Returns all replicas, old ones first.
     pub fn all(&self) -> &[NodeId] {
         &self.all
     }
 
-    /// The old owners, as positions in [`Owners::all`].
+    /// Returns the old replicas, as positions in [`Owners::all`].
     pub fn old(&self) -> NodeSet {
         self.old
     }
 
-    /// The new owners, as positions in [`Owners::all`].
+    /// Returns the new replicas, as positions in [`Owners::all`].
     pub fn new_set(&self) -> NodeSet {
         self.new
     }
 
-    /// The position of `node` among the owners.
+    /// Returns the position of `node` among the replicas.
     #[inline]
     pub fn position(&self, node: NodeId) -> Option<usize> {
         self.all.iter().position(|owner| *owner == node)
     }
 
-    /// The positions of some of the owners.
+    /// Returns the positions of the replicas that satisfy `predicate`.
     pub fn positions(&self, is_meant: impl Fn(&NodeId) -> bool) -> NodeSet {
         (0..self.all.len()).filter(|at| is_meant(&self.all[*at])).collect()
     }
 
-    /// Whether `node` is the only owner, and stays it.
+    /// Returns whether `node` is the sole replica in both the old and the new set.
     #[inline]
     pub fn are_only(&self, node: NodeId) -> bool {
         self.all == [node] && self.old == self.new
     }
 
-    /// The owners in a set of positions.
+    /// Returns the replicas at these positions.
     pub fn members(&self, set: NodeSet) -> impl Iterator<Item = NodeId> + '_ {
         self.all.iter().enumerate().filter(move |(at, _)| set.contains(*at)).map(|(_, node)| *node)
     }

@@ -1,46 +1,46 @@
-//! Where one more token of a joining member does most good.
+//! Token placement: the best slot for a joining member's next token.
 //!
-//! A token takes over what is between it and the token before it, and behind that token what has
-//! fewer than R other members on the way: the last owner of each of these slots loses it. So only
-//! the part of one gap is a free choice, and the cost of that choice is a parabola: the best slot of
-//! each gap is known without trying its slots.
+//! A new token takes over the slots between the previous token and itself, and also the earlier slots that reach it
+//! past fewer than R other members. The last replica of each such slot loses it. The only free choice is thus how to
+//! split one gap. The cost of that choice is a parabola, so the best slot of each gap is found without trying its
+//! slots.
 
 use super::layout::Layout;
 
-/// What is to be even, other than how many slots each member has as a replica.
+/// The weights of the secondary goals. The primary goal is an equal number of replicated slots per member.
 #[derive(Clone, Copy, Debug)]
 pub struct Weights {
-    /// How many slots each member owns first: where clients that know the ring ask.
+    /// The weight of an equal number of slots per member as first replica, to which ring-aware clients send requests.
     pub firsts: f64,
-    /// The distances between tokens. What a token takes is mostly whole gaps: where many are tiny,
-    /// later members find nothing to take.
+    /// The weight of even gaps between tokens. A token mostly takes entire gaps, so many tiny gaps leave later members
+    /// nothing to take.
     pub gaps: f64,
 }
 
-/// The ring at the moment of a choice.
+/// The state of the ring while one token is being placed.
 pub struct Choice<'a> {
     layout: &'a Layout,
     joiner: usize,
     depth: usize,
     weights: Weights,
-    /// How many slots each member has too many as a replica; below 0, too few.
+    /// Each member's replicated slots minus its fair share.
     excess: Vec<f64>,
-    /// The same of slots that it owns first.
+    /// The same, for the slots of which the member is first replica.
     excess_firsts: Vec<f64>,
     losers: Vec<Option<usize>>,
 }
 
-/// What a token takes behind the gap that it is in.
+/// The slots that a token takes from the gaps before its own.
 struct Behind {
     lost: Vec<f64>,
     losers: Vec<usize>,
-    /// For each member, the gap for which it was met last.
+    /// For each member, the gap whose walk last encountered it.
     met: Vec<usize>,
 }
 
 impl<'a> Choice<'a> {
-    /// A choice for the member `joiner`, which is to have `part` of its fair share with this token.
-    /// `depth` is R, below the number of members.
+    /// Prepares to place a token that brings `joiner` to `fraction` of its fair share. `depth` is R, capped below the
+    /// number of members.
     pub fn new(
         layout: &'a Layout,
         joiner: usize,
@@ -60,8 +60,7 @@ impl<'a> Choice<'a> {
         Self { layout, joiner, depth, weights, excess, excess_firsts, losers }
     }
 
-    /// The free slot that makes the cost least: one by which the joiner gains something, if there is
-    /// any.
+    /// Returns the free slot with the lowest cost, preferring slots by which the joiner gains any load.
     pub fn best(&self) -> Option<usize> {
         let members = self.layout.members();
         let mut behind =
@@ -85,7 +84,7 @@ impl<'a> Choice<'a> {
         best.map(|(_, _, slot)| slot)
     }
 
-    /// What a token in a gap takes from whom, without the gap itself.
+    /// Computes how many slots a token in `gap` takes from each member, excluding the gap itself.
     fn walk_back(&self, gap: usize, behind: &mut Behind) {
         let mut others = 0;
         let mut index = gap;
@@ -111,15 +110,15 @@ impl<'a> Choice<'a> {
         }
     }
 
-    /// The best free slot of a gap, with the change of the cost: the sum of the squares of what each
-    /// member has too many, as a replica and, weighted, as first owner, and of the gaps, weighted.
+    /// Returns the best free slot of a gap, and the change in cost. The cost is the sum of the squares of each member's
+    /// excess as a replica, its weighted excess as first replica, and the weighted gaps.
     fn in_gap(&self, gap: usize, behind: &Behind) -> Option<(f64, usize)> {
         let width = self.layout.gap(gap);
         let owner = self.layout.tokens()[gap].member;
         let loser = self.losers[gap];
         let gained: f64 = behind.losers.iter().map(|loser| behind.lost[*loser]).sum();
         let joiner = self.excess[self.joiner] + gained;
-        // The cost of x slots of the gap is square * x² + linear * x + what does not depend on x.
+        // The cost of taking x slots of the gap is square * x² + linear * x + a constant.
         let (mut square, mut linear) =
             (2.0 * self.weights.gaps, -2.0 * self.weights.gaps * width as f64);
         if let Some(loser) = loser {
@@ -152,7 +151,7 @@ mod tests {
     use super::*;
     use crate::core::types::Slot;
 
-    /// The cost as it is defined: the sum of the squares of what each member has too many, and of the gaps.
+    /// Computes the cost from its definition: the sum of the squares of each member's excess and of the gaps.
     fn cost(layout: &Layout, joiner: usize, depth: usize, part: f64, weights: Weights) -> f64 {
         let squares = |depth: usize| -> f64 {
             let fair = (layout.size() * depth) as f64 / layout.members() as f64;
@@ -167,7 +166,7 @@ mod tests {
     proptest! {
         #![proptest_config(crate::core::proptest_config::usual())]
 
-        /// All slots are tried: none costs less than the one that is chosen without trying them.
+        /// Compares the closed-form choice with a brute-force search over all slots.
         #[test]
         fn no_other_slot_costs_less(
             size in 12u16..60,
@@ -186,7 +185,7 @@ mod tests {
             }
             let joiner = layout.add_member();
             let weights = Weights { firsts, gaps };
-            // With its second token it meets one of its own.
+            // The walk for the second token can run into the joiner's first.
             for _ in 0..2 {
                 let own = layout.shares(depth)[joiner];
                 let with = |slot: usize| {

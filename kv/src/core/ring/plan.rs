@@ -1,5 +1,5 @@
-//! What a cluster would look like as it grows by one member after the other, and what it would look
-//! like with random tokens.
+//! Capacity planning: the balance of a cluster as it grows one member at a time, and the balance that random tokens
+//! would give.
 
 use std::collections::BTreeMap;
 
@@ -8,40 +8,40 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{ClusterId, Member, MemberState, Ring, RingError, RingValue, allocate};
 use crate::core::types::{Epoch, Limits, NodeId, Slot};
 
-/// Random rings that are drawn to measure one.
+/// The number of random rings that a measurement averages.
 const DRAWS: u64 = 3;
 
-/// A ring on the way, as its owner table has it.
+/// The balance of one ring in a growth plan, computed from its replica table.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PlanStep {
-    /// The members.
+    /// The number of members.
     pub nodes: usize,
-    /// The slots of each member as a replica, ascending.
+    /// The number of slots that each member replicates, in ascending order.
     pub shares: Vec<usize>,
-    /// How many slots found a new owner by the last member's join: slots that two found count twice.
-    /// None at the first ring.
+    /// The number of slot replicas that the latest join moved; a slot with two new replicas counts twice. `None` for
+    /// the initial ring.
     pub moved: Option<usize>,
 }
 
 impl PlanStep {
-    /// The mean of the shares: what is fair.
+    /// Returns the mean share, which is the fair one.
     pub fn mean(&self) -> f64 {
         self.shares.iter().sum::<usize>() as f64 / self.nodes as f64
     }
 
-    /// The largest share as a multiple of the mean.
+    /// Returns the largest share as a multiple of the mean.
     pub fn most_over_mean(&self) -> f64 {
         self.shares.last().map_or(0.0, |most| *most as f64 / self.mean())
     }
 
-    /// What moved as a multiple of the fair share of the one who joined.
+    /// Returns the moved slots as a multiple of the joiner's fair share.
     pub fn moved_over_fair(&self) -> Option<f64> {
         self.moved.map(|moved| moved as f64 / self.mean())
     }
 }
 
-/// The way from a first ring of `from` members to one of `to`, by single joins. Where R is more than
-/// there are members, all of them own each slot.
+/// Returns each ring from an initial one of `from` members to one of `to`, growing by single joins. While R exceeds the
+/// number of members, every member owns every slot.
 pub fn grow(
     replication: usize,
     from: usize,
@@ -68,8 +68,8 @@ pub fn grow(
     Ok(steps)
 }
 
-/// The largest share of a member as a multiple of the mean, where each member draws `tokens` random
-/// positions out of 2^64: the mean of some draws, for each R.
+/// Returns, for each R, the largest share as a multiple of the mean if each member draws `tokens` random positions out
+/// of 2^64. The result is averaged over several draws.
 pub fn random_most_over_mean(nodes: usize, tokens: usize, replications: &[usize]) -> Vec<f64> {
     let mut sums = vec![0.0; replications.len()];
     for draw in 0..DRAWS {
@@ -86,14 +86,14 @@ pub fn random_most_over_mean(nodes: usize, tokens: usize, replications: &[usize]
     sums.into_iter().map(|sum| sum / DRAWS as f64).collect()
 }
 
-/// The largest share in parts of the mean.
+/// Returns the largest share as a multiple of the mean.
 fn random_share(points: &[(u64, usize)], nodes: usize, replication: usize) -> f64 {
     let depth = replication.min(nodes);
     let mut shares = vec![0.0; nodes];
     let mut seen = vec![usize::MAX; nodes];
     let mut before = points.last().map_or(0, |point| point.0);
     for (first, (point, _)) in points.iter().enumerate() {
-        // One point has all of the ring.
+        // A single point owns the entire ring.
         let gap = if points.len() == 1 { u64::MAX } else { point.wrapping_sub(before) } as f64;
         before = *point;
         let mut found = 0;
@@ -117,7 +117,7 @@ fn member(tokens: Vec<Slot>) -> Member {
     Member { address, client, instance: 0, state: MemberState::Active, tokens }
 }
 
-/// A first ring. Unlike one that is formed it may have fewer members than replicas.
+/// Creates an initial ring from members whose tokens are already allocated.
 fn first(
     members: BTreeMap<NodeId, Member>,
     replication: usize,
@@ -129,7 +129,7 @@ fn first(
     RingValue { cluster, epoch, size, replication, next_id, members, given_up, limits }.try_into()
 }
 
-/// The joint ring with one more member.
+/// Returns the joint ring that adds one member.
 fn joined(ring: &Ring, id: NodeId) -> Result<Ring, RingError> {
     let mut members = ring.members().clone();
     for tokens in allocate::join(&members, 1, ring.replication(), ring.size())? {
@@ -138,7 +138,7 @@ fn joined(ring: &Ring, id: NodeId) -> Result<Ring, RingError> {
     ring.next(members)
 }
 
-/// The final ring after a joint one.
+/// Returns the final ring that follows a joint one.
 fn settled(joint: &Ring) -> Result<Ring, RingError> {
     let mut members = joint.members().clone();
     members.retain(|_, member| member.state.is_new());
@@ -148,7 +148,7 @@ fn settled(joint: &Ring) -> Result<Ring, RingError> {
     joint.next(members)
 }
 
-/// The slots of each member as a new owner, ascending.
+/// Returns the number of slots that each member has in the new replica sets, in ascending order.
 fn shares(ring: &Ring) -> Vec<usize> {
     let mut shares: BTreeMap<NodeId, usize> = ring.members().keys().map(|id| (*id, 0)).collect();
     for slot in 0..ring.size() {
@@ -162,7 +162,7 @@ fn shares(ring: &Ring) -> Vec<usize> {
     shares
 }
 
-/// How many slots each member gains with a joint ring.
+/// Returns the number of slots that each member gains in a joint ring.
 fn gained(joint: &Ring) -> BTreeMap<NodeId, usize> {
     let mut gained = BTreeMap::new();
     for slot in 0..joint.size() {
@@ -186,13 +186,16 @@ mod tests {
     #[test]
     fn a_member_with_two_points_in_a_row_counts_once() {
         let points = [(1, 0), (2, 0), (1 << 40, 1)];
-        assert!((random_share(&points, 2, 2) - 1.0).abs() < 1e-9, "both have all");
-        assert!((random_most_over_mean(1, 1, &[1])[0] - 1.0).abs() < 1e-9, "one has all");
+        assert!((random_share(&points, 2, 2) - 1.0).abs() < 1e-9, "both members own every slot");
+        assert!(
+            (random_most_over_mean(1, 1, &[1])[0] - 1.0).abs() < 1e-9,
+            "the only member owns every slot"
+        );
         // The largest of n random gaps is about ln n times the mean.
         assert!(random_most_over_mean(100, 1, &[1])[0] > 4.0);
     }
 
-    /// A ring of members that joined, with so many at first.
+    /// Returns an initial ring of `first_members` members.
     fn ring(first_members: usize, replication: usize, size: u16) -> Ring {
         let tokens = allocate::initial(first_members, size);
         let members = (1..).map(NodeId).zip(tokens.into_iter().map(member));
@@ -290,7 +293,7 @@ mod tests {
         ) {
             let base = ring(first_members, replication, RING_SIZE);
             let mut members = base.members().clone();
-            // Who leaves in the same change keeps its slots, and counts no more.
+            // A member that leaves in the same change keeps its tokens, but does not count toward the balance.
             if let Some(leaving) = leaver.and_then(|id| members.get_mut(&NodeId(id))) {
                 leaving.state = MemberState::Leaving;
             }
@@ -311,7 +314,7 @@ mod tests {
                 let old: Vec<NodeId> = owners.members(owners.old()).collect();
                 let is_new = |id: &NodeId| owners.members(owners.new_set()).any(|new| new == *id);
                 let kept = old.iter().take_while(|id| is_new(id)).count();
-                prop_assert!(!old[kept..].iter().any(is_new), "not the last ones lose");
+                prop_assert!(!old[kept..].iter().any(is_new), "only the last replicas may lose a slot");
                 let gained = owners.all().len() - old.len();
                 let expected = replication.min(joint.members().len()) - kept;
                 prop_assert_eq!(gained, expected);
@@ -346,8 +349,7 @@ mod tests {
                 }
             }
             let before = most_over_mean(&ring);
-            // A joiner takes slots from their last owners only: what a member owns first, it loses
-            // when as many joined as there are replicas.
+            // A joiner takes slots only from their last replicas, so a first replica loses a slot only after R joins.
             for id in (first_members as u32 + 1..).take(replication) {
                 ring = settled(&joined(&ring, NodeId(id)).unwrap()).unwrap();
             }

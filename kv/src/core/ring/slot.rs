@@ -1,4 +1,4 @@
-//! From a key to its slot: the hash of Redis Cluster, so that stock cluster clients agree with us.
+//! Key hashing. Maps a key to its slot as Redis Cluster does, so that stock cluster clients route correctly.
 //!
 //! Source: Redis Cluster specification, "Key distribution model" and "Hash tags".
 
@@ -6,22 +6,22 @@ use crc::{CRC_16_XMODEM, Crc, Table};
 
 use crate::core::types::Slot;
 
-/// Ring positions of a cluster. Models use fewer.
+/// The number of slots in a cluster. Models use fewer.
 pub const RING_SIZE: u16 = 16_384;
 
 static CRC16: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
 
-/// The slot of `key` on a ring of `size` positions.
+/// Returns the slot of `key` on a ring of `size` slots.
 pub fn slot_of(key: &(impl AsRef<[u8]> + ?Sized), size: u16) -> Slot {
     let hash = CRC16.checksum(hashed_part(key.as_ref()));
     // A division takes longer than the hash of a short key.
     Slot(if size.is_power_of_two() { hash & (size - 1) } else { hash % size })
 }
 
-/// What is between the first `{` and the first `}` after it, if that is anything; else the key.
+/// Returns the hash tag, between the first `{` and the next `}`, or the entire key if the tag is missing or empty.
 #[inline]
 fn hashed_part(key: &[u8]) -> &[u8] {
-    // Keys are short: a plain loop over the bytes beats a searcher that has to be set up.
+    // Keys are short, so a plain loop beats a searcher that needs setup.
     let find = |bytes: &[u8], wanted: u8| bytes.iter().position(|byte| *byte == wanted);
     let Some(open) = find(key, b'{') else { return key };
     match find(&key[open + 1..], b'}') {

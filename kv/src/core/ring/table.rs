@@ -1,4 +1,4 @@
-//! The table of a ring: from its members' tokens to the owners of each slot.
+//! The replica table: derives each slot's replicas from the members' tokens.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -6,8 +6,8 @@ use super::{Member, MemberState, NodeSet, Owners, RingValue};
 use crate::core::types::{NodeId, Slot};
 
 impl RingValue {
-    /// The owner sets of all slots. Owners change only at tokens: between two tokens the slots
-    /// share one set.
+    /// Returns the distinct replica sets, and a table that maps each slot to one of them. Replicas change only at
+    /// tokens, so the slots between two tokens share one set.
     pub(super) fn derive(&self) -> (Vec<Arc<Owners>>, Vec<u16>) {
         let of_member = |(place, (id, member)): (usize, (&NodeId, &Member))| {
             let (id, state) = (*id, member.state);
@@ -17,18 +17,17 @@ impl RingValue {
             self.members.iter().enumerate().flat_map(of_member).collect();
         tokens.sort_unstable_by_key(|token| token.at);
         let is_joint = self.members.values().any(|member| member.state != MemberState::Active);
-        // Where there are fewer than R members, a walk that has found all of them need not go round the whole ring.
+        // With fewer than R members, a walk can stop once it has found all of them.
         let most = |is: fn(MemberState) -> bool| {
             self.members.values().filter(|member| is(member.state)).count().min(self.replication)
         };
         let most = [most(MemberState::is_old), most(MemberState::is_new)];
         let mut sets: Vec<Arc<Owners>> = Vec::new();
-        // By a number that seldom is the same for two sets, the next free one where it is: cheaper
-        // to compare than the sets.
+        // Deduplicate the sets by hash, with linear probing on collisions. Hashes are cheaper to compare than sets.
         let mut known: BTreeMap<u64, u16> = BTreeMap::new();
         let mut table = vec![0; usize::from(self.size)];
         let mut from = 0;
-        // The slots after the last token belong to the first: the ring wraps.
+        // The ring wraps around: the slots after the last token belong to the first.
         for turn in 0..=tokens.len() {
             let owners = self.owners_from(&tokens, turn % tokens.len(), is_joint, most);
             let mix = |number: u64, id: &NodeId| number.wrapping_mul(0x9e37_79b9) ^ u64::from(id.0);
@@ -52,7 +51,8 @@ impl RingValue {
         (sets, table)
     }
 
-    /// The first R distinct members clockwise from a token, for the old and for the new set, which have so many members.
+    /// Returns the first R distinct members clockwise from a token, for the old and the new set. The last argument
+    /// holds the sizes of the two sets.
     fn owners_from(
         &self,
         tokens: &[Sitting],
@@ -86,11 +86,11 @@ impl RingValue {
     }
 }
 
-/// A token, with the member that sits at it.
+/// A token with its member.
 struct Sitting {
     at: Slot,
     id: NodeId,
-    /// Which of the members it is, in their order.
+    /// The member's index in id order.
     place: usize,
     state: MemberState,
 }
