@@ -1,4 +1,4 @@
-//! What a topology is told, when it is made and at each step.
+//! The configuration and the inputs of a topology.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -10,42 +10,42 @@ use crate::core::{
     types::{Epoch, NodeId},
 };
 
-/// What a topology is told when it is made, and never changes.
+/// The immutable configuration of a topology.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TopologyConfig {
     /// This node.
     pub node: NodeId,
-    /// How many shards the node has.
+    /// The node's number of shards.
     pub shards: u16,
-    /// Decides how long a proposer waits for its next turn.
+    /// The seed for the proposer's randomized backoff.
     pub seed: u64,
-    /// Between two requests for a newer ring.
+    /// The interval between requests for a newer ring.
     pub fetch_every: Micros,
-    /// The shortest time between two proposals.
+    /// The minimum interval between proposals.
     pub propose_every: Micros,
-    /// Between two reports that this node has what a joint ring asks of it.
+    /// The interval between reports that this node has completed its transfers for a joint ring.
     pub report_every: Micros,
 }
 
-/// What the topology reacts to.
+/// An input to the topology.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TopologyInput {
-    /// A peer sent something at a later epoch than ours.
+    /// A peer sent a message at a newer epoch than this node's.
     Seen(NodeId, Epoch),
-    /// A peer says something about rings.
+    /// A peer sent a topology message.
     Message(NodeId, Message<TopologyBody>),
     /// A timer fired.
     Timer(TopologyTimer),
-    /// A shard of this node has done, and made durable, what the ring of this epoch asks of it.
+    /// A local shard has completed its transfers for this epoch's ring, and they are durable.
     Synced(u16, Epoch),
-    /// Somebody asks for a change.
+    /// An operator, a joiner or this node requests a change.
     Change(Change),
-    /// Whoever asked for this change does not any more. A joiner that withdraws its own join has itself dropped from the ring.
+    /// The requester withdraws a change. A joiner that withdraws its own join has itself dropped from the ring.
     Withdraw(Change),
-    /// These members, and no others, seem to be gone for good.
+    /// The complete set of members that the failure detector considers permanently down.
     Gone(BTreeSet<NodeId>),
-    /// An operator decided on a ring.
+    /// An operator forces a ring.
     Install(Arc<Ring>),
-    /// The node stood still for a while, and this era begins.
+    /// The node was paused, and this era (pause generation) begins.
     Paused(u64),
 }

@@ -1,5 +1,5 @@
-//! After a pause of the node: whether its ring is still the newest. Before a majority has said so it coordinates
-//! nothing.
+//! Ring confirmation after a pause. The node coordinates no requests until a majority confirms that its ring is
+//! current.
 
 use std::collections::BTreeSet;
 
@@ -11,13 +11,13 @@ use crate::core::{
 };
 
 impl Topology {
-    /// The node stood still for a while.
+    /// Starts a confirmation after a pause.
     pub(super) fn paused(&mut self, era: u64, env: &mut impl TopologyEnv) {
         self.asked = Some(Asked { era, agree: BTreeSet::new() });
         self.ask_anew(env);
     }
 
-    /// What was said of another ring does not count.
+    /// Restarts a confirmation in progress, because confirmations of another ring do not count.
     pub(super) fn ask_anew(&mut self, env: &mut impl TopologyEnv) {
         if let Some(asked) = &mut self.asked {
             asked.agree = BTreeSet::from([self.config.node]);
@@ -25,8 +25,9 @@ impl Topology {
         }
     }
 
-    /// Asks the members that have not said yet. One that knows a newer ring sends it; a node that is no member
-    /// any more asks nobody, and so never coordinates again.
+    /// Completes the confirmation if a majority has responded, and otherwise queries the remaining members. A member
+    /// that knows a newer ring sends it. A node that is no longer a member queries no one, and so never coordinates
+    /// again.
     pub(super) fn ask_if_newest(&mut self, env: &mut impl TopologyEnv) {
         let Some(asked) = &self.asked else { return };
         if !self.is_member() {
@@ -49,7 +50,7 @@ impl Topology {
         }
     }
 
-    /// A member says, at our epoch, that it knows no newer ring.
+    /// Handles a member's confirmation, at this node's epoch, that it knows no newer ring.
     pub(super) fn is_newest(&mut self, from: NodeId, era: u64, env: &mut impl TopologyEnv) {
         let Some(asked) = self.asked.as_mut().filter(|asked| asked.era == era) else { return };
         asked.agree.insert(from);

@@ -1,5 +1,5 @@
-//! The state machine of the ring in one process: knows the newest ring, learns newer ones from
-//! peers, publishes them to the shards, and has a part in deciding on the next one.
+//! The topology state machine. Holds a node's newest ring, learns newer ones from peers, publishes them to the shards,
+//! and takes part in deciding the next one.
 
 mod config;
 mod confirmation;

@@ -1,8 +1,8 @@
-//! Single-decree Paxos for the next ring: each epoch is an instance of its own, its acceptors are the
-//! members of the ring before it.
+//! Single-decree Paxos for the next ring. Each epoch is a separate instance, whose acceptors are the members of the
+//! preceding ring.
 //!
-//! Source: Lamport, "Paxos Made Simple" (2001). What an acceptor promised and accepted is in the journal
-//! before it answers; a ring that was accepted is proposed again by whoever accepted it and hears no more.
+//! Source: Lamport, "Paxos Made Simple" (2001). An acceptor journals its promises and acceptances before it responds.
+//! An acceptor that hears of no outcome proposes the accepted ring again.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -19,8 +19,8 @@ use crate::core::{
 };
 
 impl Topology {
-    /// Whether there is something to propose: a change that is due, or a proposal that was accepted here
-    /// and must not be left half done.
+    /// Returns whether there is anything to propose: a change that is due, or a locally accepted proposal that must be
+    /// driven to a decision.
     fn has_goal(&self) -> bool {
         self.is_member() && (self.acceptor.accepted.is_some() || self.is_due())
     }
@@ -38,12 +38,12 @@ impl Topology {
         }
     }
 
-    /// What is to be changed, and whether the change that is under way can end.
+    /// Returns the changes to propose, and whether the change in progress can complete.
     fn wanted_changes(&self) -> (BTreeSet<Change>, bool) {
         let mut wanted = self.evictions();
         wanted.extend(self.dropped_joiners().map(Change::Evict));
-        // A process that asked before this ring was decided may be of an earlier life of its address than the
-        // one that joins now.
+        // A join requested before this ring was decided may come from an earlier process at the address of the current
+        // joiner.
         let is_late = |change: &Change, asked: Epoch| {
             let joins = matches!(change, Change::Join(_));
             joins && self.ring.is_joint() && asked < self.ring.epoch()
@@ -53,7 +53,7 @@ impl Topology {
         (wanted, self.is_synced())
     }
 
-    /// Begins to propose, unless that is under way or has to wait for its turn.
+    /// Starts a proposal if a change is due, unless one is in progress or the proposer must wait for its turn.
     pub(super) fn propose(&mut self, env: &mut impl TopologyEnv) {
         let Proposer { phase, waits, is_stale, backs_off, .. } = &self.proposer;
         let is_idle = *phase == Phase::Idle && !backs_off && (!waits || *is_stale);
@@ -62,8 +62,8 @@ impl Topology {
         }
     }
 
-    /// The proposer's timer fired: tries again, with a higher ballot. Who heard another propose in the
-    /// meantime waits once more: many that take turns would never let one through.
+    /// Handles the proposer's timer by retrying with a higher ballot. A proposer that has heard a rival since the timer
+    /// was armed skips a turn, so that dueling proposers do not livelock.
     pub(super) fn retry(&mut self, env: &mut impl TopologyEnv) {
         self.proposer.waits = false;
         self.proposer.is_stale = false;
@@ -84,7 +84,7 @@ impl Topology {
         env.note(Note::Proposed);
         self.proposer.round = round;
         self.proposer.phase = Phase::Preparing { ballot, promised: BTreeSet::new(), best: None };
-        // A timer of earlier is too short for this proposal.
+        // A timer that is already armed would fire too early for this proposal.
         self.proposer.backs_off = self.proposer.waits;
         self.arm_proposer(env);
         self.to_members(|| Paxos::Prepare { ballot }, env);
@@ -93,7 +93,7 @@ impl Topology {
         self.promised(self.config.node, ballot, accepted, env);
     }
 
-    /// Each try waits longer than the one before, and no two members wait equally long.
+    /// Arms the retry timer with exponential backoff, and jitter that differs between members.
     fn arm_proposer(&mut self, env: &mut impl TopologyEnv) {
         if self.proposer.waits {
             return;
@@ -108,7 +108,7 @@ impl Topology {
         env.set_timer(TopologyTimer::Propose, Micros(base + seeded % longest.max(1)));
     }
 
-    /// Promises to take no proposal below a ballot. False when a higher one is promised.
+    /// Promises to accept no proposal below `ballot`. Returns false if a higher ballot has been promised.
     fn promise(&mut self, ballot: Ballot, env: &mut impl TopologyEnv) -> bool {
         if self.acceptor.promised.is_some_and(|promised| promised > ballot) {
             return false;
@@ -124,7 +124,7 @@ impl Topology {
         env.persist(Entry::Acceptor(self.ring.epoch(), self.acceptor.clone()));
     }
 
-    /// A proposer asks for a promise.
+    /// Handles a `Prepare` as an acceptor.
     pub(super) fn asked_to_promise(
         &mut self,
         from: NodeId,
@@ -144,7 +144,7 @@ impl Topology {
         self.send(from, body, env);
     }
 
-    /// Leaves the field to another, for a while.
+    /// Abandons the current attempt, and yields to other proposers for a while.
     pub(super) fn back_off(&mut self, env: &mut impl TopologyEnv) {
         self.proposer.phase = Phase::Idle;
         self.proposer.backs_off = true;
@@ -156,7 +156,7 @@ impl Topology {
         Paxos::Refused { ballot, promised: self.acceptor.promised.unwrap_or(ballot) }
     }
 
-    /// A member promised.
+    /// Handles a `Promise` as the proposer.
     pub(super) fn promised(
         &mut self,
         from: NodeId,
@@ -175,7 +175,7 @@ impl Topology {
         if !self.ring.is_majority(promised) {
             return;
         }
-        // What may be decided already is all that may be proposed.
+        // An accepted proposal may already be chosen, so it must be proposed in place of any other.
         let best = best.take().map(|(_, ring)| ring);
         if best.is_some() {
             env.note(Note::ProposalTakenOver);
@@ -192,7 +192,7 @@ impl Topology {
         }
     }
 
-    /// Takes a proposal. False when a higher ballot is promised.
+    /// Accepts a proposal. Returns false if a higher ballot has been promised.
     fn accept(&mut self, ballot: Ballot, ring: Arc<Ring>, env: &mut impl TopologyEnv) -> bool {
         if self.acceptor.promised.is_some_and(|promised| promised > ballot) {
             return false;
@@ -202,7 +202,7 @@ impl Topology {
         true
     }
 
-    /// A proposer asks to take its proposal.
+    /// Handles an `Accept` as an acceptor.
     pub(super) fn asked_to_accept(
         &mut self,
         from: NodeId,
@@ -215,7 +215,7 @@ impl Topology {
         }
         let body = match self.accept(ballot, ring, env) {
             true => {
-                // Whoever accepted sees to it that something is decided, should its proposer die.
+                // Arm the timer, so that this acceptor drives the decision if the proposer dies.
                 self.back_off(env);
                 Paxos::Accepted { ballot }
             }
@@ -224,7 +224,7 @@ impl Topology {
         self.send(from, body, env);
     }
 
-    /// A member took our proposal.
+    /// Handles an `Accepted` as the proposer.
     pub(super) fn accepted(&mut self, from: NodeId, of: Ballot, env: &mut impl TopologyEnv) {
         let Phase::Accepting { ballot, ring, accepted } = &mut self.proposer.phase else { return };
         if *ballot != of {
@@ -237,7 +237,7 @@ impl Topology {
         }
     }
 
-    /// The ring is decided: tells all whom it concerns.
+    /// Adopts the decided ring, and sends it to all old and new members.
     fn decided(&mut self, ring: Arc<Ring>, env: &mut impl TopologyEnv) {
         env.note(Note::RingDecided);
         let mut all: BTreeSet<NodeId> = self.ring.members().keys().copied().collect();
@@ -249,7 +249,7 @@ impl Topology {
         }
     }
 
-    /// A member promised a higher ballot to another: we wait for our next turn.
+    /// Handles a `Refused`: an acceptor has promised a higher ballot, so this proposer backs off.
     pub(super) fn refused(&mut self, of: Ballot, promised: Ballot, env: &mut impl TopologyEnv) {
         self.proposer.round = self.proposer.round.max(promised.round);
         if self.proposer.ballot() == Some(of) {

@@ -1,4 +1,4 @@
-//! What members are asked for, and what they find due themselves.
+//! Pending changes: those requested at this member, and the evictions that it derives from the failure detector.
 
 use std::collections::BTreeSet;
 
@@ -8,11 +8,11 @@ use crate::core::{
     types::NodeId,
 };
 
-/// Joins that one node keeps for others; further ones are dropped, and asked for again.
+/// The maximum number of pending joins per node. Further ones are dropped, and their joiners retry.
 pub(super) const MOST_JOINS: usize = 64;
 
 impl Topology {
-    /// Somebody asks for a change.
+    /// Records a requested change.
     pub(super) fn want(&mut self, change: Change) {
         if self.ring.reflects(&change) {
             return;
@@ -21,8 +21,8 @@ impl Topology {
             if self.ring.gave_up(*instance) {
                 return;
             }
-            // Of two processes at one address the one that asks now is there. Others are not crowded out:
-            // that few of them may ask is seen to where they do.
+            // Of two processes at one address, the latest to make a request is the live one. Joiners cannot crowd each
+            // other out, because the server limits concurrent join requests.
             let is_join = |c: &Change| matches!(c, Change::Join(_));
             let is_before = |c: &Change| matches!(c, Change::Join(j) if j.address == *address);
             self.wanted.retain(|wanted, _| !is_before(wanted));
@@ -31,14 +31,14 @@ impl Topology {
             }
         }
         if let Change::Client(node, _) = &change {
-            // A member says another address when it has moved.
+            // A member announces a new address when it has moved.
             let is_of_it = |c: &Change| matches!(c, Change::Client(of, _) if of == node);
             self.wanted.retain(|wanted, _| !is_of_it(wanted));
         }
         self.wanted.insert(change, self.ring.epoch());
     }
 
-    /// A change is no longer requested.
+    /// Removes a change that is no longer requested.
     pub(super) fn withdraw(&mut self, change: &Change) {
         self.wanted.remove(change);
         if let Change::Join(joiner) = change {
@@ -47,22 +47,22 @@ impl Topology {
         }
     }
 
-    /// The joiners that are to be dropped: dead ones, and this node if it has withdrawn.
+    /// Returns the joiners to drop: dead ones, and this node if it has withdrawn.
     pub(super) fn dropped_joiners(&self) -> impl Iterator<Item = NodeId> + '_ {
         let own = self.has_withdrawn.then_some(self.config.node);
         let all = self.dead_joiners.iter().copied().chain(own);
         all.filter(|id| self.ring.states().get(*id) == Some(MemberState::Joining))
     }
 
-    /// The evictions of members that seem to be gone for good. Of those that are to stay, none is evicted
-    /// without a member that could take over its slots.
+    /// Returns the evictions of members that appear permanently down. An active member is evicted only if another
+    /// member can take over its slots.
     pub(super) fn evictions(&self) -> BTreeSet<Change> {
         if self.gone.is_empty() {
             return BTreeSet::new();
         }
         let members = self.ring.members();
-        // A join may fail, so those that join do not count. But a change that waits for an active member that is gone
-        // ends only when that one is evicted: then they do, unless they are gone too.
+        // A join may fail, so joiners normally do not count as replacements. But a change that waits for a dead active
+        // member can complete only by evicting it; in that case live joiners count.
         let is_active =
             |id: &NodeId| members.get(id).is_some_and(|member| member.state == MemberState::Active);
         let counts_joiners =
@@ -75,7 +75,7 @@ impl Topology {
             MemberState::Leaving | MemberState::Evicted => false,
         };
         let stay = members.iter().filter(stays).count();
-        // None is evicted while too few owners of some slot would be left: the change could not end.
+        // Evict no active member if some slot would keep too few replicas, because the change could not complete.
         let mut spare = match self.ring.can_lose(&self.gone) {
             true => stay.saturating_sub(self.ring.replication()),
             false => 0,

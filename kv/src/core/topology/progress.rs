@@ -1,4 +1,5 @@
-//! A member tells that it has done its part of a change, and one that left asks until it may end.
+//! Progress reports. A member reports that it has completed its part of a change, and a departed node polls the members
+//! until it may exit.
 
 use super::state::{Joint, Standing, Topology};
 use crate::core::{
@@ -7,7 +8,7 @@ use crate::core::{
     types::{Epoch, NodeId},
 };
 
-/// Members that are told at a time that this one has done its part.
+/// The number of members that each report goes to.
 const REPORTED_TO: usize = 3;
 
 impl Topology {
@@ -26,8 +27,8 @@ impl Topology {
         }
     }
 
-    /// Tells the next few members that this one has done its part: one of them proposes the final ring.
-    /// Who is no member asks them for their ring, until a majority has the one that leaves it out.
+    /// Reports to the next few members that this node has completed its transfers, so that one of them proposes the
+    /// final ring. A non-member requests their rings instead, until a majority has the ring that omits it.
     pub(super) fn report(&mut self, env: &mut impl TopologyEnv) {
         if self.is_released() {
             return;

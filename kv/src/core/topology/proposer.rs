@@ -1,4 +1,4 @@
-//! Where the proposer of the next ring is.
+//! The state of the Paxos proposer.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -7,10 +7,10 @@ use crate::core::{
     types::{Ballot, NodeId},
 };
 
-/// What a proposer is doing.
+/// The phase of a proposer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) enum Phase {
-    /// Nothing, or waiting for its next turn.
+    /// Not proposing, or waiting for its next turn.
     #[default]
     Idle,
     /// Collecting promises.
@@ -19,25 +19,25 @@ pub(super) enum Phase {
     Accepting { ballot: Ballot, ring: Arc<Ring>, accepted: BTreeSet<NodeId> },
 }
 
-/// The proposer of the ring after ours.
+/// The proposer of the next ring.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Proposer {
     pub(super) phase: Phase,
-    /// The highest round that was heard of.
+    /// The highest round seen.
     pub(super) round: u64,
-    /// How often it tried.
+    /// The number of attempts, which determines the backoff.
     pub(super) attempts: u32,
-    /// Its timer is armed.
+    /// Whether the retry timer is armed.
     pub(super) waits: bool,
-    /// It was armed on an older ring.
+    /// Whether the timer was armed on an older ring.
     pub(super) is_stale: bool,
-    /// Another one proposes, or this one does since its timer was armed: it waits for the timer after
-    /// that.
+    /// Whether a rival or this node has proposed since the timer was armed. If so, the proposer waits for one more
+    /// timer.
     pub(super) backs_off: bool,
 }
 
 impl Proposer {
-    /// The proposal that is under way.
+    /// Returns the ballot of the proposal in progress, if any.
     pub(super) fn ballot(&self) -> Option<Ballot> {
         match &self.phase {
             Phase::Idle => None,
@@ -45,7 +45,7 @@ impl Proposer {
         }
     }
 
-    /// The ring was decided: the next one is another matter. A timer that is armed still fires.
+    /// Resets the proposer for the next Paxos instance, once a ring is decided. An armed timer still fires.
     pub(super) fn over(&mut self) {
         *self = Self { waits: self.waits, is_stale: self.waits, ..Self::default() };
     }

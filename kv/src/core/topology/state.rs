@@ -13,67 +13,67 @@ use crate::core::{
     types::{Ballot, Epoch, NodeId},
 };
 
-/// The state machine of the ring.
+/// The state machine that agrees on rings.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Topology {
     pub(super) config: TopologyConfig,
     pub(super) ring: Arc<Ring>,
-    /// The latest epoch that we know of without having its ring, and who has it.
+    /// The newest epoch seen whose ring this node lacks, and a peer that has it.
     pub(super) behind: Option<(Epoch, NodeId)>,
-    /// Changes that were asked for here and are still to be made, and on which ring they were asked for.
+    /// The pending changes requested at this node, each with the epoch at which it was requested.
     pub(super) wanted: BTreeMap<Change, Epoch>,
-    /// Members that seem to be gone for good.
+    /// The members that the failure detector considers permanently down.
     pub(super) gone: BTreeSet<NodeId>,
-    /// Joiners that seem dead. One that has become active since is not evicted for it.
+    /// The joiners that the failure detector considers dead. One that has since become active is not evicted.
     pub(super) dead_joiners: BTreeSet<NodeId>,
-    /// This node has withdrawn its join. That has no effect once it is active.
+    /// Whether this node has withdrawn its join. That has no effect once it is active.
     pub(super) has_withdrawn: bool,
     pub(super) acceptor: Acceptor,
     pub(super) proposer: Proposer,
-    /// What this node has to do about the ring.
+    /// This node's role in the current ring.
     pub(super) standing: Standing,
-    /// Which timers are armed: one of each kind at most.
+    /// Whether the fetch timer is armed. At most one timer of each kind is.
     pub(super) fetches: bool,
     pub(super) reporting: bool,
-    /// After a pause, until a majority has said that our ring is the newest.
+    /// Set after a pause, until a majority has confirmed the ring.
     pub(super) asked: Option<Asked>,
     pub(super) confirming: bool,
 }
 
-/// What a node has to do about its ring.
+/// A node's role in its ring, with the state that the role needs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Standing {
-    /// It is a member of a final ring: nothing.
+    /// A member of a final ring, with nothing to do.
     Settled,
-    /// It is a member of a joint ring.
+    /// A member of a joint ring.
     Joint(Joint),
-    /// It is no member.
+    /// Not a member.
     Out(Out),
 }
 
-/// What there is to do on a joint ring.
+/// The progress of the change in a joint ring.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Joint {
-    /// The shards of this node that are done.
+    /// The local shards that have completed their transfers.
     pub(super) shards_done: BTreeSet<u16>,
-    /// The members that have to report, and those that did.
+    /// The members that must report; `synced` holds those that have.
     pub(super) reporters: BTreeSet<NodeId>,
     pub(super) synced: BTreeSet<NodeId>,
-    /// How often this node reported. None: it has nothing to report yet.
+    /// The number of reports sent, or `None` if this node has nothing to report yet.
     pub(super) reports: Option<usize>,
 }
 
-/// What a node does that is no member.
+/// The state of a node that is not a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Out {
-    /// The members that have the ring too.
+    /// The members that are known to have this ring.
     pub(super) informed: BTreeSet<NodeId>,
-    /// How often it asked them for it.
+    /// The number of rounds in which this node has requested their rings.
     pub(super) reports: usize,
 }
 
 impl Standing {
-    /// How a node stands on a ring that is new to it.
+    /// Returns a node's initial role in a newly adopted ring.
     pub(super) fn on(ring: &Ring, node: NodeId) -> Self {
         match (ring.members().contains_key(&node), ring.is_joint()) {
             (false, _) => Standing::Out(Out::default()),
@@ -88,17 +88,17 @@ impl Standing {
     }
 }
 
-/// What the members are asked, since the last pause.
+/// The confirmation of the ring since the last pause.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Asked {
-    /// The era that began: answers to what was asked before an earlier pause do not count.
+    /// The current era. Responses to requests of an earlier era do not count.
     pub(super) era: u64,
-    /// Who said that the ring that we have now is the newest.
+    /// The members that have confirmed the current ring.
     pub(super) agree: BTreeSet<NodeId>,
 }
 
 impl Topology {
-    /// A topology with this ring, and with what its journal holds of the next one.
+    /// Creates a topology from a ring and the journaled acceptor state for the next one.
     pub fn new(config: TopologyConfig, ring: Arc<Ring>, acceptor: Acceptor) -> Self {
         Self {
             standing: Standing::on(&ring, config.node),
@@ -118,22 +118,22 @@ impl Topology {
         }
     }
 
-    /// The newest ring that this node knows.
+    /// Returns the newest ring that this node knows.
     pub fn ring(&self) -> &Arc<Ring> {
         &self.ring
     }
 
-    /// What this member promised and accepted about the next ring.
+    /// Returns this member's acceptor state for the next ring.
     pub fn acceptor(&self) -> &Acceptor {
         &self.acceptor
     }
 
-    /// The proposal of this member that is under way.
+    /// Returns the ballot of this member's proposal in progress, if any.
     pub fn ballot(&self) -> Option<Ballot> {
         self.proposer.ballot()
     }
 
-    /// Whether a member of a joint ring has reported that it has done its part, as far as this one knows.
+    /// Returns whether this node has received a member's report that its transfers for the joint ring are complete.
     pub fn has_synced(&self, node: NodeId) -> bool {
         match &self.standing {
             Standing::Joint(joint) => joint.synced.contains(&node),
@@ -141,13 +141,13 @@ impl Topology {
         }
     }
 
-    /// Whether this node is a member.
+    /// Returns whether this node is a member.
     pub fn is_member(&self) -> bool {
         self.ring.has(self.config.node)
     }
 
-    /// Whether the others can do without this node: it is no member, and a majority of those who are
-    /// know it. Before that they may still need it to decide on the ring that leaves it out.
+    /// Returns whether this node may exit: it is not a member, and a majority of the members know that. Until then they
+    /// may need it as an acceptor for the ring that omits it.
     pub fn is_released(&self) -> bool {
         match &self.standing {
             Standing::Out(out) => self.ring.is_majority(&out.informed),
@@ -165,7 +165,7 @@ impl Topology {
         env.send(to, Message { epoch: self.ring.epoch(), body });
     }
 
-    /// Whether all who have to report did.
+    /// Returns whether all required members have reported.
     pub(super) fn is_synced(&self) -> bool {
         match &self.standing {
             Standing::Joint(joint) => joint.reporters.is_subset(&joint.synced),

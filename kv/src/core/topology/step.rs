@@ -1,4 +1,4 @@
-//! One step of a topology, and how it learns of newer rings.
+//! Input dispatch for the topology, and the fetching and adoption of newer rings.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -13,12 +13,12 @@ use crate::core::{
     types::{Epoch, NodeId},
 };
 
-/// So many rings later a change is forgotten: it may have been made and given up, and whoever asked for it may
-/// be gone, or asks again.
+/// The number of further epochs for which a requested change stays pending. After that it may have been made and
+/// cancelled, and its requester is either gone or will retry.
 pub(super) const WANTED_FOR: u64 = 1;
 
 impl Topology {
-    /// The first step.
+    /// Starts the state machine.
     pub fn start(&mut self, env: &mut impl TopologyEnv) {
         if self.acceptor.accepted.is_some() {
             self.back_off(env);
@@ -28,7 +28,7 @@ impl Topology {
         }
     }
 
-    /// One step.
+    /// Handles one input.
     pub fn handle(&mut self, input: TopologyInput, env: &mut impl TopologyEnv) {
         match input {
             TopologyInput::Seen(from, epoch) => self.seen(from, epoch, env),
@@ -49,7 +49,7 @@ impl Topology {
         self.propose(env);
     }
 
-    /// The detector reports that these joiners, and no others, seem dead.
+    /// Replaces the set of joiners that the failure detector considers dead.
     pub(crate) fn set_dead_joiners(
         &mut self,
         joiners: BTreeSet<NodeId>,
@@ -64,8 +64,8 @@ impl Topology {
             TopologyTimer::Fetch => {
                 self.fetches = false;
                 if let Some((_, from)) = self.behind {
-                    // It did not answer, or does not have what it spoke of: whoever else speaks of a later
-                    // epoch than ours is asked in its place.
+                    // The peer did not respond, or lacks the ring. Lower the target, so that any peer with a newer
+                    // epoch can take its place.
                     self.behind = Some((Epoch(self.ring.epoch().0 + 1), from));
                     self.fetch(from, env);
                 }
@@ -87,7 +87,7 @@ impl Topology {
         if epoch < known || epoch == self.ring.epoch() {
             return;
         }
-        // Who spoke last is alive most likely.
+        // The most recent sender is the most likely to be alive.
         let is_first = self.behind.replace((epoch, from)).is_none();
         if is_first {
             self.fetch(from, env);
@@ -124,7 +124,7 @@ impl Topology {
                 }
                 self.adopt(ring, env);
             }
-            // The rest is about the ring after ours.
+            // The remaining messages count only at this node's epoch.
             TopologyBody::Paxos(paxos) => {
                 let is_told = !matches!(paxos, Paxos::Refused { .. });
                 if self.same_epoch(from, epoch, is_told, env) {
@@ -151,7 +151,8 @@ impl Topology {
         }
     }
 
-    /// Who is behind is told our ring, if it asked for something; one who is ahead makes us fetch its own.
+    /// Returns whether `epoch` is this node's. Sends the ring to a sender that is behind, if `send_ring` is set. A
+    /// sender that is ahead triggers a fetch separately, through [`TopologyInput::Seen`].
     fn same_epoch(
         &self,
         from: NodeId,
@@ -175,7 +176,7 @@ impl Topology {
         }
     }
 
-    /// Takes a newer ring of this cluster: into the journal first, then to the shards.
+    /// Adopts a newer ring of this cluster: journals it, then publishes it to the shards.
     pub(super) fn adopt(&mut self, ring: Arc<Ring>, env: &mut impl TopologyEnv) {
         let of = |ring: &Ring| (ring.cluster(), ring.size(), ring.replication(), ring.limits());
         if of(&ring) != of(&self.ring) || ring.epoch() <= self.ring.epoch() {

@@ -1,8 +1,8 @@
-//! Ballots at the end of their numbers. Only a forged message takes them there: each try counts one.
+//! Tests of ballot round overflow. Each attempt adds only one round, so only a forged message can get this far.
 
 use super::*;
 
-/// Three members that have promised a round to n2, which proposes nothing.
+/// Returns three members that have promised `round` to n2, which proposes nothing.
 fn promised(round: u64) -> World {
     let ring = ring(3, 2);
     let mut world = World::new(3, &ring);
@@ -13,7 +13,7 @@ fn promised(round: u64) -> World {
     world
 }
 
-/// A member wants a change: the round in which it asks for promises.
+/// Requests a change at a member, and returns the round of its `Prepare`.
 fn proposes(world: &mut World, node: u32, client: &str) -> u64 {
     world.step(node, TopologyInput::Change(Change::Client(NodeId(node), client.into())));
     world.nodes[node as usize - 1].proposer.ballot().unwrap().round

@@ -1,4 +1,4 @@
-//! Processes that ask for a place in the ring, and come back.
+//! Tests of joins and rejoins.
 
 use super::*;
 use crate::core::ring::ChangeError;
@@ -7,7 +7,7 @@ fn join(address: &str, instance: u64) -> Change {
     Change::Join(Joiner::new(address, instance))
 }
 
-/// The processes of a ring that joined from an address.
+/// Returns the instance ids of the members at an address.
 fn instances(ring: &Ring, address: &str) -> Vec<u64> {
     let at = ring.members().values().filter(|member| member.address == address);
     at.map(|member| member.instance).collect()
@@ -22,7 +22,11 @@ fn of_two_processes_at_one_address_the_one_that_asks_last_joins() {
     }
     world.step(1, TopologyInput::Gone(BTreeSet::new()));
     world.settle(&[1, 2, 3]);
-    assert_eq!(instances(world.nodes[0].ring(), "x:1"), [7], "the larger number is no later one");
+    assert_eq!(
+        instances(world.nodes[0].ring(), "x:1"),
+        [7],
+        "request order decides, not the instance id"
+    );
 }
 
 #[test]
@@ -64,7 +68,7 @@ fn a_joiner_that_starts_again_while_the_ring_is_joint_takes_its_own_place() {
 #[test]
 fn a_process_that_asked_before_the_ring_was_decided_does_not_drive_out_the_one_that_joins() {
     let mut world = World::new(3, &ring(3, 2));
-    // n2 was asked by an earlier process, which is gone.
+    // n2 holds the request of an earlier process, which has died.
     world.nodes[1].want(join("x:1", 9));
     world.step(1, TopologyInput::Change(join("x:1", 7)));
     world.settle(&[1, 2, 3]);
@@ -91,7 +95,7 @@ fn a_process_whose_join_was_given_up_is_refused_and_another_one_is_not() {
     assert_eq!(given_up.allows(&join("node4:1", 5)), Ok(()));
 }
 
-/// Found in review: the one that joined died, and fewer were left than there are to be replicas.
+/// If the joiner died after the eviction, fewer than R members would remain.
 #[test]
 fn a_joining_member_does_not_count_as_a_replacement() {
     let mut world = World::new(3, &ring(3, 3));
@@ -102,12 +106,12 @@ fn a_joining_member_does_not_count_as_a_replacement() {
     assert!(world.nodes[0].evictions().is_empty());
     world.step(1, TopologyInput::Gone([NodeId(4)].into()));
     assert_eq!(world.nodes[0].evictions(), [Change::Evict(NodeId(4))].into());
-    // Nor where both are gone at once.
+    // The same holds if both are down at once.
     world.step(1, TopologyInput::Gone([NodeId(3), NodeId(4)].into()));
     assert_eq!(world.nodes[0].evictions(), [Change::Evict(NodeId(4))].into());
 }
 
-/// Found in review: nobody could take the place of the one that was waited for, so the change had no end.
+/// Without the eviction, the change would wait forever for the dead member.
 #[test]
 fn one_that_a_change_waits_for_is_evicted_where_a_joiner_could_take_its_place() {
     let changes = [join("x:1", 9), Change::Leave(NodeId(4))];

@@ -1,4 +1,4 @@
-//! Topologies by hand: every message is delivered, or not, by the test.
+//! Topology unit tests. Each test delivers or drops every message explicitly.
 
 mod ballots;
 mod joins;
@@ -15,7 +15,7 @@ use crate::core::{
     types::{Ballot, Epoch, Limits, NodeId},
 };
 
-/// Collects what a step does.
+/// The collected effects of a step.
 #[derive(Default)]
 struct Effects {
     sent: Vec<(NodeId, Message<TopologyBody>)>,
@@ -43,7 +43,7 @@ impl Timers<TopologyTimer> for Effects {
 impl Network for Effects {
     fn send(&mut self, to: NodeId, message: Message) {
         let Message { epoch, body: Body::Topology(body) } = message else {
-            panic!("a topology says {message:?}");
+            panic!("not a topology message: {message:?}");
         };
         self.sent.push((to, Message { epoch, body }));
     }
@@ -81,7 +81,7 @@ struct World {
     nodes: Vec<Topology>,
     armed: Vec<BTreeSet<TopologyTimer>>,
     notes: Vec<Note>,
-    /// Which nodes were told that their rings are the newest, in which eras.
+    /// Each confirmed ring, as node, era and epoch.
     confirmed: Vec<(u32, u64, Epoch)>,
     waiting: Vec<(NodeId, NodeId, Message<TopologyBody>)>,
 }
@@ -121,7 +121,7 @@ impl World {
         self.waiting.extend(effects.sent.into_iter().map(|(to, m)| (NodeId(node), to, m)));
     }
 
-    /// Delivers messages between these nodes until none is left. All others are lost.
+    /// Delivers messages among these nodes until none remain. All other messages are lost.
     fn settle(&mut self, among: &[u32]) {
         while !self.waiting.is_empty() {
             let (from, to, message) = self.waiting.remove(0);
@@ -191,8 +191,8 @@ fn nobody_leaves_where_the_others_are_one_too_few_for_all_replicas() {
     assert_eq!(leaves(4, 3), Ok(()));
     let too_few = ChangeError::TooFew { stay: 2, replication: 3 };
     assert_eq!(leaves(3, 3), Err(too_few.to_string()));
-    assert_eq!(leaves(2, 3), Ok(()), "each key is on all of them anyway");
-    assert!(ring(3, 3).allows(&Change::Evict(NodeId(1))).is_ok(), "it is gone");
+    assert_eq!(leaves(2, 3), Ok(()), "the cluster is already below R members");
+    assert!(ring(3, 3).allows(&Change::Evict(NodeId(1))).is_ok(), "a dead member can be evicted");
 }
 
 #[test]
@@ -206,8 +206,8 @@ fn one_of_three_decides_nothing_and_tries_again_later() {
     assert_eq!((world.epoch(1), world.epoch(3)), (2, 2));
 }
 
-/// Found by the simulation: n2 decided on a ring without itself, told nobody, and was stopped; n1, which
-/// needed it for the decision, could not learn of it.
+/// A node could decide the ring that omits it, and exit before any member learns of it. A member that needs it as an
+/// acceptor could then never decide.
 #[test]
 fn who_is_a_member_no_more_stays_until_the_others_know_it() {
     let first = ring(3, 1);
@@ -221,7 +221,7 @@ fn who_is_a_member_no_more_stays_until_the_others_know_it() {
         world.fire(3, TopologyTimer::Report);
         world.settle(&[1, 3]);
     }
-    assert!(!world.nodes[2].is_released(), "one of two is no majority");
+    assert!(!world.nodes[2].is_released(), "one of two is not a majority");
     for _ in 0..2 {
         world.fire(3, TopologyTimer::Report);
         world.settle(&[1, 2, 3]);
@@ -234,7 +234,7 @@ fn who_is_a_member_no_more_stays_until_the_others_know_it() {
 fn a_ring_that_a_majority_took_is_decided_though_its_proposer_is_gone() {
     let mut world = World::new(3, &ring(3, 1));
     world.step(1, TopologyInput::Change(Change::Leave(NodeId(3))));
-    // n2 promises, and takes the ring; n1 does not hear of that.
+    // n2 promises and accepts the ring, but its `Accepted` never reaches n1.
     for (from, to) in [(1, 2), (2, 1), (1, 2)] {
         world.deliver(from, to);
     }
@@ -246,7 +246,7 @@ fn a_ring_that_a_majority_took_is_decided_though_its_proposer_is_gone() {
     assert_eq!((ring.epoch(), leaves.map(|(id, _)| id.0).collect()), (Epoch(2), vec![3]));
 }
 
-/// Found by the simulation: the one who told of a newer ring was gone, and asked for it for ever.
+/// The peer that first announced a newer ring may be dead, and must not be queried forever.
 #[test]
 fn a_ring_is_fetched_from_whoever_showed_it_last() {
     let first = ring(3, 2);
@@ -262,24 +262,24 @@ fn a_ring_is_fetched_from_whoever_showed_it_last() {
     assert_eq!(world.epoch(1), 2);
 }
 
-/// Found by the simulation: ten members that all took over a proposal never let one of them through.
+/// Without this, ten members that all adopt the same proposal preempt each other forever.
 #[test]
 fn who_hears_another_propose_waits_once_more() {
     let mut world = World::new(3, &ring(3, 2));
     world.step(1, TopologyInput::Change(Change::Leave(NodeId(3))));
-    // n2 promises, and hears no more.
+    // n2 promises, and receives nothing more.
     let prepare = world.waiting.iter().position(|(_, to, _)| *to == NodeId(2)).unwrap();
     let (from, to, message) = world.waiting.remove(prepare);
     world.step(to.0, TopologyInput::Message(from, message));
     world.step(2, TopologyInput::Change(Change::Leave(NodeId(3))));
     world.waiting.clear();
     world.fire(2, TopologyTimer::Propose);
-    assert!(world.waiting.is_empty(), "it heard n1 since its timer was armed");
+    assert!(world.waiting.is_empty(), "n2 heard n1 propose after its timer was armed");
     world.fire(2, TopologyTimer::Propose);
     assert!(!world.waiting.is_empty());
 }
 
-/// Found by the simulation: a cancellation without an epoch gave up one change after the other.
+/// A cancellation without an epoch would cancel one change after another.
 #[test]
 fn a_change_is_given_up_once() {
     let first = ring(3, 1);
@@ -295,7 +295,7 @@ fn a_change_is_given_up_once() {
     assert_eq!((world.epoch(1), world.nodes[0].ring().is_joint()), (4, true));
 }
 
-/// Found by the simulation: the new members' majority was dead, and the change could not even be given up.
+/// Cancelling must not need a majority of the new members.
 #[test]
 fn a_change_whose_new_members_are_dead_is_given_up() {
     let first = ring(3, 3);
@@ -316,13 +316,13 @@ fn who_joins_and_is_to_go_at_once_is_left_out() {
         let all = ring.members().iter().filter(|(_, m)| m.state == MemberState::Joining);
         all.map(|(id, _)| *id).collect::<Vec<_>>()
     };
-    assert_eq!(joining(&joint), [NodeId(5)], "ids are not used again");
+    assert_eq!(joining(&joint), [NodeId(5)], "ids are not reused");
     assert!(first.may_be_followed_by(&joint));
     let leaves: BTreeSet<Change> = [join(1), Change::Leave(NodeId(4))].into();
     assert_eq!(first.after(&leaves, false), None, "nothing is left to change");
 }
 
-/// Who hears no answer asks once more: the change may be done by then.
+/// A joiner that gets no response retries, and its join may have completed by then.
 #[test]
 fn a_process_that_asks_to_join_twice_is_one_member() {
     let join = Change::Join(Joiner::new("node4:1", 4));
@@ -331,10 +331,10 @@ fn a_process_that_asks_to_join_twice_is_one_member() {
     assert_eq!(joint.after(&twice, false), None);
     let done = joint.after(&twice, true).unwrap();
     assert!(!done.is_joint() && done.members().contains_key(&NodeId(4)));
-    assert_eq!(done.after(&twice, false), None, "it is a member, and stays the same one");
+    assert_eq!(done.after(&twice, false), None, "the joiner is already a member");
 }
 
-/// Found by the simulation: two evictions, each of them allowed, left nobody, and the change never ended.
+/// Two evictions that are each allowed could together remove all members, and the change would never complete.
 #[test]
 fn evictions_that_together_leave_nobody_are_made_one_by_one() {
     let joint = after(&ring(3, 1), &[Change::Evict(NodeId(2))]);
@@ -347,8 +347,7 @@ fn evictions_that_together_leave_nobody_are_made_one_by_one() {
     assert!(!next.after(&rest, true).unwrap().is_joint());
 }
 
-/// Found by the simulation: a process that had joined, and was evicted, was made a member again by one
-/// who was asked for it long before.
+/// A member that holds an old join request must not readmit a process that has since joined and been evicted.
 #[test]
 fn a_change_that_was_asked_for_long_ago_is_forgotten() {
     let mut ring = ring(3, 1);
@@ -365,8 +364,7 @@ fn a_change_that_was_asked_for_long_ago_is_forgotten() {
     assert!(world.waiting.is_empty());
 }
 
-/// Found with real processes: a change that was given up was made later, by a member that had been asked for
-/// it too and heard nothing meanwhile.
+/// A member that received the same request, and missed the cancellation, must not make the change later.
 #[test]
 fn a_change_that_others_gave_up_is_forgotten() {
     let leave = || TopologyInput::Change(Change::Leave(NodeId(3)));
@@ -387,7 +385,7 @@ fn a_change_that_others_gave_up_is_forgotten() {
     assert_eq!(world.epoch(1), 3);
 }
 
-/// Found with real processes: a leave was refused, for another member left; it was made when a third one came.
+/// A leave that is rejected because another member leaves must not proceed later, when a third one joins.
 #[test]
 fn a_change_that_another_one_rules_out_is_forgotten() {
     let first = ring(4, 3);
@@ -448,7 +446,7 @@ fn a_ring_of_another_size_or_replication_or_with_other_limits_is_not_taken() {
     }
     value["epoch"] = u64::MAX.into();
     let why = serde_json::from_value::<Ring>(value).unwrap_err().to_string();
-    assert!(why.contains("the epoch 18446744073709551615 is beyond 4611"), "{why}");
+    assert!(why.contains("epoch 18446744073709551615 exceeds the maximum of 4611"), "{why}");
 }
 
 #[test]
@@ -464,8 +462,7 @@ fn who_speaks_of_an_epoch_that_nobody_has_is_not_believed_for_ever() {
     assert_eq!(asked, [NodeId(3)]);
 }
 
-/// Found by the fuzzer of ring changes: of two addresses the one that sorts last won, and who had it already proposed for
-/// ever.
+/// If the address that sorts last won, a member that already has that address would propose forever.
 #[test]
 fn of_two_addresses_for_clients_the_one_that_is_said_last_counts() {
     let mut world = World::new(3, &ring(3, 2));
@@ -535,9 +532,9 @@ fn the_timer_of_an_earlier_proposal_does_not_cut_the_next_one_short() {
     world.step(1, moves_to("node1:8"));
     world.settle(&[1, 2, 3]);
     world.step(1, moves_to("node1:9"));
-    assert!(!std::mem::take(&mut world.waiting).is_empty(), "it proposes at once");
+    assert!(!std::mem::take(&mut world.waiting).is_empty(), "the proposal starts at once");
     world.fire(1, TopologyTimer::Propose);
-    assert!(world.waiting.is_empty(), "the answers may be on their way");
+    assert!(world.waiting.is_empty(), "the responses may still be in flight");
     world.fire(1, TopologyTimer::Propose);
     assert!(!world.waiting.is_empty());
 }

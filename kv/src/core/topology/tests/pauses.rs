@@ -1,4 +1,4 @@
-//! After a pause: whether our ring is still the newest.
+//! Tests of ring confirmation after a pause.
 
 use super::*;
 
@@ -10,17 +10,17 @@ fn after_a_pause_a_majority_says_that_the_ring_is_the_newest_and_answers_of_befo
     assert_eq!(world.waiting.len(), 4);
     let early = world.waiting.clone();
     world.settle(&[1, 2]);
-    assert_eq!(world.confirmed, [], "two of five are no majority");
+    assert_eq!(world.confirmed, [], "two of five are not a majority");
     world.step(1, TopologyInput::Paused(8));
     world.waiting = early;
     world.settle(&[1, 2, 3, 4, 5]);
-    assert_eq!(world.confirmed, [], "they were asked before the last pause");
+    assert_eq!(world.confirmed, [], "the responses belong to the previous era");
     assert!(world.armed[0].contains(&TopologyTimer::Confirm));
     world.step(1, TopologyInput::Timer(TopologyTimer::Confirm));
     world.settle(&[1, 2, 3]);
     assert_eq!(world.confirmed, [(1, 8, Epoch(1))]);
     world.step(1, TopologyInput::Timer(TopologyTimer::Confirm));
-    assert!(world.waiting.is_empty() && world.confirmed.len() == 1, "it is over");
+    assert!(world.waiting.is_empty() && world.confirmed.len() == 1, "the confirmation is complete");
 }
 
 #[test]
