@@ -1,12 +1,12 @@
-//! Dead joiners. A joiner counts toward quorums and blocks every other change, and it holds nothing that only it has. So it is
-//! dropped within seconds, whatever `evict_after` is.
+//! Detection of dead joiners. A joiner counts toward quorums and blocks every other change, yet holds no data that
+//! others lack. It is therefore dropped within seconds, regardless of `evict_after`.
 
 use std::collections::BTreeSet;
 
 use super::{Detector, DetectorEnv, Health, TICKS};
 use crate::core::{ring::MemberState, types::NodeId};
 
-/// For how many ticks a joiner has to be failing. A broken link is retried within one period.
+/// The number of ticks for which a joiner must be failing. A broken link is retried within one period.
 const GRACE_TICKS: u64 = 2 * TICKS;
 
 impl Detector {
@@ -33,7 +33,8 @@ impl Detector {
         }
     }
 
-    /// Whether a member seems down. If its connection has ended too, as it does when a process exits, a suspicion is enough.
+    /// Returns whether a member appears down. If its link is down too, as when its process exits, a suspicion is
+    /// enough.
     fn is_failing(&self, node: NodeId) -> bool {
         match self.seems(node) {
             Health::Alive => false,

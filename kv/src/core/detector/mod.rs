@@ -1,11 +1,10 @@
-//! Who seems alive: failure detection by SWIM, as the crate `foca` has it, driven through the same clock
-//! and network as the rest of a node.
+//! Failure detection by SWIM, using the `foca` crate on the node's own clock and network.
 //!
-//! It advises, and nothing rests on it: whoever is silent for long is to be evicted by agreement, and if
-//! that was wrong, no promise is broken. Its messages do not wait for the journal.
+//! The detector only advises, and safety never depends on it. A member that stays down is evicted by consensus, and a
+//! wrong suspicion breaks no guarantee. The detector's messages do not wait for the journal.
 //!
-//! Source: Das, Gupta, Motivala, "SWIM: Scalable Weakly-consistent Infection-style Process Group
-//! Membership Protocol" (2002).
+//! Source: Das, Gupta, Motivala, "SWIM: Scalable Weakly-consistent Infection-style Process Group Membership Protocol"
+//! (2002).
 
 mod joiners;
 mod suspects;
@@ -33,74 +32,75 @@ use crate::core::{
     types::{Incarnation, NodeId},
 };
 
-/// The detector looks at its timers so many times in a period.
+/// The number of detector ticks per probe period.
 const TICKS: u64 = 5;
-/// A joiner is gone after a fourth of `evict_after`, unless `joiners.rs` has had it dropped before.
+/// A joiner is evicted after `evict_after` divided by this, unless `joiners.rs` has had it dropped sooner.
 const JOINERS_SHARE: u64 = 4;
-/// Members that seem down are greeted: so many in a period.
+/// The number of down members to which this node announces itself in each period.
 const GREETED: usize = 3;
 
-/// What a detector is told when it is made, and never changes.
+/// The immutable configuration of a failure detector.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DetectorConfig {
     /// This node.
     pub node: NodeId,
-    /// Decides who is probed when.
+    /// The seed for the probe order.
     pub seed: u64,
-    /// Between two probes. Zero: nobody is watched.
+    /// The interval between probes. Zero disables failure detection.
     pub period: Micros,
-    /// Who seemed dead for so long is to be evicted. Zero: nobody is. Dead joiners are dropped in either case.
+    /// How long a member must be down before it is evicted. Zero disables eviction. Dead joiners are dropped in either
+    /// case.
     pub evict_after: Micros,
 }
 
-/// What the detector reacts to.
+/// An input to the failure detector.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum DetectorInput {
-    /// A peer says something.
+    /// A peer sent a SWIM message.
     Gossip(NodeId, Vec<u8>),
-    /// Its timer fired.
+    /// The timer fired.
     Timer,
-    /// There is a newer ring.
+    /// A newer ring was adopted.
     Ring(Arc<Ring>),
-    /// The way to a peer is cut, or is not any more, as the world says that carries the messages.
+    /// The transport reports that the link to a peer is down (`true`) or restored (`false`).
     Cut(NodeId, bool),
 }
 
-/// The way from a detector to the other machines of its node.
+/// The channel from the failure detector to the node's other state machines.
 pub trait Advise {
-    /// These members, and no others, did not answer lately.
+    /// Reports the complete set of members that are currently unresponsive.
     fn silent(&mut self, members: BTreeSet<NodeId>);
 
-    /// These members, and no others, seem to be gone for good.
+    /// Reports the complete set of members that appear permanently down.
     fn gone(&mut self, members: BTreeSet<NodeId>);
 
-    /// These joiners, and no others, seem dead. By default the advice is ignored.
+    /// Reports the complete set of joiners that appear dead. The default implementation ignores it.
     fn dead_joiners(&mut self, joiners: BTreeSet<NodeId>) {
         let _ = joiners;
     }
 }
 
-/// All that a detector needs of its world.
+/// The complete environment of a failure detector.
 pub trait DetectorEnv: Clock + Timers<DetectorTimer> + Network + Trace + Advise {}
 
 impl<T: Clock + Timers<DetectorTimer> + Network + Trace + Advise> DetectorEnv for T {}
 
-/// How a member seems.
+/// A member's liveness, as the failure detector reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Health {
-    /// It answers.
+    /// The member responds.
     Alive,
-    /// It did not answer lately.
+    /// The member has missed recent probes.
     Suspect,
-    /// It was silent for long, or for long was never heard of.
+    /// The member has long been silent, or did not appear within the startup grace period.
     Down,
-    /// It is new here, or this node is, and nobody has heard of it yet.
+    /// The member or this node is new, and nothing has been heard of the member yet.
     Unknown,
 }
 
 impl Health {
-    /// A word for it.
+    /// Returns the lowercase name.
     pub fn name(self) -> &'static str {
         match self {
             Health::Alive => "alive",
@@ -113,41 +113,41 @@ impl Health {
 
 type Swim = Foca<Life, PostcardCodec, ChaCha8Rng, NoCustomBroadcast>;
 
-/// Timers of the protocol: when each is due, by the monotonic clock, in order.
+/// SWIM's timers, ordered by their monotonic due time and then by sequence number.
 type Due = BTreeMap<(Micros, u64), foca::Timer<Life>>;
 
-/// The machine that says who seems alive.
+/// The failure detector's state machine.
 pub struct Detector {
     config: DetectorConfig,
     ring: Arc<Ring>,
     swim: Swim,
     doubts: Doubts,
     due: Due,
-    /// Timers that were ever armed.
+    /// The number of timers ever armed, which orders those that are due at the same time.
     armed: u64,
-    /// When it looked last.
+    /// The time of the last tick.
     looked: Micros,
-    /// Since when members are suspected, and since when they seem to be down.
+    /// When each suspect was first suspected; `down_since` is the same for down members.
     suspect_since: BTreeMap<NodeId, Micros>,
     down_since: BTreeMap<NodeId, Micros>,
-    /// Members of which nobody was heard yet, and since when they are expected.
+    /// The members that SWIM has not heard of, and since when they have been expected.
     expected: BTreeMap<NodeId, Micros>,
-    /// Members to which the way is cut.
+    /// The members whose links are down.
     cut: BTreeSet<NodeId>,
-    /// Who did not answer lately, as the shards were told.
+    /// The unresponsive members, as last reported to the shards.
     silent: BTreeSet<NodeId>,
-    /// Who is to be evicted, as the topology was told.
+    /// The members to evict, as last reported to the topology.
     gone: BTreeSet<NodeId>,
     /// For how many ticks each joiner has been failing.
     failing_joiners: BTreeMap<NodeId, u64>,
     /// The joiners that were last reported as dead.
     dead_joiners: BTreeSet<NodeId>,
-    /// Whom to greet next.
+    /// The tick count, which selects the down members to announce to.
     turn: usize,
 }
 
 impl Detector {
-    /// A detector of a node that knows nobody yet.
+    /// Creates a detector that has not heard from any peer.
     pub fn new(config: DetectorConfig, ring: Arc<Ring>, incarnation: Incarnation) -> Self {
         let id = Life { node: config.node, incarnation: incarnation.0, revivals: 0 };
         let seed = config.seed ^ u64::from(config.node.0) << 32 ^ u64::from(incarnation.0);
@@ -175,7 +175,7 @@ impl Detector {
         }
     }
 
-    /// How each other member seems.
+    /// Returns the liveness of each other member.
     pub fn health(&self) -> BTreeMap<NodeId, Health> {
         self.others().map(|node| (node, self.seems(node))).collect()
     }
@@ -189,7 +189,7 @@ impl Detector {
         }
     }
 
-    /// Whether a member of which nobody was heard is so new that this says nothing of it.
+    /// Returns whether a member that SWIM has not heard of is too new for its silence to mean anything.
     fn may_still_come(&self, node: NodeId) -> bool {
         let patience = 2 * suspicion(&self.ring) * self.config.period.0;
         let since = self.expected.get(&node);
@@ -212,12 +212,12 @@ impl Detector {
         }
     }
 
-    /// Whether anybody is watched.
+    /// Returns whether failure detection is enabled.
     pub fn is_on(&self) -> bool {
         self.config.period.0 > 0
     }
 
-    /// The first step.
+    /// Starts the state machine.
     pub fn start(&mut self, env: &mut impl DetectorEnv) {
         if self.is_on() {
             self.looked = env.uptime();
@@ -229,7 +229,7 @@ impl Detector {
         Micros((self.config.period.0 / TICKS).max(1))
     }
 
-    /// One step.
+    /// Handles one input.
     pub fn handle(&mut self, input: DetectorInput, env: &mut impl DetectorEnv) {
         if !self.is_on() {
             return;
@@ -237,14 +237,14 @@ impl Detector {
         match input {
             DetectorInput::Gossip(from, bytes) => self.gossip(from, &bytes, env),
             DetectorInput::Timer => self.look(env),
-            // Two threads may bring rings in the other order.
+            // Two threads may deliver rings out of order.
             DetectorInput::Ring(ring) if ring.epoch() <= self.ring.epoch() => {}
             DetectorInput::Ring(ring) => {
                 self.ring = ring;
                 let ring = &self.ring;
-                // What may change while it runs does, and no more does.
+                // Only settings that foca allows to change at runtime depend on the ring.
                 let changed = self.swim.set_config(swim_config(self.config.period, ring));
-                debug_assert!(changed.is_ok(), "the periods stay");
+                debug_assert!(changed.is_ok(), "the periodic settings do not change");
                 self.doubts.adopt(ring, self.config.node);
                 self.down_since.retain(|node, _| ring.members().contains_key(node));
                 self.gone.retain(|node| ring.members().contains_key(node));
@@ -263,7 +263,7 @@ impl Detector {
     }
 
     fn gossip(&mut self, from: NodeId, bytes: &[u8], env: &mut impl DetectorEnv) {
-        // Whoever is no member is told by others, at our epoch.
+        // Ignore non-members. They learn of this node's epoch by other means.
         if !self.ring.has(from) {
             return;
         }
@@ -274,19 +274,18 @@ impl Detector {
         self.drive(env, |swim, runtime| swim.handle_data(bytes, runtime));
     }
 
-    /// If a message is for a later life of this node, this life takes a number above that one: peers ignore what
-    /// earlier lives say. That happens when a machine was restored from a snapshot, or when the peer heard something
-    /// wrong.
+    /// Renews this node's identity if a message is addressed to a later one, because peers ignore earlier identities.
+    /// This happens after a restore from a snapshot, or when a peer has wrong information.
     fn catch_up(&mut self, to: Life, env: &mut impl DetectorEnv) {
         let ours = *self.swim.identity();
         if to.node == ours.node && to.win_addr_conflict(&ours) {
             env.note(Note::TakenForDead);
-            let later = to.renew().expect("there is always a later one");
+            let later = to.renew().expect("renewing an identity cannot fail");
             self.drive(env, |swim, runtime| swim.change_identity(later, runtime));
         }
     }
 
-    /// Looks at what is due, and at who is silent for too long.
+    /// Handles a tick: fires SWIM's due timers, and checks for members that have been silent too long.
     fn look(&mut self, env: &mut impl DetectorEnv) {
         let now = env.uptime();
         self.notice_own_pause(now, env);
@@ -310,7 +309,8 @@ impl Detector {
         env.set_timer(DetectorTimer, self.tick());
     }
 
-    /// Whether all members seem alive, as they did at the last look. That is the usual case, and there is nothing to do.
+    /// Returns whether all members are alive, as they were at the last tick. In this common case a tick has nothing to
+    /// do.
     fn is_all_well(&self) -> bool {
         self.doubts.members().next().is_none()
             && !self.doubts.has_suspects()
@@ -321,20 +321,20 @@ impl Detector {
             && self.failing_joiners.is_empty()
     }
 
-    /// Notes since when members are expected that were never heard of.
+    /// Records since when each member that SWIM has not heard of has been expected.
     fn expect(&mut self, now: Micros) {
         let others: Vec<NodeId> =
             self.doubts.members().filter(|id| self.known(*id).is_none()).collect();
         self.expected.retain(|node, _| others.contains(node));
         for node in others {
-            // One that SWIM forgot, because it has been down for very long, is none that may still come.
+            // A member that SWIM dropped after a long downtime gets no new grace period.
             let since = self.down_since.get(&node).copied().unwrap_or(now);
             self.expected.entry(node).or_insert(since);
         }
     }
 
-    /// Who did nothing for a while has heard nobody, and must not hold that against them: all that was
-    /// due is put off by as long.
+    /// Detects a pause of this node, and postpones all timers by its length. A paused node hears nothing, which must
+    /// not count against its peers.
     fn notice_own_pause(&mut self, now: Micros, env: &mut impl DetectorEnv) {
         let late = now.0.saturating_sub(self.looked.0 + self.tick().0);
         if late < self.config.period.0 {
@@ -349,8 +349,8 @@ impl Detector {
         since.for_each(|since| *since = put_off(*since));
     }
 
-    /// Tells members that SWIM does not know of, or takes for dead, that this node is there: once in a
-    /// period, a few of them. Members that all take each other for dead would be silent for ever.
+    /// Announces this node, once per period, to a few members that SWIM considers dead or does not know. Otherwise
+    /// members that all consider each other dead would stay silent forever.
     fn greet(&mut self, env: &mut impl DetectorEnv) {
         let turn = self.turn;
         self.turn = turn.wrapping_add(1);
@@ -367,8 +367,8 @@ impl Detector {
         }
     }
 
-    /// A suspicion ends: it is refuted, or its member seems down. SWIM forgets its timer for that when this
-    /// node was taken for dead meanwhile; a member that is alive learns that it seems down, and tells.
+    /// Marks overdue suspects as down. SWIM loses its suspicion timers when this node is declared dead, so a suspicion
+    /// might otherwise never end. A live member learns that it was marked down, and refutes it.
     fn end_suspicions(&mut self, now: Micros, env: &mut impl DetectorEnv) {
         let suspects: Vec<Member<Life>> = (self.swim.iter_membership_state())
             .filter(|member| member.state() == State::Suspect)
@@ -386,7 +386,8 @@ impl Detector {
         }
     }
 
-    /// Tells the shards who does not answer, when that changes. Nobody waits for probes of one that cannot be reached.
+    /// Reports the unresponsive members to the shards when the set changes. A member whose link is down counts at once,
+    /// without waiting for probes.
     fn tell_silent(&mut self, env: &mut impl DetectorEnv) {
         let is_silent = |node: &NodeId| matches!(self.seems(*node), Health::Suspect | Health::Down);
         let mut silent = self.cut.clone();
@@ -397,7 +398,7 @@ impl Detector {
         }
     }
 
-    /// Notes since when members seem down: those that do now.
+    /// Updates `down_since`, and returns the members that are down.
     fn note_down(&mut self, now: Micros) -> BTreeSet<NodeId> {
         let down: BTreeSet<NodeId> =
             self.doubts.members().filter(|node| self.health_of(*node) == Health::Down).collect();
@@ -405,7 +406,7 @@ impl Detector {
         for node in &down {
             self.down_since.entry(*node).or_insert(now);
         }
-        // If no majority seems up, this node may be the one that is cut off. Then the silence of the others does not count.
+        // If no majority is up, this node may be the one that is partitioned, so the others' downtime does not count.
         let decides = |node: &&NodeId| self.ring.members()[*node].state.is_old();
         if 2 * down.iter().filter(decides).count() >= self.ring.old_members() {
             self.down_since.values_mut().for_each(|since| *since = now);
@@ -413,14 +414,14 @@ impl Detector {
         down
     }
 
-    /// Tells the topology who is silent for too long, when that changes.
+    /// Reports the members that have been down too long to the topology, when the set changes.
     fn judge(&mut self, now: Micros, env: &mut impl DetectorEnv) {
         let down = self.note_down(now);
         let Micros(patience) = self.config.evict_after;
         if patience == 0 || self.down_since.is_empty() && self.gone.is_empty() {
             return;
         }
-        // One after the other, so that seldom two propose the same at a time.
+        // Stagger by rank, so that two members seldom propose the same eviction at once.
         let before = self.ring.members().range(..self.config.node);
         let rank = before.filter(|(node, _)| !down.contains(node));
         let turn = rank.count() as u64 * (self.config.period.0 / 4);
@@ -438,7 +439,7 @@ impl Detector {
         }
     }
 
-    /// Lets SWIM act. What it cannot read or does not expect, it leaves alone.
+    /// Runs a SWIM operation and applies its effects. Malformed or unexpected input is counted and ignored.
     fn drive(
         &mut self,
         env: &mut impl DetectorEnv,

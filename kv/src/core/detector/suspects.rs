@@ -1,26 +1,26 @@
-//! The members that SWIM does not take for alive.
+//! An index of the members that SWIM does not consider alive.
 //!
-//! SWIM keeps its members in a list without an order. To search it for each member at each look would take a time that grows
-//! with the square of the cluster's size.
+//! SWIM keeps its members in an unordered list. Searching it for every member on every tick would take time quadratic
+//! in the cluster size.
 
 use foca::{Member, State};
 
 use super::swim::Life;
 use crate::core::{node_map::NodeMap, ring::Ring, types::NodeId};
 
-/// What SWIM says of the other members of a ring.
+/// SWIM's view of the other members of a ring.
 #[derive(Debug, Default)]
 pub(super) struct Doubts {
-    /// Its list, as it was at the last look.
+    /// SWIM's member list at the last refresh.
     listed: Vec<(NodeId, State)>,
-    /// The other members that are not alive. None: SWIM does not know the member.
+    /// The other members that are not alive. `None` means that SWIM does not know the member.
     members: NodeMap<Option<State>>,
-    /// Whether anybody is suspected, member or not.
+    /// Whether any node is suspected, member or not.
     has_suspects: bool,
 }
 
 impl Doubts {
-    /// SWIM may have changed its list.
+    /// Rebuilds the index if SWIM's member list has changed.
     pub(super) fn look<'a>(
         &mut self,
         listed: impl ExactSizeIterator<Item = &'a Member<Life>>,
@@ -37,7 +37,7 @@ impl Doubts {
         }
     }
 
-    /// The ring may have other members.
+    /// Rebuilds the index for a ring.
     pub(super) fn adopt(&mut self, ring: &Ring, me: NodeId) {
         let others = ring.states().keys().filter(|node| *node != me);
         self.members.clear();
@@ -51,17 +51,17 @@ impl Doubts {
         self.has_suspects = self.listed.iter().any(|(_, state)| *state == State::Suspect);
     }
 
-    /// What SWIM says of another member. None: it does not know it.
+    /// Returns another member's SWIM state, or `None` if SWIM does not know it.
     pub(super) fn state(&self, node: NodeId) -> Option<State> {
         self.members.get(node).unwrap_or(Some(State::Alive))
     }
 
-    /// The other members that are not alive, ascending.
+    /// Returns the other members that are not alive, in ascending order.
     pub(super) fn members(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.members.keys()
     }
 
-    /// Whether anybody is suspected, member or not.
+    /// Returns whether any node is suspected, member or not.
     pub(super) fn has_suspects(&self) -> bool {
         self.has_suspects
     }

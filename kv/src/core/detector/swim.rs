@@ -1,4 +1,4 @@
-//! SWIM as we use it: its settings, and what it wants done.
+//! The adapter for `foca`: SWIM's configuration, member identities and effects.
 
 use std::{
     num::{NonZeroU8, NonZeroUsize},
@@ -10,16 +10,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::core::{canonical, env::Note, ring::Ring, time::Micros, types::NodeId};
 
-/// A member is suspected for so many periods at least before it seems down.
+/// The minimum number of periods for which a member is suspected before it is marked down.
 const SUSPICION: u64 = 3;
-/// The longest message, in bytes.
+/// The maximum size of a SWIM message, in bytes.
 const MAX_GOSSIP: usize = 1_400;
 
-/// A process of a member, as SWIM knows it: of two with the same id the later one counts.
+/// The SWIM identity of a member's process. Of two identities with the same node id, the later one wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Life {
     pub(super) node: NodeId,
-    /// The incarnation of its journal, and how often it was taken for dead since.
+    /// The journal's incarnation. `revivals` counts how often the process has been declared dead since.
     pub(super) incarnation: u32,
     pub(super) revivals: u32,
 }
@@ -43,7 +43,7 @@ impl foca::Identity for Life {
     }
 }
 
-/// What SWIM wants done.
+/// The effects that SWIM requests.
 #[derive(Default)]
 pub(super) struct Effects {
     pub(super) timers: Vec<(foca::Timer<Life>, Duration)>,
@@ -73,8 +73,8 @@ impl Runtime<Life> for Effects {
     }
 }
 
-/// To whom a message is addressed, and how many updates it has. None: SWIM would not have encoded it so, though its codec
-/// takes it.
+/// Returns a message's addressee and its number of updates, or `None` if the encoding is not canonical, even if foca's
+/// codec would accept it.
 pub(super) fn addressee_and_updates(bytes: &[u8]) -> Option<(Life, u16)> {
     let (header, rest) = canonical::take_shortest::<Header<Life>>(bytes).ok()?;
     let Some((count, mut rest)) = rest.split_first_chunk() else {
@@ -87,14 +87,14 @@ pub(super) fn addressee_and_updates(bytes: &[u8]) -> Option<(Life, u16)> {
     rest.is_empty().then_some((header.dst, count))
 }
 
-/// For how many periods a member is suspected before it seems down: what one says reaches n others, and the
-/// answer all of them, after a number of periods that grows with log n (section 4.2 of the paper).
+/// Returns the number of periods for which a member is suspected before it is marked down. Spreading a suspicion and
+/// its refutation to n members takes O(log n) periods (section 4.2 of the paper).
 pub(super) fn suspicion(ring: &Ring) -> u64 {
     let doublings = ring.members().len().ilog2();
     SUSPICION.max(u64::from(doublings) + 1)
 }
 
-/// SWIM with what it takes to find each other again after a partition.
+/// Returns SWIM's configuration, with the periodic announcements that let members find each other after a partition.
 pub(super) fn swim_config(period: Micros, ring: &Ring) -> Config {
     let period = period.max(Micros(10));
     let times = |count: u64| Duration::from_micros(period.0 * count);

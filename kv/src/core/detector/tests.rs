@@ -1,4 +1,4 @@
-//! Detectors by hand: the test says when time passes, and what arrives.
+//! Failure detector unit tests. Each test controls time and message delivery.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ impl Timers<DetectorTimer> for World {
 
 impl Network for World {
     fn send(&mut self, to: NodeId, message: Message) {
-        let Body::Gossip(bytes) = message.body else { panic!("a detector says {message:?}") };
+        let Body::Gossip(bytes) = message.body else { panic!("not gossip: {message:?}") };
         self.sent.push((to, bytes));
     }
 }
@@ -74,12 +74,12 @@ fn detector(node: u32, incarnation: u32, ring: &Arc<Ring>) -> Detector {
     Detector::new(config, ring.clone(), Incarnation(incarnation))
 }
 
-/// Detectors n1, n2, …, and what each one says is gone.
+/// Detectors n1, n2, …, and the members that each reports as gone.
 struct Cluster {
     detectors: Vec<Detector>,
     gone: Vec<BTreeSet<NodeId>>,
     world: World,
-    /// Gossip that was delivered: from, to, what.
+    /// The delivered gossip, as sender, receiver and bytes.
     delivered: Vec<(NodeId, NodeId, Vec<u8>)>,
 }
 
@@ -102,7 +102,7 @@ impl Cluster {
         }
     }
 
-    /// Lets time pass for those that are awake; their messages to each other arrive at once.
+    /// Advances time for the nodes in `awake`, whose messages to each other arrive at once.
     fn pass(&mut self, time: Micros, awake: &[u32]) {
         let until = self.world.now + time.0;
         while self.world.now < until {
@@ -153,7 +153,7 @@ fn members_find_each_other_and_who_is_silent_is_gone_after_its_time() {
     assert!(cluster.gone[0].is_empty(), "not yet");
     cluster.pass(LONG, &[1, 2, 3]);
     assert!(cluster.gone[..3].iter().all(|gone| *gone == BTreeSet::from([NodeId(4)])));
-    // It is back before it was evicted: nobody asks for that any more.
+    // n4 returns before it is evicted, so the eviction is withdrawn.
     cluster.pass(Micros(10_000), &[1, 2, 3, 4]);
     assert!(cluster.gone[..3].iter().all(BTreeSet::is_empty));
     assert_eq!(cluster.health(4, 1), Health::Alive);
@@ -163,7 +163,7 @@ fn members_find_each_other_and_who_is_silent_is_gone_after_its_time() {
 fn the_shards_are_told_who_does_not_answer_and_when_that_is_over() {
     let mut cluster = Cluster::new(3);
     cluster.pass(Micros(10_000), &[1, 2, 3]);
-    assert!(cluster.world.silent.is_empty(), "who is new is not silent");
+    assert!(cluster.world.silent.is_empty(), "new members are not reported as silent");
     cluster.pass(Micros(10_000), &[1]);
     assert_eq!(cluster.world.silent.pop(), Some([2, 3].map(NodeId).into()));
     cluster.world.silent.clear();
@@ -183,14 +183,14 @@ fn the_shards_are_told_at_once_to_whom_the_way_is_cut() {
         cluster.world.silent.pop()
     };
     assert_eq!(told(2, true), Some([NodeId(2)].into()));
-    assert_eq!(told(2, true), None, "they know");
-    assert_eq!(told(9, true), None, "it is no member");
+    assert_eq!(told(2, true), None, "the set is unchanged");
+    assert_eq!(told(9, true), None, "n9 is not a member");
     assert_eq!(told(3, true), Some([2, 3].map(NodeId).into()));
     assert_eq!(told(2, false), Some([NodeId(3)].into()));
     assert_eq!(told(3, false), Some([].into()));
-    // Whether a member seems alive is for SWIM to say: others may reach it.
+    // Only SWIM decides liveness, because other members may still reach the peer.
     assert_eq!(cluster.health(2, 1), Health::Alive);
-    // Who has left is not awaited.
+    // A member that has left is no longer reported.
     cluster.step(1, DetectorInput::Cut(NodeId(3), true));
     let changes = [BTreeSet::from([Change::Leave(NodeId(3))]), BTreeSet::new()];
     for (changes, is_synced) in changes.into_iter().zip([false, true]) {
@@ -215,13 +215,13 @@ fn members_say_one_after_the_other_who_is_gone() {
         cluster.pass(Micros(PERIOD.0 / TICKS), &[1, 2, 3]);
         let says = |by: &usize| !cluster.gone[by - 1].is_empty() && !order.contains(by);
         let said: Vec<usize> = (1..=3).filter(says).collect();
-        assert!(said.len() <= 1, "{said:?} say so at once");
+        assert!(said.len() <= 1, "{said:?} reported in the same tick");
         order.extend(said);
-        assert!(cluster.world.now < 10 * EVICT_AFTER.0, "only {order:?} said so");
+        assert!(cluster.world.now < 10 * EVICT_AFTER.0, "only {order:?} reported");
     }
     assert_eq!(order, [1, 2, 3]);
     let took = cluster.world.now - first;
-    assert!(took <= PERIOD.0, "{took} us until all had said so");
+    assert!(took <= PERIOD.0, "{took} us until all had reported");
 }
 
 #[test]
@@ -270,13 +270,13 @@ fn nothing_is_remembered_of_who_has_left() {
     assert!(cluster.detectors[0].expected.is_empty());
 }
 
-/// Found by the simulation: members that all took each other for dead said nothing to each other any more.
+/// Members that all consider each other dead must not stop contacting each other.
 #[test]
 fn members_that_lost_each_other_find_each_other_again() {
     let mut cluster = Cluster::new(3);
     cluster.pass(Micros(10_000), &[1, 2, 3]);
     for _ in 0..100 {
-        // Each one is alone.
+        // Each node is isolated.
         cluster.pass(Micros(200), &[1]);
         cluster.world.now -= 200;
         cluster.pass(Micros(200), &[2]);
@@ -326,7 +326,7 @@ fn a_member_that_is_new_seems_unknown_until_it_is_heard_of_or_for_long_is_not() 
     assert_eq!(cluster.health(2, 1), Health::Unknown, "at the start");
     cluster.pass(Micros(10_000), &[1, 2]);
     assert_eq!(cluster.health(2, 1), Health::Alive);
-    // Two members come, and only one of them is there.
+    // Two members are added, and only one of them runs.
     let grown = Arc::new(ring(4).next(ring(4).members().clone()).unwrap());
     cluster.step(1, DetectorInput::Ring(grown.clone()));
     cluster.step(2, DetectorInput::Ring(grown.clone()));
@@ -343,7 +343,7 @@ fn who_paused_does_not_hold_it_against_others() {
     let mut cluster = Cluster::new(4);
     let all = [1, 2, 3, 4];
     cluster.pass(Micros(10_000), &all);
-    // n1 stands still for as long as would do for all others to be evicted.
+    // n1 pauses for longer than `evict_after`.
     cluster.pass(LONG, &[2, 3, 4]);
     assert_eq!(cluster.gone[1], BTreeSet::from([NodeId(1)]), "the others cannot know");
     let before = cluster.count(Note::SeemsDown);
@@ -351,7 +351,7 @@ fn who_paused_does_not_hold_it_against_others() {
     assert_eq!(cluster.count(Note::OwnPauseNoticed), 1);
     cluster.pass(Micros(10_000), &all);
     assert!(cluster.gone.iter().all(BTreeSet::is_empty), "{:?}", cluster.gone);
-    assert_eq!(cluster.count(Note::SeemsDown), before, "nobody was taken for dead");
+    assert_eq!(cluster.count(Note::SeemsDown), before, "no member was marked down");
     assert!(all[1..].iter().all(|of| cluster.health(*of, 1) == Health::Alive));
 }
 
@@ -359,7 +359,7 @@ fn who_paused_does_not_hold_it_against_others() {
 fn who_paused_goes_on_to_look_after_the_others() {
     let mut cluster = Cluster::new(4);
     cluster.pass(Micros(10_000), &[1, 2, 3, 4]);
-    // So short that nobody takes it for dead: it has no reason to begin anew.
+    // The pause is too short for n1 to be declared dead, so n1 keeps its identity.
     cluster.pass(Micros(5 * PERIOD.0 / 2), &[2, 3, 4]);
     cluster.pass(Micros(PERIOD.0 / TICKS), &[1, 2, 3, 4]);
     assert_eq!(cluster.count(Note::OwnPauseNoticed), 1);
@@ -379,7 +379,7 @@ fn all_that_seem_down_are_greeted_in_turn() {
     assert_eq!(greeted, (2..=6).collect());
 }
 
-/// n4 comes back while n1 stands still: n1 cannot know, and must give it the time that it has to answer.
+/// n4 returns while n1 is paused. n1 cannot know that, and must give n4 time to respond.
 #[test]
 fn who_was_down_before_a_pause_is_not_gone_at_its_end() {
     let mut cluster = Cluster::new(4);
@@ -389,10 +389,10 @@ fn who_was_down_before_a_pause_is_not_gone_at_its_end() {
     cluster.pass(LONG, &[2, 3, 4]);
     assert_eq!(cluster.health(4, 2), Health::Alive);
     let before = cluster.count(Note::OwnPauseNoticed);
-    // The first look, before anything is heard.
+    // The first tick, before any message arrives.
     cluster.step(1, DetectorInput::Timer);
     assert_eq!(cluster.count(Note::OwnPauseNoticed), before + 1);
-    assert_eq!(cluster.health(4, 1), Health::Down, "it was not heard yet");
+    assert_eq!(cluster.health(4, 1), Health::Down, "n1 has not heard from n4 yet");
     assert!(cluster.gone[0].is_empty(), "{:?}", cluster.gone[0]);
     cluster.pass(Micros(10_000), &[1, 2, 3, 4]);
     assert_eq!(cluster.health(4, 1), Health::Alive);
@@ -409,7 +409,7 @@ fn who_was_suspected_before_a_pause_does_not_seem_down_at_its_end() {
     assert_eq!(cluster.health(4, 1), Health::Suspect);
     cluster.pass(LONG, &[2, 3, 4]);
     let before = cluster.count(Note::OwnPauseNoticed);
-    // The first look, before anything is heard.
+    // The first tick, before any message arrives.
     cluster.step(1, DetectorInput::Timer);
     assert_eq!(cluster.count(Note::OwnPauseNoticed), before + 1);
     assert_eq!(cluster.health(4, 1), Health::Suspect);
@@ -417,7 +417,7 @@ fn who_was_suspected_before_a_pause_does_not_seem_down_at_its_end() {
     assert_eq!(cluster.health(4, 1), Health::Alive);
 }
 
-/// SWIM forgets the timers of its suspicions when others took this node for dead.
+/// SWIM loses its suspicion timers when peers declare this node dead.
 #[test]
 fn a_suspicion_whose_timer_was_forgotten_ends_too() {
     let mut cluster = Cluster::new(4);
@@ -443,18 +443,18 @@ fn who_goes_and_comes_is_never_gone() {
         cluster.pass(Micros(EVICT_AFTER.0 / 2), &[1, 2, 3, 4]);
         assert!(cluster.gone[..3].iter().all(BTreeSet::is_empty));
     }
-    assert!(cluster.count(Note::SeemsDown) > 0, "it did seem down");
+    assert!(cluster.count(Note::SeemsDown) > 0, "n4 was marked down");
 }
 
 #[test]
 fn what_was_said_of_an_earlier_life_does_not_count() {
     let mut cluster = Cluster::new(3);
     cluster.pass(Micros(10_000), &[1, 2, 3]);
-    // n3 dies, and the others say so to each other.
+    // n3 dies, and the others gossip about it.
     cluster.pass(Micros(15_000), &[1, 2]);
     assert_eq!(cluster.health(3, 1), Health::Down);
     let late = cluster.delivered.clone();
-    // It starts again, and all that was ever said arrives once more.
+    // n3 restarts, and all earlier gossip is replayed.
     let ring = cluster.detectors[2].ring.clone();
     cluster.detectors[2] = detector(3, 2, &ring);
     cluster.detectors[2].start(&mut cluster.world);
@@ -475,7 +475,7 @@ fn who_is_no_member_and_what_is_no_gossip_are_not_heard() {
     }
     assert_eq!(cluster.count(Note::GossipRefused), 4);
     cluster.step(1, DetectorInput::Gossip(NodeId(9), b"x".to_vec()));
-    assert_eq!(cluster.count(Note::GossipRefused), 4, "a stranger is not even read");
+    assert_eq!(cluster.count(Note::GossipRefused), 4, "gossip from a non-member is not decoded");
 }
 
 #[test]
@@ -490,17 +490,17 @@ fn gossip_is_heard_only_as_it_is_encoded() {
         heard += 1;
         with_updates +=
             usize::from(addressee_and_updates(&bytes).is_some_and(|(_, count)| count > 0));
-        // The first byte is a node's id. The same number, longer than need be, and a byte too much.
+        // The first byte is a node id. Corrupt the message with an overlong varint, and with a trailing byte.
         let longer = [&[bytes[0] | 0x80, 0], &bytes[1..]].concat();
         for spoilt in [longer, [&bytes[..], &[0]].concat()] {
             cluster.step(to.0, DetectorInput::Gossip(from, spoilt));
         }
         assert_eq!(cluster.count(Note::GossipRefused), refused + 2, "{bytes:?}");
     }
-    assert!(heard > 20 && with_updates > 5, "{heard} were heard, {with_updates} with updates");
+    assert!(heard > 20 && with_updates > 5, "{heard} were accepted, {with_updates} with updates");
 }
 
-/// Found in review: one that had been cut off for a while gave up a join that went well, as soon as it was back.
+/// A node that returns from a partition must not cancel a healthy join.
 #[test]
 fn who_hears_of_no_majority_calls_nobody_gone() {
     let mut cluster = Cluster::new(4);
@@ -511,14 +511,14 @@ fn who_hears_of_no_majority_calls_nobody_gone() {
     (1..=4).for_each(|node| cluster.step(node, DetectorInput::Ring(joint.clone())));
     cluster.pass(LONG, &[1]);
     assert_eq!(cluster.gone[0], BTreeSet::new());
-    // It is back, and they are given the time that they had.
+    // The partition heals, and the others get their full timeout.
     cluster.pass(Micros(EVICT_AFTER.0 / 8), &[1, 2, 3]);
     assert_eq!(cluster.gone[0], BTreeSet::new());
     cluster.pass(LONG, &[1, 2, 3]);
     assert_eq!(cluster.gone[0], BTreeSet::from([NodeId(4)]));
 }
 
-/// Found in review: whatever it said lost against the later life, and it said it again, without a pause, for an hour.
+/// Otherwise its messages lose against the later identity, and it resends them in a tight loop for an hour.
 #[test]
 fn who_comes_back_as_an_earlier_life_is_heard() {
     let mut cluster = Cluster::new(3);
@@ -536,7 +536,7 @@ fn who_comes_back_as_an_earlier_life_is_heard() {
     assert!(cluster.delivered.len() < 5 * usual, "{} and {usual}", cluster.delivered.len());
 }
 
-/// Either half could be the one that is cut off.
+/// Either half could be the partitioned one.
 #[test]
 fn exactly_half_of_the_members_call_nobody_gone() {
     let mut cluster = Cluster::new(4);
@@ -567,7 +567,7 @@ fn a_timer_that_is_late_by_less_than_a_period_is_no_pause() {
     }
 }
 
-/// Their way is twice as long, and they have to be back before the period ends.
+/// An indirect probe travels twice as far, and must return before the period ends.
 #[test]
 fn probes_through_other_members_have_more_time_than_the_direct_one() {
     let config = swim_config(PERIOD, &ring(3));
@@ -575,7 +575,7 @@ fn probes_through_other_members_have_more_time_than_the_direct_one() {
 }
 
 impl Cluster {
-    /// Three members that never evict, and the joiner n4. All have heard of each other.
+    /// Returns three members that never evict, and the joiner n4. All have heard of each other.
     fn with_joiner() -> Self {
         let mut cluster = Cluster::new(4);
         cluster.detectors.iter_mut().for_each(|detector| detector.config.evict_after = Micros(0));
@@ -598,7 +598,7 @@ fn dead_joiner_is_reported_within_periods_without_evict_after() {
         cluster.pass(Micros((periods - 2) * PERIOD.0), &[1, 2, 3]);
         assert_eq!(cluster.world.dead_joiners.last(), Some(&[NodeId(4)].into()), "{is_cut}");
         cluster.pass(LONG, &[1, 2, 3, 4]);
-        assert_eq!(cluster.world.dead_joiners.last(), Some(&[].into()), "it is back");
+        assert_eq!(cluster.world.dead_joiners.last(), Some(&[].into()), "the joiner has recovered");
     }
 }
 
