@@ -1,26 +1,26 @@
-//! How much goes into a message.
+//! The size budget of a message.
 
-/// Room for records: so many, and about so many bytes of keys and values.
+/// The remaining budget of a page: a number of records, and an approximate number of key and value bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Room {
-    /// Records.
+    /// The remaining records.
     pub records: usize,
-    /// Their bytes. The last one may take more than is left: else a large one would never go anywhere.
+    /// The remaining bytes. The last record may exceed them, or a large record could never be sent.
     pub bytes: usize,
 }
 
 impl Room {
-    /// For so many, however large they are.
+    /// Creates a budget that limits only the number of records.
     pub fn for_records(records: usize) -> Self {
         Self { records, bytes: usize::MAX }
     }
 
-    /// Whether nothing more goes in.
+    /// Returns whether the budget is used up.
     pub fn is_over(self) -> bool {
         self.records == 0 || self.bytes == 0
     }
 
-    /// A record of so many bytes goes in.
+    /// Charges one record of `bytes` bytes.
     pub fn take(&mut self, bytes: usize) {
         self.records -= 1;
         self.bytes = self.bytes.saturating_sub(bytes);

@@ -1,8 +1,8 @@
-//! Records in memory, packed.
+//! A slab allocator for packed records.
 //!
-//! A record is a *cell*: its bytes, as many as it takes, rounded up to the next of a hundred sizes. Cells of one size
-//! lie side by side in chunks, and never leave a gap: the last one moves to where another one is taken away. So memory
-//! is as large as the records are, whatever came and went, and no step copies more than one cell.
+//! Each record occupies a *cell*: its bytes, rounded up to the next of about a hundred size classes. The cells of a
+//! class are contiguous in chunks and never leave a hole, because the last cell moves into the position of a removed
+//! one. Memory use thus follows the current records regardless of churn, and no operation copies more than one cell.
 
 use crate::core::{
     record::{RecordRef, Version},
@@ -10,27 +10,27 @@ use crate::core::{
     types::NodeId,
 };
 
-/// Bytes of a line of the processor's cache, and how many lines of a cell are worth a look before it is read.
+/// The size of a cache line in bytes, and the maximum number of a cell's lines to prefetch.
 const LINE: usize = 64;
 const MOST_TOUCHED: usize = 4;
-/// Bytes of a chunk, at most.
+/// The maximum size of a chunk, in bytes.
 const CHUNK: usize = 64 * 1024;
-/// Up to here sizes are multiples of four. Beyond, there are eight for each doubling.
+/// Up to this many bytes, size classes are multiples of four. Beyond it, there are eight classes per doubling.
 const FINE: usize = 256;
 const FINE_SIZES: usize = FINE / 4;
-/// Cells of this size are as long as each has to be, and each is a chunk of its own.
+/// The size class of large records. Each such cell has its exact length, and is a chunk of its own.
 const LARGE: usize = (1 << (32 - NUMBER_BITS)) - 1;
-/// Is added to the length of a key whose value has a deadline: no key is as long.
+/// The flag in a cell's key length that marks an expiry time. No key is this long.
 const UNTIL: u32 = 1 << 10;
-/// The bytes of a deadline.
+/// The size of an encoded expiry time, in bytes.
 const DEADLINE: usize = 7;
-/// So many bits of a place are the cell's number among those of its size.
+/// The number of bits in a cell id that hold the cell's index within its size class.
 const NUMBER_BITS: u32 = 25;
 
-/// So many cells of one size are there at most; tests have fewer, and come to that.
+/// The maximum number of cells in a size class. Tests use a lower limit, so that they can reach it.
 const MOST_OF_A_SIZE: usize = if cfg!(test) { 2_000 } else { 1 << NUMBER_BITS };
 
-/// Where a cell is: its size, and its number among the cells of this size.
+/// The address of a cell: its size class, and its index within that class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Place(pub(super) u32);
 
@@ -49,7 +49,7 @@ impl Place {
     }
 }
 
-/// The number of the smallest size that has room for so many bytes.
+/// Returns the smallest size class that holds `length` bytes.
 fn size_for(length: usize) -> usize {
     if length <= FINE {
         return length.div_ceil(4);
@@ -62,7 +62,7 @@ fn size_for(length: usize) -> usize {
     FINE_SIZES + 8 * (doubling - FINE.ilog2()) as usize + eighth + 1
 }
 
-/// The bytes of a cell of a size, but for the large ones.
+/// Returns the cell size of a class in bytes. Not valid for the large class.
 fn bytes_of(size: usize) -> usize {
     if size <= FINE_SIZES {
         return 4 * size;
@@ -72,48 +72,48 @@ fn bytes_of(size: usize) -> usize {
     (1 << doubling) + ((beyond % 8 + 1) << (doubling - 3))
 }
 
-/// The cells of one size.
+/// The cells of one size class.
 #[derive(Clone, Debug, Default)]
 struct Row {
-    /// All of them full but the last one, which is not empty.
+    /// All chunks are full except the last, which is not empty.
     chunks: Vec<Vec<u8>>,
     cells: usize,
 }
 
-/// How many cells a chunk has, as a power of two.
+/// Returns the base-2 logarithm of the number of cells per chunk.
 fn cells_per_chunk(bytes: usize) -> u32 {
     CHUNK.ilog2() - bytes.next_power_of_two().ilog2()
 }
 
-/// All cells.
+/// The cells of all size classes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cells {
-    /// By size, up to the largest that ever was.
+    /// Indexed by size class, up to the largest ever used.
     rows: Vec<Row>,
     cells: usize,
-    /// The bytes of the large ones: no two need have as many.
+    /// The total bytes of the large cells, whose sizes vary.
     large: usize,
 }
 
 impl Cells {
-    /// How many there are.
+    /// Returns the number of cells.
     pub(super) fn len(&self) -> usize {
         self.cells
     }
 
-    /// What all of them take.
+    /// Returns the total size of the cells, in bytes.
     pub(super) fn all_bytes(&self) -> usize {
         let rows = self.rows.iter().take(LARGE).enumerate();
         rows.map(|(size, row)| row.cells * bytes_of(size)).sum::<usize>() + self.large
     }
 
-    /// What a cell holds.
+    /// Returns the record in a cell.
     #[inline]
     pub(super) fn get(&self, place: Place) -> RecordRef<'_> {
         decode(self.bytes(place))
     }
 
-    /// Reads the first lines of the processor's cache that a cell has, as one number.
+    /// Prefetches a cell's first cache lines by reading a byte of each. Returns their XOR.
     #[inline]
     pub(super) fn touch(&self, place: Place) -> u32 {
         let lines = self.bytes(place).iter().step_by(LINE).take(MOST_TOUCHED);
@@ -132,7 +132,7 @@ impl Cells {
         &chunk[at..at + bytes]
     }
 
-    /// What a cell holds, if it is the record of this key.
+    /// Returns the record in a cell, if it has this key.
     #[inline]
     pub(super) fn of_key(&self, place: Place, key: &[u8]) -> Option<RecordRef<'_>> {
         Some(self.get(place)).filter(|cell| cell.key == key)
@@ -143,7 +143,7 @@ impl Cells {
         let header = Header::of(record);
         let mut size = size_for(header.length(record));
         self.make_rows(size);
-        // The others are a little larger.
+        // If the class is full, spill into the next one, which is only slightly larger.
         while self.rows[size].cells >= MOST_OF_A_SIZE {
             size += 1;
             self.make_rows(size);
@@ -160,11 +160,11 @@ impl Cells {
         let bytes = bytes_of(size);
         let shift = cells_per_chunk(bytes);
         if row.chunks.len() << shift < row.cells {
-            // The first one grows as it is filled: a store may have a few records of each size.
+            // The first chunk grows on demand, because a store may have only a few records in each class.
             let room = if row.chunks.is_empty() { 0 } else { bytes << shift };
             row.chunks.push(Vec::with_capacity(room));
         }
-        let chunk = row.chunks.last_mut().expect("there is one with room");
+        let chunk = row.chunks.last_mut().expect("the last chunk has capacity");
         let end = chunk.len() + bytes;
         header.append(record, chunk);
         chunk.resize(end, 0);
@@ -177,7 +177,7 @@ impl Cells {
         }
     }
 
-    /// Puts a record where an older one of its key is, if it takes a cell of the same size.
+    /// Overwrites an older record of the same key in place, if the size class is the same. Returns whether it did.
     pub(super) fn replace(&mut self, place: Place, record: &RecordRef<'_>) -> bool {
         let header = Header::of(record);
         if size_for(header.length(record)) != place.size() {
@@ -202,7 +202,7 @@ impl Cells {
         &mut chunk[at..at + bytes]
     }
 
-    /// Takes a record away. If another one moved into its place, tells from where.
+    /// Removes a record. If another cell moved into its position, returns that cell's former id.
     pub(super) fn remove(&mut self, place: Place) -> Option<Place> {
         let size = place.size();
         let row = &mut self.rows[size];
@@ -233,20 +233,20 @@ impl Cells {
         moved.then_some(last)
     }
 
-    /// The places of all cells.
+    /// Returns the ids of all cells.
     pub(super) fn places(&self) -> impl Iterator<Item = Place> {
         let row = |(size, row): (usize, &Row)| (0..row.cells).map(move |at| Place::new(size, at));
         self.rows.iter().enumerate().flat_map(row)
     }
 
-    /// The number of cells of one size.
+    /// Returns the number of cells in a size class.
     pub(super) fn row_len(&self, size: usize) -> usize {
         self.rows.get(size).map_or(0, |row| row.cells)
     }
 }
 
-/// Reads a cell. Behind the timestamp come three numbers, each as short as it can be: the node, the
-/// key's length, and the value's length and one, or zero for a tombstone; and the deadline, where there is one.
+/// Decodes a cell. The timestamp is followed by three varints: the node, the key length, and the value length plus one
+/// (zero for a tombstone). Then come the expiry time, if any, the key and the value.
 #[inline]
 fn decode(bytes: &[u8]) -> RecordRef<'_> {
     let (timestamp, mut rest) = bytes.split_first_chunk().expect("a cell has a header");
@@ -258,7 +258,7 @@ fn decode(bytes: &[u8]) -> RecordRef<'_> {
     RecordRef { key, version, value: value.checked_sub(1).map(|length| &rest[..length]), deadline }
 }
 
-/// What is before the texts of a cell.
+/// The part of a cell that precedes the key and the value.
 struct Header {
     bytes: [u8; 8 + 3 * 5 + DEADLINE],
     length: usize,
@@ -269,7 +269,9 @@ impl Header {
     fn of(record: &RecordRef<'_>) -> Self {
         let mut header = Self { bytes: [0; 8 + 3 * 5 + DEADLINE], length: 8 };
         header.bytes[..8].copy_from_slice(&record.version.timestamp.0.to_le_bytes());
-        let length = |bytes: &[u8]| u32::try_from(bytes.len()).expect("they are short");
+        let length = |bytes: &[u8]| {
+            u32::try_from(bytes.len()).expect("keys and values are shorter than 4 GiB")
+        };
         header.push(record.version.node.0);
         let RecordRef { key, value, deadline, .. } = *record;
         header.push(length(key) | if deadline.is_some() { UNTIL } else { 0 });
@@ -282,7 +284,7 @@ impl Header {
         header
     }
 
-    /// Seven bits a byte, the lowest first; the highest bit says that more follow.
+    /// Appends a LEB128 varint: seven bits per byte, lowest first, with the high bit set if more follow.
     fn push(&mut self, mut number: u32) {
         while number > 0x7f {
             self.bytes[self.length] = number as u8 | 0x80;
@@ -297,7 +299,7 @@ impl Header {
         self.length + record.bytes()
     }
 
-    /// A cell that is as long as it has to be.
+    /// Encodes a cell of exactly the record's length.
     fn alone(&self, record: &RecordRef<'_>) -> Vec<u8> {
         let mut cell = Vec::with_capacity(self.length(record));
         self.append(record, &mut cell);
@@ -325,14 +327,14 @@ fn deadline(bytes: &mut &[u8]) -> Deadline {
     *bytes = rest;
     let mut ms = [0; 8];
     ms[..DEADLINE].copy_from_slice(first);
-    Deadline::try_from(u64::from_le_bytes(ms)).expect("one was encoded")
+    Deadline::try_from(u64::from_le_bytes(ms)).expect("the encoded expiry time is valid")
 }
 
 #[inline]
 fn number(bytes: &mut &[u8]) -> u32 {
     let (mut number, mut shift) = (0, 0);
     loop {
-        let (first, rest) = bytes.split_first().expect("a number has an end");
+        let (first, rest) = bytes.split_first().expect("a varint is terminated");
         *bytes = rest;
         number |= u32::from(first & 0x7f) << shift;
         if first & 0x80 == 0 {
@@ -374,11 +376,11 @@ mod tests {
         }
         assert!(
             cells.rows[size].chunks[1].capacity() >= each * bytes_of(size),
-            "it has many already"
+            "later chunks are preallocated"
         );
     }
 
-    /// A place has no bits for a higher number.
+    /// A cell id has no bits for a higher index.
     #[test]
     fn a_record_takes_a_larger_cell_when_its_own_size_has_no_numbers_left() {
         let mut cells = Cells::default();
@@ -399,7 +401,11 @@ mod tests {
     #[test]
     fn a_length_below_128_takes_one_byte() {
         let length = |value| Header::of(&RecordRef::of(b"k", &record(value))).length;
-        assert_eq!([126, 127].map(length), [11, 12], "none has a number of its own: 127 is 128");
+        assert_eq!(
+            [126, 127].map(length),
+            [11, 12],
+            "zero marks a tombstone, so 127 is encoded as 128"
+        );
     }
 
     #[test]
@@ -415,7 +421,7 @@ mod tests {
     proptest! {
         #![proptest_config(crate::core::proptest_config::usual())]
 
-        /// Against a plain list. Few lengths, so that chunks fill; long ones, so that they fill soon.
+        /// Compares the cells with a `Vec`. Few distinct lengths make chunks fill, and long ones make them fill soon.
         #[test]
         fn cells_hold_what_they_were_given_wherever_they_move(
             steps in prop::collection::vec((0u8..4, any::<prop::sample::Index>(), 0usize..5, any::<u32>()), 0..400),
@@ -440,7 +446,7 @@ mod tests {
                 let (place, ..) = held.swap_remove(at);
                 if let Some(from) = cells.remove(place) {
                     let moved = held.iter_mut().find(|(place, ..)| *place == from);
-                    moved.expect("it is one that is there").0 = place;
+                    moved.expect("the moved cell exists").0 = place;
                 }
             }
             prop_assert_eq!(cells.len(), held.len());

@@ -10,22 +10,22 @@ use crate::core::{
     types::{Key, Slot},
 };
 
-/// Bounds that cost about as much to check as one record.
+/// The number of bounds that cost about as much to check as one record.
 const BOUNDS_PER_RECORD: usize = 8;
 
 impl Store {
-    /// How many values have a deadline.
+    /// Returns the number of values with a TTL.
     pub fn mortal(&self) -> usize {
         self.mortal
     }
 
-    /// The number of values with a TTL in a slot.
+    /// Returns the number of values with a TTL in a slot.
     pub fn expiring_in(&self, slot: Slot) -> usize {
         let leaves = self.slot(slot).into_iter().flat_map(|state| state.leaves.behind(None));
         leaves.map(|leaf| usize::from(leaf.counts.expiring)).sum()
     }
 
-    /// Continues the sweep for the cost of reading about `most` records. Expired values become tombstones of the same
+    /// Continues the sweep for the cost of reading about `limit` records. Expired values become tombstones of the same
     /// version, so that no digest changes. Returns their number, and whether the sweep is complete.
     pub fn expire(&mut self, most: usize, now: Timestamp) -> (usize, bool) {
         let (mut gone, mut budget) = (Vec::new(), most.max(1).saturating_mul(BOUNDS_PER_RECORD));
@@ -39,8 +39,8 @@ impl Store {
         (gone.len(), !self.expiries.is_sweeping())
     }
 
-    /// If a block's bound has passed, adds its expired keys to `gone` and recomputes the bound from the other values.
-    /// Returns the number of records read.
+    /// If a block's bound has passed, adds its expired keys to `expired` and recomputes the bound from the other
+    /// values. Returns the number of records read.
     fn sweep_block(
         &mut self,
         size: usize,
@@ -62,14 +62,14 @@ impl Store {
         cells.len()
     }
 
-    /// A value becomes a tombstone.
+    /// Replaces an expired value with a tombstone of the same version.
     fn end(&mut self, key: &[u8]) {
         let (slot, mark) = (slot_of(key, self.size), self.mark(key));
         let state = self.slots.find_mut(slot_hash(slot), |state| state.slot == slot);
         let state = state.expect("a slot with a record has a state");
         let leaf = state.leaves.of_mut(key);
         let seen = |place| self.cells.of_key(place, key).map(|cell| (place, cell.version));
-        let (at, (place, version)) = leaf.find(mark, seen).expect("it was there just now");
+        let (at, (place, version)) = leaf.find(mark, seen).expect("the sweep just found the key");
         let tombstone = RecordRef { key, version, value: None, deadline: None };
         let is_replaced = self.cells.replace(place, &tombstone);
         leaf.counts.subtract(Counts { tombstones: 0, expiring: 1 });
@@ -134,7 +134,7 @@ mod tests {
     proptest! {
         #![proptest_config(crate::core::proptest_config::usual())]
 
-        /// Against a list: whatever came and went, all that is over is gone after a round, and no digest changes.
+        /// After any inserts and removals, one sweep turns every expired value into a tombstone, and changes no digest.
         #[test]
         fn all_that_is_over_becomes_a_tombstone_of_its_version(
             steps in prop::collection::vec((0u8..30, 0u64..9, 0usize..300, any::<bool>()), 0..200),

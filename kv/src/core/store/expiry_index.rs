@@ -6,22 +6,23 @@
 use super::cells::Place;
 use crate::core::time::{Deadline, Timestamp};
 
-/// Cells that share one bound.
+/// The number of cells that share one bound.
 pub(super) const BLOCK_CELLS: usize = 64;
 
 /// The earliest expiry time in each block of cells, and the position of the sweep.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ExpiryIndex {
-    /// By cell size and block. No value in a block expires before its bound; without a bound, none expires at all.
+    /// Indexed by size class and block. No value in a block expires before its bound; without a bound, none expires at
+    /// all.
     bounds: Vec<Vec<Option<Deadline>>>,
-    /// The cell size being swept, and how many of its blocks remain. None: the next step starts a sweep.
+    /// The size class being swept, and how many of its blocks remain. `None` means that the next step starts a sweep.
     ///
-    /// A sweep descends, because the last cell of a size fills the gap that another leaves: only swept cells move.
+    /// A sweep descends, because the last cell of a class fills the hole that another leaves: only swept cells move.
     cursor: Option<(usize, usize)>,
 }
 
 impl ExpiryIndex {
-    /// Records that the cell at `place` now holds a record with this expiry time.
+    /// Records that a cell now holds a record with this expiry time.
     #[inline]
     pub(super) fn note(&mut self, place: Place, deadline: Option<Deadline>) {
         if let Some(deadline) = deadline {
@@ -40,14 +41,14 @@ impl ExpiryIndex {
         row[block] = Some(row[block].map_or(deadline, |bound| bound.min(deadline)));
     }
 
-    /// Whether a sweep reads this cell once `deadline` has passed.
+    /// Returns whether a sweep reads this cell once `deadline` has passed.
     pub(super) fn covers(&self, place: Place, deadline: Deadline) -> bool {
         let row = self.bounds.get(place.size());
         let bound = row.and_then(|row| *row.get(place.number() / BLOCK_CELLS)?);
         bound.is_some_and(|bound| bound <= deadline)
     }
 
-    /// Advances the sweep by one block, and returns its cell size and number. None: the sweep is complete.
+    /// Advances the sweep by one block, and returns its size class and index, or `None` if the sweep is complete.
     pub(super) fn next_block(&mut self) -> Option<(usize, usize)> {
         let (mut size, mut blocks) = self.cursor.take().unwrap_or((self.bounds.len(), 0));
         while blocks == 0 {
@@ -58,7 +59,7 @@ impl ExpiryIndex {
         Some((size, blocks - 1))
     }
 
-    /// Whether a sweep is in progress.
+    /// Returns whether a sweep is in progress.
     pub(super) fn is_sweeping(&self) -> bool {
         self.cursor.is_some()
     }

@@ -16,7 +16,7 @@ use crate::core::{record::place_of, types::Slot};
 pub(super) struct HashIndex(BTreeMap<Slot, BTreeSet<(u32, u32)>>);
 
 impl HashIndex {
-    /// The number of records in a slot.
+    /// Returns the number of records in a slot.
     pub(super) fn count(&self, state: &SlotState) -> usize {
         self.0.get(&state.slot).map_or_else(|| state.leaves.len(), BTreeSet::len)
     }
@@ -56,8 +56,8 @@ impl HashIndex {
         assert!(self.0.get(&state.slot) == expected.as_ref(), "hash index of {}", state.slot);
     }
 
-    /// The cells to read for a page of `most` keys from hash `from`: in a large slot those keys and one more, where keys
-    /// with the first hash do not count.
+    /// Returns the cells to read for a page of `limit` keys from hash `from`. In a large slot, that is `limit` cells
+    /// beyond those that share the first hash; in a small slot, all cells.
     pub(super) fn candidates(&self, state: &SlotState, from: u32, most: usize) -> Vec<Place> {
         let Some(index) = self.0.get(&state.slot) else {
             return state.leaves.behind(None).flat_map(|leaf| leaf.places()).collect();

@@ -6,7 +6,7 @@ use super::{Store, leaf::Counts, mixed};
 use crate::core::{ring::slot_of, types::Slot};
 
 impl Store {
-    /// Panics unless the digest of a slot is that of its records, and each is found by its key.
+    /// Panics unless a slot's digest, counts and indexes match its records, and each record is found by its key.
     pub fn check_slot(&self, slot: Slot) {
         let Some(state) = self.slot(slot) else { return };
         let (mut digest, mut dead) = (0, 0);
@@ -31,7 +31,7 @@ impl Store {
         assert_eq!(dead, state.tombstones, "tombstones of {slot}");
     }
 
-    /// Panics unless every slot is in order and no record is in two.
+    /// Panics unless every slot is consistent, and every record is in exactly one.
     pub fn check(&self) {
         self.slots.iter().for_each(|state| self.check_slot(state.slot));
         let held: usize = self.slots.iter().map(|state| state.leaves.len()).sum();
@@ -40,6 +40,6 @@ impl Store {
         let live = self.all().filter(|cell| cell.is_live()).count();
         assert_eq!(live, self.live, "live records");
         let mortal = self.all().filter(|cell| cell.deadline.is_some()).count();
-        assert_eq!(mortal, self.mortal, "values with a deadline");
+        assert_eq!(mortal, self.mortal, "values with a TTL");
     }
 }

@@ -1,4 +1,4 @@
-//! Where the records of a slot are, found by their keys.
+//! Leaves: the per-slot index from keys to cells.
 
 use super::cells::Place;
 use crate::core::{
@@ -6,10 +6,11 @@ use crate::core::{
     types::{Key, Slot},
 };
 
-/// Records of a leaf, at most. Whoever wants one looks at all marks; whoever wants the next few keys looks at all records.
+/// The maximum number of records in a leaf. A lookup scans all its fingerprints, and a range query reads all its
+/// records.
 const MOST: usize = 256;
 
-/// Marks in a word.
+/// The number of fingerprints in a word.
 const MARKS: usize = 4;
 
 /// A slot with more leaves than this is large: the store indexes its keys by hash (`hash_index.rs`).
@@ -41,13 +42,13 @@ impl Counts {
     }
 }
 
-/// Some records of a slot, in no order: those of a range of its keys, or all of them.
+/// An unordered set of a slot's records: all of them, or those in one key range.
 ///
-/// A record has a mark, a byte of its key's hash, so that a record that is not meant is seldom looked at. All marks
-/// lie before all places in one piece of memory, of which a small slot needs one line of the processor's cache.
+/// Each record has a fingerprint, one byte of its key's hash, so that a lookup seldom reads the wrong record. All
+/// fingerprints precede all cell ids in one allocation, of which a small slot needs a single cache line.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Leaf {
-    /// Four marks a word, and then the places: room for four for each word of marks.
+    /// The fingerprints, four to a word, and then the cell ids, four for each word of fingerprints.
     words: Box<[u32]>,
     len: u32,
     pub(super) counts: Counts,
@@ -62,7 +63,7 @@ impl Leaf {
         self.words.len() / (MARKS + 1) * MARKS
     }
 
-    /// Zero where there is none.
+    /// Returns the first word, or zero if the leaf has no allocation. Used for prefetching.
     pub(super) fn first_word(&self) -> u32 {
         self.words.first().copied().unwrap_or_default()
     }
@@ -76,7 +77,8 @@ impl Leaf {
         self.words[first..first + self.len()].iter().map(|place| Place(*place))
     }
 
-    /// The number of the record that is meant, which is one of those of a mark, and what was seen of it.
+    /// Calls `inspect` on the cells whose fingerprints may match, until it returns a value. Returns that value with the
+    /// record's index.
     pub(super) fn find<T>(
         &self,
         mark: u8,
@@ -87,14 +89,14 @@ impl Leaf {
         let wanted = u32::from(mark) * ONES;
         for (word, first) in marks.iter().zip((0..).step_by(MARKS)) {
             let other = word ^ wanted;
-            // The highest bit of each byte that is zero, and perhaps of one behind such a byte.
+            // Sets the high bit of each zero byte. A byte that follows a zero byte may be a false positive.
             let mut hits = other.wrapping_sub(ONES) & !other & (ONES << 7);
             while hits != 0 {
                 let at = first + hits.trailing_zeros() as usize / 8;
                 if at < self.len()
-                    && let Some(seen) = seen(Place(places[at]))
+                    && let Some(found) = seen(Place(places[at]))
                 {
-                    return Some((at, seen));
+                    return Some((at, found));
                 }
                 hits &= hits - 1;
             }
@@ -117,7 +119,7 @@ impl Leaf {
         self.words[self.room() / MARKS + at] = place.0;
     }
 
-    /// Makes room for an eighth more than there is: doubling would waste a byte or two a record.
+    /// Reallocates with an eighth of spare capacity. Doubling would waste a byte or two per record.
     fn resize(&mut self) {
         let marks = (self.len() + self.len() / 8 + 1).div_ceil(MARKS);
         let old = std::mem::take(&mut self.words);
@@ -136,7 +138,7 @@ impl Leaf {
         self.set(self.len() - 1, mark, place);
     }
 
-    /// Takes a record out. The last one gets its number.
+    /// Removes a record, and moves the last one to its index.
     fn take(&mut self, at: usize) -> Place {
         let (place, last) = (self.at(at), self.len() - 1);
         self.set(at, self.mark(last), self.at(last));
@@ -147,14 +149,14 @@ impl Leaf {
         place
     }
 
-    /// A record moved.
+    /// Updates the cell id of a record that has moved.
     pub(super) fn moved(&mut self, from: Place, to: Place) {
         let at = self.places().position(|place| place == from);
         self.put(at.expect("a record is in its slot"), to);
     }
 }
 
-/// What is known of a slot that has records: one line of the processor's cache.
+/// The state of a nonempty slot. It fills one cache line.
 #[derive(Clone, Debug)]
 #[repr(align(64))]
 pub(super) struct SlotState {
@@ -164,38 +166,38 @@ pub(super) struct SlotState {
     pub(super) leaves: Leaves,
 }
 
-/// All records of a slot: a leaf, and further ones once there are many.
+/// The leaves of a slot: one at first, and more as the slot grows.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Leaves {
     first: Leaf,
-    /// Each with the key from which on it has the slot's records, ascending.
+    /// The further leaves, each with the lowest key of its range, in ascending order.
     more: Vec<(Key, Leaf)>,
 }
 
 impl Leaves {
-    /// How many leaves lie before the one that a key belongs to.
+    /// Returns the index of the leaf that covers a key.
     #[inline]
     fn before(&self, key: &[u8]) -> usize {
         self.more.partition_point(|(from, _)| from.as_bytes() <= key)
     }
 
-    /// How many records there are.
+    /// Returns the number of records.
     pub(super) fn len(&self) -> usize {
         self.first.len() + self.more.iter().map(|(_, leaf)| leaf.len()).sum::<usize>()
     }
 
-    /// Whether there are none: it does not take a look at each leaf.
+    /// Returns whether there are no records, without visiting each leaf.
     pub(super) fn is_empty(&self) -> bool {
         self.first.len() == 0 && self.more.is_empty()
     }
 
-    /// Whether the slot has too many leaves to read all of them in one step.
+    /// Returns whether the slot has too many leaves to read all of them in one step.
     #[inline]
     pub(super) fn is_large(&self) -> bool {
         self.more.len() >= MAX_UNINDEXED_LEAVES
     }
 
-    /// The leaf that a key belongs to.
+    /// Returns the leaf that covers a key.
     #[inline]
     pub(super) fn of(&self, key: &[u8]) -> &Leaf {
         match self.before(key) {
@@ -204,7 +206,7 @@ impl Leaves {
         }
     }
 
-    /// The leaf that a key belongs to, to change a place in it.
+    /// Returns the leaf that covers a key, for updating a cell id.
     pub(super) fn of_mut(&mut self, key: &[u8]) -> &mut Leaf {
         match self.before(key) {
             0 => &mut self.first,
@@ -212,7 +214,7 @@ impl Leaves {
         }
     }
 
-    /// Adds the record of a key that is not there.
+    /// Adds the record of a new key, and splits the leaf if it overflows.
     pub(super) fn add<'a>(
         &mut self,
         mark: u8,
@@ -233,7 +235,7 @@ impl Leaves {
         }
     }
 
-    /// Takes a record out of the leaf that its key belongs to.
+    /// Removes a record from the leaf that covers its key.
     pub(super) fn take(&mut self, record: &RecordRef<'_>, at: usize) -> Place {
         let (key, leaf) = (record.key, self.before(record.key));
         self.of_mut(key).counts.subtract(Counts::of(record));
@@ -244,7 +246,8 @@ impl Leaves {
         place
     }
 
-    /// The leaves with the records behind a key, ascending. The first of them may have others, too.
+    /// Returns the leaves that hold the records after a key, in ascending order. The first may also hold earlier
+    /// records.
     pub(super) fn behind(&self, key: Option<&[u8]>) -> impl Iterator<Item = &Leaf> {
         let skipped = key.map_or(0, |key| self.before(key));
         let more = self.more[skipped.saturating_sub(1)..].iter().map(|(_, leaf)| leaf);
@@ -252,7 +255,7 @@ impl Leaves {
     }
 }
 
-/// Takes the upper half out of a leaf, with its first key.
+/// Splits off the upper half of a leaf, and returns it with its lowest key.
 fn split<'a>(leaf: &mut Leaf, record_at: impl Fn(Place) -> RecordRef<'a>) -> (Key, Leaf) {
     let old = std::mem::take(leaf);
     let record = |(at, place)| (record_at(place).key, old.mark(at), place);
@@ -289,7 +292,7 @@ mod tests {
         for _ in 0..100 {
             leaf.take(0);
         }
-        assert_eq!(leaf.room(), room, "more will come");
+        assert_eq!(leaf.room(), room, "a few removals do not shrink the leaf");
     }
 
     #[test]

@@ -1,11 +1,10 @@
-//! The records of a shard, with one digest per slot, and one for each group of slots.
+//! The in-memory store of a shard, with a digest for each slot and for each group of slots.
 //!
-//! The only file of the core that hashes into tables. Their order is hidden: what is iterated comes
-//! out sorted.
+//! This is the only part of the core that uses hash tables. Their order never leaks: iteration results are sorted.
 //!
-//! Each record lies packed in a cell (`cells.rs`), and each slot knows the places of its records (`leaf.rs`). A lookup
-//! waits for memory where it reads a slot's marks, the place that they point to, and the record. No step does more
-//! than some looks at the records of one leaf: nothing is copied or hashed anew because the store has grown.
+//! Each record is packed into a cell (`cells.rs`), and each slot has leaves that point to its cells (`leaf.rs`). A
+//! lookup can miss the cache three times: on the leaf's fingerprints, on the cell id, and on the record. No operation does
+//! more than a few passes over one leaf, because growth never triggers a copy or a rehash of the records.
 
 mod budget;
 mod cells;
@@ -37,12 +36,12 @@ use crate::core::{
     types::{Key, Slot},
 };
 
-/// Neighbouring slots are a group, which has a digest too: so many slots, and so many groups.
+/// The number of consecutive slots in a group. Each group has a digest.
 pub const GROUP_SLOTS: u16 = 256;
-/// See [`GROUP_SLOTS`].
+/// The number of groups. See [`GROUP_SLOTS`].
 pub const GROUPS: usize = 64;
 
-/// So many keys are fetched at a time: more than the processor waits for at once.
+/// The number of keys prefetched together, which exceeds the cache misses that a processor can overlap.
 const AT_A_TIME: usize = 16;
 
 /// The records of a shard.
@@ -56,69 +55,69 @@ pub struct Store {
     /// The digest of each group of slots.
     groups: [u64; GROUPS],
     live: usize,
-    /// Values that have a deadline.
+    /// The number of values with a TTL.
     mortal: usize,
     expiries: ExpiryIndex,
     by_hash: HashIndex,
 }
 
 impl Store {
-    /// An empty store of a ring with so many slots. The seed is the world's: it decides how keys are found, and
-    /// nothing else.
+    /// Creates an empty store for a ring of `size` slots. `seed` comes from the environment, and affects only how keys
+    /// are hashed for lookup.
     pub fn new(seed: u64, size: u16) -> Self {
         let (cells, slots) = (Cells::default(), HashTable::new());
         let (groups, expiries, by_hash) = ([0; GROUPS], Default::default(), Default::default());
         Self { seed, size, cells, slots, groups, live: 0, mortal: 0, expiries, by_hash }
     }
 
-    /// Records, tombstones included.
+    /// Returns the number of records, including tombstones.
     pub fn len(&self) -> usize {
         self.cells.len()
     }
 
-    /// The bytes that the records take, tombstones included.
+    /// Returns the bytes that the records occupy, including tombstones.
     pub fn bytes(&self) -> usize {
         self.cells.all_bytes()
     }
 
-    /// Whether there is no record.
+    /// Returns whether the store has no records.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Records that are not tombstones.
+    /// Returns the number of records that are not tombstones.
     pub fn live(&self) -> usize {
         self.live
     }
 
-    /// The record of a key.
+    /// Returns a key's record.
     pub fn get(&self, key: &(impl AsRef<[u8]> + ?Sized)) -> Option<Record> {
         self.get_in(slot_of(key, self.size), key.as_ref())
     }
 
-    /// The record of a key whose slot is known.
+    /// Returns a key's record, given its slot.
     pub fn get_in(&self, slot: Slot, key: &[u8]) -> Option<Record> {
         self.find(slot, key).map(|cell| cell.record())
     }
 
-    /// The version of a key.
+    /// Returns a key's version.
     pub fn version(&self, key: &(impl AsRef<[u8]> + ?Sized)) -> Option<Version> {
         self.version_in(slot_of(key, self.size), key.as_ref())
     }
 
-    /// The version of a key whose slot is known.
+    /// Returns a key's version, given its slot.
     pub fn version_in(&self, slot: Slot, key: &[u8]) -> Option<Version> {
         self.find(slot, key).map(|cell| cell.version)
     }
 
-    /// The record of a key whose slot is known, where it lies.
+    /// Borrows a key's record, given its slot.
     #[inline]
     pub fn find(&self, slot: Slot, key: &[u8]) -> Option<RecordRef<'_>> {
         let leaf = self.slot(slot)?.leaves.of(key);
         leaf.find(self.mark(key), |place| self.cells.of_key(place, key)).map(|(_, cell)| cell)
     }
 
-    /// Which of these are the versions of their keys.
+    /// Returns, for each key and version, whether the store holds exactly that version.
     pub fn holds(&self, records: &[(&[u8], Version)]) -> Vec<bool> {
         let slots: Vec<Slot> = records.iter().map(|(key, _)| slot_of(key, self.size)).collect();
         self.fetch(slots.iter().copied().zip(records.iter().map(|(key, _)| *key)));
@@ -128,16 +127,16 @@ impl Store {
         slots.iter().zip(records).map(is_held).collect()
     }
 
-    /// Reads what a look at these keys will read soon.
+    /// Prefetches the memory that lookups of these keys will read.
     ///
-    /// What takes time is to wait for the memory that records are in. Where the next place to read does not hang on what
-    /// the one before has, the processor waits for many of them at a time, and not for one after the other.
+    /// Lookups are dominated by cache misses. Loads that do not depend on each other let the processor overlap many
+    /// misses, instead of waiting for each in turn.
     pub fn fetch<'a>(&self, mut keys: impl Iterator<Item = (Slot, &'a [u8])>) {
         let mut all_read = 0;
         loop {
             let mut states = [None; AT_A_TIME];
             let mut count = 0;
-            // The less is done in a loop, the more of its turns wait at the same time.
+            // The shorter a loop's body, the more of its iterations overlap their misses.
             for (state, (slot, key)) in states.iter_mut().zip(keys.by_ref()) {
                 *state = self.slot(slot).map(|state| (state, key));
                 count += 1;
@@ -157,18 +156,19 @@ impl Store {
         std::hint::black_box(all_read);
     }
 
-    /// What a leaf remembers of a key.
+    /// Returns the one-byte fingerprint of a key that its leaf stores.
     #[inline]
     fn mark(&self, key: &[u8]) -> u8 {
         self.mark_of(xxh3_64(key))
     }
 
-    /// The same, from the key's hash.
+    /// Returns the fingerprint for a key's hash.
     fn mark_of(&self, key_hash: u64) -> u8 {
         ((key_hash ^ self.seed).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56) as u8
     }
 
-    /// Merges a record, into the slot of its key: true when it won over what was there.
+    /// Merges a record into `slot`, which must be its key's. Returns whether the record was stored, because the key was
+    /// absent or older.
     pub fn merge(
         &mut self,
         slot: Slot,
@@ -178,7 +178,7 @@ impl Store {
         self.merge_ref(slot, &RecordRef::of(key.as_ref(), record))
     }
 
-    /// The same, of borrowed bytes.
+    /// Like [`Store::merge`], for a borrowed record.
     pub fn merge_ref(&mut self, slot: Slot, record: &RecordRef<'_>) -> bool {
         let key = record.key;
         let key_hash = xxh3_64(key);
@@ -226,7 +226,7 @@ impl Store {
         true
     }
 
-    /// Frees a cell to which nothing points any more.
+    /// Frees an unreferenced cell, and updates the references to the cell that moves into its position.
     fn free(&mut self, place: Place) {
         let Some(from) = self.cells.remove(place) else { return };
         let RecordRef { key, deadline, .. } = self.cells.get(place);
@@ -238,23 +238,23 @@ impl Store {
         self.expiries.note(place, deadline);
     }
 
-    /// The digest of a slot: equal on two replicas when (but for a collision of 64-bit hashes) they
-    /// hold the same versions of the same keys. Zero for a slot without records.
+    /// Returns a slot's digest, which is zero if the slot is empty. Barring a 64-bit hash collision, two replicas have
+    /// equal digests exactly when they hold the same versions of the same keys.
     #[inline]
     pub fn digest(&self, slot: Slot) -> u64 {
         self.slot(slot).map_or(0, |state| state.digest)
     }
 
-    /// The slots that have records, with their digests, ascending.
+    /// Returns the nonempty slots with their digests, in ascending order.
     pub fn digests(&self) -> Vec<(Slot, u64)> {
         let mut all: Vec<_> = self.slots.iter().map(|state| (state.slot, state.digest)).collect();
         all.sort_unstable();
         all
     }
 
-    /// Some of the slots that have records, ascending.
+    /// Returns the nonempty slots that satisfy `predicate`, in ascending order.
     pub fn slots_that(&self, is_meant: impl Fn(&Slot) -> bool) -> Vec<Slot> {
-        // A bit for each slot: that is faster than to sort thousands, and they are looked at in their order.
+        // A bitmap is faster than sorting thousands of slots, and `predicate` sees them in order.
         let mut words = vec![0_u64; usize::from(self.size).div_ceil(64)];
         for Slot(slot) in self.slots.iter().map(|state| state.slot) {
             words[usize::from(slot / 64)] |= 1 << (slot % 64);
@@ -270,12 +270,12 @@ impl Store {
         slots
     }
 
-    /// The digest of each group of slots: that of its slots' digests.
+    /// Returns the digest of each group: the XOR of its slots' digests.
     pub fn groups(&self) -> &[u64; GROUPS] {
         &self.groups
     }
 
-    /// The same, of some of the slots. Looks at all that have records.
+    /// Returns the group digests over the slots that satisfy `predicate`. Visits every nonempty slot.
     pub fn groups_of(&self, is_meant: impl Fn(Slot) -> bool) -> [u64; GROUPS] {
         let mut groups = [0; GROUPS];
         for state in self.slots.iter().filter(|state| is_meant(state.slot)) {
@@ -284,17 +284,17 @@ impl Store {
         groups
     }
 
-    /// How many records a slot has.
+    /// Returns the number of records in a slot.
     pub fn count(&self, slot: Slot) -> usize {
         self.slot(slot).map_or(0, |state| self.by_hash.count(state))
     }
 
-    /// How many records of a slot are not tombstones.
+    /// Returns the number of records in a slot that are not tombstones.
     pub fn live_in(&self, slot: Slot) -> usize {
         self.slot(slot).map_or(0, |state| self.by_hash.count(state) - state.tombstones as usize)
     }
 
-    /// The next few versions of a slot behind a key, ascending by key; and whether they are the last.
+    /// Returns up to `limit` versions of a slot after a key, in key order, and whether they are the last.
     pub fn versions(
         &self,
         slot: Slot,
@@ -304,8 +304,7 @@ impl Store {
         self.next(slot, after, &mut Room::for_records(most), |cell| cell.version)
     }
 
-    /// The next few records of a slot behind a key, as far as there is room, ascending by key; and whether they are the
-    /// last.
+    /// Returns as many records of a slot after a key as `budget` allows, in key order, and whether they are the last.
     pub fn page(
         &self,
         slot: Slot,
@@ -341,14 +340,14 @@ impl Store {
         (page, true)
     }
 
-    /// The first few records of a leaf behind a key, ascending; and whether it has more.
+    /// Returns the first `limit` records of a leaf after a key, in key order, and whether the leaf has more.
     fn first_of(
         &self,
         leaf: &Leaf,
         after: Option<&[u8]>,
         most: usize,
     ) -> (Vec<RecordRef<'_>>, bool) {
-        // All of them at a time, as in [`Store::fetch`].
+        // Prefetch all cells together, as in [`Store::prefetch`].
         std::hint::black_box(leaf.places().fold(0, |all, at| all ^ self.cells.touch(at)));
         let cells = leaf.places().map(|place| self.cells.get(place));
         let is_behind = |cell: &RecordRef<'_>| after.is_none_or(|after| cell.key > after);
@@ -362,8 +361,8 @@ impl Store {
         (cells, is_cut)
     }
 
-    /// The tombstones among the next few records of a slot behind a key, ascending by key; and up to which key that is,
-    /// where more follow.
+    /// Returns the tombstones among the next `limit` records of a slot after a key, in key order, and the last key
+    /// examined if more records follow.
     pub fn tombstones(
         &self,
         slot: Slot,
@@ -378,7 +377,7 @@ impl Store {
         (dead.map(|(key, (version, _))| (key, version)).collect(), upto)
     }
 
-    /// The slots that have tombstones, ascending.
+    /// Returns the slots that have tombstones, in ascending order.
     pub fn slots_with_tombstones(&self) -> Vec<Slot> {
         let some = self.slots.iter().filter(|state| state.tombstones > 0);
         let mut slots: Vec<Slot> = some.map(|state| state.slot).collect();
@@ -386,7 +385,7 @@ impl Store {
         slots
     }
 
-    /// Forgets some records of a slot, all of them in the end: their keys, ascending.
+    /// Drops up to `limit` records of a slot, and returns their keys in ascending order. Repeated calls empty the slot.
     pub fn drop_some(&mut self, slot: Slot, most: usize) -> Vec<Key> {
         let Some(state) = self.slot(slot) else { return Vec::new() };
         let places = state.leaves.behind(None).flat_map(|leaf| leaf.places());
@@ -399,7 +398,7 @@ impl Store {
         keys
     }
 
-    /// Forgets the record of a key, whatever it is: false if there is none.
+    /// Removes a key's record, whether value or tombstone. Returns false if there is none.
     pub fn remove(&mut self, slot: Slot, key: &(impl AsRef<[u8]> + ?Sized)) -> bool {
         let key = key.as_ref();
         let mark = self.mark(key);
@@ -428,7 +427,7 @@ impl Store {
         self.cells.places().map(|place| self.cells.get(place))
     }
 
-    /// All records, ascending by key.
+    /// Returns all records, in key order.
     pub fn records(&self) -> Vec<(Key, Record)> {
         let mut all: Vec<(Key, Record)> =
             self.all().map(|cell| (cell.key(), cell.record())).collect();
@@ -450,7 +449,7 @@ fn slot_hash(slot: Slot) -> u64 {
     u64::from(slot.0).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-/// A key's part of its slot's digest: the finalizer of SplitMix64 over the key's hash and version.
+/// Returns a record's contribution to its slot's digest: the SplitMix64 finalizer over the key's hash and the version.
 fn mixed(key_hash: u64, version: Version) -> u64 {
     let word = u64::from(version.node.0).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let mut z = key_hash ^ version.timestamp.0.rotate_left(32) ^ word;
@@ -469,7 +468,7 @@ impl PartialEq for Store {
 impl Eq for Store {}
 
 impl Hash for Store {
-    /// Hashes the digests: they cover keys and versions, and a version names one value, or what became of it.
+    /// Hashes the digests. They cover keys and versions, and a version identifies one value or its expiry tombstone.
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.digests().hash(state);
         if self.mortal > 0 {
@@ -507,7 +506,7 @@ mod tests {
         store.merge(slot_of(key, SIZE), key, record)
     }
 
-    /// Nodes of different builds compare them.
+    /// Nodes of different releases compare digests.
     #[test]
     fn digests_are_what_they_always_were() {
         let version = Version { timestamp: Timestamp(2), node: NodeId(3) };
@@ -589,7 +588,7 @@ mod tests {
         assert_eq!(keys, ["{a}later", "{a}plain"].map(Key::trusted));
     }
 
-    /// The table takes the bucket from the low bits of a hash. Slots that share them are searched one by one.
+    /// The table picks a bucket from the low bits of a hash. Slots that share them would be searched linearly.
     #[test]
     fn no_two_slots_share_a_bucket_of_a_table_that_has_room_for_all() {
         let size = crate::core::ring::RING_SIZE;
@@ -611,7 +610,7 @@ mod tests {
     proptest! {
         #![proptest_config(crate::core::proptest_config::usual())]
 
-        /// Against a plain ordered map, with long and short texts.
+        /// Compares the store with a `BTreeMap`, using long and short keys and values.
         #[test]
         fn it_is_a_map_of_the_newest_records(
             steps in prop::collection::vec((0usize..12, 0u64..20, 0u32..3, 0usize..60), 0..200),
@@ -672,7 +671,7 @@ mod tests {
             prop_assert_eq!(all, of_slot);
         }
 
-        /// Against a plain ordered map: few keys and many, of one tag and of others, dropped in pieces.
+        /// Compares the store with a `BTreeMap`, for small and large slots that are dropped in batches.
         #[test]
         fn a_slot_of_any_size_is_in_order_and_is_dropped_piece_by_piece(
             keys in 0u32..1_500,
@@ -726,7 +725,7 @@ mod tests {
             prop_assert_eq!((store.len(), store.digest(slot)), (1, 0));
         }
 
-        /// Against a plain ordered map: slots that are chains and slots that are trees, from any place of them.
+        /// Compares the store with a `BTreeMap`, for slots of one leaf and of many, removing from any position.
         #[test]
         fn records_are_removed_one_by_one_from_wherever_they_are(
             keys in prop::sample::select(vec![1u32, 2, 40, 700, 1_500]),
@@ -761,7 +760,7 @@ mod tests {
                     prop_assert_eq!(store.page(slot, None, &mut Room::for_records(2_000)), (expected, true));
                 }
             }
-            // What was removed may come again.
+            // A removed key can be inserted again.
             let again = new(1);
             prop_assert_eq!(store.merge(slot, key(1).as_bytes(), &again), !model.contains_key(&key(1)));
             store.check();

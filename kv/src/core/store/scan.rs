@@ -7,15 +7,15 @@ use crate::core::{
     types::{Key, Slot},
 };
 
-/// The most keys of an answer that are told only because a slot has very many.
+/// The cap on the page size that a very large slot gets beyond the requested count.
 const MOST_KEYS: usize = 4_096;
 
-/// Leaves that one call of [`Store::live_keys`] reads, at most.
+/// The maximum number of leaves that one call of [`Store::live_keys`] reads.
 const MAX_LEAVES_READ: usize = 64;
 
 impl Store {
-    /// Up to `most` keys with a value behind a key, ascending, and the key to continue behind if more may follow. Expired
-    /// values are left out, so a page may be short. Leaves that hold only tombstones are not read.
+    /// Returns up to `limit` live keys after a key, in ascending order, and the key to resume after if more may follow.
+    /// Expired values are left out, so a page may be short. Leaves that hold only tombstones are not read.
     pub fn live_keys(
         &self,
         slot: Slot,
@@ -43,8 +43,8 @@ impl Store {
         (keys, None)
     }
 
-    /// Some keys of a slot with their versions, from a place on: those of tombstones too. A value whose deadline has
-    /// passed is none. There are about `count` in an answer, or more where the slot has very many.
+    /// Returns a page of a slot's keys with their versions, starting at scan position `from`. Tombstones are included,
+    /// and expired values count as tombstones. A page has about `count` keys, or more if the slot is very large.
     pub fn list(&self, slot: Slot, from: u32, count: usize, now: Timestamp) -> Listed {
         let Some(state) = self.slot(slot) else { return Listed::default() };
         let most = (self.by_hash.count(state) / 64).min(MOST_KEYS).max(count);
@@ -57,7 +57,7 @@ impl Store {
         let next = (cells.len() > most).then(|| {
             let first = cells.iter().map(|(place, _)| *place).min().unwrap_or(from);
             let (_, (next, _), _) = cells.select_nth_unstable_by_key(most, |(place, _)| *place);
-            // Keys of one hash stay together.
+            // Keys with the same hash stay on one page.
             (*next).max(first.saturating_add(1))
         });
         let has_passed = |deadline: Option<Deadline>| deadline.is_some_and(|it| it.has_passed(now));
@@ -98,7 +98,7 @@ mod tests {
         Some(Value::trusted("v").until(1.try_into().ok()))
     }
 
-    /// The live keys that a scan returns, sorted, and the number of records that it reads.
+    /// Returns the sorted live keys of a full scan, and the number of records that it reads.
     fn scan(store: &Store) -> (Vec<Key>, usize) {
         let (mut keys, mut read, mut next) = (Vec::new(), 0, Some(0));
         while let Some(from) = next {
