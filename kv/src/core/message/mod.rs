@@ -1,7 +1,7 @@
-//! What nodes say to each other.
+//! Peer messages.
 //!
-//! Every message may be lost, delayed, repeated and reordered. Each carries its sender's epoch. What it says is
-//! nested by the machine that it is for, so that no machine is handed what is for another.
+//! Any message may be lost, delayed, duplicated or reordered. Each carries its sender's epoch. Bodies are nested by the
+//! receiving state machine, so that no machine is handed another's messages.
 
 mod shard;
 mod summary;
@@ -20,30 +20,30 @@ pub use self::{
 };
 use crate::core::types::{Epoch, OpId};
 
-/// A message with its sender's epoch: for any machine, or for one of them.
+/// A message with its sender's epoch. `B` is the body for any state machine, or for one in particular.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Message<B = Body> {
-    /// The epoch of the shard (or of the topology) that sent it, when it sent it.
+    /// The epoch of the sending shard or topology, at the time of sending.
     pub epoch: Epoch,
-    /// What it says.
+    /// The payload.
     pub body: B,
 }
 
-/// What a message says, by the machine that it is for.
+/// A message's payload, by receiving state machine.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Body {
-    /// Coordinator to owner: do this with a key. For the shard that has the key's slot.
+    /// Coordinator to replica: a request for one key, routed to the shard that has the key's slot.
     KeyRequest(KeyRequest),
     /// Shard to shard.
     Shard(ShardBody),
     /// Topology to topology.
     Topology(TopologyBody),
-    /// Detector to detector: what SWIM has to say.
+    /// Detector to detector: an encoded SWIM message.
     Gossip(Vec<u8>),
 }
 
 impl Body {
-    /// The operation that it is about, where it is about one.
+    /// Returns the operation id of a single-key request or response.
     pub fn op(&self) -> Option<OpId> {
         match self {
             Body::KeyRequest(request) => Some(request.op()),
@@ -52,7 +52,7 @@ impl Body {
         }
     }
 
-    /// The bytes of the records that it carries.
+    /// Returns the size of the records in the message, in bytes.
     pub fn bytes(&self) -> usize {
         match self {
             Body::KeyRequest(KeyRequest::Write { key, record, .. }) => record.bytes(key),
@@ -61,7 +61,8 @@ impl Body {
         }
     }
 
-    /// Whether it says nothing that rests on a record: what peers are asked about keys, and what is said of the time.
+    /// Returns whether the message may leave before the sender's records are durable. This holds for single-key
+    /// requests and for clock probes.
     pub fn rests_on_no_record(&self) -> bool {
         matches!(
             self,
@@ -70,7 +71,7 @@ impl Body {
         )
     }
 
-    /// A short name for logs and tables.
+    /// Returns a short name for logs and tables.
     pub fn name(&self) -> &'static str {
         match self {
             Body::KeyRequest(request) => request.into(),
@@ -105,7 +106,7 @@ impl From<Paxos> for Body {
     }
 }
 
-/// What it says, in a few words.
+/// Formats a one-line summary.
 impl fmt::Display for Body {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,4 +1,4 @@
-//! What shards say to each other.
+//! Messages between shards.
 
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
@@ -9,291 +9,292 @@ use crate::core::{
     types::{Key, OpId, Slot},
 };
 
-/// What a shard says to another, but for [`KeyRequest`].
+/// A message between shards, other than a [`KeyRequest`].
 #[derive(
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, IntoStaticStr,
 )]
 #[strum(serialize_all = "kebab-case")]
 pub enum ShardBody {
-    /// Owner to coordinator: how a request about a key went.
+    /// Replica to coordinator: the response to a single-key request.
     KeyAnswer(KeyAnswer),
-    /// A shard of a member to all shards of another: each takes the part that concerns its slots.
+    /// A request from one shard to all shards of another member. Each handles the part that concerns its slots.
     SlotsRequest {
-        /// The asking shard.
+        /// The requesting shard.
         shard: u16,
-        /// What it asks.
+        /// The request.
         request: SlotsRequest,
     },
-    /// One of those shards to the one that asked.
+    /// One shard's response to a [`ShardBody::SlotsRequest`].
     SlotsAnswer {
-        /// The asking shard.
+        /// The requesting shard.
         shard: u16,
-        /// The answer.
+        /// The response.
         answer: SlotsAnswer,
     },
-    /// Owner to owner: records that you lack.
+    /// Replica to replica: records that the receiver lacks.
     Delta {
         /// The slot of all these keys.
         slot: Slot,
         /// Records to merge.
         records: Vec<(Key, Record)>,
     },
-    /// What time is it at your place?
+    /// A clock probe, which requests the receiver's wall clock time.
     Probe {
-        /// The asking shard.
+        /// The probing shard.
         shard: u16,
-        /// The asker's monotonic clock, counted from an origin that differs between its incarnations.
+        /// The sender's monotonic time, counted from an origin that differs between its incarnations.
         sent: Micros,
     },
-    /// The answer to a probe.
+    /// The response to a clock probe.
     ProbeReply {
-        /// The asking shard.
+        /// The probing shard.
         shard: u16,
-        /// The asker's monotonic clock, as it was sent.
+        /// The probe's `sent` time, echoed.
         sent: Micros,
-        /// The wall clock of the one who answers.
+        /// The responder's wall clock time.
         now: Timestamp,
     },
 }
 
-/// What a coordinator asks of an owner, about a key.
+/// A coordinator's request to a replica, for one key.
 #[derive(
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, IntoStaticStr,
 )]
 #[strum(serialize_all = "kebab-case")]
 pub enum KeyRequest {
-    /// Store this and acknowledge.
+    /// Store a record and acknowledge it.
     Write {
-        /// Whom to answer.
+        /// The operation id, which the response echoes.
         op: OpId,
-        /// Whether this version is final: it is that of a second issue, or of a record from a backup.
+        /// Whether this version is final, because the write was reissued or restores a record from a backup.
         again: bool,
         /// The key.
         key: Key,
         /// The record, with the coordinator's version.
         record: Record,
-        /// No tombstone up to this timestamp deleted it: a reader found that out, and writes it back.
+        /// In a read repair, the timestamp up to which the coordinator has verified that no purged tombstone deleted
+        /// the record. Otherwise zero.
         sure_upto: Timestamp,
     },
-    /// What do you hold?
+    /// Return the key's record.
     Read {
-        /// Whom to answer.
+        /// The operation id, which the response echoes.
         op: OpId,
         /// The key.
         key: Key,
     },
 }
 
-/// What an owner answers to a coordinator.
+/// A replica's response to a coordinator.
 #[derive(
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, IntoStaticStr,
 )]
 #[strum(serialize_all = "kebab-case")]
 pub enum KeyAnswer {
-    /// My journal holds that record, or a newer one.
+    /// The replica has journaled the record, or a newer one.
     Written {
         /// The write's operation.
         op: OpId,
-        /// Which issue of the write is answered, as in the request.
+        /// The request's `again` flag, which identifies the attempt that is acknowledged.
         again: bool,
-        /// The version that I hold, where it is newer than the write's own.
+        /// The replica's version, if it is newer than the write's.
         newer: Option<Version>,
     },
-    /// What I hold.
+    /// The replica's record for the key.
     Found {
         /// The read's operation.
         op: OpId,
-        /// The record, a tombstone included.
+        /// The record, which may be a tombstone.
         record: Option<Record>,
-        /// Where there is none: it may have been deleted by a tombstone up to this timestamp, which was collected.
+        /// The GC horizon. If there is no record, a purged tombstone up to this timestamp may have deleted it.
         horizon: Timestamp,
     },
-    /// I did not take that record: it may have been deleted by a tombstone that was collected.
+    /// The replica rejected the record, because a purged tombstone may have deleted it.
     TooLate {
         /// The write's operation.
         op: OpId,
     },
-    /// Your epoch is over. Nothing was done.
+    /// The request's epoch is outdated. Nothing was applied.
     Fenced {
-        /// The refused operation.
+        /// The rejected operation.
         op: OpId,
     },
 }
 
-/// What a member asks another about many slots: anti-entropy, and what is handed over when owners change.
+/// A request that concerns entire slots: anti-entropy, pulls, handovers, tombstone GC, hints and scans.
 #[derive(
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, IntoStaticStr,
 )]
 #[strum(serialize_all = "kebab-case")]
 pub enum SlotsRequest {
-    /// Owner to owner: what is your digest of all slots that we share and that one of my shards has?
+    /// Anti-entropy, step 1: requests the root digest of the slots that both members own and the sending shard has.
     Compare {
-        /// The sender's number of shards: it has the slots `slot % shards == shard`.
+        /// The sender's number of shards. The sending shard has the slots with `slot % shards == shard`.
         shards: u16,
-        /// The number of the comparison.
+        /// The id of the anti-entropy pass.
         pass: u64,
     },
-    /// Owner to owner, where that digest is not mine: these are mine of groups of slots. Which of yours are
-    /// others?
+    /// Anti-entropy, step 2, if the root digests differ: sends the group digests, and requests the groups that differ.
     Groups {
         /// The sender's number of shards.
         shards: u16,
-        /// The number of the comparison.
+        /// The id of the anti-entropy pass.
         pass: u64,
-        /// The shard that told its digest.
+        /// The receiver's shard whose root digest differed.
         part: u16,
-        /// Its node's number of shards.
+        /// The receiver's number of shards.
         parts: u16,
-        /// The digests of all groups of slots, one after the other, of the slots that both shards have.
+        /// The digest of each group in order, over the slots that both shards have.
         groups: Vec<u64>,
     },
-    /// Owner to owner: the versions that I hold of slots that differ.
+    /// Anti-entropy, step 3: the sender's versions in the slots that differ.
     Versions {
-        /// The number of the comparison.
+        /// The id of the anti-entropy pass.
         pass: u64,
         /// The versions.
         ranges: Vec<Range>,
     },
-    /// New owner to old owner: send me what you hold of these slots.
+    /// New replica to old replica: requests the records of these slots.
     Pull {
-        /// What the asker lacks.
+        /// The slots to pull, each with its cursor.
         lacks: Vec<Lack>,
     },
-    /// Who gives up slots to who owns them: this is what I hold. Have you all?
+    /// Former replica to current replica: describes the sender's records in a handover, and requests the keys that the
+    /// receiver lacks.
     Offer {
-        /// For each slot its digest, or versions.
+        /// For each slot, its digest or a page of its versions.
         offers: Vec<Offer>,
     },
-    /// Owner to owner: do you hold these tombstones, or anything newer?
+    /// Tombstone GC, phase 1: checks whether the receiver holds these tombstones, or newer records.
     Tombstones {
-        /// The number of the round.
+        /// The id of the GC round.
         round: u64,
         /// The tombstones of each slot.
         slots: Vec<(Slot, Vec<(Key, Version)>)>,
     },
-    /// Owner to owner: all owners hold these tombstones, or anything newer. Forget them.
+    /// Tombstone GC, phase 2: purges these tombstones. Every replica holds them, or newer records.
     Collect {
         /// The tombstones of each slot.
         slots: Vec<(Slot, Vec<(Key, Version)>)>,
     },
-    /// Whoever coordinated writes to an owner that did not acknowledge them: these are the records.
+    /// Hinted handoff: delivers records to a replica that did not acknowledge their writes.
     Hints {
         /// The records.
         records: Vec<(Key, Record)>,
     },
-    /// Coordinator to owner: which keys of this slot do you hold?
+    /// Coordinator to replica: requests a page of a slot's keys, for a scan.
     List {
-        /// Whom to answer.
+        /// The operation id, which the response echoes.
         op: OpId,
         /// The slot.
         slot: Slot,
-        /// The place of the first one that is meant.
+        /// The scan position at which the page starts.
         from: u32,
     },
 }
 
-/// What is answered about many slots.
+/// The response to a [`SlotsRequest`].
 #[derive(
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, IntoStaticStr,
 )]
 #[strum(serialize_all = "kebab-case")]
 pub enum SlotsAnswer {
-    /// Of each shard that has slots in common with the one that asks: my digest of all of these.
+    /// The response to `Compare`, from each shard that shares slots with the requester: the root digest of those slots.
     Digest {
-        /// The number of the comparison.
+        /// The id of the anti-entropy pass.
         pass: u64,
-        /// The shard that answers.
+        /// The responding shard.
         part: u16,
-        /// Its node's number of shards.
+        /// The responder's number of shards.
         parts: u16,
         /// The digest.
         digest: u64,
     },
-    /// The answer to the digests of groups: which groups differ, and what I have in these.
+    /// The response to `Groups`: the groups that differ, and the responder's slot digests in them.
     Differ {
-        /// The number of the comparison.
+        /// The id of the anti-entropy pass.
         pass: u64,
-        /// The shard that answers.
+        /// The responding shard.
         part: u16,
-        /// Its node's number of shards.
+        /// The responder's number of shards.
         parts: u16,
-        /// The groups.
+        /// The groups that differ.
         groups: Vec<u8>,
-        /// Their slots, each with its digest and the number of its records. One that is not listed is empty.
+        /// The slots of those groups, each with its digest and record count. Empty slots are omitted.
         slots: Vec<(Slot, u64, u32)>,
     },
-    /// The answer to versions: the records that you lack, and keys whose records I lack.
+    /// The response to `Versions`: the records that the requester lacks, and the keys that the responder lacks.
     Newer {
-        /// The number of the comparison.
+        /// The id of the anti-entropy pass.
         pass: u64,
-        /// For each range an answer.
+        /// The result for each range.
         parts: Vec<Compared>,
     },
-    /// Old owner to new owner: what I hold.
+    /// The response to `Pull`: pages of the old replica's records.
     Pulled {
-        /// The shard that answers, and how many its node has.
+        /// The responding shard, and the responder's number of shards.
         of: (u16, u16),
-        /// The parts.
+        /// The pages.
         parts: Vec<Part>,
     },
-    /// The answer to offers: what I lack.
+    /// The response to `Offer`: the keys that the responder lacks.
     Wanted {
-        /// For each slot of which I can say that.
+        /// One entry for each slot that the responder can already answer for.
         wants: Vec<Want>,
     },
-    /// The answer to tombstones: I hold those of these slots.
+    /// The response to `Tombstones`: the responder holds the tombstones of these slots, with the listed exceptions.
     Held {
-        /// The number of the round.
+        /// The id of the GC round.
         round: u64,
-        /// The slots, each with the keys of which I lack the tombstone.
+        /// The slots, each with the keys whose tombstones the responder lacks.
         slots: Vec<(Slot, Vec<Key>)>,
     },
-    /// The answer to hints: I hold these versions, or newer ones.
+    /// The response to `Hints`: the responder holds these versions, or newer ones.
     Taken {
-        /// The versions, as they were sent.
+        /// The versions of the hints, echoed.
         versions: Vec<(Key, Version)>,
     },
-    /// The keys of a slot that I hold.
+    /// The response to `List`: a page of the responder's keys in the slot.
     Listed {
-        /// The operation that is answered.
+        /// The scan's operation.
         op: OpId,
         /// The keys.
         listed: Listed,
     },
 }
 
-/// The versions of a range of a slot's keys.
+/// The versions in a key range of a slot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Range {
     /// The slot.
     pub slot: Slot,
-    /// The range's start, not part of it. None: from the first key.
+    /// The exclusive start of the range. `None` starts at the first key.
     pub after: Option<Key>,
-    /// The range's end, part of it. None: to the last key.
+    /// The inclusive end of the range. `None` extends to the last key.
     pub upto: Option<Key>,
     /// The sender's keys in the range, ascending.
     pub versions: Vec<(Key, Version)>,
 }
 
-/// How a range compares.
+/// The difference between two replicas in a key range.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Compared {
     /// The slot.
     pub slot: Slot,
-    /// The range's start.
+    /// The exclusive start of the range.
     pub after: Option<Key>,
-    /// Up to where it was compared: to the range's end, or less far, where it holds too much for one answer.
+    /// The last key compared: the end of the range, or an earlier key if the difference does not fit in one response.
     pub upto: Option<Key>,
-    /// The slot is compared to its last key.
+    /// Whether the comparison reached the slot's last key.
     pub is_last: bool,
-    /// Records that the other side lacks, or has only older versions of.
+    /// Records that the requester lacks, or holds in an older version.
     pub records: Vec<(Key, Record)>,
-    /// Keys of which this side lacks that version.
+    /// Keys for which the responder lacks the requester's version.
     pub want: Vec<Key>,
 }
 
 impl Compared {
-    /// An answer that says nothing of a range: it is to be asked about again, or (`is_last`) not at all.
+    /// Returns an empty result, which makes the requester retry the range, or skip the slot if `is_last` is set.
     pub fn nothing(range: Range, is_last: bool) -> Self {
         let Range { slot, after, .. } = range;
         let (upto, records, want) = (after.clone(), Vec::new(), Vec::new());
@@ -301,29 +302,29 @@ impl Compared {
     }
 }
 
-/// A slot that a new owner pulls.
+/// A new replica's request for the next page of a slot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Lack {
     /// The slot.
     pub slot: Slot,
-    /// The last key that it has pulled. None: it begins with the first.
+    /// The last key pulled so far. `None` starts at the first key.
     pub after: Option<Key>,
-    /// The digest of what it holds of the slot.
+    /// The digest of the requester's records in the slot.
     pub digest: u64,
-    /// Tells this attempt from earlier ones: the asker begins anew after a restart, and after it forgot what it held.
+    /// The attempt number. A pull restarts after a process restart, and after the requester discards leftover records.
     pub begun: u32,
 }
 
-/// What an owner is told of a slot that is handed over.
+/// A description of a slot that is being handed over.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Offer {
-    /// The digest of all of it. Where the owner has the same, that is all.
+    /// The digest of the entire slot. If the replica's digest is equal, nothing more is needed.
     Whole(Slot, u64),
-    /// The versions of some keys.
+    /// The versions in a key range.
     Some(Range),
 }
 
-/// What an owner lacks of a slot that was offered.
+/// The keys of an offered slot that a replica lacks.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Want {
     /// The slot.
@@ -332,31 +333,31 @@ pub struct Want {
     pub after: Option<Key>,
     /// The range's end, as in the offer.
     pub upto: Option<Key>,
-    /// The digest that was offered is not the owner's: it has to see the versions.
+    /// Whether the offered digest differs from the replica's, so that the replica needs the versions.
     pub differs: bool,
-    /// The keys that the owner lacks, or holds only older versions of.
+    /// The keys that the replica lacks, or holds in an older version.
     pub keys: Vec<Key>,
 }
 
-/// Records of a slot, as far as they fit into a message.
+/// A page of a pulled slot: as many records as fit in a message.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Part {
     /// The slot.
     pub slot: Slot,
-    /// The key before the first one.
+    /// The exclusive start of the page.
     pub after: Option<Key>,
     /// Records, ascending by key.
     pub records: Vec<(Key, Record)>,
-    /// Nothing follows.
+    /// Whether this is the slot's last page.
     pub is_last: bool,
-    /// Up to where tombstones of the slot may have been collected.
+    /// The slot's GC horizon at the responder.
     pub horizon: Timestamp,
-    /// As in the question.
+    /// The request's attempt number, echoed.
     pub begun: u32,
 }
 
 impl ShardBody {
-    /// The bytes of the records that it carries.
+    /// Returns the size of the records in the message, in bytes.
     pub fn bytes(&self) -> usize {
         let all = |records: &[(Key, Record)]| -> usize {
             records.iter().map(|(key, record)| record.bytes(key)).sum()
@@ -386,7 +387,7 @@ impl ShardBody {
         }
     }
 
-    /// A short name for logs and tables.
+    /// Returns a short name for logs and tables.
     pub fn name(&self) -> &'static str {
         match self {
             ShardBody::KeyAnswer(answer) => answer.into(),
@@ -398,7 +399,7 @@ impl ShardBody {
 }
 
 impl Offer {
-    /// The slot that is offered.
+    /// Returns the offered slot.
     pub fn slot(&self) -> Slot {
         match self {
             Offer::Whole(slot, _) | Offer::Some(Range { slot, .. }) => *slot,
@@ -407,14 +408,14 @@ impl Offer {
 }
 
 impl KeyRequest {
-    /// Whom to answer.
+    /// Returns the operation id.
     pub fn op(&self) -> OpId {
         match self {
             KeyRequest::Write { op, .. } | KeyRequest::Read { op, .. } => *op,
         }
     }
 
-    /// The key.
+    /// Returns the key.
     pub fn key(&self) -> &Key {
         match self {
             KeyRequest::Write { key, .. } | KeyRequest::Read { key, .. } => key,
@@ -423,7 +424,7 @@ impl KeyRequest {
 }
 
 impl KeyAnswer {
-    /// The operation that is answered.
+    /// Returns the id of the operation that this response belongs to.
     pub fn op(&self) -> OpId {
         match self {
             KeyAnswer::Written { op, .. }

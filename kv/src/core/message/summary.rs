@@ -1,10 +1,9 @@
-//! What shards say to each other, in a few words.
+//! One-line summaries of the messages between shards, for logs and traces.
 
 use std::fmt;
 
 use super::shard::{KeyAnswer, KeyRequest, Offer, ShardBody, SlotsAnswer, SlotsRequest};
 
-/// What it says, in a few words.
 impl fmt::Display for KeyRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (name, op): (&str, _) = (self.into(), self.op());
@@ -17,7 +16,6 @@ impl fmt::Display for KeyRequest {
     }
 }
 
-/// What it says, in a few words.
 impl fmt::Display for ShardBody {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())?;

@@ -1,4 +1,4 @@
-//! What topologies say to each other.
+//! Messages between topologies.
 
 use std::{fmt, sync::Arc};
 
@@ -7,73 +7,73 @@ use strum::IntoStaticStr;
 
 use crate::core::{ring::Ring, types::Ballot};
 
-/// What a topology says to another.
+/// A message between topologies.
 #[derive(
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, IntoStaticStr,
 )]
 #[strum(serialize_all = "kebab-case")]
 pub enum TopologyBody {
-    /// About the ring after ours.
+    /// A Paxos message about the next ring.
     Paxos(Paxos),
-    /// This node has done what the joint ring asks of it.
+    /// The sender has completed its data transfers for the joint ring.
     Synced,
-    /// Send me your ring: it is newer than mine.
+    /// Requests the receiver's ring, which may be newer than the sender's.
     RingRequest,
-    /// My ring.
+    /// The sender's ring.
     Ring(Arc<Ring>),
-    /// I stood still for a while. Is my ring the newest that you know?
+    /// The sender was paused, and requests confirmation that its ring is current.
     IsNewest {
-        /// The asker's era.
+        /// The requester's era (pause generation).
         era: u64,
     },
-    /// It is.
+    /// Confirms that the sender knows no newer ring.
     Newest {
-        /// The asker's era.
+        /// The requester's era, echoed.
         era: u64,
     },
 }
 
-/// How the members agree on the ring after theirs.
+/// The messages of single-decree Paxos, by which the members agree on the next ring.
 #[derive(
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, IntoStaticStr,
 )]
 #[strum(serialize_all = "kebab-case")]
 pub enum Paxos {
-    /// Promise to take no proposal for the ring after ours below this ballot.
+    /// Phase 1a: requests a promise to accept no proposal below this ballot.
     Prepare {
-        /// The proposal.
+        /// The proposer's ballot.
         ballot: Ballot,
     },
-    /// I promise.
+    /// Phase 1b: the acceptor's promise.
     Promise {
-        /// The proposal.
+        /// The promised ballot.
         ballot: Ballot,
-        /// What I took before.
+        /// The proposal that the acceptor last accepted, if any.
         accepted: Option<(Ballot, Arc<Ring>)>,
     },
-    /// Take this ring as the one after ours.
+    /// Phase 2a: requests that this ring be accepted as the next one.
     Accept {
-        /// The proposal.
+        /// The proposer's ballot.
         ballot: Ballot,
-        /// The ring.
+        /// The proposed ring.
         ring: Arc<Ring>,
     },
-    /// I took it.
+    /// Phase 2b: the acceptor has accepted the proposal.
     Accepted {
-        /// The proposal.
+        /// The accepted ballot.
         ballot: Ballot,
     },
-    /// I promised a higher ballot.
+    /// The acceptor has promised a higher ballot.
     Refused {
-        /// The proposal that is refused.
+        /// The rejected ballot.
         ballot: Ballot,
-        /// What I promised.
+        /// The ballot that the acceptor has promised.
         promised: Ballot,
     },
 }
 
 impl TopologyBody {
-    /// A short name for logs and tables.
+    /// Returns a short name for logs and tables.
     pub fn name(&self) -> &'static str {
         match self {
             TopologyBody::Paxos(paxos) => paxos.into(),
@@ -81,7 +81,7 @@ impl TopologyBody {
         }
     }
 
-    /// Whether it brings a ring.
+    /// Returns whether the message can carry a ring.
     pub fn has_ring(&self) -> bool {
         match self {
             TopologyBody::Ring(_)
@@ -98,7 +98,7 @@ impl TopologyBody {
 }
 
 impl Paxos {
-    /// The proposal that it is about.
+    /// Returns the ballot that the message concerns.
     pub fn ballot(&self) -> Ballot {
         match self {
             Paxos::Prepare { ballot }
@@ -116,7 +116,7 @@ impl From<Paxos> for TopologyBody {
     }
 }
 
-/// What it says, in a few words.
+/// Formats a one-line summary.
 impl fmt::Display for TopologyBody {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())?;
