@@ -1,8 +1,8 @@
-//! What goes over the connection between two nodes: a handshake, then frames of messages.
+//! The peer protocol codec: a handshake, then frames of messages.
 //!
-//! A frame is a length (four bytes, little-endian) and so many bytes. Contents are postcard, of which only
-//! what we would have encoded is taken ([`exact`]). Frames with messages end with a CRC-32C of the rest: TCP's
-//! checksum of 16 bits misses some errors, and a record that was changed on its way would be stored.
+//! A frame is a length (four bytes, little-endian) followed by that many bytes. The content is postcard, and only
+//! canonical encodings are accepted ([`canonical`]). A frame of messages ends with a CRC-32C of its content: TCP's
+//! 16-bit checksum misses some errors, and a record corrupted in transit would be stored.
 
 use std::{fmt, sync::Arc};
 
@@ -18,118 +18,119 @@ use crate::core::{
 /// The base version of the peer protocol, which every release speaks and this module encodes. Links negotiate newer
 /// versions in their handshake.
 pub const PROTOCOL: u16 = 16;
-/// The longest frame, in bytes. A ring of 200 members fits, with room to spare.
+/// The maximum frame length, in bytes. A ring of 200 members fits easily.
 pub const MAX_FRAME: usize = 4 * 1024 * 1024;
-/// The longest frame of a handshake, in bytes: a stranger makes us hold no more.
+/// The maximum length of a handshake frame, in bytes. It bounds the memory that an unknown peer can make this node
+/// allocate.
 pub const MAX_GREETING: usize = 1_024;
-/// The longest address of a peer, in bytes. Host names have at most 253.
+/// The maximum length of a peer address, in bytes. Host names have at most 253.
 pub const MAX_ADDRESS: usize = 300;
-/// A frame is closed when it has so many bytes, and the next message begins another.
+/// The size in bytes at which a frame is closed. The next message starts a new frame.
 const FULL_FRAME: usize = 64 * 1024;
 /// The first bytes of a connection.
 const MAGIC: [u8; 4] = *b"ORRY";
 
-/// The first frame, from the one that connects. What comes after the version is another matter in
-/// another version.
+/// The handshake request: the first frame, sent by the dialer. The fields after the version may differ between
+/// versions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Greeting {
     magic: [u8; 4],
     /// The sender's [`PROTOCOL`].
     pub protocol: u16,
-    /// What the connection is for.
+    /// The purpose of the connection.
     pub purpose: Purpose,
 }
 
-/// What a connection is for.
+/// The purpose of a peer connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Purpose {
-    /// Messages from one node to another.
+    /// A link that carries messages from one node to another.
     Link(Hello),
-    /// A process wants to be a member.
+    /// A request to join the cluster.
     Join(Join),
-    /// A process is about to form this cluster, and asks whether the other one belongs to it.
+    /// The sender is about to bootstrap this cluster, and checks whether the receiver belongs to it.
     Form(ClusterId),
 }
 
 impl Greeting {
-    /// A greeting of this version.
+    /// Creates a handshake request of version [`PROTOCOL`].
     pub fn new(purpose: Purpose) -> Self {
         Self { magic: MAGIC, protocol: PROTOCOL, purpose }
     }
 }
 
-/// Who wants to send messages to whom.
+/// The handshake of a link, which identifies both ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// The cluster that the sender is a member of.
+    /// The sender's cluster.
     pub cluster: ClusterId,
     /// The sender.
     pub from: NodeId,
-    /// Whom the sender thinks it talks to.
+    /// The member that the sender expects to reach.
     pub to: NodeId,
-    /// Tells the sender's process from any other.
+    /// The instance id, which distinguishes the sender's process from any other.
     pub instance: u64,
-    /// Where the sender's peers reach it: answers go there.
+    /// The sender's peer address, to which responses go.
     pub address: String,
-    /// Where clients reach it.
+    /// The sender's client address.
     pub client: String,
 }
 
-/// Who wants to be a member.
+/// A request to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Join {
-    /// The cluster that it was a member of, if any. Others refuse it: an address that it knows may be another
-    /// cluster's by now.
+    /// The cluster that the joiner used to belong to, if any. Other clusters reject the request, because an address
+    /// that the joiner remembers may have been reassigned to them.
     pub cluster: Option<ClusterId>,
-    /// Where its peers will reach it.
+    /// The joiner's peer address.
     pub address: String,
-    /// Where clients will reach it.
+    /// The joiner's client address.
     pub client: String,
-    /// Tells it from any other process. Not zero.
+    /// The nonzero instance id, which distinguishes the joiner from any other process.
     pub instance: u64,
 }
 
-/// The answer to a greeting. After it only messages follow, from the one that greeted with a hello.
+/// The handshake response. After it, only messages follow, from a dialer that sent a [`Hello`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Welcome {
-    /// Go on. Tells the process that answers from any other.
+    /// The request is accepted. Carries the responder's instance id.
     Accepted(u64),
-    /// The connection is closed.
+    /// The request is rejected, and the connection is closed.
     Refused(Refusal),
-    /// The one that wants to join is a member of this ring.
+    /// The joiner is a member of this ring.
     Member(Arc<Ring>),
-    /// It is not decided yet: ask again.
+    /// The join is not yet decided, and the joiner should retry.
     Wait,
 }
 
-/// Why a greeting is refused.
+/// The reason that a handshake is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
-    /// Not our first bytes: no node of Orrery.
+    /// The magic bytes or the encoding are wrong: the sender is not an Orrery node.
     NotOrrery,
-    /// Another version of the protocol: this one is spoken here.
+    /// The protocol versions differ. Carries the version that the rejecting node offers.
     Protocol(u16),
-    /// Another cluster: this one is here.
+    /// The clusters differ. Carries the rejecting node's cluster id.
     Cluster(ClusterId),
-    /// The sender or the receiver is not who the other thinks.
+    /// The sender or the receiver is not the member that the other expects.
     Identity,
-    /// The sender was known as another process. What that one held in memory is lost.
+    /// The sender's id is known to belong to another process, whose in-memory state is lost.
     Restarted,
-    /// There is no place for another member.
+    /// The ring has no capacity for another member.
     Full(String),
-    /// The address of the one that wants to join can be no member's, for this reason.
+    /// An address in the request is unusable, for this reason.
     Address(String),
-    /// The one that was asked is no member itself.
+    /// The contacted node is not itself a member.
     NotAMember,
-    /// The one that was asked cannot connect to the one that wants to join, for this reason.
+    /// The contacted member cannot connect back to the joiner, for this reason.
     Unreachable(String),
-    /// The join of this process was given up.
+    /// This process's join was cancelled.
     GivenUp,
 }
 
 impl Refusal {
-    /// Whether no other member would answer otherwise to one that wants to join, nor the same one later. Whom
-    /// a member cannot reach another one may reach: networks heal by and by.
+    /// Returns whether a joiner would get the same rejection from every member, now and later. Unreachability is not
+    /// final: another member may reach the joiner, and partitions heal.
     pub fn is_final(&self) -> bool {
         match self {
             Refusal::Protocol(_)
@@ -149,69 +150,69 @@ impl Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Refusal::NotOrrery => f.write_str("it does not speak Orrery's peer protocol"),
+            Refusal::NotOrrery => f.write_str("the remote end does not speak Orrery's peer protocol"),
             Refusal::Protocol(ours) => {
                 write!(
                     f,
-                    "no common version of the peer protocol: the node that refuses offers {ours}; upgrade one release \
-                     at a time"
+                    "no common peer protocol version (the rejecting node offers {ours}); upgrade one release at a time"
                 )
             }
             Refusal::Cluster(ours) => write!(
                 f,
-                "they belong to different clusters (the one that refuses: {ours}); \
-                 --initial-cluster, --cluster-name, --replication, --max-key and --max-value must be the same on each node that \
-                 starts a cluster (a node started with other values keeps them in its data folder: give an empty one); \
-                 to join a running cluster, use --join"
+                "the nodes belong to different clusters (the rejecting node's is {ours}); --initial-cluster, \
+                 --cluster-name, --replication, --max-key and --max-value must be the same on all initial members \
+                 (a data directory keeps the values of its first start, so use an empty one to change them); to join \
+                 a running cluster, use --join"
             ),
             Refusal::Identity => f.write_str(
-                "its id, ours or its address does not match the ring: the ring has changed, and one of the two will \
-                 soon learn of it; if this persists, --initial-cluster is not the same on each node",
+                "a node id or address does not match the ring; this is temporary after a ring change; if it \
+                 persists, check that --initial-cluster is the same on every node",
             ),
             Refusal::Restarted => f.write_str(
-                "another process is known under its id: what that one acknowledged may be lost, and counting on \
-                 it would break promises; a process without data joins again, as a new member",
+                "the member id belongs to another process, whose acknowledged writes may be lost; a process \
+                 without its data must rejoin as a new member",
             ),
             Refusal::Full(why) | Refusal::Address(why) | Refusal::Unreachable(why) => {
                 f.write_str(why)
             }
             Refusal::GivenUp => ChangeError::GivenUp.fmt(f),
             Refusal::NotAMember => f.write_str(
-                "it is no member of a ring itself; ask a member (of new nodes, one has to start without --join)",
+                "the contacted node is not a member of a cluster; join through a member (in a new cluster, one \
+                 node must start without --join)",
             ),
         }
     }
 }
 
-/// Why bytes are refused.
+/// An error in decoding a frame.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
-    /// A frame over its limit.
+    /// A frame exceeds its size limit.
     #[error("a frame of {length} bytes is over the limit of {limit}")]
     TooLong {
-        /// What it declares.
+        /// The declared length, in bytes.
         length: usize,
-        /// What it may have here.
+        /// The limit, in bytes.
         limit: usize,
     },
-    /// Not what was expected.
-    #[error("malformed: {0}")]
+    /// The content is not a canonical encoding of the expected type.
+    #[error("malformed frame: {0}")]
     Malformed(#[from] postcard::Error),
-    /// Not what was sent.
+    /// The checksum does not match.
     #[error(
-        "its checksum is wrong: something between the two machines changes what is sent, or the other side is no node"
+        "frame checksum mismatch: the network corrupted the data, or the remote end is not an Orrery node"
     )]
     Damaged,
 }
 
-/// Adds a frame with one value.
+/// Appends a frame that holds one value.
 pub fn encode<T: Serialize>(value: &T, out: &mut Vec<u8>) {
     let start = begin(out);
     append(value, out);
     end(start, out);
 }
 
-/// Adds as many frames as the messages take.
+/// Appends the messages, in as many frames as they need.
 pub fn encode_messages<'a>(messages: impl IntoIterator<Item = &'a Message>, out: &mut Vec<u8>) {
     let mut messages = messages.into_iter().peekable();
     while messages.peek().is_some() {
@@ -233,20 +234,21 @@ fn begin(out: &mut Vec<u8>) -> usize {
 }
 
 fn append<T: Serialize>(value: &T, out: &mut Vec<u8>) {
-    canonical::append(value, out).expect("plain data has an encoding");
+    canonical::append(value, out).expect("encoding into a Vec cannot fail");
 }
 
 fn end(start: usize, out: &mut [u8]) {
-    let length = u32::try_from(out.len() - start).expect("frames are closed early");
+    let length = u32::try_from(out.len() - start).expect("a frame is shorter than 4 GiB");
     out[start - 4..start].copy_from_slice(&length.to_le_bytes());
 }
 
-/// The first frame of a buffer, and how many bytes it takes. None: it is not complete.
+/// Returns the content of the first frame in `buffer` and the number of bytes to consume, or `None` if the frame is
+/// incomplete.
 pub fn frame(buffer: &[u8]) -> Result<Option<(&[u8], usize)>, WireError> {
     frame_within(buffer, MAX_FRAME)
 }
 
-/// As [`frame`], with another limit than [`MAX_FRAME`].
+/// Like [`frame`], with `limit` in place of [`MAX_FRAME`].
 pub fn frame_within(buffer: &[u8], limit: usize) -> Result<Option<(&[u8], usize)>, WireError> {
     let Some(header) = buffer.first_chunk::<4>() else { return Ok(None) };
     let length = u32::from_le_bytes(*header) as usize;
@@ -256,12 +258,12 @@ pub fn frame_within(buffer: &[u8], limit: usize) -> Result<Option<(&[u8], usize)
     Ok(buffer.get(4..4 + length).map(|frame| (frame, 4 + length)))
 }
 
-/// The one value of a frame.
+/// Decodes a frame that holds one value.
 pub fn decode<T: Serialize + DeserializeOwned>(frame: &[u8]) -> Result<T, WireError> {
     Ok(canonical::decode(frame)?)
 }
 
-/// The protocol version of a greeting. Every version begins with the same two fields.
+/// Returns the protocol version of a handshake request. Every version begins with the same two fields.
 pub(crate) fn version_of(frame: &[u8]) -> Result<u16, Refusal> {
     match canonical::take::<([u8; 4], u16)>(frame) {
         Ok(((MAGIC, version), _)) => Ok(version),
@@ -269,7 +271,7 @@ pub(crate) fn version_of(frame: &[u8]) -> Result<u16, Refusal> {
     }
 }
 
-/// Decodes a greeting of version [`PROTOCOL`]. The magic bytes and the version are checked first.
+/// Decodes a handshake request of version [`PROTOCOL`]. The magic bytes and the version are checked first.
 pub fn decode_greeting(frame: &[u8]) -> Result<Greeting, Refusal> {
     if version_of(frame)? != PROTOCOL {
         return Err(Refusal::Protocol(PROTOCOL));
@@ -288,17 +290,19 @@ impl Purpose {
             Purpose::Form(_) => return Ok(()),
         };
         if address.len() > MAX_ADDRESS || client.len() > MAX_ADDRESS {
-            let why = format!("an address has at most {MAX_ADDRESS} bytes");
+            let why = format!("address exceeds the limit of {MAX_ADDRESS} bytes");
             return Err(Refusal::Address(why));
         }
         if !is_address(client) {
-            return Err(Refusal::Address(format!("{client:?} is no address for clients")));
+            return Err(Refusal::Address(format!(
+                "invalid client address {client:?}: expected host:port"
+            )));
         }
         Ok(())
     }
 }
 
-/// The messages of a frame.
+/// Verifies a frame's checksum and decodes its messages.
 pub fn decode_messages(frame: &[u8]) -> Result<Vec<Message>, WireError> {
     let (content, sum) = frame.split_last_chunk::<4>().ok_or(WireError::Damaged)?;
     match crc32c::crc32c(content) == u32::from_le_bytes(*sum) {
@@ -307,7 +311,7 @@ pub fn decode_messages(frame: &[u8]) -> Result<Vec<Message>, WireError> {
     }
 }
 
-/// The messages of a frame whose checksum is right and was taken off.
+/// Decodes the messages of a frame whose checksum has been verified and removed.
 pub fn messages(mut frame: &[u8]) -> Result<Vec<Message>, WireError> {
     let mut messages = Vec::new();
     while !frame.is_empty() {
@@ -321,7 +325,7 @@ pub fn messages(mut frame: &[u8]) -> Result<Vec<Message>, WireError> {
     Ok(messages)
 }
 
-/// Whether there is a map in a message: that of a ring's members. Such messages are rare.
+/// Returns whether a message can contain a map, namely a ring's members. Such messages are rare.
 fn has_ring(body: &Body) -> bool {
     match body {
         Body::Topology(body) => body.has_ring(),
@@ -356,7 +360,7 @@ mod tests {
             frames += 1;
         }
         assert_eq!((found, rest.len()), (sent, 0));
-        assert!(frames > 1, "a long batch is cut into frames");
+        assert!(frames > 1, "a long batch is split into frames");
     }
 
     #[test]
@@ -393,7 +397,7 @@ mod tests {
         }
     }
 
-    /// The content of the frame that something is encoded as.
+    /// Returns the content of the frame that `encode` writes.
     fn content(encode: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
         let mut bytes = Vec::new();
         encode(&mut bytes);
@@ -403,7 +407,7 @@ mod tests {
 
     type IsTaken = fn(&[u8]) -> bool;
 
-    /// Each kind of frame, with what says whether it is taken.
+    /// Returns a frame of each kind, with a function that checks whether it decodes.
     fn frames() -> Vec<(&'static str, Vec<u8>, IsTaken)> {
         let greeting = |frame: &[u8]| decode_greeting(frame).is_ok();
         let welcome = |frame: &[u8]| decode::<Welcome>(frame).is_ok();
@@ -429,7 +433,7 @@ mod tests {
         let ballot = Ballot { round: 1, node: NodeId(2) };
         vec![
             ("a hello", greeted(hello), greeting),
-            ("a wish to join", greeted(join), greeting),
+            ("a join request", greeted(join), greeting),
             ("accepted", answered(Welcome::Accepted(300)), welcome),
             ("refused", answered(Welcome::Refused(Refusal::Full("why".into()))), welcome),
             ("a member's ring", answered(Welcome::Member(ring.clone())), welcome),
@@ -451,16 +455,16 @@ mod tests {
     fn a_frame_of_any_kind_is_taken_only_as_we_encode_it() {
         for (name, bytes, is_taken) in frames() {
             assert!(is_taken(&bytes), "{name}");
-            // A number of one byte, made two. Within text that is none.
+            // Make a one-byte varint overlong. Inside a string, the same edit yields invalid UTF-8.
             for place in 0..bytes.len() {
                 let mut longer = bytes.clone();
                 longer[place] |= 0x80;
                 longer.insert(place + 1, 0);
-                assert!(!is_taken(&longer), "{name}: longer than need be at {place}");
+                assert!(!is_taken(&longer), "{name}: overlong varint at {place}");
             }
             for tail in 0..=u8::MAX {
                 let longer = [&bytes[..], &[tail]].concat();
-                assert!(!is_taken(&longer), "{name}: {tail} behind it");
+                assert!(!is_taken(&longer), "{name}: trailing byte {tail}");
             }
         }
     }
@@ -471,18 +475,19 @@ mod tests {
         let sealed = content(|out| encode_messages(&[Message { epoch: Epoch(3), body }], out));
         let bytes = &sealed[..sealed.len() - 4];
         let at = |needle: &[u8]| bytes.windows(needle.len()).position(|bytes| bytes == needle);
-        // Members are their ids, then their addresses, and all are equally long.
+        // Each member is encoded as its id followed by its address, and all have the same length.
         let [one, two, three] = [b"\x01\x04h1:1", b"\x02\x04h2:1", b"\x03\x04h3:1"];
         let [one, two, three] = [at(one), at(two), at(three)].map(|at| at.expect("a member"));
         assert_eq!(two - one, three - two);
         let (first, second) = (&bytes[one..two], &bytes[two..three]);
         let swapped = [&bytes[..one], second, first, &bytes[three..]].concat();
-        let lenient: Message = postcard::from_bytes(&swapped).expect("postcard takes it");
+        let lenient: Message =
+            postcard::from_bytes(&swapped).expect("postcard accepts any key order");
         assert_eq!(lenient, messages(bytes).unwrap()[0]);
-        messages(&swapped).expect_err("it would have been encoded otherwise");
+        messages(&swapped).expect_err("the encoding is not canonical");
     }
 
-    /// Found in review: a value that had changed on its way was stored, and no comparison found that.
+    /// A value corrupted in transit would be stored, and anti-entropy would not detect that.
     #[test]
     fn messages_of_which_a_bit_changed_on_their_way_are_refused() {
         let sent = content(|out| encode_messages(&[message(1), message(300)], out));

@@ -1,8 +1,8 @@
-//! Decoding that takes only what we would have encoded.
+//! Canonical decoding: accepts only the bytes that the encoder would have produced.
 //!
-//! postcard is lenient: it takes numbers that are longer than need be, and ignores what follows a value. So
-//! one message would have many encodings, and bytes that are no message of ours would pass for one. Here
-//! what was decoded is encoded once more, against the bytes that it came from, without a copy of them.
+//! postcard is lenient: it accepts overlong varints, and ignores trailing bytes. One message would thus have many
+//! encodings, and foreign bytes could pass for a message. This module re-encodes each decoded value and compares the
+//! output with the input, without copying it.
 
 use postcard::{
     Error, Result,
@@ -10,16 +10,16 @@ use postcard::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-/// The value at the beginning of some bytes, and the bytes behind it.
+/// Decodes the value at the start of `bytes`, and returns it with the remaining bytes.
 pub fn take<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8])> {
     let (value, rest) = postcard::take_from_bytes::<T>(bytes)?;
     check(&value, &bytes[..bytes.len() - rest.len()])?;
     Ok((value, rest))
 }
 
-/// As [`take`], of values without maps and sets, which is several times cheaper: only the length is looked at. Each
-/// number, and so each value, is written as short as can be; what is written otherwise is longer, but for a map
-/// whose keys are in another order.
+/// Like [`take`], for values without maps or sets. It compares only lengths, which is several times cheaper. The
+/// encoder writes each number in its shortest form, so any other encoding is longer, except for a map with reordered
+/// keys.
 pub fn take_shortest<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8])> {
     let (value, rest) = postcard::take_from_bytes::<T>(bytes)?;
     match postcard::serialize_with_flavor(&value, Size::default())? == bytes.len() - rest.len() {
@@ -28,12 +28,12 @@ pub fn take_shortest<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<(T
     }
 }
 
-/// Holds a value against the bytes that it came from.
+/// Checks that `encoded` is the canonical encoding of `value`.
 pub fn check<T: Serialize>(value: &T, encoded: &[u8]) -> Result<()> {
     postcard::serialize_with_flavor(value, Against { left: encoded })
 }
 
-/// The value that some bytes are.
+/// Decodes a value that occupies all of `bytes`.
 pub fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     match take(bytes)? {
         (value, []) => Ok(value),
@@ -41,15 +41,16 @@ pub fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     }
 }
 
-/// Encodes a value behind some bytes.
+/// Appends the encoding of a value to `bytes`.
 pub fn append<T: Serialize>(value: &T, bytes: &mut Vec<u8>) -> Result<()> {
     postcard::serialize_with_flavor(value, Behind(bytes))
 }
 
-/// Most of an encoding comes as numbers of so many bytes at most. To go through those is faster than to call the C library.
+/// Most of an encoding arrives as varints of at most this many bytes, for which a loop is faster than a call to the C
+/// library.
 const FEW: usize = 3;
 
-/// Takes an encoding, and puts it behind some bytes.
+/// A postcard flavor that appends to a buffer.
 struct Behind<'a>(&'a mut Vec<u8>);
 
 impl Flavor for Behind<'_> {
@@ -75,7 +76,7 @@ impl Flavor for Behind<'_> {
     }
 }
 
-/// Takes an encoding, and holds each byte of it against those that are left.
+/// A postcard flavor that compares its output with the remaining expected bytes.
 struct Against<'a> {
     left: &'a [u8],
 }
@@ -115,18 +116,17 @@ mod tests {
     #[test]
     fn a_value_has_one_encoding() {
         assert_eq!(decode::<u32>(&[0x05]), Ok(5));
-        decode::<u32>(&[0x85, 0x00]).expect_err("a number that is longer than need be");
-        decode::<u32>(&[0x05, 0x00]).expect_err("a byte behind the value");
-        decode::<u32>(&[0x85]).expect_err("a number that is cut off");
+        decode::<u32>(&[0x85, 0x00]).expect_err("overlong varint");
+        decode::<u32>(&[0x05, 0x00]).expect_err("trailing byte");
+        decode::<u32>(&[0x85]).expect_err("truncated varint");
         assert_eq!(take_shortest::<u32>(&[0x05, 0x85]), Ok((5, &[0x85][..])));
-        take_shortest::<u32>(&[0x85, 0x00, 0x01])
-            .expect_err("a number that is longer than need be");
+        take_shortest::<u32>(&[0x85, 0x00, 0x01]).expect_err("overlong varint");
         assert_eq!(take::<u32>(&[0x05, 0x85]), Ok((5, &[0x85][..])));
-        take::<u32>(&[0x85, 0x00, 0x01]).expect_err("a number that is longer than need be");
-        decode::<String>(&[0x81, 0x00, b'a']).expect_err("a length that is longer than need be");
+        take::<u32>(&[0x85, 0x00, 0x01]).expect_err("overlong varint");
+        decode::<String>(&[0x81, 0x00, b'a']).expect_err("overlong length");
         type Map = BTreeMap<u8, u8>;
         assert_eq!(decode::<Map>(&[2, 1, 7, 2, 8]), Ok(Map::from([(1, 7), (2, 8)])));
-        decode::<Map>(&[2, 2, 8, 1, 7]).expect_err("keys out of their order");
-        decode::<Map>(&[2, 1, 6, 1, 7]).expect_err("a key twice");
+        decode::<Map>(&[2, 2, 8, 1, 7]).expect_err("keys out of order");
+        decode::<Map>(&[2, 1, 6, 1, 7]).expect_err("duplicate key");
     }
 }

@@ -1,8 +1,7 @@
-//! The clock that issues hybrid logical timestamps, and the guard that keeps a broken wall clock from
-//! poisoning keys.
+//! The hybrid logical clock, and the skew guard that keeps a faulty wall clock from writing versions in the future.
 //!
-//! Source: Kulkarni et al., "Logical Physical Clocks" (2014). The logical part sits in the low bits
-//! of the number here, so that "a little later" is plain addition.
+//! Source: Kulkarni et al., "Logical Physical Clocks" (2014). Here the logical counter occupies the low bits of the
+//! timestamp, so incrementing it is plain addition.
 
 use crate::core::{
     env::{Entry, Env},
@@ -11,70 +10,71 @@ use crate::core::{
     types::NodeId,
 };
 
-/// Issues timestamps that only grow: past the wall clock, past all that were issued or observed, and
-/// past the floor that a former incarnation left in the journal.
+/// A hybrid logical clock. Its timestamps strictly increase: they are never behind the wall clock, and exceed every
+/// timestamp issued or observed, as well as the high-water mark that the previous incarnation journaled.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct HybridClock {
     last: Timestamp,
-    /// Every timestamp issued or observed is below this, and this is in the journal.
+    /// The journaled high-water mark. Every timestamp issued or observed is below it.
     floor: Timestamp,
-    /// The timestamp that the clock started at.
+    /// The timestamp at which the clock started.
     start: Timestamp,
-    /// When the node started, by the monotonic clock.
+    /// The monotonic time at which the node started.
     began: Micros,
 }
 
 impl HybridClock {
-    /// How far ahead of need the floor is persisted: ten journal entries a second under load.
+    /// How far ahead of the latest timestamp the high-water mark is set. This costs ten journal entries a second under
+    /// load.
     pub const FLOOR_STEP: Micros = Micros(100_000);
-    /// A clock that started ahead keeps a node from coordinating writes for this long at most.
+    /// The longest that a node rejects writes because its clock started ahead.
     const SETTLES_IN: Micros = Micros(1_000_000);
 
-    /// A clock that starts at the floor that the journal holds, or at zero.
+    /// Creates a clock that starts at the journal's high-water mark, which is zero for a new journal.
     pub fn recovered(floor: Timestamp) -> Self {
         Self { last: floor, floor, start: floor, began: Micros(0) }
     }
 
-    /// The node starts now.
+    /// Records the monotonic time at which the node starts.
     pub fn begin(&mut self, uptime: Micros) {
         self.began = uptime;
     }
 
-    /// A timestamp greater than all before it.
+    /// Issues a timestamp above all earlier ones, and not behind the wall clock.
     pub fn issue(&mut self, env: &mut impl Env) -> Timestamp {
         self.advance(env.now().max(self.last.successor()), env);
         self.last
     }
 
-    /// The next timestamp after all before it, whatever the wall clock says.
+    /// Issues the successor of the latest timestamp, ignoring the wall clock.
     pub fn issue_next(&mut self, env: &mut impl Env) -> Timestamp {
         self.advance(self.last.successor(), env);
         self.last
     }
 
-    /// Takes note of a timestamp that came from elsewhere: what is issued later is greater.
+    /// Observes a timestamp from elsewhere, so that later timestamps exceed it.
     pub fn observe(&mut self, seen: Timestamp, env: &mut impl Env) {
         if seen > self.last {
             self.advance(seen, env);
         }
     }
 
-    /// For how long it still matters that this clock started ahead of the wall clock. One that starts at its floor is up to
-    /// [`HybridClock::FLOOR_STEP`] ahead, and further if it is restarted again and again.
+    /// Returns how much longer this clock's initial lead over the wall clock matters. A clock that starts at its
+    /// high-water mark is up to [`HybridClock::FLOOR_STEP`] ahead, and further after repeated restarts.
     ///
-    /// A clock that is ahead by more than `SETTLES_IN` was so before the restart, and so were its peers' clocks.
-    /// They still coordinate writes, so this node does not wait longer than that.
+    /// A lead above `MAX_STARTUP_WAIT` existed before the restart, and the peers' clocks share it. They still
+    /// coordinate writes, so this node waits no longer than that.
     pub fn started_ahead_by(&self, env: &impl Env) -> Micros {
         let left = Self::SETTLES_IN.0.saturating_sub(env.uptime().0.saturating_sub(self.began.0));
         Micros(self.start.micros().saturating_sub(env.now().micros()).min(left))
     }
 
-    /// How far this clock is ahead of a wall clock that shows `now`.
+    /// Returns how far this clock is ahead of the wall clock time `now`.
     pub(crate) fn lead(&self, now: Timestamp) -> Micros {
         Micros(self.last.micros().saturating_sub(now.micros()))
     }
 
-    /// Whether a timestamp is not later than all that were issued or observed.
+    /// Returns whether `timestamp` is at or below the latest one issued or observed.
     pub fn has_seen(&self, timestamp: Timestamp) -> bool {
         timestamp <= self.last
     }
@@ -88,39 +88,38 @@ impl HybridClock {
     }
 }
 
-/// The clock's judge: compares the wall clock with the peers' and with the monotonic clock.
+/// The skew guard. Compares the wall clock with the peers' clocks and with the monotonic clock.
 ///
-/// A node may coordinate writes while its offset from the median of the measured clocks is at most
-/// half of `max_drift`, its wall clock did not jump against its monotonic clock since it was
-/// measured, and its hybrid clock did not start too far ahead of it. The other half of the bound covers
-/// what this leaves open, an eighth each: the round trip, a jump that is not noticed, the peers' own
-/// error, and the start. So no version is further ahead of true time than `max_drift`, as long as one
-/// clock at most of those that a node measures is off by more than an eighth of it.
+/// A node may coordinate writes while its offset from the median of the measured clocks is at most half of `max_drift`,
+/// its wall clock has not jumped against its monotonic clock since those measurements, and its hybrid clock did not
+/// start too far ahead. The other half of the bound covers four errors of an eighth each: the probe's round trip, an
+/// undetected jump, the peers' own error, and the lead after a restart. So no version is more than `max_drift` ahead of
+/// true time, provided that at most one of the measured clocks is off by more than an eighth of `max_drift`.
 ///
-/// Where no majority of the measured clocks agrees, the journal breaks the tie. A clock that is behind a time that has
-/// provably passed has *regressed*, and is left out of the median. A majority that agrees overrules the journal: then the
-/// clocks were ahead before, and have been set right.
+/// If no majority of the measured clocks agrees, the journal breaks the tie. A clock that is behind a time that has
+/// provably passed has *regressed*, and is left out of the median. An agreeing majority overrules the journal: in that
+/// case the clocks were ahead earlier, and have been corrected.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClockGuard {
     max_drift: Micros,
-    /// Wall clock less monotonic clock when the offsets were measured.
+    /// The wall clock minus the monotonic clock, when the offsets were measured.
     base: Option<i64>,
-    /// Peer's clock less ours, in microseconds.
+    /// Each peer's clock minus this node's, in microseconds.
     offsets: NodeMap<i64>,
-    /// When each was measured, by our monotonic clock.
+    /// The monotonic time at which each offset was measured.
     measured: NodeMap<Micros>,
-    /// No offset was measured before this time.
+    /// A lower bound on the times of the measurements.
     oldest: Micros,
-    /// The last time at which a majority agreed with the wall clock, and how far the hybrid clock was ahead of it then.
+    /// The last time at which a majority agreed with the wall clock, and the hybrid clock's lead at that time.
     confirmed: Option<(Timestamp, Micros)>,
-    /// By how much this node's wall clock was found to have regressed.
+    /// How far this node's wall clock has regressed, if it has.
     regressed_by: Option<Micros>,
     /// The peers whose clocks have regressed.
     regressed_peers: NodeMap<()>,
 }
 
 impl ClockGuard {
-    /// A guard that has measured nothing yet. A `max_drift` of zero turns it off.
+    /// Creates a guard without measurements. A `max_drift` of zero disables it.
     pub fn new(max_drift: Micros) -> Self {
         Self {
             max_drift,
@@ -134,7 +133,7 @@ impl ClockGuard {
         }
     }
 
-    /// Whether this guard measures at all.
+    /// Returns whether the guard is enabled.
     pub fn is_on(&self) -> bool {
         self.max_drift.0 > 0
     }
@@ -143,7 +142,7 @@ impl ClockGuard {
         signed(self.max_drift.0) / 8
     }
 
-    /// Wall clock less monotonic clock: constant but for jumps and drift.
+    /// Returns the wall clock minus the monotonic clock, which is constant except for jumps and drift.
     fn base_now(env: &impl Env) -> i64 {
         signed(env.now().micros()).wrapping_sub(signed(env.uptime().0))
     }
@@ -152,7 +151,8 @@ impl ClockGuard {
         base.abs_diff(Self::base_now(env)) > self.eighth().unsigned_abs()
     }
 
-    /// Forgets all measurements when the wall clock jumped since. True: measure again.
+    /// Discards all measurements if the wall clock has jumped since they were taken. Returns whether the caller must
+    /// measure again.
     pub fn check_for_jump(&mut self, env: &impl Env) -> bool {
         let jumped = self.base.is_none_or(|was| self.has_jumped(was, env));
         if self.is_on() && jumped {
@@ -164,23 +164,23 @@ impl ClockGuard {
         self.is_on() && jumped
     }
 
-    /// A peer answered, `sent` by our monotonic clock being when we asked.
+    /// Records a peer's response to a clock probe. `sent` is the monotonic time at which the probe was sent.
     pub fn measured(&mut self, peer: NodeId, sent: Micros, its: Timestamp, env: &impl Env) {
         let round_trip = env.uptime().0.saturating_sub(sent.0);
         if !self.is_on() || round_trip > self.max_drift.0 / 4 {
             return;
         }
-        // What was measured before a jump is forgotten; this is not.
+        // Discard measurements from before a jump now, so that this one survives.
         self.check_for_jump(env);
         let ours = signed(env.now().micros()) - signed(round_trip / 2);
         self.offsets.insert(peer, signed(its.micros()) - ours);
         self.measured.insert(peer, env.uptime());
     }
 
-    /// Compares the measured clocks with the journal. A clock stays regressed until it agrees with others again: running past
-    /// the journal's last timestamp does not make it right.
+    /// Compares the measured clocks with the journal. A clock stays regressed until it agrees with the others again:
+    /// running past the journal's last timestamp does not make it correct.
     pub(crate) fn find_regressions(&mut self, peers: usize, clock: &HybridClock, env: &impl Env) {
-        // After a jump the offsets are those of another wall clock.
+        // After a jump, the offsets are relative to a different wall clock.
         if !self.is_on() || self.base.is_none_or(|base| self.has_jumped(base, env)) {
             return;
         }
@@ -206,21 +206,21 @@ impl ClockGuard {
         self.regressed_peers = regressed.map(|(peer, _)| (peer, ())).collect();
     }
 
-    /// How far a correct wall clock can be behind a journal: versions may be `max_drift` ahead of true time, the floor a step
-    /// ahead of them, and the clock and its measurement are each off by an eighth.
+    /// Returns how far a correct wall clock can be behind a journal. Versions may be `max_drift` ahead of true time,
+    /// the high-water mark one step ahead of them, and the clock and its measurement are each off by up to an eighth.
     pub(crate) fn regression_tolerance(&self) -> Micros {
         Micros(self.max_drift.0 + self.max_drift.0 / 4 + HybridClock::FLOOR_STEP.0)
     }
 
-    /// Whether most of the measured clocks, this node's among them, are near the one with this offset.
+    /// Returns whether a majority of the measured clocks, including this node's, is near the clock with this offset.
     fn has_majority_near(&self, offset: i64) -> bool {
         let clocks = self.offsets.values().chain([0]);
         let near = clocks.filter(|other| other.abs_diff(offset) <= self.most().0);
         2 * near.count() > self.offsets.len() + 1
     }
 
-    /// Drops what was measured long ago of those who do not answer any more, where the others are enough: clocks drift apart,
-    /// and together with an old measurement the own clock would seem right.
+    /// Drops old measurements of peers that no longer respond, as long as enough others remain. Clocks drift apart, and
+    /// a stale measurement could make this node's clock look correct.
     pub fn forget_old(&mut self, peers: usize, uptime: Micros) {
         let is_old = |at: &Micros| uptime.0.saturating_sub(at.0) > Self::OLD.0;
         if !is_old(&self.oldest) {
@@ -237,10 +237,10 @@ impl ClockGuard {
         self.oldest = self.measured.values().filter(|at| !is_old(at)).min().unwrap_or(uptime);
     }
 
-    /// In a large ring each clock is asked for every 17 seconds.
+    /// The age at which a measurement is stale. In a large ring, each clock is probed every 17 seconds.
     const OLD: Micros = Micros::from_millis(60_000);
 
-    /// Whether writes may be coordinated with these many other members and this hybrid clock; else why not.
+    /// Checks whether this node may coordinate writes, given the number of other members and its hybrid clock.
     pub fn judge(
         &self,
         peers: usize,
@@ -261,7 +261,7 @@ impl ClockGuard {
             return Err(ClockDoubt::NotCompared);
         }
         let most = self.most();
-        // If all clocks are near, so is their median: it need not be found for each write.
+        // If all clocks are near, so is their median, which then need not be computed for each write.
         if self.offsets.values().all(|offset| offset.unsigned_abs() <= most.0) {
             return Ok(());
         }
@@ -272,8 +272,8 @@ impl ClockGuard {
         }
     }
 
-    /// Whether a record that somebody else issued may be stored: not if it is further ahead of this clock than
-    /// clocks may be.
+    /// Checks whether a record that was issued elsewhere may be stored. Fails if its timestamp is ahead of the wall
+    /// clock by more than the allowed offset.
     pub fn judge_record(&self, issued: Timestamp, env: &impl Env) -> Result<(), ClockDoubt> {
         let ahead = Micros(issued.micros().saturating_sub(env.now().micros()));
         match self.is_on() && ahead > self.most() {
@@ -282,14 +282,14 @@ impl ClockGuard {
         }
     }
 
-    /// How far from the median a clock may be, so that writes are coordinated by it.
+    /// Returns the maximum offset from the median at which a node may coordinate writes.
     pub fn most(&self) -> Micros {
         Micros(4 * self.eighth().unsigned_abs())
     }
 
-    /// How far ahead of the median of the clocks that were measured, its own among them, this node's
-    /// clock is, in microseconds. Unless a majority agrees, clocks that have regressed are left out; if all have, the
-    /// journal takes the median's place.
+    /// Returns how far this node's clock is ahead of the median of the measured clocks, including its own, in
+    /// microseconds. Unless a majority agrees, regressed clocks are left out; if all have regressed, the journal
+    /// replaces the median.
     pub fn ahead_us(&self) -> i64 {
         let median = lower_median(self.offsets.values().chain([0])).unwrap_or(0);
         if self.has_majority_near(median) {
@@ -302,29 +302,29 @@ impl ClockGuard {
         -median.unwrap_or_else(|| signed(self.regressed_by.unwrap_or_default().0))
     }
 
-    /// The clocks that were measured: how far ahead of this node's each is, in microseconds.
+    /// Returns how far each measured clock is ahead of this node's, in microseconds.
     pub fn offsets(&self) -> &NodeMap<i64> {
         &self.offsets
     }
 
-    /// Whether the clocks of enough of these many other members were measured: with more than half of a
-    /// small ring, our own clock among them, the median is that of a clock of the sane majority.
+    /// Returns whether enough clocks have been measured, given the number of other members. With more than half of a
+    /// small ring's clocks, including this node's, the median belongs to the correct majority.
     pub fn has_measured(&self, peers: usize) -> bool {
         let enough = if peers == 0 { 1 } else { (peers.div_ceil(2) + 1).min(Self::ENOUGH) };
         !self.is_on() || self.offsets.len() + 1 >= enough
     }
 
-    /// In large rings this many clocks decide, the own one included.
+    /// The number of clocks that suffices in a large ring, including this node's.
     const ENOUGH: usize = 7;
 
-    /// Drops what was measured of nodes that left.
+    /// Drops the measurements of nodes that are no longer members.
     pub fn retain(&mut self, is_member: impl Fn(NodeId) -> bool) {
         self.offsets.retain(|node, _| is_member(node));
         self.measured.retain(|node, _| is_member(node));
     }
 }
 
-/// Of two clocks, the one that is ahead is suspected.
+/// Returns the lower median, so that of two clocks the one that is ahead is distrusted.
 fn lower_median(offsets: impl Iterator<Item = i64>) -> Option<i64> {
     let mut offsets: Vec<i64> = offsets.collect();
     offsets.sort_unstable();
@@ -348,7 +348,7 @@ mod tests {
         types::{Epoch, RequestId},
     };
 
-    /// Two clocks, and what was persisted.
+    /// A fake environment: a wall clock, a monotonic clock and the journaled high-water marks.
     #[derive(Default)]
     struct Watch {
         wall: u64,
@@ -446,7 +446,7 @@ mod tests {
         let mut clock = HybridClock::recovered(Timestamp(0));
         clock.observe(Timestamp(Timestamp::from_micros(1_000).0 + 1_022), &mut watch);
         let mut issued = vec![clock.issue(&mut watch), clock.issue(&mut watch)];
-        // The wall clock comes to the microsecond that is in use already.
+        // The wall clock reaches the microsecond that is already in use.
         watch.pass(1);
         issued.push(clock.issue(&mut watch));
         let shown: Vec<String> = issued.iter().map(Timestamp::to_string).collect();
@@ -467,7 +467,7 @@ mod tests {
 
     const DRIFT: Micros = Micros(800_000);
 
-    /// A guard that measured these clocks, in microseconds ahead of its own.
+    /// Returns a guard that has measured these offsets, in microseconds ahead of its own clock.
     fn guard(watch: &Watch, clocks: &[i64]) -> ClockGuard {
         let mut guard = ClockGuard::new(DRIFT);
         guard.check_for_jump(watch);
@@ -493,7 +493,7 @@ mod tests {
         assert!(allows(&[5_000_000], 1));
         assert!(!allows(&[], 2), "nothing was measured");
         assert!(!allows(&[0], 4), "too few were measured");
-        assert!(allows(&[], 0), "nobody is there to be asked");
+        assert!(allows(&[], 0), "a single node has no peers to measure");
     }
 
     const NOW: u64 = 100_000_000_000;
@@ -585,7 +585,7 @@ mod tests {
         );
         let behind = why(&[5_012_345, 5_012_345]);
         assert!(behind.contains("off by 5.012 s, behind its peers'"), "{behind}");
-        assert!(why(&[]).contains("not compared"), "{}", why(&[]));
+        assert!(why(&[]).contains("not yet been compared"), "{}", why(&[]));
     }
 
     #[test]
@@ -640,8 +640,8 @@ mod tests {
         assert_eq!(guard.judge(0, &clock, &watch), Ok(()));
     }
 
-    /// Found in review: after all clocks had been an hour ahead, a node that was restarted refused writes for an hour, and
-    /// those that were not went on.
+    /// If all clocks were an hour ahead, a restarted node must not reject writes for an hour while its peers accept
+    /// them.
     #[test]
     fn a_clock_that_started_an_hour_ahead_is_trusted_after_one_second() {
         let mut watch = Watch { wall: 10_000_000, uptime: 7_000_000, ..Watch::default() };
@@ -654,7 +654,7 @@ mod tests {
         assert_eq!(guard.judge(0, &clock, &watch), Ok(()));
     }
 
-    /// Found in review: with a member that was down for long, a clock that ran away seemed right.
+    /// A stale measurement of a member that has long been down must not make a drifting clock look correct.
     #[test]
     fn what_was_measured_long_ago_does_not_count_where_there_is_something_newer() {
         let mut guard = ClockGuard::new(Micros(80_000));
@@ -670,7 +670,7 @@ mod tests {
         assert_eq!(guard.ahead_us(), 70_000);
         watch.pass(98_000_000);
         guard.forget_old(2, Micros(watch.uptime));
-        assert!(guard.has_measured(2), "what is old is better than nothing");
+        assert!(guard.has_measured(2), "a stale measurement is kept if too few others remain");
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! What the core asks of the world that runs it: small traits, implemented by production, by the
-//! simulation, by the interleaving checks and by the model.
+//! The environment of the core: small traits that production, the simulation, the interleaving checks and the model
+//! each implement.
 
 use std::sync::Arc;
 
@@ -15,89 +15,89 @@ use crate::core::{
     types::{Epoch, Incarnation, Key, NodeId, RequestId, Slot, Value, value_or_none},
 };
 
-/// A timer of a shard. A machine has at most one of each kind armed.
+/// A shard's timer. At most one of each kind is armed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ShardTimer {
-    /// Ask further owners, and the silent ones again.
+    /// Hedge slow requests: contact more replicas, and resend to the silent ones.
     Hedge,
-    /// Give up on the oldest requests.
+    /// Time out the oldest requests.
     Timeout,
-    /// Compare digests with the next peer.
+    /// Run anti-entropy with the next peer.
     Sync,
-    /// Ask peers for the time.
+    /// Probe the peers' clocks.
     Probe,
-    /// Pull from the old owners, and offer to the new ones.
+    /// Pull gained slots from the old replicas, and hand over lost slots to the new ones.
     Pull,
-    /// Collect the next tombstones.
+    /// Run the next round of tombstone GC.
     Collect,
-    /// Send hints to those that they are for.
+    /// Deliver hints to their targets.
     Hint,
-    /// Look for values whose deadlines have passed.
+    /// Sweep for expired values.
     Expire,
 }
 
-/// A timer of a topology.
+/// A topology's timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TopologyTimer {
-    /// Ask for the ring again.
+    /// Retry the request for a newer ring.
     Fetch,
-    /// Ask again whether the ring is the newest, after a pause.
+    /// Retry the confirmation of the ring after a pause.
     Confirm,
-    /// Propose the next ring, or see to it that what was accepted is decided.
+    /// Propose the next ring, or drive an accepted proposal to a decision.
     Propose,
-    /// Report again that this node has done its part of a change.
+    /// Resend the report that this node has completed its part of a change.
     Report,
 }
 
-/// The only timer of a detector: look at who is silent.
+/// The failure detector's only timer, which drives its periodic tick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DetectorTimer;
 
-/// Time.
+/// The source of time.
 pub trait Clock {
-    /// The wall clock. Constant within a step; between steps it may jump, drift and run backwards.
+    /// Returns the wall clock time. It is constant within a step; between steps it may jump, drift or run backwards.
     fn now(&self) -> Timestamp;
 
-    /// The monotonic clock, since the process started. Constant within a step. For lengths of time
-    /// only: round trips, and jumps of the wall clock.
+    /// Returns the monotonic time since the process started. It is constant within a step, and serves only to measure
+    /// durations: round trips, and jumps of the wall clock.
     fn uptime(&self) -> Micros;
 }
 
-/// The timers of a kind of machine: whoever runs a machine arms no other's.
+/// The timers of one kind of state machine. The type parameter keeps a machine from arming another's timers.
 pub trait Timers<T> {
-    /// Arms a timer: it fires some time after `after`, as an input.
+    /// Arms a timer, which fires as an input once at least `after` has elapsed.
     fn set_timer(&mut self, timer: T, after: Micros);
 }
 
-/// The way to other nodes.
+/// The transport to other nodes.
 pub trait Network {
-    /// Sends a message, which may be lost, delayed, repeated and reordered.
+    /// Sends a message, which may be lost, delayed, duplicated or reordered.
     fn send(&mut self, to: NodeId, message: Message);
 }
 
-/// What a node must not forget.
+/// A journal entry: state that must survive a crash.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Entry {
-    /// The journal was opened by this incarnation.
+    /// This incarnation opened the journal.
     Opened(Incarnation),
-    /// The journal is this member's.
+    /// The journal belongs to this member.
     Member(NodeId),
-    /// No timestamp at or above this was issued or seen.
+    /// The clock's high-water mark: no timestamp at or above it has been issued or observed.
     ClockFloor(Timestamp),
     /// A record was merged.
     Record(Key, Record),
-    /// The records of these keys of a slot are other members' now.
+    /// The records of these keys of a slot were dropped, because other members now own them.
     Dropped(Slot, Vec<Key>),
-    /// A ring was learned. A shard answers at its epoch only after this is durable.
+    /// A ring was adopted. A shard responds at the ring's epoch only after this entry is durable.
     Ring(Arc<Ring>),
-    /// What was promised and accepted about the ring after the one of this epoch.
+    /// The Paxos acceptor state for the ring that follows this epoch.
     Acceptor(Epoch, Acceptor),
-    /// The tombstones of these keys of a slot were collected. From then on nothing up to this timestamp is taken for
-    /// a key of the slot that has no record, unless an owner has it.
+    /// The tombstones of these keys were purged, and the slot's GC horizon advanced to this timestamp. From then on, a
+    /// record at or below the horizon is rejected for a key that has no record, unless a replica still holds it.
     Collected(Slot, Timestamp, Vec<Key>),
-    /// A hint is kept for this owner. It replaces an older one of the key.
+    /// A hint was stored for this replica. It replaces any older hint for the key.
     Hint(NodeId, Key, Hint),
-    /// The hints of these keys for this owner are not needed any more.
+    /// This replica's hints for these keys are no longer needed.
     HintsOver(NodeId, Vec<Key>),
 }
 
@@ -107,53 +107,53 @@ impl From<&RecordRef<'_>> for Entry {
     }
 }
 
-/// The way to stable storage.
+/// Stable storage.
 pub trait Journal {
-    /// Appends to the node's commit buffer. No effect of this machine, of this or of a later step,
+    /// Appends an entry to the node's commit buffer. No output of this state machine, from this step or a later one,
     /// leaves the node before the entry is durable.
     fn persist(&mut self, entry: Entry);
 
-    /// The same for a record whose bytes are borrowed. A world without a journal need not copy them.
+    /// Like [`Journal::persist`], for a borrowed record. An environment without a journal need not copy the bytes.
     fn persist_record(&mut self, record: &RecordRef<'_>) {
         self.persist(Entry::from(record));
     }
 }
 
-/// What a client asks of a shard.
+/// A client's request to a shard.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Request {
-    /// Store a value, or a tombstone.
+    /// Write a value or a tombstone.
     Put {
         /// The key.
         key: Key,
-        /// The value; none deletes.
+        /// The value, or `None` to delete the key.
         #[serde(with = "value_or_none")]
         value: Option<Value>,
-        /// What to wait for.
+        /// The consistency level.
         level: Level,
     },
-    /// Tell the value.
+    /// Read a key.
     Get {
         /// The key.
         key: Key,
-        /// What to wait for.
+        /// The consistency level.
         level: Level,
-        /// At SESSION: no older version than this is an answer.
+        /// At SESSION, the oldest version that the read may return.
         at_least: Option<Version>,
     },
-    /// Store a record of a backup, with the version that it has. Where a newer one is held, nothing changes.
+    /// Write a record from a backup under its original version. A replica that holds a newer version keeps it.
     Restore {
         /// The key.
         key: Key,
         /// The record.
         record: Record,
-        /// What to wait for: as many owners as a put at that level writes to.
+        /// The consistency level. A restore waits for as many replicas as a put at that level.
         level: Level,
     },
 }
 
 impl Request {
-    /// The key that the request is about.
+    /// Returns the request's key.
     pub fn key(&self) -> &Key {
         match self {
             Request::Put { key, .. } | Request::Get { key, .. } | Request::Restore { key, .. } => {
@@ -162,7 +162,7 @@ impl Request {
         }
     }
 
-    /// The level.
+    /// Returns the request's consistency level.
     pub fn level(&self) -> Level {
         match self {
             Request::Put { level, .. }
@@ -172,20 +172,20 @@ impl Request {
     }
 }
 
-/// What a client is told.
+/// A shard's reply to a client.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Reply {
-    /// The write is done at its level, under this version.
+    /// The write met its consistency level, under this version.
     Written(Version),
-    /// The read is done at its level: a record, a tombstone, or nothing.
+    /// The read met its consistency level, and found a value, a tombstone or nothing.
     Found(Option<Record>),
-    /// Keys of a slot that have a value; and the place of the first that is not among them, where there are more.
+    /// A page of a slot's live keys, and the scan position of the next key if more remain.
     Listed(Vec<Key>, Option<u32>),
     /// The request failed.
     Failed(Failure),
 }
 
-/// Why a request failed, and whether anything may have happened.
+/// The reason that a request failed, which also determines whether it may have taken effect.
 #[derive(
     Clone,
     Copy,
@@ -200,47 +200,50 @@ pub enum Reply {
     thiserror::Error,
 )]
 pub enum Failure {
-    /// Too many requests are under way on this shard. Nothing happened.
+    /// Too many requests are in flight on this shard, or the disk is hung. Nothing was applied.
     #[error(
-        "BUSY too many requests are under way on this node, or its disk hangs; nothing was done, try again"
+        "BUSY too many requests are in flight on this node, or its disk is hung; nothing was done; retry later, or \
+         use another node"
     )]
     Busy,
-    /// Not enough owners answered in time. A write may still take effect.
+    /// Too few replicas responded in time. A write may still take effect.
     #[error(
-        "TIMEOUT too few owners answered in time; a read told nothing, try again; a write may or may \
-         not take effect, read the key to find out"
+        "TIMEOUT too few replicas responded in time; a read is safe to retry; a write may or may not take effect, \
+         so write the key again to be certain"
     )]
     Timeout,
-    /// Too few owners answered before anything was written. Nothing happened.
-    #[error("UNAVAILABLE too few owners answered in time; nothing was written, try again")]
+    /// Too few replicas responded in the read phase of a linearizable write. Nothing was applied.
+    #[error("UNAVAILABLE too few replicas responded in time; nothing was written; retry")]
     Unavailable,
-    /// Every owner answered a read at SESSION, and none has what the connection saw; or it saw too many keys,
-    /// and since then the ring changed. Nothing happened.
+    /// Every replica responded to a SESSION read, and none has the version that the connection has seen; or the session
+    /// exceeded its key limit, and the ring has changed since. Nothing was applied.
     #[error(
-        "STALE no owner is known to have what this connection wrote or read before; nothing was read, \
-         try again, read at ALL, or leave SESSION and choose it again"
+        "STALE no replica is known to have the version that this session has seen; nothing was read; retry, read \
+         at ALL, or start a new session by switching to another level and back to SESSION"
     )]
     Stale,
-    /// This node's wall clock is off, or was not compared with its peers' yet. Nothing happened.
+    /// The clock guard rejected the write, for example because this node's clock is skewed or not yet measured. Nothing
+    /// was applied.
     #[error("CLOCK {0}; nothing was written")]
     Clock(ClockDoubt),
-    /// The record is so old that it may have been deleted since, and nobody remembers. Some owners may have taken it.
+    /// A restored record predates purged tombstones, so its key may have been deleted since. Some replicas may have
+    /// accepted it.
     #[error(
-        "TOOLATE the record is older than deletes that were forgotten, and the key may be one of those deleted; \
-         to have it all the same, write its value anew"
+        "TOOLATE the record predates purged tombstones, so restoring it could resurrect a deleted key; some \
+         replicas may have accepted it; SET the value to write it anyway"
     )]
     TooLate,
-    /// This node stood still for a while. Either the request is of before its end, or the node does not know yet
-    /// that its ring is still the newest. Nothing happened.
+    /// This node was paused. Either the request arrived before the pause ended, or a majority has not yet confirmed the
+    /// node's ring. Nothing was applied.
     #[error(
-        "PAUSED this node stood still for a while, and a majority has not said yet that its ring is the newest; \
-         nothing was done, try again, or ask another node"
+        "PAUSED this node was paused, and a majority has not yet confirmed its ring; nothing was done; retry, or \
+         use another node"
     )]
     Paused,
 }
 
 impl Failure {
-    /// Whether the request certainly had no effect.
+    /// Returns whether the request certainly had no effect.
     pub fn is_definite(self) -> bool {
         match self {
             Failure::Busy
@@ -253,13 +256,13 @@ impl Failure {
     }
 }
 
-/// The way to clients.
+/// The channel for replies to clients.
 pub trait Clients {
-    /// Answers a request. At most once per request.
+    /// Replies to a request, at most once.
     fn reply(&mut self, request: RequestId, reply: Reply);
 }
 
-/// Something worth counting that the core did: a branch that is seldom taken.
+/// A counter of a notable event in the core, usually a rarely taken branch.
 #[derive(
     Clone,
     Copy,
@@ -275,135 +278,135 @@ pub trait Clients {
     VariantArray,
 )]
 pub enum Note {
-    /// A request was refused: too many under way.
+    /// A request was rejected because too many were in flight.
     Busy,
-    /// A write was refused: the clock is not to be trusted.
+    /// A write was rejected because the clock is not trusted.
     ClockRefused,
-    /// The wall clock jumped against the monotonic clock; offsets are measured anew.
+    /// The wall clock jumped against the monotonic clock, so the peers' offsets are measured again.
     ClockJumped,
-    /// A request was refused: it is of before a pause of this node, or the node's ring may be.
+    /// A request was rejected because it predates a pause of this node, or because the ring is not yet confirmed.
     RefusedAfterPause,
-    /// After a pause of this node a majority said that its ring is the newest.
+    /// A majority confirmed this node's ring after a pause.
     RingConfirmed,
-    /// A write gave up.
+    /// A write timed out.
     WriteTimedOut,
-    /// A linearizable write gave up before enough owners told their versions.
+    /// A linearizable write timed out before enough replicas reported their versions.
     VersionsTimedOut,
-    /// A read gave up before enough owners answered.
+    /// A read timed out before enough replicas responded.
     ReadTimedOut,
-    /// A read gave up while its write-back was under way.
+    /// A read timed out during its read repair.
     RepairTimedOut,
-    /// A write was sent again to silent owners.
+    /// A write was resent to silent replicas.
     WriteHedged,
-    /// A write was issued again, because an owner told of a newer version.
+    /// A write was reissued because a replica reported a newer version.
     WriteReissued,
-    /// A linearizable write asked further owners for their versions.
+    /// A linearizable write requested versions from more replicas.
     VersionsHedged,
-    /// A read asked further owners.
+    /// A read was sent to more replicas.
     ReadHedged,
-    /// A write-back was sent to further owners.
+    /// A read repair was sent to more replicas.
     RepairHedged,
-    /// A read found owners that differ, and wrote the newest record back before it answered.
+    /// A read found replicas that differ, and repaired them before it replied.
     ReadRepaired,
-    /// Owners were asked once more for a value: one that has none may have forgotten that it was deleted.
+    /// A read was repeated, because a replica that returned nothing may have purged the key's tombstone.
     ReadDoubted,
-    /// A read at SESSION found an owner older than what its connection saw, and asked the next one.
+    /// A SESSION read found a replica behind the session, and tried the next one.
     SessionBehind,
-    /// A read at SESSION found all owners older than what its connection saw.
+    /// A SESSION read found every replica behind the session.
     SessionStale,
-    /// A replica refused a request of an earlier epoch.
+    /// A replica rejected a request from an older epoch.
     Fenced,
-    /// A message of a later epoch was dropped, for the ring must be fetched first.
+    /// A message from a newer epoch was dropped, because the ring must be fetched first.
     Behind,
-    /// A request began anew on a newer ring.
+    /// A request in flight restarted on a newer ring.
     Restarted,
-    /// An answer came for a request that was over.
+    /// A response arrived for a request that had already finished.
     LateAnswer,
     /// A slot's digests differed.
     SlotDiffered,
-    /// Anti-entropy brought a record that was missing or newer.
+    /// Anti-entropy fetched a missing or newer record.
     RecordSynced,
-    /// There was more to compare than a message holds.
+    /// An anti-entropy exchange did not fit in one message.
     SyncPaged,
     /// A newer ring was learned from a peer.
     RingLearned,
-    /// A record was refused because its slot is owned by others.
+    /// A record was rejected because this node does not own its slot.
     NotOwner,
-    /// A next ring was proposed.
+    /// The next ring was proposed.
     Proposed,
-    /// A proposal was refused, for a higher ballot was promised.
+    /// A proposal was rejected because a higher ballot had been promised.
     BallotRefused,
-    /// A proposer found the proposal of another, and went on with it.
+    /// A proposer found an already accepted proposal, and adopted it.
     ProposalTakenOver,
     /// This node counted a majority for the next ring.
     RingDecided,
-    /// Slots were pulled from enough of their old owners.
+    /// Slots were pulled from enough of their old replicas.
     SlotsPulled,
-    /// An old owner was silent, and another one is asked.
+    /// An old replica was silent, so the pull was sent to another.
     PullHedged,
-    /// An old owner had more to send than an answer holds.
+    /// A pull response did not fit in one message.
     PullPaged,
-    /// An owner lacked a record of who is to give it up.
+    /// A record was handed over to a replica that lacked it.
     RecordHandedOver,
-    /// There was more to offer of a slot than a message holds.
+    /// The handover offer for a slot did not fit in one message.
     OfferPaged,
-    /// All owners have the records of a slot that this node no longer owns: they are dropped.
+    /// A slot that this node no longer owns was dropped, because all its replicas have the records.
     SlotDropped,
-    /// Tombstones that every owner had were collected.
+    /// Tombstones that every replica held were purged.
     TombstonesCollected,
-    /// An owner lacked a tombstone that was to be collected: it stays.
+    /// A tombstone was not purged because a replica lacked it.
     TombstoneLacked,
-    /// Values whose deadlines had passed became tombstones.
+    /// Expired values became tombstones.
     Expired,
-    /// A record was refused, for it may have been deleted by a tombstone that was collected.
+    /// A record was rejected because a purged tombstone may have deleted it.
     TooLate,
-    /// What this node had of a slot that it gains may have been deleted since: it was forgotten, and is pulled.
+    /// Leftover records of a gained slot were discarded because they may have been deleted since; the pull restarts.
     LeftoversForgotten,
-    /// The detector found a member that answers.
+    /// The failure detector marked a member as up.
     SeemsUp,
-    /// The detector found a member that does not answer.
+    /// The failure detector marked a member as down.
     SeemsDown,
-    /// Others took this node for dead, and it told them otherwise.
+    /// Peers declared this node dead, and it refuted that.
     TakenForDead,
-    /// This node did nothing for a while, and does not hold against others that it heard nobody.
+    /// The failure detector noticed a pause of this node, and does not count that time against its peers.
     OwnPauseNoticed,
-    /// The detector got something that it could not read or did not expect.
+    /// The failure detector received malformed or unexpected gossip.
     GossipRefused,
-    /// A member was silent for so long that it is to be evicted.
+    /// A member has been down long enough to be evicted.
     EvictionDue,
-    /// An owner did not acknowledge a write: a hint is kept for it.
+    /// A hint was stored for a replica that did not acknowledge a write.
     HintKept,
-    /// An owner took a hint.
+    /// A hint's target acknowledged it.
     HintTaken,
-    /// The one that a hint was for owns the slot no more, or this node goes: another owner took it.
+    /// A hint went to another replica, because its target no longer owns the slot or this node is leaving.
     HintRerouted,
-    /// There was no room for another hint. Anti-entropy finds what the owner lacks.
+    /// A hint was dropped because the hint store was full. Anti-entropy repairs the replica instead.
     HintRefused,
-    /// A hint was too old. Anti-entropy finds what the owner lacks.
+    /// A hint was dropped because it was too old. Anti-entropy repairs the replica instead.
     HintExpired,
 }
 
 impl Note {
-    /// As tallies have it.
+    /// Returns the counter's name, as it appears in tallies.
     pub fn name(self) -> &'static str {
         self.into()
     }
 }
 
-/// The way to whoever counts.
+/// The sink for event counters.
 pub trait Trace {
-    /// Counts.
+    /// Increments a counter.
     fn note(&mut self, note: Note);
 }
 
-/// The way from a shard to the node's topology.
+/// The channel from a shard to its node's topology.
 pub trait Progress {
-    /// All that the ring of this epoch asks of the shard is done. Reaches the topology once it is
-    /// durable.
+    /// Reports that the shard has completed the data transfers of this epoch's ring. The report reaches the topology
+    /// once they are durable.
     fn synced(&mut self, epoch: Epoch);
 }
 
-/// All that a shard needs of its world.
+/// The complete environment of a shard.
 pub trait Env: Clock + Timers<ShardTimer> + Network + Journal + Clients + Trace + Progress {}
 
 impl<T> Env for T where
@@ -411,16 +414,16 @@ impl<T> Env for T where
 {
 }
 
-/// The way from a topology to the node's shards.
+/// The channel from a topology to its node's shards.
 pub trait Publish {
-    /// Hands a ring to each shard, once what the topology persisted is durable.
+    /// Publishes a ring to every shard, once the topology's journal entries are durable.
     fn publish(&mut self, ring: Arc<Ring>);
 
-    /// A majority said, since the pause before this era of the node, that the ring of this epoch is the newest.
+    /// Reports that a majority has confirmed the ring of `epoch` as current, since the pause that began `era`.
     fn confirmed(&mut self, era: u64, epoch: Epoch);
 }
 
-/// All that a topology needs of its world.
+/// The complete environment of a topology.
 pub trait TopologyEnv: Clock + Timers<TopologyTimer> + Network + Journal + Trace + Publish {}
 
 impl<T: Clock + Timers<TopologyTimer> + Network + Journal + Trace + Publish> TopologyEnv for T {}

@@ -1,5 +1,5 @@
-//! What a node knows and decides, as plain values and plain functions: inputs go in, effects come out by an
-//! environment ([`mod@env`]). Nothing here names anything outside, does I/O, waits, or takes a lock.
+//! The deterministic core: a node's protocol logic as plain values and functions. Inputs go in, and effects leave
+//! through an environment ([`mod@env`]). The core imports no other layer, does no I/O, never waits and takes no locks.
 
 pub mod canonical;
 pub mod clock;

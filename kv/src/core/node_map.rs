@@ -1,14 +1,14 @@
-//! A map from the ids of nodes, for lookups that each message makes.
+//! A map keyed by node id, for the lookups on the path of every message.
 
 use crate::core::types::NodeId;
 
-/// So many entries are looked at before the rest is searched.
+/// The number of entries that a lookup probes before it falls back to binary search.
 const NEAR: usize = 4;
 
-/// Something of each of some nodes, ascending by id.
+/// A map from node ids to values, sorted by id.
 ///
-/// A ring hands out ids from 1 on, and few members go. So an entry is most likely just before the place that its id
-/// tells, and a lookup reads one line of the processor's cache. A tree of a hundred nodes takes half a dozen.
+/// A ring assigns ids from 1 upward, and few members leave. So an entry is most likely just before the index that
+/// equals its id, and a lookup reads one cache line. A tree of a hundred nodes would take half a dozen.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct NodeMap<T>(Vec<(NodeId, T)>);
 
@@ -19,7 +19,7 @@ impl<T> Default for NodeMap<T> {
 }
 
 impl<T> NodeMap<T> {
-    /// Where the entry of a node is, or where it belongs.
+    /// Returns the index of a node's entry, or else the index at which to insert it.
     #[inline]
     fn place_of(&self, node: NodeId) -> Result<usize, usize> {
         let end = self.0.len().min((node.0 as usize).saturating_add(1));
@@ -27,13 +27,13 @@ impl<T> NodeMap<T> {
         near.map_or_else(|| self.0.binary_search_by_key(&node, |(node, _)| *node), Ok)
     }
 
-    /// What a node has, to be changed.
+    /// Returns a mutable reference to a node's value.
     #[inline]
     pub fn get_mut(&mut self, node: NodeId) -> Option<&mut T> {
         self.place_of(node).ok().map(|at| &mut self.0[at].1)
     }
 
-    /// Sets what a node has.
+    /// Sets a node's value.
     #[inline]
     pub fn insert(&mut self, node: NodeId, value: T) {
         match self.place_of(node) {
@@ -42,50 +42,50 @@ impl<T> NodeMap<T> {
         }
     }
 
-    /// Takes out what a node has.
+    /// Removes and returns a node's value.
     pub fn remove(&mut self, node: NodeId) -> Option<T> {
         self.place_of(node).ok().map(|at| self.0.remove(at).1)
     }
 
-    /// Takes out all entries.
+    /// Removes all entries.
     pub fn clear(&mut self) {
         self.0.clear();
     }
 
-    /// How many entries there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is no entry.
+    /// Returns whether the map is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The nodes, ascending.
+    /// Returns the node ids in ascending order.
     pub fn keys(&self) -> impl Iterator<Item = NodeId> + Clone + '_ {
         self.0.iter().map(|(node, _)| *node)
     }
 }
 
 impl<T: Copy> NodeMap<T> {
-    /// What a node has.
+    /// Returns a node's value.
     #[inline]
     pub fn get(&self, node: NodeId) -> Option<T> {
         self.place_of(node).ok().map(|at| self.0[at].1)
     }
 
-    /// Keeps some of the entries.
+    /// Retains the entries for which `keep` returns true.
     pub fn retain(&mut self, mut stays: impl FnMut(NodeId, T) -> bool) {
         self.0.retain(|(node, value)| stays(*node, *value));
     }
 
-    /// The entries, ascending.
+    /// Returns the entries in ascending order of id.
     pub fn iter(&self) -> impl Iterator<Item = (NodeId, T)> + Clone + '_ {
         self.0.iter().copied()
     }
 
-    /// What they have, in their order.
+    /// Returns the values in ascending order of id.
     pub fn values(&self) -> impl Iterator<Item = T> + '_ {
         self.iter().map(|(_, value)| value)
     }

@@ -1,15 +1,14 @@
-//! How property tests run, everywhere in this crate.
+//! The configuration of this crate's property tests.
 
 use proptest::prelude::ProptestConfig;
 
-/// Tries that a failure is shrunk by at most. Unsaid, it is four times the number of cases.
+/// The maximum number of shrink steps for a failure. Proptest's default is four times the number of cases.
 const SHRINKS: u32 = 100_000;
 
-/// Of so many cases, unless PROPTEST_CASES says otherwise.
+/// Returns a configuration that runs `cases` cases, unless `PROPTEST_CASES` overrides it.
 ///
-/// A failure prints the least input that fails, and is kept as a test with a name. No file of seeds is
-/// written: a seed stands for another input as soon as a strategy changes, and a folder that appears by itself
-/// is not looked at.
+/// A failure prints the minimal failing input, which should become a named test. No seed file is written: a seed yields
+/// a different input as soon as a strategy changes, and a generated directory goes unnoticed.
 pub fn cases(cases: u32) -> ProptestConfig {
     let max_shrink_iters = SHRINKS;
     ProptestConfig {
@@ -19,7 +18,7 @@ pub fn cases(cases: u32) -> ProptestConfig {
     }
 }
 
-/// Of the usual number of cases.
+/// Returns a configuration that runs the default number of cases.
 pub fn usual() -> ProptestConfig {
     cases(ProptestConfig::default().cases)
 }
@@ -37,7 +36,7 @@ mod tests {
 
     #[test]
     fn a_failure_of_few_cases_is_shrunk_to_its_end_and_leaves_no_file() {
-        // The source that seeds would be written beside, as `proptest!` gives it.
+        // `proptest!` sets the source file, next to which seeds would be written.
         let config = ProptestConfig { source_file: Some(file!()), ..cases(24) };
         let numbers = prop::collection::vec(100_000u32..1_000_000, 40..60);
         let failed = TestRunner::new(config).run(&numbers, |numbers| {

@@ -1,4 +1,4 @@
-//! Levels, and tallies of distinct members in one owner set or in both.
+//! Consistency levels, and quorum counting over one replica set or both sets of a joint ring.
 
 use std::{collections::BTreeSet, fmt, str::FromStr, sync::Arc};
 
@@ -9,21 +9,21 @@ use crate::core::{
     types::NodeId,
 };
 
-/// What a request waits for.
+/// A consistency level: the replicas that a request waits for.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub enum Level {
-    /// One owner.
+    /// One replica.
     One,
-    /// One owner; but a read is never answered with less than its connection has seen.
+    /// One replica, but a read never returns an older version than its connection has seen.
     Session,
-    /// A majority of the owners.
+    /// A majority of the replicas.
     #[default]
     Quorum,
-    /// All owners.
+    /// All replicas.
     All,
-    /// A majority of the owners, twice for a write: it reads versions first, and writes a larger one.
+    /// A majority of the replicas. A write takes two rounds: it reads the versions, then writes a higher one.
     Linearizable,
 }
 
@@ -32,7 +32,7 @@ impl Level {
     pub const EVERY: [Level; 5] =
         [Level::One, Level::Session, Level::Quorum, Level::All, Level::Linearizable];
 
-    /// Whether a majority of the owners is waited for: reads and writes at such levels see each other.
+    /// Returns whether the level waits for a majority. Reads at such levels see the writes at such levels.
     pub fn is_majority(self) -> bool {
         match self {
             Level::One | Level::Session => false,
@@ -40,7 +40,7 @@ impl Level {
         }
     }
 
-    /// How many of `owners` owners it takes.
+    /// Returns how many of `owners` replicas the level requires.
     pub fn count_of(self, owners: usize) -> usize {
         match self {
             Level::One | Level::Session => 1,
@@ -49,9 +49,9 @@ impl Level {
         }
     }
 
-    /// Of this level and another one, the one that waits for fewer owners.
+    /// Returns the level that waits for fewer replicas, or `self` on a tie.
     pub fn weaker(self, other: Self) -> Self {
-        // Three owners tell them apart.
+        // Three replicas are enough to distinguish the levels.
         if other.count_of(3) < self.count_of(3) { other } else { self }
     }
 }
@@ -68,7 +68,7 @@ impl fmt::Display for Level {
     }
 }
 
-/// A level that we do not have.
+/// The error for an unknown consistency level.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unknown level {0:?}: the levels are one, session, quorum, all and linearizable")]
 pub struct UnknownLevel(String);
@@ -82,8 +82,8 @@ impl FromStr for Level {
     }
 }
 
-/// Which owners are known to have done what a request waits for. A member counts once, however
-/// often it answers; one that owns nothing never counts.
+/// The replicas that have responded to a request. A member counts once, however often it responds, and a member that is
+/// not a replica never counts.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Tally {
     owners: Arc<Owners>,
@@ -91,17 +91,17 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Nobody yet.
+    /// Creates an empty tally.
     pub fn new(owners: Arc<Owners>) -> Self {
         Self { owners, done: NodeSet::default() }
     }
 
-    /// The owners that this tally is about.
+    /// Returns the replicas that can be counted.
     pub fn owners(&self) -> &Arc<Owners> {
         &self.owners
     }
 
-    /// Counts a member. False when it counted already or owns nothing here.
+    /// Counts a member. Returns false if it was already counted or is not a replica.
     pub fn count(&mut self, node: NodeId) -> bool {
         match self.owners.position(node) {
             Some(at) => self.done.insert(at),
@@ -109,29 +109,29 @@ impl Tally {
         }
     }
 
-    /// Whether a member counted.
+    /// Returns whether a member has been counted.
     pub fn has(&self, node: NodeId) -> bool {
         self.owners.position(node).is_some_and(|at| self.done.contains(at))
     }
 
-    /// The owners that did not count yet.
+    /// Returns the replicas that have not been counted.
     pub fn missing(&self) -> impl Iterator<Item = NodeId> + '_ {
         let all = self.owners.all().iter().enumerate();
         all.filter(|(at, _)| !self.done.contains(*at)).map(|(_, node)| *node)
     }
 
-    /// Whether all owners counted.
+    /// Returns whether all replicas have been counted.
     pub fn is_complete(&self) -> bool {
         self.done.len() == self.owners.all().len()
     }
 
-    /// Whether the count that a level asks for is reached in the old *and* in the new owner set.
+    /// Returns whether the level is met in both the old and the new replica set.
     pub fn meets(&self, level: Level) -> bool {
         self.meets_in(level, self.owners.old()) && self.meets_in(level, self.owners.new_set())
     }
 
-    /// Whether the count that a read at this level asks for is reached: as [`Tally::meets`], but at
-    /// ONE and SESSION only old owners may answer, since the new ones are still being filled.
+    /// Returns whether a read has met its level. Like [`Tally::meets`], but at ONE and SESSION only old replicas count,
+    /// since the new ones are still pulling.
     pub fn meets_for_read(&self, level: Level) -> bool {
         match level.is_majority() {
             false => self.meets_in_old(level),
@@ -139,12 +139,13 @@ impl Tally {
         }
     }
 
-    /// Whether the count that a level asks for is reached among the old owners.
+    /// Returns whether the level is met in the old replica set.
     pub fn meets_in_old(&self, level: Level) -> bool {
         self.meets_in(level, self.owners.old())
     }
 
-    /// The next old owner that did not answer, from the `first` on: for a read that needs one good answer, and no majority.
+    /// Returns the next old replica that has not responded, starting at index `first`. It serves reads that need one
+    /// suitable response rather than a majority.
     pub fn next_old(&self, first: usize) -> Option<NodeId> {
         let old = self.owners.old();
         let all = self.owners.all();
@@ -156,9 +157,9 @@ impl Tally {
         self.done.and(set).len() >= level.count_of(set.len())
     }
 
-    /// As few further owners to ask as can meet a read at this level, beginning at the `first` of the owner list (taken
-    /// round). While the ring changes, those that stay owners come before all others: one answer counts in both sets, and
-    /// they lack nothing that would have to be written back. Those that are silent come last.
+    /// Selects the fewest additional replicas that can meet a read at this level, starting at index `first` and
+    /// wrapping around. On a joint ring, replicas in both sets come first: one response counts twice, and they need no
+    /// read repair for data still to be pulled. Silent replicas come last.
     pub fn to_ask(&self, level: Level, first: usize, silent: &BTreeSet<NodeId>) -> Vec<NodeId> {
         let mut missing: Vec<NodeId> = self.missing().collect();
         let turn = first % missing.len().max(1);
@@ -181,7 +182,7 @@ impl Tally {
         ask
     }
 
-    /// Whether this member is in a set that lacks some.
+    /// Returns whether the member is in a replica set that has not yet met the level.
     fn helps(&self, node: NodeId, level: Level) -> bool {
         let lacks = |set: NodeSet| {
             let member = self.owners.position(node).is_some_and(|at| set.contains(at));
@@ -200,7 +201,7 @@ mod tests {
     use crate::core::ring::{Member, MemberState, Ring};
     use crate::core::types::Slot;
 
-    /// Owners n1, n2, n3 before and n1, n2, n4 after, in some order.
+    /// Returns the old replicas n1, n2, n3 and the new replicas n1, n2, n4, in some order.
     fn joint() -> Arc<Owners> {
         let addresses: Vec<String> = (1..=4).map(|n| format!("h{n}:1")).collect();
         let ring = Ring::form(&addresses, 3, 8).unwrap();
@@ -217,11 +218,7 @@ mod tests {
             let fewer = a.count_of(3).min(b.count_of(3));
             assert_eq!(a.weaker(b).count_of(3), fewer, "{a:?}, {b:?}");
         }
-        assert_eq!(
-            Level::Quorum.weaker(Level::Linearizable),
-            Level::Quorum,
-            "both wait for as many"
-        );
+        assert_eq!(Level::Quorum.weaker(Level::Linearizable), Level::Quorum, "a tie returns self");
     }
 
     #[test]
@@ -284,13 +281,13 @@ mod tests {
             assert_eq!(
                 tally.to_ask(Level::Quorum, first, &BTreeSet::new()),
                 [NodeId(2)],
-                "it counts twice"
+                "n2 counts in both sets"
             );
             let mut tally = Tally::new(joint());
             tally.count(NodeId(4));
             let mut ask = tally.to_ask(Level::Quorum, first, &BTreeSet::new());
             ask.sort_unstable();
-            assert_eq!(ask, [NodeId(1), NodeId(2)], "the others lack something");
+            assert_eq!(ask, [NodeId(1), NodeId(2)], "replicas in both sets are preferred");
         }
     }
 
@@ -305,7 +302,11 @@ mod tests {
             assert_eq!(ask, [NodeId(3), NodeId(4)], "one of each set");
             assert_eq!(tally.to_ask(Level::All, first, &silent).len(), 3);
             let all = [2, 3, 4].map(NodeId).into();
-            assert_eq!(tally.to_ask(Level::Quorum, first, &all), [NodeId(2)], "one counts twice");
+            assert_eq!(
+                tally.to_ask(Level::Quorum, first, &all),
+                [NodeId(2)],
+                "n2 counts in both sets"
+            );
         }
     }
 

@@ -1,4 +1,4 @@
-//! Versions and records: what is stored under a key, and which of two records wins.
+//! Versions and records: the data stored under a key, and the last-write-wins merge.
 
 use std::fmt;
 
@@ -10,14 +10,14 @@ use crate::core::{
     types::{Key, NodeId, Value, value_or_none},
 };
 
-/// The age of a record: the coordinator's hybrid logical clock, then its id.
+/// The version of a record: the coordinator's hybrid timestamp, then its id.
 ///
-/// Totally ordered, and no two writes ever have the same version.
+/// Versions are totally ordered, and no two writes ever share one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version {
-    /// When, by the coordinator's clock.
+    /// The timestamp from the coordinator's hybrid clock.
     pub timestamp: Timestamp,
-    /// By which coordinator.
+    /// The coordinator.
     pub node: NodeId,
 }
 
@@ -27,10 +27,10 @@ impl fmt::Display for Version {
     }
 }
 
-/// A version with a value, or with none: a tombstone, the trace of a delete.
+/// A versioned value, or a tombstone that marks a delete.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Record {
-    /// The record's age.
+    /// The version.
     pub version: Version,
     /// The value, absent in a tombstone.
     #[serde(with = "value_or_none")]
@@ -38,25 +38,25 @@ pub struct Record {
 }
 
 impl Record {
-    /// What it is at a time: a value whose deadline has passed is a tombstone of the same version.
+    /// Returns the record as of `now`: an expired value becomes a tombstone of the same version.
     pub fn at(self, now: Timestamp) -> Self {
         if self.is_gone(now) { Self { value: None, ..self } } else { self }
     }
 
-    /// Whether it has no value at a time.
+    /// Returns whether the record is a tombstone or has expired at `now`.
     pub fn is_gone(&self, now: Timestamp) -> bool {
         let deadline = self.value.as_ref().map(Value::deadline);
         deadline.is_none_or(|deadline| deadline.is_some_and(|deadline| deadline.has_passed(now)))
     }
 
-    /// The bytes of its value, and of the key that it is under.
+    /// Returns the size of the key and the value, in bytes.
     pub fn bytes(&self, key: &Key) -> usize {
         key.as_bytes().len() + self.value.as_ref().map_or(0, |value| value.as_bytes().len())
     }
 
-    /// The winner of two records: commutative, associative and idempotent, so that replicas which
-    /// received the same records in any order, any number of times, are equal. Of one version are a value and the
-    /// tombstone that it became: the tombstone wins.
+    /// Returns the newer of two records. The merge is commutative, associative and idempotent, so replicas that receive
+    /// the same records converge, whatever the order and the duplicates. An expired value and its tombstone share a
+    /// version; the tombstone wins.
     pub fn merge(self, other: Record) -> Record {
         let rank = |record: &Record| (record.version, record.value.is_none());
         if rank(&other) > rank(&self) { other } else { self }
@@ -72,21 +72,21 @@ impl fmt::Display for Record {
     }
 }
 
-/// A record with its key, whose bytes are borrowed: from the store, or from a client's command.
+/// A key and its record, borrowed from the store or from a client's command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordRef<'a> {
     /// The key.
     pub key: &'a [u8],
-    /// The record's age.
+    /// The version.
     pub version: Version,
     /// The value, absent in a tombstone.
     pub value: Option<&'a [u8]>,
-    /// When the value ends. None: it stays, or there is none.
+    /// The value's expiry time. `None` if it never expires, or in a tombstone.
     pub deadline: Option<Deadline>,
 }
 
 impl<'a> RecordRef<'a> {
-    /// Borrows a record that is under this key.
+    /// Borrows a key and its record.
     #[inline]
     pub fn of(key: &'a [u8], record: &'a Record) -> Self {
         let value = record.value.as_ref();
@@ -94,49 +94,49 @@ impl<'a> RecordRef<'a> {
         Self { key, version: record.version, value, deadline }
     }
 
-    /// Whether this record replaces one of version `other`: last write wins.
+    /// Returns whether this record supersedes one of version `other`: last write wins.
     pub fn wins_over(&self, other: Version) -> bool {
         self.version > other
     }
 
-    /// The bytes of the key and the value.
+    /// Returns the size of the key and the value, in bytes.
     pub fn bytes(&self) -> usize {
         self.key.len() + self.value.map_or(0, <[u8]>::len)
     }
 
-    /// Whether it is no tombstone.
+    /// Returns whether the record is not a tombstone.
     pub fn is_live(&self) -> bool {
         self.value.is_some()
     }
 
-    /// Its value at a time: none once its deadline has passed.
+    /// Returns the value, unless it has expired at `now`.
     pub fn value_at(&self, now: Timestamp) -> Option<&'a [u8]> {
         self.value.filter(|_| !self.deadline.is_some_and(|deadline| deadline.has_passed(now)))
     }
 
-    /// A copy of the key.
+    /// Returns a copy of the key.
     pub fn key(&self) -> Key {
         Key::trusted(self.key)
     }
 
-    /// A copy of the record.
+    /// Returns a copy of the record.
     pub fn record(&self) -> Record {
         let value = self.value.map(|value| Value::trusted(value).until(self.deadline));
         Record { version: self.version, value }
     }
 }
 
-/// What is kept of a write for an owner that did not acknowledge it. It is as old as its version.
+/// A write kept for a replica that did not acknowledge it. A hint's age is that of its version.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Hint {
-    /// Who keeps it is an owner too, and its store has this version, or a newer one.
+    /// The holder is itself a replica, and its store has this version or a newer one.
     Held(Version),
-    /// Who keeps it is no owner: it has the record here only.
+    /// The holder is not a replica, so the hint contains the record.
     Kept(Record),
 }
 
 impl Hint {
-    /// The version that the owner did not acknowledge.
+    /// Returns the version that the replica did not acknowledge.
     pub fn version(&self) -> Version {
         match self {
             Hint::Held(version) => *version,
@@ -144,24 +144,25 @@ impl Hint {
         }
     }
 
-    /// Whether the record is in the hint only.
+    /// Returns whether the hint contains the record.
     pub fn is_kept(&self) -> bool {
         matches!(self, Hint::Kept(_))
     }
 }
 
-/// Keys of a slot, as one owner has them.
+/// A page of a slot's keys, from one replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Listed {
-    /// Each with its version, and whether it has a value.
+    /// Each key with its version, and whether it has a live value.
     pub keys: Vec<(Key, Version, bool)>,
-    /// The place of the first one that is left out. None: there are no more.
+    /// The scan position of the first key after this page, or `None` on the last page.
     pub next: Option<u32>,
-    /// A key that is not among them may have been deleted by a tombstone up to this timestamp, which was collected.
+    /// The replica's GC horizon. A key that is not listed may have been deleted by a purged tombstone up to this
+    /// timestamp.
     pub horizon: Timestamp,
 }
 
-/// The place of a key in an order that no ring changes: that of the keys' hashes.
+/// Returns a key's position in scan order. That is the order of key hashes, which no ring change affects.
 pub fn place_of(key: &[u8]) -> u32 {
     (xxh3_64(key) >> 32) as u32
 }
@@ -172,8 +173,8 @@ mod tests {
 
     use super::*;
 
-    /// Records of few, often equal versions. As in the store, a version names one write: the value
-    /// is a function of the version, or gone.
+    /// Generates records from a few versions, so that ties are common. As in the store, a version identifies one write:
+    /// the value is a function of the version, or has expired.
     fn record() -> impl Strategy<Value = Record> {
         (0u64..4, 0u32..3, any::<bool>()).prop_map(|(time, node, is_gone)| Record {
             version: Version { timestamp: Timestamp(time), node: NodeId(node) },
@@ -204,7 +205,7 @@ mod tests {
         for record in [until(1), until(300), until((1 << 56) - 1)] {
             assert_eq!(postcard::from_bytes(&encoded(&record)), Ok(record));
         }
-        // Nothing but deadlines: zero is none.
+        // Zero is not a valid expiry time.
         let none = [&encoded(&until(1))[..2], &[2, 0, 1, b'v']].concat();
         postcard::from_bytes::<Record>(&none).unwrap_err();
     }

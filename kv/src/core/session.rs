@@ -1,8 +1,8 @@
-//! What a connection has seen: the versions of the keys that it wrote or read, so that a read at SESSION
-//! is never answered with an older one.
+//! Session guarantees. Tracks the versions that a connection has written or read, so that a SESSION read never returns
+//! an older one.
 //!
-//! Source: Terry et al., "Session Guarantees for Weakly Consistent Replicated Data" (1994): read your
-//! writes, and monotonic reads.
+//! Source: Terry et al., "Session Guarantees for Weakly Consistent Replicated Data" (1994): read your writes, and
+//! monotonic reads.
 
 use std::collections::BTreeMap;
 
@@ -13,23 +13,23 @@ use super::{
     types::{Epoch, Key},
 };
 
-/// The versions that a connection has seen, of a bounded number of keys.
+/// The newest version that a connection has seen of each key, for a bounded number of keys.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Seen {
     bound: usize,
     versions: BTreeMap<Key, Version>,
-    /// Where a key was seen that there was no room for: the oldest epoch at which one was.
+    /// The oldest epoch at which a key went untracked because the map was full.
     forgotten_at: Option<Epoch>,
 }
 
 impl Seen {
-    /// Nothing yet; at most `bound` keys.
+    /// Creates an empty session that tracks at most `max_keys` keys.
     pub fn new(bound: usize) -> Self {
         Self { bound, versions: BTreeMap::new(), forgotten_at: None }
     }
 
-    /// The connection was answered: an ok write, or a read that found this version. `epoch` is that of the
-    /// node that answered when it was asked.
+    /// Records the version that a successful write or read returned. `epoch` is the coordinator's epoch when it
+    /// received the request.
     pub fn saw(&mut self, key: &Key, version: Version, epoch: Epoch) {
         let has_room = self.versions.len() < self.bound;
         if let Some(newest) = self.versions.get_mut(key) {
@@ -41,8 +41,8 @@ impl Seen {
         }
     }
 
-    /// A read at SESSION. Once there was a key too many, those that are not known are read at ALL: one
-    /// of the owners has what the connection saw, if it [covers](Self::covers) the key.
+    /// Builds a SESSION read. After an overflow, untracked keys are read at ALL: some replica then has the version that
+    /// the connection saw, provided that the session [covers](Self::covers) the key.
     pub fn read(&self, key: Key) -> Request {
         let at_least = self.versions.get(&key).copied();
         let is_unknown = at_least.is_none() && self.has_overflowed();
@@ -50,14 +50,14 @@ impl Seen {
         Request::Get { key, level, at_least }
     }
 
-    /// Whether what a read found is not older than what the connection saw. `epoch` is that of the node
-    /// that answered, after the answer. What was forgotten may be, since the ring changed, on members alone
-    /// that are no owners now.
+    /// Returns whether a read of `key` is certain to be no older than the version that the connection saw. `epoch` is
+    /// the coordinator's epoch after the reply. If the ring has changed, an untracked version may exist only on former
+    /// replicas.
     pub fn covers(&self, key: &Key, epoch: Epoch) -> bool {
         self.versions.contains_key(key) || self.forgotten_at.is_none_or(|at| at == epoch)
     }
 
-    /// Whether a key was seen that there was no room for.
+    /// Returns whether any key went untracked because the map was full.
     pub fn has_overflowed(&self) -> bool {
         self.forgotten_at.is_some()
     }
@@ -75,7 +75,7 @@ mod tests {
     fn read(seen: &Seen, key: &str) -> (Level, Option<Version>) {
         match seen.read(Key::trusted(key)) {
             Request::Get { level, at_least, .. } => (level, at_least),
-            Request::Put { .. } | Request::Restore { .. } => unreachable!("a read is no put"),
+            Request::Put { .. } | Request::Restore { .. } => unreachable!("expected a get"),
         }
     }
 
@@ -105,12 +105,12 @@ mod tests {
     fn what_was_forgotten_is_covered_on_the_same_ring_only() {
         let (a, b) = (Key::trusted("a"), Key::trusted("b"));
         let mut seen = Seen::new(1);
-        assert!(seen.covers(&b, Epoch(7)), "nothing was forgotten");
+        assert!(seen.covers(&b, Epoch(7)), "no overflow yet");
         seen.saw(&a, version(1), Epoch(1));
         seen.saw(&b, version(2), Epoch(3));
         assert!(seen.covers(&b, Epoch(3)) && !seen.covers(&b, Epoch(4)));
-        assert!(seen.covers(&a, Epoch(4)), "its version is known");
+        assert!(seen.covers(&a, Epoch(4)), "the key is tracked");
         seen.saw(&b, version(3), Epoch(2));
-        assert!(!seen.covers(&b, Epoch(3)), "something was forgotten on an older ring");
+        assert!(!seen.covers(&b, Epoch(3)), "a key went untracked on an older ring");
     }
 }

@@ -1,4 +1,4 @@
-//! Lengths of time, hybrid timestamps, and what a node doubts about its clock.
+//! Durations, hybrid timestamps, expiry times and clock errors.
 
 use std::{fmt, num::NonZeroU64};
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 const LOGICAL_BITS: u32 = 10;
 
-/// A hybrid timestamp: microseconds since the Unix epoch and a logical part of 10 bits below them.
+/// A hybrid timestamp: microseconds since the Unix epoch, with a logical counter in the low 10 bits.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -14,22 +14,22 @@ const LOGICAL_BITS: u32 = 10;
 pub struct Timestamp(pub u64);
 
 impl Timestamp {
-    /// The first timestamp of a microsecond.
+    /// Returns the first timestamp of a microsecond.
     pub const fn from_micros(micros: u64) -> Self {
         Self(micros << LOGICAL_BITS)
     }
 
-    /// The microsecond that this timestamp is in.
+    /// Returns the physical part, in microseconds since the Unix epoch.
     pub const fn micros(self) -> u64 {
         self.0 >> LOGICAL_BITS
     }
 
-    /// This timestamp, some time later.
+    /// Adds a duration, saturating at the maximum.
     pub const fn plus(self, length: Micros) -> Self {
         Self(self.0.saturating_add(length.0 << LOGICAL_BITS))
     }
 
-    /// The next timestamp.
+    /// Returns the next timestamp.
     pub const fn successor(self) -> Self {
         Self(self.0.saturating_add(1))
     }
@@ -41,7 +41,7 @@ impl fmt::Display for Timestamp {
     }
 }
 
-/// A length of time, in microseconds.
+/// A duration in microseconds.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -49,37 +49,38 @@ impl fmt::Display for Timestamp {
 pub struct Micros(pub u64);
 
 impl Micros {
-    /// `ms` milliseconds.
+    /// Creates a duration of `ms` milliseconds.
     pub const fn from_millis(ms: u64) -> Self {
         Self(ms * 1_000)
     }
 
-    /// The same length as the standard library has it.
+    /// Converts to the standard library's duration type.
     pub const fn duration(self) -> std::time::Duration {
         std::time::Duration::from_micros(self.0)
     }
 }
 
-/// When a value is no more, by the wall clock: in milliseconds since the Unix epoch.
+/// The expiry time of a value, in wall-clock milliseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "u64", into = "u64")]
 pub struct Deadline(NonZeroU64);
 
-/// Not the time of a deadline.
+/// The error for an expiry time that is out of range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0} ms is no deadline: those are from 1 to {most} ms", most = Deadline::MOST_MS)]
+#[error("expiry time {0} ms is out of range: it must be from 1 to {max} ms", max = Deadline::MOST_MS)]
 pub struct NoDeadline(pub u64);
 
 impl Deadline {
-    /// Two million years.
+    /// The latest expiry time: about two million years after the Unix epoch.
     pub const MOST_MS: u64 = (1 << 56) - 1;
 
-    /// So many milliseconds since the Unix epoch.
+    /// Returns the milliseconds since the Unix epoch.
     pub fn as_millis(self) -> u64 {
         self.0.get()
     }
 
-    /// Whether it has passed. A value is still there in the millisecond of its deadline, as in Redis.
+    /// Returns whether the expiry time has passed. As in Redis, a value still exists during the millisecond in which it
+    /// expires.
     pub fn has_passed(self, now: Timestamp) -> bool {
         now.micros() / 1_000 > self.as_millis()
     }
@@ -100,22 +101,21 @@ impl From<Deadline> for u64 {
     }
 }
 
-/// Why writes are not coordinated by a node's clock.
+/// The reason that the clock guard rejects a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ClockDoubt {
-    /// It is ahead of the median of its peers' and its own by so many microseconds (behind, where negative), and
-    /// may be off by no more than this.
+    /// The wall clock is too far from the median of the measured clocks, which include its own.
     Off {
-        /// How far ahead.
+        /// The offset from the median in microseconds: positive if ahead, negative if behind.
         ahead_us: i64,
-        /// How far it may be.
+        /// The maximum allowed offset.
         most: Micros,
     },
-    /// It was not compared with enough of its peers' clocks since the node started, or since it leapt.
+    /// Too few peers' clocks have been measured since the node started or its wall clock jumped.
     NotCompared,
-    /// The node restarted, and its last timestamps may be ahead of its clock for this much longer.
+    /// The node restarted, and its last timestamps may be ahead of its wall clock for this much longer.
     StartedAhead(Micros),
-    /// The version of a record that is to be restored is so far ahead of it.
+    /// The version of a restored record is this far ahead of the wall clock.
     RecordAhead(Micros),
 }
 
@@ -124,37 +124,36 @@ impl fmt::Display for ClockDoubt {
         match self {
             ClockDoubt::Off { ahead_us, most } => write!(
                 f,
-                "this node's clock is off by {}, {} its peers' (more than {}); set it right, or ask another node",
+                "this node's clock is off by {}, {} its peers' (more than {}); correct the clock, or use another node",
                 Seconds(ahead_us.unsigned_abs()),
                 if *ahead_us > 0 { "ahead of" } else { "behind" },
                 Seconds(most.0),
             ),
             ClockDoubt::NotCompared => f.write_str(
-                "this node's clock was not compared with enough of its peers' yet; try again in a moment, or ask \
-                 another node",
+                "this node's clock has not yet been compared with enough peers; retry shortly, or use another node",
             ),
             ClockDoubt::StartedAhead(by) => write!(
                 f,
-                "this node started again a moment ago, and its last timestamps are ahead of its clock; wait for {}, or ask \
+                "this node just restarted, and its last timestamps are ahead of its clock; retry in {}, or use \
                  another node",
                 Seconds(by.0),
             ),
             ClockDoubt::RecordAhead(by) => write!(
                 f,
-                "the record is {} ahead of this node's clock, so it would hide all that is written until then; \
-                 set the clock right, or wait for so long",
+                "the record is {} ahead of this node's clock, so it would supersede every write of its key until \
+                 then; correct the clock, or wait that long",
                 Seconds(by.0),
             ),
         }
     }
 }
 
-/// A length of time, for people.
+/// A duration in microseconds that displays as seconds.
 pub struct Seconds(pub u64);
 
 impl fmt::Display for Seconds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Whole milliseconds, at least one decimal.
+        // Truncate to milliseconds, and print at least one decimal.
         let (seconds, ms) = (self.0 / 1_000_000, self.0 / 1_000 % 1_000);
         match ms % 100 {
             0 => write!(f, "{seconds}.{} s", ms / 100),

@@ -1,4 +1,4 @@
-//! Names for the plain numbers and strings that the store is about.
+//! Newtypes for ids, epochs, slots, keys and values.
 
 use std::{
     borrow::Cow,
@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::core::time::Deadline;
 
-/// The most bytes that a key may have under any [`Limits`]. It bounds what a peer can make us hold before limits in
-/// characters are looked at.
+/// The maximum size of a key in bytes, under any [`Limits`]. It bounds the memory that a peer can make this node
+/// allocate before the limits in characters are checked.
 pub const MAX_KEY_BYTES: usize = 512;
-/// The same of a value.
+/// The maximum size of a value in bytes, under any [`Limits`].
 pub const MAX_VALUE_BYTES: usize = 1024 * 1024;
 
-/// A member of the ring. The ring hands ids out and never reuses one.
+/// The id of a member. The ring assigns ids and never reuses one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct NodeId(pub u32);
@@ -29,9 +29,9 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// Not the id of a node.
+/// The error for text that is not a valid node id.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no node: ids are written n4 or 4")]
+#[error("invalid node id {0:?}: ids are written n4 or 4")]
 pub struct NotANode(String);
 
 impl FromStr for NodeId {
@@ -45,7 +45,7 @@ impl FromStr for NodeId {
     }
 }
 
-/// Whether this is an address that others can connect to: a host, and a port that is not 0.
+/// Returns whether `text` is a connectable address: a host and a nonzero port.
 pub fn is_address(text: &str) -> bool {
     text.rsplit_once(':').is_some_and(|(host, port)| {
         let is_invalid = |letter: char| letter.is_whitespace() || letter.is_control();
@@ -54,7 +54,7 @@ pub fn is_address(text: &str) -> bool {
     })
 }
 
-/// The number of a ring: each change of the ring adds one.
+/// The sequence number of a ring. Each change of the ring increments it.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -67,13 +67,12 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// The number of a proposal for the next ring. Of two proposals the one with the larger ballot wins, and
-/// no two proposers share one.
+/// A Paxos ballot for the next ring. The higher ballot wins, and no two proposers share one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Ballot {
-    /// Counts up.
+    /// The round number, which increases with each attempt.
     pub round: u64,
-    /// Who proposes.
+    /// The proposer.
     pub node: NodeId,
 }
 
@@ -83,7 +82,7 @@ impl fmt::Display for Ballot {
     }
 }
 
-/// One of the ring's positions.
+/// A partition of the key space, and a position on the ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Slot(pub u16);
@@ -94,56 +93,56 @@ impl fmt::Display for Slot {
     }
 }
 
-/// A client's request on one node. The world that took the request chooses the number.
+/// The id of a client request on one node, chosen by the environment that accepted the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct RequestId(pub u64);
 
-/// A coordinator's operation, by which replicas address their answers.
+/// The id of a coordinator's operation, which replicas echo in their responses.
 ///
-/// Unique among all operations that a node ever coordinated.
+/// It is unique among all operations that a node has ever coordinated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct OpId {
-    /// The coordinator's shard, to which the answer goes.
+    /// The coordinating shard, which receives the responses.
     pub shard: u16,
-    /// Counts within the shard. The high bits are the incarnation.
+    /// The sequence number within the shard. Its high bits hold the incarnation.
     pub sequence: u64,
 }
 
 impl OpId {
     pub(crate) const SEQUENCE_BITS: u32 = 44;
 
-    /// The first operation of a shard in an incarnation. An incarnation has 2^44 operations.
+    /// Returns a shard's first operation id in an incarnation. Each incarnation has 2^44 ids.
     pub fn first_of(shard: u16, incarnation: Incarnation) -> Self {
         Self { shard, sequence: u64::from(incarnation.0) << Self::SEQUENCE_BITS }
     }
 
-    /// The operation after this one.
+    /// Returns the next operation id.
     pub fn next(self) -> Self {
         Self { sequence: self.sequence + 1, ..self }
     }
 }
 
-/// How many times the journal of a node was opened: it tells a restarted node from its former self.
+/// The number of times that a node's journal has been opened. It distinguishes a restarted node from its earlier runs.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(transparent)]
 pub struct Incarnation(pub u32);
 
-/// How long keys and values may be: in characters where they are text (UTF-8), else in bytes.
+/// The maximum lengths of keys and values: in characters if they are valid UTF-8, otherwise in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Limits {
-    /// The longest key.
+    /// The maximum key length.
     #[serde(alias = "key_chars")]
     pub key: usize,
-    /// The longest value.
+    /// The maximum value length.
     #[serde(alias = "value_chars")]
     pub value: usize,
 }
 
 impl Limits {
-    /// No cluster takes longer ones.
+    /// The highest limits that a cluster can have.
     pub const MOST: Self = Self { key: MAX_KEY_BYTES, value: MAX_VALUE_BYTES };
 }
 
@@ -153,21 +152,20 @@ impl Default for Limits {
     }
 }
 
-/// Why bytes are refused as a key or as a value. Nothing was written.
+/// The error for a key or value that is too long. Nothing was written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the {what} has {length} {unit}, the limit is {limit}")]
 pub struct LimitError {
     /// `key` or `value`.
     what: &'static str,
-    /// The length that was given.
+    /// The actual length.
     length: usize,
-    /// Characters, or bytes.
+    /// `characters` or `bytes`.
     unit: &'static str,
-    /// The limit.
     limit: usize,
 }
 
-/// How long something is, as [`Limits`] count: in characters where it is text, else in bytes.
+/// Returns the length as [`Limits`] count it: in characters for valid UTF-8, otherwise in bytes.
 pub fn length(bytes: &[u8]) -> usize {
     measured(bytes).0
 }
@@ -179,9 +177,9 @@ fn measured(bytes: &[u8]) -> (usize, &'static str) {
     }
 }
 
-/// Looks at a length, in characters where there are some.
+/// Checks the length against the configured `limit`, and the size against the hard limit `max_bytes`.
 fn check(what: &'static str, bytes: &[u8], limit: usize, most: usize) -> Result<(), LimitError> {
-    // A character has at least one byte: what has few bytes needs no counting.
+    // A character takes at least one byte, so short input needs no counting.
     if bytes.len() <= limit {
         return Ok(());
     }
@@ -192,7 +190,7 @@ fn check(what: &'static str, bytes: &[u8], limit: usize, most: usize) -> Result<
     }
 }
 
-/// Looks at the limit that no settings go beyond.
+/// Checks the hard limit in bytes, which no configuration can raise.
 fn check_bytes(what: &'static str, bytes: &[u8], limit: usize) -> Result<(), LimitError> {
     let (length, unit) = (bytes.len(), "bytes");
     match length <= limit {
@@ -201,10 +199,10 @@ fn check_bytes(what: &'static str, bytes: &[u8], limit: usize) -> Result<(), Lim
     }
 }
 
-/// Bytes: few lie where they are, and many are shared by all copies.
+/// A byte string that is stored inline if short, and shared among its clones if long.
 type Bytes = HipByt<'static>;
 
-/// Bytes as people read them: text as it is, and other bytes by their numbers.
+/// Formats bytes for people: UTF-8 as text, anything else with escapes.
 struct Shown<'a>(&'a [u8]);
 
 impl fmt::Debug for Shown<'_> {
@@ -216,18 +214,17 @@ impl fmt::Debug for Shown<'_> {
     }
 }
 
-/// A key: any bytes, possibly none, no longer than [`Limits::key`].
+/// A key: arbitrary bytes, possibly empty, no longer than [`Limits::key`].
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "Bytes")]
 pub struct Key(Bytes);
 
-/// A value: any bytes, possibly none, no longer than [`Limits::value`]; and until when it is there, where it is not for
-/// ever.
+/// A value: arbitrary bytes, possibly empty, no longer than [`Limits::value`], with an optional expiry time.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Value(Bytes, Option<Deadline>);
 
 impl Key {
-    /// Takes `bytes` as a key.
+    /// Creates a key, or fails if `bytes` exceeds the limits.
     pub fn new(bytes: &[u8], limits: &Limits) -> Result<Self, LimitError> {
         check("key", bytes, limits.key, MAX_KEY_BYTES)?;
         Ok(Self::of(bytes.into()))
@@ -239,7 +236,7 @@ impl Key {
 }
 
 impl Value {
-    /// Takes `bytes` as a value.
+    /// Creates a value, or fails if `bytes` exceeds the limits.
     pub fn new(bytes: &[u8], limits: &Limits) -> Result<Self, LimitError> {
         check("value", bytes, limits.value, MAX_VALUE_BYTES)?;
         Ok(Self::of(bytes.into()))
@@ -249,42 +246,43 @@ impl Value {
         Self(bytes, None)
     }
 
-    /// The same, until a deadline; or for ever.
+    /// Returns the value with this expiry time, or with none.
     pub fn until(self, deadline: Option<Deadline>) -> Self {
         Self(self.0, deadline)
     }
 
-    /// When it is no more. None: it stays.
+    /// Returns the expiry time, or `None` if the value never expires.
     pub fn deadline(&self) -> Option<Deadline> {
         self.1
     }
 }
 
-/// What keys and values have in common.
+/// Implements the methods that keys and values share.
 macro_rules! bytes {
-    ($kind:ident, $what:literal, $most:ident) => {
+    ($kind:ident, $label:literal, $max_bytes:ident) => {
         impl TryFrom<Bytes> for $kind {
             type Error = LimitError;
 
-            /// Takes what a peer or a journal has: limits in characters are its coordinator's business.
+            /// Accepts bytes from a peer or a journal. Checks only the hard limit, because the coordinator has checked
+            /// the limit in characters.
             fn try_from(bytes: Bytes) -> Result<Self, LimitError> {
-                check_bytes($what, &bytes, $most).map(|()| Self::of(bytes))
+                check_bytes($label, &bytes, $max_bytes).map(|()| Self::of(bytes))
             }
         }
 
         impl $kind {
-            /// One that is known to be within its limits: from the store, or a literal of a test.
+            /// Wraps bytes that are known to be within the limits, such as those from the store or a test literal.
             pub fn trusted(bytes: &(impl AsRef<[u8]> + ?Sized)) -> Self {
                 Self::of(bytes.as_ref().into())
             }
 
-            /// What it consists of.
+            /// Returns the bytes.
             #[inline]
             pub fn as_bytes(&self) -> &[u8] {
                 &self.0
             }
 
-            /// For people and for tests: as text. What is none is replaced.
+            /// Returns the bytes as text, for display and tests. Invalid UTF-8 is replaced.
             pub fn text(&self) -> Cow<'_, str> {
                 String::from_utf8_lossy(&self.0)
             }
@@ -317,13 +315,14 @@ impl Hash for Value {
     }
 }
 
-/// As text is hashed: what was hashed while there was only text has the same hash.
+/// Hashes bytes as `str` does, so that a key or value hashes like the equal string.
 fn hash<H: Hasher>(bytes: &Bytes, state: &mut H) {
     state.write(bytes);
     state.write_u8(u8::MAX);
 }
 
-/// A value or none, in journals and in messages: one that stays is encoded as it was when all did.
+/// The serde encoding of an optional value in journals and messages. For compatibility with releases that have no
+/// expiry, a value without a TTL is encoded as a plain `Option`.
 pub mod value_or_none {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -344,7 +343,7 @@ pub mod value_or_none {
         Until(Deadline, Bytes),
     }
 
-    /// Encodes it.
+    /// Encodes an optional value.
     pub fn serialize<S: Serializer>(value: &Option<Value>, to: S) -> Result<S::Ok, S::Error> {
         let encoded = match value {
             None => Encoded::None,
@@ -354,7 +353,7 @@ pub mod value_or_none {
         encoded.serialize(to)
     }
 
-    /// Takes what a peer or a journal has: it has no more bytes than any value.
+    /// Decodes an optional value from a peer or a journal. Fails if it exceeds the hard limit in bytes.
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Value>, D::Error> {
         let (bytes, deadline) = match Decoded::deserialize(from)? {
             Decoded::None => return Ok(None),
@@ -471,7 +470,7 @@ mod tests {
         assert_eq!(format!("{:?}", Value::trusted(b"a\xff\"")), r#"Value("a\xff\"")"#);
     }
 
-    /// Journals and peers of before have texts: they are read as they are.
+    /// Older journals and peers encode keys and values as strings, which must decode unchanged.
     #[test]
     fn bytes_are_encoded_as_texts_are() {
         let text = "é".to_string();
@@ -488,7 +487,7 @@ mod tests {
         assert_eq!(second.sequence - first.sequence, 1 << 44);
     }
 
-    /// A shard sweeps its operations by their order, so a counter that began anew would leave some waiting for ever.
+    /// A shard times out its operations in id order, so a counter that wrapped would leave some waiting forever.
     #[test]
     fn operations_beyond_those_of_an_incarnation_go_on_with_the_numbers_of_the_next() {
         let first = OpId::first_of(7, Incarnation(1));
@@ -497,7 +496,7 @@ mod tests {
         assert!(last < last.next());
     }
 
-    /// No answer is under way for a million restarts.
+    /// No response stays in flight for a million restarts.
     #[test]
     fn numbers_of_operations_come_again_only_after_a_million_incarnations() {
         let first = |incarnation| OpId::first_of(0, Incarnation(incarnation)).sequence;
