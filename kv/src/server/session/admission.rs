@@ -1,39 +1,38 @@
-//! Who is let in, and for which commands.
+//! Admission: which commands a connection may run, given the client limit and the node's state.
 
 use std::time::Duration;
 
 use crate::resp::command::{Command, RingCommand, client::ClientCommand};
 
-/// What is refused while no node serves. Nothing was done.
-pub const LOADING: &str = "LOADING this node does not serve now: it is starting, joining a ring, or ending; nothing \
-                           was done; ask another node, or retry";
-/// How long one who was let in for an operator's commands alone may take for each.
+/// The error for commands that need a node while none serves.
+pub const LOADING: &str = "LOADING this node is starting, joining a cluster or shutting down; nothing was done; use another node, or retry";
+/// Idle timeout of a connection that is admitted only for operator commands.
 const OPERATOR_IDLE: Duration = Duration::from_secs(2);
 
-/// Whether a connection is within the limit.
+/// The terms on which a connection was accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// It is.
+    /// Within the client limit: may run any command.
     Client,
-    /// It is one too many, and may do what an operator does to find out why.
+    /// Beyond the client limit: may run only the commands with which an operator diagnoses the node.
     Operator,
 }
 
-/// What a command asks for.
+/// The class of a command, for admission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Concern {
-    /// Records: a node has to serve.
+    /// Accesses data. Needs a serving node.
     Data,
-    /// A change of the ring: a node has to serve, and operators may always ask for it.
+    /// Changes the ring. Needs a serving node, and is allowed on operator connections.
     Change,
-    /// What an operator looks at, or decides for this node alone, whatever the state of the process: a node that waits
-    /// for a majority that is gone for good has to be told so.
+    /// Inspects the node, or decides for this node alone. Allowed in any state, because a node that waits for a
+    /// permanently lost majority must accept a forced eviction.
     Look,
-    /// The connection itself.
+    /// Concerns only the connection.
     Connection,
 }
 
-/// What a command asks for.
+/// Classifies a command.
 pub fn concern(command: &Command<'_>) -> Concern {
     match command {
         Command::Get(_)
@@ -89,7 +88,7 @@ pub fn concern(command: &Command<'_>) -> Concern {
 }
 
 impl Admission {
-    /// How long a connection may be silent.
+    /// Returns how long the connection may be idle, if there is a limit.
     pub fn patience(self) -> Option<Duration> {
         match self {
             Admission::Client => None,

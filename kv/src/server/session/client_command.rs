@@ -1,4 +1,4 @@
-//! `CLIENT`: what is said of connections, and asked of them.
+//! The `CLIENT` command: inspects, configures and closes connections.
 
 use super::Session;
 use crate::{
@@ -9,12 +9,13 @@ use crate::{
     server::state::connections::{Buffers, Connection},
 };
 
-/// The longest name that a client may give its connection or its library.
+/// Maximum length of a connection name, library name or library version, in bytes.
 const MOST_NAME: usize = 256;
 
 impl Session {
     pub(in crate::server) fn client(&mut self, command: ClientCommand<'_>) {
-        // What a connection did last is noted when no further command is there, and here it is looked at.
+        // The last command is normally recorded after the input is drained, which is too late for these two to report
+        // it.
         match command {
             ClientCommand::Info => self.connection.did("client|info"),
             ClientCommand::List(_) => self.connection.did("client|list"),
@@ -86,23 +87,23 @@ impl Session {
         connection.line(self.door.client_address, held)
     }
 
-    /// Gives the connection a name.
+    /// Sets the connection's name.
     pub(in crate::server) fn set_name(&mut self, name: &[u8]) -> Result<(), String> {
         let name = checked(name, "Client names")?;
         self.connection.say(|said| said.name = name);
         Ok(())
     }
 
-    fn done(&mut self, done: Result<(), String>) {
-        self.literal(|out, _| match &done {
+    fn done(&mut self, result: Result<(), String>) {
+        self.literal(|out, _| match &result {
             Ok(()) => reply::simple(out, "OK"),
             Err(why) => reply::error(out, why),
         });
     }
 
-    /// `CLIENT REPLY`. What turns answers on is answered itself.
+    /// Runs `CLIENT REPLY`. Only `ON` gets a reply itself.
     fn reply(&mut self, wanted: Replies) {
-        // Where nothing is answered there is nothing to skip.
+        // SKIP has no effect while replies are off.
         if (self.replies_wanted, wanted) != (Replies::Off, Replies::Skip) {
             self.replies_wanted = wanted;
         }
@@ -110,8 +111,8 @@ impl Session {
         self.done(Ok(()));
     }
 
-    /// Ends connections. Their clients get the answers to what is under way, if they take them at once: many libraries
-    /// send a write again whose answer they did not get.
+    /// Closes the matching connections. Their clients still get the replies to in-flight commands if they read
+    /// promptly, because many libraries resend a write whose reply was lost.
     fn kill(&mut self, filter: &Filter<'_>, skips_me: bool, is_old: bool) {
         let me = self.connection.number;
         let found = self.door.connections.found(filter, self.door.client_address);
@@ -128,13 +129,13 @@ impl Session {
     }
 }
 
-/// A name, or why it is none.
+/// Validates a name. `field` names it in the error.
 fn checked(name: &[u8], what: &str) -> Result<String, String> {
     if !name.iter().all(u8::is_ascii_graphic) {
         return Err(format!("ERR {what} cannot contain spaces, newlines or special characters."));
     }
     match name.len() {
         ..=MOST_NAME => Ok(String::from_utf8_lossy(name).into_owned()),
-        size => Err(format!("ERR a name has at most {MOST_NAME} bytes, and this one has {size}")),
+        size => Err(format!("ERR name of {size} bytes exceeds the limit of {MOST_NAME}")),
     }
 }

@@ -1,4 +1,4 @@
-//! What each command does to its session.
+//! Command dispatch: orders each command after the earlier ones that it depends on, and runs it.
 
 use std::{fmt, ops::RangeInclusive};
 
@@ -37,14 +37,14 @@ use crate::{
     },
 };
 
-/// Keys of a slot of which RANDOMKEY draws one.
+/// Maximum number of a slot's keys from which RANDOMKEY picks.
 const MOST_DRAWN: usize = 64;
 
-/// The answer to FLUSHALL if the node was started without --allow-flush.
-const NO_FLUSH: &str = "ERR this deletes all keys of the cluster, so it takes nodes that are started with --allow-flush";
+/// The error for FLUSHALL on a node that was started without `--allow-flush`.
+const NO_FLUSH: &str = "ERR FLUSHALL and FLUSHDB are disabled because they delete every key in the cluster; start the node with --allow-flush";
 
-/// Whether a command may visit all slots, all connections or thousands of keys. A session runs one of these in a turn, so
-/// that a pipeline of them cannot hold the worker.
+/// Returns whether a command may visit all slots, all connections or thousands of keys. A session runs one such command
+/// per turn, so that a pipeline of them cannot monopolize the worker.
 fn is_bulk_work(command: &Command<'_>) -> bool {
     matches!(
         command,
@@ -62,22 +62,22 @@ fn is_bulk_work(command: &Command<'_>) -> bool {
 }
 
 impl Session {
-    /// Whether writes of one key are sent one after the other, unless this node is its only owner. Of two that are
-    /// under way the first could get the newer version: at LINEARIZABLE a version is issued only after a round trip,
-    /// and at QUORUM and ALL a write that is beaten gets a second one.
+    /// Returns whether writes of one key must be sent one at a time, unless this node is its only replica. Of two
+    /// concurrent writes, the first could get the newer version: LINEARIZABLE assigns a version only after a round
+    /// trip, and QUORUM and ALL reissue a superseded write.
     pub(crate) fn writes_take_turns(&self) -> bool {
         self.write_level.is_majority()
     }
 
-    /// Whether a command has to wait for others of this connection on its keys.
+    /// Returns whether a command must wait for earlier commands of this connection.
     pub(crate) fn must_wait(&self, command: &Command<'_>) -> bool {
         if self.did_bulk_work && is_bulk_work(command) {
             return true;
         }
         let others =
             |key: &Key, access| self.pipeline.must_wait(key, access, || self.is_in_order(key));
-        // At SESSION a read also waits for earlier reads: it must not find an older version than they do. (The reads of one
-        // command have no order.)
+        // At SESSION, a read also waits for earlier reads, so that it cannot return an older version than they do. The
+        // reads within one command are unordered.
         let in_turn = self.recall.is_some();
         let read = |key: &Key| others(key, Access::Read) || in_turn && others(key, Access::Write);
         let one_by_one = self.writes_take_turns();
@@ -89,7 +89,7 @@ impl Session {
             Command::Mget(keys) | Command::Exists(keys) => keys.iter().any(read),
             Command::Mset(pairs) => pairs.iter().any(|(key, _)| write(key)),
             Command::Del(keys) => keys.iter().any(|key| read(key) || write(key)),
-            // What is said of the connection or of all keys, and what ends it, comes after what was asked before.
+            // Commands that concern all keys, or that change or close the connection, wait for all earlier commands.
             Command::Hello(..)
             | Command::Reset
             | Command::Quit
@@ -143,7 +143,7 @@ impl Session {
             Command::RandomKey => self.random_key(),
             Command::Accepted => self.ok(),
             Command::Cluster(command) => {
-                let server = self.server().expect("who asks for data is refused where none serves");
+                let server = self.server().expect("admission requires a serving node");
                 self.literal(|out, dialect| cluster::answer(&server, &command, out, dialect));
             }
             Command::Wait => self.wait_for_owners(),
@@ -164,7 +164,7 @@ impl Session {
                 self.connection.say(|said| (said.name, said.dialect) = Default::default());
                 self.pipeline.deadline = None;
                 self.block = None;
-                // One that is to be skipped is skipped.
+                // RESET gets a reply after CLIENT REPLY OFF, but not after SKIP.
                 self.pipeline.mutes &= self.replies_wanted == Replies::On;
                 self.replies_wanted = Replies::On;
                 self.literal(|out, _| reply::simple(out, "RESET"));
@@ -204,7 +204,8 @@ impl Session {
         self.delete(keys);
     }
 
-    /// Probes take PONG to mean that requests are served, so a node that cannot serve this connection says why instead.
+    /// Runs PING. Probes take PONG to mean healthy, so a node that cannot serve this connection replies with the reason
+    /// instead.
     fn ping(&mut self, text: Option<&[u8]>) {
         let level = self.read_level.weaker(self.write_level);
         let health = self.server().map_or(Err(Unhealthy::Loading), |of| health::check(&of, level));
@@ -215,7 +216,7 @@ impl Session {
         }
     }
 
-    /// The patterns share one limit, which bounds the work of the command.
+    /// Runs CONFIG GET. The patterns share one length limit, which bounds the command's work.
     fn config_get(&mut self, patterns: &[&[u8]]) {
         let bytes = patterns.iter().map(|pattern| pattern.len()).sum();
         if bytes > MAX_PATTERN_BYTES {
@@ -240,10 +241,10 @@ impl Session {
         });
     }
 
-    /// The cluster, this node, the epoch, whether nothing follows, and for each record its key, time, node, value and
-    /// deadline.
+    /// Runs RECORDS LIST. The reply holds the cluster id, the node id, the epoch and a last-page flag, then each
+    /// record's key, timestamp, node, value and expiry time.
     fn list_records(&mut self, slots: RangeInclusive<u16>, after: Option<&Key>, count: usize) {
-        let server = self.server().expect("what is about records is refused where no node serves");
+        let server = self.server().expect("admission requires a serving node");
         let cluster = server.node.ring().cluster().to_string();
         let id = server.node.id().to_string();
         match server.node.page(slots, after, count) {
@@ -306,13 +307,13 @@ impl Session {
         self.ok();
     }
 
-    /// One of the keys with a value that this node holds: of the first slot that has one, from any on.
+    /// Runs RANDOMKEY: picks one of this node's live keys from the first non-empty slot, starting at a random slot.
     fn random_key(&mut self) {
-        let server = self.server().expect("who asks for data is refused where none serves");
+        let server = self.server().expect("admission requires a serving node");
         let (node, random) = (&server.node, identity::random());
         let first = random % u64::from(RING_SIZE);
         let slots = (0..RING_SIZE).map(|slot| (first + u64::from(slot)) % u64::from(RING_SIZE));
-        let slots = slots.map(|slot| Slot(u16::try_from(slot).expect("less than the ring")));
+        let slots = slots.map(|slot| Slot(u16::try_from(slot).expect("a slot fits in u16")));
         let mut keys = Some(slots).filter(|_| node.counts().1 > 0).into_iter().flatten();
         let keys =
             keys.find_map(|slot| Some(node.keys_in(slot, MOST_DRAWN)).filter(|k| !k.is_empty()));
@@ -326,19 +327,19 @@ impl Session {
         });
     }
 
-    /// Tells how many other owners have what was written, for all writes that were answered with OK. They are waited for
-    /// before the answer, and not with this command.
+    /// Runs WAIT: replies with the number of other replicas known to have every acknowledged write of this connection.
+    /// It never blocks, because each write waited for its replicas before its own reply.
     fn wait_for_owners(&mut self) {
-        let server = self.server().expect("who asks for data is refused where none serves");
+        let server = self.server().expect("admission requires a serving node");
         let ring = server.node.ring();
         let owners = ring.replication().min(ring.members().len());
         let have = self.weakest_write.unwrap_or(self.write_level).count_of(owners);
         self.literal(|out, _| reply::integer(out, have - 1));
     }
 
-    /// The time, as the node knows it.
+    /// Returns the node's wall-clock time.
     fn now(&self) -> Timestamp {
-        let server = self.server().expect("who asks for data is refused where none serves");
+        let server = self.server().expect("admission requires a serving node");
         server.node.ports().now()
     }
 
@@ -356,7 +357,7 @@ impl Session {
         self.literal(|out, _| reply::simple(out, "OK"));
     }
 
-    /// Says why a command was not taken.
+    /// Rejects a command with an error, and aborts any open MULTI block.
     pub(crate) fn refuse(&mut self, error: &impl fmt::Display) {
         self.outcomes.refused += 1;
         self.block.iter_mut().for_each(|block| block.is_spoilt = true);

@@ -1,6 +1,5 @@
-//! From commands on keys to requests of the node. A command with more requests than a session may have
-//! under way sends them in waves, as the answers of the ones before come; no other command of its
-//! connection is taken meanwhile.
+//! Fan-out: turns commands into per-key requests. A command with more requests than may be in flight sends them in
+//! waves, as replies arrive. No other command of its connection starts meanwhile.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,49 +21,49 @@ use crate::{
     server::state::Server,
 };
 
-/// What SCAN looks at while nobody knows how many keys a slot has.
+/// Maximum number of slots per SCAN while the number of keys per slot cannot be estimated.
 const FEW_SLOTS: usize = 16;
 
 /// Records that one wave of list requests reads, at the average number of records in a slot.
 const RECORDS_PER_WAVE: usize = 8_192;
 
 impl Session {
-    /// Reads a key.
+    /// Reads one key.
     pub(crate) fn read(&mut self, shape: Shape, key: Key) {
         let first = self.pipeline.begin(shape, 1);
         self.send_read(first, key);
     }
 
-    /// Reads keys.
+    /// Reads several keys.
     pub(crate) fn read_all(&mut self, shape: Shape, keys: Vec<Key>) {
         let (count, first) = (keys.len(), self.pipeline.begin(shape, keys.len()));
         self.begin(count, first, Requests::Reads(keys.into_iter()));
     }
 
-    /// Writes a value.
+    /// Writes one value.
     pub(crate) fn write(&mut self, key: Key, value: Value) {
         let first = self.pipeline.begin(Shape::Written, 1);
         self.send_write(first, key, Some(value));
     }
 
-    /// Writes a record of a backup.
+    /// Writes a record from a backup, keeping its version.
     pub(crate) fn restore(&mut self, key: Key, record: Record) {
         let first = self.pipeline.begin(Shape::Written, 1);
         let level = self.write_level;
         self.send(first, Request::Restore { key, record, level }, Access::Write);
     }
 
-    /// Writes values.
+    /// Writes several values.
     pub(crate) fn write_all(&mut self, mut pairs: Vec<(Key, Value)>) {
         if self.writes_take_turns() {
-            // Of a key that is there twice, only the last value is written.
+            // If a key appears twice, write only its last value.
             pairs = pairs.into_iter().collect::<BTreeMap<_, _>>().into_iter().collect();
         }
         let (count, first) = (pairs.len(), self.pipeline.begin(Shape::Written, pairs.len()));
         self.begin(count, first, Requests::Writes(pairs.into_iter()));
     }
 
-    /// Reads first, so that it can say how many there were; the tombstones are written all the same.
+    /// Deletes keys. Reads them first to count those that exist, but writes a tombstone for every key.
     pub(crate) fn delete(&mut self, mut keys: Vec<Key>) {
         keys.sort_unstable();
         keys.dedup();
@@ -72,19 +71,19 @@ impl Session {
         self.begin(keys.len(), first, Requests::Reads(keys.into_iter()));
     }
 
-    /// Lists keys: those of so many slots as seem to have as many keys as are wanted, and of one at least.
+    /// Lists the keys of as many slots as are estimated to hold COUNT keys, and of at least one.
     pub(crate) fn scan(&mut self, scan: Scan) {
         if let Err(too_long) = scan.check_pattern() {
             return self.refuse(&too_long);
         }
-        let server = self.server().expect("who asks for data is refused where none serves");
+        let server = self.server().expect("admission requires a serving node");
         let (ring, slot) = (server.node.ring(), usize::from(scan.cursor.slot.0));
         let (records, keys) = cluster_counts(&server);
         let slots = scan.count.saturating_mul(usize::from(RING_SIZE)) / keys.max(1);
-        // One that is being filled has few yet, and cannot tell.
+        // A node that is still pulling slots underestimates the number of keys.
         let is_filled = !ring.is_joint() && server.node.moving().0 == 0;
         let most = if is_filled { MOST_IN_FLIGHT } else { FEW_SLOTS };
-        // A reply ends with the first slot that has more keys, which a slot that needed paging probably is.
+        // A reply ends at the first slot that has more pages, which is likely for a slot that already needed paging.
         let most = if scan.cursor.from == 0 { most.min(slots_per_wave(records)) } else { 1 };
         let slots = slots.clamp(1, most.min(usize::from(RING_SIZE) - slot));
         let mut from = scan.cursor.from;
@@ -96,7 +95,7 @@ impl Session {
         }
     }
 
-    /// KEYS.
+    /// Runs KEYS.
     pub(crate) fn list_matching(&mut self, pattern: &[u8]) {
         match Pattern::new(pattern) {
             Ok(pattern) => self.list_all(Shape::Keys(Box::new(pattern))),
@@ -104,7 +103,7 @@ impl Session {
         }
     }
 
-    /// Lists all keys of the cluster: for KEYS, or to delete them.
+    /// Lists all keys of the cluster, for KEYS or FLUSHALL.
     pub(crate) fn list_all(&mut self, shape: Shape) {
         let count = usize::from(RING_SIZE);
         let first = self.pipeline.begin(shape, count);
@@ -112,7 +111,7 @@ impl Session {
         self.begin(count, first, Requests::Slots(0..RING_SIZE, slots_per_wave(records)));
     }
 
-    /// A command has something else to ask.
+    /// Sends or queues a command's follow-up requests.
     pub(crate) fn go_on(&mut self, next: Next) {
         match next {
             Next::Tombstones { first, keys } => {
@@ -130,11 +129,11 @@ impl Session {
         }
     }
 
-    /// Sends the requests of a command: the first ones, where there are many.
+    /// Sends a command's requests, or only the first wave if there are too many.
     fn begin(&mut self, count: usize, first: u32, requests: Requests) {
         let mut rest = Rest { next: first, requests, pages: VecDeque::new() };
         if count > self.most_in_flight() {
-            // Nothing else is under way: it waited for that, or is the DEL that is alone.
+            // Nothing else is in flight: the command waited for an empty pipeline, or continues an exclusive DEL.
             self.is_alone = true;
             self.rest = rest;
             self.send_rest();
@@ -143,13 +142,13 @@ impl Session {
         }
     }
 
-    /// Sends what a large command is still to send, as far as there is room.
+    /// Sends a large command's unsent requests, up to the in-flight limit.
     pub(crate) fn send_rest(&mut self) {
         if self.rest.held() == 0 {
             return;
         }
         let mut rest = std::mem::take(&mut self.rest);
-        // Without a majority each wave would wait for as long as a request may.
+        // Stop after a failure: without a quorum, every wave would wait for the full request timeout.
         if self.pipeline.spare(rest.len()) {
             return;
         }
@@ -163,7 +162,7 @@ impl Session {
         self.rest = rest;
     }
 
-    /// Sends the next request. False: there was none.
+    /// Sends the next request. Returns false if there is none.
     fn send_next(&mut self, rest: &mut Rest) -> bool {
         if let Some((sequence, slot, from)) = rest.pages.pop_front() {
             self.send_list(sequence, slot, from);
@@ -209,7 +208,8 @@ fn cluster_counts(server: &Server) -> (usize, usize) {
     (records * ring.members().len() / replicas, live * ring.members().len() / replicas)
 }
 
-/// The number of slots to list at a time in a cluster with this many records. Tombstones count: a listing reads them too.
+/// Returns the number of slots to list at a time in a cluster with this many records. Tombstones count, because a
+/// listing reads them too.
 fn slots_per_wave(records: usize) -> usize {
     (RECORDS_PER_WAVE * usize::from(RING_SIZE) / records.max(1)).clamp(1, MOST_IN_FLIGHT)
 }

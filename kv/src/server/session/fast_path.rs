@@ -1,7 +1,7 @@
-//! GET and SET that need no other node, while no other command of their connection is under way.
+//! Fast path for GET and SET that need no other node, while the connection has nothing else in flight.
 //!
-//! Their keys and values stay in the input, and a value that is read goes from the store into the answer. If all of them are
-//! answered at once, which is usual, the pipeline never hears of them. Those that are not take their places in it afterwards.
+//! Keys and values are borrowed from the input, and a value that is read is copied from the store straight into the
+//! reply. Usually all commands complete at once and bypass the pipeline. Otherwise they enter it afterwards.
 
 use std::ops::Range;
 
@@ -23,33 +23,33 @@ use crate::{
     },
 };
 
-/// So many commands are done together.
+/// Maximum number of commands that run together.
 const MOST: usize = 32;
 
-/// What became of a command.
+/// The outcome of one command on the fast path.
 #[derive(Clone, Debug)]
 enum Outcome {
-    /// Nothing yet.
+    /// The command did not run, and must take the general path.
     NotRun,
-    /// It waits for the journal.
+    /// The write waits at the durability barrier.
     Held,
-    /// Its answer is OK.
+    /// The write is complete; the reply is OK.
     Written,
-    /// Its answer lies at this place among the answers that were found.
+    /// The read is complete; its reply is at this range of the buffer of encoded replies.
     Found(Range<u32>),
 }
 
-/// Commands that follow each other in the input.
+/// Consecutive commands of the input that qualify for the fast path.
 struct Run<'a> {
     requests: [Local<'a>; MOST],
-    /// Where each of them begins, and where the last one ends.
+    /// The input offset of each command, followed by the end of the last one.
     begins: [usize; MOST + 1],
     count: usize,
 }
 
 impl Session {
-    /// Does the local commands that come next in the input, behind what is used. Returns where the last one begins. None: there
-    /// were none.
+    /// Runs the fast-path commands at offset `used` of the input. Returns the offset of the last one, or `None` if
+    /// there were none.
     #[inline]
     pub(super) fn take_local(
         &mut self,
@@ -68,14 +68,14 @@ impl Session {
         Some(run.begins[last])
     }
 
-    /// Whether the connection is in its usual state, and nothing has to be waited for.
+    /// Returns whether the connection is in its default state, with nothing to wait for.
     fn may_take_local(&mut self) -> bool {
         let Some(desk) = &mut self.desk else { return false };
         desk.renew_hops();
         desk.hops.may_be_local(self.read_level)
             && desk.hops.are_settled(&desk.server.node)
             && self.pipeline.is_empty()
-            // A command that was given up may have left requests there.
+            // A command that timed out may have left requests in the batch.
             && desk.batch.is_empty()
             && self.found.is_none()
             && self.block.is_none()
@@ -84,7 +84,7 @@ impl Session {
             && self.admission == Admission::Client
     }
 
-    /// The plain commands from a place on, up to the first one that is not local, or that may be beyond a limit.
+    /// Collects plain commands from offset `from`, up to the first that is not local or may exceed a limit.
     fn gather<'a>(&self, parser: &mut Parser, input: &'a [u8], from: usize) -> Run<'a> {
         let none = Local { slot: Slot(0), key: &[], value: None, level: self.read_level };
         let mut run = Run { requests: [none; MOST], begins: [from; MOST + 1], count: 0 };
@@ -96,7 +96,7 @@ impl Session {
         {
             let level = match plain.value {
                 None => self.read_level,
-                // As in `is_in_order`: if there is another owner after all, this write could be overtaken.
+                // As in `is_in_order`: if the key has just gained a replica, a later write could overtake this one.
                 Some(_) if self.write_level == Level::Linearizable => break,
                 Some(value) if value.len() > desk.limits.value || is_full => break,
                 Some(_) => self.write_level,
@@ -109,14 +109,14 @@ impl Session {
         run
     }
 
-    /// Runs the commands, and answers those that can be answered.
+    /// Runs the commands, and replies to those that complete at once.
     fn run_local(&mut self, run: &Run<'_>) {
         let Some(desk) = &self.desk else { return };
         let requests = &run.requests[..run.count];
         let (session, first) = (desk.session, self.pipeline.next_sequence());
         let id =
             |at: usize| SessionRequest { session, sequence: first.wrapping_add(at as u32) }.id();
-        // Shards answer one after the other, so not in the order of the commands.
+        // Results arrive shard by shard, not in command order.
         let (mut outcomes, mut found) = ([const { Outcome::NotRun }; MOST], Vec::new());
         let (dialect, counts) = (self.dialect, &mut self.outcomes);
         let (mut answered, room) = (0, MOST_OUTPUT.saturating_sub(self.output.len()));
@@ -139,7 +139,7 @@ impl Session {
                     Outcome::Found(begin..found.len() as u32)
                 }
             };
-            // Large values wait in the pipeline, from which they leave as the client takes them.
+            // Stop when the output is full. The remaining commands go through the pipeline, which applies backpressure.
             found.len() < room
         });
         self.outcomes.ok += answered as u64;
@@ -158,7 +158,7 @@ impl Session {
         }
     }
 
-    /// Gives each command its place in the pipeline, with the sequence number that the node was told.
+    /// Adds each command to the pipeline, under the sequence number that the node was given for it.
     #[cold]
     fn enter(&mut self, run: &Run<'_>, outcomes: &[Outcome], found: &[u8]) {
         for (at, outcome) in outcomes[..run.count].iter().enumerate() {
@@ -174,7 +174,7 @@ impl Session {
                     let sequence = self.pipeline.begin(Shape::Written, 1);
                     self.pipeline.sent(sequence, &key, Access::Write);
                 }
-                // It need not wait for those before it: they are local, and the node does them in order.
+                // No need to wait for the earlier commands: they are local, and the node runs them in order.
                 Outcome::NotRun => {
                     let command = match request.value {
                         Some(value) => Command::Set(key, Value::trusted(value), None),
@@ -187,11 +187,11 @@ impl Session {
     }
 }
 
-/// Bytes for which there is room for each answer from the start.
+/// Bytes to reserve for each reply.
 const USUAL_ANSWER: usize = 128;
 
 impl Outcome {
-    /// The answer, if it is known.
+    /// Returns the encoded reply, if the command is complete.
     #[inline]
     fn answer<'a>(&self, found: &'a [u8]) -> Option<&'a [u8]> {
         match self {
@@ -255,7 +255,7 @@ mod tests {
         ]
     }
 
-    /// What a new node answers to these bytes, which come in pieces; and what it has counted then.
+    /// Sends bytes to a new node in chunks of size `piece`. Returns the replies and the node's counters.
     async fn answers(sent: &[u8], piece: usize) -> (String, Vec<(&'static str, u64)>) {
         let config = NodeConfig { shards: 2, ..NodeConfig::default() };
         let (server, _) = first_of(1, 1, config).unwrap();
@@ -282,13 +282,13 @@ mod tests {
         session.input.extend_from_slice(&bytes);
     }
 
-    /// Found in review: the tombstone waited in the batch, and got the newer version.
+    /// A tombstone left in the batch must not get a newer version than the SET that follows it.
     #[tokio::test]
     async fn a_delete_that_was_given_up_does_not_beat_a_later_set() {
         let mut session = session_with(Limits::default());
         session.pipeline.deadline = Some(Duration::ZERO);
         session.delete(vec![Key::trusted("a")]);
-        // Its read is answered through the queue, and when that is seen the time is over.
+        // The DEL's read completes through the queue, and the session sees the reply only after the deadline.
         let desk = session.desk.as_mut().unwrap();
         desk.server.node.run_and_flush(&mut desk.batch);
         session.pipeline.deadline = None;
@@ -303,7 +303,7 @@ mod tests {
         );
     }
 
-    /// Found in review: all values of a run were copied into the output at once.
+    /// The values of one batch must not all be copied into the output at once.
     #[tokio::test]
     async fn large_values_leave_a_few_at_a_time_and_in_order_and_others_have_their_turn() {
         const LARGE: usize = 100_000;
@@ -330,7 +330,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(100) })]
 
-        /// Inline commands never take the short path.
+        /// Inline commands never take the fast path, so they serve as the reference.
         #[test]
         fn a_client_cannot_tell_the_short_path_from_the_long_one(
             commands in vec(command(), 0..100),

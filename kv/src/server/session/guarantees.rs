@@ -1,7 +1,7 @@
-//! What a connection recalls while its reads are at SESSION.
+//! Session guarantees: the versions that a connection has seen while its read level is SESSION.
 //!
-//! It begins with nothing where SESSION is chosen for reads: what was written or read before is not
-//! known. It ends where another level is chosen for reads, and with RESET.
+//! Tracking starts empty when the client selects SESSION for reads, so earlier reads and writes are not covered. It
+//! ends when the client selects another read level, or sends RESET.
 
 use std::collections::BTreeMap;
 
@@ -12,37 +12,37 @@ use crate::core::{
     types::{Epoch, Key},
 };
 
-/// Keys that a connection recalls at most. When it saw more, those it does not know are read at ALL, as
-/// long as the ring stays the same.
+/// Maximum number of keys tracked per connection. Beyond that, untracked keys are read at ALL, as long as the ring does
+/// not change.
 pub const MOST_KEYS: usize = 1_024;
 
-/// What the answers so far told, and the keys of the requests under way: their answers name none.
+/// The versions seen so far, and the keys of in-flight requests, whose replies do not name them.
 #[derive(Debug)]
 pub struct Recall {
     seen: Seen,
-    /// By their sequence numbers, with the epoch at which they were sent.
+    /// The key of each request and the epoch at which it was sent, by sequence number.
     under_way: BTreeMap<u32, (Key, Epoch)>,
 }
 
 impl Recall {
-    /// What is needed for reads at this level: nothing, but at SESSION.
+    /// Returns empty state for SESSION, and `None` for every other read level.
     pub fn at(level: Level) -> Option<Self> {
         let begin = || Self { seen: Seen::new(MOST_KEYS), under_way: BTreeMap::new() };
         (level == Level::Session).then(begin)
     }
 
-    /// A read that is not answered with less than was seen.
+    /// Builds a read that returns no version older than one already seen.
     pub fn read(&self, key: Key) -> Request {
         self.seen.read(key)
     }
 
-    /// A request is sent to the node, whose shard of that key is at this epoch, or at a later one.
+    /// Records that a request was sent. The key's shard is at `epoch` or a later one.
     pub fn sent(&mut self, sequence: u32, key: &Key, epoch: Epoch) {
         self.under_way.insert(sequence, (key.clone(), epoch));
     }
 
-    /// A request was answered; the node knows of the ring of this epoch. What may be older than what the
-    /// connection saw becomes STALE.
+    /// Records the version in a reply. Turns a read into STALE if it may be older than a version that the connection
+    /// has seen. `ring` returns the node's current epoch.
     pub fn answered(&mut self, sequence: u32, reply: Reply, ring: impl FnOnce() -> Epoch) -> Reply {
         let Some((key, epoch)) = self.under_way.remove(&sequence) else { return reply };
         let is_read = matches!(reply, Reply::Found(_));
@@ -75,7 +75,7 @@ mod tests {
     fn known(recall: &Recall, key: &str) -> Option<Version> {
         match recall.read(Key::trusted(key)) {
             Request::Get { at_least, .. } => at_least,
-            Request::Put { .. } | Request::Restore { .. } => unreachable!("a read is no put"),
+            Request::Put { .. } | Request::Restore { .. } => unreachable!("expected a read"),
         }
     }
 
@@ -90,7 +90,8 @@ mod tests {
             (3, "failed", Reply::Failed(Failure::Timeout)),
         ] {
             recall.sent(sequence, &Key::trusted(key), Epoch(1));
-            let same = recall.answered(sequence, reply.clone(), || unreachable!("nothing is lost"));
+            let same =
+                recall.answered(sequence, reply.clone(), || unreachable!("no key has overflowed"));
             assert_eq!(same, reply);
         }
         let keys = ["written", "deleted", "absent", "failed"];

@@ -1,4 +1,4 @@
-//! From what came to commands, and who may ask for which.
+//! Session input: parses commands, and admits or rejects each one.
 
 use std::ops::Range;
 
@@ -25,17 +25,17 @@ use crate::{
     },
 };
 
-/// Room for so many commands is kept while none is under way: to allocate it again each time would cost more.
+/// Capacity, in commands, that an idle session keeps, to avoid reallocating for every pipeline.
 const USUAL: usize = 128;
 
-/// So many commands that need no request are done in a turn: some of them look at all slots.
+/// Maximum number of commands without requests in one turn. Some of them visit every slot.
 const MOST_AT_ONCE: usize = 256;
-/// As how many of them the local commands count that are done together.
+/// The weight of one fast-path batch toward that maximum.
 const LOCAL_WEIGHT: usize = 4;
 
 impl Session {
-    /// Room for a read. A connection that once sent much at a time and now sends little gives its memory back: there may be
-    /// many of them.
+    /// Reserves `size` bytes for a read. First shrinks buffers that an earlier burst enlarged, because there may be
+    /// many connections.
     pub(super) fn make_room(&mut self, size: usize) {
         if self.input.len() < size && self.input_capacity > 4 * size.max(SMALL_READ) {
             self.input = BytesMut::from(&self.input[..]);
@@ -53,7 +53,7 @@ impl Session {
         self.input_capacity = self.input_capacity.max(self.input.capacity());
     }
 
-    /// Requests that may be under way: fewer where values are large, since each may have one.
+    /// Returns the limit on in-flight requests. It is lower if values can be large, since each request may carry one.
     pub(in crate::server) fn most_in_flight(&self) -> usize {
         (MOST_VALUES_IN_FLIGHT / self.limits().value.max(1)).clamp(1, MOST_IN_FLIGHT)
     }
@@ -63,13 +63,13 @@ impl Session {
             || self.output.len() + self.pipeline.held() >= MOST_OUTPUT
     }
 
-    /// Whether there was no room for further answers, and now there is.
+    /// Returns whether the session stopped because its buffers were full, and they no longer are.
     pub(super) fn has_room_again(&self, stop: Stop) -> bool {
         let waits_for_room = stop == Stop::NeedsAnswers && self.found.is_none() && !self.is_alone;
         waits_for_room && !self.is_full()
     }
 
-    /// Parses commands into the batch.
+    /// Parses commands, and adds their requests to the batch.
     pub(super) fn take_commands(&mut self, used: &mut usize, at_once: &mut usize) -> Stop {
         let mut parser = std::mem::take(&mut self.parser);
         let input = std::mem::take(&mut self.input);
@@ -78,7 +78,7 @@ impl Session {
             if *at_once >= MOST_AT_ONCE {
                 break Stop::HadItsTurn;
             }
-            // In this order: a large command that is under way is done also when no other one is taken.
+            // Check this before `is_closing`: a large command in flight must complete even if no other starts.
             if self.is_full() || self.is_alone() {
                 break Stop::NeedsAnswers;
             }
@@ -96,7 +96,7 @@ impl Session {
             match parsed {
                 Ok(Parsed::Command(size)) => {
                     let args = parser.args(&input[*used..]);
-                    // Before it is looked at in whole: that may take a while, and it may have to wait often.
+                    // Check first, so that a large command is not parsed again after each wait.
                     if args.len() > self.most_in_flight() && !self.pipeline.is_empty() {
                         self.found = Some(size);
                         break Stop::NeedsAnswers;
@@ -131,7 +131,7 @@ impl Session {
         stop
     }
 
-    /// What operators are told of this connection. A command may have no second word.
+    /// Records the last command for CLIENT LIST. `second` is empty if the command has no arguments.
     fn note_last(&self, [name, second]: [&[u8]; 2]) {
         let second = Some(second).filter(|word| !word.is_empty());
         if let Found::Entry(entry) = Entry::of(name, second.into_iter()) {
@@ -139,9 +139,9 @@ impl Session {
         }
     }
 
-    /// Whether this node does all requests for a key in the order in which they come, for nobody else has it. Then none has
-    /// to wait for the answer to another one. A write at LINEARIZABLE has to ask first if there is another owner after all: the
-    /// ring may be changing at this moment.
+    /// Returns whether this node is the key's only replica, and so runs its requests in arrival order: none has to wait
+    /// for the reply to another. A LINEARIZABLE write is excluded, because the ring may be changing at this moment, and
+    /// the write would then have to query the new replica first.
     pub(in crate::server) fn is_in_order(&self, key: &Key) -> bool {
         self.write_level != Level::Linearizable
             && self.desk.as_ref().is_some_and(|desk| {
@@ -149,7 +149,7 @@ impl Session {
             })
     }
 
-    /// A command comes: whether it is answered.
+    /// Applies the CLIENT REPLY mode to the next command.
     fn mute_as_wanted(&mut self) {
         self.pipeline.mutes = self.replies_wanted != Replies::On;
         if self.replies_wanted == Replies::Skip {
@@ -157,13 +157,13 @@ impl Session {
         }
     }
 
-    /// A command was too large to be kept.
+    /// Rejects a command that the parser skipped as too large.
     fn refuse_unread(&mut self, why: &TooMuch) {
         self.mute_as_wanted();
         self.refuse(why);
     }
 
-    /// Does a command, which is in this place of the input. True: no request was sent for it.
+    /// Runs the command at `range` of the input. Returns true if it sent no request.
     pub(super) fn take_one(
         &mut self,
         parsed: Result<Command<'_>, CommandError>,
@@ -177,7 +177,7 @@ impl Session {
         self.pipeline.in_flight() == before
     }
 
-    /// Does a command, or says why not.
+    /// Runs a command, or replies with its parse error.
     fn take(&mut self, parsed: Result<Command<'_>, CommandError>) {
         self.mute_as_wanted();
         match parsed {
@@ -186,29 +186,28 @@ impl Session {
         }
     }
 
-    /// Whether a command with many requests is under way.
+    /// Returns whether a command with many requests is in flight.
     fn is_alone(&mut self) -> bool {
         self.is_alone &= !self.pipeline.is_empty();
         self.is_alone
     }
 
-    /// What came is no command: the connection ends once what was asked before is answered.
+    /// Handles malformed input: the connection closes after the replies to earlier commands.
     fn protocol_error(&mut self, error: &FrameError) {
         self.ends = true;
         self.mute_as_wanted();
         if *error == FrameError::Http {
-            // No answer, as in Redis: it might be shown to a page.
+            // Send no reply, as in Redis: a web page might be able to read it.
             self.outcomes.http += 1;
             return warn!(
                 cause = "HTTP",
-                "an HTTP connection is closed, and its request is ignored: this is the port for Redis \
-                 clients, and a web page may be trying to reach it"
+                "closed an HTTP connection to the Redis port and ignored its request; a web page may be trying to reach this node"
             );
         }
         self.literal(|out, _| reply::error(out, &format!("ERR {error}")));
     }
 
-    /// Does a command, if it may be asked for here and now.
+    /// Runs a command if the connection's admission, the node's state and the memory limit allow it.
     fn judge(&mut self, command: Command<'_>) {
         match (admission::concern(&command), self.admission) {
             (Concern::Data | Concern::Connection, Admission::Operator) => self.turn_away(),
@@ -224,7 +223,7 @@ impl Session {
         }
     }
 
-    /// There are too many clients.
+    /// Reports that there are too many clients, and closes the connection.
     pub(super) fn turn_away(&mut self) {
         self.literal(|out, _| reply::error(out, TOO_MANY));
         self.ends = true;

@@ -1,9 +1,8 @@
-//! A client's connection: bytes in, requests to the node, answers out in order.
+//! Client session: parses a connection's commands, sends their requests to the node, and writes the replies in order.
 //!
-//! What one read of the socket brings is parsed into one batch, the node runs it with one
-//! lock per shard, and the answers that are there at once go straight into the output. Only
-//! answers that wait for peers come through the session's queue. A GET or SET that needs no other node
-//! takes a shorter path still (`session/local.rs`).
+//! The bytes of one socket read become one batch, which the node runs with one lock acquisition per shard. Replies that
+//! are ready at once go straight to the output; only those that wait for peers pass through the session's queue. A GET
+//! or SET that needs no other node takes the fast path (`fast_path.rs`).
 
 pub(super) mod admission;
 mod client_command;
@@ -60,78 +59,77 @@ use crate::{
     },
 };
 
-/// Bytes of values that the requests of a connection may have.
+/// Maximum total size of the values that one connection's in-flight requests can carry, in bytes.
 const MOST_VALUES_IN_FLIGHT: usize = 8 * 1024 * 1024;
-/// Requests of a session in one turn, about: then others have theirs.
+/// Approximate number of requests after which a session yields to other tasks.
 const MOST_PER_TURN: usize = 4 * MOST_IN_FLIGHT;
-/// Answers that the client has not taken or that wait for their turn, in bytes; the next command is
-/// read when there are fewer. A little less than a power of two: the buffer doubles as it grows.
+/// Buffered reply bytes at which no further command starts. Just below a power of two: the buffer grows by doubling.
 const MOST_OUTPUT: usize = 240 * 1024;
 
-/// A session.
+/// The state of one client connection.
 pub struct Session {
     pub(super) door: Arc<Door>,
-    /// What others may know of it.
+    /// The connection's entry in CLIENT LIST, shared with other sessions.
     pub(super) connection: Arc<Connection>,
     admission: Admission,
     memory: Share,
-    /// Since which pause of this process there is the connection: what comes over it is not run after the next one.
+    /// The process's pause count when the connection was accepted. No command runs after the next pause.
     since: u64,
-    /// The node that serves it, and what goes between the two. None: no node serves yet.
+    /// The session's registration at the node. `None` until a node serves.
     desk: Option<Desk>,
     outbox: Outbox,
     taken: Vec<(u32, Reply)>,
     replies: Vec<(RequestId, Reply)>,
     pub(super) pipeline: Pipeline,
     awaited: Awaited,
-    /// What a large command is still to send.
+    /// Requests of a large command that are not sent yet.
     pub(super) rest: Rest,
-    /// A command with many requests is under way: no other one is taken.
+    /// A command with many requests is in flight, and no other command starts until it completes.
     pub(super) is_alone: bool,
     /// This turn has listed keys or run a command of similar cost: the next such work waits for the next turn.
     pub(super) did_bulk_work: bool,
-    /// There between MULTI and what ends it.
+    /// Set from MULTI until EXEC, DISCARD or RESET.
     pub(super) block: Option<Block>,
     parser: Parser,
-    /// The size of a command that was found and has to wait.
+    /// The size of a parsed command that must wait for earlier ones.
     found: Option<usize>,
     input: BytesMut,
     output: Vec<u8>,
     pub(super) dialect: Dialect,
     pub(super) read_level: Level,
-    /// There while reads are at SESSION: other levels do not pay for it.
+    /// Set only while the read level is SESSION, so that other levels do not pay for it.
     pub(super) recall: Option<Recall>,
     pub(super) write_level: Level,
-    /// Of the levels at which it wrote, the one that waits for the fewest owners.
+    /// The weakest level at which the connection has written, for WAIT.
     pub(super) weakest_write: Option<Level>,
-    /// Which commands are answered.
+    /// The CLIENT REPLY mode.
     pub(super) replies_wanted: Replies,
     pub(super) outcomes: Outcomes,
-    /// No further command is taken.
+    /// The connection is closing: no further command starts.
     pub(super) ends: bool,
-    /// The client sends no more, and still reads: what it sent is answered.
+    /// The client has closed its sending side. Commands already received still get replies.
     input_ended: bool,
-    /// The size of the input's buffer.
+    /// The allocated size of the input buffer.
     input_capacity: usize,
-    /// What the next read may bring.
+    /// The number of bytes to reserve for the next read.
     read_size: usize,
 }
 
-/// Why commands are no longer taken from the input.
+/// The reason why the session stopped executing commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stop {
-    /// The rest is to come.
+    /// The input holds no complete command.
     NeedsInput,
-    /// Answers are to come first, or to leave.
+    /// Replies must arrive or be sent first.
     NeedsAnswers,
-    /// Nothing, but others are to have their turn.
+    /// The session could continue, but yields to other tasks.
     HadItsTurn,
 }
 
-/// What is between MULTI and EXEC.
+/// The state between MULTI and EXEC.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Block {
-    /// A command in it was refused.
+    /// A command in the block was rejected, so EXEC fails.
     pub(super) is_spoilt: bool,
 }
 
@@ -142,7 +140,7 @@ impl Drop for Session {
 }
 
 impl Session {
-    /// A session of a new connection. It is served as soon as a node serves.
+    /// Creates the session of a new connection. Data commands work as soon as a node serves.
     pub fn new(door: Arc<Door>, admission: Admission) -> Self {
         let (read, write) = (door.settings.default_read, door.settings.default_write);
         let (number, most) = (door.number(), door.memory.most_of_a_command());
@@ -180,21 +178,21 @@ impl Session {
         }
     }
 
-    /// The same, for a client at this address.
+    /// Sets the client's address.
     pub fn of(mut self, client: SocketAddr) -> Self {
         self.connection = self.door.connections.begin(self.connection.number, Some(client));
         self
     }
 
-    /// The same, for a connection that was made after so many pauses of this process.
+    /// Sets the process's pause count at the time when the connection was accepted.
     pub fn taken_after(mut self, pauses: u64) -> Self {
         self.since = pauses;
         self.ends |= self.is_old();
         self
     }
 
-    /// What lies in the socket of a process that stood still is old: no more is taken from it. What is under way is
-    /// answered.
+    /// Starts to close the connection on request, or after a process pause, which leaves stale commands in the socket.
+    /// Commands in flight still get their replies.
     fn end_if_due(&mut self) {
         self.ends |= self.memory.has_to_end_soon();
         self.ends |= match &self.desk {
@@ -203,22 +201,23 @@ impl Session {
         };
     }
 
-    /// Whether this process stood still since the connection was made.
+    /// Returns whether the process has paused since the connection was accepted.
     fn is_old(&self) -> bool {
         self.door.look() != self.since
     }
 
-    /// How long keys and values may be. While no node serves nobody knows, and nothing is done.
+    /// Returns the key and value limits, or the largest possible ones while no node serves and nothing can be written.
     fn limits(&self) -> Limits {
         self.desk.as_ref().map_or(Limits::MOST, |desk| desk.limits)
     }
 
-    /// The node that serves it, if one does.
+    /// Returns the node that serves this session, if any.
     pub fn server(&self) -> Option<Arc<Server>> {
         self.desk.as_ref().map(|desk| desk.server.clone())
     }
 
-    /// Answers what needs no node, and refuses the rest, until a node serves. False: the connection is over.
+    /// Runs commands that need no node, and rejects the others, until a node serves. Returns false if the connection
+    /// closed.
     pub async fn wait(
         &mut self,
         io: &mut (impl AsyncRead + AsyncWrite + Unpin),
@@ -231,7 +230,7 @@ impl Session {
         Ok(true)
     }
 
-    /// Serves the connection until one side ends it.
+    /// Serves the connection until either side closes it.
     pub async fn serve(
         &mut self,
         io: &mut (impl AsyncRead + AsyncWrite + Unpin),
@@ -243,14 +242,14 @@ impl Session {
             }
         };
         if self.pipeline.in_flight() > 0 {
-            // All of them, whatever their numbers.
+            // Cancel the requests of all sequence numbers.
             self.give_up(0, u32::MAX);
             self.run();
         }
         ended.map(drop)
     }
 
-    /// Does what can be done now, and waits for more of it. False: the connection is over.
+    /// Does all work that is ready, then waits for more. Returns false if the connection closed.
     async fn turn(&mut self, io: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<bool> {
         if !self.has_room().await {
             return Ok(false);
@@ -260,7 +259,7 @@ impl Session {
         self.report_buffers();
         self.memory.holds(self.held());
         let waits = self.input.len();
-        // While the client does not take its answers, nobody looks for others.
+        // Time spent waiting for the client to read must not count toward the latency of other commands.
         let since = (!self.awaited.is_empty()).then(Instant::now);
         if self.memory.has_to_end() || !self.send_output(io).await? {
             return Ok(false);
@@ -278,7 +277,7 @@ impl Session {
             tokio::task::yield_now().await;
             return Ok(true);
         }
-        // Where nothing is under way there is no answer to wait for.
+        // With no request in flight, no reply can wake the session.
         let waits_for_nothing = stop == Stop::NeedsAnswers && self.pipeline.in_flight() == 0;
         if self.pipeline.is_ready() || waits_for_nothing {
             return Ok(true);
@@ -310,30 +309,30 @@ impl Session {
         Ok(true)
     }
 
-    /// Frees the buffers and leaves CLIENT LIST, so that nobody waits for a connection that only lingers.
+    /// Frees the buffers and leaves CLIENT LIST, so that nothing waits for a connection that only lingers.
     fn release(&mut self) {
         (self.input, self.output, self.input_capacity) = Default::default();
         self.memory.holds(self.held());
         self.door.connections.end(self.connection.number);
     }
 
-    /// If there is none yet: from now on that node takes what came.
+    /// Registers at the node if one has started to serve.
     fn look_for_a_node(&mut self) {
         if self.desk.is_none() {
             self.desk = self.door.serving().map(Desk::open);
-            // After it: the desk's era may have begun when some of what is in the input was there.
+            // Check after registering: the handle's era may be newer than some of the buffered input.
             self.ends |= self.is_old();
         }
     }
 
-    /// The bytes that the connection holds.
+    /// Returns the connection's memory use in bytes.
     fn held(&self) -> usize {
         let buffers = self.input_capacity + self.output.capacity() + self.parser.held();
         let taken: usize = self.taken.iter().map(|(_, reply)| bytes_of(reply)).sum();
         buffers + self.pipeline.held() + self.rest.held() + taken
     }
 
-    /// Takes all answers that are there, without waiting: none of their commands is to be given up.
+    /// Collects all queued replies without waiting, so that commands that have completed do not time out.
     fn take_what_came(&mut self) {
         let Some(desk) = &self.desk else { return };
         let mut cx = Context::from_waker(Waker::noop());
@@ -346,7 +345,7 @@ impl Session {
         }
     }
 
-    /// Takes what answers came, and as many commands as may be under way.
+    /// Processes the replies that have arrived, then starts as many commands as the limits allow.
     fn work(&mut self) -> Stop {
         self.did_bulk_work = false;
         if self.pipeline.due().is_some_and(|due| due <= Instant::now()) {
@@ -356,7 +355,7 @@ impl Session {
         taken.drain(..).for_each(|(sequence, reply)| self.answered(sequence, reply));
         self.taken = taken;
         for (first, count) in self.pipeline.give_up_what_is_due() {
-            // If it is a large command, it is the only one, and the rest of it is not begun.
+            // A command with unsent requests runs alone, so those belong to the command that timed out.
             self.rest = Rest::default();
             self.give_up(first, count);
         }
@@ -366,8 +365,8 @@ impl Session {
             self.door.slow.command(took, args, client, name);
         }
         if self.found.is_some() && !self.output.is_empty() {
-            // A command has waited for this answer. If the connection is broken, that shows now, and the command is not
-            // begun.
+            // A blocked command waited for this reply. Send the reply first: if the connection is broken, the command
+            // never starts.
             self.run();
             self.door.outcomes.add(&mut self.outcomes);
             return Stop::HadItsTurn;
@@ -380,7 +379,7 @@ impl Session {
             requests += waited.0;
             self.run();
             self.awaited.begin(self.pipeline.left, &self.input);
-            // What stopped the commands may be answered already.
+            // Running the batch may have produced the replies that blocked further commands.
             let is_stuck = (self.pipeline.in_flight(), self.pipeline.len()) == waited;
             let is_full = self.output.len() >= MOST_OUTPUT;
             if self.did_bulk_work && stop == Stop::NeedsAnswers {
@@ -399,8 +398,7 @@ impl Session {
         stop
     }
 
-    /// Tells the node that nobody waits for these requests any more. It answers them at once, so that later commands
-    /// that wait for them go on.
+    /// Cancels requests at the node. The node fails them at once, which unblocks later commands that wait for them.
     fn give_up(&mut self, first: u32, count: u32) {
         if let Some(desk) = &mut self.desk {
             let first = SessionRequest { session: desk.session, sequence: first };
@@ -410,7 +408,7 @@ impl Session {
         }
     }
 
-    /// Runs the batch, and takes the answers that are there at once.
+    /// Runs the batch, and processes the replies that are ready at once.
     fn run(&mut self) {
         while let Some(desk) = self.desk.as_mut().filter(|desk| !desk.batch.is_empty()) {
             desk.server.node.run(&mut desk.batch, &mut self.outbox);
@@ -419,7 +417,7 @@ impl Session {
         self.pipeline.drain(&mut self.output, self.dialect, MOST_OUTPUT);
     }
 
-    /// Takes this session's answers out of its outbox, and sends the rest.
+    /// Processes this session's replies in the outbox, and sends the outbox's other contents.
     fn flush(&mut self) {
         let Some(ours) = self.desk.as_ref().map(|desk| desk.session) else { return };
         std::mem::swap(&mut self.replies, &mut self.outbox.replies);
@@ -453,7 +451,7 @@ impl Session {
         if access == Access::Write {
             self.note_write();
         }
-        let desk = self.desk.as_mut().expect("requests are refused where no node serves");
+        let desk = self.desk.as_mut().expect("admission requires a serving node");
         desk.renew_hops();
         let node = &desk.server.node;
         if let Some(recall) = &mut self.recall {
@@ -469,16 +467,16 @@ impl Session {
         self.weakest_write = Some(self.weakest_write.map_or(level, |one| one.weaker(level)));
     }
 
-    /// Asks for the keys of a slot.
+    /// Requests a page of a slot's keys.
     pub(super) fn send_list(&mut self, sequence: u32, slot: Slot, from: u32) {
-        let desk = self.desk.as_mut().expect("requests are refused where no node serves");
+        let desk = self.desk.as_mut().expect("admission requires a serving node");
         self.pipeline.sent_without_a_key();
         self.did_bulk_work = true;
         let id = SessionRequest { session: desk.session, sequence }.id();
         desk.server.node.list(&mut desk.batch, id, slot, from);
     }
 
-    /// An answer that is known at once, in its turn.
+    /// Adds a reply that needs no request, after the replies to all earlier commands.
     pub(super) fn literal(&mut self, encode: impl FnOnce(&mut Vec<u8>, Dialect)) {
         if self.pipeline.mutes {
             return;

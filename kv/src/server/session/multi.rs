@@ -1,7 +1,6 @@
-//! MULTI and what belongs to it. There are no transactions, and a client must not take it for one that its
-//! commands were done: clients send MULTI, the commands and EXEC in one piece, and a refusal of MULTI
-//! alone would not stop the commands. So a block is taken, each of its commands is refused with the reason,
-//! and EXEC says that nothing was done.
+//! MULTI and related commands. Transactions are not supported, and a client must not believe that one ran. Clients send
+//! MULTI, the commands and EXEC together, so rejecting MULTI alone would not stop the commands. Instead MULTI succeeds,
+//! each command in the block is rejected with the reason, and EXEC reports that the transaction was discarded.
 
 use super::{Block, Session};
 use crate::resp::{
@@ -10,7 +9,7 @@ use crate::resp::{
 };
 
 impl Session {
-    /// The command, if it is not refused because it is between MULTI and EXEC.
+    /// Returns the command, or rejects it and returns `None` if it is inside a MULTI block.
     pub(crate) fn outside_a_block<'a>(&mut self, command: Command<'a>) -> Option<Command<'a>> {
         let ends_or_asks = match &command {
             Command::Transaction(
@@ -54,13 +53,12 @@ impl Session {
             return Some(command);
         }
         self.refuse(
-            &"ERR there are no transactions here: this command is not done, and nothing is until EXEC or DISCARD; \
-              send it without MULTI",
+            &"ERR transactions are not supported: every command is rejected until EXEC or DISCARD; send it without MULTI",
         );
         None
     }
 
-    /// MULTI, EXEC, DISCARD, WATCH and UNWATCH, with the words of Redis where it has some.
+    /// Runs MULTI, EXEC, DISCARD, WATCH or UNWATCH, with Redis's error messages where they exist.
     pub(crate) fn transaction(&mut self, command: Transaction) {
         let said = match (command, self.block) {
             (Transaction::Multi, None) => {
@@ -72,7 +70,7 @@ impl Session {
             (Transaction::Exec, Some(block)) => {
                 self.block = None;
                 if !block.is_spoilt {
-                    // A block of no commands: they are all done.
+                    // An empty block succeeds.
                     return self.literal(|out, _| reply::array(out, 0));
                 }
                 Err("EXECABORT Transaction discarded because of previous errors.")
@@ -83,10 +81,10 @@ impl Session {
                 Ok("OK")
             }
             (Transaction::Watch, None) => {
-                Err("ERR there are no transactions here: WATCH watches nothing")
+                Err("ERR transactions are not supported: WATCH has no effect")
             }
             (Transaction::Watch, Some(_)) => Err("ERR WATCH inside MULTI is not allowed"),
-            // Nothing is watched. (Between MULTI and EXEC it was refused.)
+            // No key is ever watched. Inside a MULTI block, UNWATCH was rejected earlier.
             (Transaction::Unwatch, _) => Ok("OK"),
         };
         self.literal(|out, _| match said {

@@ -1,4 +1,4 @@
-//! A session's place at a node.
+//! Node handle: a session's registration at a node.
 
 use std::sync::Arc;
 
@@ -9,24 +9,25 @@ use crate::{
     server::state::Server,
 };
 
-/// Where a session's requests are served: its place at a node.
+/// A session's registration at the node that serves it: its id, reply queue and request batch.
 pub struct Desk {
     pub server: Arc<Server>,
-    /// What the node calls the session.
+    /// The session's id at the node.
     pub session: u32,
     pub answers: Arc<Answers>,
     pub batch: Batch,
-    /// In which it was opened.
+    /// The pause generation in which the handle was opened.
     pub era: Era,
-    /// How long keys and values may be.
+    /// The maximum key and value lengths.
     pub limits: Limits,
     pub hops: Hops,
 }
 
 impl Desk {
-    /// A new place at a node.
+    /// Registers a new session at a node.
     pub fn open(server: Arc<Server>) -> Self {
-        // No answer may be lost. There are no more than requests, of which shards take a bounded number.
+        // The queue is unbounded, because no reply may be lost. The shards bound the number of requests, and so of
+        // replies.
         let (session, answers) = server.node.ports().sessions().open(usize::MAX);
         let era = server.node.era();
         let mut batch = server.node.batch();
@@ -35,7 +36,7 @@ impl Desk {
         Self { session, answers, batch, era, limits, hops, server }
     }
 
-    /// Goes over to the node's ring, if that is newer.
+    /// Refreshes the route cache if the node has a newer ring.
     pub fn renew_hops(&mut self) {
         if self.hops.are_old(&self.server.node) {
             self.hops = Hops::of(&self.server.node);

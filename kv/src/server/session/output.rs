@@ -1,4 +1,4 @@
-//! Answers go out, and commands come in meanwhile.
+//! Session output: writes replies, and keeps reading commands meanwhile.
 
 use std::{
     future::poll_fn,
@@ -16,20 +16,20 @@ use super::{
     socket::{LARGE_READ, answers, room_or_end},
 };
 
-/// What is taken at a time, in bytes.
+/// Bytes per read while a write is blocked.
 const AT_A_TIME: usize = 16 * 1024;
 
-/// What went, or came.
+/// The result of one socket operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Moved {
-    /// So many bytes were sent.
+    /// This many bytes were written.
     Sent(usize),
-    /// So many bytes came; none: the client sends no more.
+    /// This many bytes were read. Zero means end of input.
     Came(usize),
 }
 
 impl Session {
-    /// Waits until clients together hold less than they may. False: the connection has to end.
+    /// Waits until total client memory is within its budget. Returns false if the connection must close.
     pub(super) async fn has_room(&mut self) -> bool {
         if !self.memory.is_over() {
             return true;
@@ -40,7 +40,7 @@ impl Session {
         !self.memory.has_to_end()
     }
 
-    /// Sends the answers that are there. False: it has to end, and the client did not take them.
+    /// Writes the buffered replies. Returns false if the connection must close before the client has read them.
     pub(super) async fn send_output(
         &mut self,
         io: &mut (impl AsyncRead + AsyncWrite + Unpin),
@@ -49,12 +49,12 @@ impl Session {
         while sent < self.output.len() {
             self.memory.set_sending(true);
             let is_over = self.memory.is_over();
-            // Who is to end and only sends would else stay.
+            // Stop reading from a killed client, which could otherwise stay connected by sending without reading.
             let is_killed = self.memory.has_to_end_ever();
             let may_read = !is_over && !self.ends && !self.input_ended && !is_killed;
             let input = may_read.then_some(&mut self.input);
-            // What comes meanwhile is this client's, and has to be counted. Taken apart: who asks with some in hand has an
-            // answer at once, each time.
+            // Replies that arrive meanwhile count toward this client's memory. They go into a separate vector, because
+            // polling with a non-empty one always returns at once.
             let mut came = Vec::new();
             let answers = answers(self.desk.as_ref().map(|desk| &*desk.answers), &mut came);
             let moved = tokio::select! {
@@ -81,7 +81,7 @@ impl Session {
             }
         }
         self.memory.set_sending(false);
-        // It may have been told so meanwhile, and is told once.
+        // A request to close may have arrived meanwhile, and is signaled only once.
         self.ends |= self.memory.has_to_end_soon();
         let is_sent = sent == self.output.len();
         self.output.clear();
@@ -90,8 +90,8 @@ impl Session {
     }
 }
 
-/// Sends some of these bytes. While the client takes none, what it sends is added to the input, where there is one to add
-/// to: many clients send all of a pipeline before they read the first answer.
+/// Writes some of `output`. While the write is blocked, reads into `input`, if given: many clients send an entire
+/// pipeline before they read the first reply.
 async fn exchange(
     io: &mut (impl AsyncRead + AsyncWrite + Unpin),
     output: &[u8],

@@ -1,5 +1,7 @@
-//! Requests that come to a node which owns no replica of their key. It asks those who do, so all that a client loses is
-//! a hop; one that has a table of the slots, and looks at it again after a change of the ring, loses hardly any.
+//! Route cache: a session's copy of the ring, which tells local keys from forwarded ones.
+//!
+//! A node that is not a replica of a key forwards the request, which costs the client only an extra hop. A client that
+//! keeps a slot map, and refreshes it after ring changes, rarely pays for that.
 
 use std::sync::Arc;
 
@@ -13,18 +15,18 @@ use crate::{
     server::host::ports::ServerNode,
 };
 
-/// Says of which keys a node has a replica, for one session.
+/// A cached ring, used to decide whether this node is a replica of a key.
 pub struct Hops {
     me: NodeId,
     ring: Arc<Ring>,
-    /// As in most clusters that are small.
+    /// This node is a replica of every slot, as in most small clusters.
     owns_all: bool,
-    /// It is the only owner of some slots.
+    /// This node is the only replica of some slots.
     is_alone: bool,
 }
 
 impl Hops {
-    /// As the ring of a node is now.
+    /// Captures the node's current ring.
     pub fn of(node: &ServerNode) -> Self {
         let (me, ring) = (node.id(), node.ring());
         let owns_all = ring.owner_sets().all(|owners| owners.position(me).is_some());
@@ -32,27 +34,27 @@ impl Hops {
         Self { me, ring, owns_all, is_alone }
     }
 
-    /// Whether the node has a newer ring. That costs no lock.
+    /// Returns whether the node has a newer ring. Takes no lock.
     pub fn are_old(&self, node: &ServerNode) -> bool {
         node.epoch() > self.ring.epoch()
     }
 
-    /// Whether all shards of the node have this ring: it tells a new one before they do.
+    /// Returns whether all of the node's shards have installed this ring. The node publishes a ring before they do.
     pub fn are_settled(&self, node: &ServerNode) -> bool {
         node.epoch() == self.ring.epoch()
     }
 
-    /// Whether the node is the only owner of a key.
+    /// Returns whether this node is the key's only replica.
     pub fn is_only_owner(&self, key: &Key) -> bool {
         self.ring.owners(self.ring.slot_of(key.as_bytes())).are_only(self.me)
     }
 
-    /// Whether any request can be local, where reads are at this level.
+    /// Returns whether any request can be local, given the read level.
     pub fn may_be_local(&self, reads: Level) -> bool {
         self.is_alone || reads == Level::One
     }
 
-    /// A put of this value or, without one, a get: if it needs no other node.
+    /// Returns a local put of `value`, or a local get if `value` is `None`, provided that it needs no other node.
     #[inline]
     pub fn local<'a>(
         &self,
@@ -64,7 +66,7 @@ impl Hops {
         request.is_local_to(self.me, self.ring.owners(request.slot)).then_some(request)
     }
 
-    /// Whether a request for this key has to be passed on.
+    /// Returns whether a request for this key must be forwarded.
     pub fn is_passed_on(&self, key: &Key) -> bool {
         let owners = || self.ring.owners(self.ring.slot_of(key.as_bytes()));
         !self.owns_all && owners().position(self.me).is_none()

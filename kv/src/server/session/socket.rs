@@ -1,4 +1,4 @@
-//! What a session waits for.
+//! Socket helpers: read sizes, the events that a session waits for, and lingering close.
 
 use std::{
     future::poll_fn,
@@ -18,14 +18,13 @@ use crate::{
     server::state::client_memory::Share,
 };
 
-/// What a read of the socket brings, in bytes: very little at first, for there may be many connections that say hardly
-/// anything.
+/// Size of the first read, in bytes. It is tiny, because there may be many nearly idle connections.
 pub const FIRST_READ: usize = 64;
 pub const SMALL_READ: usize = 4 * 1024;
 const MIDDLE_READ: usize = 16 * 1024;
 pub const LARGE_READ: usize = 64 * 1024;
 
-/// What the next read may bring, after one that brought so much of what was wanted: a little more than that.
+/// Returns the size of the next read: the smallest size above the number of bytes just received.
 pub fn next_read(wanted: usize, came: usize) -> usize {
     if wanted == FIRST_READ && came < wanted {
         return FIRST_READ;
@@ -34,10 +33,10 @@ pub fn next_read(wanted: usize, came: usize) -> usize {
     sizes.into_iter().find(|size| came < *size).unwrap_or(LARGE_READ)
 }
 
-/// What is read at a time of what nobody wants, in bytes.
+/// Bytes per read when discarding input.
 const READ: usize = 64 * 1024;
 
-/// Waits for answers, if a node serves the connection. False: it is to end.
+/// Waits for replies, or forever if no node serves the connection. Returns false if the session must close.
 pub async fn answers(answers: Option<&Answers>, taken: &mut Vec<(u32, Reply)>) -> bool {
     poll_fn(|cx| match answers {
         Some(answers) => answers.poll_take(cx, taken),
@@ -46,7 +45,7 @@ pub async fn answers(answers: Option<&Answers>, taken: &mut Vec<(u32, Reply)>) -
     .await
 }
 
-/// The bytes of the value that an answer has.
+/// Returns the size of the value in a reply, in bytes.
 pub fn bytes_of(reply: &Reply) -> usize {
     match reply {
         Reply::Found(Some(Record { value: Some(value), .. })) => value.as_bytes().len(),
@@ -54,7 +53,7 @@ pub fn bytes_of(reply: &Reply) -> usize {
     }
 }
 
-/// Done at this time; never, where there is none.
+/// Sleeps until `due`, or forever if it is `None`.
 pub async fn until(due: Option<Instant>) {
     match due {
         Some(due) => tokio::time::sleep(due.saturating_duration_since(Instant::now())).await,
@@ -62,7 +61,7 @@ pub async fn until(due: Option<Instant>) {
     }
 }
 
-/// Done after so long; never, where there is no limit.
+/// Sleeps for `limit`, or forever if it is `None`.
 pub async fn silence(limit: Option<Duration>) {
     match limit {
         Some(limit) => tokio::time::sleep(limit).await,
@@ -70,8 +69,8 @@ pub async fn silence(limit: Option<Duration>) {
     }
 }
 
-/// While a client does not take its answers: done when there is room for what it sends, or when its connection has to end. One
-/// that is to end soon has some time to take them.
+/// Waits, while a write is blocked, until there is memory for more input or the connection must close. A connection
+/// that is closing gracefully gets one second for the client to read its replies.
 pub async fn room_or_end(memory: &mut Share, is_over: bool) {
     const GRACE: Duration = Duration::from_secs(1);
     memory.room_or_end(is_over).await;
@@ -89,11 +88,11 @@ pub async fn room_or_end(memory: &mut Share, is_over: bool) {
     }
 }
 
-/// Closes a connection so that the last answer arrives: while input is on its way, closing at once
-/// would reset the connection, and the client would not see why.
+/// Closes a connection so that the last reply arrives. Closing with unread input would reset the connection, and the
+/// client would miss the error.
 pub async fn linger(io: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
     const MOST: usize = 16 * 1024 * 1024;
-    // Idle clients keep their end open: nobody waits for them for long.
+    // Idle clients keep their end open, so wait only briefly.
     const QUIET: Duration = Duration::from_millis(300);
     io.shutdown().await?;
     let discard = async {
@@ -105,7 +104,7 @@ pub async fn linger(io: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Resul
             }
         }
     };
-    // Whoever keeps sending is cut off: there is nothing to add.
+    // A client that keeps sending is cut off.
     let _ = timeout(Duration::from_secs(2), discard).await;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Tests of a session, on in-memory streams.
+//! Session tests, on in-memory streams.
 
 use std::task::{Context, Waker};
 
@@ -21,7 +21,7 @@ use crate::{
     },
 };
 
-/// A node whose two peers never answer: its quorum reads end with TIMEOUT once its timers run.
+/// Starts a node whose two peers never respond. Its quorum reads fail with TIMEOUT once its timers run.
 fn lonely() -> (Arc<Server>, Arc<Timers>) {
     first_of(3, 3)
 }
@@ -38,7 +38,7 @@ fn session_at(server: &Server) -> Session {
 
 #[tokio::test]
 async fn a_client_that_sends_no_more_gets_the_answers_that_are_under_way() {
-    // In the second, a command still waits for another when the input ends.
+    // In the second case, a command is still blocked by another when the input ends.
     for (sent, expected) in [
         ("GET a\r\nSELECT 0\r\n", vec!["-TIME", "+OK"]),
         ("GET a\r\nSET a b\r\nSELECT 0\r\n", vec!["-TIME", "-CLOC", "+OK"]),
@@ -47,7 +47,7 @@ async fn a_client_that_sends_no_more_gets_the_answers_that_are_under_way() {
         let mut client = connect(&server);
         client.write_all(sent.as_bytes()).await.unwrap();
         client.shutdown().await.unwrap();
-        // The session sees all that before time begins to pass for its node.
+        // Let the session read all input before the node's timers start.
         tokio::task::yield_now().await;
         tokio::spawn(timers.run(server.node.clone()));
         let mut answers = String::new();
@@ -76,14 +76,14 @@ async fn a_server_that_ends_answers_what_is_under_way_and_takes_no_more() {
 async fn who_is_in_a_hurry_hears_soon_that_nobody_answered_and_hears_it_once() {
     let (server, timers) = lonely();
     let mut client = connect(&server);
-    // No time passes for the node, which so gives up nothing.
+    // The node's timers do not run, so only the client deadline can cause a timeout.
     client.write_all(b"CLIENT DEADLINE 20\r\nGET a\r\nDEL b\r\nSELECT 0\r\n").await.unwrap();
     let mut lines = BufReader::new(&mut client).lines();
     let mut next = async || lines.next_line().await.unwrap().unwrap();
     assert_eq!(next().await, "+OK");
     assert!(next().await.starts_with("-TIMEOUT ") && next().await.starts_with("-TIMEOUT "));
     assert_eq!(next().await, "+OK");
-    // Now its answers come, too late, and that to a command without a deadline.
+    // Now the node's late replies arrive, along with the reply to a command without a deadline.
     client.write_all(b"CLIENT DEADLINE 0\r\nGET b\r\nSELECT 0\r\n").await.unwrap();
     client.shutdown().await.unwrap();
     tokio::task::yield_now().await;
@@ -113,7 +113,7 @@ async fn who_is_killed_gets_the_answers_that_are_under_way() {
     let lines: Vec<&str> = answers.lines().collect();
     assert!(lines[1].starts_with("id=1 ") && lines[1].contains(" name=slow "), "{answers}");
     assert!(lines[1].contains(" cmd=get "), "{answers}");
-    // It does not kill itself, unless it is told to.
+    // By default, CLIENT KILL skips the calling connection.
     assert_eq!(lines[3..5], [":0", ":1"]);
     assert!(lines[6].starts_with("id=2 ") && lines[6].contains(" cmd=client|"), "{answers}");
     drop((killed, killer));
@@ -121,15 +121,15 @@ async fn who_is_killed_gets_the_answers_that_are_under_way() {
     for _ in 0..1_000 {
         tokio::task::yield_now().await;
     }
-    assert!(found().is_empty(), "those that ended are known no more");
+    assert!(found().is_empty(), "closed connections are unlisted");
 }
 
-/// Found in review: each command gave it more time.
+/// Further commands must not extend the grace period.
 #[tokio::test]
 async fn who_is_killed_and_only_sends_is_gone_soon() {
     let (server, _) = first_of(1, 1);
     let (mut killed, mut killer) = (connect(&server), connect(&server));
-    // More answers than there is room for.
+    // More replies than the buffers can hold.
     killed.write_all("PING\r\n".repeat(100_000).as_bytes()).await.unwrap();
     killer.write_all(b"CLIENT KILL ID 1\r\n").await.unwrap();
     let sends = async {
@@ -163,7 +163,7 @@ async fn answers_behind_a_slow_one_are_bounded_and_all_come() {
     assert_eq!(answers.matches("+OK").count(), MANY);
 }
 
-/// Sends commands to a node that is alone: what it answers, as many bytes as are expected.
+/// Sends commands to a single-node cluster, and returns the first `expected` bytes of the replies.
 async fn answered(sent: &[u8], expected: usize) -> Vec<u8> {
     let (server, _) = first_of(1, 1);
     let (mut reader, mut writer) = tokio::io::split(connect(&server));
@@ -171,13 +171,12 @@ async fn answered(sent: &[u8], expected: usize) -> Vec<u8> {
     let both = async {
         tokio::try_join!(writer.write_all(sent), reader.read_exact(&mut found)).unwrap();
     };
-    // Long: machines are shared.
+    // The timeout is generous, because test machines are shared.
     tokio::time::timeout(std::time::Duration::from_secs(60), both).await.unwrap();
     found
 }
 
-/// Found with a real process: where all answers were there at once, nothing woke the session up for the
-/// rest of a command whose values were many bytes.
+/// When all replies are ready at once, no event wakes the session, which must still send the rest of a large reply.
 #[tokio::test]
 async fn the_answer_to_a_command_of_many_keys_comes_whole_where_no_peer_is_asked() {
     let value = "v".repeat(200);
@@ -206,8 +205,7 @@ async fn answers_that_are_more_than_one_output_all_come() {
     assert!(answered(&sent, expected.len()).await == expected);
 }
 
-/// Found in review with redis-py, which sends all of a pipeline first: the node waited for it to read, and it for the
-/// node.
+/// redis-py sends an entire pipeline before it reads, so a node that stopped reading would deadlock with it.
 #[tokio::test]
 async fn a_client_may_send_all_before_it_reads() {
     const MANY: usize = 30_000;
@@ -230,7 +228,7 @@ async fn what_comes_while_answers_wait_for_their_reader_is_done_too() {
     let mut client = connect(&server);
     let value = "v".repeat(200);
     client.write_all(format!("SET k {value}\r\n").as_bytes()).await.unwrap();
-    // More than the client takes, and less than what makes the node wait.
+    // More output than the stream buffers, but less than the session's output limit.
     client.write_all(&b"GET k\r\n".repeat(1_000)).await.unwrap();
     for _ in 0..100 {
         tokio::task::yield_now().await;
@@ -256,13 +254,13 @@ async fn an_mget_of_large_values_has_few_requests_under_way() {
     assert_eq!(session.pipeline.in_flight(), MOST_VALUES_IN_FLIGHT / limits.value);
 }
 
-/// A node that waits for its peers and does not doubt its clock.
+/// Starts a node whose peers never respond, with the clock-skew guard disabled.
 fn sure_of_its_clock() -> Arc<Server> {
     let config = NodeConfig { max_clock_drift: Micros(0), ..NodeConfig::default() };
     socketless::first_of(3, 3, config).unwrap().0
 }
 
-/// Found in review: the first was issued again, and won.
+/// Otherwise the first write could be reissued, and supersede the second.
 #[tokio::test]
 async fn two_writes_of_a_key_are_not_under_way_at_once_where_the_first_may_win() {
     for level in ["quorum", "all", "linearizable"] {
@@ -277,7 +275,7 @@ async fn two_writes_of_a_key_are_not_under_way_at_once_where_the_first_may_win()
     }
 }
 
-/// Found in review: their tombstones came to more answers than the session could be given at once, and it hung.
+/// Otherwise the tombstone writes could exceed the in-flight limit, and hang the session.
 #[tokio::test]
 async fn a_delete_counts_for_what_it_is_still_to_write() {
     let mut session = session_at(&sure_of_its_clock());
@@ -289,7 +287,7 @@ async fn a_delete_counts_for_what_it_is_still_to_write() {
     assert_eq!([del(0), del(200), del(400), del(600)], [200, 400, 400, 400]);
 }
 
-/// Found in review: those that were answered later than others were taken for seen on an older ring.
+/// A late reply must not be mistaken for one from an older ring.
 #[tokio::test]
 async fn a_connection_at_session_that_saw_many_keys_reads_them_all() {
     let (server, _) = first_of(1, 1);
@@ -306,14 +304,14 @@ async fn a_connection_at_session_that_saw_many_keys_reads_them_all() {
     }
 }
 
-/// Found in review: what followed waited for as long as the node does.
+/// Later commands must not wait for the node's own timeout.
 #[tokio::test]
 async fn commands_do_not_wait_for_earlier_ones_that_timed_out() {
     let server = sure_of_its_clock();
     let mut client = connect(&server);
     let sent = b"CLIENT DEADLINE 20\r\nSET a 1\r\nGET a\r\nSET a 2\r\nSELECT 0\r\n";
     client.write_all(sent).await.unwrap();
-    // No time passes for the node.
+    // The node's timers do not run.
     let mut lines = BufReader::new(&mut client).lines();
     for expected in ["+OK", "-TIMEOUT ", "-TIMEOUT ", "-TIMEOUT ", "+OK"] {
         let line = lines.next_line().await.unwrap().unwrap();
@@ -321,7 +319,7 @@ async fn commands_do_not_wait_for_earlier_ones_that_timed_out() {
     }
 }
 
-/// Found in review: it beat what the client had written through another node since.
+/// Otherwise the write could supersede one that the client has since made through another node.
 #[tokio::test]
 async fn a_write_that_waits_is_not_begun_when_its_client_is_gone() {
     let config = NodeConfig { max_clock_drift: Micros(0), ..NodeConfig::default() };
@@ -340,7 +338,7 @@ async fn a_write_that_waits_is_not_begun_when_its_client_is_gone() {
     assert_eq!(server.door.outcomes.commands(), 1);
 }
 
-/// All answers to some commands that are sent in one piece.
+/// Sends commands in one piece, and returns the replies that are ready.
 fn answers(session: &mut Session, sent: &str) -> String {
     session.input.extend_from_slice(sent.as_bytes());
     session.work();
@@ -377,7 +375,7 @@ fn a_client_that_wants_no_answers_gets_none() {
     }
 }
 
-/// Found in review: the error was not sent, and each later answer was taken for that of the command before.
+/// If the error were suppressed, the client would match every later reply to the wrong command.
 #[test]
 fn a_command_that_is_too_large_is_answered_after_one_that_is_not() {
     let (server, _) = first_of(1, 1);
@@ -404,7 +402,7 @@ fn hello_looks_at_all_its_options() {
     }
 }
 
-/// Each may have a long answer, and a command has room for a million names.
+/// Each name can produce a long reply, and a command can hold a million names.
 #[test]
 fn commands_are_not_described_without_end() {
     let (server, _) = first_of(1, 1);
@@ -427,7 +425,7 @@ fn who_asks_how_many_have_its_writes_is_told_of_the_weakest_one() {
     }
 }
 
-/// The words, and the slot of the key, are those of redis-server 7.0.15.
+/// The error messages and the key's slot are those of redis-server 7.0.15.
 #[test]
 fn what_cluster_clients_ask_of_keys_is_answered() {
     let (server, _) = first_of(1, 1);
@@ -448,7 +446,7 @@ fn what_cluster_clients_ask_of_keys_is_answered() {
     }
 }
 
-/// Works until nothing is left to do.
+/// Sends commands, and runs the session until all of them are complete.
 fn all_answers(session: &mut Session, sent: &str) -> String {
     let mut told = answers(session, sent);
     while !session.pipeline.is_empty() || !session.input.is_empty() {
@@ -461,7 +459,7 @@ fn all_answers(session: &mut Session, sent: &str) -> String {
 fn all_keys_are_listed_and_deleted_at_once() {
     let (server, _) = first_of(1, 1);
     let mut session = session_at(&server);
-    // More than there are in an answer about one slot.
+    // More keys than fit in one page of a slot.
     let many: String = (0..600).map(|n| format!("SET {{tag}}{n} 1\r\n")).collect();
     all_answers(&mut session, &many);
     for (sent, answered) in [
@@ -480,7 +478,7 @@ fn all_keys_are_listed_and_deleted_at_once() {
     }
 }
 
-/// The replies to pipelined commands, and the number of turns that they take.
+/// Returns the replies to pipelined commands, and the number of turns that they take.
 fn turns(session: &mut Session, sent: &str) -> (String, usize) {
     session.input.extend_from_slice(sent.as_bytes());
     let (mut replies, mut turns) = (Vec::new(), 0);
@@ -554,11 +552,11 @@ async fn client_list_shows_buffers_and_omits_clients_that_quit() {
     }
 }
 
-/// What a read of a key at SESSION would be: its level, and whether a version is known.
+/// Returns the level at which a SESSION read of `key` would run, and whether a version of the key is tracked.
 fn recalled(session: &Session, key: &str) -> Option<(Level, bool)> {
     match session.recall.as_ref()?.read(Key::trusted(key)) {
         Request::Get { level, at_least, .. } => Some((level, at_least.is_some())),
-        Request::Put { .. } | Request::Restore { .. } => unreachable!("a read is no put"),
+        Request::Put { .. } | Request::Restore { .. } => unreachable!("expected a read"),
     }
 }
 
@@ -598,7 +596,7 @@ fn a_session_that_saw_too_many_keys_reads_unknown_ones_at_all() {
     assert!(named.contains(&("session_reads_at_all", 1)), "{named:?}");
 }
 
-/// A key that this node does not own, and the one that does where each key has one owner.
+/// Returns a key that this node does not own, and its owner. Assumes a replication factor of 1.
 fn key_of_another(server: &Server) -> (String, NodeId) {
     let ring = server.node.ring();
     let owner = |key: &String| ring.owners(ring.slot_of(key)).all()[0];
@@ -607,7 +605,7 @@ fn key_of_another(server: &Server) -> (String, NodeId) {
     (key, owner)
 }
 
-/// The only read under way, of that key, finds a record of this age: what the client is told.
+/// Answers the only in-flight read with a record of timestamp `time`, and returns the reply to the client.
 fn found(session: &mut Session, time: u64) -> String {
     let (_, owner) = key_of_another(&session.server().unwrap());
     let (mut cx, mut asked) = (Context::from_waker(Waker::noop()), Vec::new());
@@ -618,7 +616,7 @@ fn found(session: &mut Session, time: u64) -> String {
         matches!(message.body, Body::KeyRequest(KeyRequest::Read { .. }))
     });
     let [Message { epoch, body: Body::KeyRequest(KeyRequest::Read { op, .. }) }] = asked[..] else {
-        panic!("not one read: {asked:?}");
+        panic!("expected exactly one read: {asked:?}");
     };
     let version = Version { timestamp: Timestamp(time), node: owner };
     let record = Some(Record { version, value: Some(Value::trusted(&time.to_string())) });
@@ -657,7 +655,7 @@ fn a_choice_of_levels_waits_for_what_was_asked_before() {
     let (server, _) = lonely();
     let mut session = session_at(&server);
     answers(&mut session, "DEL a\r\nCONSISTENCY READ session WRITE one\r\n");
-    // The tombstone is still to be written, at the level that was chosen then.
+    // The DEL has yet to write its tombstone, and must use the level that applied when it started.
     let levels = (session.read_level, session.write_level);
     assert_eq!(levels, (Level::Quorum, Level::Quorum));
 }
@@ -678,7 +676,7 @@ fn linearizable_writes_of_a_key_are_made_one_by_one() {
     assert_eq!(answers(&mut session, sent), "+OK\r\n+OK\r\n$1\r\n2\r\n");
 }
 
-/// Found in review: one SET was enough for 68 KiB, and of ten thousand clients most were closed.
+/// Ten thousand clients that each send a small SET must fit in the client memory budget.
 #[tokio::test]
 async fn many_clients_that_send_little_hold_little() {
     let (server, _) = first_of(1, 1);

@@ -1,6 +1,6 @@
-//! Commands whose answers are awaited: how long they take, and how they begin, for those that take long.
+//! Command timing for the slow log: records the start time and the first bytes of each command that waits for replies.
 //!
-//! What is answered at once is not looked at: so much does no command do.
+//! Commands that complete at once are not timed, because they do little work.
 
 use std::{
     collections::VecDeque,
@@ -10,20 +10,20 @@ use std::{
 
 use crate::{resp::codec::frame, server::stats::slowlog::SLOW};
 
-/// What is kept of a command's bytes.
+/// The number of leading bytes of a command that are kept for the slow log.
 const KEPT: usize = 220;
 
-/// The commands of a session whose answers are awaited.
+/// Times the commands of a session that wait for replies.
 #[derive(Debug, Default)]
 pub struct Awaited {
-    /// Those that were just taken: their numbers, and where they are in the input.
+    /// Commands that have just been parsed: their numbers, and their ranges in the input.
     taken: Vec<(u64, Range<usize>)>,
     begun: VecDeque<Begun>,
 }
 
 #[derive(Debug)]
 struct Begun {
-    /// Of the command in its pipeline.
+    /// The command's number in the pipeline.
     number: u64,
     since: Instant,
     bytes: [u8; KEPT],
@@ -31,12 +31,12 @@ struct Begun {
 }
 
 impl Awaited {
-    /// A command was taken.
+    /// Records that the command at `range` of the input was added to the pipeline.
     pub fn took(&mut self, number: u64, at: Range<usize>) {
         self.taken.push((number, at));
     }
 
-    /// What was taken from this input, and is not answered yet: the first of that has this number.
+    /// Starts timing the recorded commands that are still in flight: those numbered `first` or higher.
     pub fn begin(&mut self, first: u64, input: &[u8]) {
         let mut now = None;
         for (number, at) in self.taken.drain(..).filter(|(number, _)| *number >= first) {
@@ -45,17 +45,17 @@ impl Awaited {
             let mut bytes = [0; KEPT];
             bytes[..length].copy_from_slice(&from[..length]);
             let since = *now.get_or_insert_with(Instant::now);
-            let length = u8::try_from(length).expect("few bytes are kept");
+            let length = u8::try_from(length).expect("the prefix length fits in u8");
             self.begun.push_back(Begun { number, since, bytes, length });
         }
     }
 
-    /// Whether there are none.
+    /// Returns whether no command is being timed.
     pub fn is_empty(&self) -> bool {
         self.begun.is_empty()
     }
 
-    /// For so long nobody looked for their answers.
+    /// Excludes a period in which the session did not poll for replies.
     pub fn pause(&mut self, length: Duration) {
         const SHORT: Duration = Duration::from_millis(1);
         if length >= SHORT {
@@ -63,13 +63,13 @@ impl Awaited {
         }
     }
 
-    /// Gives back room that is seldom needed.
+    /// Shrinks the buffers to `capacity`.
     pub fn shrink(&mut self, usual: usize) {
         self.taken.shrink_to(usual);
         self.begun.shrink_to(usual);
     }
 
-    /// All before this one are answered: those that took long, each with its arguments.
+    /// Stops timing the commands numbered below `first`. Returns the duration and arguments of the slow ones.
     pub fn end(&mut self, first: u64) -> Vec<(Duration, Vec<Vec<u8>>)> {
         let (mut slow, mut now) = (Vec::new(), None);
         while let Some(done) = self.begun.pop_front_if(|one| one.number < first) {
@@ -93,7 +93,7 @@ mod tests {
         server::lifecycle::socketless::{self, connect},
     };
 
-    /// Found in review: a client that did not read its answers filled the log with commands that took no time.
+    /// Otherwise a client that does not read its replies would fill the slow log with fast commands.
     #[test]
     fn who_does_not_take_the_answers_makes_no_command_slow() {
         let mut awaited = Awaited::default();
@@ -108,7 +108,7 @@ mod tests {
     async fn what_waits_for_long_is_told_with_its_arguments_and_its_client() {
         let config =
             NodeConfig { request_timeout: Micros::from_millis(20), ..NodeConfig::default() };
-        // Two of the three never answer.
+        // Two of the three members never respond.
         let (server, timers) = socketless::first_of(3, 3, config).unwrap();
         tokio::spawn(timers.run(server.node.clone()));
         let mut client = connect(&server);

@@ -1,7 +1,7 @@
-//! Rejects writes while an owner of their keys is above its memory limit.
+//! Write guard: rejects writes while a replica of their keys is above its memory limit.
 //!
-//! Every write goes to all owners, whatever its level, so one full owner is enough to reject it. The coordinator decides
-//! before it sends anything: `OOM` always means that nothing was written.
+//! Every write goes to all replicas, whatever its level, so one full replica is enough to reject it. The coordinator
+//! decides before it sends anything, so `OOM` always means that nothing was written.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use crate::{
     server::state::{Server, status::Pressure},
 };
 
-/// The reply to a write that a member has no room for. It begins with the text that Redis sends.
+/// The error for a write that a member has no memory for. It starts with the text that Redis sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutOfMemory(pub NodeId);
 
@@ -26,7 +26,7 @@ impl fmt::Display for OutOfMemory {
     }
 }
 
-/// Checks that every owner has room for the values that a command writes.
+/// Checks that every replica has memory for the values that a command writes.
 #[inline]
 pub fn check(server: &Server, command: &Command<'_>) -> Result<(), OutOfMemory> {
     if !server.is_any_member_full() {
@@ -42,7 +42,7 @@ pub fn check(server: &Server, command: &Command<'_>) -> Result<(), OutOfMemory> 
     }
 }
 
-/// Checks that every owner has room for tombstones of keys that turn out to have no value.
+/// Checks that every replica has memory for the tombstones of keys that turn out to have no value.
 pub fn check_tombstones(server: &Server, keys: &[Key]) -> Result<(), OutOfMemory> {
     match server.is_any_member_full() {
         true => check_keys(server, keys, Pressure::Exhausted),
@@ -57,7 +57,7 @@ fn check_keys<'a>(
     rejects_from: Pressure,
 ) -> Result<(), OutOfMemory> {
     let mut full = server.links.peers_at(rejects_from);
-    // Counted again, so that a write succeeds right after a delete has made room.
+    // Recount, so that a write succeeds right after a delete has freed memory.
     if server.is_full() && server.count_memory() >= rejects_from {
         full.push(server.node.id());
     }

@@ -1,4 +1,4 @@
-//! One command of a pipeline: collects the results of its requests, and encodes its reply.
+//! Pipeline entry: collects the results of one command's requests, and encodes its reply.
 
 use super::{
     reply_kind::{Next, Shape},
@@ -17,18 +17,18 @@ use crate::{
 pub(crate) struct Entry {
     /// The sequence number of its first request; the others follow.
     pub(crate) first: u32,
-    /// Requests, and how many are not answered.
+    /// The number of requests, and how many of them have no reply yet.
     pub(crate) count: u32,
     pub(crate) missing: u32,
     pub(crate) shape: Shape,
-    /// What its answers told so far.
+    /// The results so far.
     pub(crate) told: Told,
-    /// The client wants no answer, or gets it from another command.
+    /// The command gets no reply, because the client disabled replies or a follow-up command replies for it.
     pub(crate) is_silent: bool,
 }
 
 impl Entry {
-    /// What is asked next where a slot has more keys than its answer, and all are wanted.
+    /// Returns the request for a slot's next page, if the command lists all keys and the slot has more.
     pub(crate) fn next_page(&self, sequence: u32, part: u32, reply: &Reply) -> Option<Next> {
         let (Shape::Keys(_) | Shape::Flush, Reply::Listed(_, Some(from))) = (&self.shape, reply)
         else {
@@ -38,7 +38,8 @@ impl Entry {
         Some(Next::Page { sequence, slot, from: *from })
     }
 
-    /// All keys, once they are known, and whether nobody wants an answer. Then this command is over, and says nothing.
+    /// Takes the keys of a FLUSHALL once the listing is complete, with its `is_silent` flag. This entry then sends no
+    /// reply.
     pub(crate) fn take_flushed(&mut self) -> Option<(Vec<Key>, bool)> {
         let is_known = self.missing == 0 && matches!(self.shape, Shape::Flush);
         if !is_known || self.told.is_refused() {
@@ -48,7 +49,7 @@ impl Entry {
         Some((keys, std::mem::replace(&mut self.is_silent, true)))
     }
 
-    /// Keeps what an answer tells: how many bytes more are held now.
+    /// Records the reply to request number `part`. Returns the number of additional bytes held.
     pub(crate) fn heard(&mut self, part: usize, reply: Reply) -> usize {
         let value = match reply {
             Reply::Failed(failure) => {
@@ -100,14 +101,14 @@ impl Entry {
         0
     }
 
-    /// The values are too many bytes: how many are held no more.
+    /// Drops results that exceed the size limit. Returns the number of bytes freed.
     pub(crate) fn forget_values(&mut self) -> usize {
         let held = self.held();
         (self.told.much, self.told.is_too_much) = (None, true);
         held
     }
 
-    /// The bytes that it holds.
+    /// Returns the number of bytes held.
     pub(crate) fn held(&self) -> usize {
         match &self.shape {
             Shape::Literal(bytes) => bytes.len(),
@@ -127,13 +128,13 @@ impl Entry {
         matches!(self.shape, Shape::Scan(_) | Shape::Keys(_) | Shape::Flush)
     }
 
-    /// Whether this is a DEL whose reads are all answered, and its writes not begun: those are sent when
-    /// this was true, so it is true once.
+    /// Returns whether this is a DEL whose reads are complete and whose writes have not started. The writes are sent as
+    /// soon as this holds, so it holds only once.
     pub(crate) fn has_just_read(&self) -> bool {
         matches!(self.shape, Shape::Del(_)) && self.missing == self.count / 2
     }
 
-    /// The tombstones of a DEL whose reads are done; none when one of those failed.
+    /// Returns the tombstone writes of a DEL whose reads are complete, or `None` if a read failed.
     pub(crate) fn tombstones(&mut self) -> Option<Next> {
         let Shape::Del(keys) = &mut self.shape else { return None };
         if self.told.failure.is_some() {
@@ -144,7 +145,7 @@ impl Entry {
         Some(Next::Tombstones { first, keys: std::mem::take(keys) })
     }
 
-    /// Encodes the answer; of one that has many values only its beginning: they follow.
+    /// Encodes the reply. For MGET, encodes only the array header, and returns the values for the caller to encode.
     pub(crate) fn encode(self, out: &mut Vec<u8>, dialect: Dialect) -> Option<Vec<Option<Value>>> {
         let (mut told, shape) = (self.told, self.shape);
         match shape {

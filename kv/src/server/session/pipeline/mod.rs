@@ -1,5 +1,5 @@
-//! The commands of a connection that are under way: their answers leave in the order of the commands,
-//! and a connection sees its own writes in the order in which it sent them.
+//! Pipeline: the in-flight commands of a connection. Replies are sent in command order, and a connection sees its own
+//! writes in the order in which it sent them.
 
 mod entry;
 pub(crate) mod reply_kind;
@@ -24,41 +24,42 @@ use crate::{
     resp::codec::reply::{self, Dialect},
 };
 
-/// The commands under way.
+/// The in-flight commands of one connection.
 #[derive(Debug)]
 pub struct Pipeline {
     entries: VecDeque<Entry>,
-    /// The number of the first command that is under way, or of the next one. They are numbered as they come.
+    /// The number of the oldest command in flight, or of the next command if there is none. Commands are numbered in
+    /// arrival order.
     pub(crate) left: u64,
     next: u32,
     in_flight: usize,
-    /// How many of those were given up: nobody waits for them, and the node may not have answered them yet.
+    /// The number of in-flight requests whose commands have timed out. The node has yet to reply to them.
     given_up: usize,
-    /// Values that are encoded as the client takes them.
+    /// The rest of an MGET reply, encoded as the client reads it.
     leaving: Leaving,
-    /// The client wants no answers to the commands that come now.
+    /// Commands that are added now get no reply (CLIENT REPLY).
     pub(crate) mutes: bool,
-    /// Bytes that wait for their turn: literals, and values of commands that ask for many.
+    /// Bytes of buffered replies and of partial results.
     held: usize,
-    /// The most bytes of the values of one command.
+    /// Maximum total size of the values in one reply, in bytes.
     most_answer: usize,
-    /// Hashes of the keys that are read, or written, by requests under way.
+    /// The key hash and sequence number of each in-flight read, and of each in-flight write.
     reads: VecDeque<(u64, u32)>,
     writes: VecDeque<(u64, u32)>,
-    /// How long after its command came an answer may come at the latest. None: as late as the node likes.
+    /// The time limit for each command (CLIENT DEADLINE). With `None`, only the node's own timeout applies.
     pub(crate) deadline: Option<Duration>,
-    /// The first request of each command that has one, and when that is.
+    /// The first sequence number and the deadline of each command that has a deadline.
     due: VecDeque<(u32, Instant)>,
-    /// Hashes of the keys of each DEL whose tombstones are still to be written.
+    /// The key hashes and first sequence number of each DEL that has yet to write its tombstones.
     deletes: Vec<(u64, u32)>,
-    /// The error for a DEL that finds no value, while an owner has no room for tombstones that free nothing.
+    /// The error for a DEL that finds no value, while a replica has no memory for tombstones that free nothing.
     pub(crate) idle_delete_error: Option<Box<str>>,
-    /// Commands under way that list keys.
+    /// The number of in-flight commands that list keys.
     lists: usize,
 }
 
 impl Pipeline {
-    /// No command yet. The values of one answer may be so many bytes.
+    /// Creates an empty pipeline. The values in one reply may total `max_reply_bytes`.
     pub fn new(most_answer: usize) -> Self {
         Self {
             entries: VecDeque::new(),
@@ -80,33 +81,33 @@ impl Pipeline {
         }
     }
 
-    /// Requests under way.
+    /// Returns the number of in-flight requests.
     pub fn in_flight(&self) -> usize {
         self.in_flight
     }
 
-    /// Those that somebody waits for. While the disk hangs, many may be given up and not answered: they do not keep others
-    /// from being begun, until they are several times as many.
+    /// Returns the number of in-flight requests that count toward the limit. Timed-out requests pile up while the disk
+    /// hangs, so they block new ones only once the total is four times the limit.
     pub fn awaited(&self) -> usize {
         (self.in_flight - self.given_up).max(self.in_flight / 4)
     }
 
-    /// The same, and those that are still to come of a DEL: one for each key that it reads now.
+    /// Returns `awaited`, plus one future tombstone write for each key that a DEL is reading.
     pub fn expected(&self) -> usize {
         self.awaited() + self.deletes.len()
     }
 
-    /// Commands whose answers did not leave yet, those that wait for nothing but their turn included.
+    /// Returns the number of commands whose replies are unsent, including complete ones queued behind others.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// The number of the next command.
+    /// Returns the number of the next command.
     pub fn next_number(&self) -> u64 {
         self.left + self.entries.len() as u64
     }
 
-    /// Bytes of answers that wait for their turn, or for the rest of their command's.
+    /// Returns the bytes of buffered replies and of partial results.
     pub fn held(&self) -> usize {
         self.held
     }
@@ -119,35 +120,36 @@ impl Pipeline {
         };
         entry.missing = entry.missing.saturating_sub(u32::try_from(unsent).unwrap_or(u32::MAX));
         if entry.has_just_read() {
-            // No answer is left to end this DEL, which writes no tombstones.
+            // No reply remains that would complete this DEL, which writes no tombstones.
             entry.missing = 0;
             self.deletes.clear();
         }
         true
     }
 
-    /// Whether no command is under way.
+    /// Returns whether no command is in flight.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty() && self.leaving.values.len() == 0
     }
 
-    /// Gives back room that is seldom needed. No command is under way.
+    /// Shrinks the queues to `capacity`. Called while no command is in flight.
     pub fn shrink(&mut self, usual: usize) {
         self.entries.shrink_to(usual);
         self.reads.shrink_to(usual);
         self.writes.shrink_to(usual);
     }
 
-    /// Whether there is an answer, or a part of one, that could leave now.
+    /// Returns whether a reply, or part of one, can be sent now.
     pub fn is_ready(&self) -> bool {
         self.leaving.values.len() > 0
             || self.entries.front().is_some_and(|entry| entry.missing == 0)
     }
 
-    /// Whether an access to a key has to wait: a read for this connection's writes, so that it sees them, and a write
-    /// for its reads, so that they do not. (Where writes wait for writes too, the caller also asks as for a read.)
-    /// Both wait for a DEL whose tombstones are still to be written, and writes wait for commands that list keys.
-    /// Where the node does requests in the order in which they come, reads and writes need not wait for each other.
+    /// Returns whether an access to `key` must wait for this connection's earlier requests.
+    ///
+    /// A read waits for writes, so that it sees them, and a write waits for reads, so that they do not see it, unless
+    /// the node runs the key's requests in arrival order. (To order a write after writes, the caller also checks it as
+    /// a read.) Both wait for a DEL that has yet to write its tombstones, and writes wait for commands that list keys.
     pub fn must_wait(&self, key: &Key, access: Access, is_in_order: impl Fn() -> bool) -> bool {
         let (others, lists) = match access {
             Access::Read => (&self.writes, false),
@@ -161,7 +163,7 @@ impl Pipeline {
         lists || self.deletes.iter().any(is_there) || others.iter().any(is_there) && !is_in_order()
     }
 
-    /// Adds a command that waits for `count` requests: the sequence number of the first.
+    /// Adds a command that waits for `count` requests. Returns the sequence number of the first.
     pub fn begin(&mut self, shape: Shape, count: usize) -> u32 {
         let first = self.next;
         let count = u32::try_from(count).expect("commands have a bounded number of arguments");
@@ -187,23 +189,23 @@ impl Pipeline {
         first
     }
 
-    /// The sequence number of the next request.
+    /// Returns the sequence number of the next request.
     pub fn next_sequence(&self) -> u32 {
         self.next
     }
 
-    /// The next sequence number is not used.
+    /// Skips one sequence number.
     pub fn skip_sequence(&mut self) {
         self.next = self.next.wrapping_add(1);
     }
 
-    /// When the next command is due.
+    /// Returns the earliest command deadline.
     pub fn due(&self) -> Option<Instant> {
         self.due.front().map(|(_, due)| *due)
     }
 
-    /// Gives up commands whose time is over, unless they are answered. Returns their requests as ranges: the first sequence
-    /// number of each, and how many there are.
+    /// Fails incomplete commands whose deadline has passed. Returns their requests as `(first sequence number, count)`
+    /// ranges.
     pub fn give_up_what_is_due(&mut self) -> Vec<(u32, u32)> {
         let mut given_up: Vec<(u32, u32)> = Vec::new();
         while let Some((first, _)) = self.due.pop_front_if(|(_, due)| *due <= Instant::now()) {
@@ -213,7 +215,7 @@ impl Pipeline {
                 entry.missing = 0;
                 entry.told.failed(Failure::Timeout);
                 self.deletes.retain(|(_, delete)| *delete != first);
-                // What follows on its keys need not wait for what the node still says.
+                // Later commands on the same keys need not wait for the node's replies.
                 let (first, count) = (entry.first, entry.count);
                 let is_other = |(_, of): &(u64, u32)| of.wrapping_sub(first) >= count;
                 let before = self.reads.len() + self.writes.len();
@@ -221,7 +223,7 @@ impl Pipeline {
                 self.writes.retain(is_other);
                 self.given_up += before - self.reads.len() - self.writes.len();
                 match given_up.last_mut() {
-                    // Mostly they follow each other.
+                    // The ranges are usually adjacent.
                     Some((first, count)) if first.wrapping_add(*count) == entry.first => {
                         *count += entry.count;
                     }
@@ -232,7 +234,7 @@ impl Pipeline {
         given_up
     }
 
-    /// A request is sent to the node.
+    /// Records that a request was sent to the node.
     pub fn sent(&mut self, sequence: u32, key: &Key, access: Access) {
         match access {
             Access::Read => self.reads.push_back((hash(key), sequence)),
@@ -241,12 +243,12 @@ impl Pipeline {
         self.in_flight += 1;
     }
 
-    /// A request that is about no key is sent to the node.
+    /// Records that a request without a key was sent to the node.
     pub fn sent_without_a_key(&mut self) {
         self.in_flight += 1;
     }
 
-    /// A request was answered.
+    /// Records the reply to a request. Returns the follow-up requests that its command needs, if any.
     pub fn answered(&mut self, sequence: u32, reply: Reply) -> Option<Next> {
         self.forget(sequence);
         let place = self.place_of(sequence)?;
@@ -258,7 +260,8 @@ impl Pipeline {
         let next = entry.next_page(sequence, part, &reply).filter(|_| !entry.told.is_refused());
         entry.missing -= u32::from(next.is_none());
         self.held += entry.heard(part as usize, reply);
-        // What FLUSHALL finds is no answer. But it counts as the client's memory, of which this is an eighth.
+        // The keys that FLUSHALL lists are never sent, so they get a higher limit. They still count toward the client
+        // memory budget, of which `max_reply_bytes` is an eighth.
         let most = match entry.shape {
             Shape::Flush => 6 * self.most_answer,
             _ => self.most_answer,
@@ -284,17 +287,18 @@ impl Pipeline {
         entry.tombstones()
     }
 
-    /// The place of the command to which a request belongs, or may: one that is answered belongs to none.
+    /// Returns the index of the only command that the request can belong to. The caller must check it, because the
+    /// request's command may be complete and gone.
     fn place_of(&self, sequence: u32) -> Option<usize> {
         let front = self.entries.front()?.first;
         let offset = sequence.wrapping_sub(front);
-        // Where all commands have one request, the place is the offset.
+        // If every command has one request, the index equals the offset.
         let guess = offset as usize;
         let is_there = |entry: &Entry| entry.first == sequence && entry.count == 1;
         if self.entries.get(guess).is_some_and(is_there) {
             return Some(guess);
         }
-        // An entry without requests has the number of the next one: the last at or before is right.
+        // An entry without requests shares its sequence number with the next entry, so take the last match.
         let upto = |entry: &Entry| entry.first.wrapping_sub(front) <= offset;
         self.entries.partition_point(upto).checked_sub(1)
     }
@@ -308,7 +312,7 @@ impl Pipeline {
             return;
         }
         for requests in [&mut self.reads, &mut self.writes] {
-            // Mostly it is the first: they are answered about as they were sent.
+            // Usually the first matches, because replies arrive roughly in request order.
             if let Some(at) = requests.iter().position(|(_, other)| *other == sequence) {
                 requests.swap_remove_front(at);
                 return;
@@ -317,8 +321,7 @@ impl Pipeline {
         self.given_up = self.given_up.saturating_sub(1);
     }
 
-    /// Encodes the answers of the first commands, as far as they are complete and until there are so many
-    /// bytes to send.
+    /// Encodes the replies of the complete commands at the front, until `out` holds at least `limit` bytes.
     pub fn drain(&mut self, out: &mut Vec<u8>, dialect: Dialect, most: usize) {
         while out.len() < most {
             if let Some(value) = self.leaving.values.next() {
@@ -360,7 +363,7 @@ mod tests {
 
     const MOST: usize = 1_000;
 
-    /// A connection may have a thousand of them.
+    /// A connection may hold a thousand entries.
     #[test]
     fn what_is_kept_of_a_command_is_little() {
         assert!(size_of::<Entry>() <= 136, "{}", size_of::<Entry>());
@@ -407,7 +410,7 @@ mod tests {
         assert!(pipeline.is_empty() && pipeline.in_flight() == 0);
     }
 
-    /// Found in review: the connection was closed, and nothing was deleted, because its client had too much memory.
+    /// FLUSHALL must fail with an error before its key list exceeds the client memory budget and closes the connection.
     #[test]
     fn flushall_of_too_many_keys_is_refused() {
         let mut pipeline = Pipeline::new(MOST);
@@ -421,7 +424,7 @@ mod tests {
             assert!(pipeline.answered(first + slot, Reply::Listed(keys, None)).is_none());
         }
         assert_eq!(pipeline.held(), 0);
-        assert!(drained(&mut pipeline).starts_with("-ERR the keys are too many"));
+        assert!(drained(&mut pipeline).starts_with("-ERR too many keys"));
     }
 
     #[test]
@@ -448,12 +451,15 @@ mod tests {
         assert!(!must_wait(&pipeline, "a", Access::Write));
         assert!(!must_wait(&pipeline, "b", Access::Read));
         assert!(must_wait(&pipeline, "b", Access::Write));
-        assert!(!pipeline.must_wait(&Key::trusted("a"), Access::Read, || true), "in their order");
+        assert!(
+            !pipeline.must_wait(&Key::trusted("a"), Access::Read, || true),
+            "in-order keys do not wait"
+        );
         pipeline.answered(set, written());
         assert!(!must_wait(&pipeline, "a", Access::Read));
     }
 
-    /// Found in review: what followed on its key waited for the disk, though nobody waited for the command itself.
+    /// A later command on the same key must not wait for the disk on behalf of a command that has timed out.
     #[test]
     fn nothing_waits_for_a_command_that_was_given_up() {
         let mut pipeline = Pipeline::new(MOST);
@@ -464,14 +470,18 @@ mod tests {
         assert!(must_wait(&pipeline, "a"));
         assert_eq!(pipeline.give_up_what_is_due(), [(hasty, 1)]);
         assert!(!must_wait(&pipeline, "a") && must_wait(&pipeline, "b"));
-        assert_eq!((pipeline.in_flight(), pipeline.expected()), (2, 1), "there is room for others");
+        assert_eq!(
+            (pipeline.in_flight(), pipeline.expected()),
+            (2, 1),
+            "timed-out requests do not count"
+        );
         pipeline.answered(hasty, written());
         pipeline.answered(late, written());
         assert!(drained(&mut pipeline).starts_with("+OK\r\n-TIMEOUT "));
         assert_eq!(pipeline.in_flight(), 0);
     }
 
-    /// Found by trying: without a majority KEYS waited for each of its waves, for a minute.
+    /// Without a quorum, KEYS would otherwise wait for each wave to time out, which takes a minute.
     #[test]
     fn a_list_of_keys_that_failed_needs_no_further_requests() {
         let mut pipeline = Pipeline::new(MOST);
@@ -479,7 +489,7 @@ mod tests {
         (0..4).for_each(|_| pipeline.sent_without_a_key());
         assert!(!pipeline.spare(6));
         pipeline.answered(first, Reply::Failed(Failure::Timeout));
-        assert!(pipeline.spare(6), "the others need not be sent");
+        assert!(pipeline.spare(6), "the unsent requests are dropped");
         for number in 1..4 {
             assert_eq!(drained(&mut pipeline), "");
             pipeline.answered(first + number, Reply::Failed(Failure::Timeout));
@@ -502,7 +512,8 @@ mod tests {
             assert_eq!(queued_page.is_some(), lists);
             assert!(pipeline.spare(8 + usize::from(lists)));
             assert_eq!(pipeline.answered(first + 1, reply), None);
-            assert!(drained(&mut pipeline).starts_with("-ERR the "));
+            let error = if lists { "-ERR too many keys" } else { "-ERR reply too large" };
+            assert!(drained(&mut pipeline).starts_with(error));
             assert_eq!(pipeline.held(), 0);
         }
     }
@@ -528,7 +539,7 @@ mod tests {
         }
     }
 
-    /// Found in review with a node that stood still: SCAN told keys that were set only after it.
+    /// Otherwise SCAN on a slow node could return keys that the connection set after the SCAN.
     #[test]
     fn a_write_waits_for_whoever_lists_keys() {
         let mut pipeline = Pipeline::new(MOST);
@@ -551,7 +562,7 @@ mod tests {
         for access in [Access::Read, Access::Write] {
             assert!(
                 pipeline.must_wait(&keys[0], access, || true),
-                "its tombstone is still to come"
+                "the tombstone is not written yet"
             );
         }
         let tombstones = pipeline.answered(del + 1, Reply::Found(None)).unwrap();

@@ -1,68 +1,68 @@
-//! What commands ask of a node, and what their answers look like.
+//! Reply kinds, and the follow-up requests that a reply can trigger.
 
 use crate::{
     core::types::{Key, Slot},
     resp::command::{glob::Pattern, scan::Scan, value_query::Facet},
 };
 
-/// What a command's answer looks like.
+/// The kind of reply that a command needs.
 #[derive(Debug)]
 pub enum Shape {
-    /// Bytes that are ready.
+    /// An already encoded reply.
     Literal(Vec<u8>),
-    /// A value or nothing.
+    /// A value or null.
     Get,
-    /// Something of a value.
+    /// A property of a value, such as its length or TTL.
     Look(Facet),
-    /// `OK`, once all writes are done.
+    /// `OK`, once all writes have succeeded.
     Written,
-    /// Values or nothings.
+    /// An array of values or nulls.
     Mget,
-    /// How many of the keys have a value.
+    /// The number of keys that have a value.
     Exists,
-    /// How many of the keys had a value: reads first, then as many tombstones.
+    /// The number of keys that had a value. DEL reads each key, then writes a tombstone for each.
     Del(Vec<Key>),
-    /// Keys of slots, one after the other, and where the next ones are.
+    /// The keys of consecutive slots, and the next cursor.
     Scan(Box<Scan>),
-    /// The keys of all slots that this pattern takes.
+    /// The keys of all slots that match the pattern.
     Keys(Box<Pattern>),
-    /// Nothing: the keys of all slots are deleted then, and that is answered.
+    /// No reply: a follow-up command deletes the listed keys, and replies.
     Flush,
 }
 
-/// What requests on a key do.
+/// The kind of access that a request makes to its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// They read.
+    /// A read.
     Read,
-    /// They write.
+    /// A write.
     Write,
 }
 
-/// What is to be asked because of an answer.
+/// Requests to send as a result of a reply.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Next {
-    /// The reads of a DEL are answered.
+    /// The tombstone writes of a DEL whose reads are complete.
     Tombstones {
         /// The first request's sequence number.
         first: u32,
-        /// What to delete.
+        /// The keys to delete.
         keys: Vec<Key>,
     },
-    /// A slot has more keys.
+    /// The next page of a slot's keys.
     Page {
-        /// The request's sequence number, once more.
+        /// The sequence number, reused from the previous page.
         sequence: u32,
         /// The slot.
         slot: Slot,
-        /// The place of the first one.
+        /// The cursor within the slot.
         from: u32,
     },
-    /// All keys are known, and are to be deleted: a command of its own.
+    /// The deletion of all keys that FLUSHALL listed, as a separate pipeline entry.
     Flush {
         /// The keys.
         keys: Vec<Key>,
-        /// The client wants no answer.
+        /// The client has disabled the reply.
         is_silent: bool,
     },
 }

@@ -1,4 +1,4 @@
-//! What the answers to a command's requests told, and how some of it is encoded.
+//! Command results: accumulates the replies to one command's requests, and picks the error to report.
 
 use std::vec;
 
@@ -14,69 +14,70 @@ use crate::{
     },
 };
 
-/// What answers told: no more of it is kept than the command's own answer needs.
+/// Results of one command's requests, reduced to what its reply needs.
 #[derive(Debug, Default)]
 pub struct Told {
-    /// How many keys have a value.
+    /// The number of keys that have a value.
     pub found: u32,
-    /// The value of a command that asks for one.
+    /// The value, for a command that reads one.
     pub value: Option<Value>,
-    /// What is told to a command that asks for much. Most do not, and there may be many of them.
+    /// Results of MGET, SCAN, KEYS and FLUSHALL. Boxed, because most commands have none.
     pub much: Option<Box<Much>>,
-    /// Why the command failed.
+    /// The failure to report.
     pub failure: Option<Failure>,
-    /// Something was written.
+    /// At least one write succeeded.
     pub is_written: bool,
-    /// Its values were too many bytes, and are dropped.
+    /// The results exceeded the size limit, and were dropped.
     pub is_too_much: bool,
 }
 
-/// The values of an answer whose beginning has left.
+/// The rest of an MGET reply whose header is already encoded.
 #[derive(Debug, Default)]
 pub struct Leaving {
-    /// Those that are left.
+    /// The values not yet encoded.
     pub values: vec::IntoIter<Option<Value>>,
-    /// What they are counted as.
+    /// The bytes charged for the reply until it is fully encoded.
     pub held: usize,
 }
 
-/// What is told to a command that asks for much.
+/// Results of a command that returns or lists many items.
 #[derive(Debug, Default)]
 pub struct Much {
-    /// Values, in the order of the requests.
+    /// The values of MGET, in request order.
     pub values: Vec<Option<Value>>,
-    /// Keys of slots, and the place of the first in each that is left out.
+    /// For SCAN: each slot's keys, and the cursor of its next page, if any.
     pub slots: Vec<(Vec<Key>, Option<u32>)>,
-    /// Keys that are wanted, whatever slot they are in.
+    /// For KEYS and FLUSHALL: the matching keys of all slots.
     pub keys: Vec<Key>,
-    /// The bytes of all these.
+    /// The total size of these results, in bytes.
     pub bytes: usize,
 }
 
 impl Told {
-    /// What is told of much.
+    /// Returns the bulk results, allocating them on first use.
     pub fn much(&mut self) -> &mut Much {
         self.much.get_or_insert_default()
     }
 
-    /// The bytes of that.
+    /// Returns the size of the bulk results, in bytes.
     pub fn bytes(&self) -> usize {
         self.much.as_ref().map_or(0, |much| much.bytes)
     }
 
-    /// Whether the command's reply is certain to be an error.
+    /// Returns whether the command's reply is certain to be an error.
     pub fn is_refused(&self) -> bool {
         self.failure.is_some() || self.is_too_much
     }
 
-    /// Of several failures one that leaves open what happened is told.
+    /// Records a failure. An indeterminate failure takes precedence over a definite one.
     pub fn failed(&mut self, failure: Failure) {
         if self.failure.is_none_or(|before| before.is_definite() && !failure.is_definite()) {
             self.failure = Some(failure);
         }
     }
 
-    /// What a client is told. A failure that says of itself that nothing was done is one of a single request.
+    /// Returns the error reply. A definite failure covers only its own request, so it becomes PARTIAL if another write
+    /// succeeded.
     pub fn why(&self, failure: &Failure) -> String {
         let text = failure.to_string();
         match text.split_once(' ') {
@@ -88,24 +89,23 @@ impl Told {
     }
 }
 
-/// The answer to a command of which some keys were written and others refused. The code of the refusal follows.
-const PARTIAL: &str = "PARTIAL some keys of this command were written, and others were not; send it again, or read \
-                       the keys to find out";
+/// The error for a command that wrote some keys and failed on others. The code of the failure follows it.
+const PARTIAL: &str =
+    "PARTIAL only some keys were written; retry the command, or read the keys to find out which";
 
-/// What a client is told whose answer would be too large.
-pub const TOO_MUCH: &str =
-    "ERR the values are too many bytes for one answer here; ask for fewer keys";
+/// The error for a reply that would exceed the size limit.
+pub const TOO_MUCH: &str = "ERR reply too large; request fewer keys";
 
-/// What a client is told that asks for more keys than one answer may have.
-pub const TOO_MANY_KEYS: &str =
-    "ERR the keys are too many bytes for one command here; SCAN lists them in parts";
+/// The error for a KEYS or FLUSHALL whose key list would exceed the size limit.
+pub const TOO_MANY_KEYS: &str = "ERR too many keys for one command; use SCAN to list them in pages";
 
-/// What keys are counted as.
+/// Returns the bytes charged for holding `keys`.
 pub fn held_of(keys: &[Key]) -> usize {
     keys.iter().map(|key| size_of::<Key>() + key.as_bytes().len()).sum()
 }
 
-/// Encodes the keys of slots: up to the first slot that has more. Those of further ones are told again then.
+/// Encodes a SCAN reply with the keys up to and including the first slot that has more pages. A later SCAN lists the
+/// slots after it again.
 pub fn scanned(out: &mut Vec<u8>, scan: &Scan, slots: &[(Vec<Key>, Option<u32>)]) {
     let complete = slots.iter().take_while(|(_, next)| next.is_none()).count();
     let slot = usize::from(scan.cursor.slot.0) + complete;
@@ -122,7 +122,7 @@ pub fn scanned(out: &mut Vec<u8>, scan: &Scan, slots: &[(Vec<Key>, Option<u32>)]
     keys.iter().for_each(|key| reply::bulk(out, key.as_bytes()));
 }
 
-/// Encodes a value, or that there is none.
+/// Encodes a value, or null.
 pub fn bulk_or_null(out: &mut Vec<u8>, value: Option<&Value>, dialect: Dialect) {
     match value {
         Some(value) => reply::bulk(out, value.as_bytes()),

@@ -1,14 +1,14 @@
-//! What a command with many requests has still to send.
+//! Unsent requests of a command that needs more than may be in flight at once.
 
 use std::{collections::VecDeque, ops::Range, vec};
 
 use crate::core::types::{Key, Slot, Value};
 
-/// Commands and requests under way per session; the next command is read when there are fewer. A command
-/// that needs more requests than these sends them in waves.
+/// Maximum number of commands, and of requests, in flight per session. At the limit, no further command starts. A
+/// command that needs more requests sends them in waves.
 pub const MOST_IN_FLIGHT: usize = 512;
 
-/// Requests of a command that are still to be sent, and the sequence number of the next one.
+/// A command's unsent requests, and the sequence number of the next one.
 #[derive(Debug, Default)]
 pub struct Rest {
     pub(crate) next: u32,
@@ -22,7 +22,7 @@ pub(crate) enum Requests {
     Reads(vec::IntoIter<Key>),
     Writes(vec::IntoIter<(Key, Value)>),
     Tombstones(vec::IntoIter<Key>),
-    /// Lists of their keys, and how many of these may be in flight.
+    /// Key listings of these slots, and how many may be in flight.
     Slots(Range<u16>, usize),
 }
 
@@ -33,7 +33,7 @@ impl Default for Requests {
 }
 
 impl Rest {
-    /// How many requests are still to be sent.
+    /// Returns the number of unsent requests.
     pub fn len(&self) -> usize {
         match &self.requests {
             Requests::Reads(keys) | Requests::Tombstones(keys) => keys.len(),
@@ -42,7 +42,7 @@ impl Rest {
         }
     }
 
-    /// The bytes that it holds, without those of texts that do not fit into their places.
+    /// Returns the memory use in bytes, excluding the heap data of keys and values too long to be inline.
     pub fn held(&self) -> usize {
         match &self.requests {
             Requests::Reads(keys) | Requests::Tombstones(keys) => keys.len() * size_of::<Key>(),
