@@ -1,4 +1,4 @@
-//! Answers what clients of Redis Cluster ask.
+//! The `CLUSTER` command, and the key counts that Redis Cluster clients expect.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// The cluster as this server sees it now.
+/// Returns the current slot map. The cached one is reused unless the ring or the serving members have changed.
 fn view(server: &Server) -> Arc<View> {
     let (ring, me) = (server.node.ring(), server.node.id());
     let liveness = server.node.health();
@@ -36,7 +36,7 @@ fn view(server: &Server) -> Arc<View> {
     }
 }
 
-/// Whether a peer can serve, by its link, its last status and the failure detector.
+/// Returns whether a peer can serve, judging by its link, its last status and the failure detector.
 fn reach_of(server: &Server, peer: NodeId, liveness: Option<&Health>) -> Reach {
     match server.links.status(peer) {
         None if server.links.is_stopped(peer) => Reach::NotServing,
@@ -47,8 +47,8 @@ fn reach_of(server: &Server, peer: NodeId, liveness: Option<&Health>) -> Reach {
     }
 }
 
-/// How many keys this node has. Clients of Redis Cluster add up what all nodes say, so it counts those that it is told to be
-/// asked for.
+/// Returns the number of live keys on this node. With `--cluster-clients`, counts only the slots that the slot map
+/// assigns to it, because cluster clients sum the counts of all nodes.
 pub fn keys(server: &Server) -> usize {
     let node = &server.node;
     match server.settings.cluster_clients {
@@ -57,7 +57,7 @@ pub fn keys(server: &Server) -> usize {
     }
 }
 
-/// How many of those keys have a TTL.
+/// Like [`keys`], but counts only keys with a TTL.
 pub fn expiring_keys(server: &Server) -> usize {
     let node = &server.node;
     match server.settings.cluster_clients {
@@ -66,7 +66,7 @@ pub fn expiring_keys(server: &Server) -> usize {
     }
 }
 
-/// Answers what clients of Redis Cluster ask.
+/// Encodes the reply to a `CLUSTER` subcommand.
 pub fn answer(server: &Server, command: &ClusterCommand<'_>, out: &mut Vec<u8>, dialect: Dialect) {
     let view = view(server);
     let node = &server.node;

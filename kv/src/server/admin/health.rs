@@ -16,10 +16,10 @@ use crate::{
     },
 };
 
-/// How often the status that peers receive is refreshed.
+/// Interval between refreshes of the status that peers receive.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Why a node cannot serve. It displays as the error reply to PING.
+/// The reason why a node cannot serve. It displays as the error reply to PING.
 #[derive(Clone, Copy, Debug)]
 pub enum Unhealthy {
     Loading,
@@ -64,7 +64,7 @@ pub fn check(server: &Server, level: Level) -> Result<(), Unhealthy> {
     }
 }
 
-/// This node's condition for clients that use the default levels.
+/// Returns this node's condition for clients that use the default levels.
 pub fn condition(server: &Server) -> Condition {
     match check(server, server.settings.default_read.weaker(server.settings.default_write)) {
         Ok(()) => Condition::Ok,
@@ -76,7 +76,7 @@ pub fn condition(server: &Server) -> Condition {
     }
 }
 
-/// The number of slots with too few reachable replicas for reads or for writes at the default levels.
+/// Returns the number of slots with too few reachable replicas for reads or for writes at the default levels.
 pub fn unavailable_slots(server: &Server) -> usize {
     let ring = server.node.ring();
     let down = unreachable(server, &ring);
@@ -86,7 +86,7 @@ pub fn unavailable_slots(server: &Server) -> usize {
     if down.is_empty() { 0 } else { (0..ring.size()).filter(fails).count() }
 }
 
-/// The members that do not answer as replicas.
+/// Returns the members that cannot currently act as replicas.
 fn unreachable(server: &Server, ring: &Ring) -> BTreeSet<NodeId> {
     let (me, liveness) = (server.node.id(), server.node.health());
     let answers = |peer: &NodeId| {
@@ -97,7 +97,7 @@ fn unreachable(server: &Server, ring: &Ring) -> BTreeSet<NodeId> {
     ring.members().keys().copied().filter(|peer| *peer != me && !answers(peer)).collect()
 }
 
-/// Whether the owners that are not down are enough for a level, in the old and in the new owner set.
+/// Returns whether the replicas that are up satisfy a level, in both the old and the new replica set.
 fn can_meet(level: Level, owners: &Owners, down: &BTreeSet<NodeId>) -> bool {
     let up = owners.positions(|owner| !down.contains(owner));
     [owners.old(), owners.new_set()]

@@ -1,4 +1,4 @@
-//! INFO: sections, each a heading and lines of `name:value`.
+//! The `INFO` command: sections, each with a heading and `name:value` lines.
 
 use std::{
     fmt::{Display, Write as _},
@@ -22,18 +22,18 @@ use crate::{
     },
 };
 
-/// A section: its name, and what writes it.
+/// A section's name, and the function that writes it.
 type Section = (&'static str, Tell);
 
-/// What a section is about.
+/// A function that writes a section.
 enum Tell {
-    /// The process, which has clients, but perhaps no node.
+    /// Describes the process, which may have clients before it has a node.
     Process(fn(&Door, &mut Lines)),
-    /// The node: nothing is said of it before there is one.
+    /// Describes the node. The section is omitted until there is one.
     Node(fn(&Server, &mut Lines)),
 }
 
-/// All sections in their order: those of Redis first, by the names that its tools ask for, then ours.
+/// All sections in output order: Redis's first, under the names that its tools request, then Orrery's own.
 const SECTIONS: [Section; 12] = [
     ("Server", Tell::Process(of_server)),
     ("Clients", Tell::Process(of_clients)),
@@ -49,7 +49,7 @@ const SECTIONS: [Section; 12] = [
     ("Branches", Tell::Node(of_branches)),
 ];
 
-/// The answer to `INFO` about these sections; about all, where none is named.
+/// Returns the `INFO` text for the named sections, or for all of them if none is named.
 pub fn text(door: &Door, wanted: &[&[u8]]) -> String {
     let is_named = |name: &str| wanted.iter().any(|w| w.eq_ignore_ascii_case(name.as_bytes()));
     let are_all = wanted.is_empty() || ["all", "default", "everything"].into_iter().any(is_named);
@@ -72,7 +72,7 @@ pub fn text(door: &Door, wanted: &[&[u8]]) -> String {
     lines.0
 }
 
-/// The text so far.
+/// The INFO text being built.
 struct Lines(String);
 
 impl Lines {
@@ -80,7 +80,7 @@ impl Lines {
         let _ = write!(self.0, "{name}:{}\r\n", Escaped(value));
     }
 
-    /// A number of bytes, and the same for people.
+    /// Adds a byte count, and its human-readable form as `{name}_human`.
     fn add_bytes(&mut self, name: &str, bytes: u64) {
         self.add(name, bytes);
         self.add(&format!("{name}_human"), human(bytes));
@@ -113,7 +113,7 @@ fn of_clients(door: &Door, lines: &mut Lines) {
 
 fn of_memory(door: &Door, lines: &mut Lines) {
     let (resident, peak) = process::memory();
-    // What the system gave to the process: the allocator does not tell what of it is in use.
+    // This is the resident set size, because the allocator does not report how much of it is in use.
     lines.add_bytes("used_memory", resident);
     lines.add_bytes("used_memory_rss", resident);
     lines.add_bytes("used_memory_peak", peak);
@@ -156,7 +156,7 @@ fn of_stats(door: &Door, lines: &mut Lines) {
 }
 
 fn of_replication(_: &Door, lines: &mut Lines) {
-    // Every node takes writes: what a client of Redis asks this for.
+    // Clients check the role to find a writable node, and every node accepts writes.
     lines.add("role", "master");
     lines.add("connected_slaves", 0);
 }
@@ -168,7 +168,7 @@ fn of_cpu(_: &Door, lines: &mut Lines) {
 }
 
 fn of_cluster(door: &Door, lines: &mut Lines) {
-    // Clients need not know who owns a key: every node takes every key.
+    // Off by default: every node accepts every key, so clients need no slot map.
     lines.add("cluster_enabled", u8::from(door.settings.cluster_clients));
 }
 
@@ -201,7 +201,7 @@ fn of_node(server: &Server, lines: &mut Lines) {
     lines.add("records_behind", behind.records_behind);
     lines.add("hints_waiting", node.hints().0);
     lines.add("joins_waiting", server.waiting.count());
-    // After a pause it waits to be told that its ring is the newest.
+    // After a pause, the node coordinates nothing until a majority confirms its ring.
     lines.add("coordinates", u8::from(node.is_confirmed()));
     lines.add("clock_offset_us", clock_skew::measured(node).shown(node.id()));
     lines.add("replication", ring.replication());
@@ -263,7 +263,7 @@ fn snake_case(name: &str) -> String {
     text
 }
 
-/// Bytes as Redis shows them to people.
+/// Formats a byte count as Redis does in its `_human` fields.
 fn human(bytes: u64) -> String {
     let units = [(1 << 30, "G"), (1 << 20, "M"), (1 << 10, "K")];
     match units.into_iter().find(|(size, _)| bytes >= *size) {
@@ -273,7 +273,7 @@ fn human(bytes: u64) -> String {
     }
 }
 
-/// Looks at how many commands there were, as long as the door is there.
+/// Samples the command count for `instantaneous_ops_per_sec`, until the process state is dropped.
 pub async fn watch_rate(door: Weak<Door>) {
     while let Some(door) = door.upgrade() {
         door.rate.look(Instant::now(), door.outcomes.commands());

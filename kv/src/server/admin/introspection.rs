@@ -1,4 +1,4 @@
-//! What a server tells of itself: COMMAND, CONFIG and HELLO.
+//! Introspection commands: COMMAND, CONFIG GET, HELLO and HELP.
 
 use crate::{
     resp::{
@@ -12,7 +12,7 @@ use crate::{
     },
 };
 
-/// The answer to `COMMAND`.
+/// Encodes the reply to `COMMAND` or one of its subcommands.
 pub fn commands(out: &mut Vec<u8>, dialect: Dialect, about: &CommandsAbout<'_>) {
     match about {
         CommandsAbout::All => introspection::all(out, dialect),
@@ -25,7 +25,7 @@ pub fn commands(out: &mut Vec<u8>, dialect: Dialect, about: &CommandsAbout<'_>) 
     }
 }
 
-/// The answer to `HELP` behind a command: its subcommands, in the layout of Redis.
+/// Encodes the reply to `<command> HELP`: the command's subcommands, in Redis's layout.
 pub fn help(out: &mut Vec<u8>, entry: &Entry) {
     let name = entry.name.to_uppercase();
     reply::array(out, 2 * entry.subcommands.len() + 3);
@@ -39,7 +39,8 @@ pub fn help(out: &mut Vec<u8>, entry: &Entry) {
     reply::simple(out, "    Print this help.");
 }
 
-/// The answer to `CONFIG GET`: what benchmarks, tools and clients ask for, as it is here.
+/// Encodes the reply to `CONFIG GET`. It covers the Redis parameters that clients and benchmarks request, with the
+/// values that describe this node.
 pub fn config(out: &mut Vec<u8>, dialect: Dialect, patterns: &[&[u8]], settings: &Settings) {
     config_with(out, dialect, patterns, settings, 0);
 }
@@ -80,8 +81,8 @@ pub(crate) fn config_with(
     }
 }
 
-/// The answer to `HELLO`. Clients take the server and its version for what they can ask for: that is what
-/// Redis of that version has. INFO tells the version of Orrery.
+/// Encodes the reply to `HELLO`. It reports Redis and [`REDIS_VERSION`], because clients infer the available features
+/// from them. INFO reports Orrery's own version.
 pub fn hello(out: &mut Vec<u8>, dialect: Dialect, connection: u64, mode: &str) {
     let text = |out: &mut Vec<u8>, name: &str, value: &str| {
         reply::bulk(out, name.as_bytes());

@@ -1,4 +1,4 @@
-//! How many commands a second come.
+//! Command rate, for `instantaneous_ops_per_sec` in INFO.
 
 use std::{
     collections::VecDeque,
@@ -7,16 +7,16 @@ use std::{
 
 use crate::node::sync::locks::Mutex;
 
-/// How many commands a second were taken lately.
+/// A sliding window of samples of the total command count.
 #[derive(Debug, Default)]
 pub struct Rate(Mutex<VecDeque<(Instant, u64)>>);
 
-/// Between two looks at how many commands there were, and how many of the looks are kept: as in Redis.
+/// The interval between samples, and the number of samples kept. Both are as in Redis.
 pub const LOOK_EVERY: Duration = Duration::from_millis(100);
 const LOOKS: usize = 16;
 
 impl Rate {
-    /// So many commands were taken in all by now.
+    /// Records the total command count at `now`.
     pub fn look(&self, now: Instant, commands: u64) {
         let mut looks = self.0.lock();
         if looks.len() == LOOKS {
@@ -25,7 +25,7 @@ impl Rate {
         looks.push_back((now, commands));
     }
 
-    /// Commands a second, over the looks that are kept.
+    /// Returns the commands per second over the window.
     pub fn per_second(&self) -> u64 {
         let looks = self.0.lock();
         let (Some((first, before)), Some((last, after))) = (looks.front(), looks.back()) else {
@@ -45,7 +45,7 @@ mod tests {
         let (rate, start) = (Rate::default(), Instant::now());
         assert_eq!(rate.per_second(), 0);
         for look in 0..40u32 {
-            // A thousand commands at each of the first looks, and then none.
+            // A thousand commands in each of the first ten intervals, then none.
             rate.look(start + look * LOOK_EVERY, 1_000 * u64::from(look.min(10)));
             match look {
                 1..=10 => assert_eq!(rate.per_second(), 10_000),

@@ -1,4 +1,4 @@
-//! What the system says of this process.
+//! Process statistics from the operating system: memory use, memory limits and CPU time.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -6,21 +6,20 @@ use rustix::process::{Resource, getrlimit};
 
 use crate::server::platform::read_proc;
 
-/// The memory that the process has now, and the most that it ever had, in bytes. Zeros, where the system
-/// does not tell.
+/// Returns the current and the peak resident set size, in bytes, or zeros if they are unavailable.
 pub fn memory() -> (u64, u64) {
     let status = read_proc("self/status");
     (size_in(&status, "VmRSS:").unwrap_or(0), size_in(&status, "VmHWM:").unwrap_or(0))
 }
 
-/// The bytes on a line such as `VmRSS: 12 kB`.
+/// Parses a line such as `VmRSS: 12 kB` into bytes.
 fn size_in(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     Some(line.split_whitespace().next()?.parse::<u64>().ok()? * 1024)
 }
 
-/// The bytes that this process may use: the smallest of RAM, its cgroup limits and its resource limits. `None`
-/// without `/proc`.
+/// Returns the bytes that this process may use: the smallest of RAM, its cgroup limits and its resource limits. Returns
+/// `None` without `/proc`.
 pub fn available_memory() -> Option<u64> {
     let ram = size_in(&read_proc("meminfo"), "MemTotal:")?;
     let limits = [
@@ -33,7 +32,8 @@ pub fn available_memory() -> Option<u64> {
     limits.into_iter().flatten().min()
 }
 
-/// The smallest memory limit of the cgroups in `membership` and their ancestors, in cgroup v2 or v1 (cgroups(7)).
+/// Returns the smallest memory limit of the cgroups in `membership` and their ancestors, in cgroup v2 or v1
+/// (cgroups(7)).
 fn cgroup_limit(membership: &str, mount: &Path) -> Option<u64> {
     let of_line = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
@@ -53,12 +53,12 @@ fn cgroup_limit(membership: &str, mount: &Path) -> Option<u64> {
     membership.lines().filter_map(of_line).min()
 }
 
-/// The CPU time that the process took itself, and that the system took for it.
+/// Returns the process's user and system CPU time.
 pub fn cpu() -> (Duration, Duration) {
-    /// Linux counts in hundredths of a second for programs, whatever it does within.
+    /// Linux reports CPU time in ticks of 10 ms (`USER_HZ`), whatever its internal tick rate.
     const TICK: Duration = Duration::from_millis(10);
     let stat = read_proc("self/stat");
-    // The program's name is in parentheses, and may have spaces.
+    // The program's name is in parentheses, and may contain spaces.
     let fields = stat.rsplit(')').next().unwrap_or_default();
     let mut ticks = fields.split_whitespace().skip(11).map(|field| field.parse().unwrap_or(0));
     (TICK * ticks.next().unwrap_or(0), TICK * ticks.next().unwrap_or(0))

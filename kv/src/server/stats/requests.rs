@@ -1,57 +1,57 @@
-//! How requests ended: counted by each session for itself, and added up once per turn of its work.
+//! Request counters. Each session counts locally, and adds its counts to the shared totals once per turn.
 
 use crate::{
     core::env::{Failure, Reply},
     node::sync::locks::atomic::{AtomicU64, Ordering},
 };
 
-/// Counts of one session since it added them up.
+/// One session's counts since it last added them to the totals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Outcomes {
-    /// Requests on keys that were done.
+    /// Key requests that succeeded.
     pub ok: u64,
     /// Requests that may or may not have taken effect.
     pub timeout: u64,
-    /// Requests that were not begun: too many under way.
+    /// Requests rejected because too many were in flight.
     pub busy: u64,
-    /// Writes that were not begun: too few owners told their versions.
+    /// Writes rejected because too few replicas reported their versions.
     pub unavailable: u64,
-    /// Reads at SESSION that found all owners too old.
+    /// SESSION reads for which no replica was recent enough.
     pub stale: u64,
-    /// Records of a backup that were older than deletes that are forgotten.
+    /// Restored records that predated purged tombstones.
     pub too_late: u64,
-    /// Reads at SESSION that were made at ALL: their connections saw too many keys.
+    /// SESSION reads that ran at ALL, because their connection had seen too many keys.
     pub overflowed: u64,
-    /// Writes that were not begun: the clock is not to be trusted.
+    /// Writes rejected because the clock was untrusted.
     pub clock: u64,
-    /// Requests that were not begun: this node stood still, and its ring may not be the newest.
+    /// Requests rejected because the node had paused, and its ring might be outdated.
     pub paused: u64,
-    /// Commands that are none of ours, or beyond a limit.
+    /// Commands rejected as unsupported, invalid or over a limit.
     pub refused: u64,
-    /// All commands that were taken or refused.
+    /// All commands, including rejected ones.
     pub commands: u64,
     /// Connections that were closed because they spoke HTTP.
     pub http: u64,
-    /// Reads that found a value, and those that found none. A DEL reads each of its keys.
+    /// Reads that found a value. DEL reads each of its keys.
     pub hits: u64,
-    /// See `hits`.
+    /// Reads that found no value.
     pub misses: u64,
-    /// Requests for keys of which this node has no replica: their clients do not know the ring as it is now.
+    /// Requests forwarded because this node is not a replica of the key. Their clients lack a current slot map.
     pub passed_on: u64,
 }
 
-/// The name of a count that is looked at often.
+/// The INFO name of the command count, which is also sampled for the command rate.
 const COMMANDS: &str = "total_commands_processed";
 
-/// How many counts there are.
+/// The number of counters.
 const COUNTS: usize = 15;
 
 impl Outcomes {
-    /// Counts a request by its answer.
+    /// Counts a request by its reply.
     pub fn count(&mut self, reply: &Reply) {
         match reply {
             Reply::Written(_) => self.ok += 1,
-            // Of one KEYS there are as many as there are slots.
+            // Not counted: a single KEYS makes one request per slot.
             Reply::Listed(..) => {}
             Reply::Found(record) => {
                 self.ok += 1;
@@ -69,7 +69,7 @@ impl Outcomes {
         }
     }
 
-    /// The counts with their names.
+    /// Returns the counts with their INFO names.
     fn named(&self) -> [(&'static str, u64); COUNTS] {
         [
             ("requests_ok", self.ok),
@@ -91,28 +91,28 @@ impl Outcomes {
     }
 }
 
-/// The counts of all sessions.
+/// The totals over all sessions.
 #[derive(Debug, Default)]
 pub struct Totals([AtomicU64; COUNTS]);
 
 impl Totals {
-    /// Adds a session's counts, which begin anew.
+    /// Adds a session's counts, and resets them.
     pub fn add(&self, counts: &mut Outcomes) {
         for ((_, count), total) in std::mem::take(counts).named().into_iter().zip(&self.0) {
-            // Most counts are zero, and a shared counter costs.
+            // Most counts are zero, and updating a shared counter is expensive.
             if count > 0 {
                 total.fetch_add(count, Ordering::Relaxed);
             }
         }
     }
 
-    /// All commands that were taken or refused.
+    /// Returns the number of commands, including rejected ones.
     pub fn commands(&self) -> u64 {
         let place = Outcomes::default().named().iter().position(|(name, _)| *name == COMMANDS);
         place.map_or(0, |place| self.0[place].load(Ordering::Relaxed))
     }
 
-    /// The counts with their names.
+    /// Returns the totals with their INFO names.
     pub fn named(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
         let names = Outcomes::default().named().into_iter().map(|(name, _)| name);
         names.zip(self.0.iter().map(|total| total.load(Ordering::Relaxed)))

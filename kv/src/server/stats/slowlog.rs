@@ -1,4 +1,4 @@
-//! What took long, as `SLOWLOG` and `LATENCY` tell it: commands, and pauses of this process.
+//! Slow log and latency monitor: the slow commands and process pauses that `SLOWLOG` and `LATENCY` report.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -10,31 +10,30 @@ use crate::{
     resp::{codec::reply, command::slowlog::SlowCommand},
 };
 
-/// A command is slow whose answer comes so long after it: as in Redis, where nobody sets anything else.
+/// The duration from which a command is logged as slow. It is Redis's default.
 pub const SLOW: Duration = Duration::from_millis(10);
-/// Slow commands that are remembered, as in Redis.
+/// Maximum number of slow log entries, as in Redis.
 pub const MOST: usize = 128;
-/// Events of a kind that are remembered, as in Redis.
+/// Maximum number of latency samples per event, as in Redis.
 const MOST_EVENTS: usize = 160;
 
-/// What took long.
+/// The slow log and the latency history.
 #[derive(Debug, Default)]
 pub struct Slow(Mutex<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// The number of the next one.
+    /// The id of the next entry.
     next: usize,
-    /// The latest first.
+    /// Newest first.
     commands: VecDeque<SlowOne>,
     events: BTreeMap<&'static str, Events>,
 }
 
-/// A slow command.
 #[derive(Debug)]
 struct SlowOne {
     number: usize,
-    /// In seconds since 1970.
+    /// Unix time in seconds.
     at: u64,
     took: Duration,
     args: Vec<Vec<u8>>,
@@ -42,21 +41,21 @@ struct SlowOne {
     name: String,
 }
 
-/// Events of a kind.
+/// The latency history of one kind of event.
 #[derive(Debug, Default)]
 struct Events {
-    /// When, in seconds since 1970, and how many milliseconds the longest of that second took; the latest last.
+    /// Unix time in seconds, and the longest duration within that second in milliseconds. Newest last.
     history: VecDeque<(u64, u64)>,
     worst: u64,
 }
 
-/// Now, in seconds since 1970.
+/// Returns the Unix time in seconds.
 fn now() -> u64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
 impl Slow {
-    /// A command took long.
+    /// Records a slow command.
     pub fn command(&self, took: Duration, args: Vec<Vec<u8>>, client: String, name: String) {
         {
             let mut inner = self.0.lock();
@@ -68,7 +67,7 @@ impl Slow {
         self.event("command", took);
     }
 
-    /// Something took long.
+    /// Records a latency sample for an event.
     pub fn event(&self, what: &'static str, took: Duration) {
         let (at, ms) = (now(), u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
         let mut inner = self.0.lock();
@@ -83,7 +82,7 @@ impl Slow {
         }
     }
 
-    /// Answers a command.
+    /// Runs a `SLOWLOG` or `LATENCY` subcommand, and encodes its reply.
     pub fn answer(&self, command: &SlowCommand<'_>, out: &mut Vec<u8>) {
         let mut inner = self.0.lock();
         match command {

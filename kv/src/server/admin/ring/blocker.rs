@@ -9,13 +9,13 @@ use crate::core::{
     types::NodeId,
 };
 
-/// What blocks membership changes.
+/// A condition that blocks membership changes.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Blocker {
     cause: Cause,
-    /// The members that are down and cause it.
+    /// The down members that cause it.
     members: BTreeSet<NodeId>,
-    /// What resolves it if they do not return.
+    /// The command that resolves it if they do not return.
     command: String,
 }
 
@@ -24,7 +24,7 @@ pub struct Blocker {
 enum Cause {
     /// Too few members are up to decide on a ring.
     NoMajority,
-    /// Too few owners of some slot are up for a new owner to pull from.
+    /// Too few replicas of some slot are up for a new replica to pull from.
     OwnersDown,
     /// The change in progress waits for members that are down.
     MemberDown,
@@ -59,7 +59,7 @@ impl Blocker {
         Some(Self { cause, members, command })
     }
 
-    /// The `blocked` field of RING.
+    /// Returns the `blocked` field of RING.
     pub fn to_json(&self) -> Value {
         let members: Vec<String> = self.members.iter().map(ToString::to_string).collect();
         let cause: &str = self.cause.into();
@@ -71,26 +71,26 @@ impl Blocker {
         match self.cause {
             Cause::NoMajority => format!(
                 "no membership change can be decided without a majority of the members. Down: {down}. Restart them, or, if \
-                 they are gone for good, run {command} at one member only: what only they held is lost"
+                 they are permanently lost, run {command} on one member only; data that only they held is lost"
             ),
             Cause::OwnersDown => format!(
-                "most owners of some slots are down, so these slots have no quorum and cannot move to other members. Down: \
-                 {down}. Restart them, or, if they are gone for good, run {command} at one member only: what only they held \
-                 is lost"
+                "most replicas of some slots are down, so these slots have no quorum and cannot move to other members. Down: \
+                 {down}. Restart them, or, if they are permanently lost, run {command} on one member only; data that only \
+                 they held is lost"
             ),
             Cause::MemberDown => format!(
-                "the change in progress waits for members that are down: {down}. Restart them, or, if they are gone for \
-                 good, run {command}"
+                "the change in progress is waiting for members that are down: {down}. Restart them, or, if they are \
+                 permanently lost, run {command}"
             ),
             Cause::JoinerDown => format!(
-                "{down} seems down while it joins: the members drop it within seconds, or at once with {command}"
+                "{down} went down while joining; the members drop it within seconds, or immediately if you run {command}"
             ),
         }
     }
 }
 
-/// The members without which the change in progress cannot finish: those that report, and those that a leaving member hands
-/// slots over to.
+/// Returns the members without which the change in progress cannot finish: those that must report progress, and those
+/// that receive slots from a leaving member.
 fn awaited(ring: &Ring) -> BTreeSet<NodeId> {
     let mut awaited = ring.reporters();
     for owners in ring.owner_sets() {

@@ -1,4 +1,4 @@
-//! RING: what a node says of the ring, and how an operator changes it.
+//! The `RING` command: reports this node's ring, and starts an operator's membership changes.
 
 mod blocker;
 
@@ -22,52 +22,52 @@ use crate::{
     },
 };
 
-/// Why a node does not do what an operator asks. Nothing was done.
+/// The reason why a `RING` command was rejected. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum Refusal {
-    /// It is no member, and knows perhaps where clients reach one.
-    #[error("{me} is no member itself any more; ask a member{}", such_as(.other))]
+    /// This node is no longer a member.
+    #[error("{me} is no longer a member; connect to a member{}", such_as(.other))]
     NoMember {
-        /// The node that is asked.
+        /// This node.
         me: NodeId,
-        /// Where clients reach a member.
+        /// The client address of a member, if one is known.
         other: Option<String>,
     },
-    /// It waits for a place in a ring itself.
+    /// This process has not joined a ring yet.
     #[error("{NO_PLACE_YET}")]
     NoPlaceYet,
     /// The ring does not allow the change.
     #[error(transparent)]
     NotAllowed(#[from] ChangeError),
-    /// All members are to be evicted.
-    #[error("these are all members; somebody has to stay")]
+    /// The eviction would remove every member.
+    #[error("cannot evict every member; at least one must remain")]
     NobodyStays,
-    /// A member that is to be evicted answers.
+    /// A member to be evicted is responding.
     #[error(
-        "{node} seems alive: {meant}; nothing was done. If it is gone, ask again in some seconds; to evict it anyway, \
-         use --force (RING EVICT {node} FORCE): it hands over less, and rejoins"
+        "{node} seems alive: {meant}; nothing was done. If it is down, retry in a few seconds. To evict it anyway, \
+         use --force (RING EVICT {node} FORCE); it then hands over less data, and rejoins"
     )]
     SeemsAlive {
         /// The member.
         node: NodeId,
-        /// What its operator may have meant.
+        /// The operation that the operator probably intended.
         meant: Meant,
     },
-    /// The node that is asked is to be evicted by itself alone.
-    #[error("{0} is asked, so it is not gone; ask a node that is to stay")]
+    /// A forced eviction names the node that received it.
+    #[error("{0} received this command, so it is not lost; connect to a member that will remain")]
     IsAsked(NodeId),
-    /// It is to join at its own address.
+    /// The address to join is this node's own.
     #[error("{member} is {me} itself; give the peer address of another member")]
     IsItself {
-        /// The node that is asked.
+        /// This node.
         me: NodeId,
         /// The address that was given.
         member: String,
     },
-    /// It has something to lose, and so goes to no other cluster.
+    /// This node has peers or data, so it cannot join another cluster.
     #[error("{why}; start an empty node with --join {member}")]
     WouldLose {
-        /// What.
+        /// The obstacle.
         why: WouldLose,
         /// The peer address of a member of the other cluster.
         member: String,
@@ -78,55 +78,55 @@ fn such_as(other: &Option<String>) -> String {
     other.as_ref().map_or(String::new(), |at| format!(", such as the one at {at}"))
 }
 
-/// What is meant, most likely, by who evicts a member that is alive.
+/// The probable intent of an operator who evicts a live member.
 #[derive(Debug)]
 pub enum Meant {
-    /// To give up its join.
+    /// To cancel its join.
     Cancel,
-    /// Nothing: it leaves already.
+    /// Nothing: it is already leaving.
     Nothing,
-    /// To let it leave.
+    /// To make it leave.
     Leave(NodeId),
 }
 
 impl fmt::Display for Meant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Meant::Cancel => f.write_str("it joins, and `orrery cancel` gives that up"),
-            Meant::Nothing => f.write_str("it leaves already, and hands over what it holds"),
+            Meant::Cancel => f.write_str("use `orrery cancel` to cancel its join"),
+            Meant::Nothing => f.write_str("it is already leaving, and handing over its data"),
             Meant::Leave(node) => {
-                write!(f, "use `orrery leave {node}`, so that it hands over what it holds")
+                write!(f, "use `orrery leave {node}`, so that it hands over its data")
             }
         }
     }
 }
 
-/// Why a node cannot go to another cluster.
+/// The reason why a node cannot join another cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum WouldLose {
-    /// It is not alone.
-    #[error("{me} is in a ring with {others} other members; let it leave first")]
+    /// Its ring has other members.
+    #[error("{me} is in a ring with {others} other members; run `orrery leave` first")]
     Others {
         /// The node.
         me: NodeId,
-        /// How many other members there are.
+        /// The number of other members.
         others: usize,
     },
-    /// It holds something.
-    #[error("{me} holds {all} records (those deleted count), which would be lost")]
+    /// It holds records.
+    #[error("{me} holds {all} records (including tombstones), which would be lost")]
     Records {
         /// The node.
         me: NodeId,
-        /// How many records it holds, those deleted included.
+        /// The number of records, including tombstones.
         all: usize,
     },
 }
 
-/// Does what an operator asks: the answer.
+/// Runs a `RING` command, and returns the text of the reply.
 ///
 /// # Errors
 ///
-/// Why not.
+/// The command was rejected, and nothing was changed.
 pub fn run(server: &Arc<Server>, command: &RingCommand<'_>) -> Result<String, Refusal> {
     let ring = server.node.ring();
     match command {
@@ -143,7 +143,7 @@ pub fn run(server: &Arc<Server>, command: &RingCommand<'_>) -> Result<String, Re
     }
 }
 
-/// Only a member can ask the others.
+/// Checks that this node is a member, because only members can propose changes.
 fn check_is_member(server: &Server, ring: &Ring) -> Result<(), Refusal> {
     let me = server.node.id();
     match ring.members().contains_key(&me) {
@@ -174,7 +174,7 @@ fn evict(server: &Server, ring: &Ring, nodes: &[NodeId], force: bool) -> Result<
         return Err(Refusal::NobodyStays);
     }
     if !force {
-        // Those that are on their way out already were asked about before.
+        // Members that are already being evicted passed this check earlier.
         let stays = |node: &&NodeId| !ring.reflects(&Change::Evict(**node));
         check_seem_gone(server, ring, nodes.iter().filter(stays))?;
     }
@@ -182,8 +182,8 @@ fn evict(server: &Server, ring: &Ring, nodes: &[NodeId], force: bool) -> Result<
     Ok("OK".into())
 }
 
-/// To evict a member that is alive is seldom what is meant: it does not hand over what only it has, and joins
-/// anew.
+/// Checks that none of `nodes` is alive. Evicting a live member is rarely intended: it does not hand over the data that
+/// only it holds, and then rejoins.
 fn check_seem_gone<'a>(
     server: &Server,
     ring: &Ring,
@@ -191,7 +191,7 @@ fn check_seem_gone<'a>(
 ) -> Result<(), Refusal> {
     let health = server.node.health();
     let seems_alive = |node: &NodeId| {
-        // Its connections end with a process at once; that it does not answer is seen some seconds later.
+        // Check the link too: it closes as soon as a process exits, while the failure detector needs seconds.
         let answers = health.get(node) == Some(&Health::Alive) && server.links.is_up(*node);
         *node == server.node.id() || answers
     };
@@ -204,7 +204,7 @@ fn check_seem_gone<'a>(
     Err(Refusal::SeemsAlive { node: *alive, meant })
 }
 
-/// Gives up the change that is under way, and the joins that wait here for their turn.
+/// Cancels the change in progress, and the joins that are queued at this node.
 fn cancel(server: &Arc<Server>, ring: &Ring) -> Result<String, Refusal> {
     check_is_member(server, ring)?;
     let change = Change::Cancel(ring.epoch());
@@ -221,14 +221,14 @@ fn cancel(server: &Arc<Server>, ring: &Ring) -> Result<String, Refusal> {
         Err(_) => {}
     }
     for (instance, address) in refused {
-        info!("an operator gave up the join of the process at {address}");
+        info!(%address, "operator cancelled a pending join");
         given_up.push(format!("the join of the process at {address}"));
         server.spawn(keep_out(server.clone(), instance));
     }
-    Ok(format!("OK, given up: {}", given_up.join(", ")))
+    Ok(format!("OK, cancelled: {}", given_up.join(", ")))
 }
 
-/// An operator decides alone, for those who could are gone.
+/// Forces an eviction without consensus, because the members needed for it are permanently lost.
 fn accept_loss(
     server: &Server,
     ring: &Ring,
@@ -247,14 +247,19 @@ fn accept_loss(
     let gone = nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let stay = forced.members().keys().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let told = format!(
-        "ring {} without {gone} is in force at {me}; its members: {stay}. What only {gone} held is lost: \
-         writes that nobody else had acknowledged, perhaps also some that were answered with OK. \
-         Until the members that stay have compared what they hold, reads may miss more. Never start \
-         {gone} again with an old ring: together such members could still decide on one of their own. \
-         New processes may join",
+        "ring {} without {gone} is in force at {me}; its members: {stay}. Data that only {gone} held is lost, \
+         possibly including acknowledged writes. Reads may miss other writes until the remaining members \
+         complete anti-entropy. Never start {gone} again with an old ring: such members could still agree \
+         on a ring of their own. New nodes may join",
         forced.epoch().0,
     );
-    warn!("an operator accepted a loss: {told}");
+    warn!(
+        epoch = forced.epoch().0,
+        evicted = %gone,
+        members = %stay,
+        "operator forced an eviction; data held only by the evicted members is lost, and they must never be restarted \
+         with their old data"
+    );
     server.node.install(forced.into());
     Ok(told)
 }
@@ -271,11 +276,11 @@ fn join(server: &Server, member: &str) -> Result<String, Refusal> {
     Ok("OK".into())
 }
 
-/// Whether this node may go to another cluster: it is alone in its ring, and empty.
+/// Checks that this node may join another cluster.
 ///
 /// # Errors
 ///
-/// Why not.
+/// Its ring has other members, or it holds records.
 pub fn has_nothing_to_lose(server: &Server) -> Result<(), WouldLose> {
     let (me, ring) = (server.node.id(), server.node.ring());
     let others = ring.members().keys().filter(|id| **id != me).count();
@@ -289,10 +294,10 @@ pub fn has_nothing_to_lose(server: &Server) -> Result<(), WouldLose> {
     Ok(())
 }
 
-/// How many slots each member owns, as the old or as the new owner.
+/// Returns the number of slots of which each member is an old or a new replica.
 fn slots_of_members(ring: &Ring) -> BTreeMap<NodeId, usize> {
     let mut counts: BTreeMap<NodeId, usize> = ring.members().keys().map(|id| (*id, 0)).collect();
-    // Between two tokens all slots have the same owners.
+    // All slots between two tokens share one replica set.
     let slots: Vec<&Arc<Owners>> = (0..ring.size()).map(|slot| ring.owners(Slot(slot))).collect();
     for alike in slots.chunk_by(|one, next| Arc::ptr_eq(one, next)) {
         for owner in alike[0].all() {
@@ -318,9 +323,9 @@ fn describe(server: &Server) -> Value {
                 "address": member.address,
                 "client": (!member.client.is_empty()).then_some(&member.client),
                 "state": format!("{:?}", member.state),
-                // Of itself a node has no opinion.
+                // Null for this node, which the failure detector does not monitor.
                 "seems": health.get(id).map(|health| health.name()),
-                // How far its clock is ahead of the median of those that were measured, where it was.
+                // The offset from the median of the measured clocks; null if this one is unmeasured.
                 "clock_offset_us": clocks.get(id),
                 "tokens": member.tokens.len(),
                 "slots": slots,
