@@ -1,139 +1,139 @@
-//! Why a command is refused before anything is done.
+//! Errors for commands that are rejected before they run.
 
 use crate::core::{
     quorum::UnknownLevel,
     types::{LimitError, NotANode},
 };
 
-/// What a client is told that is one too many: as Redis says it, for clients know the words.
+/// The error for a connection beyond the client limit. Clients match on this text, which is Redis's.
 pub const TOO_MANY: &str = "ERR max number of clients reached";
 
-/// Why arguments are no command of ours. Nothing was done.
+/// The reason why arguments are not a valid command. The command had no effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommandError {
-    /// No such command, and the beginning of its arguments.
+    /// An unknown command, and the start of its arguments.
     #[error("ERR unknown command '{0}', with args beginning with: {1}")]
     Unknown(String, String),
-    /// One of Redis that is not here, and why. Clients take the first words for a reason to do without it.
+    /// An unsupported Redis command, and the reason. Clients match on "unknown command" to fall back.
     #[error("ERR unknown command '{0}': {1}; nothing was done")]
     Refused(String, &'static str),
     /// Too few or too many arguments.
     #[error("ERR wrong number of arguments for '{0}' command")]
     Arity(&'static str),
-    /// No such command, where one was to be told of.
+    /// `COMMAND GETKEYS` names an unknown command.
     #[error("ERR Invalid command specified")]
     NoCommand,
-    /// A command without keys, where they were to be told.
+    /// `COMMAND GETKEYS` names a command without keys.
     #[error("ERR The command has no key arguments")]
     NoKeys,
-    /// Too few or too many arguments of the command that was to be told of.
+    /// `COMMAND GETKEYS` names a command with the wrong number of arguments.
     #[error("ERR Invalid number of arguments specified for command")]
     ArityToo,
-    /// A key or value beyond its limit.
+    /// A key or value exceeds its limit.
     #[error("ERR {0}; nothing was done")]
     Limit(#[from] LimitError),
-    /// An option that the command of Redis has and ours does not.
-    #[error("ERR {} has no option '{option}' here; nothing was done", command.to_uppercase())]
+    /// An unsupported option.
+    #[error("ERR {} does not support option '{option}'; nothing was done", command.to_uppercase())]
     Option {
         /// The command.
         command: &'static str,
         /// The option.
         option: String,
     },
-    /// A subcommand that we do not have. Clients take the first words for a reason to do without it.
+    /// An unknown or unsupported subcommand. Clients match on "unknown subcommand" to fall back.
     #[error("ERR unknown subcommand '{subcommand}'. Try {} HELP.", command.to_uppercase())]
     Subcommand {
         /// The command.
         command: &'static str,
-        /// What follows it.
+        /// The subcommand that was given.
         subcommand: String,
     },
-    /// Something else than a whole number where one is wanted, in the words of Redis.
+    /// An argument is not an integer, or is out of range.
     #[error("ERR value is not an integer or out of range")]
     Integer,
-    /// No deadline, in the words of Redis.
+    /// The expiry time in this command is not positive, or is too large.
     #[error("ERR invalid expire time in '{0}' command")]
     Expiry(&'static str),
-    /// No time to wait.
+    /// The timeout of `WAIT` is not an integer.
     #[error("ERR timeout is not an integer or out of range")]
     Timeout,
-    /// A wait that ends before it begins.
+    /// The timeout of `WAIT` is negative.
     #[error("ERR timeout is negative")]
     NegativeTimeout,
-    /// An option that the command never had.
+    /// An unknown, incomplete or conflicting option.
     #[error("ERR syntax error")]
     Syntax,
-    /// No cursor that a SCAN told, in the words of Redis.
+    /// An invalid `SCAN` cursor.
     #[error("ERR invalid cursor")]
     Cursor,
-    /// No slot.
+    /// An invalid slot number.
     #[error("ERR Invalid slot")]
     Slot,
-    /// No slot, or a negative number.
+    /// `CLUSTER GETKEYSINSLOT` has an invalid slot or a negative count.
     #[error("ERR Invalid slot or number of keys")]
     SlotOrCount,
-    /// A level that we do not have.
+    /// An unknown consistency level.
     #[error("ERR {0}")]
     Level(#[from] UnknownLevel),
-    /// Not the id of a node.
+    /// An invalid node id.
     #[error("ERR {0}")]
     Node(#[from] NotANode),
-    /// No number of slow commands, in the words of Redis.
+    /// An invalid count for `SLOWLOG GET`.
     #[error("ERR count should be greater than or equal to -1")]
     SlowCount,
-    /// Not an address.
-    #[error("ERR {0:?} is no address; one is written host:port")]
+    /// An argument is not of the form `host:port`.
+    #[error("ERR {0:?} is not an address; expected host:port")]
     Address(String),
-    /// Not a number, or one that is too small or too large.
-    #[error("ERR {0:?} is no number from {1} to {2}")]
+    /// An argument is not a number between the given minimum and maximum.
+    #[error("ERR {0:?} is not a number from {1} to {2}")]
     Number(String, u64, u64),
-    /// Something that no client tells of its library, in the words of Redis 7.2.
+    /// An unknown attribute in `CLIENT SETINFO`. The text is that of Redis 7.2.
     #[error("ERR Unrecognized option '{0}'")]
     Attribute(String),
-    /// No kind of connections.
+    /// An unknown client type.
     #[error("ERR Unknown client type '{0}'")]
     ClientType(String),
-    /// No number of a connection that is to be listed.
+    /// An invalid id in `CLIENT LIST`.
     #[error("ERR Invalid client ID")]
     ClientId,
-    /// No number of a connection that is to end.
+    /// An invalid id in `CLIENT KILL`.
     #[error("ERR client-id should be greater than 0")]
     ClientIdToKill,
-    /// No user.
+    /// An unknown user in `CLIENT KILL`.
     #[error("ERR No such user '{0}'")]
     User(String),
-    /// A password, in HELLO.
+    /// `HELLO` has the `AUTH` option.
     #[error(
-        "ERR there are no users here: let only those reach a node whom you trust, and connect without a password; \
-         nothing was done"
+        "ERR authentication is not supported: connect without a password, and restrict network access to trusted \
+         clients; nothing was done"
     )]
     NoUsers,
-    /// Another database than 0.
-    #[error("ERR DB index is out of range: there is one database, 0")]
+    /// `SELECT` names a database other than 0.
+    #[error("ERR DB index is out of range: only database 0 exists")]
     Database,
-    /// A version of the protocol that we do not speak.
+    /// `HELLO` requests an unsupported protocol version.
     #[error("NOPROTO unsupported protocol version")]
     Protocol,
-    /// No version of the protocol.
+    /// The protocol version in `HELLO` is not an integer.
     #[error("ERR Protocol version is not an integer or out of range")]
     NoProtocol,
-    /// An option that HELLO never had, or one without what has to follow.
+    /// An option of `HELLO` is unknown, or lacks its argument.
     #[error("ERR Syntax error in HELLO option '{0}'")]
     Hello(String),
 }
 
-/// The part of a text that an error may repeat.
+/// Returns the first 64 bytes of an argument as text, to quote in an error.
 pub fn shown(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&bytes[..bytes.len().min(64)]).into_owned()
 }
 
-/// The beginning of a command's arguments, as Redis repeats it.
+/// Formats the start of a command's arguments as in Redis's "unknown command" error.
 pub fn beginning<'a>(args: impl Iterator<Item = &'a [u8]>) -> String {
     const MOST: usize = 128;
     let mut told = String::new();
     for arg in args {
         let Some(room) = MOST.checked_sub(told.len()).filter(|room| *room > 0) else { break };
-        // It takes a zero byte for the end.
+        // Redis stops at a NUL byte.
         let arg = arg.split(|byte| *byte == 0).next().unwrap_or_default();
         let arg = String::from_utf8_lossy(&arg[..arg.len().min(room)]);
         told += &format!("'{arg}' ");
@@ -141,10 +141,10 @@ pub fn beginning<'a>(args: impl Iterator<Item = &'a [u8]>) -> String {
     told
 }
 
-/// A number that may be negative.
+/// Parses a signed integer as strictly as Redis does.
 pub fn integer(bytes: &[u8]) -> Result<i64, CommandError> {
     let number = std::str::from_utf8(bytes).ok().and_then(|text| text.parse().ok());
-    // Written as Redis takes it: without a plus, and without zeros in front.
+    // Redis accepts neither a plus sign nor leading zeros.
     let is_plain = |number: &i64| number.to_string().as_bytes() == bytes;
     number.filter(is_plain).ok_or(CommandError::Integer)
 }

@@ -1,5 +1,5 @@
-//! The protocol of Redis clients: framing, replies and commands. Pure and bounded: no I/O, and no
-//! memory by a length that a client declares.
+//! The Redis protocol (RESP): framing, replies and commands. It does no I/O, and never allocates by a length that a
+//! client declares.
 //!
 //! Source: Redis serialization protocol specification, RESP2 and RESP3.
 

@@ -1,28 +1,28 @@
-//! Deadlines of values, as clients say them and as they are told.
+//! Expiry times and TTLs, as commands specify and report them.
 
 use super::error::{CommandError, integer};
 use crate::core::time::{Deadline, Timestamp};
 
 /// The latest expiry time that Redis accepts, in milliseconds since the Unix epoch.
 const MAX_TIME_MS: u64 = i64::MAX as u64;
-/// The longest TTL that it accepts, reckoned from a date in the past (November 2023) because the parser has no clock.
+/// The longest TTL that Redis accepts, measured from a past date (November 2023) because the parser has no clock.
 const MAX_TTL_MS: u64 = MAX_TIME_MS - 1_700_000_000_000;
 
-/// What times are counted in.
+/// The time unit of a command's argument or reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     /// Seconds.
     Seconds,
-    /// Thousandths of them.
+    /// Milliseconds.
     Milliseconds,
 }
 
-/// Until when a value is to be there.
+/// The expiry of a value, as a command specifies it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Until {
-    /// For so many milliseconds from now on.
+    /// A TTL, in milliseconds from now.
     For(u64),
-    /// Up to a time.
+    /// An absolute expiry time.
     At(Deadline),
 }
 
@@ -34,7 +34,7 @@ impl Unit {
         }
     }
 
-    /// So many milliseconds in this unit: rounded, as Redis does.
+    /// Converts milliseconds to this unit, rounding to the nearest as Redis does.
     pub fn count(self, ms: u64) -> i64 {
         let count = (ms + self.in_ms() / 2) / self.in_ms();
         i64::try_from(count).unwrap_or(i64::MAX)
@@ -54,12 +54,12 @@ impl Unit {
 }
 
 impl Until {
-    /// For so long, as an argument of a command says.
+    /// Parses a TTL argument. `command` names the command in the error.
     pub fn after(unit: Unit, time: &[u8], command: &'static str) -> Result<Self, CommandError> {
         unit.parse(time, MAX_TTL_MS, command).map(Self::For)
     }
 
-    /// What an option of SET says. None: it is no such option.
+    /// Parses SET's `EX`, `PX`, `EXAT` or `PXAT` option. Returns `None` if `word` is none of them.
     pub fn option(word: &[u8], time: Option<&[u8]>) -> Option<Result<Self, CommandError>> {
         let all = [
             ("EX", Unit::Seconds, false),
@@ -74,7 +74,7 @@ impl Until {
         Some(ms.map(|ms| if is_time { Self::At(capped(ms)) } else { Self::For(ms) }))
     }
 
-    /// The deadline, by a clock.
+    /// Returns the absolute expiry time, given the current time.
     pub fn deadline(self, now: Timestamp) -> Deadline {
         match self {
             Self::At(deadline) => deadline,
@@ -83,9 +83,9 @@ impl Until {
     }
 }
 
-/// An expiry time, capped at the latest that a record can hold: about two million years from now.
+/// Caps an expiry time at the latest that a record can hold: about two million years from now.
 fn capped(ms: u64) -> Deadline {
-    Deadline::try_from(ms.min(Deadline::MOST_MS)).expect("it is not zero")
+    Deadline::try_from(ms.min(Deadline::MOST_MS)).expect("the expiry time is positive")
 }
 
 #[cfg(test)]

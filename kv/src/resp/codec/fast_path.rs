@@ -1,26 +1,26 @@
-//! GET and SET without options, as client libraries send them. Most commands are these, and they are found here without a list
-//! of arguments and without a copy. Anything else, and anything that is wrong or not complete, is for `frame.rs` to judge.
+//! Zero-copy parser for GET and SET without options, as client libraries send them. These are the most common commands,
+//! and parsing them here needs no argument list. Any other, malformed or incomplete input is left to `frame.rs`.
 
 use std::ops::Range;
 
-/// Where the name of such a command is among its bytes.
+/// The range of the command name within a plain GET or SET.
 pub const NAME: Range<usize> = 8..11;
 
-/// No argument has a length with more digits.
+/// Maximum number of digits in the length of a valid argument.
 const MOST_DIGITS: usize = 7;
 
-/// A plain GET or SET.
+/// A GET or SET without options, borrowed from the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Plain<'a> {
-    /// The key. Nobody has checked its length.
+    /// The key. Its length has not been checked.
     pub key: &'a [u8],
-    /// The value of a SET. None: it is a GET.
+    /// The value of a SET, or `None` for a GET.
     pub value: Option<&'a [u8]>,
-    /// The bytes of the whole command.
+    /// The size of the entire command, in bytes.
     pub size: usize,
 }
 
-/// The command at the beginning of some bytes, if it is plain and complete.
+/// Parses the command at the start of `bytes`, if it is a complete GET or SET without options.
 #[inline]
 pub fn parse(bytes: &[u8]) -> Option<Plain<'_>> {
     let (head, rest) = bytes.split_first_chunk::<13>()?;
@@ -54,7 +54,7 @@ pub fn parse(bytes: &[u8]) -> Option<Plain<'_>> {
     Some(Plain { key, value, size: bytes.len() - rest.len() })
 }
 
-/// The bulk string at the beginning of some bytes, and what follows it.
+/// Parses the bulk string at the start of `bytes`. Returns it and the remaining bytes.
 #[inline]
 fn bulk(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let [b'$', first @ b'0'..=b'9', rest @ ..] = bytes else { return None };
@@ -87,7 +87,7 @@ mod tests {
         })
     }
 
-    /// What the parser of all commands makes of the bytes, if that is a plain command.
+    /// Returns the general parser's result, if that is a plain GET or SET.
     fn by_the_parser(bytes: &[u8]) -> Option<(Vec<u8>, Option<Vec<u8>>, usize)> {
         let mut parser = Parser::default();
         let Ok(Parsed::Command(size)) = parser.parse(bytes) else { return None };

@@ -1,4 +1,4 @@
-//! From bytes to the arguments of a command: arrays of bulk strings, and inline commands.
+//! Command framing: splits input into arguments, from arrays of bulk strings or from inline commands.
 
 use std::ops::Range;
 
@@ -8,108 +8,106 @@ use super::{
     http_guard, inline,
 };
 
-/// The most arguments of a command.
+/// Maximum number of arguments of a command.
 pub const MAX_ARGS: usize = 1_048_576;
-/// The longest argument, in bytes.
+/// Maximum length of an argument, in bytes.
 pub const MAX_BULK: usize = 1_024 * 1_024;
-/// The longest inline command, in bytes.
+/// Maximum length of an inline command, in bytes.
 pub const MAX_INLINE: usize = 64 * 1_024;
-/// The longest command, in bytes, where a parser is told no other bound.
+/// Default maximum size of a command, in bytes.
 pub const MAX_COMMAND: usize = 64 * 1_024 * 1_024;
-/// The longest line that declares a length: a sign, digits, and the line's end.
+/// Maximum length of a line that declares a length, with its sign, digits and terminator.
 const MAX_HEADER: usize = 24;
-/// What a length may declare, as in Redis. What is over our own limits is skipped up to here.
+/// The largest lengths that may be declared, as in Redis. A command between Orrery's limits and these is skipped;
+/// beyond these it is a protocol error.
 const MOST_DECLARED_ARGS: u64 = 2_147_483_647;
 const MOST_DECLARED_BYTES: u64 = 512 * 1_024 * 1_024;
 
-/// Why bytes are no command. The connection cannot go on: what follows has no known beginning.
+/// A protocol error. The connection must close, because the start of the next command is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// A length that is no number, or negative.
+    /// A length is negative or not a number.
     #[error("Protocol error: invalid {0} length")]
     Length(&'static str),
-    /// A length over its limit.
+    /// A length exceeds its limit.
     #[error("Protocol error: {what} length {given} is over the limit of {limit}")]
     TooLong {
-        /// What is too long.
+        /// The kind of length: `bulk`, `multibulk` or `inline`.
         what: &'static str,
-        /// What was declared, or has come so far.
+        /// The declared length, or the length received so far.
         given: u64,
         /// The limit.
         limit: u64,
     },
-    /// Something else where an argument should begin.
+    /// This byte appears where `$` should start an argument.
     #[error("Protocol error: expected '$', got '{}'", .0.escape_ascii())]
     NoBulk(u8),
-    /// An argument that does not end where it should.
+    /// An argument is not followed by CRLF.
     #[error("Protocol error: an argument is not followed by CRLF")]
     NoEnd,
-    /// A quote of an inline command that does not end, or that no space follows.
+    /// An inline command has an unclosed quote, or a closing quote that no space follows.
     #[error("Protocol error: unbalanced quotes in request")]
     Quotes,
-    /// This is HTTP: a web page may be behind it, and nothing of it is to be done.
-    #[error("Protocol error: this is HTTP")]
+    /// The input is HTTP. It may come from a web page, so none of it may be executed.
+    #[error("Protocol error: HTTP is not supported")]
     Http,
 }
 
-/// Why a command was skipped. Nothing of it was done, and the connection goes on.
+/// The limit that a skipped command exceeded. The command had no effect, and the connection stays usable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TooMuch {
-    /// Too many arguments.
-    #[error(
-        "ERR a command has at most {MAX_ARGS} arguments, and this one has {0}; nothing was done"
-    )]
+    /// The command has this many arguments, more than [`MAX_ARGS`].
+    #[error("ERR command with {0} arguments exceeds the limit of {MAX_ARGS}; nothing was done")]
     Args(usize),
-    /// Too long an argument.
-    #[error(
-        "ERR an argument has at most {MAX_BULK} bytes, and one of these has {0}; nothing was done"
-    )]
+    /// An argument has this many bytes, more than [`MAX_BULK`].
+    #[error("ERR argument of {0} bytes exceeds the limit of {MAX_BULK}; nothing was done")]
     Arg(usize),
-    /// Too many bytes in all.
-    #[error("ERR a command has at most {0} bytes here; nothing was done. Send it in parts")]
+    /// The command's total size exceeds this limit, in bytes.
+    #[error(
+        "ERR command exceeds the limit of {0} bytes; nothing was done. Split it into smaller commands"
+    )]
     Bytes(usize),
 }
 
-/// What a look at the buffer gave.
+/// The result of one call to [`Parser::parse`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Parsed {
-    /// A command that takes so many bytes; its arguments are told by [`Parser::args`].
+    /// A command of this many bytes. [`Parser::args`] returns its arguments.
     Command(usize),
-    /// So many bytes that ask for nothing: an empty line, an empty array, or a part of a command that is
-    /// skipped.
+    /// This many bytes to discard: an empty line, an empty array, or part of a command that is being skipped.
     Nothing(usize),
-    /// So many bytes end a command that was skipped.
+    /// The last this many bytes of a skipped command.
     Skipped(usize, TooMuch),
     /// The command is not complete yet.
     Incomplete,
 }
 
-/// Finds commands in a buffer. Keeps its place in a command that is not complete, so that bytes are
-/// looked at once however they trickle in.
+/// An incremental command parser. It keeps its position in an incomplete command, so that it scans each byte only once,
+/// however the input is split.
 #[derive(Debug)]
 pub struct Parser {
     args: Vec<Range<usize>>,
-    /// The words of an inline command, without their quotes.
+    /// The words of an inline command, unquoted.
     line: Vec<u8>,
     is_inline: bool,
-    /// Where to go on, from the beginning of the command.
+    /// The offset at which to resume, from the start of the command.
     at: usize,
     state: State,
     most_bytes: usize,
 }
 
-/// How far a command is.
+/// The parser's progress within a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// Its first byte is still to come, or the end of its first line.
+    /// Waiting for the first byte, or for the end of the first line.
     Begins,
-    /// So many arguments are still to come.
+    /// Waiting for this many more arguments.
     Takes(usize),
-    /// It is too much: its bytes are passed over as they come, and are not kept.
+    /// The command exceeds a limit, so its bytes are discarded as they arrive.
     Skips { missing: usize, part: Part, why: TooMuch },
 }
 
-/// The part of an argument that is to be skipped next.
+/// The part of an argument to skip next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
     Header,
@@ -124,31 +122,31 @@ impl Default for Parser {
 }
 
 impl Parser {
-    /// A parser of commands of so many bytes at most.
+    /// Creates a parser that skips commands larger than `max_bytes`.
     pub fn new(most_bytes: usize) -> Self {
         let (args, line) = (Vec::new(), Vec::new());
         Self { args, line, is_inline: false, at: 0, state: State::Begins, most_bytes }
     }
 
-    /// The arguments of the command that was found last, in the bytes that it was found in.
+    /// Returns the arguments of the last parsed command. `buffer` must be the one that it was parsed from.
     pub fn args<'a>(&'a self, buffer: &'a [u8]) -> Args<'a> {
         Args::new(if self.is_inline { &self.line } else { buffer }, &self.args)
     }
 
-    /// Gives back the memory of a large command, if none is under way.
+    /// Frees the memory of a large command, unless one is partly parsed.
     pub fn shrink(&mut self) {
         if self.state == State::Begins {
             (self.args, self.line) = (Vec::new(), Vec::new());
         }
     }
 
-    /// The memory that it holds, in bytes.
+    /// Returns the parser's heap usage, in bytes.
     pub fn held(&self) -> usize {
         self.args.capacity() * size_of::<Range<usize>>() + self.line.capacity()
     }
 
-    /// The command at the beginning of `buffer`, if it is a plain GET or SET and not too long. What [`Parser::parse`] had
-    /// found of it is forgotten: it may be asked again, about this command or about the next one.
+    /// Parses the command at the start of `buffer`, if it is a plain GET or SET within the size limit. On success,
+    /// discards the progress of [`Parser::parse`], which may then be called for this command or for the next.
     #[inline]
     pub fn plain<'a>(&mut self, buffer: &'a [u8]) -> Option<Plain<'a>> {
         if matches!(self.state, State::Skips { .. }) {
@@ -159,8 +157,8 @@ impl Parser {
         Some(plain)
     }
 
-    /// Looks for a command at the beginning of `buffer`. After [`Parsed::Incomplete`] call it again
-    /// with the same bytes and more; after the others, with what follows.
+    /// Parses the command at the start of `buffer`. After [`Parsed::Incomplete`], call it again with the same bytes and
+    /// more. After any other result, call it with the bytes that follow.
     pub fn parse(&mut self, buffer: &[u8]) -> Result<Parsed, FrameError> {
         let parsed = match self.state {
             State::Begins => self.begin(buffer)?,
@@ -169,7 +167,7 @@ impl Parser {
         };
         match parsed {
             Parsed::Incomplete => {}
-            // More of the same command is to be skipped.
+            // The command is still being skipped.
             Parsed::Nothing(_) if matches!(self.state, State::Skips { .. }) => self.at = 0,
             Parsed::Command(_) | Parsed::Nothing(_) | Parsed::Skipped(..) => {
                 (self.at, self.state) = (0, State::Begins);
@@ -183,7 +181,7 @@ impl Parser {
         self.line.clear();
         match buffer.first() {
             None => return Ok(Parsed::Incomplete),
-            // As in Redis, fewer arguments than none are none.
+            // As in Redis, a negative count means an empty array.
             Some(b'*') if buffer.get(1) == Some(&b'-') => {
                 let end = length(buffer, 2, "multibulk", MOST_DECLARED_ARGS)?;
                 return Ok(end.map_or(Parsed::Incomplete, |(_, end)| Parsed::Nothing(end)));
@@ -232,7 +230,7 @@ impl Parser {
         Ok(Parsed::Command(self.at))
     }
 
-    /// From here on the command is skipped: so many bytes of it are known.
+    /// Starts to skip the command, of which `consumed` bytes are already parsed.
     fn too_much(&mut self, known: usize, missing: usize, part: Part, why: TooMuch) -> Parsed {
         self.args = Vec::new();
         self.state = State::Skips { missing, part, why };
@@ -313,7 +311,7 @@ impl Parser {
     }
 }
 
-/// The arguments of a command of which only the first bytes are there. What is missing is said as in the slow log of Redis.
+/// Parses the arguments of a truncated command. The missing part is described as in Redis's slow log.
 pub fn beginning(bytes: &[u8]) -> Vec<Vec<u8>> {
     let Some(b'*') = bytes.first() else {
         let words = bytes.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
@@ -340,8 +338,8 @@ pub fn beginning(bytes: &[u8]) -> Vec<Vec<u8>> {
     args
 }
 
-/// The length of the argument whose header begins there, and where its bytes begin. None: the header is
-/// not complete.
+/// Parses the argument header at offset `at`. Returns the argument's length and offset, or `None` if the header is
+/// incomplete.
 fn argument(buffer: &[u8], at: usize) -> Result<Option<(usize, usize)>, FrameError> {
     match buffer.get(at) {
         None => Ok(None),
@@ -350,7 +348,7 @@ fn argument(buffer: &[u8], at: usize) -> Result<Option<(usize, usize)>, FrameErr
     }
 }
 
-/// Whether an argument that ends there is followed by what has to follow. False: it is still to come.
+/// Checks for CRLF at offset `end`. Returns false if those bytes have not arrived yet.
 fn ends(buffer: &[u8], end: usize) -> Result<bool, FrameError> {
     match buffer.get(end..end + 2) {
         None => Ok(false),
@@ -359,7 +357,7 @@ fn ends(buffer: &[u8], end: usize) -> Result<bool, FrameError> {
     }
 }
 
-/// A declared length, and where what it is about begins. None: the line is not complete.
+/// Parses a declared length. Returns it and the offset after its line, or `None` if the line is incomplete.
 fn length(
     buffer: &[u8],
     from: usize,
@@ -399,10 +397,10 @@ mod tests {
 
     type Found = Result<Vec<Vec<Vec<u8>>>, FrameError>;
 
-    /// So few bytes are a large command here that random ones are too much often.
+    /// A size limit so low that random commands often exceed it.
     const MOST: usize = 40;
 
-    /// All commands in some bytes that come in pieces; one word where a command was skipped.
+    /// Parses all commands from input that arrives in pieces. A skipped command yields its error as a single word.
     fn commands(pieces: &[&[u8]]) -> Found {
         commands_of(Parser::new(MOST), pieces)
     }
@@ -426,7 +424,11 @@ mod tests {
                     Parsed::Incomplete => break,
                 }
             }
-            assert!(buffer.len() <= MAX_COMMAND + MAX_HEADER, "{} bytes are kept", buffer.len());
+            assert!(
+                buffer.len() <= MAX_COMMAND + MAX_HEADER,
+                "{} bytes are buffered",
+                buffer.len()
+            );
         }
         Ok(found)
     }
@@ -519,9 +521,9 @@ mod tests {
         .concat();
         let large = [b"*5\r\n".to_vec(), b"$6\r\n\r\nabcd\r\n".repeat(5)].concat();
         for (command, why) in [
-            (many, "1048576 arguments, and this one has 1048577"),
-            (long, "1048576 bytes, and one of these has 1048577"),
-            (large, "40 bytes here"),
+            (many, "1048577 arguments exceeds the limit of 1048576"),
+            (long, "1048577 bytes exceeds the limit of 1048576"),
+            (large, "exceeds the limit of 40 bytes"),
         ] {
             let bytes =
                 [&command, b"PING\r\n".as_slice(), &command, b"*1\r\n$4\r\nPING\r\n"].concat();

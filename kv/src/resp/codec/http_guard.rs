@@ -1,15 +1,15 @@
-//! Keeps web pages out: a browser can be made to send HTTP to any port, and a line of an HTTP request, or
-//! of its body, could be a command.
+//! Cross-protocol scripting guard. A web page can make a browser send HTTP to any port, and a line of the request or of
+//! its body could be a valid command.
 
-/// Whether this cannot be the first word of a command, in a line or in an array: `POST` and `Host:`, as in
-/// Redis.
+/// Returns whether a command name, inline or in an array, reveals HTTP: `POST` or `Host:`, as in Redis.
 pub fn is_forbidden(word: &[u8]) -> bool {
     word.eq_ignore_ascii_case(b"POST") || word.eq_ignore_ascii_case(b"Host:")
 }
 
-/// Whether a line is the first one of an HTTP request, of whatever method: a page that reached this port
-/// under its own name (by DNS rebinding) may choose `SET` as its method, too. Redis has no such rule. Who
-/// wants such a last word in an inline command writes it in quotes.
+/// Returns whether a line is an HTTP request line, with any method.
+///
+/// Redis has no such check, but a page that reaches this port under its own origin, by DNS rebinding, can choose `SET`
+/// as its method. To end an inline command with a word such as `HTTP/1.1`, quote it.
 pub fn is_request(line: &[u8]) -> bool {
     let line = line.trim_ascii_end();
     let Some(space) = line.iter().rposition(u8::is_ascii_whitespace) else { return false };

@@ -1,18 +1,17 @@
-//! Inline commands: a line of words, as a person types it, with the quotes of redis-cli.
+//! Inline commands: a line of words as a person types it, with redis-cli's quoting rules.
 
 use std::ops::Range;
 
-/// A quote that does not end, or that something other than a space follows.
+/// A quote is not closed, or its closing quote is not followed by a space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unbalanced;
 
-/// Splits a line (without its end) into words, whose bytes are added to `text` and whose places there to
-/// `words`.
+/// Splits a line, without its terminator, into words. Appends their bytes to `text`, and their ranges in it to `words`.
 ///
-/// The rules are those of Redis (`sdssplitargs`): within double quotes `\n`, `\r`, `\t`, `\b`, `\a` and
-/// `\xHH` are bytes, and a backslash takes any other byte as it is; within single quotes only `\'` does.
-/// A closing quote ends the word, so that a space has to follow. One rule is not taken over: a zero byte
-/// is a byte like others, where Redis stops and drops the rest of the line in silence.
+/// The rules are those of Redis's `sdssplitargs`. Within double quotes, `\n`, `\r`, `\t`, `\b`, `\a` and `\xHH` are
+/// escapes, and a backslash makes any other byte literal. Within single quotes, only `\'` is an escape. A closing quote
+/// ends the word, so a space must follow it. Unlike in Redis, which silently drops the rest of the line, a NUL is an
+/// ordinary byte.
 pub fn split(
     line: &[u8],
     text: &mut Vec<u8>,
@@ -31,12 +30,12 @@ pub fn split(
     }
 }
 
-/// What separates words, as `isspace` of C has it.
+/// Returns whether a byte separates words, like C's `isspace`.
 fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\n' | 0x0b | 0x0c | b'\r')
 }
 
-/// Takes a word: what follows it.
+/// Appends one word to `text`, and returns the rest of the line.
 fn word<'a>(mut rest: &'a [u8], text: &mut Vec<u8>) -> Result<&'a [u8], Unbalanced> {
     loop {
         rest = match rest {
@@ -101,7 +100,7 @@ fn escaped_byte(byte: u8) -> u8 {
     }
 }
 
-/// The value of a hexadecimal digit.
+/// Returns the value of a hexadecimal digit.
 fn hex(digit: u8) -> u8 {
     match digit {
         b'0'..=b'9' => digit - b'0',
@@ -146,7 +145,7 @@ mod tests {
         }
     }
 
-    /// As redis-cli shows bytes.
+    /// Quotes bytes as redis-cli prints them.
     fn in_double_quotes(word: &[u8]) -> Vec<u8> {
         let mut quoted = vec![b'"'];
         for byte in word {
@@ -179,7 +178,7 @@ mod tests {
                 (prop::collection::vec(any::<u8>(), 0..12), any::<bool>()), 0..6),
         ) {
             let quote = |(word, double): &(Vec<u8>, bool)| match double {
-                // A backslash before a single quote would be taken as the quote's.
+                // Within single quotes, a trailing backslash would escape the closing quote.
                 false if !word.contains(&b'\\') => in_single_quotes(word),
                 _ => in_double_quotes(word),
             };

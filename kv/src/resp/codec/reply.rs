@@ -1,35 +1,35 @@
-//! Replies as bytes, in the dialect that a connection asked for.
+//! Reply encoders for RESP2 and RESP3. Each appends to a buffer.
 
-/// Which version of the protocol a connection speaks.
+/// The protocol version of a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Dialect {
-    /// RESP2, until `HELLO 3`.
+    /// RESP2, the default until the client sends `HELLO 3`.
     #[default]
     Resp2,
     /// RESP3.
     Resp3,
 }
 
-/// `+text`.
+/// Encodes a simple string: `+text`.
 pub fn simple(out: &mut Vec<u8>, text: &str) {
     out.push(b'+');
     out.extend_from_slice(text.as_bytes());
     out.extend_from_slice(b"\r\n");
 }
 
-/// `-text`, which should begin with a word in capitals. A line break would end it early.
+/// Encodes an error: `-text`. The text should start with an uppercase code. Line breaks become spaces.
 pub fn error(out: &mut Vec<u8>, text: &str) {
     out.push(b'-');
     out.extend(text.bytes().map(|byte| if byte == b'\r' || byte == b'\n' { b' ' } else { byte }));
     out.extend_from_slice(b"\r\n");
 }
 
-/// `:number`.
+/// Encodes a non-negative integer: `:number`.
 pub fn integer(out: &mut Vec<u8>, value: usize) {
     header(out, b':', value);
 }
 
-/// `:number`, which may be negative.
+/// Encodes a signed integer: `:number`.
 pub fn signed(out: &mut Vec<u8>, value: i64) {
     match usize::try_from(value) {
         Ok(value) => integer(out, value),
@@ -37,14 +37,14 @@ pub fn signed(out: &mut Vec<u8>, value: i64) {
     }
 }
 
-/// `$length`, and the bytes.
+/// Encodes a bulk string: `$length`, then the bytes.
 pub fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
     header(out, b'$', bytes.len());
     out.extend_from_slice(bytes);
     out.extend_from_slice(b"\r\n");
 }
 
-/// Nothing.
+/// Encodes a null.
 pub fn null(out: &mut Vec<u8>, dialect: Dialect) {
     out.extend_from_slice(match dialect {
         Dialect::Resp2 => b"$-1\r\n",
@@ -52,7 +52,7 @@ pub fn null(out: &mut Vec<u8>, dialect: Dialect) {
     });
 }
 
-/// Text that is to be shown as it is.
+/// Encodes preformatted text: a verbatim string in RESP3, and a bulk string in RESP2.
 pub fn verbatim(out: &mut Vec<u8>, text: &str, dialect: Dialect) {
     match dialect {
         Dialect::Resp2 => bulk(out, text.as_bytes()),
@@ -65,12 +65,12 @@ pub fn verbatim(out: &mut Vec<u8>, text: &str, dialect: Dialect) {
     }
 }
 
-/// So many replies follow.
+/// Encodes the header of an array. The caller appends the elements.
 pub fn array(out: &mut Vec<u8>, length: usize) {
     header(out, b'*', length);
 }
 
-/// So many pairs of replies follow.
+/// Encodes the header of a map, which is a flat array in RESP2. The caller appends the keys and values.
 pub fn map(out: &mut Vec<u8>, pairs: usize, dialect: Dialect) {
     match dialect {
         Dialect::Resp2 => header(out, b'*', 2 * pairs),
@@ -78,7 +78,7 @@ pub fn map(out: &mut Vec<u8>, pairs: usize, dialect: Dialect) {
     }
 }
 
-/// So many replies follow, in no order.
+/// Encodes the header of a set, which is an array in RESP2. The caller appends the elements.
 pub fn set(out: &mut Vec<u8>, length: usize, dialect: Dialect) {
     match dialect {
         Dialect::Resp2 => array(out, length),
@@ -86,7 +86,7 @@ pub fn set(out: &mut Vec<u8>, length: usize, dialect: Dialect) {
     }
 }
 
-/// A command, as clients send it.
+/// Encodes an array of bulk strings, which is how clients send a command.
 pub fn command<A: AsRef<[u8]>>(out: &mut Vec<u8>, args: &[A]) {
     array(out, args.len());
     for arg in args {
@@ -96,7 +96,7 @@ pub fn command<A: AsRef<[u8]>>(out: &mut Vec<u8>, args: &[A]) {
 
 fn header(out: &mut Vec<u8>, kind: u8, value: usize) {
     out.push(kind);
-    // The digits from the last: most lengths have one or two.
+    // Write the digits from last to first. Most lengths have only one or two.
     let mut digits = [0; 20];
     let (mut at, mut rest) = (digits.len(), value);
     loop {

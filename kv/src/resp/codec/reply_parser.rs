@@ -1,31 +1,31 @@
-//! What a node answered, as clients of ours read it. They never ask for RESP3.
+//! Reply parser for Orrery's own clients. It handles only RESP2, because they never request RESP3.
 
-/// The longest text or value in an answer, in bytes; and the most parts of one.
+/// Maximum length of a string in a reply, in bytes, and maximum number of array elements.
 const MOST: usize = 4 * 1024 * 1024;
-/// The longest answer that is taken, in bytes.
+/// Maximum size of an entire reply, in bytes.
 const LONGEST: usize = 16 * MOST;
-/// How deep answers lie in others, at most: those of `CLUSTER SLOTS` are the deepest.
+/// Maximum nesting depth of arrays. `CLUSTER SLOTS` has the deepest reply.
 const DEEPEST: usize = 4;
 
-/// What a node answers.
+/// A RESP2 reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// `+text`
+    /// A simple string: `+text`.
     Text(String),
-    /// `$…`
+    /// A bulk string: `$length`, then the bytes.
     Bytes(Vec<u8>),
-    /// `:number`
+    /// An integer: `:number`.
     Number(i64),
-    /// `$-1`
+    /// A null bulk string: `$-1`.
     Nothing,
-    /// `-text`
+    /// An error: `-text`.
     Error(String),
-    /// `*…`
+    /// An array: `*length`, then the elements.
     All(Vec<Answer>),
 }
 
 impl Answer {
-    /// The text of an answer that is one.
+    /// Returns the contents of a bulk string that is valid UTF-8, and `None` for any other reply.
     pub fn text(self) -> Option<String> {
         match self {
             Self::Bytes(bytes) => String::from_utf8(bytes).ok(),
@@ -33,13 +33,13 @@ impl Answer {
         }
     }
 
-    /// Reads one from the beginning of what came: it, and its size. None: a part of it is still to come.
+    /// Parses the reply at the start of `input`. Returns it with its size in bytes, or `None` if it is incomplete.
     ///
     /// # Errors
     ///
-    /// It is none.
+    /// The input is not RESP2, or exceeds a size or nesting limit.
     pub fn read(input: &[u8]) -> Result<Option<(Self, usize)>, NoAnswer> {
-        // Nothing is made of a part of an answer: it comes again, with more.
+        // Check for completeness before allocating, because an incomplete reply is parsed again after every read.
         let (mut at, mut missing) = (0, 1);
         while missing > 0 {
             let Some(head) = Head::read(input, &mut at)? else { return Ok(None) };
@@ -72,18 +72,18 @@ impl Answer {
     }
 }
 
-/// Why bytes are no answer.
+/// The reason why bytes are not a valid reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoAnswer {
-    /// No node says such a thing.
-    #[error("this is not the Redis protocol")]
+    /// The bytes are not RESP2 as a node sends it.
+    #[error("reply is not in the Redis protocol")]
     Other,
-    /// No answer of ours is as long.
-    #[error("an answer is longer than any of a node")]
+    /// The reply is longer or more deeply nested than any that a node sends.
+    #[error("reply exceeds the size or nesting limit")]
     TooLong,
 }
 
-/// An answer without those that lie in it.
+/// A reply without its nested elements.
 enum Head<'a> {
     Text(&'a [u8]),
     Error(&'a [u8]),
@@ -94,7 +94,7 @@ enum Head<'a> {
 }
 
 impl<'a> Head<'a> {
-    /// Reads one, and moves behind it. None: a part of it is still to come.
+    /// Parses the head at offset `at`, and advances past it. Returns `None` if it is incomplete.
     fn read(input: &'a [u8], at: &mut usize) -> Result<Option<Self>, NoAnswer> {
         let rest = &input[*at..];
         let Some(end) = rest.iter().position(|byte| *byte == b'\r') else {

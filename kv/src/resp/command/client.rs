@@ -1,4 +1,4 @@
-//! What is asked of connections.
+//! Parsing of `CLIENT` subcommands.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use crate::resp::{
     table::spec::ClientWord,
 };
 
-/// What `CLIENT` is asked.
+/// A `CLIENT` subcommand.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientCommand<'a> {
     /// `CLIENT SETNAME name`
@@ -21,7 +21,7 @@ pub enum ClientCommand<'a> {
     Id,
     /// `CLIENT REPLY ON|OFF|SKIP`
     Reply(Replies),
-    /// `CLIENT DEADLINE milliseconds`; none: no earlier one than the node's.
+    /// `CLIENT DEADLINE milliseconds`. Zero becomes `None`: only the node's own timeout applies.
     Deadline(Option<Duration>),
     /// `CLIENT INFO`
     Info,
@@ -29,54 +29,54 @@ pub enum ClientCommand<'a> {
     List(Filter<'a>),
     /// `CLIENT KILL …`
     Kill {
-        /// Which ones.
+        /// The connections to close.
         filter: Filter<'a>,
-        /// Not the one that asks.
+        /// Exempt the calling connection (`SKIPME`).
         skips_me: bool,
-        /// As Redis has had it from the beginning: one address, and an error where nobody has it.
+        /// The legacy form `CLIENT KILL address`, which replies OK, or an error if no client has the address.
         is_old: bool,
     },
 }
 
-/// Which commands of a connection are answered.
+/// The `CLIENT REPLY` mode: which commands of a connection get replies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Replies {
-    /// All.
+    /// All commands.
     #[default]
     On,
-    /// None.
+    /// No commands.
     Off,
-    /// All but the next one.
+    /// All commands except the next one.
     Skip,
 }
 
-/// What a client tells of its library.
+/// An attribute of the client's library, for `CLIENT SETINFO`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Library {
-    /// Its name.
+    /// `LIB-NAME`
     Name,
-    /// Its version.
+    /// `LIB-VER`
     Version,
 }
 
-/// Which connections are meant: those that all of this is true of.
+/// A filter for `CLIENT LIST` and `CLIENT KILL`. A connection must satisfy every condition that is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter<'a> {
-    /// They have one of these numbers.
+    /// `ID`: the connection has one of these ids.
     pub numbers: Option<Vec<u64>>,
-    /// The client has this address.
+    /// `ADDR`: the client's address.
     pub address: Option<&'a [u8]>,
-    /// The node has this address.
+    /// `LADDR`: the node's address.
     pub local: Option<&'a [u8]>,
-    /// Servers of Redis know several kinds, and here are only clients: nobody is meant.
+    /// `TYPE` is not `normal`. Only Redis has the other types, so no connection matches.
     pub is_of_others: bool,
 }
 
-/// The only user. There is no way to have another one.
+/// The name of the only user.
 pub const USER: &str = "default";
 
 impl<'a> ClientCommand<'a> {
-    /// Takes the arguments of a subcommand. There are as many as its entry says.
+    /// Parses a subcommand's arguments. The caller has checked the arity.
     pub(crate) fn parse(word: ClientWord, args: Args<'a>) -> Result<Self, CommandError> {
         Ok(match word {
             ClientWord::SetName => Self::SetName(args.get(2)),
@@ -109,7 +109,7 @@ fn replies(word: &[u8]) -> Result<Replies, CommandError> {
     found.map(|(_, replies)| *replies).ok_or(CommandError::Syntax)
 }
 
-/// Whether a kind of connections is one that only servers of Redis have.
+/// Returns whether a client type is one that only Redis has, such as `replica` or `pubsub`.
 fn is_of_others(kind: &[u8]) -> Result<bool, CommandError> {
     let is = |name: &&str| kind.eq_ignore_ascii_case(name.as_bytes());
     match ["normal", "master", "replica", "slave", "pubsub"].iter().position(is) {
@@ -129,7 +129,7 @@ fn listed(args: Args<'_>) -> Result<Filter<'_>, CommandError> {
         [word, ref numbers @ ..] if word.eq_ignore_ascii_case(b"ID") && !numbers.is_empty() => {
             let number = |text: &&[u8]| integer(text).map_err(|_| CommandError::ClientId);
             let numbers: Vec<i64> = numbers.iter().map(number).collect::<Result<_, _>>()?;
-            // One that nobody can have is no error, and nobody has it.
+            // A negative id is not an error; it matches no connection.
             filter.numbers =
                 Some(numbers.into_iter().filter_map(|n| u64::try_from(n).ok()).collect());
         }

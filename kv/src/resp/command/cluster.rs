@@ -1,4 +1,4 @@
-//! What clients of Redis Cluster ask.
+//! Parsing of `CLUSTER` subcommands.
 
 use crate::{
     core::{
@@ -12,10 +12,10 @@ use crate::{
     },
 };
 
-/// How many keys `CLUSTER GETKEYSINSLOT` lists at most: its answer is built at once.
+/// Maximum number of keys per `CLUSTER GETKEYSINSLOT`, whose reply is built in one step.
 pub const MOST_KEYS: usize = 1_024;
 
-/// What `CLUSTER` is asked.
+/// A `CLUSTER` subcommand.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterCommand<'a> {
     /// `CLUSTER SLOTS`
@@ -39,7 +39,7 @@ pub enum ClusterCommand<'a> {
 }
 
 impl<'a> ClusterCommand<'a> {
-    /// Takes the arguments of a subcommand. There are as many as its entry says.
+    /// Parses a subcommand's arguments. The caller has checked the arity.
     pub(crate) fn parse(
         word: ClusterWord,
         args: Args<'a>,

@@ -1,10 +1,10 @@
-//! Patterns of keys and of names, as Redis takes them: `*` for any bytes, `?` for one, `[a-c]` for one of some, `[^a-c]`
-//! for one of the others, and a backslash before a byte that is meant as it is.
+//! Glob patterns, as in Redis. `*` matches any bytes, `?` one byte, `[a-c]` one byte in a class, and `[^a-c]` one byte
+//! outside it. A backslash makes the next byte literal.
 
 /// The maximum length of a pattern in bytes: enough for the longest key with every byte in brackets.
 pub const MAX_PATTERN_BYTES: usize = 2_048;
 
-/// The words of state that the longest pattern needs.
+/// The number of 64-bit state words that the longest pattern needs.
 const MAX_WORDS: usize = MAX_PATTERN_BYTES / 64 + 1;
 
 /// A pattern exceeds [`MAX_PATTERN_BYTES`]. The field is its length.
@@ -57,7 +57,7 @@ impl Pattern {
         Ok(Self { elements, stars, enters })
     }
 
-    /// Whether a text matches.
+    /// Returns whether `text` matches the pattern.
     pub fn matches(&self, text: &[u8]) -> bool {
         if text.len() < self.elements {
             return false;
@@ -83,11 +83,12 @@ impl Pattern {
     }
 }
 
-/// Whether a text matches a pattern. It costs up to the product of their lengths: use [`Pattern`] for keys.
+/// Returns whether `text` matches a pattern, by backtracking. The cost is up to the product of their lengths, so use
+/// [`Pattern`] for keys.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut at, mut place) = (0, 0);
-    // Behind the last star, and where the text is that it does not cover yet. It covers more of it where the rest does not
-    // fit: stars before it need not be looked at again.
+    // The pattern offset after the last star, and the text offset up to which that star has matched. On a mismatch the
+    // star takes one more byte; earlier stars never need to be revisited.
     let mut star: Option<(usize, usize)> = None;
     loop {
         if pattern.get(at) == Some(&b'*') {
@@ -107,7 +108,7 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     }
 }
 
-/// Whether a byte is what a pattern begins with, and how long that is.
+/// Returns whether `byte` matches the pattern's first element, and that element's length.
 fn one(pattern: &[u8], byte: u8) -> (bool, usize) {
     match pattern {
         [b'?', ..] => (true, 1),
@@ -121,13 +122,13 @@ fn one(pattern: &[u8], byte: u8) -> (bool, usize) {
     }
 }
 
-/// Whether a byte is one of those between brackets, of which the first is gone; and how long the rest is, with the last.
+/// Returns whether `byte` matches a class, and the class's length including `]`. `pattern` starts after the `[`.
 fn class(pattern: &[u8], byte: u8) -> (bool, usize) {
     let is_other = pattern.first() == Some(&b'^');
     let (mut at, mut is_in) = (usize::from(is_other), false);
     loop {
         let (range, length) = match &pattern[at..] {
-            // Without an end, it ends with the pattern.
+            // An unclosed class ends with the pattern.
             [] => return (is_in != is_other, at),
             [b']', ..] => return (is_in != is_other, at + 1),
             [b'\\', meant, ..] => (*meant..=*meant, 2),
@@ -145,7 +146,7 @@ mod tests {
 
     use super::*;
 
-    /// What redis-server 7.0.15 says to `SCAN 0 MATCH`.
+    /// The expected results are those of `SCAN 0 MATCH` in redis-server 7.0.15.
     #[test]
     fn patterns_match_what_they_match_in_redis() {
         for (pattern, yes, no) in [
@@ -186,7 +187,7 @@ mod tests {
         assert!(Pattern::new(&literal).unwrap().matches(&literal));
     }
 
-    /// The same, by trying all that a star may cover.
+    /// Reference matcher that tries every length for each star.
     fn slowly(pattern: &[u8], text: &[u8]) -> bool {
         match pattern {
             [] => text.is_empty(),

@@ -1,4 +1,4 @@
-//! From arguments to commands.
+//! Command parsing: validates arguments, and turns them into a [`Command`].
 
 pub mod client;
 pub mod cluster;
@@ -32,18 +32,19 @@ use crate::core::{
     types::{Key, LimitError, Limits, NodeId, NotANode, Value, is_address},
 };
 
-/// The most words of a COMMAND INFO or a COMMAND DOCS: each may have a long answer, and there are fewer commands.
+/// Maximum number of arguments of COMMAND INFO or COMMAND DOCS. Each name can produce a long reply, and there are far
+/// fewer commands than this.
 const MOST_NAMED: usize = 4_096;
 
-/// How many records `RECORDS LIST` lists at most: its answer is built at once.
+/// Maximum number of records per `RECORDS LIST`, whose reply is built in one step.
 pub const MOST_LISTED: u64 = 256;
 
-/// A command.
+/// A parsed and validated command.
 #[derive(Clone, Debug)]
 pub enum Command<'a> {
     /// `GET key`
     Get(Key),
-    /// `SET key value`, and until when
+    /// `SET key value`, `SETEX` and `PSETEX`, with the expiry, if any.
     Set(Key, Value, Option<Until>),
     /// `DEL key …`
     Del(Vec<Key>),
@@ -53,7 +54,7 @@ pub enum Command<'a> {
     Mget(Vec<Key>),
     /// `MSET key value …`
     Mset(Vec<(Key, Value)>),
-    /// `STRLEN key`, `TYPE key` and others that ask for something of a value.
+    /// `STRLEN key`, `TYPE key` and other commands that query a property of a value.
     Look(Key, Facet),
     /// `TTL key` and `PTTL key`
     Left(Key, Unit),
@@ -69,7 +70,7 @@ pub enum Command<'a> {
     Info(Vec<&'a [u8]>),
     /// `CLIENT …`
     Client(ClientCommand<'a>),
-    /// Something that Redis does and that changes nothing here, such as `SELECT 0`.
+    /// A Redis command that succeeds but has no effect, such as `SELECT 0`.
     Accepted,
     /// `CLUSTER …`
     Cluster(ClusterCommand<'a>),
@@ -79,7 +80,7 @@ pub enum Command<'a> {
     Time,
     /// `SLOWLOG …` and `LATENCY …`
     Slow(SlowCommand<'a>),
-    /// `… HELP`: the subcommands of a command.
+    /// `<command> HELP`: lists the command's subcommands.
     Help(&'static Entry),
     /// `CONFIG GET pattern …`
     ConfigGet(Vec<&'a [u8]>),
@@ -97,31 +98,31 @@ pub enum Command<'a> {
     Quit,
     /// `RESET`
     Reset,
-    /// `MULTI` and what belongs to it.
+    /// `MULTI` and related commands.
     Transaction(Transaction),
     /// `CONSISTENCY [READ level] [WRITE level]`
     Consistency {
-        /// The level of reads from now on.
+        /// The new read level, if given.
         read: Option<Level>,
-        /// The level of writes from now on.
+        /// The new write level, if given.
         write: Option<Level>,
     },
     /// `RING …`
     Ring(RingCommand<'a>),
     /// `RECORDS LIST first last count [after]`
     RecordsList {
-        /// Of which slots.
+        /// The slots to list.
         slots: RangeInclusive<u16>,
-        /// Behind which key.
+        /// The key after which to resume.
         after: Option<Key>,
-        /// How many records at most; not zero.
+        /// The maximum number of records; at least 1.
         count: usize,
     },
     /// `RECORDS RESTORE key time node [value [deadline]]`
     RecordsRestore(Key, Record),
 }
 
-/// The commands about transactions.
+/// A transaction command. Transactions are not supported, but these commands are recognized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transaction {
     /// `MULTI`
@@ -136,20 +137,20 @@ pub enum Transaction {
     Unwatch,
 }
 
-/// What `RING` is asked.
+/// A `RING` subcommand.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RingCommand<'a> {
-    /// `RING`: what the ring is like.
+    /// `RING`: describes the ring.
     Show,
     /// `RING LEAVE id`
     Leave(NodeId),
     /// `RING EVICT id … [FORCE] [ACCEPT-LOSS]`
     Evict {
-        /// The members.
+        /// The members to evict.
         nodes: Vec<NodeId>,
-        /// Though they seem alive.
+        /// Evict them even if they seem alive.
         force: bool,
-        /// The node that is asked decides alone: what only they held is lost.
+        /// The receiving node decides alone, without consensus. Data that only these members held is lost.
         accept_loss: bool,
     },
     /// `RING CANCEL`
@@ -158,25 +159,25 @@ pub enum RingCommand<'a> {
     Join(&'a str),
 }
 
-/// What `COMMAND` is asked.
+/// A `COMMAND` subcommand.
 #[derive(Clone, Debug)]
 pub enum CommandsAbout<'a> {
-    /// All commands.
+    /// `COMMAND`: the details of all commands.
     All,
-    /// How many.
+    /// `COMMAND COUNT`
     Count,
-    /// Their names.
+    /// `COMMAND LIST` without a filter.
     List,
-    /// These; none in the place of a name that is no command's.
+    /// `COMMAND INFO`: the named commands, with `None` for each unknown name.
     Info(Vec<Option<&'static Entry>>),
-    /// What these do; all, where none is named.
+    /// `COMMAND DOCS`: the named commands, or `None` for all.
     Docs(Option<Vec<&'static Entry>>),
     /// A list that the parser has already computed: the keys among a command's arguments, or the names that a filter selects.
     Keys(Vec<&'a [u8]>),
 }
 
 impl<'a> Command<'a> {
-    /// Takes arguments as a command.
+    /// Parses arguments into a command, checking keys and values against `limits`.
     pub fn parse(args: Args<'a>, limits: &Limits) -> Result<Self, CommandError> {
         let name = args.get(0);
         let entry = match Entry::of(name, args.from(1)) {
@@ -274,7 +275,7 @@ impl<'a> Command<'a> {
             Word::RingLeave => Command::Ring(RingCommand::Leave(node(args.get(2))?)),
             Word::RecordsList => return records_list(args, limits),
             Word::RecordsRestore => return records_restore(args, limits),
-            // Their names alone have too few arguments.
+            // These require a subcommand.
             Word::Client
             | Word::Config
             | Word::Records
@@ -300,7 +301,7 @@ fn usage<'a>(args: Args<'a>, limits: &Limits) -> Result<Command<'a>, CommandErro
     let options: Vec<&[u8]> = args.from(3).collect();
     match options[..] {
         [] => {}
-        // A value is one piece here: there is nothing to sample.
+        // SAMPLES is ignored, because a string has no elements to sample.
         [word, count] if word.eq_ignore_ascii_case(b"SAMPLES") && integer(count)? >= 0 => {}
         _ => return Err(CommandError::Syntax),
     }
@@ -332,7 +333,7 @@ fn on_or_off(word: &[u8]) -> Result<Command<'_>, CommandError> {
 }
 
 fn set<'a>(args: Args<'a>, limits: &Limits) -> Result<Command<'a>, CommandError> {
-    /// What depends on what is there, and Redis has.
+    /// Options of Redis that depend on the existing value.
     const NOT_HERE: [&str; 4] = ["NX", "XX", "GET", "KEEPTTL"];
     let (mut until, mut options): (Option<(&[u8], Until)>, _) = (None, args.from(3));
     while let Some(word) = options.next() {
@@ -341,7 +342,7 @@ fn set<'a>(args: Args<'a>, limits: &Limits) -> Result<Command<'a>, CommandError>
             return Err(CommandError::Option { command: "SET", option });
         }
         let said = Until::option(word, options.next()).ok_or(CommandError::Syntax)??;
-        // As in Redis, the same one may come again: the last one counts.
+        // As in Redis, the same option may be repeated, and the last one wins.
         if until.is_some_and(|(before, _)| !before.eq_ignore_ascii_case(word)) {
             return Err(CommandError::Syntax);
         }
@@ -388,7 +389,7 @@ fn hello(args: Args<'_>) -> Result<Command<'_>, CommandError> {
     Ok(Command::Hello(version, name))
 }
 
-/// The keys of the command that follows `COMMAND GETKEYS`.
+/// Returns the keys of the command that follows `COMMAND GETKEYS`.
 fn keys_of(args: Args<'_>) -> Result<Vec<&[u8]>, CommandError> {
     let words: Vec<&[u8]> = args.from(2).collect();
     let Found::Entry(entry) = Entry::of(words[0], words[1..].iter().copied()) else {
@@ -430,7 +431,7 @@ fn node(bytes: &[u8]) -> Result<NodeId, NotANode> {
     shown(bytes).parse()
 }
 
-/// A number within bounds.
+/// Parses a number from `min` to `max`.
 fn number(bytes: &[u8], least: u64, most: u64) -> Result<u64, CommandError> {
     let number = std::str::from_utf8(bytes).ok().and_then(|text| text.parse().ok());
     let number = number.filter(|number| (least..=most).contains(number));
@@ -550,10 +551,10 @@ mod tests {
         );
         assert_eq!(
             error(&["RING", "JOIN", "host"]),
-            r#"ERR "host" is no address; one is written host:port"#
+            r#"ERR "host" is not an address; expected host:port"#
         );
         for bad in ["h: 1", "h:0", ":1", "a b:1", "h:65536"] {
-            assert!(error(&["RING", "JOIN", bad]).contains("is no address"), "{bad}");
+            assert!(error(&["RING", "JOIN", bad]).contains("is not an address"), "{bad}");
         }
         let unknown = error(&["RING", "FORCE", "EVICT", "1"]);
         assert_eq!(unknown, error(&["RING", "NEVER", "EVICT", "1"]).replace("NEVER", "FORCE"));
@@ -561,7 +562,7 @@ mod tests {
         assert_eq!(error(&["RING", "x"]), unknown);
     }
 
-    /// Found by a user: HELLO without an argument ended the node.
+    /// A panic in the parser, as for a missing argument, would stop the node.
     #[test]
     fn every_command_takes_or_refuses_any_number_of_arguments() {
         assert_eq!(parse(&["HELLO"]).unwrap(), "Hello(None, None)");
@@ -617,11 +618,11 @@ mod tests {
         );
         assert_eq!(
             error(&["SWAPDB"]),
-            "ERR unknown command 'SWAPDB': there is one database here; nothing was done"
+            "ERR unknown command 'SWAPDB': only database 0 exists; nothing was done"
         );
         assert_eq!(
             error(&["SET", "a", "b", "ex", "10", "nx"]),
-            "ERR SET has no option 'NX' here; nothing was done"
+            "ERR SET does not support option 'NX'; nothing was done"
         );
         assert_eq!(error(&["SET", "a", "b", "EX", "1", "PX", "1"]), "ERR syntax error");
         assert_eq!(
@@ -640,15 +641,12 @@ mod tests {
             error(&["CONSISTENCY", "READ", "two"]),
             "ERR unknown level \"two\": the levels are one, session, quorum, all and linearizable"
         );
-        assert_eq!(
-            error(&["SELECT", "1"]),
-            "ERR DB index is out of range: there is one database, 0"
-        );
+        assert_eq!(error(&["SELECT", "1"]), "ERR DB index is out of range: only database 0 exists");
         assert_eq!(error(&["HELLO", "4"]), "NOPROTO unsupported protocol version");
         assert_eq!(
             error(&["HELLO", "3", "AUTH", "default", "secret"]),
-            "ERR there are no users here: let only those reach a node whom you trust, and connect without a password; \
-             nothing was done"
+            "ERR authentication is not supported: connect without a password, and restrict network access to trusted \
+             clients; nothing was done"
         );
     }
 }

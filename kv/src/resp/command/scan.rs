@@ -1,4 +1,4 @@
-//! SCAN: where a client is among the keys, and which ones it wants.
+//! SCAN: its cursor and its options.
 
 use super::glob::{Pattern, PatternTooLong};
 use crate::{
@@ -9,33 +9,33 @@ use crate::{
     },
 };
 
-/// What a SCAN asks for.
+/// The arguments of a SCAN.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scan {
-    /// From where on.
+    /// The position at which to resume.
     pub cursor: Cursor,
-    /// Of how many keys it is to be about, at a rough estimate.
+    /// `COUNT`: a hint for the number of keys to examine.
     pub count: usize,
     pattern: Option<Result<Pattern, PatternTooLong>>,
-    /// Keys of another type are wanted: there are none.
+    /// `TYPE` is not `string`, so no key matches.
     is_for_others: bool,
 }
 
-/// A place among all keys: they are listed slot by slot, and those of a slot in the order of their hashes. No node has to
-/// remember it, and no change of the ring moves it.
+/// A position in the key space, which is ordered by slot and then by key hash. No node keeps state for a cursor, and it
+/// stays valid across ring changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cursor {
     /// The slot.
     pub slot: Slot,
-    /// The place in the slot.
+    /// The key hash at which to resume within the slot.
     pub from: u32,
 }
 
 impl Cursor {
-    /// The beginning, and the end.
+    /// The cursor that starts an iteration, and that marks its end.
     pub const START: Self = Self { slot: Slot(0), from: 0 };
 
-    /// How clients are told it. Zero stands for the beginning, and for the end.
+    /// Returns the cursor as clients see it. Zero means the start or the end.
     pub fn number(self) -> u64 {
         u64::from(self.slot.0) << 32 | u64::from(self.from)
     }
@@ -50,7 +50,7 @@ impl Cursor {
 }
 
 impl Scan {
-    /// Takes the arguments of a SCAN.
+    /// Parses the arguments of a SCAN.
     pub fn parse(args: Args<'_>) -> Result<Self, CommandError> {
         let cursor = Cursor::parse(args.get(1))?;
         let mut scan = Self { cursor, count: 10, pattern: None, is_for_others: false };
@@ -76,7 +76,7 @@ impl Scan {
     ///
     /// # Errors
     ///
-    /// The pattern is too long. It then matches no key, and the command must be refused.
+    /// The pattern is too long. It then matches no key, and the command must be rejected.
     pub fn check_pattern(&self) -> Result<(), PatternTooLong> {
         match self.pattern {
             Some(Err(too_long)) => Err(too_long),
@@ -84,7 +84,7 @@ impl Scan {
         }
     }
 
-    /// Whether a key is wanted.
+    /// Returns whether a key passes the `MATCH` and `TYPE` filters.
     pub fn wants(&self, key: &[u8]) -> bool {
         let is_match =
             |pattern: &Result<Pattern, _>| pattern.as_ref().is_ok_and(|it| it.matches(key));
@@ -112,7 +112,7 @@ mod tests {
             let cursor = Cursor { slot: Slot(slot), from };
             assert_eq!(parse(&[&cursor.number().to_string()]).unwrap().cursor, cursor);
         }
-        // Clients of JavaScript count in floating point numbers.
+        // JavaScript clients hold the cursor in a double.
         assert!(Cursor { slot: Slot(16_383), from: u32::MAX }.number() < 1 << 53);
         for wrong in ["", "-1", "x", "70368744177664", "18446744073709551616"] {
             assert_eq!(parse(&[wrong]), Err("ERR invalid cursor".into()), "{wrong}");

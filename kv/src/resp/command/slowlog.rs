@@ -1,4 +1,4 @@
-//! `SLOWLOG` and `LATENCY`: what took long.
+//! Parsing of `SLOWLOG` and `LATENCY` subcommands.
 
 use crate::resp::{
     codec::args::Args,
@@ -6,10 +6,10 @@ use crate::resp::{
     table::spec::SlowWord,
 };
 
-/// What `SLOWLOG` and `LATENCY` are asked.
+/// A `SLOWLOG` or `LATENCY` subcommand.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SlowCommand<'a> {
-    /// `SLOWLOG GET [count]`: so many commands at most, the latest first.
+    /// `SLOWLOG GET [count]`: at most this many entries, newest first.
     Commands(usize),
     /// `SLOWLOG LEN`
     Count,
@@ -24,7 +24,7 @@ pub enum SlowCommand<'a> {
 }
 
 impl<'a> SlowCommand<'a> {
-    /// Takes the arguments of a subcommand. There are as many as its entry says.
+    /// Parses a subcommand's arguments. The caller has checked the arity.
     pub(crate) fn parse(word: SlowWord, args: Args<'a>) -> Result<Self, CommandError> {
         Ok(match word {
             SlowWord::Commands if args.len() > 3 => return Err(CommandError::Arity("slowlog|get")),

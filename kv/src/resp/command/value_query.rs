@@ -1,4 +1,4 @@
-//! What can be asked of a value beside the value itself.
+//! Value queries: STRLEN, TYPE, GETRANGE, TTL and other commands that read a key and return a property of its value.
 
 use crate::{
     core::{time::Deadline, types::Value},
@@ -8,30 +8,30 @@ use crate::{
     },
 };
 
-/// What a record takes in memory beside its key and its value, about: its version, two lengths, and its place.
+/// Approximate memory per record besides its key and value, in bytes: the version, two lengths and the index entry.
 const OVERHEAD: usize = 20;
 
-/// What is asked of the value of one key.
+/// A property of one key's value that a command returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Facet {
     /// `STRLEN`
     Length,
     /// `TYPE`
     Type,
-    /// `GETRANGE`: the bytes from one place to another, both counted from the end where they are negative.
+    /// `GETRANGE`, with inclusive start and end offsets. Negative offsets count from the end.
     Part(i64, i64),
     /// `OBJECT ENCODING`
     Encoding,
-    /// `MEMORY USAGE` of a key of so many bytes.
+    /// `MEMORY USAGE`, with the key's length in bytes.
     Usage(usize),
-    /// `TTL` and `PTTL`, at a time in milliseconds.
+    /// `TTL` and `PTTL`, with the current Unix time in milliseconds.
     Left(Unit, u64),
     /// `EXPIRETIME` and `PEXPIRETIME`
     Ends(Unit),
 }
 
 impl Facet {
-    /// The answer about this value; about none, where there is none. The words are those of Redis.
+    /// Encodes the reply as Redis would. `value` is `None` if the key does not exist.
     pub fn encode(self, out: &mut Vec<u8>, value: Option<&Value>, dialect: Dialect) {
         let deadline = value.map(|value| value.deadline().map(Deadline::as_millis));
         let value = value.map(Value::as_bytes);
@@ -56,12 +56,12 @@ impl Facet {
     }
 }
 
-/// A time of a value. As in Redis -1 says that it stays, and -2 that there is none.
+/// Returns a TTL or an expiry time as Redis reports it: -1 if the key does not expire, and -2 if it does not exist.
 fn time_or_none(time: Option<Option<i64>>) -> i64 {
     time.map_or(-2, |time| time.unwrap_or(-1))
 }
 
-/// A part of a value: nothing, where the places are the wrong way round.
+/// Returns the bytes from `from` to `to`, inclusive. The result is empty if the range is reversed.
 fn part(value: &[u8], from: i64, to: i64) -> &[u8] {
     let length = i64::try_from(value.len()).expect("a value is short");
     if from < 0 && to < 0 && from > to {
@@ -73,7 +73,7 @@ fn part(value: &[u8], from: i64, to: i64) -> &[u8] {
     range.and_then(|(from, end)| value.get(from..end)).unwrap_or_default()
 }
 
-/// What Redis would call the encoding of such a value.
+/// Returns the name of the encoding that Redis would use for this value.
 fn encoding(value: &[u8]) -> &'static str {
     let text = std::str::from_utf8(value).unwrap_or_default();
     let is_number = text.parse::<i64>().is_ok_and(|number| number.to_string() == text);
@@ -115,7 +115,7 @@ mod tests {
         }
     }
 
-    /// The answers are those of redis-server 7.0.15.
+    /// The expected replies are those of redis-server 7.0.15.
     #[test]
     fn a_part_of_a_value_is_the_one_that_redis_gives() {
         for (from, to, found) in [

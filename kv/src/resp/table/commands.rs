@@ -1,6 +1,6 @@
-//! The list of the commands.
+//! The top-level commands.
 //!
-//! Where Redis has a command of the same name, flags, categories, tips and keys are those of Redis 7.0.
+//! For a command that Redis also has, the flags, categories, tips and key specifications are those of Redis 7.0.
 
 use super::{
     common::{
@@ -16,14 +16,14 @@ use super::{
 };
 use crate::resp::ttl::Unit;
 
-/// All commands. Those that are used most come first: names are looked up from the front.
+/// All commands, with the most frequent first, because lookup is a linear search.
 pub const COMMANDS: &[Entry] = &[
     Entry::new(Word::Get, "get", 2, "Get the value of a key")
         .redis("1.0.0", "string")
         .is(READS, READS_STRINGS, &[])
         .keys(1, 1, &["RO", "access"])
         .takes(&[KEY]),
-    // Other options of Redis are refused by name.
+    // Redis's other options are rejected by name.
     Entry::new(Word::Set, "set", -3, "Set the string value of a key")
         .redis("1.0.0", "string")
         .is(WRITES, WRITES_STRINGS, &[])
@@ -41,13 +41,13 @@ pub const COMMANDS: &[Entry] = &[
         .keys(-1, 2, &["OW", "update"])
         .costs("O(N) where N is the number of keys to set.")
         .takes(&[Argument::of("key_value", "block", &[KEY, VALUE]).multiple()]),
-    Entry::new(Word::Del, "del", -2, "Delete a key")
+    Entry::new(Word::Del, "del", -2, "Delete one or more keys")
         .redis("1.0.0", "generic")
         .is(&["write"], &["@keyspace", "@write", "@slow"], SHARDS_SUM)
         .keys(-1, 1, &["RM", "delete"])
         .costs("O(N) where N is the number of keys; each is read, and then deleted.")
         .takes(&[KEY.multiple()]),
-    Entry::new(Word::Exists, "exists", -2, "Determine if a key exists")
+    Entry::new(Word::Exists, "exists", -2, "Count how many of the given keys exist")
         .redis("1.0.0", "generic")
         .is(READS, &["@keyspace", "@read", "@fast"], SHARDS_SUM)
         .keys(-1, 1, &["RO"])
@@ -58,19 +58,19 @@ pub const COMMANDS: &[Entry] = &[
         .is(READS, READS_STRINGS, &[])
         .keys(1, 1, &["RO"])
         .takes(&[KEY]),
-    Entry::new(Word::Del, "unlink", -2, "Delete a key; the same as DEL here")
+    Entry::new(Word::Del, "unlink", -2, "Delete one or more keys; the same as DEL")
         .redis("4.0.0", "generic")
         .is(&["write", "fast"], &["@keyspace", "@write", "@fast"], SHARDS_SUM)
         .keys(-1, 1, &["RM", "delete"])
         .costs("O(N) where N is the number of keys; each is read, and then deleted.")
         .takes(&[KEY.multiple()]),
-    Entry::new(Word::Exists, "touch", -2, "Return the number of the given keys that exist")
+    Entry::new(Word::Exists, "touch", -2, "Count how many of the given keys exist; the same as EXISTS")
         .redis("3.2.1", "generic")
         .is(READS, &["@keyspace", "@read", "@fast"], SHARDS_SUM)
         .keys(-1, 1, &["RO"])
         .costs("O(N) where N is the number of keys to check.")
         .takes(&[KEY.multiple()]),
-    Entry::new(Word::Type, "type", 2, "Determine the type stored at key: a string, or none")
+    Entry::new(Word::Type, "type", 2, "Get the type of a key: string, or none if it does not exist")
         .redis("1.0.0", "generic")
         .is(READS, &["@keyspace", "@read", "@fast"], &[])
         .keys(1, 1, &["RO"])
@@ -147,7 +147,7 @@ pub const COMMANDS: &[Entry] = &[
         Word::Hello,
         "hello",
         -1,
-        "Choose the version of the protocol, and name the connection",
+        "Select the protocol version, and optionally name the connection",
     )
     .redis("6.0.0", "connection")
     .is(HANDSHAKE, FAST_CONNECTION, &[])
@@ -169,7 +169,7 @@ pub const COMMANDS: &[Entry] = &[
         Word::Info,
         "info",
         -1,
-        "Get information and statistics about the node that is asked",
+        "Get information and statistics about this node",
     )
     .redis("1.0.0", "server")
     .is(
@@ -182,7 +182,7 @@ pub const COMMANDS: &[Entry] = &[
         .redis("2.4.0", "connection")
         .is(&[], &["@slow"], &[])
         .with(OF_CLIENT),
-    Entry::new(Word::Select, "select", 2, "Change the selected database; there is one, 0")
+    Entry::new(Word::Select, "select", 2, "Select a database; only database 0 exists")
         .redis("1.0.0", "connection")
         .is(&["loading", "stale", "fast"], FAST_CONNECTION, &[])
         .takes(&[Argument::new("index", "integer")]),
@@ -195,13 +195,13 @@ pub const COMMANDS: &[Entry] = &[
         .is(&[], &["@slow"], &[])
         .costs("Depends on subcommand.")
         .with(OF_CLUSTER),
-    Entry::new(Word::Accepted, "readonly", 1, "Taken: every node answers reads of every key")
+    Entry::new(Word::Accepted, "readonly", 1, "No effect: every node serves every key")
         .redis("3.0.0", "cluster")
         .is(&["loading", "stale", "fast"], FAST_CONNECTION, &[]),
-    Entry::new(Word::Accepted, "readwrite", 1, "Taken: every node answers reads of every key")
+    Entry::new(Word::Accepted, "readwrite", 1, "No effect: every node serves every key")
         .redis("3.0.0", "cluster")
         .is(&["loading", "stale", "fast"], FAST_CONNECTION, &[]),
-    Entry::new(Word::Accepted, "asking", 1, "Taken: no node sends a client to another one")
+    Entry::new(Word::Accepted, "asking", 1, "No effect: nodes never redirect clients")
         .redis("3.0.0", "cluster")
         .is(&["fast"], FAST_CONNECTION, &[]),
     Entry::new(Word::Object, "object", -2, "A container for object introspection commands")
@@ -228,22 +228,22 @@ pub const COMMANDS: &[Entry] = &[
         Word::Wait,
         "wait",
         3,
-        "Tell how many other owners have the writes of this connection that were answered",
+        "Get the number of other replicas known to have this connection's acknowledged writes; never blocks",
     )
     .redis("3.0.0", "generic")
     .is(&["noscript"], SLOW_CONNECTION, &["request_policy:all_shards", "response_policy:agg_min"])
     .takes(&[Argument::new("numreplicas", "integer"), Argument::new("timeout", "integer")]),
-    Entry::new(Word::Time, "time", 1, "Return the time of the node that is asked")
+    Entry::new(Word::Time, "time", 1, "Get this node's current time")
         .redis("2.6.0", "server")
         .is(&["loading", "stale", "fast"], &["@fast"], &["nondeterministic_output"]),
-    Entry::new(Word::Dbsize, "dbsize", 1, "Return the number of keys on the node that is asked")
+    Entry::new(Word::Dbsize, "dbsize", 1, "Get the number of keys on this node")
         .redis("1.0.0", "server")
         .is(READS, &["@keyspace", "@read", "@fast"], ALL_SHARDS_SUM),
     Entry::new(
         Word::RandomKey,
         "randomkey",
         1,
-        "Return a random key of those on the node that is asked",
+        "Get a random key from this node",
     )
     .redis("1.0.0", "generic")
     .is(
@@ -265,24 +265,24 @@ pub const COMMANDS: &[Entry] = &[
             Argument::new("count", "integer").after("COUNT").optional(),
             Argument::new("type", "string").after("TYPE").optional(),
         ]),
-    Entry::new(Word::Keys, "keys", 2, "Return all keys of the cluster that match a pattern")
+    Entry::new(Word::Keys, "keys", 2, "Get all keys in the cluster that match a pattern")
         .redis("1.0.0", "generic")
         .is(
             &["readonly"],
             &["@keyspace", "@read", "@slow", "@dangerous"],
             &["request_policy:all_shards", "nondeterministic_output_order"],
         )
-        .costs("O(N) with N being the number of keys; each slot is asked for.")
+        .costs("O(N) where N is the number of keys; every slot is listed.")
         .takes(&[Argument::new("pattern", "pattern")]),
-    Entry::new(Word::Flush, "flushall", -1, "Delete all keys, where nodes are told to take this")
+    Entry::new(Word::Flush, "flushall", -1, "Delete all keys in the cluster; needs --allow-flush")
         .redis("1.0.0", "server")
         .is(&["write"], &["@keyspace", "@write", "@slow", "@dangerous"], ALL_SHARDS_OK)
-        .costs("O(N) where N is the number of keys; each is deleted by itself.")
+        .costs("O(N) where N is the number of keys; each is deleted individually.")
         .takes(&[Argument::of("flush-type", "oneof", FLUSHES).optional()]),
-    Entry::new(Word::Flush, "flushdb", -1, "Delete all keys, where nodes are told to take this")
+    Entry::new(Word::Flush, "flushdb", -1, "Delete all keys in the cluster; needs --allow-flush")
         .redis("1.0.0", "server")
         .is(&["write"], &["@keyspace", "@write", "@slow", "@dangerous"], ALL_SHARDS_OK)
-        .costs("O(N) where N is the number of keys; each is deleted by itself.")
+        .costs("O(N) where N is the number of keys; each is deleted individually.")
         .takes(&[Argument::of("flush-type", "oneof", FLUSHES).optional()]),
     Entry::new(Word::Quit, "quit", -1, "Close the connection").redis("1.0.0", "connection").is(
         HANDSHAKE,
@@ -298,40 +298,40 @@ pub const COMMANDS: &[Entry] = &[
         Word::Multi,
         "multi",
         1,
-        "Mark the start of a transaction block, which will be refused",
+        "Start a transaction block; transactions are not supported, so every command in it is rejected",
     )
     .redis("1.2.0", "transactions")
     .is(OF_TRANSACTION, FAST_TRANSACTION, &[]),
-    Entry::new(Word::Exec, "exec", 1, "End a transaction block: none of its commands is done")
+    Entry::new(Word::Exec, "exec", 1, "End a transaction block; fails unless the block is empty")
         .redis("1.2.0", "transactions")
         .is(&["noscript", "loading", "stale", "skip_slowlog"], &["@slow", "@transaction"], &[]),
-    Entry::new(Word::Discard, "discard", 1, "End a transaction block without any of its commands")
+    Entry::new(Word::Discard, "discard", 1, "Discard a transaction block")
         .redis("2.0.0", "transactions")
         .is(OF_TRANSACTION, FAST_TRANSACTION, &[]),
-    Entry::new(Word::Watch, "watch", -2, "Refused: there are no transactions")
+    Entry::new(Word::Watch, "watch", -2, "Always fails: transactions are not supported")
         .redis("2.2.0", "transactions")
         .is(OF_TRANSACTION, FAST_TRANSACTION, &[])
         .keys(-1, 1, &["RO"])
         .takes(&[KEY.multiple()]),
-    Entry::new(Word::Unwatch, "unwatch", 1, "Forget about all watched keys; there are none")
+    Entry::new(Word::Unwatch, "unwatch", 1, "No effect: keys are never watched")
         .redis("2.2.0", "transactions")
         .is(OF_TRANSACTION, FAST_TRANSACTION, &[]),
     Entry::new(
         Word::Consistency,
         "consistency",
         -1,
-        "Show or choose the levels of this connection",
+        "Get or set this connection's consistency levels",
     )
     .is(&["loading", "stale", "fast"], FAST_CONNECTION, &[])
     .takes(&[
         Argument::of("read-level", "oneof", LEVELS).after("READ").optional(),
         Argument::of("write-level", "oneof", LEVELS).after("WRITE").optional(),
     ]),
-    Entry::new(Word::Ring, "ring", -1, "Show what the ring is like, as this node knows it")
+    Entry::new(Word::Ring, "ring", -1, "Get this node's view of the ring, as JSON")
         .is(OF_RING, ADMIN, &[])
         .costs("O(N) where N is the number of members")
         .with(OF_RING_ITSELF),
-    Entry::new(Word::Records, "records", -2, "A container for commands on records with versions")
+    Entry::new(Word::Records, "records", -2, "A container for backup and restore commands")
         .is(&[], ADMIN, &[])
         .with(OF_RECORDS),
 ];

@@ -1,4 +1,4 @@
-//! What several commands have in common: arguments, flags, categories and tips, in the words of Redis 7.0.
+//! Arguments, flags, ACL categories and tips that several commands share, as Redis 7.0 names them.
 
 use super::spec::{Argument, Strings};
 

@@ -1,4 +1,4 @@
-//! What COMMAND and its subcommands answer, from the table.
+//! Replies to COMMAND and its subcommands, generated from the command table.
 
 use super::{
     COMMANDS,
@@ -13,13 +13,13 @@ use crate::resp::{
     error::CommandError,
 };
 
-/// The answer to `COMMAND`, and to `COMMAND INFO` without names.
+/// Encodes the reply to `COMMAND`, and to `COMMAND INFO` without names.
 pub fn all(out: &mut Vec<u8>, dialect: Dialect) {
     reply::array(out, COMMANDS.len());
     COMMANDS.iter().for_each(|entry| details(out, dialect, entry));
 }
 
-/// The answer to `COMMAND INFO name …`: nothing in the place of what is no command.
+/// Encodes the reply to `COMMAND INFO name …`, with a null for each unknown name.
 pub fn some(out: &mut Vec<u8>, dialect: Dialect, entries: &[Option<&'static Entry>]) {
     reply::array(out, entries.len());
     for entry in entries {
@@ -30,13 +30,13 @@ pub fn some(out: &mut Vec<u8>, dialect: Dialect, entries: &[Option<&'static Entr
     }
 }
 
-/// The answer to `COMMAND LIST`. As in Redis, it includes subcommands.
+/// Encodes the reply to `COMMAND LIST`. As in Redis, it includes subcommands.
 pub fn names(out: &mut Vec<u8>) {
     reply::array(out, Entry::all().count());
     Entry::all().for_each(|entry| reply::bulk(out, entry.name.as_bytes()));
 }
 
-/// The names that `COMMAND LIST FILTERBY kind argument` selects. Case is ignored.
+/// Returns the names that `COMMAND LIST FILTERBY kind argument` selects. Case is ignored.
 pub(crate) fn filtered_names(args: Args<'_>) -> Result<Vec<&'static [u8]>, CommandError> {
     let is = |at: usize, word: &str| args.get(at).eq_ignore_ascii_case(word.as_bytes());
     if args.len() != 5 || !is(2, "FILTERBY") {
@@ -60,7 +60,7 @@ pub(crate) fn filtered_names(args: Args<'_>) -> Result<Vec<&'static [u8]>, Comma
     }
 }
 
-/// The answer to `COMMAND DOCS` about these; all, where none is named.
+/// Encodes the reply to `COMMAND DOCS` for `entries`, or for all commands if it is `None`.
 pub fn docs(out: &mut Vec<u8>, dialect: Dialect, entries: Option<&[&'static Entry]>) {
     let all: Vec<&Entry> = match entries {
         Some(entries) => entries.to_vec(),
@@ -82,7 +82,7 @@ fn details(out: &mut Vec<u8>, dialect: Dialect, entry: &Entry) {
     entry.tips.iter().for_each(|tip| reply::bulk(out, tip.as_bytes()));
     reply::set(out, usize::from(entry.keys.is_some()), dialect);
     entry.keys.iter().for_each(|keys| where_keys_are(out, dialect, *keys));
-    // Redis has an array here in both dialects, but a set where it is empty.
+    // Redis sends an array here in both protocol versions, but a set if it is empty.
     match entry.subcommands {
         [] => reply::set(out, 0, dialect),
         subcommands => {
@@ -99,7 +99,7 @@ fn where_keys_are(out: &mut Vec<u8>, dialect: Dialect, keys: Keys) {
     reply::bulk(out, b"begin_search");
     spec(out, dialect, "index", &[("index", keys.first.into())]);
     reply::bulk(out, b"find_keys");
-    // Counted from the first key, as far as it is not from the end.
+    // `lastkey` is relative to the first key, unless it counts from the end.
     let last = i64::from(if keys.last > 0 { keys.last - keys.first } else { keys.last });
     spec(out, dialect, "range", &[("lastkey", last), ("keystep", keys.step.into()), ("limit", 0)]);
 }
@@ -131,7 +131,7 @@ fn documented(out: &mut Vec<u8>, dialect: Dialect, entry: &Entry) {
     }
 }
 
-/// The arguments of a command, or the parts of one; nothing, where there are none.
+/// Encodes the `arguments` field of a command or of a nested argument, unless there are none.
 fn arguments(out: &mut Vec<u8>, dialect: Dialect, all: &[Argument]) {
     if all.is_empty() {
         return;

@@ -1,5 +1,5 @@
-//! The commands, once: what the parser accepts, and what COMMAND and its like tell of them.
-//! The list itself is in `entries.rs`.
+//! The command table: the single source for what the parser accepts, and for what COMMAND and HELP report. The entries
+//! are in `commands.rs` and `subcommands.rs`.
 
 pub(super) mod commands;
 pub(super) mod common;
@@ -11,13 +11,14 @@ pub mod unsupported;
 pub use self::commands::COMMANDS;
 use self::spec::Entry;
 
-/// The version of Redis that clients and tools are told: the level of the protocol, and of what COMMAND, HELLO
-/// and INFO answer. Those who look at it refuse versions below 5 or 6.2 (queues), or choose how to ask for
-/// things; what a command of Redis 7.0 is not there for is refused by its name.
+/// The Redis version reported to clients and tools, whose protocol and COMMAND, HELLO and INFO replies Orrery follows.
+///
+/// Clients use it to choose features, and some, such as job queues, reject versions below 5 or 6.2. A Redis 7.0 command
+/// that Orrery lacks is rejected by name.
 pub const REDIS_LEVEL: &str = "7.0.0";
 
 impl Entry {
-    /// The command, or subcommand, of such arguments. None where it is none of ours.
+    /// Looks up a command by its name and, if it has subcommands, by the next argument. Case is ignored.
     pub fn of<'a>(name: &[u8], mut following: impl Iterator<Item = &'a [u8]>) -> Found {
         let is_named = |entry: &&Self| name.eq_ignore_ascii_case(entry.name.as_bytes());
         let Some(entry) = COMMANDS.iter().find(is_named) else { return Found::Nothing };
@@ -29,25 +30,25 @@ impl Entry {
         entry.subcommands.iter().find(is_meant).map_or(Found::NoSubcommand(entry), Found::Entry)
     }
 
-    /// The command or subcommand of a name, as in `client|id`.
+    /// Looks up a command or subcommand by its full name, such as `client|id`.
     pub fn named(name: &[u8]) -> Option<&'static Self> {
         Self::all().find(|entry| name.eq_ignore_ascii_case(entry.name.as_bytes()))
     }
 
-    /// All commands and subcommands.
+    /// Iterates over all commands and subcommands.
     pub(super) fn all() -> impl Iterator<Item = &'static Self> {
         COMMANDS.iter().flat_map(|entry| [entry].into_iter().chain(entry.subcommands))
     }
 }
 
-/// What a name and the word that follows it stand for.
+/// The result of looking up a command.
 #[derive(Clone, Copy, Debug)]
 pub enum Found {
-    /// A command or a subcommand.
+    /// The command or subcommand.
     Entry(&'static Entry),
-    /// A command that has no such subcommand.
+    /// The command exists, but has no such subcommand.
     NoSubcommand(&'static Entry),
-    /// Nothing.
+    /// The command is unknown.
     Nothing,
 }
 

@@ -1,8 +1,8 @@
-//! What the table of commands says of each.
+//! Command specifications: the types of the command table's entries.
 
 use crate::resp::ttl::Unit;
 
-/// What the parser makes of a command's arguments.
+/// The identifier by which the parser dispatches a command or subcommand. Aliases, such as DEL and UNLINK, share one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Word {
     /// `GET`
@@ -29,29 +29,29 @@ pub enum Word {
     Type,
     /// `GETRANGE`, and its old name `SUBSTR`
     GetRange,
-    /// `OBJECT` without more.
+    /// `OBJECT` without a subcommand.
     Object,
     /// `OBJECT ENCODING`
     ObjectEncoding,
-    /// `MEMORY` without more.
+    /// `MEMORY` without a subcommand.
     Memory,
     /// `MEMORY USAGE`
     MemoryUsage,
-    /// `SLOWLOG` without more.
+    /// `SLOWLOG` without a subcommand.
     Slowlog,
-    /// `LATENCY` without more.
+    /// `LATENCY` without a subcommand.
     Latency,
-    /// Either, and what it is asked.
+    /// A subcommand of `SLOWLOG` or `LATENCY`.
     SlowAbout(SlowWord),
     /// `WAIT`
     Wait,
     /// `TIME`
     Time,
-    /// `CLUSTER` without more.
+    /// `CLUSTER` without a subcommand.
     Cluster,
-    /// `CLUSTER`, and what it is asked.
+    /// A subcommand of `CLUSTER`.
     ClusterAbout(ClusterWord),
-    /// `READONLY`, `READWRITE`, `ASKING`: taken, for it changes nothing here.
+    /// `READONLY`, `READWRITE` and `ASKING`, which succeed but have no effect.
     Accepted,
     /// `PING`
     Ping,
@@ -73,15 +73,15 @@ pub enum Word {
     CommandList,
     /// `INFO`
     Info,
-    /// `CLIENT` without more.
+    /// `CLIENT` without a subcommand.
     Client,
-    /// `CLIENT`, and what it is asked.
+    /// A subcommand of `CLIENT`.
     ClientAbout(ClientWord),
-    /// `CLIENT NO-EVICT` and `CLIENT NO-TOUCH`: taken, for they change nothing here.
+    /// `CLIENT NO-EVICT` and `CLIENT NO-TOUCH`, which succeed but have no effect.
     OnOrOff,
     /// `SELECT`
     Select,
-    /// `CONFIG` without more.
+    /// `CONFIG` without a subcommand.
     Config,
     /// `CONFIG GET`
     ConfigGet,
@@ -121,7 +121,7 @@ pub enum Word {
     RingJoin,
     /// `RING LEAVE`
     RingLeave,
-    /// `RECORDS` without more.
+    /// `RECORDS` without a subcommand.
     Records,
     /// `RECORDS LIST`
     RecordsList,
@@ -129,7 +129,7 @@ pub enum Word {
     RecordsRestore,
 }
 
-/// What `CLIENT` is asked.
+/// The identifier of a `CLIENT` subcommand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientWord {
     /// `SETNAME`
@@ -152,7 +152,7 @@ pub enum ClientWord {
     Kill,
 }
 
-/// What `SLOWLOG` and `LATENCY` are asked.
+/// The identifier of a `SLOWLOG` or `LATENCY` subcommand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SlowWord {
     /// `SLOWLOG GET`
@@ -169,7 +169,7 @@ pub enum SlowWord {
     ForgetEvents,
 }
 
-/// What `CLUSTER` is asked.
+/// The identifier of a `CLUSTER` subcommand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClusterWord {
     /// `SLOTS`
@@ -192,47 +192,47 @@ pub enum ClusterWord {
     CountFailureReports,
 }
 
-/// A command, or a subcommand.
+/// The specification of a command or subcommand, with the metadata that `COMMAND` reports.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry {
-    /// What the parser makes of it.
+    /// The identifier by which the parser dispatches it.
     pub word: Word,
-    /// In lower case; that of a subcommand is written `command|subcommand`.
+    /// The lowercase name; `command|subcommand` for a subcommand.
     pub name: &'static str,
-    /// How many arguments, with the name, and for a subcommand with both; negative: at least so many.
+    /// The number of arguments, including the command and subcommand names. A negative arity `-n` means at least `n`.
     pub arity: i8,
-    /// What clients may conclude from.
+    /// Redis command flags, such as `readonly`.
     pub flags: &'static [&'static str],
-    /// The groups of commands that it belongs to.
+    /// Redis ACL categories, such as `@read`.
     pub categories: &'static [&'static str],
-    /// How a client with connections to several servers may use it.
+    /// Redis command tips, which guide cluster clients in routing it and merging its replies.
     pub tips: &'static [&'static str],
-    /// Which arguments are keys.
+    /// The positions of its keys, if it has any.
     pub keys: Option<Keys>,
-    /// What may follow its name.
+    /// Its subcommands.
     pub subcommands: &'static [Entry],
-    /// What it does.
+    /// A one-line description.
     pub summary: &'static str,
-    /// Of Redis; of Orrery for its own.
+    /// The Redis version that introduced it, or Orrery's version for Orrery's own commands.
     pub since: &'static str,
-    /// A group of redis-cli's help.
+    /// Its group in redis-cli's help.
     pub group: &'static str,
-    /// What it costs.
+    /// Its time complexity.
     pub complexity: &'static str,
-    /// What it is given.
+    /// Its arguments, for `COMMAND DOCS`.
     pub arguments: &'static [Argument],
 }
 
-/// Which arguments of a command are keys.
+/// A key specification: the positions of the keys among a command's arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keys {
-    /// The first one.
+    /// The index of the first key. The command's name is at index 0.
     pub first: i8,
-    /// The last one; -1: the last argument.
+    /// The index of the last key, or -1 for the last argument.
     pub last: i8,
-    /// From one to the next.
+    /// The distance between consecutive keys.
     pub step: u8,
-    /// What is done with them.
+    /// Redis key specification flags, such as `RO` and `access`.
     pub access: &'static [&'static str],
 }
 
@@ -241,15 +241,15 @@ pub struct Keys {
 pub struct Argument {
     /// Its name.
     pub name: &'static str,
-    /// What it is, in the words of Redis.
+    /// Its Redis argument type, such as `key`, `integer` or `oneof`.
     pub kind: &'static str,
-    /// The word that it follows.
+    /// The keyword that precedes it, if any.
     pub token: Option<&'static str>,
-    /// Whether it may be left out.
+    /// Whether it may be omitted.
     pub is_optional: bool,
-    /// Whether there may be several.
+    /// Whether it may be repeated.
     pub is_multiple: bool,
-    /// What it is made of.
+    /// The nested arguments of a `block` or `oneof`.
     pub parts: &'static [Argument],
 }
 
@@ -277,7 +277,7 @@ impl Entry {
         }
     }
 
-    /// What Redis tells of its command of this name.
+    /// Sets the version and the group that Redis reports for the command of this name.
     pub(crate) const fn redis(mut self, since: &'static str, group: &'static str) -> Self {
         (self.since, self.group) = (since, group);
         self
@@ -293,7 +293,7 @@ impl Entry {
         self
     }
 
-    /// One key, behind the name of a subcommand.
+    /// Declares a single key, after the subcommand's name.
     pub(crate) const fn second_is_key(mut self, access: Strings) -> Self {
         self.keys = Some(Keys { first: 2, last: 2, step: 1, access });
         self
@@ -314,19 +314,19 @@ impl Entry {
         self
     }
 
-    /// Whether so many arguments, with the name, are as many as it takes.
+    /// Returns whether `count` arguments, including the name, satisfy the arity.
     pub fn takes_count(&self, count: usize) -> bool {
         let wanted = usize::from(self.arity.unsigned_abs());
         if self.arity < 0 { count >= wanted } else { count == wanted }
     }
 
-    /// The name without that of the command that it belongs to.
+    /// Returns the name without the parent command: `id` for `client|id`.
     pub fn own_name(&self) -> &'static str {
         self.name.rsplit('|').next().unwrap_or(self.name)
     }
 
-    /// The place of the first key, that of the last (-1: the last argument) and the step between two. Zeros,
-    /// where there is no key.
+    /// Returns the index of the first key, the index of the last key (-1 for the last argument) and the step between
+    /// keys. All are zero if the command has no keys.
     pub fn key_places(&self) -> (i64, i64, i64) {
         self.keys.map_or((0, 0, 0), |keys| (keys.first.into(), keys.last.into(), keys.step.into()))
     }
@@ -360,5 +360,5 @@ impl Argument {
     }
 }
 
-/// Words of the table.
+/// A list of flags, categories or tips.
 pub(crate) type Strings = &'static [&'static str];

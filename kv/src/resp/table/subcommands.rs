@@ -1,4 +1,4 @@
-//! The subcommands of those commands that have some.
+//! The subcommands of container commands, such as CLIENT and CLUSTER.
 
 use super::{
     common::{
@@ -57,14 +57,14 @@ pub(crate) const OF_CLIENT: &[Entry] = &[
         ClientWord::Deadline,
         "client|deadline",
         3,
-        "Choose for how many milliseconds a command of this connection may be under way before it is answered with TIMEOUT; 0 as the node has it",
+        "Fail this connection's commands with TIMEOUT after the given time; 0 leaves only the node's own timeout",
     )
     .takes(&[Argument::new("milliseconds", "integer")]),
     about_client(ClientWord::GetName, "client|getname", 2, "Get the current connection name")
         .redis("2.6.9", "connection"),
-    about_client(ClientWord::Id, "client|id", 2, "Returns the client ID for the current connection")
+    about_client(ClientWord::Id, "client|id", 2, "Get the client ID of the current connection")
         .redis("5.0.0", "connection"),
-    about_client(ClientWord::Info, "client|info", 2, "Returns information about the current client connection.")
+    about_client(ClientWord::Info, "client|info", 2, "Get information about the current connection")
         .redis("6.2.0", "connection")
         .is(OF_CONNECTION, SLOW_CONNECTION, CHANGING),
     about_client(ClientWord::Kill, "client|kill", -3, "Kill the connection of a client")
@@ -85,11 +85,11 @@ pub(crate) const OF_CLIENT: &[Entry] = &[
         .is(OF_CONNECTIONS, ADMIN_CONNECTION, CHANGING)
         .costs("O(N) where N is the number of client connections")
         .takes(&[KIND, Argument::new("client-id", "integer").after("ID").optional().multiple()]),
-    Entry::new(Word::OnOrOff, "client|no-evict", 3, "Taken, and changes nothing")
+    Entry::new(Word::OnOrOff, "client|no-evict", 3, "No effect; accepted for compatibility")
         .redis("7.0.0", "connection")
         .is(OF_CONNECTIONS, ADMIN_CONNECTION, &[])
         .takes(&[Argument::of("enabled", "oneof", &[ON, OFF])]),
-    Entry::new(Word::OnOrOff, "client|no-touch", 3, "Taken, and changes nothing")
+    Entry::new(Word::OnOrOff, "client|no-touch", 3, "No effect; accepted for compatibility")
         .redis("7.2.0", "connection")
         .is(OF_CONNECTION, SLOW_CONNECTION, &[])
         .takes(&[Argument::of("enabled", "oneof", &[ON, OFF])]),
@@ -97,7 +97,7 @@ pub(crate) const OF_CLIENT: &[Entry] = &[
         ClientWord::Reply,
         "client|reply",
         3,
-        "Choose whether the commands of this connection are answered",
+        "Turn replies on or off for this connection, or skip the next one",
     )
     .redis("3.2.0", "connection")
     .takes(&[Argument::of(
@@ -136,7 +136,7 @@ pub(crate) const OF_OBJECT: &[Entry] = &[Entry::new(
     Word::ObjectEncoding,
     "object|encoding",
     3,
-    "Tell how Redis would keep such a value",
+    "Get the encoding that Redis would use for the value of a key",
 )
 .redis("2.2.3", "generic")
 .is(&["readonly"], &["@keyspace", "@read", "@slow"], &["nondeterministic_output"])
@@ -171,21 +171,26 @@ pub(crate) const OF_SLOWLOG: &[Entry] = &[
 ];
 
 pub(crate) const OF_LATENCY: &[Entry] = &[
-    about_slow(SlowWord::History, "latency|history", 3, "Tell when one kind of event took long")
+    about_slow(SlowWord::History, "latency|history", 3, "Get the latency samples of an event")
         .takes(&[Argument::new("event", "string")]),
-    about_slow(SlowWord::Latest, "latency|latest", 2, "Tell what took long last, of each kind"),
+    about_slow(
+        SlowWord::Latest,
+        "latency|latest",
+        2,
+        "Get the latest latency sample of each event",
+    ),
     about_slow(
         SlowWord::ForgetEvents,
         "latency|reset",
         -2,
-        "Forget what took long, of one or more kinds",
+        "Clear the latency samples of the given events, or of all",
     )
     .is(OF_EVENTS, ADMIN, &["request_policy:all_nodes", "response_policy:all_succeeded"])
     .takes(&[Argument::new("event", "string").optional().multiple()]),
 ];
 
 const fn about_slow(word: SlowWord, name: &'static str, arity: i8, summary: &'static str) -> Entry {
-    // As old as the containers.
+    // Each subcommand dates from the same Redis version as its container.
     let since = if name.as_bytes()[0] == b's' { "2.2.12" } else { "2.8.13" };
     Entry::new(Word::SlowAbout(word), name, arity, summary).redis(since, "server").is(
         OF_EVENTS,
@@ -201,15 +206,16 @@ pub(crate) const OF_CONFIG: &[Entry] =
         .costs("O(N) when N is the number of configuration parameters provided")
         .takes(&[Argument::new("parameter", "string").multiple()])];
 
-pub(crate) const OF_RING_ITSELF: &[Entry] = &[
-    Entry::new(
-        Word::RingCancel,
-        "ring|cancel",
-        2,
-        "Give up the change of the ring that is under way",
-    )
-    .is(OF_RING, ADMIN, &[]),
-    Entry::new(Word::RingEvict, "ring|evict", -3, "Make up for members that are gone for good")
+pub(crate) const OF_RING_ITSELF: &[Entry] =
+    &[
+        Entry::new(Word::RingCancel, "ring|cancel", 2, "Cancel the membership change in progress")
+            .is(OF_RING, ADMIN, &[]),
+        Entry::new(
+            Word::RingEvict,
+            "ring|evict",
+            -3,
+            "Remove permanently failed members, and re-replicate their data",
+        )
         .is(OF_RING, ADMIN, &[])
         .costs("O(N) where N is the number of records that move")
         .takes(&[
@@ -217,24 +223,34 @@ pub(crate) const OF_RING_ITSELF: &[Entry] = &[
             Argument::new("force", "pure-token").after("FORCE").optional(),
             Argument::new("accept-loss", "pure-token").after("ACCEPT-LOSS").optional(),
         ]),
-    Entry::new(Word::RingJoin, "ring|join", 3, "Leave a ring of one node for that of a member")
+        Entry::new(
+            Word::RingJoin,
+            "ring|join",
+            3,
+            "Make this empty, single node join the cluster of the member at a peer address",
+        )
         .is(OF_RING, ADMIN, &[])
         .takes(&[Argument::new("address", "string")]),
-    Entry::new(Word::RingLeave, "ring|leave", 3, "Let a member hand over what it holds, and go")
+        Entry::new(
+            Word::RingLeave,
+            "ring|leave",
+            3,
+            "Remove a live member after it has handed over its data",
+        )
         .is(OF_RING, ADMIN, &[])
         .costs("O(N) where N is the number of records that move")
         .takes(&[NODE]),
-];
+    ];
 
 pub(crate) const OF_RECORDS: &[Entry] = &[
     Entry::new(
         Word::RecordsList,
         "records|list",
         -5,
-        "List records that the node that is asked holds of some slots, tombstones included",
+        "List this node's records in a range of slots, with versions and tombstones",
     )
     .is(&["readonly", "admin"], ADMIN, &[])
-    .costs("O(N) where N is the number of records that are listed, and of slots")
+    .costs("O(N) where N is the number of records listed plus the number of slots")
     .takes(&[
         Argument::new("first-slot", "integer"),
         Argument::new("last-slot", "integer"),
@@ -245,7 +261,7 @@ pub(crate) const OF_RECORDS: &[Entry] = &[
         Word::RecordsRestore,
         "records|restore",
         -5,
-        "Store a record with the version that it has; a newer one stays",
+        "Write a record with its original version, unless the key has a newer one",
     )
     .is(&["write", "denyoom", "admin"], ADMIN, &[])
     .takes(&[
@@ -272,26 +288,26 @@ pub(crate) const OF_CLUSTER: &[Entry] = &[
         .is(&["stale"], &["@slow"], CHANGING),
     about_cluster(ClusterWord::Nodes, "cluster|nodes", 2, "Get the nodes and their slots as text")
         .is(&["stale"], &["@slow"], CHANGING),
-    about_cluster(ClusterWord::MyId, "cluster|myid", 2, "Return the node id"),
+    about_cluster(ClusterWord::MyId, "cluster|myid", 2, "Get this node's id"),
     about_cluster(ClusterWord::Info, "cluster|info", 2, "Get the state of the cluster as text").is(
         &["stale"],
         &["@slow"],
         CHANGING,
     ),
-    about_cluster(ClusterWord::KeySlot, "cluster|keyslot", 3, "Return the slot of a key")
+    about_cluster(ClusterWord::KeySlot, "cluster|keyslot", 3, "Get the slot of a key")
         .takes(&[Argument::new("key", "string")]),
     about_cluster(
         ClusterWord::CountKeysInSlot,
         "cluster|countkeysinslot",
         3,
-        "Return the number of keys that the node that is asked holds of a slot",
+        "Get the number of keys that this node holds in a slot",
     )
     .takes(&[Argument::new("slot", "integer")]),
     about_cluster(
         ClusterWord::GetKeysInSlot,
         "cluster|getkeysinslot",
         4,
-        "Return some keys that the node that is asked holds of a slot",
+        "Get keys that this node holds in a slot",
     )
     .is(&["stale"], &["@slow"], CHANGING)
     .takes(&[Argument::new("slot", "integer"), Argument::new("count", "integer")]),
@@ -299,7 +315,7 @@ pub(crate) const OF_CLUSTER: &[Entry] = &[
         ClusterWord::CountFailureReports,
         "cluster|count-failure-reports",
         3,
-        "Tell whether a node seems down to the one that is asked",
+        "Get 1 if this node considers the given node down, and 0 otherwise",
     )
     .is(&["admin", "stale"], ADMIN, CHANGING)
     .takes(&[Argument::new("node-id", "string")]),

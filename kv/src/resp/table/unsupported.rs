@@ -1,18 +1,18 @@
-//! Commands of Redis 7.0 that are not here, and why.
+//! Unsupported Redis 7.0 commands, with the reasons.
 
-/// Why some commands are not here.
+/// A group of commands that are unsupported for the same reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refused {
-    /// What they have in common, as a sentence without its end.
+    /// The reason, as a lowercase clause without a final period.
     pub why: &'static str,
-    /// Their names, in capitals.
+    /// The command names, in uppercase.
     pub names: &'static [&'static str],
 }
 
-/// All of them.
+/// All unsupported commands, grouped by reason.
 pub const REFUSED: &[Refused] = &[
     Refused {
-        why: "it writes what depends on what it reads, and there are no conditional writes here",
+        why: "read-modify-write commands are not supported",
         names: &[
             "APPEND",
             "BITFIELD",
@@ -40,7 +40,7 @@ pub const REFUSED: &[Refused] = &[
         ],
     },
     Refused {
-        why: "a value is a string here",
+        why: "only string values are supported",
         names: &[
             "BLMOVE",
             "BLMPOP",
@@ -167,20 +167,20 @@ pub const REFUSED: &[Refused] = &[
         ],
     },
     Refused {
-        why: "a client can get the value and look into it",
+        why: "bit operations and LCS are not supported; GET the value and compute in the client",
         names: &["BITCOUNT", "BITFIELD_RO", "BITPOS", "GETBIT", "LCS"],
     },
     Refused {
-        why: "a backup has all keys, and can be restored into any cluster",
+        why: "use `orrery backup` and `orrery restore` to copy keys between clusters",
         names: &["DUMP", "MIGRATE", "RESTORE", "RESTORE-ASKING"],
     },
     Refused {
-        why: "it looks into a server of Redis; INFO tells what there is to be known here",
+        why: "this command is specific to Redis internals; use INFO to inspect a node",
         names: &["DEBUG", "LOLWUT", "MODULE", "MONITOR", "REPLCONF"],
     },
-    Refused { why: "there is one database here", names: &["MOVE", "SWAPDB"] },
+    Refused { why: "only database 0 exists", names: &["MOVE", "SWAPDB"] },
     Refused {
-        why: "there are no scripts here",
+        why: "scripts and functions are not supported",
         names: &[
             "EVAL",
             "EVALSHA",
@@ -193,7 +193,7 @@ pub const REFUSED: &[Refused] = &[
         ],
     },
     Refused {
-        why: "nodes pass on no messages of clients",
+        why: "Pub/Sub is not supported",
         names: &[
             "PSUBSCRIBE",
             "PUBLISH",
@@ -207,11 +207,11 @@ pub const REFUSED: &[Refused] = &[
         ],
     },
     Refused {
-        why: "there are no users here: let only those reach a node whom you trust",
+        why: "authentication is not supported; restrict network access to trusted clients",
         names: &["ACL", "AUTH"],
     },
     Refused {
-        why: "all nodes are equal here, and each keeps its own journal",
+        why: "replication is leaderless, and each node persists its data in its own journal",
         names: &[
             "BGREWRITEAOF",
             "BGSAVE",
@@ -228,7 +228,7 @@ pub const REFUSED: &[Refused] = &[
     },
 ];
 
-/// Why there is no command of this name, where Redis has one.
+/// Returns the reason why a Redis command is unsupported, or `None` if the name is not listed.
 pub fn why(name: &[u8]) -> Option<&'static str> {
     let is_it = |known: &&str| name.eq_ignore_ascii_case(known.as_bytes());
     REFUSED.iter().find(|refused| refused.names.iter().any(is_it)).map(|it| it.why)
@@ -245,10 +245,10 @@ mod tests {
     fn what_is_refused_is_named_once_and_is_not_here() {
         let mut seen: BTreeSet<&str> = COMMANDS.iter().map(|entry| entry.name).collect();
         for name in REFUSED.iter().flat_map(|refused| refused.names) {
-            assert!(!seen.contains(name.to_lowercase().as_str()), "{name} is here");
-            assert!(seen.insert(name), "{name} is named twice");
+            assert!(!seen.contains(name.to_lowercase().as_str()), "{name} is supported");
+            assert!(seen.insert(name), "{name} is listed twice");
         }
-        assert!(why(b"expire").unwrap().contains("no conditional writes"));
+        assert!(why(b"expire").unwrap().contains("read-modify-write"));
         assert_eq!(why(b"NOPE"), None);
     }
 }
