@@ -1,4 +1,5 @@
-//! A connection to a node that many operations share, and what became of those whose answers do not come.
+//! A pipelined connection to one node, shared by many operations. When it fails, it reports for each command whether
+//! the node may have received it.
 
 use std::{
     collections::VecDeque,
@@ -21,35 +22,35 @@ use tokio::{
 
 use crate::resp::codec::{reply, reply_parser::Answer};
 
-/// How long it may take to connect, and to agree on the levels.
+/// Timeout for connecting, including the handshake.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Nobody uses a connection any more, and what was asked last is not answered for so long: it ends.
+/// Time for which a connection without handles waits for outstanding replies before it closes.
 const FORGOTTEN: Duration = Duration::from_secs(60);
-/// A write was given up: so often it is looked at whether anybody else waits for an answer.
+/// Interval at which, after a write was abandoned, the connection checks whether any caller still waits.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
-/// Operations that wait for their turn, and bytes of those that are about to leave: whoever has more waits.
+/// Limits on queued commands and on buffered output bytes. Beyond them, callers wait.
 const MOST_WAITING: usize = 1024;
 const MOST_BYTES: usize = 1024 * 1024;
 
-/// If a node confirms nothing for so long, the system gives up the connection, and what was sent over it.
+/// `TCP_USER_TIMEOUT`: if sent data stays unacknowledged this long, the OS drops the connection and that data.
 const UNCONFIRMED_MS: u32 = 5_000;
 
-/// A connection. It ends with the last of its clones, or by itself.
+/// A handle to a connection. The connection closes when it fails, or after the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct Link {
     asked: mpsc::Sender<Asked>,
-    /// Told when it has to end at once.
+    /// Signaled to reset the connection at once.
     given_up: Arc<Notify>,
-    /// Told that a write over it was given up: where nobody else waits for an answer, it ends.
+    /// Signaled when a write is abandoned. The connection then closes as soon as no other caller waits for a reply.
     left: Arc<Notify>,
     heard: Arc<Heard>,
 }
 
-/// Since when a connection is silent: since the last answer, or since something was asked while nothing else was.
+/// The start of a connection's current silence: the last reply, or the last command sent on an idle connection.
 #[derive(Debug)]
 struct Heard {
     opened: Instant,
-    /// Milliseconds after that.
+    /// Milliseconds since `opened`.
     at_ms: AtomicU64,
 }
 
@@ -59,27 +60,27 @@ impl Heard {
         self.at_ms.store(ms, Ordering::Relaxed);
     }
 
-    /// For how long that is.
+    /// Returns the length of the current silence.
     fn silence(&self) -> Duration {
         let at = Duration::from_millis(self.at_ms.load(Ordering::Relaxed));
         self.opened.elapsed().saturating_sub(at)
     }
 }
 
-/// Held while a write waits for its answer. If it is dropped when the connection has been silent for a while, the
-/// connection ends at once: what the node did not get yet must not arrive later, when something else may have been
-/// written. Else it ends unless others wait for answers over it.
+/// Guard for a write that awaits its reply. An abandoned write must not reach the node later, after a newer write of
+/// its key. So dropping the guard early resets the connection: at once if it has been silent for a while, and otherwise
+/// when no other caller waits for a reply.
 pub struct PendingWrite {
     link: Link,
     since: Instant,
     is_answered: bool,
 }
 
-/// A write that is given up sooner than this says nothing about its connection.
+/// The silence after which a connection is suspected dead. A write abandoned sooner is no evidence of that.
 const SILENT: Duration = Duration::from_millis(200);
 
 impl PendingWrite {
-    /// It is answered: its connection works.
+    /// Records that the write got its result, so dropping the guard leaves the connection open.
     pub fn answered(&mut self) {
         (self.since, self.is_answered) = (Instant::now(), true);
     }
@@ -96,25 +97,25 @@ impl Drop for PendingWrite {
     }
 }
 
-/// What a connection begins with.
+/// The commands and checks with which a connection starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Greeting {
-    /// A command that has to be answered with OK, if any.
+    /// The encoded CONSISTENCY command, if any. It must succeed.
     pub levels: Option<Vec<u8>>,
-    /// The cluster that the node has to be of, if it is known: there may be another one at an address by now.
+    /// The cluster that the node must belong to, if known. An address may have been reused by another cluster.
     pub cluster: Option<String>,
 }
 
-/// Why there is no answer.
+/// The reason why a command got no reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Lost {
-    /// The node never had all of the command, and so did nothing.
+    /// The command was not fully sent, so the node did not run it.
     Unsent(String),
-    /// The node may have it.
+    /// The node may have received the command.
     Unanswered(String),
 }
 
-/// A command, and who waits for its answer.
+/// An encoded command, and the channel for its reply.
 #[derive(Debug)]
 struct Asked {
     bytes: Vec<u8>,
@@ -122,7 +123,7 @@ struct Asked {
 }
 
 impl Link {
-    /// Begins to connect.
+    /// Starts to connect in the background. Commands queue until the handshake completes.
     pub fn open(address: String, greeting: Greeting) -> Self {
         let (link, asked) = mpsc::channel(MOST_WAITING);
         let heard = Arc::new(Heard { opened: Instant::now(), at_ms: AtomicU64::new(0) });
@@ -133,51 +134,52 @@ impl Link {
             match timeout(PATIENCE, connect(&address, greeting)).await {
                 Ok(Ok(stream)) => Talk::new(stream, hears).go_on(asked, &ends, &leaves).await,
                 Ok(Err(why)) => refuse(asked, &why).await,
-                Err(_) => refuse(asked, "it does not take the connection").await,
+                Err(_) => refuse(asked, "connect timed out").await,
             }
         });
         Self { asked: link, given_up, left, heard }
     }
 
-    /// A write begins. Hold what is returned until the write is answered or given up.
+    /// Starts a write. Hold the guard until the write gets its result or is abandoned.
     pub fn begin_write(&self) -> PendingWrite {
         PendingWrite { link: self.clone(), since: Instant::now(), is_answered: false }
     }
 
-    /// Whether it did not end yet.
+    /// Returns whether the connection is still open or opening.
     pub fn is_open(&self) -> bool {
         !self.asked.is_closed()
     }
 
-    /// Whether answers are awaited, and none has come for a while.
+    /// Returns whether the connection has been silent long enough to be suspected dead.
     pub fn is_silent(&self) -> bool {
         self.heard.silence() >= SILENT
     }
 
-    /// Whether both are one connection.
+    /// Returns whether both handles refer to the same connection.
     pub fn is_same(&self, other: &Self) -> bool {
         self.asked.same_channel(&other.asked)
     }
 
-    /// Sends a command, and waits for its answer. If the caller gives up before it is sent, it is not.
+    /// Sends a command, and waits for its reply. If the future is dropped while the command is queued, it is never
+    /// sent.
     pub async fn ask(&self, bytes: Vec<u8>) -> Result<Answer, Lost> {
-        let unsent = || Lost::Unsent("the connection ended".into());
+        let unsent = || Lost::Unsent("the connection is closed".into());
         let (answer, answered) = oneshot::channel();
         self.asked.send(Asked { bytes, answer }).await.map_err(|_| unsent())?;
-        // The runtime that this connection was opened in ended.
+        // The runtime in which the connection was opened has shut down.
         let lost = || Lost::Unanswered("the connection was dropped".into());
         answered.await.unwrap_or_else(|_| Err(lost()))
     }
 }
 
-/// Connects, and says what is to be said first.
+/// Connects, and performs the handshake.
 async fn connect(address: &str, greeting: Greeting) -> Result<TcpStream, String> {
     let mut stream = reach(address).await?;
     let _ = stream.set_nodelay(true);
-    // When the connection or this program ends, the system drops what it did not send yet.
+    // Make the OS discard unsent data when the connection closes or the process exits.
     let _ = sockopt::set_tcp_user_timeout(&stream, UNCONFIRMED_MS);
     let _ = sockopt::set_socket_linger(&stream, Some(Duration::ZERO));
-    // At once, for the node may be far away.
+    // Pipeline both commands to save a round trip.
     let mut bytes = greeting.levels.clone().unwrap_or_default();
     if greeting.cluster.is_some() {
         reply::command(&mut bytes, &["CLUSTER", "MYID"]);
@@ -188,38 +190,38 @@ async fn connect(address: &str, greeting: Greeting) -> Result<TcpStream, String>
         match next_answer(&mut stream, &mut input).await? {
             Answer::Text(_) => {}
             Answer::Error(why) => return Err(why),
-            other => return Err(format!("it answers {other:?}")),
+            other => return Err(format!("unexpected reply {other:?}")),
         }
     }
     if let Some(cluster) = greeting.cluster {
         match next_answer(&mut stream, &mut input).await? {
             Answer::Bytes(id) if id.starts_with(cluster.as_bytes()) => {}
             Answer::Error(why) => return Err(why),
-            _ => return Err("a node of another cluster is there now".into()),
+            _ => return Err("the node at this address belongs to another cluster".into()),
         }
     }
     Ok(stream)
 }
 
-/// Who is there takes a connection within this time, however many addresses there are.
+/// Minimum connect timeout per address, however many addresses a hostname has.
 const LEAST: Duration = Duration::from_millis(250);
 
-/// Connects to the first address of a name that answers. Each has its share of the time.
+/// Connects to the first reachable address of a hostname. Each address gets an equal share of the timeout.
 async fn reach(address: &str) -> Result<TcpStream, String> {
     let found: Vec<_> = lookup_host(address).await.map_err(|why| why.to_string())?.collect();
     let share = PATIENCE * 4 / 5 / u32::try_from(found.len().max(1)).unwrap_or(u32::MAX);
-    let mut why = "its name stands for no address".to_string();
+    let mut why = "hostname did not resolve".to_string();
     for at in found {
         match timeout(share.max(LEAST), TcpStream::connect(at)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => why = error.to_string(),
-            Err(_) => why = "it does not take the connection".into(),
+            Err(_) => why = "connect timed out".into(),
         }
     }
     Err(why)
 }
 
-/// Waits for the next answer.
+/// Reads the next reply.
 async fn next_answer(stream: &mut TcpStream, input: &mut BytesMut) -> Result<Answer, String> {
     loop {
         if let Some((answer, length)) = Answer::read(input).map_err(|why| why.to_string())? {
@@ -228,12 +230,12 @@ async fn next_answer(stream: &mut TcpStream, input: &mut BytesMut) -> Result<Ans
         }
         let read = stream.read_buf(input).await;
         if read.map_err(|why| why.to_string())? == 0 {
-            return Err("it closed the connection".into());
+            return Err("the node closed the connection".into());
         }
     }
 }
 
-/// Tells all who asked that nothing was sent.
+/// Closes the queue, and fails every queued command as unsent.
 async fn refuse(mut asked: mpsc::Receiver<Asked>, why: &str) {
     asked.close();
     while let Some(Asked { answer, .. }) = asked.recv().await {
@@ -241,42 +243,43 @@ async fn refuse(mut asked: mpsc::Receiver<Asked>, why: &str) {
     }
 }
 
-/// What is said over a connection.
+/// The task that drives a connection.
 struct Talk {
     stream: TcpStream,
     input: BytesMut,
     output: BytesMut,
-    /// Where the commands that are not answered end in what was said, and who waits for each.
+    /// For each command without a reply: its end offset in the output stream, and its reply channel.
     waiting: VecDeque<(u64, Waits)>,
-    /// Bytes that were said, and those that left.
+    /// The total bytes added to the output, and the total written to the socket.
     said: u64,
-    left: u64,
+    bytes_sent: u64,
     heard: Arc<Heard>,
 }
 
 impl Talk {
     fn new(stream: TcpStream, heard: Arc<Heard>) -> Self {
         let (input, output) = Default::default();
-        Self { stream, input, output, waiting: VecDeque::new(), said: 0, left: 0, heard }
+        Self { stream, input, output, waiting: VecDeque::new(), said: 0, bytes_sent: 0, heard }
     }
 
-    /// Goes on until nobody asks any more, or the connection ends: then all learn what became of their commands.
+    /// Runs until all handles are dropped or the connection fails. On failure, reports each command as unsent or
+    /// unanswered.
     async fn go_on(mut self, mut asked: mpsc::Receiver<Asked>, given_up: &Notify, left: &Notify) {
         let ended = tokio::select! {
             biased;
-            () = given_up.notified() => Err(io::Error::other("a write over the connection was given up")),
+            () = given_up.notified() => Err(io::Error::other("connection reset after an abandoned write")),
             ended = self.until_the_end(&mut asked, left) => ended,
         };
         let why = match ended {
             Ok(()) => {
-                // Nothing is under way.
+                // Nothing is in flight, so close gracefully.
                 let _ = sockopt::set_socket_linger(&self.stream, None);
                 return;
             }
             Err(why) => why.to_string(),
         };
         for (end, answer) in self.waiting {
-            let lost = if end > self.left { Lost::Unsent } else { Lost::Unanswered };
+            let lost = if end > self.bytes_sent { Lost::Unsent } else { Lost::Unanswered };
             let _ = answer.send(Err(lost(why.clone())));
         }
         refuse(asked, &why).await;
@@ -293,7 +296,7 @@ impl Talk {
             tokio::select! {
                 biased;
                 () = sleep(FORGOTTEN), if !is_asked => {
-                    return Err(io::Error::other("nobody waits any more"));
+                    return Err(io::Error::other("all pending commands were abandoned"));
                 }
                 () = left.notified() => {
                     is_left = true;
@@ -311,18 +314,18 @@ impl Talk {
                         self.input.advance(size);
                         self.heard.now();
                         let Some((_, waits)) = self.waiting.pop_front() else {
-                            return Err(io::Error::other("an answer to nothing"));
+                            return Err(io::Error::other("unsolicited reply"));
                         };
                         let _ = waits.send(Ok(answer));
                     }
                 }
                 written = writer.write_buf(&mut self.output), if !self.output.is_empty() => {
-                    self.left += written? as u64;
+                    self.bytes_sent += written? as u64;
                 }
                 next = asked.recv(), if is_asked && self.output.len() < MOST_BYTES => {
                     is_asked = next.is_some();
                     let mut next = next;
-                    // All that are there leave together.
+                    // Batch all queued commands into one write.
                     while let Some(Asked { bytes, answer }) = next {
                         if !answer.is_closed() {
                             if self.waiting.is_empty() {
@@ -344,12 +347,12 @@ impl Talk {
 
 type Waits = oneshot::Sender<Result<Answer, Lost>>;
 
-/// Ends a connection over which something was given up, unless others wait for answers: the node is not to do it later. While
-/// others wait, what they ask next comes after it.
+/// Fails the connection if only abandoned commands remain, so that the node does not run them later. While other
+/// callers wait, it stays open, and their later commands are ordered after the abandoned ones.
 fn end_if_left(waiting: &VecDeque<(u64, Waits)>, asked: &mpsc::Receiver<Asked>) -> io::Result<()> {
     let is_left = waiting.iter().all(|(_, waits)| waits.is_closed());
     match is_left && !waiting.is_empty() && asked.is_empty() {
-        true => Err(io::Error::other("nobody waits any more")),
+        true => Err(io::Error::other("all pending commands were abandoned")),
         false => Ok(()),
     }
 }
@@ -372,7 +375,7 @@ mod tests {
         Greeting { levels: Some(b"hello".to_vec()), cluster: None }
     }
 
-    /// Found in review: the network healed, and the write beat what was written meanwhile.
+    /// Otherwise the write could arrive after the network heals, and supersede a newer one.
     #[tokio::test]
     async fn a_connection_that_is_given_up_ends_at_once_and_what_it_had_is_gone() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -391,7 +394,7 @@ mod tests {
         assert_eq!(end, Err(io::ErrorKind::ConnectionReset));
     }
 
-    /// Found in review: a write that was given up soon stayed with the node, and could beat what was written meanwhile.
+    /// Even a write that is abandoned early must not stay at the node, where it could supersede a newer one.
     #[tokio::test]
     async fn a_connection_whose_write_was_given_up_ends_when_nobody_else_waits() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -408,7 +411,7 @@ mod tests {
         assert_eq!(end, Err(io::ErrorKind::ConnectionReset));
     }
 
-    /// Found in review: one slot without a majority spoilt all writes over a connection.
+    /// One slot without a quorum must not fail all other writes on the connection.
     #[tokio::test]
     async fn a_connection_over_which_others_are_answered_goes_on() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -481,7 +484,7 @@ mod tests {
         let serves = async move {
             node.read_exact(&mut [0; 6]).await.unwrap();
             node.write_all(b":1\r\n").await.unwrap();
-            // Most of the large one is still to come.
+            // Most of the large command is still unsent.
             sleep(Duration::from_millis(50)).await;
         };
         let ((one, two, large, last), ()) = tokio::join!(asks, serves);
@@ -501,7 +504,7 @@ mod tests {
         let link = Link::open(address, hello());
         let (mut node, _) = listener.accept().await.unwrap();
         node.read_exact(&mut [0; 5]).await.unwrap();
-        // The greeting is not answered yet.
+        // The handshake has no reply yet.
         assert!(timeout(Duration::from_millis(10), link.ask(b"one".to_vec())).await.is_err());
         node.write_all(b"+OK\r\n").await.unwrap();
         let second = async {

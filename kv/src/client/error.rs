@@ -1,24 +1,28 @@
-//! What became of an operation that was not answered as asked.
+//! The client's error type.
 
 use crate::resp::codec::reply_parser::Answer;
 
-/// Why an operation was not done, or may not have been.
+/// The failure of an operation, classified by whether it may have taken effect. Each variant holds a message for
+/// people, whose wording may change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
-    /// Nothing was done, and the same may work later. All attempts within the deadline ended so; why the last one did.
+    /// Not applied, and safe to retry: every attempt within the deadline failed for a transient reason. The message
+    /// gives the last node tried and its error.
     #[error("nothing was done: {0}")]
     NotDone(String),
-    /// A write that may take effect, or may not; it is not sent again. Read the key to find out.
+    /// Indeterminate: the write may have taken effect, may do so later, or may never. The client does not resend it. A
+    /// read shows whether it has taken effect so far; writing the key again settles the outcome.
     #[error("the write may or may not take effect: {0}")]
     Unknown(String),
-    /// Nothing was done, and the same will be refused again.
+    /// Rejected and not applied, for example because a key is too long or a replica is out of memory. Retrying fails in
+    /// the same way until the cause is fixed.
     #[error("refused: {0}")]
     Refused(String),
 }
 
 impl ClientError {
-    /// An answer that no node gives to what was asked.
+    /// Returns the error for a reply that no Orrery node would send.
     pub(super) fn strange(answer: &Answer) -> Self {
-        Self::Refused(format!("this is no node of Orrery: it answers {answer:?}"))
+        Self::Refused(format!("unexpected reply {answer:?}; the server is not an Orrery node"))
     }
 }

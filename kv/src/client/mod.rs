@@ -1,10 +1,20 @@
-//! A client for programs: it asks the node that holds a key, and says what became of each operation.
+//! An async client for Orrery that routes each request to a replica of its key.
 //!
-//! Clients of Redis and of Redis Cluster work, too. Those send a write again when its answer is lost, or can't say
-//! whether it was ever sent; this one sends no write twice that may have been done, and tells three ends apart:
-//! [`ClientError`].
+//! Any Redis or Redis Cluster client also works. But when a reply is lost, those either resend the write, which can
+//! overwrite a later one, or cannot report whether it was sent at all. [`Client`] retries a write only if it certainly
+//! had no effect, and [`ClientError`] distinguishes three outcomes:
 //!
-//! A node in this process, and a client of it:
+//! | Error | Applied? | What to do |
+//! | --- | --- | --- |
+//! | [`ClientError::NotDone`] | No | Retry later |
+//! | [`ClientError::Unknown`] | Possibly, now or later | Write the key again to settle the outcome |
+//! | [`ClientError::Refused`] | No | Fix the request, or the cause that the message names |
+//!
+//! The client needs a tokio runtime with I/O and timers enabled.
+//!
+//! # Example
+//!
+//! This starts an embedded node, and connects a client to it:
 //!
 //! ```
 //! use std::time::Duration;
@@ -16,25 +26,39 @@
 //!
 //! # #[tokio::main]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! // It keeps nothing on disk, unless `Settings::data` says where.
+//! // The node keeps its data in memory, unless `Settings::data` names a directory.
 //! let mut node = Running::start(Settings::new("127.0.0.1:0", "127.0.0.1:17901"));
 //! let address = node.ready().await?;
 //!
 //! let client = Client::connect(&[address], ClientConfig::default()).await?;
 //! client.put("planet", "Jupiter").await?;
 //! assert_eq!(client.get("planet").await?.as_deref(), Some(&b"Jupiter"[..]));
-//! client.put_for("comet", "Halley", Duration::from_secs(60)).await?;
+//! client.put_with_ttl("comet", "Halley", Duration::from_secs(60)).await?;
 //! assert!(client.delete("planet").await?);
 //! assert_eq!(client.get("planet").await?, None);
 //!
-//! let why = client.put("p".repeat(51), "Jupiter").await.unwrap_err();
-//! assert!(matches!(why, ClientError::Refused(_)));
-//! assert_eq!(why.to_string(), "refused: ERR the key has 51 characters, the limit is 50; nothing was done");
+//! // By default, a key may have at most 50 characters.
+//! let error = client.put("p".repeat(51), "Jupiter").await.unwrap_err();
+//! assert!(matches!(error, ClientError::Refused(_)));
+//! assert_eq!(error.to_string(), "refused: ERR the key has 51 characters, the limit is 50; nothing was done");
 //!
 //! node.stop().await?;
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # Routing and retries
+//!
+//! The client learns the slot map from `CLUSTER SLOTS`. It refreshes the map in the background when a request finds it
+//! more than five seconds old, and whenever a node fails to reply. It avoids such a node for two seconds.
+//!
+//! An operation is retried on other nodes, with exponential backoff, until [`ClientConfig::deadline`]. A read is
+//! retried after any transient failure, or if a node is slow to reply. A write is retried only if it was never fully
+//! sent, or if the node rejected it with a transient error such as `BUSY` or `LOADING`.
+//!
+//! # Cancellation
+//!
+//! Dropping the future of a write leaves its outcome unknown, as with [`ClientError::Unknown`].
 
 mod connection;
 mod error;
@@ -66,24 +90,26 @@ use crate::{
     resp::codec::{reply, reply_parser::Answer},
 };
 
-/// How long a first node has for a read; then another one is asked. Each further one has twice as long.
+/// Timeout of a read's first attempt. It doubles with each further attempt, up to 16 times this value.
 const FIRST_PATIENCE: Duration = Duration::from_millis(500);
-/// Between two attempts, at first and at most.
+/// The initial and the maximum backoff between attempts.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(200));
-/// How long a node that did not answer is avoided.
+/// The time for which a node is avoided after it failed to reply.
 const AVOIDED: Duration = Duration::from_secs(2);
-/// How old what is known of the nodes may be.
+/// The age at which the slot map is refreshed.
 const KNOWN_FOR: Duration = Duration::from_secs(5);
 
-/// What a client wants.
+/// The configuration of a [`Client`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientConfig {
-    /// The level of reads. None: that of the nodes, which is QUORUM unless they were told another one.
+    /// The consistency level of reads. The default, `None`, uses each node's default level, which is QUORUM unless
+    /// configured otherwise. [`Level::Session`] is not supported.
     pub read: Option<Level>,
-    /// The level of writes. None: that of the nodes.
+    /// The consistency level of writes. The default, `None`, uses each node's default level. [`Level::Session`] is not
+    /// supported.
     pub write: Option<Level>,
-    /// How long an operation may take, with all its attempts. A node needs up to 2 s to say that too few owners
-    /// answered.
+    /// The time limit for one operation, including all retries. The default is 5 s. Keep it above 2 s, which a node may
+    /// need to report that too few replicas responded.
     pub deadline: Duration,
 }
 
@@ -93,40 +119,45 @@ impl Default for ClientConfig {
     }
 }
 
-/// A client. Its clones share its connections: one to each node, over which many operations go at a time.
+/// A client of one cluster. See the [module documentation](self) for an example.
 ///
-/// Two writes of a key may go through different nodes. Then the later one is newer if their clocks agree about it, and in
-/// any case at LINEARIZABLE.
+/// Cloning is cheap. All clones share one connection to each node, over which concurrent operations are pipelined.
+///
+/// Successive writes of a key may go through different nodes. At [`Level::Linearizable`], the later write always gets
+/// the newer version. At other levels, that depends on the nodes' clocks agreeing about the order.
 #[derive(Clone, Debug)]
 pub struct Client(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
     config: ClientConfig,
-    /// Where it may ask first.
+    /// The addresses given to `connect`.
     seeds: Vec<String>,
     nodes: Mutex<Arc<Nodes>>,
-    /// The cluster that it found first: it goes to no other one.
+    /// The id of the first cluster found. The client never talks to another one.
     cluster: OnceLock<String>,
     links: Mutex<BTreeMap<String, Link>>,
-    /// Nodes that did not answer, and when that was.
+    /// Nodes that failed to reply, and when.
     avoided: Mutex<BTreeMap<String, Instant>>,
 }
 
 impl Client {
-    /// Connects to a cluster of which one of these addresses, at least, is a node's for clients. The others are asked for
-    /// while it does not answer.
+    /// Connects to a cluster, and fetches its slot map.
+    ///
+    /// `seeds` are client addresses of nodes, as `host:port`. They are tried in turn, so only one has to be reachable.
+    /// The client discovers the other nodes itself, and falls back on the seeds if those stop replying.
     ///
     /// # Errors
     ///
-    /// None of them says within the deadline who the nodes are. SESSION can't be chosen: it holds for what one connection
-    /// saw, and a client has several.
+    /// - [`ClientError::NotDone`] if no seed returns the slot map within the deadline.
+    /// - [`ClientError::Refused`] if `config` selects [`Level::Session`], whose guarantees cover one connection, while
+    ///   a client has several; or if a seed rejects `CLUSTER SLOTS`.
     pub async fn connect(
         seeds: &[impl Display],
         config: ClientConfig,
     ) -> Result<Self, ClientError> {
         if [config.read, config.write].contains(&Some(Level::Session)) {
-            let why = "SESSION holds for one connection, and this client has one to each node; choose QUORUM";
+            let why = "SESSION is not supported: it covers one connection, and this client has one per node; use QUORUM";
             return Err(ClientError::Refused(why.into()));
         }
         let client = Self(Arc::new(Inner {
@@ -142,11 +173,14 @@ impl Client {
         Ok(client)
     }
 
-    /// The value of a key, if it has one.
+    /// Returns the value of `key`, or `None` if the key does not exist or has expired.
     ///
     /// # Errors
     ///
-    /// Never [`ClientError::Unknown`].
+    /// - [`ClientError::NotDone`] if no attempt succeeds within the deadline.
+    /// - [`ClientError::Refused`] if the request is invalid, for example because the key is too long.
+    ///
+    /// A read never returns [`ClientError::Unknown`].
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, ClientError> {
         match self.on(key.as_ref(), &[b"GET", key.as_ref()], Kind::Read).await? {
             Answer::Bytes(value) => Ok(Some(value)),
@@ -155,11 +189,14 @@ impl Client {
         }
     }
 
-    /// Writes a value.
+    /// Sets `key` to `value`, replacing any previous value and TTL.
     ///
     /// # Errors
     ///
-    /// [`ClientError::Unknown`] is the only one after which the value may be there.
+    /// - [`ClientError::Unknown`] if the write timed out or its reply was lost. It may still take effect.
+    /// - [`ClientError::NotDone`] if no node accepts the write within the deadline. Nothing was written.
+    /// - [`ClientError::Refused`] if the key or the value is too long, or a replica is out of memory. Nothing was
+    ///   written.
     pub async fn put(
         &self,
         key: impl AsRef<[u8]>,
@@ -169,11 +206,11 @@ impl Client {
         self.on(key, &[b"SET", key, value], Kind::Write).await.map(|_| ())
     }
 
-    /// Writes a value that is gone after so long, in whole milliseconds.
+    /// Sets `key` to a `value` that expires after `ttl`, rounded down to whole milliseconds.
     ///
     /// # Errors
     ///
-    /// As for [`Client::put`].
+    /// As for [`Client::put`]. A `ttl` below one millisecond is [`ClientError::Refused`].
     pub async fn put_for(
         &self,
         key: impl AsRef<[u8]>,
@@ -185,11 +222,14 @@ impl Client {
         self.on(key, &words, Kind::Write).await.map(|_| ())
     }
 
-    /// Deletes a key: whether it had a value.
+    /// Deletes `key`, and returns whether it had a value.
+    ///
+    /// The node reads the key and then writes a tombstone. The two steps are not atomic, so concurrent deletes may each
+    /// return `true`.
     ///
     /// # Errors
     ///
-    /// [`ClientError::Unknown`] is the only one after which the key may be gone.
+    /// As for [`Client::put`]. The key may have been deleted only after [`ClientError::Unknown`].
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool, ClientError> {
         match self.on(key.as_ref(), &[b"DEL", key.as_ref()], Kind::Write).await? {
             Answer::Number(count) => Ok(count > 0),
@@ -197,7 +237,7 @@ impl Client {
         }
     }
 
-    /// Does something with a key.
+    /// Sends a command to a replica of `key`, and starts a refresh of the slot map if it is stale.
     async fn on(&self, key: &[u8], words: &[&[u8]], kind: Kind) -> Result<Answer, ClientError> {
         let is_old = self.0.nodes.lock().is_older_than(KNOWN_FOR);
         if is_old {
@@ -206,7 +246,7 @@ impl Client {
         self.ask(Some(slot_of(key, RING_SIZE)), words, kind).await
     }
 
-    /// Asks one node after the other, as long as nothing was done and there is time.
+    /// Sends a command to one node after another, for as long as retrying is safe and the deadline allows.
     async fn ask(
         &self,
         slot: Option<Slot>,
@@ -221,7 +261,7 @@ impl Client {
             let left = deadline.saturating_sub(began.elapsed());
             let patience = match kind {
                 Kind::Read => left.min(FIRST_PATIENCE * 2_u32.pow(attempt.min(4))),
-                // It is not sent again: nobody else is to be asked.
+                // A write that times out is never resent, so it gets all of the remaining time.
                 Kind::Write => left,
             };
             let address = self.choose(slot, attempt as usize);
@@ -233,12 +273,12 @@ impl Client {
             }
             drop(write);
             let answer = answer.unwrap_or_else(|_| {
-                // The network may have broken the connection, which the system notices late. Others that wait for answers over
-                // it go on.
+                // The connection may be dead, which the OS notices late. Stop using it for new requests; those already
+                // waiting on it continue.
                 if link.is_silent() {
                     self.0.links.lock().retain(|_, other| !other.is_same(&link));
                 }
-                Err(Lost::Unanswered(format!("no answer within {} ms", patience.as_millis())))
+                Err(Lost::Unanswered(format!("no reply within {} ms", patience.as_millis())))
             });
             if answer.is_err() {
                 self.0.avoided.lock().insert(address.clone(), Instant::now());
@@ -254,10 +294,10 @@ impl Client {
             }
             pause = (2 * pause).min(PAUSE.1);
         }
-        unreachable!("the deadline comes first")
+        unreachable!("the loop ends at the deadline")
     }
 
-    /// Whom to ask: who holds the slot, unless it did not answer a moment ago, and then others in turn.
+    /// Picks the node for an attempt: first the slot's node, unless it failed recently, and then the others in turn.
     fn choose(&self, slot: Option<Slot>, attempt: usize) -> String {
         let nodes = self.0.nodes.lock().clone();
         let holder = slot.and_then(|slot| nodes.of(slot));
@@ -269,7 +309,7 @@ impl Client {
         }
         let told = nodes.all();
         let others = self.0.seeds.iter().filter(|seed| !told.contains(seed));
-        // All of them may have moved, and a name may lead to where they are now.
+        // Every node may have changed its address, and a seed's hostname may resolve to a new one.
         if attempt >= 2 && attempt.is_multiple_of(2) {
             let seeds: Vec<&String> = others.clone().filter(may_answer).collect();
             if let Some(seed) = seeds.get((attempt / 2 - 1) % seeds.len().max(1)) {
@@ -278,7 +318,7 @@ impl Client {
         }
         let mut from: Vec<&String> = told.iter().filter(may_answer).collect();
         if attempt >= from.len() {
-            // A young cluster may not tell of all its nodes yet. But some of the seeds may be long gone.
+            // A new cluster may not list all of its nodes yet, so add the seeds, although some may be long gone.
             let all: Vec<&String> = told.iter().chain(others).collect();
             from = all.iter().copied().filter(may_answer).collect();
             if from.is_empty() {
@@ -290,7 +330,7 @@ impl Client {
         from.get(place).map(|address| (*address).clone()).unwrap_or_default()
     }
 
-    /// The connection to a node: a new one, where there is none or it ended.
+    /// Returns the open connection to a node, or opens a new one.
     fn link(&self, address: &str) -> Link {
         let mut links = self.0.links.lock();
         if let Some(link) = links.get(address).filter(|link| link.is_open()) {
@@ -304,7 +344,7 @@ impl Client {
         link
     }
 
-    /// Asks who the nodes are, beside everything else. It is known for the time being.
+    /// Refreshes the slot map in the background, unless a refresh is running. The old map stays in use meanwhile.
     fn look_again(&self) {
         if !self.0.nodes.lock().begin_to_look() {
             return;
@@ -327,7 +367,8 @@ impl Client {
     }
 }
 
-/// Held while somebody asks who the nodes are. It is dropped even if the runtime ends meanwhile, and then others may ask.
+/// Marks a refresh of the slot map as running. It is dropped even if the runtime shuts down, which allows another
+/// refresh.
 struct Looking(Client);
 
 impl Drop for Looking {
@@ -336,7 +377,7 @@ impl Drop for Looking {
     }
 }
 
-/// The command that sets the levels of a connection. None: the nodes' own levels apply.
+/// Encodes the command that sets a connection's levels. Returns `None` if the nodes' defaults apply.
 fn levels(config: &ClientConfig) -> Option<Vec<u8>> {
     let levels = [("READ", config.read), ("WRITE", config.write)];
     let mut words = vec!["CONSISTENCY".to_string()];

@@ -1,36 +1,36 @@
-//! What an answer means for whoever asked.
+//! Retry policy: decides from a reply, or from its absence, whether a request may be sent again.
 
 use super::{connection::Lost, error::ClientError};
 use crate::resp::{codec::reply_parser::Answer, error::TOO_MANY};
 
-/// What was asked.
+/// The kind of a request, which determines whether it is safe to retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Nothing is written, however often it is asked.
+    /// Writes nothing, so it is always safe to retry.
     Read,
-    /// To ask twice may write twice.
+    /// May be applied twice if it is sent twice.
     Write,
 }
 
-/// What to do now.
+/// The decision after one attempt.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// That was it.
+    /// The request succeeded.
     Done(Answer),
-    /// Nothing was done: to ask another node may help.
+    /// Retrying is safe, and another node may succeed.
     Again(String),
-    /// There is no more to do.
+    /// The request failed, and must not be retried.
     Over(ClientError),
 }
 
-/// First words of errors that say that nothing was done, and that it may work in a moment, or at another node.
+/// Codes of transient errors: nothing was applied, and a retry or another node may succeed.
 const FOR_NOW: [&str; 7] =
     ["BUSY", "CLOCK", "LOADING", "PAUSED", "STALE", "TRYAGAIN", "UNAVAILABLE"];
-/// Those after which a write may or may not take effect.
+/// Codes of errors after which a write may or may not take effect.
 const OPEN: [&str; 2] = ["TIMEOUT", "TOOLATE"];
 
 impl Kind {
-    /// What follows from an answer, or from there being none.
+    /// Classifies a reply, or the failure to get one.
     pub fn judge(self, answer: Result<Answer, Lost>) -> Verdict {
         let why = match answer {
             Ok(Answer::Error(why)) => why,
@@ -48,7 +48,7 @@ impl Kind {
         }
     }
 
-    /// Nobody knows whether it was done.
+    /// Handles an unknown outcome: a read is retried, and a write fails.
     fn open(self, why: String) -> Verdict {
         match self {
             Self::Read => Verdict::Again(why),

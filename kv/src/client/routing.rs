@@ -1,4 +1,4 @@
-//! The nodes of a cluster, and whom to ask for which keys.
+//! The client's slot map: the nodes of a cluster, and the slots that each one serves.
 
 use std::{
     collections::BTreeSet,
@@ -8,23 +8,23 @@ use std::{
 
 use crate::{core::types::Slot, resp::codec::reply_parser::Answer};
 
-/// What a node said of the others.
+/// A slot map, as one node reported it.
 #[derive(Debug, Default)]
 pub struct Nodes {
-    /// Their addresses for clients.
+    /// The client addresses of the nodes.
     all: Vec<String>,
-    /// The last slots of ranges, in order, and who holds each.
+    /// The last slot of each range and the address of its node, in slot order.
     ranges: Vec<(u16, String)>,
-    /// The cluster that they are of.
+    /// The cluster id.
     pub cluster: String,
-    /// None: nobody said anything yet.
+    /// The time of the report, or `None` before the first one.
     since: Option<Instant>,
-    /// Somebody is about to ask again.
+    /// A refresh is running.
     is_looking: AtomicBool,
 }
 
 impl Nodes {
-    /// Takes the answer to `CLUSTER SLOTS`. None: it says nothing.
+    /// Parses the reply to `CLUSTER SLOTS`. Returns `None` if it is empty or malformed.
     pub fn told(slots: &Answer) -> Option<Self> {
         let Answer::All(ranges) = slots else { return None };
         let cluster = cluster(ranges.first()?)?;
@@ -36,34 +36,34 @@ impl Nodes {
         since.map(|_| Self { all, ranges, cluster, since, is_looking: AtomicBool::new(false) })
     }
 
-    /// Who holds a slot.
+    /// Returns the address of the node that serves a slot.
     pub fn of(&self, slot: Slot) -> Option<&String> {
         let place = self.ranges.partition_point(|(last, _)| *last < slot.0);
         self.ranges.get(place).map(|(_, address)| address)
     }
 
-    /// All of them.
+    /// Returns the addresses of all nodes.
     pub fn all(&self) -> &[String] {
         &self.all
     }
 
-    /// Whether this was said longer ago.
+    /// Returns whether the map is older than `age`, or has never been fetched.
     pub fn is_older_than(&self, time: Duration) -> bool {
         self.since.is_none_or(|since| since.elapsed() > time)
     }
 
-    /// Whether the caller is the one who asks again.
+    /// Marks a refresh as running. Returns false if one already is.
     pub fn begin_to_look(&self) -> bool {
         !self.is_looking.swap(true, Ordering::AcqRel)
     }
 
-    /// Nobody asks any more: somebody else may.
+    /// Marks the refresh as finished.
     pub fn has_looked(&self) {
         self.is_looking.store(false, Ordering::Release);
     }
 }
 
-/// The cluster that the node of a range is of: its id begins with that (`server/state/slot_map.rs`).
+/// Extracts the cluster id from a slot range. It is the prefix of the node's id (`server/state/slot_map.rs`).
 fn cluster(range: &Answer) -> Option<String> {
     const DIGITS: usize = 16;
     let Answer::All(range) = range else { return None };
@@ -72,7 +72,7 @@ fn cluster(range: &Answer) -> Option<String> {
     Some(std::str::from_utf8(id).ok()?.get(..DIGITS)?.to_string())
 }
 
-/// The last slot of a range, and where its node is.
+/// Extracts the last slot of a range, and the address of its node.
 fn range(range: &Answer) -> Option<(u16, String)> {
     let Answer::All(range) = range else { return None };
     let [_, Answer::Number(last), Answer::All(node), ..] = &range[..] else { return None };
