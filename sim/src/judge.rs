@@ -1,8 +1,8 @@
-//! The properties of the store, one file each. P2, P14, P17 and the owners of each slot are looked at after
-//! each step too, by the watch; the rest when a run is over.
+//! Dispatch to the property checkers when a run ends. P2, P14, P17 and slot ownership are also checked after each step,
+//! in [`crate::invariants`].
 //!
-//! To add one: name it in `property.rs`, and judge it in a file of its own. The compiler asks for the judgement, and
-//! `tests/checks.rs` for a history that holds and one that violates it.
+//! To add a property, add a variant to [`Property`] and a checker under `properties/`. The compiler then demands the
+//! call here, and `tests/all/properties.rs` demands one history that passes and one that fails.
 
 use std::sync::Arc;
 
@@ -65,12 +65,12 @@ impl Properties<Evidence> for Property {
     }
 }
 
-/// What a node holds of a key in the end.
+/// A node's final state for one key.
 #[derive(Clone, Debug)]
 pub struct Held {
-    /// Whether it owns the key's slot.
+    /// Whether the node is a replica of the key's slot.
     pub is_owner: bool,
-    /// What it holds.
+    /// The node's record of the key, if any.
     pub record: Option<Record>,
 }
 

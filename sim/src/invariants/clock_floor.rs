@@ -1,6 +1,7 @@
-//! P14 for a clock that is behind a journal: its node acknowledges no write, and no other node takes it for the right time.
+//! P14 clock-causality, for a clock that is behind a journal's high-water mark: its node acknowledges no write, and no
+//! other node trusts it.
 //!
-//! Both hold while it is the only wrong clock, in a cluster that has others to compare it with.
+//! Both hold only while it is the only wrong clock and the cluster has other clocks to compare it with.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +14,12 @@ use crate::{
     system::{Done, Store, inspect},
 };
 
-/// The clock floor that each node found in its journal when it last started, in microseconds since the Unix epoch.
+/// The clock high-water mark that each node recovered at its last start, in microseconds since the Unix epoch.
 #[derive(Debug, Default)]
 pub struct Floors(BTreeMap<NodeId, u64>);
 
 impl Floors {
-    /// A node starts with these entries.
+    /// Records the high-water mark in a starting node's journal.
     pub fn started(&mut self, node: NodeId, entries: &[Entry]) {
         let floor = |entry: &Entry| match entry {
             Entry::ClockFloor(floor) => Some(floor.micros()),
@@ -27,14 +28,15 @@ impl Floors {
         self.0.insert(node, entries.iter().filter_map(floor).max().unwrap_or(0));
     }
 
-    /// How far a clock is behind a node's journal, if that is more than the errors of correct clocks add up to.
+    /// Returns how far a clock reading is behind a node's journal, if the errors of correct clocks cannot explain the
+    /// gap.
     fn lag(&self, scene: &Scene<'_, Store>, node: NodeId, wall_us: u64) -> Option<Seconds> {
         let drift = scene.setup.config.max_clock_drift.0;
         let lag = self.0.get(&node)?.checked_sub(wall_us)?;
         (drift > 0 && lag > 4 * drift + 2 * HybridClock::FLOOR_STEP.0).then_some(Seconds(lag))
     }
 
-    /// A node acknowledged a write.
+    /// Checks the coordinator's clock for an acknowledged write.
     pub fn check_write(
         &self,
         scene: &Scene<'_, Store>,
@@ -42,20 +44,21 @@ impl Floors {
         done: &Done,
     ) -> Result<(), Violation> {
         let node = NodeId(done.node);
-        // A clock that jumped since the request may have been right when the version was issued.
+        // A clock that jumped since the request may have been correct when the version was issued.
         let wall_us = |at| scene.hosts.wall_us(done.node, at);
         let lag = wall_us(done.invoked_us).and(wall_us(scene.at_us));
         match lag.and_then(|wall_us| self.lag(scene, node, wall_us)) {
             Some(lag) if rings.always_had_peers() && is_only_wrong_clock(scene, node) => {
-                let what =
-                    format!("{node} acknowledges a write with a clock {lag} behind its journal");
+                let what = format!(
+                    "clock behind journal: {node} acknowledged a write with its clock {lag} behind"
+                );
                 Err(Violation::new("P14", what).about(done.action.key()))
             }
             _ => Ok(()),
         }
     }
 
-    /// A node measured a peer's clock.
+    /// Checks that a node does not distrust its own clock after measuring a peer's clock that is behind its journal.
     pub fn check_measurement(
         &self,
         scene: &mut Scene<'_, Store>,
@@ -76,13 +79,13 @@ impl Floors {
             return Ok(());
         }
         let what = format!(
-            "{node} distrusts its own clock for {peer}'s, which is {lag} behind its journal"
+            "wrong clock trusted: {node} prefers {peer}'s clock to its own, although that is {lag} behind {node}'s journal"
         );
         Err(Violation::new("P14", what))
     }
 }
 
-/// Whether no other node's clock has ever jumped.
+/// Returns whether no other node's clock has ever jumped.
 fn is_only_wrong_clock(scene: &Scene<'_, Store>, node: NodeId) -> bool {
     scene.hosts.nodes().all(|other| other == node.0 || scene.hosts.wall_us(other, 0).is_some())
 }

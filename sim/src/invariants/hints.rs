@@ -1,4 +1,4 @@
-//! What each node keeps for owners that did not acknowledge it, as its journal says; and whether it may forget that.
+//! Hinted handoff invariant: tracks each node's hints from its journal, and checks that none is dropped too early.
 
 use crate::text::as_text::AsText as _;
 use std::{collections::BTreeMap, sync::Arc};
@@ -24,24 +24,24 @@ use crate::{
     text::versions::shown,
 };
 
-/// The hints of one node: for whom, and of which key.
+/// The hints of one node, by target replica and key.
 type OfNode = BTreeMap<(NodeId, Key), Hint>;
 
 /// The hints of all nodes.
 pub struct Hints {
     of: BTreeMap<NodeId, OfNode>,
-    /// The first of the rings that each node goes over to after its last sync, where there are some.
+    /// The first ring that each node's last fsync made durable, if there was one.
     first_rings: BTreeMap<NodeId, Epoch>,
     hint_for: Micros,
 }
 
 impl Hints {
-    /// None yet; this old they may be.
+    /// Creates an empty tracker for hints that expire after `hint_for`.
     pub fn new(hint_for: Micros) -> Self {
         Self { of: BTreeMap::new(), first_rings: BTreeMap::new(), hint_for }
     }
 
-    /// A node's journal was synced: from which ring on it goes over to others, if it does.
+    /// Records an fsync of a node's journal, with the first ring that it made durable, if any.
     pub fn synced(&mut self, id: NodeId, first_ring: Option<Epoch>) {
         match first_ring {
             Some(epoch) => _ = self.first_rings.insert(id, epoch),
@@ -49,7 +49,7 @@ impl Hints {
         }
     }
 
-    /// A node starts with this in its journal. True: there are hints in it.
+    /// Rebuilds a starting node's hints from its journal. Returns whether it has any.
     pub fn started(&mut self, id: NodeId, entries: &[Entry]) -> bool {
         let mut hints = OfNode::new();
         for entry in entries {
@@ -60,11 +60,11 @@ impl Hints {
         has_some
     }
 
-    /// A node wrote an entry.
+    /// Applies an entry that a node appended to its journal.
     ///
     /// # Errors
     ///
-    /// It forgets a hint too soon.
+    /// The entry drops a hint too early.
     pub fn wrote(
         &mut self,
         (hosts, rings): (&Hosts<Store>, &Rings),
@@ -74,15 +74,16 @@ impl Hints {
         for (owner, key, hint) in forgotten(self.of.entry(id).or_default(), entry) {
             if let Some(why) = self.why_not(hosts, rings, id, (owner, &key, &hint)) {
                 let version = shown(Some(hint.version()));
-                let what = format!("{id} forgot that {owner} is to have {version}, but {why}");
+                let what =
+                    format!("lost hint: {id} dropped its hint of {version} for {owner}, but {why}");
                 return Err(Violation::new(INVARIANT, what).about(key.as_str()));
             }
         }
         Ok(())
     }
 
-    /// Why a node may not forget a hint, if it may not. One that stood still goes over to several rings in one step, and
-    /// forgets by any of them.
+    /// Returns why a node may not drop a hint, or `None` if it may. A node that was paused adopts several rings in one
+    /// step, and any of them can justify the drop.
     fn why_not(
         &self,
         hosts: &Hosts<Store>,
@@ -107,8 +108,8 @@ impl Hints {
     }
 }
 
-/// The same, by one ring. A hint may be forgotten once the owner that it was for has the record. Where that is an owner
-/// no more, or the node goes, some owner has to have it, unless the node's own store had it.
+/// Returns why a node may not drop a hint on one ring. It may once the target has the record. If the target is no
+/// longer a replica, or the node is leaving, some replica must have the record, unless the node's own store had it.
 fn why_not_by(
     hosts: &Hosts<Store>,
     ring: &Ring,
@@ -121,19 +122,19 @@ fn why_not_by(
     }
     let owners = ring.owners(ring.slot_of(key.as_str()));
     let stays = ring.members().get(&id).is_some_and(|member| member.state.is_new());
-    // Nobody waits for one who is evicted.
+    // Hints need not wait for an evicted member.
     let is_waited_for = |member: &Member| member.state != MemberState::Evicted;
     let is_there = ring.members().get(&owner).is_some_and(is_waited_for);
     if stays && is_there && owners.position(owner).is_some() {
-        return Some("that one owns the key and lacks it".into());
+        return Some("the target is a replica and lacks the record".into());
     }
-    // What this node has just merged is not durable yet.
+    // The node itself counts, although a record that it has just merged is not yet durable.
     let has = |other: &NodeId| *other == id || had(hosts, *other, key, ring, version);
     let is_safe = !hint.is_kept() || owners.all().iter().any(has);
-    (!is_safe).then(|| "no owner has it".into())
+    (!is_safe).then(|| "no replica has the record".into())
 }
 
-/// Takes an entry, and tells which hints it says are over.
+/// Applies an entry to `hints`, and returns the hints that it drops.
 fn forgotten(hints: &mut OfNode, entry: &Entry) -> Vec<(NodeId, Key, Hint)> {
     match entry {
         Entry::Hint(owner, key, hint) => {

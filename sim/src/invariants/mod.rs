@@ -1,5 +1,5 @@
-//! What each step of a node is held against: P2, P14, who owns which slot, and that nobody drops what others
-//! lack.
+//! Step invariants, checked after each step of a node: P2 monotonic-replica, P14 clock-causality, slot ownership, and
+//! that no node drops a record that a replica lacks.
 
 mod clock_floor;
 pub mod hints;
@@ -49,10 +49,10 @@ impl Watched for Store {
     const DURABILITY: &str = "P10";
 }
 
-/// Up to which entry a node's journal has to be safe before it has forgotten this tombstone.
+/// Each node's purges that are not yet durable: the journal length that makes each durable, its key and its version.
 type Collecting = BTreeMap<NodeId, Vec<(usize, Key, Version)>>;
 
-/// Whether an owner forgot a tombstone of a key that is no older than a version, or is about to.
+/// Returns a predicate: whether a replica has purged, or is purging, a tombstone of a key at or above a version.
 fn is_forgotten(collected: &Collected, collecting: &Collecting) -> impl Fn(&Key, Version) -> bool {
     move |key, version| {
         let mut others = collecting.values().flatten();
@@ -60,28 +60,24 @@ fn is_forgotten(collected: &Collected, collecting: &Collecting) -> impl Fn(&Key,
     }
 }
 
-/// What looks at each step.
+/// The checker of the step invariants.
 pub struct StoreWatch {
-    /// The rings that some node has for certain.
+    /// The rings that are durable on some node.
     pub rings: Rings,
-    /// The newest version of each key that each node's store held.
+    /// The newest version of each key that each node has held.
     seen: FxHashMap<NodeId, FxHashMap<Key, Version>>,
-    /// Each crash of all nodes, and what they had when they started again.
+    /// Each crash of all nodes, with the state that they recovered.
     pub all_crashed: Vec<AllCrashed>,
-    /// The tombstones that were collected for certain.
+    /// The tombstones whose purge is durable.
     collected: Collected,
-    /// Those that a node may still remember after a crash: up to which entry its journal has to be safe.
+    /// The purges that a crash could still undo.
     collecting: Collecting,
-    /// What each node keeps for others.
     hints: Hints,
-    /// What a majority has to have when clients are answered.
     answers: Answers,
-    /// Until when values are there.
     deadlines: Deadlines,
-    /// The times that the nodes' journals prove to have passed.
     floors: Floors,
-    /// How much of its journal has to be safe before a node may say anything: which start of it this is. Those that
-    /// have said something are not here.
+    /// The journal length that must be durable before a node sends anything, so that its incarnation is persisted. A
+    /// node's entry is removed at its first output.
     opened: FxHashMap<NodeId, usize>,
 }
 
@@ -107,7 +103,7 @@ impl Watch<Store> for StoreWatch {
         (watch, violation)
     }
 
-    /// P2: a node that starts holds what its journal kept.
+    /// Checks P2: a node starts with exactly the records in its journal.
     fn started(&mut self, scene: &mut Scene<'_, Store>, node: u32) -> Result<(), Violation> {
         let id = NodeId(node);
         let entries = scene.hosts.entries(node, 0);
@@ -132,12 +128,12 @@ impl Watch<Store> for StoreWatch {
             return Ok(());
         }
         let differs = |key: &&Key| held.get(*key) != kept.get(*key);
-        let key = held.keys().chain(kept.keys()).find(differs).expect("they differ");
+        let key =
+            held.keys().chain(kept.keys()).find(differs).expect("unequal maps differ in some key");
         let of =
             |records: &BTreeMap<Key, Record>| shown(records.get(key).map(|record| record.version));
         let (held, kept) = (of(&held), of(&kept));
-        let what =
-            format!("after a restart {id} holds {held} of the key, and its journal has {kept}");
+        let what = format!("bad recovery: {id} restarted with {held}, but its journal has {kept}");
         Err(Violation::new("P2", what).about(key.as_str()))
     }
 
@@ -182,7 +178,7 @@ impl Watch<Store> for StoreWatch {
                 }
             }
         }
-        // A replica that is one no more may forget.
+        // A former replica may drop records, so P2 no longer applies to those.
         let seen = self.seen.entry(id).or_default();
         let forgotten: Vec<(Key, Version)> =
             dropped.into_iter().filter_map(|key| seen.remove_entry(key)).collect();
@@ -196,7 +192,7 @@ impl Watch<Store> for StoreWatch {
             self.check_given_up(hosts, id, "dropped", &key, version)?;
         }
         for (key, version) in collected {
-            // What a new owner forgets of before is no tombstone that was collected.
+            // An incoming replica that discards leftovers is not purging tombstones.
             if is_old_owner(hosts, id, &key) {
                 check_was_over(hosts, id, &key, version)?;
                 self.check_given_up(hosts, id, COLLECTED, &key, version)?;
@@ -207,7 +203,7 @@ impl Watch<Store> for StoreWatch {
         Ok(())
     }
 
-    /// Values and rings that a node has for certain now, and tombstones that it has forgotten for certain.
+    /// Records the values, rings and purges that have become durable on a node.
     fn synced(
         &mut self,
         scene: &mut Scene<'_, Store>,
@@ -265,7 +261,7 @@ impl Watch<Store> for StoreWatch {
 }
 
 impl StoreWatch {
-    /// The tombstones that were collected, with those of the last moment.
+    /// Returns the purged tombstones, including those whose purge is not yet durable.
     pub fn collected(&self, now_us: u64) -> Collected {
         let mut collected = self.collected.clone();
         for (_, key, version) in self.collecting.values().flatten() {
@@ -275,7 +271,7 @@ impl StoreWatch {
     }
 }
 
-/// P2 and P14 of what a node holds of a key now.
+/// Checks P2 and P14 for the version of a key that a node now holds.
 fn check_version(
     scene: &Scene<'_, Store>,
     id: NodeId,
@@ -284,22 +280,23 @@ fn check_version(
     holds: Option<Version>,
 ) -> Result<(), Violation> {
     if holds < seen {
-        let what = format!("{id} went back from {} to {}", shown(seen), shown(holds));
+        let what = format!("version regressed: {id} went from {} to {}", shown(seen), shown(holds));
         return Err(Violation::new("P2", what).about(key.as_str()));
     }
     let drift = scene.setup.config.max_clock_drift;
     let bound = true_time(scene.at_us).plus(drift);
     if let Some(version) = holds.filter(|version| version.timestamp > bound && drift.0 > 0) {
         let (version, bound) = (shown(version), relative_ms(bound));
-        let what =
-            format!("{id} stores {version}, which is after true time and the bound, {bound} ms");
+        let what = format!(
+            "future version: {id} stores {version}, beyond true time plus the drift bound ({bound} ms)"
+        );
         return Err(Violation::new("P14", what).about(key.as_str()));
     }
     Ok(())
 }
 
-/// P14 rests on this: a measured offset is off by half a round trip at most, and no round trip counts that is longer than a
-/// quarter of the drift bound. Nothing is checked where one of the two clocks has just jumped.
+/// Checks the error bound that P14 relies on: a measured clock offset is wrong by at most half a round trip, and round
+/// trips longer than a quarter of the drift bound are discarded. Skips the check if either clock has just jumped.
 fn check_offset(
     scene: &Scene<'_, Store>,
     id: NodeId,
@@ -311,7 +308,7 @@ fn check_offset(
     let wall_us = |node: NodeId| scene.hosts.wall_us(node.0, before_us);
     let Some((ours, theirs)) = wall_us(id).zip(wall_us(peer)) else { return Ok(()) };
     let true_us = theirs.wrapping_sub(ours).cast_signed();
-    // Both clocks are coarse, and drifted meanwhile.
+    // Allow for the resolution of both clocks, and for their drift during the measurement.
     let blur = |clock: &ClockSpec| {
         clock.tick_us + clock.drift_ppm.unsigned_abs() * 2 * round_trip_us / 1_000_000
     };
@@ -322,12 +319,12 @@ fn check_offset(
     }
     let (measured, truth) = (ahead_us / 1_000, true_us / 1_000);
     let what = format!(
-        "{id} measures {peer}'s clock at {measured:+} ms from its own, but it is at {truth:+} ms"
+        "wrong clock offset: {id} measured {peer} at {measured:+} ms, but the true offset is {truth:+} ms"
     );
     Err(Violation::new("P14", what))
 }
 
-/// What an owner forgets for good was deleted, or its deadline was there.
+/// Checks that a purged record is a tombstone or a value with a TTL.
 fn check_was_over(
     hosts: &Hosts<Store>,
     id: NodeId,
@@ -344,7 +341,10 @@ fn check_was_over(
     });
     match value.flatten().is_some_and(|value| value.deadline().is_none()) {
         true => {
-            let what = format!("{id} forgot {}, a value that nobody had deleted", shown(version));
+            let what = format!(
+                "live value purged: {id} purged {}, which was never deleted",
+                shown(version)
+            );
             Err(Violation::new(INVARIANT, what).about(key.as_str()))
         }
         false => Ok(()),
@@ -352,7 +352,7 @@ fn check_was_over(
 }
 
 impl StoreWatch {
-    /// P2, P11 and P14 of what a node holds of a key now.
+    /// Checks P2, P11 and P14 for the version of a key that a node now holds.
     fn check_held(
         &mut self,
         scene: &Scene<'_, Store>,
@@ -370,7 +370,8 @@ impl StoreWatch {
         self.collected.check((scene.hosts, self.rings.last()), id, key, holds)
     }
 
-    /// A node stores a write only in a slot that it owns. Nobody would read it elsewhere, and its acknowledgement would count.
+    /// Checks that a node stores a write only in a slot that it owns. Otherwise its ack would count for a copy that no
+    /// read consults.
     fn check_owns(&self, hosts: &Hosts<Store>, id: NodeId, key: &Key) -> Result<(), Violation> {
         let owns = |ring: &Ring| ring.owners(ring.slot_of(key.as_str())).position(id).is_some();
         if owns(self.rings.last()) {
@@ -380,13 +381,16 @@ impl StoreWatch {
         match epoch.and_then(|epoch| self.rings.at(epoch)).filter(|ring| !owns(ring)) {
             None => Ok(()),
             Some(ring) => {
-                let what = format!("{id} stores a write, but is no owner at {}", ring.epoch());
+                let what = format!(
+                    "misplaced write: {id} stored a write but is not a replica at {}",
+                    ring.epoch()
+                );
                 Err(Violation::new(INVARIANT, what).about(key.as_str()))
             }
         }
     }
 
-    /// Messages or answers leave a node.
+    /// Runs the checks that apply when a node sends messages or replies.
     fn check_said(&mut self, scene: &mut Scene<'_, Store>, id: NodeId) -> Result<(), Violation> {
         let hosts = scene.hosts;
         if self.opened.contains_key(&id) {
@@ -399,43 +403,44 @@ impl StoreWatch {
         Ok(())
     }
 
-    /// A node that spoke and forgot that it had started would use the same numbers again for other things.
+    /// Checks that a node's incarnation is durable before its first output. Otherwise it could reuse ids after a crash.
     fn check_start_is_safe(&mut self, hosts: &Hosts<Store>, id: NodeId) -> Result<(), Violation> {
         let needed = self.opened.remove(&id).unwrap_or_default();
         match hosts.durable_entries(id.0).is_some_and(|safe| safe.len() >= needed) {
             true => Ok(()),
             false => {
-                let what = format!("{id} says something, and may forget that it started");
+                let what =
+                    format!("premature output: {id} sent before its incarnation was durable");
                 Err(Violation::new(INVARIANT, what))
             }
         }
     }
 
-    /// All nodes crash at once.
+    /// Records a simultaneous crash of all nodes.
     pub fn all_crash(&mut self, at_us: u64, nodes: impl Iterator<Item = NodeId>) {
         let (kept, away) = (BTreeMap::new(), nodes.collect());
         self.all_crashed.push(AllCrashed { at_us, kept, away });
     }
 
-    /// A node's disk is lost: it never starts again.
+    /// Records that a node has lost its disk and will never restart.
     pub fn never_starts(&mut self, node: NodeId) {
         self.all_crashed.iter_mut().for_each(|crash| crash.gone(node));
         self.answers.lost(node);
     }
 
-    /// The others can do without a node: whatever it still holds, it might forget.
+    /// Checks that a released node can safely discard everything that it still holds.
     ///
     /// # Errors
     ///
-    /// It holds something that an owner lacks.
+    /// The node holds a record that a replica lacks.
     pub fn released(&self, hosts: &Hosts<Store>, id: NodeId) -> Result<(), Violation> {
         records(hosts, id).into_iter().try_for_each(|(key, record)| {
             self.check_given_up(hosts, id, "was released with", &key, record.version)
         })
     }
 
-    /// Nobody drops what others lack: a node forgets a record when it is no owner, and each owner, old and new
-    /// (but for those evicted), has had that version, or a newer one, for certain.
+    /// Checks that a node may discard a record. Every old and new replica, except evicted ones, must have durably
+    /// stored that version or a newer one. Unless it purges a tombstone, the node must not be a replica itself.
     fn check_given_up(
         &self,
         hosts: &Hosts<Store>,
@@ -447,7 +452,7 @@ impl StoreWatch {
         let epoch = inspect(hosts, id, |node| node.inspect_key(key, |shard| shard.epoch()));
         let Some(epoch) = epoch else { return Ok(()) };
         let why = match self.rings.at(epoch) {
-            None => Some(format!("nobody has a ring of {epoch} for certain")),
+            None => Some(format!("ring {epoch} is not durable on any node")),
             Some(ring) => {
                 let owners = ring.owners(ring.slot_of(key.as_str())).all();
                 let is_evicted =
@@ -457,11 +462,11 @@ impl StoreWatch {
                     true => !may_be_owner,
                     false => !is_evicted(owner) && !had(hosts, **owner, key, ring, version),
                 };
-                owners.iter().find(lacks).map(|owner| format!("its owner {owner} lacks it"))
+                owners.iter().find(lacks).map(|owner| format!("replica {owner} lacks it"))
             }
         };
         let Some(why) = why else { return Ok(()) };
-        let what = format!("{id} {how} {}, but {why}", shown(version));
+        let what = format!("unsafe drop: {id} {how} {}, but {why}", shown(version));
         Err(Violation::new(INVARIANT, what).about(key.as_str()))
     }
 }

@@ -1,6 +1,7 @@
-//! Each slot is owned by its first R distinct successors on the ring. Looked at for each ring that a
-//! node adopts, by the distance from the slot to each member's next token, and not by a walk over tokens
-//! as the ring itself does it.
+//! Slot ownership invariant: each slot is owned by its first R distinct successors on the ring.
+//!
+//! Checked for each ring that a node adopts. To be independent of the ring's own walk over the tokens, the check
+//! computes the distance from the slot to each member's next token.
 
 use harness::{violation::Violation, world::INVARIANT};
 use kv::core::{
@@ -8,15 +9,14 @@ use kv::core::{
     types::{NodeId, Slot},
 };
 
-/// The owners of a slot before a change and after it, as something says they are. The old ones are in the order
-/// of the ring, and the new ones are a set.
+/// The claimed owners of a slot before and after a change. The old ones are in ring order; the new ones are a set.
 type Owners = (Vec<NodeId>, Vec<NodeId>);
 
-/// Looks at the owners that a ring says its slots have.
+/// Checks the owners that a ring reports for its slots.
 ///
 /// # Errors
 ///
-/// A slot has other owners than its successors.
+/// A slot's owners are not its successors.
 pub fn check(ring: &Ring) -> Result<(), Violation> {
     check_all(ring, |slot| {
         let owners = ring.owners(slot);
@@ -25,7 +25,7 @@ pub fn check(ring: &Ring) -> Result<(), Violation> {
     })
 }
 
-/// Looks at the first and the last slot, and at those on both sides of some tokens of each member.
+/// Checks the first and last slots, and the slots on both sides of a sample of each member's tokens.
 fn check_all(ring: &Ring, owners: impl Fn(Slot) -> Owners) -> Result<(), Violation> {
     let last = ring.size() - 1;
     let is_joint = ring.members().values().any(|member| member.state != MemberState::Active);
@@ -43,8 +43,8 @@ fn check_all(ring: &Ring, owners: impl Fn(Slot) -> Owners) -> Result<(), Violati
         new.sort_unstable();
         if has_old != old || has_new != new {
             let what = format!(
-                "ring {}: slot {} is owned by {has_old:?}, later by {has_new:?}; its successors \
-                 are {old:?}, later {new:?}",
+                "wrong owners: ring {} gives slot {} to {has_old:?} (old) and {has_new:?} (new), \
+                 but its successors are {old:?} and {new:?}",
                 ring.epoch(),
                 slot.0
             );
@@ -54,11 +54,11 @@ fn check_all(ring: &Ring, owners: impl Fn(Slot) -> Owners) -> Result<(), Violati
     Ok(())
 }
 
-/// The first R members whose next token is nearest, clockwise from a slot on.
+/// Returns the R members whose next token is nearest, clockwise from a slot.
 fn successors(ring: &Ring, slot: Slot, is: fn(MemberState) -> bool) -> Vec<NodeId> {
     let distance = |member: &Member| {
         let tokens = member.tokens.iter();
-        // Tokens before the slot come last, whatever the size of the ring.
+        // Wrapping puts tokens before the slot last, whatever the size of the ring.
         tokens.map(|token| token.0.wrapping_sub(slot.0)).min()
     };
     let members = ring.members().iter().filter(|(_, member)| is(member.state));
@@ -87,15 +87,15 @@ mod tests {
         };
         assert_eq!(check_all(&ring, of), Ok(()));
         let wrong: [fn(Owners) -> Owners; 4] = [
-            // In another order.
+            // Wrong order.
             |(mut old, new)| {
                 old.swap(0, 1);
                 (old, new)
             },
-            // One too few, before or after.
+            // One owner missing, from the old set or the new one.
             |(old, new)| (old[1..].to_vec(), new),
             |(old, new)| (old, new[1..].to_vec()),
-            // Somebody else.
+            // Wrong node.
             |(old, mut new)| {
                 new[0] = NodeId(9);
                 (old, new)

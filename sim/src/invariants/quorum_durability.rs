@@ -1,6 +1,8 @@
-//! What a majority has when a client is answered, and when a member or all of them are done with a change of the ring. A
-//! history shows that something was wrong only once somebody reads at the right time from the right owners; here it is seen
-//! at once.
+//! P10 durability as a step invariant: a majority of the replicas has a version on disk when a client gets its reply,
+//! when a member reports its part of a ring change as done, and when the change completes.
+//!
+//! A history reveals such a bug only if a read hits the right replicas at the right time. This check detects it
+//! immediately.
 
 use crate::text::as_text::AsText as _;
 use std::{
@@ -31,44 +33,44 @@ use crate::{
     text::versions::shown,
 };
 
-/// Whether an owner forgot a tombstone of a key that is no older than this version.
+/// A predicate: whether a replica has purged a tombstone of a key at or above a version.
 type IsForgotten<'a> = &'a dyn Fn(&Key, Version) -> bool;
 
-/// What is needed to look at answers.
+/// The state of the quorum durability check.
 #[derive(Default)]
 pub struct Answers {
-    /// When each node had its ring for certain: its shards are told then.
+    /// When each node's current ring became durable, which is when its shards receive it.
     rings_since: BTreeMap<NodeId, u64>,
-    /// The newest version of each key that clients were told of at QUORUM or above, and whether it is a value for good: what
-    /// is deleted or has a deadline, an owner may have forgotten, or never have needed.
+    /// The newest version of each key that was returned to a client at QUORUM or above, and whether it is a permanent
+    /// value. A replica may have purged a tombstone or a value with a TTL, or may never have needed it.
     told: BTreeMap<Key, (Version, bool)>,
-    /// Who was evicted, or lost its disk.
+    /// The nodes that were evicted or lost their disks.
     gone: BTreeSet<NodeId>,
-    /// The change that is under way.
+    /// The ring change in progress.
     change: Option<Change>,
 }
 
-/// A joint ring.
+/// The progress of a joint ring.
 struct Change {
     epoch: Epoch,
-    /// What clients were told of before any node had that ring.
+    /// The versions that were returned to clients before any node had this ring.
     told: BTreeMap<Key, (Version, bool)>,
-    /// The members that have reported their part of it as done.
+    /// The members that have reported their part of the change as done.
     reported: BTreeSet<NodeId>,
 }
 
 impl Answers {
-    /// A node has a new ring.
+    /// Records that a new ring became durable on a node.
     pub fn has_ring(&mut self, node: NodeId, at_us: u64) {
         self.rings_since.insert(node, at_us);
     }
 
-    /// What is answered at QUORUM or above is on the disks of a majority of the owners: of the old ones, and of the new
-    /// ones where all of it happened on one ring.
+    /// Checks that a version returned at QUORUM or above is durable on a majority of the old replicas, and also of the
+    /// new ones if the operation ran entirely on one ring.
     ///
     /// # Errors
     ///
-    /// It is not.
+    /// Too few replicas have the version on disk.
     pub fn check(
         &mut self,
         hosts: &Hosts<Store>,
@@ -105,7 +107,7 @@ impl Answers {
             let holders = owners.members(set).filter(has).count();
             if holders * 2 <= set.len() {
                 let what = format!(
-                    "{coordinator} answers with {}, which {holders} of {} owners have for certain",
+                    "premature reply: {coordinator} returned {}, which is durable on only {holders} of {} replicas",
                     shown(version),
                     set.len()
                 );
@@ -113,7 +115,7 @@ impl Answers {
             }
         }
         let told = self.told.entry(key).or_insert((version, lasts));
-        // Of one version, one that is over was a value once.
+        // The same version may be returned first as a value and later as expired.
         *told = if version == told.0 {
             (version, lasts && told.1)
         } else {
@@ -122,13 +124,13 @@ impl Answers {
         Ok(())
     }
 
-    /// A node took a step. If it reports its part of the newest ring as done, all its shards are at that ring, with nothing
-    /// left to pull. And of each slot that it had to pull it has all that clients were told of before, unless an
-    /// old owner or a copy is lost. Whether there was any such key.
+    /// Checks a node that, in this step, reports its part of the newest ring as done. All its shards must be on that
+    /// ring, with nothing left to pull. For each slot that it had to pull, it must have every version returned to
+    /// clients before the change, unless an old replica or a copy was lost. Returns whether any key was checked.
     ///
     /// # Errors
     ///
-    /// It reports too soon.
+    /// The node reports too early.
     pub fn check_report(
         &mut self,
         hosts: &Hosts<Store>,
@@ -143,7 +145,8 @@ impl Answers {
         if !hosts.sends(id.0, |message| is_report(message)) || !reported.insert(id) {
             return Ok(false);
         }
-        let too_soon = |why: &str| format!("{id} reports its part of {epoch} as done, but {why}");
+        let too_soon =
+            |why: &str| format!("premature report: {id} reported {epoch} as synced, but {why}");
         match inspect(hosts, id, |node| (node.oldest_epoch().cmp(epoch), node.moving().0)) {
             Some((Ordering::Less, _)) => {
                 return Err(Violation::new(INVARIANT, too_soon("a shard has an older ring")));
@@ -167,7 +170,7 @@ impl Answers {
                 continue;
             }
             if !has(id) {
-                let why = format!("it lacks {}, which clients were told of", shown(*version));
+                let why = format!("it lacks {}, which was returned to a client", shown(*version));
                 return Err(Violation::new("P10", too_soon(&why)).about(key.as_str()));
             }
             has_looked = true;
@@ -175,17 +178,17 @@ impl Answers {
         Ok(has_looked)
     }
 
-    /// A node has lost its disk.
+    /// Records that a node has lost its disk.
     pub fn lost(&mut self, node: NodeId) {
         self.gone.insert(node);
     }
 
-    /// There is a new ring. Where a change is over, a majority of the owners has all that clients were told of: unless as
-    /// many as acknowledged it are gone.
+    /// Records a new ring. If it completes a change, a majority of the replicas must have every version returned to
+    /// clients, unless as many nodes as acknowledged it are gone.
     ///
     /// # Errors
     ///
-    /// It has not.
+    /// Too few replicas have such a version.
     pub fn moved(
         &mut self,
         hosts: &Hosts<Store>,
@@ -215,7 +218,7 @@ impl Answers {
             let gone = self.gone.iter().filter(has).count();
             if gone < copies(Level::Quorum, ring.replication().min(owners.len())) {
                 let what = format!(
-                    "the ring {} is final, and of its {} owners {holders} have {}, which clients were told of",
+                    "under-replicated write: final ring {} has {} replicas, but only {holders} have {}, which was returned to a client",
                     ring.epoch(),
                     owners.len(),
                     shown(told.0)
@@ -227,7 +230,7 @@ impl Answers {
     }
 }
 
-/// Whether a node has, or had, what clients were told of.
+/// Returns whether a node durably has, or had, a version that was returned to clients.
 fn has_of(
     hosts: &Hosts<Store>,
     node: NodeId,

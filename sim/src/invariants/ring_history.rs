@@ -1,8 +1,8 @@
-//! The ring is linearizable: there is one ring of each epoch, each follows the one before it as rings may
-//! follow each other, and an id names one process for ever. Looked at for each ring that a node has for
-//! certain; by the members alone, and not by what the ring says of itself.
+//! Ring history invariant: each epoch has one ring, each ring is a legal successor of the previous one, and a member id
+//! identifies one process forever. Checked for each ring that becomes durable on a node, from the member list alone and
+//! not with the ring's own validation.
 //!
-//! P12 for joins: no ring admits joiners whose loss alone would cost a slot its quorum.
+//! Also P12 safe-reconfiguration for joins: no ring admits joiners whose loss alone would cost a slot its quorum.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,18 +15,18 @@ use kv::core::{
 use super::ownership;
 use crate::coverage::Sometimes;
 
-/// The rings of a run that some node has for certain.
+/// The rings of a run that are durable on some node.
 pub struct Rings {
     of_epoch: BTreeMap<Epoch, Arc<Ring>>,
-    /// The process behind each id.
+    /// The address and instance behind each member id.
     processes: BTreeMap<NodeId, (String, u64)>,
 }
 
-/// Who is on one side of a change: where, as which process, with which tokens.
+/// The members on one side of a change, with their addresses, instances and tokens.
 type Side<'a> = BTreeMap<NodeId, (&'a str, u64, &'a [Slot])>;
 
 impl Rings {
-    /// A run begins with this ring.
+    /// Starts the history with the initial ring. Also returns that ring's violation, if any.
     pub fn new(first: &Arc<Ring>) -> (Self, Option<Violation>) {
         let of_epoch = BTreeMap::from([(first.epoch(), first.clone())]);
         let mut rings = Self { of_epoch, processes: BTreeMap::new() };
@@ -34,17 +34,17 @@ impl Rings {
         (rings, violation)
     }
 
-    /// The ring of an epoch.
+    /// Returns the ring of an epoch.
     pub fn at(&self, epoch: Epoch) -> Option<&Arc<Ring>> {
         self.of_epoch.get(&epoch)
     }
 
-    /// The newest ring.
+    /// Returns the newest ring.
     pub fn last(&self) -> &Arc<Ring> {
         self.of_epoch.last_key_value().expect("a run begins with a ring").1
     }
 
-    /// How many owners each slot has at least, on any ring: old ones, or new ones.
+    /// Returns the minimum size of a replica set, old or new, over all rings.
     pub fn least_owners(&self) -> usize {
         let of = |ring: &Arc<Ring>| {
             let count = |is: fn(MemberState) -> bool| {
@@ -56,25 +56,30 @@ impl Rings {
         self.of_epoch.values().map(of).min().unwrap_or(0)
     }
 
-    /// Whether every ring had at least two members that were not joining.
+    /// Returns whether every ring had at least two members that were not joining.
     pub fn always_had_peers(&self) -> bool {
         self.of_epoch.values().all(|ring| ring.old_members() >= 2)
     }
 
-    /// A node has this ring for certain: what happened by it, if it is new.
+    /// Checks and records a ring that became durable on a node. If it is new, returns the coverage events of the
+    /// transition.
     pub fn take(&mut self, ring: &Arc<Ring>) -> Result<Vec<Sometimes>, Violation> {
         let epoch = ring.epoch();
         if let Some(known) = self.at(epoch) {
             return match known == ring {
                 true => Ok(Vec::new()),
-                false => Err(wrong(format!("two rings of epoch {epoch}: {known:?} and {ring:?}"))),
+                false => Err(wrong(format!(
+                    "conflicting rings for epoch {epoch}: {known:?} and {ring:?}"
+                ))),
             };
         }
         let Some(before) = epoch.0.checked_sub(1).and_then(|e| self.at(Epoch(e))) else {
-            return Err(wrong(format!("a ring of epoch {epoch}, and none before it: {ring:?}")));
+            return Err(wrong(format!("skipped epoch: ring {epoch} has no predecessor: {ring:?}")));
         };
         let Some(happened) = follows(before, ring) else {
-            return Err(wrong(format!("{ring:?} may not follow {before:?}")));
+            return Err(wrong(format!(
+                "illegal ring transition: {ring:?} may not follow {before:?}"
+            )));
         };
         ownership::check(ring)?;
         check_admission(before, ring)?;
@@ -88,7 +93,9 @@ impl Rings {
             let process = (address.clone(), *instance);
             let known = self.processes.entry(*id).or_insert_with(|| process.clone());
             if *known != process {
-                return Err(wrong(format!("{id} is {known:?}, and later {process:?}")));
+                return Err(wrong(format!(
+                    "reused member id: {id} was {known:?} and is now {process:?}"
+                )));
             }
         }
         Ok(())
@@ -99,8 +106,8 @@ fn wrong(what: String) -> Violation {
     Violation::new(INVARIANT, what)
 }
 
-/// The new owners that are not joining are a majority in each slot. An owner set of one or two has no minority: there one
-/// joiner at a time is allowed.
+/// Checks that, in each slot, a majority of the new replicas is not joining. A set of one or two replicas has no
+/// minority, so there one joiner at a time is allowed.
 fn check_admission(before: &Ring, after: &Ring) -> Result<(), Violation> {
     if after.members().keys().all(|id| before.has(*id)) {
         return Ok(());
@@ -113,7 +120,7 @@ fn check_admission(before: &Ring, after: &Ring) -> Result<(), Violation> {
             (owners.new_set().len(), owners.members(owners.new_set()).filter(is_joining).count());
         if 2 * (size - joiners) <= size && !(is_single && size <= 2) {
             let what = format!(
-                "ring {} admits joiners whose loss costs slot {} its quorum: they are {joiners} of its {size} new owners",
+                "unsafe join: ring {} admits joiners whose loss would cost slot {} its quorum ({joiners} of its {size} new replicas)",
                 after.epoch(),
                 slot.0
             );
@@ -128,12 +135,12 @@ fn side(ring: &Ring, is: fn(MemberState) -> bool) -> Side<'_> {
     members.map(|(id, m)| (*id, (m.address.as_str(), m.instance, m.tokens.as_slice()))).collect()
 }
 
-/// Where clients reach each member.
+/// Returns each member's client address.
 fn clients(ring: &Ring) -> BTreeMap<NodeId, &str> {
     ring.members().iter().map(|(id, member)| (*id, member.client.as_str())).collect()
 }
 
-/// What happens from one ring to the next. None: that must not be.
+/// Returns the coverage events of a transition between two rings, or `None` if the transition is illegal.
 fn follows(before: &Ring, after: &Ring) -> Option<Vec<Sometimes>> {
     let same = (before.cluster(), before.size(), before.replication())
         == (after.cluster(), after.size(), after.replication());
@@ -143,7 +150,7 @@ fn follows(before: &Ring, after: &Ring) -> Option<Vec<Sometimes>> {
     let has = |ring: &Ring, state| ring.members().values().filter(|m| m.state == state).count();
     let (old, new) = (side(before, MemberState::is_old), side(before, MemberState::is_new));
     let mut happened = Vec::new();
-    // Those who were there before are where they were.
+    // Whether an existing member keeps its client address.
     let stays =
         |(id, client): (&NodeId, &&str)| clients(before).get(id).is_none_or(|c| c == client);
     let is_moved = !clients(after).iter().all(stays);
@@ -163,7 +170,7 @@ fn follows(before: &Ring, after: &Ring) -> Option<Vec<Sometimes>> {
     } else {
         let all = side(after, |_| true);
         if !before.is_joint() {
-            // Where clients reach them is all that members of a final ring may change.
+            // Between two final rings, only client addresses may change.
             return (all == old && is_moved).then(|| vec![Sometimes::ClientsMoved]);
         }
         if all != old && all != new {
@@ -220,7 +227,7 @@ mod tests {
             Arc::new(evicted.next(members).unwrap())
         };
         assert_eq!(rings.take(&given_up), Ok(vec![Sometimes::GivenUp]));
-        assert_eq!(rings.take(&given_up), Ok(vec![]), "it is known");
+        assert_eq!(rings.take(&given_up), Ok(vec![]), "a known ring yields no events");
         let joint = with(&given_up, 4, MemberState::Leaving);
         assert_eq!(rings.take(&joint), Ok(vec![]));
         let done = rings.take(&without(&joint, 4));
@@ -232,13 +239,13 @@ mod tests {
         let (mut rings, _) = Rings::new(&first());
         rings.take(&with(&first(), 4, MemberState::Leaving)).unwrap();
         let other = rings.take(&with(&first(), 3, MemberState::Leaving)).unwrap_err();
-        assert!(other.what.starts_with("two rings of epoch e2"), "{other}");
+        assert!(other.what.starts_with("conflicting rings for epoch e2"), "{other}");
         let (mut rings, _) = Rings::new(&first());
         let leap = rings.take(&without(&first(), 4)).unwrap_err();
         assert!(leap.what.contains("may not follow"), "{leap}");
         let joint = with(&first(), 4, MemberState::Leaving);
         let skipped = rings.take(&without(&joint, 4)).unwrap_err();
-        assert!(skipped.what.contains("none before it"), "{skipped}");
+        assert!(skipped.what.contains("has no predecessor"), "{skipped}");
     }
 
     #[test]
@@ -294,6 +301,6 @@ mod tests {
         let happened = rings.take(&given_up).unwrap();
         assert_eq!(happened, [Sometimes::GivenUp, Sometimes::JoinerDropped]);
         let wrong = rings.take(&joins(&given_up, 8)).unwrap_err();
-        assert!(wrong.what.starts_with("n5 is"), "{wrong}");
+        assert!(wrong.what.starts_with("reused member id: n5 was"), "{wrong}");
     }
 }

@@ -1,5 +1,7 @@
-//! P14 Clocks: a write issued after its coordinator saw a version of that key is newer. (That no stored
-//! version exceeds true time plus the drift bound is looked at in each step, by the cluster.)
+//! P14 clock-causality: a write's version is above every version of the key that its coordinator has seen.
+//!
+//! The other half, that no stored version exceeds true time plus the drift bound, is checked after each step in
+//! [`crate::invariants`].
 
 use std::collections::BTreeMap;
 
@@ -15,12 +17,12 @@ use crate::{
     text::versions::shown,
 };
 
-/// Looks at each write, and at what its coordinator had answered about the key before. Some reads told another version
-/// than they count for.
+/// Checks each write against its coordinator's earlier replies for the key. The second argument has the versions that
+/// reads actually returned, where `history` attributes another version to them.
 ///
 /// # Errors
 ///
-/// A write is not newer.
+/// A write's version is not above one that its coordinator had returned.
 pub fn check(history: &History, told: &BTreeMap<usize, Option<Version>>) -> Result<(), Violation> {
     for (key, places) in history.by_key() {
         let mut by_node: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
@@ -31,7 +33,7 @@ pub fn check(history: &History, told: &BTreeMap<usize, Option<Version>>) -> Resu
             if let Some((write, (_, seen, before))) = older_write(history, told, &places) {
                 let (got, version) = (shown(version(&history[write])), shown(seen));
                 let what = format!(
-                    "op {write} got {got}, though n{node} had answered op {before} with {version}"
+                    "causality violated: n{node} replied to op {before} with {version}, then gave op {write} the version {got}, which is not newer"
                 );
                 return Err(Violation::new(Property::P14, what).shown_by(key, &[before, write]));
             }

@@ -1,7 +1,8 @@
-//! P1 Convergence: once faults are healed, all owners of a slot hold equal records, for each key the
-//! greatest version that survived, and never one older than an ok write, unless as many disks as
-//! acknowledged it were lost. What one node alone acknowledged is lost, too, if that node is an owner no more, and hands
-//! it over only when its owners have forgotten newer deletes.
+//! P1 convergence: once faults heal, all replicas of a slot hold the same records. For each key that is the highest
+//! surviving version, which is no older than any acknowledged write.
+//!
+//! An acknowledged write may be lost in two cases. Either as many disks were lost as had acknowledged it, or a single
+//! node acknowledged it, lost the slot, and handed the write over only after the replicas had purged newer tombstones.
 
 use crate::text::as_text::AsText as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +21,7 @@ use crate::{
     text::versions::shown,
 };
 
-/// Looks at what the owners hold in the end.
+/// Checks the final state of the replicas.
 pub fn check(evidence: &Evidence, tally: &mut Tally) -> Result<(), Violation> {
     owners_agree(evidence)?;
     let held = evidence.last_versions();
@@ -37,7 +38,7 @@ pub fn check(evidence: &Evidence, tally: &mut Tally) -> Result<(), Violation> {
                     tally.sometimes(Sometimes::LostWithDisks);
                     continue;
                 }
-                // Only a node that had lost the slot had it, for longer than deletes are remembered.
+                // Only a former replica had the write, and held it for longer than tombstones are kept.
                 let is_alone = !done.action.level().is_majority();
                 if is_alone && evidence.is_beyond_horizon(key.as_str(), version) {
                     tally.sometimes(Sometimes::BroughtTooLate);
@@ -45,7 +46,9 @@ pub fn check(evidence: &Evidence, tally: &mut Tally) -> Result<(), Violation> {
                 }
                 let key = key.as_str();
                 let (version, last) = (shown(version), shown(last));
-                let what = format!("op {place} wrote {version}, the owners end with {last}");
+                let what = format!(
+                    "lost write: op {place} wrote {version}, but the replicas end with {last}"
+                );
                 return Err(Violation::new(Property::P1, what).shown_by(key, &[place]));
             }
         }
@@ -53,8 +56,8 @@ pub fn check(evidence: &Evidence, tally: &mut Tally) -> Result<(), Violation> {
     Ok(())
 }
 
-/// The same, as clients can see it: all that was asked for from this place on, once all was healed, finds the newest ok
-/// write of its key, or a newer one, at whatever level it was written.
+/// Checks convergence as clients see it. Each read from history index `audit` on, made after all faults healed, must
+/// return the newest acknowledged write of its key, at any level, or a newer one.
 pub fn check_audit(history: &History, audit: usize) -> Result<(), Violation> {
     for (key, places) in history.by_key() {
         let written = places.iter().filter(|place| **place < audit);
@@ -68,7 +71,7 @@ pub fn check_audit(history: &History, audit: usize) -> Result<(), Violation> {
             if found < Some(newest) {
                 let (newest, found) = (shown(Some(newest)), shown(found));
                 let what = format!(
-                    "op {by} wrote {newest}; after all was healed op {place} finds {found}"
+                    "lost write: op {by} wrote {newest}, but op {place} returned {found} after all faults healed"
                 );
                 return Err(Violation::new(Property::P1, what).shown_by(key, &[by, *place]));
             }
@@ -77,14 +80,14 @@ pub fn check_audit(history: &History, audit: usize) -> Result<(), Violation> {
     Ok(())
 }
 
-/// All owners of a key hold the same record of it.
+/// Checks that all replicas of a key hold the same record.
 fn owners_agree(evidence: &Evidence) -> Result<(), Violation> {
     let keys: BTreeSet<&Key> = evidence.held.values().flat_map(BTreeMap::keys).collect();
     for key in keys {
         let of = |node: &NodeId| evidence.held.get(node)?.get(key);
         let owners = evidence.ring.owners(evidence.ring.slot_of(key.as_str())).all();
         let Some((first, others)) = owners.split_first() else { continue };
-        // One may have made a tombstone of a value that is over, and another one not yet.
+        // One replica may have turned an expired value into a tombstone before another.
         let in_the_end =
             |node: &NodeId| of(node).map(|record| record.clone().at(Timestamp(u64::MAX)));
         let differs =
@@ -92,7 +95,7 @@ fn owners_agree(evidence: &Evidence) -> Result<(), Violation> {
         if let Some(other) = others.iter().find(differs) {
             let version = |record: Option<&Record>| shown(record.map(|record| record.version));
             let (one, two) = (version(of(first)), version(of(other)));
-            let what = format!("{first} ends with {one}, and {other} with {two}");
+            let what = format!("replicas diverged: {first} ends with {one}, {other} with {two}");
             return Err(Violation::new(Property::P1, what).about(key.as_str()));
         }
     }

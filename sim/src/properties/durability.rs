@@ -1,8 +1,8 @@
-//! P10 Durability: an ok write at W survives any crash of all nodes, and then the permanent loss of W - 1 of them. So
-//! when all nodes crash at once, as many owners as acknowledged an ok write have it when they start again, in their
-//! journals alone, before they have heard of anybody.
+//! P10 durability: a write acknowledged by W replicas survives a crash of all nodes, followed by the permanent loss of
+//! W - 1 of them. So after all nodes crash at once, W replicas must recover the write from their own journals, before
+//! they contact any peer.
 //!
-//! What was on a disk that is lost for good counts as had. Where a ring had fewer members than R, fewer acknowledge.
+//! A copy on a permanently lost disk counts. W is smaller if some ring had fewer than R members.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,32 +19,32 @@ use crate::{
     text::versions::shown,
 };
 
-/// All nodes crashed at once.
+/// A simultaneous crash of all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AllCrashed {
-    /// When, in microseconds of the run.
+    /// The time of the crash, in microseconds since the start of the run.
     pub at_us: u64,
-    /// What each node had of each key when it started for the first time after that.
+    /// The version of each key that each node recovered at its first start after the crash.
     pub kept: BTreeMap<NodeId, BTreeMap<Key, Version>>,
-    /// Who was to start and has not.
+    /// The nodes that have yet to restart.
     pub away: BTreeSet<NodeId>,
 }
 
 impl AllCrashed {
-    /// A node started, with this in its journal.
+    /// Records the versions that a node recovered from its journal.
     pub fn started(&mut self, node: NodeId, kept: &BTreeMap<Key, Version>) {
         if self.away.remove(&node) {
             self.kept.insert(node, kept.clone());
         }
     }
 
-    /// A node never starts again: its disk is lost, or nobody needs it.
+    /// Records that a node will never restart: its disk is lost, or it is no longer needed.
     pub fn gone(&mut self, node: NodeId) {
         self.away.remove(&node);
     }
 }
 
-/// How many owners acknowledged an ok write at least, on a ring with so many.
+/// Returns the minimum number of replicas, out of `owners`, that acknowledge a successful write at this level.
 pub fn copies(level: Level, owners: usize) -> usize {
     match level {
         Level::One | Level::Session => 1,
@@ -53,7 +53,8 @@ pub fn copies(level: Level, owners: usize) -> usize {
     }
 }
 
-/// Looks at each crash of all nodes that all of them came back from. `owners`: of each slot at least, on any ring.
+/// Checks each crash of all nodes after which all of them restarted. `owners` is the minimum number of replicas of a
+/// slot, over all rings.
 pub fn check(
     history: &History,
     all_crashed: &[AllCrashed],
@@ -66,12 +67,12 @@ pub fn check(
             for &place in places {
                 let done = &history[place];
                 let Some((_, version)) = written_at(done) else { continue };
-                // All owners had that tombstone, or this write, before they forgot it.
+                // Every replica had this write or a newer tombstone before the purge.
                 let is_collected = collected.get(&of_key) >= Some(&version);
                 if is_collected || done.returned_us.is_none_or(|returned| returned >= crash.at_us) {
                     continue;
                 }
-                // Who came back, and was lost later, counts once.
+                // A node that restarted and lost its disk later counts once.
                 let lost = disks_lost.iter().filter(|(node, _)| !crash.kept.contains_key(node));
                 let disks = crash.kept.values().chain(lost.map(|(_, disk)| disk));
                 let had = disks.filter(|disk| disk.get(&of_key) >= Some(&version)).count();
@@ -80,8 +81,8 @@ pub fn check(
                     let version = shown(version);
                     let at_ms = crash.at_us / 1_000;
                     let what = format!(
-                        "op {place} wrote {version}; after the crash of all nodes at {at_ms} ms {had} of them have it, \
-                         and {wanted} had acknowledged it"
+                        "write not durable: op {place} wrote {version} with {wanted} acks, but only {had} nodes have it \
+                         after all crashed at {at_ms} ms"
                     );
                     return Err(Violation::new(Property::P10, what).shown_by(key, &[place]));
                 }

@@ -1,4 +1,4 @@
-//! What a run of the store shows when it is over: plain values, so that each property is tested by hand too.
+//! Evidence of a finished run. It consists of plain values, so that tests can build it by hand for each checker.
 
 use crate::text::as_text::AsText as _;
 use std::{
@@ -27,37 +27,36 @@ use crate::{
     },
 };
 
-/// What the properties look at.
+/// The input of the property checkers.
 #[derive(Clone, Debug)]
 pub struct Evidence {
-    /// What clients did. A read that found nothing, or a deletion, counts as having found the last one that was
-    /// collected before it ended; and one that found a value to be over, as having found that.
+    /// The clients' operations. A read that returned nothing or a tombstone is credited with the newest tombstone that
+    /// was purged before it completed. A read of an expired value is credited with that value.
     pub history: History,
-    /// Those reads, and the versions that they told.
+    /// The versions that those reads actually returned, by history index.
     pub told: BTreeMap<usize, Option<Version>>,
-    /// The nodes' settings.
+    /// The nodes' configuration.
     pub config: NodeConfig,
     /// Whether the ring changed.
     pub ring_changes: bool,
-    /// The ring at the end.
+    /// The ring at the end of the run.
     pub ring: Arc<Ring>,
-    /// What each node that runs holds in the end.
+    /// The records of each running node at the end of the run.
     pub held: BTreeMap<NodeId, BTreeMap<Key, Record>>,
-    /// What was on each disk that was lost for good, and on those of nodes that find nobody.
+    /// The contents of each permanently lost disk, and of the disks of stranded nodes.
     pub disks_lost: BTreeMap<NodeId, OnDisk>,
-    /// How many owners each slot has at least, on any ring.
+    /// The minimum number of replicas of a slot, over all rings.
     pub least_owners: usize,
-    /// The tombstones that were collected, each with the key's greatest version that owners held for certain.
+    /// The newest purged tombstone of each key.
     pub collected: BTreeMap<Key, Version>,
-    /// What nodes had after all of them had crashed at once.
+    /// The state that nodes recovered after each crash of all nodes.
     pub all_crashed: Vec<AllCrashed>,
-    /// All records that were ever written somewhere, as the journals have them: nobody else knows the version of
-    /// a write whose client was not answered.
+    /// Every record in any journal. Only the journals have the version of a write whose client got no reply.
     pub written: BTreeMap<(Key, Version), Option<Value>>,
 }
 
 impl Evidence {
-    /// What a run shows.
+    /// Gathers the evidence of a finished run.
     pub fn of(
         world: &World<Store>,
         history: &[Done],
@@ -65,7 +64,8 @@ impl Evidence {
         disks_lost: BTreeMap<NodeId, OnDisk>,
     ) -> Self {
         let (hosts, mut collected) = (&world.hosts, world.watch.collected(world.at()));
-        // Who has forgotten later tombstones of the slot, and holds nothing, need not keep this one either.
+        // A replica that has purged newer tombstones of the slot, and holds nothing for the key, need not store this
+        // one.
         let deletes = history.iter().filter(|done| matches!(done.action, Action::Delete(..)));
         let forgotten = deletes.filter_map(|done| {
             let ((_, version), key) = (written_at(done)?, done.action.key());
@@ -97,14 +97,14 @@ impl Evidence {
         }
     }
 
-    /// Whether a version is as old as the tombstones that its slot's owners have collected: then they refuse it from who
-    /// was no owner any more.
+    /// Returns whether a version is at or below its slot's GC horizon. The replicas then reject it from a former
+    /// replica.
     pub fn is_beyond_horizon(&self, key: &str, version: Version) -> bool {
         is_beyond_horizon(&self.collected, &self.ring, key, version)
     }
 
-    /// The version of each key that its owners hold in the end: the last of them, where they differ. That of a tombstone
-    /// which was collected is held by those who hold nothing.
+    /// Returns the version of each key that its replicas hold at the end; if they differ, that of the highest node id.
+    /// If no replica holds the key, its purged tombstone counts.
     pub fn last_versions(&self) -> BTreeMap<String, Version> {
         let collected = self.collected.iter();
         let mut last: BTreeMap<String, Version> =
@@ -136,7 +136,7 @@ fn written(hosts: &Hosts<Store>) -> BTreeMap<(Key, Version), Option<Value>> {
     for node in hosts.nodes() {
         for entry in hosts.entries(node, 0).iter().flat_map(|entries| entries.iter()) {
             if let Entry::Record(key, record) = entry {
-                // A value that was over may be appended again as a tombstone.
+                // An expired value may be appended again as a tombstone.
                 let known: &mut Option<Value> =
                     written.entry((key.clone(), record.version)).or_default();
                 *known = known.take().or_else(|| record.value.clone());
@@ -146,7 +146,7 @@ fn written(hosts: &Hosts<Store>) -> BTreeMap<(Key, Version), Option<Value>> {
     written.into_iter().collect()
 }
 
-/// The same operation. But a read that was told of a value that it is over counts as having found it.
+/// Credits a read of an expired value with the value that was written.
 fn as_written(mut done: Done, written: &BTreeMap<(Key, Version), Option<Value>>) -> Done {
     let key = Key::trusted(done.action.key());
     if let Outcome::Ok(Answer::Found(Some(record))) = &mut done.outcome
@@ -157,7 +157,8 @@ fn as_written(mut done: Done, written: &BTreeMap<(Key, Version), Option<Value>>)
     done
 }
 
-/// What those owners of some slot that count disagree about, if anything: by their digests, which cost less than their records.
+/// Describes a slot whose replicas differ, if any, considering only the nodes that pass the filter. Compares digests,
+/// which is cheaper than comparing records.
 pub fn difference(
     hosts: &Hosts<Store>,
     ring: &Ring,
@@ -182,7 +183,7 @@ pub fn difference(
     None
 }
 
-/// The keys of a history.
+/// Returns the keys of a history.
 pub fn keys(history: &[Done]) -> BTreeSet<String> {
     let keys: FxHashSet<&str> = history.iter().map(|done| done.action.key()).collect();
     keys.into_iter().map(str::to_string).collect()

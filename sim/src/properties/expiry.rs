@@ -1,9 +1,9 @@
-//! P17 Deadlines: a value is read until its deadline, and not after, give or take the drift bound.
+//! P17 expiry: a value is readable until its expiry time and not afterwards, within the drift bound.
 //!
-//! Whoever answers a read looks at its own clock, and the owners make a tombstone of a value that is over by theirs. So a
-//! value is there as long as no clock says that its deadline has passed, and gone once that of the node that is asked does.
+//! A read's coordinator uses its own clock, and each replica turns an expired value into a tombstone by its own. So a
+//! value must be readable while no clock has passed its expiry time, and must be gone once the coordinator's has.
 //!
-//! To the other properties a value that is over is what was written: they ask for versions.
+//! The other properties compare versions, so they treat an expired value as the value that was written.
 
 use crate::text::as_text::AsText as _;
 use std::collections::BTreeMap;
@@ -23,19 +23,19 @@ use crate::{
     text::versions::{relative_ms, shown, true_time},
 };
 
-/// The property's name.
 const P17: &str = "P17";
 
-/// The deadlines of all values that have one.
+/// The expiry time of every value that has one.
 #[derive(Clone, Debug, Default)]
 pub struct Deadlines(BTreeMap<(Key, Version), Deadline>);
 
 impl Deadlines {
-    /// Something was written for certain. (What is lost before leaves no node, and its version may be issued again.)
+    /// Records a durable journal entry. An entry that is lost before it is durable never leaves its node, and its
+    /// version may be issued again.
     ///
     /// # Errors
     ///
-    /// It has another deadline than somewhere else.
+    /// The same version has a different expiry time elsewhere.
     pub fn wrote(&mut self, entry: &Entry) -> Result<(), Violation> {
         let Entry::Record(key, record) = entry else { return Ok(()) };
         let Some(value) = &record.value else { return Ok(()) };
@@ -51,15 +51,16 @@ impl Deadlines {
         if Some(known) == value.deadline() {
             return Ok(());
         }
-        let what = format!("{} has two deadlines", shown(record.version));
+        let what =
+            format!("conflicting expiry: {} has two different expiry times", shown(record.version));
         Err(Violation::new(P17, what).about(key.as_str()))
     }
 
-    /// Looks at what a node answered. Whether a value was over.
+    /// Checks a node's reply, and returns whether it reports an expired value.
     ///
     /// # Errors
     ///
-    /// It should have answered something else.
+    /// The reply contradicts the value's expiry time, or a write got the wrong expiry time.
     pub fn check(
         &self,
         scene: &Scene<'_, Store>,
@@ -73,7 +74,7 @@ impl Deadlines {
         let Answer::Found(Some(record)) = answer else { return Ok(false) };
         let deadline = self.0.get(&(Key::trusted(key), record.version));
         let wall = |at| scene.hosts.wall_us(done.node, at).map(Timestamp::from_micros);
-        // What its clock said in between nobody knows, if it jumped.
+        // If the clock jumped, its readings during the operation are unknown.
         let (Some(deadline), Some(begun)) = (deadline, wall(done.invoked_us)) else {
             return Ok(false);
         };
@@ -81,19 +82,22 @@ impl Deadlines {
         let latest = wall(scene.at_us).max(Some(true_time(scene.at_us).plus(drift)));
         let is_over = record.value.is_none();
         let what = match is_over {
-            false if deadline.has_passed(begun) => "finds",
+            false if deadline.has_passed(begun) => "returned",
             true if drift.0 > 0 && !latest.is_some_and(|now| deadline.has_passed(now)) => {
-                "does not find"
+                "did not return"
             }
             _ => return Ok(is_over),
         };
         let ends = relative_ms(Timestamp::from_micros(deadline.as_millis() * 1_000));
         let version = shown(record.version);
-        let what = format!("n{} {what} {version}, whose deadline is at {ends} ms", done.node);
+        let what = format!(
+            "wrong expiry: n{} {what} {version}, whose expiry time is {ends} ms",
+            done.node
+        );
         Err(Violation::new(P17, what).about(key))
     }
 
-    /// Looks at a value that was written for so many milliseconds.
+    /// Checks the expiry time of a value that was written with a TTL of `ms` milliseconds.
     fn check_written(
         &self,
         scene: &Scene<'_, Store>,
@@ -101,7 +105,7 @@ impl Deadlines {
         version: Version,
         ms: u64,
     ) -> Result<(), Violation> {
-        /// Deadlines are in whole milliseconds.
+        /// Expiry times are rounded to milliseconds.
         const ROUNDED: Micros = Micros(1_000);
         let key = done.action.key();
         let deadline = self.0.get(&(Key::trusted(key), version));
@@ -115,7 +119,7 @@ impl Deadlines {
         let is_right = |deadline: &Deadline| {
             (earliest / 1_000..=latest.micros() / 1_000).contains(&deadline.as_millis())
         };
-        // One that lost to something newer at once is in no journal.
+        // A write that was superseded immediately is in no journal.
         let is_endless = |record: Record| {
             let value = record.value.filter(|_| record.version == version);
             value.is_some_and(|value| value.deadline().is_none())
@@ -131,11 +135,14 @@ impl Deadlines {
         if !is_wrong {
             return Ok(());
         }
-        let found = deadline.map_or("no deadline".into(), |deadline| {
+        let found = deadline.map_or("no expiry time".into(), |deadline| {
             let ends = Timestamp::from_micros(deadline.as_millis() * 1_000);
-            format!("the deadline {} ms", relative_ms(ends))
+            format!("the expiry time {} ms", relative_ms(ends))
         });
-        let what = format!("{} was written for {ms} ms, and has {found}", shown(version));
+        let what = format!(
+            "wrong expiry: {} was written with a TTL of {ms} ms, but has {found}",
+            shown(version)
+        );
         Err(Violation::new(P17, what).about(key))
     }
 }

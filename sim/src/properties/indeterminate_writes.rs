@@ -1,5 +1,5 @@
-//! P5 Unknown is honest: a write that timed out may surface later, but once a QUORUM read returned it, it
-//! stays: in what the owners hold in the end, too.
+//! P5 indeterminate-writes: a write that timed out may surface later, but once a quorum read has returned it, it stays.
+//! The final state of the replicas is no older.
 
 use harness::violation::Violation;
 
@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{system::version, text::versions::shown};
 
-/// Looks at what reads at QUORUM and above found, and what was left of it.
+/// Checks the results of reads at QUORUM and above against the final state of the replicas.
 pub fn check(evidence: &Evidence) -> Result<(), Violation> {
     let held = evidence.last_versions();
     for (key, places) in evidence.history.by_key() {
@@ -19,7 +19,9 @@ pub fn check(evidence: &Evidence) -> Result<(), Violation> {
             let last = held.get(key).copied();
             if last < found {
                 let (found, last) = (shown(found), shown(last));
-                let what = format!("op {read} found {found}, the owners end with {last}");
+                let what = format!(
+                    "lost write: op {read} returned {found}, but the replicas end with {last}"
+                );
                 return Err(Violation::new(Property::P5, what).shown_by(key, &[read]));
             }
         }

@@ -1,4 +1,4 @@
-//! The names of the properties.
+//! The store's properties and their checkers.
 
 pub mod clock_causality;
 pub mod consistency;
@@ -16,37 +16,37 @@ pub mod unique_versions;
 
 use strum::{IntoStaticStr, VariantArray};
 
-/// The properties, in the order in which they are judged.
+/// The properties that are checked at the end of a run, in the order of checking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, IntoStaticStr)]
 pub enum Property {
-    /// No invention.
+    /// read-validity: a read returns only values that were written.
     P0,
-    /// Convergence.
+    /// convergence: replicas agree once faults heal.
     P1,
-    /// Quorum reads see quorum writes.
+    /// quorum-visibility: quorum reads see quorum writes.
     P3,
-    /// Quorum reads are monotonic.
+    /// monotonic-reads: quorum reads never go back in version.
     P4,
-    /// Unknown is honest.
+    /// indeterminate-writes: a write that a quorum read returned stays.
     P5,
-    /// The later ok write wins.
+    /// write-order: the later acknowledged write wins.
     P6,
-    /// SESSION.
+    /// session-guarantees: read-your-writes and monotonic reads at SESSION.
     P7,
-    /// ALL and ONE see each other.
+    /// one-all-overlap: operations at ONE and at ALL see each other.
     P8,
-    /// A version names one write.
+    /// unique-versions: a version identifies one write.
     P9,
-    /// Durability.
+    /// durability: acknowledged writes survive a crash of all nodes.
     P10,
-    /// No resurrection.
+    /// no-resurrection: a deleted value never returns.
     P11,
-    /// LINEARIZABLE.
+    /// linearizability: operations at LINEARIZABLE are linearizable.
     P13,
-    /// Clocks.
+    /// clock-causality: a write's version is above every version that its coordinator has seen.
     P14,
-    /// Late is too late.
+    /// no-delayed-writes: a write's version is close to the time of its request.
     P16,
-    /// Lists.
+    /// scan-completeness: a scan returns every key that exists throughout it.
     P18,
 }

@@ -1,11 +1,10 @@
-//! P16 Late is too late: a write takes effect under a version of about the time at which it was asked for, however long
-//! it then lay in the socket of a node that stood still. So one that its client gave up long ago does not beat what was
-//! acknowledged since.
+//! P16 no-delayed-writes: a write's version is close to the time of its request, however long the request waited in the
+//! socket of a paused node. So a write that timed out long ago cannot supersede writes acknowledged since.
 //!
-//! A node that did not notice a pause stood still for no longer than `pause_after`. So long a request may lie there. At
-//! LINEARIZABLE its version is issued later, and so is the second version of a write at QUORUM or ALL, before it is
-//! given up: two request timeouts, and each of their two timers may be late by a pause. A version is ahead of time by no
-//! more than the drift bound (P14).
+//! A pause that goes undetected lasts at most `pause_after`, and a request may wait that long. At LINEARIZABLE the
+//! version is issued later, as is the second version of a write at QUORUM or ALL, but before the write times out. That
+//! adds two request timeouts, and a pause may delay each of their timers. Finally, a version may be ahead of true time
+//! by the drift bound (P14).
 
 use crate::text::as_text::AsText as _;
 use std::collections::BTreeMap;
@@ -28,18 +27,18 @@ use crate::{
     text::versions::{shown, true_time},
 };
 
-/// How long after it was asked for a write may be given its version.
+/// Returns the maximum delay between a write's request and the issue of its version.
 fn allowed(level: Level, config: &NodeConfig) -> Micros {
     let (pause, timeout) = (config.pause_after.0, config.request_timeout.0);
     let late = match level {
         Level::Quorum | Level::All | Level::Linearizable => 3 * pause + 2 * timeout,
         Level::One | Level::Session => pause,
     };
-    // A clock that measures a pause may be slow, by less than a thousandth.
+    // The clock that measures a pause may run slow, by less than 0.1%.
     Micros(late + late / 1_000)
 }
 
-/// What a record tells of its write: the key, and the value or, for a tombstone, the coordinator.
+/// Identifies the write behind a record: by key and value, or for a tombstone by key and coordinator.
 #[derive(PartialEq, Eq, Hash)]
 enum Name<'a> {
     Put(&'a str, &'a str),
@@ -52,7 +51,7 @@ impl<'a> Name<'a> {
     }
 }
 
-/// Looks at each record that was ever written.
+/// Checks every record that was ever written.
 pub fn check(
     history: &[Done],
     written: &BTreeMap<(Key, Version), Option<Value>>,
@@ -61,7 +60,7 @@ pub fn check(
     if config.max_clock_drift.0 == 0 {
         return Ok(());
     }
-    // For each write: until when it may get its version. Of deletes that cannot be told apart, the last one counts.
+    // The latest time at which each write may get its version. Of indistinguishable deletes, the last one counts.
     let mut latest: FxHashMap<Name<'_>, (usize, u64)> = FxHashMap::default();
     for (place, done) in history.iter().enumerate() {
         let Some(value) = done.action.written() else { continue };
@@ -80,7 +79,7 @@ pub fn check(
         if version.timestamp > bound {
             let late_us = version.timestamp.micros() - bound.micros();
             let what = format!(
-                "op{place} was asked for at {} ms and took effect under {}, {} ms later than any request may",
+                "delayed write: op {place} started at {} ms but took effect as {}, {} ms past the limit",
                 history[place].invoked_us / 1_000,
                 shown(*version),
                 late_us / 1_000,

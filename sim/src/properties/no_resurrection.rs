@@ -1,7 +1,8 @@
-//! P11 No resurrection: after a delete of version `t` was ok, a key's value returns only with versions greater than `t`.
+//! P11 no-resurrection: after a delete with version `t` is acknowledged, the key has a value again only with a version
+//! above `t`.
 //!
-//! At QUORUM and above, for reads at these levels: it is a part of P3 with a name of its own. And for all owners,
-//! once the tombstone was collected: from then on nobody says that an older value was deleted, so none may hold one.
+//! For deletes and reads at QUORUM and above, this is a special case of P3. It also applies to every replica once the
+//! tombstone is purged: nothing marks an older value as deleted from then on, so no replica may hold one.
 
 use crate::text::as_text::AsText as _;
 use std::collections::BTreeMap;
@@ -24,10 +25,10 @@ use crate::{
     text::versions::shown,
 };
 
-/// How a story says that an owner forgot a tombstone.
-pub const COLLECTED: &str = "collected";
+/// The verb for purging a tombstone in violation messages.
+pub const COLLECTED: &str = "purged";
 
-/// Looks at reads at QUORUM and above that found a value after a delete was ok.
+/// Checks the reads at QUORUM and above that returned a value after an acknowledged delete.
 pub fn check(history: &History) -> Result<(), Violation> {
     for (key, places) in history.by_key() {
         let is_delete = |place: &usize| matches!(history[*place].action, Action::Delete(..));
@@ -48,15 +49,15 @@ pub fn check(history: &History) -> Result<(), Violation> {
     Ok(())
 }
 
-/// The tombstones that were collected: of each key, when the first owner forgot which version.
+/// The purged tombstones: for each key, the versions and when a replica first purged them.
 #[derive(Clone, Debug, Default)]
 pub struct Collected(BTreeMap<Key, Vec<(u64, Version)>>, Horizons);
 
-/// When the first owner of a slot had forgotten tombstones up to which time.
+/// For each slot, its GC horizons and when a replica first reached them.
 type Horizons = BTreeMap<Slot, Vec<(u64, Timestamp)>>;
 
 impl Collected {
-    /// An owner forgot a tombstone.
+    /// Records that a replica purged a tombstone.
     pub fn note(&mut self, at_us: u64, key: &Key, version: Version) {
         let versions = self.0.entry(key.clone()).or_default();
         if versions.iter().all(|(at, known)| *known < version || *at > at_us) {
@@ -64,19 +65,19 @@ impl Collected {
         }
     }
 
-    /// Whether an owner forgot a tombstone of a key that is no older than this version.
+    /// Returns whether a replica purged a tombstone of the key at or above this version.
     pub fn has(&self, key: &Key, version: Version) -> bool {
         self.0.get(key).is_some_and(|all| all.iter().any(|(_, known)| *known >= version))
     }
 
-    /// The last one of each key.
+    /// Returns the newest purged tombstone of each key.
     pub fn last(&self) -> BTreeMap<Key, Version> {
         let last =
             |versions: &Vec<(u64, Version)>| versions.iter().map(|(_, version)| *version).max();
         self.0.iter().filter_map(|(key, all)| Some((key.clone(), last(all)?))).collect()
     }
 
-    /// An owner of a slot has forgotten tombstones up to this time, or took over that they are forgotten.
+    /// Records that a replica raised a slot's GC horizon, by purging or by adopting another replica's horizon.
     pub fn rose(&mut self, at_us: u64, slot: Slot, horizon: Timestamp) {
         let horizons = self.1.entry(slot).or_default();
         if horizons.iter().all(|(_, known)| *known < horizon) {
@@ -84,15 +85,17 @@ impl Collected {
         }
     }
 
-    /// Since when an owner may have forgotten a tombstone of this version, or never have had it.
+    /// Returns when the slot's GC horizon first reached this version. From then on a replica may lack such a tombstone.
     pub fn since(&self, slot: Slot, version: Version) -> Option<u64> {
         let horizons = self.1.get(&slot)?;
         horizons.iter().find(|(_, horizon)| *horizon >= version.timestamp).map(|(at, _)| *at)
     }
 
-    /// The same operation; but where it found no value although there had been a later tombstone that was collected, it
-    /// found that one. It may have found an earlier tombstone: one owner answered before it had the later one, and
-    /// another one after it had forgotten it.
+    /// Returns a copy of an operation. If it is a read without a value, and a newer tombstone was purged before it
+    /// completed, the copy returns that tombstone.
+    ///
+    /// The read may really have returned an older tombstone: one replica responded before it had the newer one, and
+    /// another after it had purged it.
     pub fn as_found(&self, done: &Done) -> Done {
         let mut done = done.clone();
         let Some(returned) = done.returned_us else { return done };
@@ -110,12 +113,12 @@ impl Collected {
         done
     }
 
-    /// No owner holds a value that is older than a tombstone which was collected. Who is behind the newest ring may take
-    /// itself for one.
+    /// Checks that a replica holds no version older than a purged tombstone. Nodes behind the newest ring are exempt,
+    /// because they may wrongly consider themselves replicas.
     ///
     /// # Errors
     ///
-    /// One does.
+    /// The replica holds such a version.
     pub fn check(
         &self,
         (hosts, ring): (&Hosts<Store>, &Ring),
@@ -129,7 +132,7 @@ impl Collected {
             return Ok(());
         }
         let what = format!(
-            "{id} holds {} though {} was collected, a tombstone",
+            "resurrected value: {id} holds {} although the tombstone {} was purged",
             shown(holds),
             shown(last)
         );
@@ -137,7 +140,7 @@ impl Collected {
     }
 }
 
-/// Whether a node owns a key on its ring, and is not only to own it.
+/// Returns whether a node is a current replica of a key on its own ring, as opposed to an incoming one.
 pub fn is_old_owner(hosts: &Hosts<Store>, id: NodeId, key: &Key) -> bool {
     let is_old = inspect(hosts, id, |node| {
         let ring = node.ring();
@@ -150,8 +153,7 @@ pub fn is_old_owner(hosts: &Hosts<Store>, id: NodeId, key: &Key) -> bool {
 mod tests {
     use super::*;
 
-    /// A read that found an older tombstone counted as having found one that was forgotten much later: the next read, which
-    /// found what was there, seemed to go back.
+    /// If a read of an older tombstone were credited with one purged much later, the next read would appear to go back.
     #[test]
     fn a_tombstone_may_be_forgotten_only_once_one_of_its_slot_was_that_is_as_new() {
         let version = |time| Version { timestamp: Timestamp(time), node: NodeId(1) };

@@ -1,4 +1,4 @@
-//! What several properties have in common: reads and writes, and reads that miss something.
+//! Helpers shared by the checkers: selection of reads and writes, and detection of stale reads.
 
 use harness::{
     order::{self, overtaken},
@@ -12,12 +12,12 @@ use crate::{
     text::versions::shown,
 };
 
-/// Something that must be seen by whatever begins later: since when, which version, which operation.
+/// A completed operation that later ones must observe: its completion time, version and history index.
 pub type Seen = order::Seen<Version>;
-/// Something that began.
+/// A started operation, with the version that it returned.
 pub type Begun = order::Begun<Version>;
 
-/// Finds a read that began after something was seen and found an older version of the key.
+/// Finds a read that started after one of `seen` completed and returned an older version.
 pub fn stale_read(history: &[Done], seen: Vec<Seen>, reads: &[usize]) -> Option<(usize, Seen)> {
     let begun = |place: &usize| {
         let done = &history[*place];
@@ -27,24 +27,24 @@ pub fn stale_read(history: &[Done], seen: Vec<Seen>, reads: &[usize]) -> Option<
     Some((read.place, seen))
 }
 
-/// Ok writes of some operations at some levels, as things seen.
+/// Returns the acknowledged writes among the given operations whose level matches.
 pub fn writes(history: &[Done], places: &[usize], level: impl Fn(Level) -> bool) -> Vec<Seen> {
     let of_level = places.iter().filter(|place| level(history[**place].action.level()));
     of_level.filter_map(|p| written_at(&history[*p]).map(|(at, v)| (at, v, *p))).collect()
 }
 
-/// Ok reads of some operations at some levels.
+/// Returns the history indices of the successful reads among the given operations whose level matches.
 pub fn reads(history: &[Done], places: &[usize], level: impl Fn(Level) -> bool) -> Vec<usize> {
     let of_level = places.iter().copied().filter(|place| level(history[*place].action.level()));
     of_level.filter(|place| found_at(&history[*place]).is_some()).collect()
 }
 
-/// Whether a level is at least QUORUM.
+/// Returns whether a level is QUORUM or stronger.
 pub fn is_quorum(level: Level) -> bool {
     level.is_majority()
 }
 
-/// A read that missed something.
+/// Builds the violation for a stale read.
 pub fn missed(
     property: Property,
     key: &str,
@@ -54,6 +54,8 @@ pub fn missed(
 ) -> Violation {
     let (_, missed, other) = seen;
     let (missed, found) = (shown(*missed), shown(version(&history[read])));
-    let what = format!("op {read} began after op {other} ended with {missed}, and found {found}");
+    let what = format!(
+        "stale read: op {other} completed with {missed}; op {read} started later and returned {found}"
+    );
     Violation::new(property, what).shown_by(key, &[*other, read])
 }

@@ -1,5 +1,5 @@
-//! P0 No invention: a read returns a value that some write, invoked before the read returned and not
-//! failed, wrote, or absent.
+//! P0 read-validity: a read returns nothing, or the value of a write that started before the read completed and did not
+//! definitely fail.
 
 use crate::text::as_text::AsText as _;
 
@@ -12,7 +12,7 @@ use crate::{
     system::{Done, found_at},
 };
 
-/// Looks at all reads that found a value.
+/// Checks all reads that returned a value.
 pub fn check(history: &[Done], tally: &mut Tally) -> Result<(), Violation> {
     let mut writes: FxHashMap<(&str, &str), usize> = FxHashMap::default();
     for (place, done) in history.iter().enumerate() {
@@ -29,17 +29,21 @@ pub fn check(history: &[Done], tally: &mut Tally) -> Result<(), Violation> {
         }
         let value = value.as_str();
         let Some(write) = writes.get(&(key, value)).copied() else {
-            let what = format!("op {place} found {value:?}, which nobody wrote");
+            let what =
+                format!("phantom value: op {place} returned {value:?}, which was never written");
             return Err(Violation::new(Property::P0, what).shown_by(key, &[place]));
         };
         let shown = [write, place];
         if history[write].invoked > returned {
-            let what = format!("op {place} found {value:?} before op {write} wrote it");
+            let what =
+                format!("future read: op {place} returned {value:?} before op {write} wrote it");
             return Err(Violation::new(Property::P0, what).shown_by(key, &shown));
         }
         match &history[write].outcome {
             Outcome::Failed(why) => {
-                let what = format!("op {place} found {value:?}, but op {write} failed: {why}");
+                let what = format!(
+                    "aborted read: op {place} returned {value:?}, but op {write} failed: {why}"
+                );
                 return Err(Violation::new(Property::P0, what).shown_by(key, &shown));
             }
             Outcome::Unknown(_) => tally.sometimes(Sometimes::UnknownRead),

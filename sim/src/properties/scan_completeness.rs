@@ -1,8 +1,9 @@
-//! P18 Lists: a key that is there throughout is among those of its slot, and one that is not, is not.
+//! P18 scan-completeness: a scan of a slot returns a key that exists throughout the scan, and omits one that is absent
+//! throughout.
 //!
-//! What is listed says nothing of versions. So a list is right if there is any version that explains it: one that is no
-//! older than what an operation at QUORUM or above had told before the list began, and that was not asked for after it had
-//! ended. A value with a deadline explains both: it may be over.
+//! A scan returns no versions, so its result is valid if some version explains it. That version must be no older than
+//! any that a quorum operation returned before the scan started, and its write must not have started after the scan
+//! completed. A value with a TTL explains either result, because it may have expired.
 
 use crate::text::as_text::AsText as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +22,7 @@ use crate::{
     text::versions::shown,
 };
 
-/// What a version says of a key.
+/// The state of a key at one version.
 struct Said {
     version: Version,
     has_value: bool,
@@ -34,7 +35,7 @@ impl Said {
         Self { version, has_value: value.is_some(), has_deadline }
     }
 
-    /// What an operation tells of its version.
+    /// Returns the state that an operation wrote or read.
     fn by(done: &Done) -> Option<Self> {
         match done.outcome.answer()? {
             Answer::Written(version) => Some(Self {
@@ -51,11 +52,12 @@ impl Said {
     }
 }
 
-/// Looks at all lists. `written` has what was ever written, by key and version: what clients know nothing of, too.
+/// Checks all scans. `written` has every record that was ever written, by key and version, including those that no
+/// client saw.
 ///
 /// # Errors
 ///
-/// A key is listed though it was gone, or it is not though it was there.
+/// A scan returned an absent key, or omitted an existing one.
 pub fn check(
     history: &History,
     written: &BTreeMap<(Key, Version), Option<Value>>,
@@ -111,12 +113,19 @@ fn check_list(
     if said.iter().any(explains) {
         return Ok(());
     }
-    let verb = if is_there { "lists the key" } else { "does not list the key" };
+    let verb = if is_there { "returned the key" } else { "omitted the key" };
     Err(match least {
         Some((least, by)) => {
             let told = shown(least);
-            (format!("op {place} {verb}, though op {by} had ended with {told}"), vec![by, place])
+            (
+                format!(
+                    "stale scan: op {by} completed with {told}; op {place} started later and {verb}"
+                ),
+                vec![by, place],
+            )
         }
-        None => (format!("op {place} {verb}, which nobody had written"), vec![place]),
+        None => {
+            (format!("phantom key: op {place} {verb}, which had not been written"), vec![place])
+        }
     })
 }

@@ -1,8 +1,9 @@
-//! P9 ONE promises P0, P1 and P2 only. So a read at ONE is held to no order; but a version names one
-//! write, whatever the level: two operations that saw one version saw one value.
+//! P9 unique-versions: at every level a version identifies one write, so two operations that saw the same version saw
+//! the same value. Apart from this, ONE guarantees only P0, P1 and P2: its reads are in no particular order.
 //!
-//! That ONE is allowed to be stale is shown, not assumed: a sweep in which no read at ONE was
-//! stale fails at its gate. So is what P6 promises from QUORUM on only: that no update is lost between coordinators.
+//! This module also counts the anomalies that weak levels allow: stale reads at ONE, and lost updates between
+//! coordinators, which P6 excludes only at QUORUM and above. A sweep that shows neither fails a coverage assertion, so
+//! the anomalies are demonstrated and not just assumed.
 
 use crate::text::as_text::AsText as _;
 use std::collections::BTreeMap;
@@ -20,7 +21,7 @@ use crate::{
     text::versions::shown,
 };
 
-/// Looks at all versions and their values.
+/// Checks that each version has one value.
 pub fn check(history: &History, tally: &mut Tally) -> Result<(), Violation> {
     for (key, places) in history.by_key() {
         let mut values: BTreeMap<Version, (Option<&str>, usize)> = BTreeMap::new();
@@ -30,8 +31,9 @@ pub fn check(history: &History, tally: &mut Tally) -> Result<(), Violation> {
             if known != value {
                 let (version, known) = (shown(version), value_or_none(known));
                 let value = value_or_none(value);
-                let what =
-                    format!("{version} is {known} for op {first} and {value} for op {place}");
+                let what = format!(
+                    "duplicate version: {version} is {known} for op {first} but {value} for op {place}"
+                );
                 return Err(Violation::new(Property::P9, what).shown_by(key, &[first, *place]));
             }
         }
@@ -48,7 +50,7 @@ pub fn check(history: &History, tally: &mut Tally) -> Result<(), Violation> {
 }
 
 fn value_or_none(value: Option<&str>) -> String {
-    value.map_or("a deletion".into(), |value| format!("{value:?}"))
+    value.map_or("a tombstone".into(), |value| format!("{value:?}"))
 }
 
 fn version_and_value(done: &Done) -> Option<(Version, Option<&str>)> {
@@ -61,7 +63,7 @@ fn version_and_value(done: &Done) -> Option<(Version, Option<&str>)> {
     }
 }
 
-/// Whether a write that began after another one was ok got the lower version.
+/// Returns whether a write that started after another was acknowledged got the lower version.
 fn has_lost_update(history: &[Done], writes: &[(u64, Version, usize)]) -> bool {
     let mut by_end = writes.to_vec();
     by_end.sort_unstable();

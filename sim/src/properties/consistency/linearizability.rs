@@ -1,43 +1,43 @@
-//! P13 LINEARIZABLE: the operations at LINEARIZABLE on a key that is written at that level only are
-//! linearizable. Reads at other levels are no part of it.
+//! P13 linearizability: if a key is written only at LINEARIZABLE, its operations at that level are linearizable. Reads
+//! at other levels are ignored.
 //!
-//! A history says more than values: each ok write and each read that found something names a version.
-//! What is promised is therefore linearizability in the order of versions: of a register whose writes
-//! answer with a version larger than all before, and whose reads answer with value and version. Known
-//! versions make that a matter of sorting, O(n log n), where values alone would need a search. A key
-//! holds exactly when
+//! The history has more than values: each acknowledged write, and each read that returned a record, carries a version.
+//! The guarantee is therefore linearizability in version order, for a register whose writes return a version above all
+//! earlier ones and whose reads return a value and its version. With known versions the check is a sort, O(n log n),
+//! where values alone would need a search. A key passes if and only if:
 //!
-//! 1. a version names one write, which wrote the value that was read under it; a read that found
-//!    nothing found the first state, older than any version (but see *Purged tombstones*), and
-//! 2. where `a` ended before `b` began, `b` has no lower version than `a`, and where `b` is a write a
-//!    higher one.
+//! 1. each version identifies one write, which wrote the value that was read under it. A read that returned nothing saw
+//!    the initial state, which is older than any version (but see *Purged tombstones*); and
+//! 2. if `a` completed before `b` started, the version of `b` is no lower than that of `a`, and is higher if `b` is a
+//!    write.
 //!
-//! *Needed:* a linearization keeps the order of time, and versions only grow in it, with each write.
-//! *Enough:* sort by version, within a version the write first and its reads by their beginnings. That
-//! is a history of such a register, and it keeps the order of time: were `a` over before `b` began
-//! and yet behind it, then either `b` would have the lower version, or both the same one with `b` its
-//! write, against 2, or both would be reads and `a` would have begun later than `b`.
+//! *Necessity:* a linearization preserves real-time order, and its version grows with each write and never falls.
 //!
-//! *Unknown writes* may have happened at any time after they began, so nothing is after them, and one
-//! whose version nobody read may be taken not to have happened. Where a read found a version that no
-//! ok write has, an unknown write of that value through the version's node made it, and is held to 2.
-//! Several may come into question: deletions, which all write nothing. An unknown write fits a
-//! version when it began before every operation with that version or a later one had ended. So what
-//! fits a version fits all later ones too, and pairing both in their order pairs all that can be.
-//! *Failed writes* never happened: nothing may be read of them.
+//! *Sufficiency:* sort by version, and within a version put the write first and then its reads by start time. The
+//! result is a history of such a register, and it preserves real-time order. If `a` completed before `b` started and
+//! yet sorted after it, then either `b` would have the lower version, or `b` would be the write of their common version
+//! (both contradict rule 2), or both would be reads and `a` would have started after `b`.
 //!
-//! *Purged tombstones.* Once a tombstone is purged, a read of its key returns no version, and rule 1 would
-//! mistake that for the first state. So the caller resolves such reads first:
+//! *Indeterminate writes* may take effect at any time after they start, so no operation is ordered after them, and one
+//! whose version was never read can be treated as not applied. If a read returned a version that no acknowledged write
+//! has, it must come from an indeterminate write of that value through the version's coordinator, and rule 2 applies to
+//! that write. Deletes all write the same thing, so there may be several candidates. A candidate fits a version if it
+//! started before any operation with that version or a later one completed. It then also fits all later versions, so
+//! pairing candidates and versions in order yields a maximum matching.
 //!
-//! - The node simulation gives a read without a value the version of the newest tombstone of its key that
-//!   was purged before the read ended ([`Collected::as_found`](crate::properties::no_resurrection::Collected::as_found)). This hides
-//!   no violation: *Enough* holds for any choice of versions that satisfies both rules, and rule 1 still
-//!   demands a write for that version. It invents none either: every owner had the tombstone before it
-//!   was purged, so no later read may find anything older, and later writes are issued above the slot's
-//!   horizon.
-//! - The simulation of whole servers sees no versions in replies. It omits a read without a value if its
-//!   key had a tombstone or an expired value by then. Omitting a read keeps a linearizable history
-//!   linearizable; P3 still checks that read for staleness.
+//! *Failed writes* were not applied: no read may return them.
+//!
+//! *Purged tombstones.* Once a tombstone is purged, a read of its key returns no version, and rule 1 would mistake that
+//! for the initial state. So the caller resolves such reads first:
+//!
+//! - The node simulation gives a read without a value the version of the newest tombstone of its key that was purged
+//!   before the read completed ([`Collected::as_found`](crate::properties::no_resurrection::Collected::as_found)). This
+//!   hides no violation: *Sufficiency* holds for any choice of versions that satisfies both rules, and rule 1 still
+//!   demands a write for that version. It invents none either: every replica had the tombstone before it was purged, so
+//!   no later read may return anything older, and later writes are issued above the slot's GC horizon.
+//! - The full-server simulation sees no versions in replies. It omits a read without a value if its key had a tombstone
+//!   or an expired value by then. Omitting a read keeps a linearizable history linearizable; P3 still checks that read
+//!   for staleness.
 
 use crate::text::as_text::AsText as _;
 use std::collections::{BTreeMap, VecDeque};
@@ -60,10 +60,10 @@ use crate::{
     text::versions::shown,
 };
 
-/// The writes of a key, by version.
+/// The history index of each write of a key, by version.
 type Writes = BTreeMap<Version, usize>;
 
-/// Looks at the keys that were written at LINEARIZABLE only.
+/// Checks the keys that were written only at LINEARIZABLE.
 pub fn check(history: &History, tally: &mut Tally) -> Result<(), Violation> {
     for (key, places) in history.by_key() {
         if is_linearizable(history, places) {
@@ -75,7 +75,7 @@ pub fn check(history: &History, tally: &mut Tally) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Whether all that may have been written was written at LINEARIZABLE.
+/// Returns whether every write that may have taken effect used LINEARIZABLE.
 fn is_linearizable(history: &[Done], places: &[usize]) -> bool {
     let mut writes = places
         .iter()
@@ -84,7 +84,7 @@ fn is_linearizable(history: &[Done], places: &[usize]) -> bool {
     writes.all(|done| done.action.level() == Level::Linearizable)
 }
 
-/// What is wrong, and the operations that show it.
+/// A violation's message, and the history indices of the operations that show it.
 type Wrong = (String, Vec<usize>);
 
 fn check_key(history: &[Done], places: &[usize], tally: &mut Tally) -> Result<(), Wrong> {
@@ -94,7 +94,7 @@ fn check_key(history: &[Done], places: &[usize], tally: &mut Tally) -> Result<()
     let learned = learn(history, places, &reads, &mut writes)?;
     tally.add_many(Topic::Event, <&str>::from(Sometimes::UnknownLinearizable), learned);
 
-    // What is unknown tells no version: it is never over.
+    // Indeterminate writes return no version and never complete, so they are left out.
     let ended = |place: &usize| -> Option<Seen> {
         let done = &history[*place];
         Some((done.returned?, version(done)?, *place))
@@ -120,15 +120,18 @@ fn ok_writes(history: &[Done], places: &[usize]) -> Result<Writes, Wrong> {
         if let Some((_, version)) = written_at(&history[*place])
             && let Some(other) = writes.insert(version, *place)
         {
-            let what = format!("op {other} and op {place} both wrote {}", shown(version));
+            let what = format!(
+                "duplicate version: op {other} and op {place} both wrote {}",
+                shown(version)
+            );
             return Err((what, vec![other, *place]));
         }
     }
     Ok(writes)
 }
 
-/// Finds the write of each version that was read, and adds those that their clients know nothing of: how
-/// many.
+/// Matches each version that was read to its write. Adds the indeterminate writes among them to `writes`, and returns
+/// their number.
 fn learn(
     history: &[Done],
     places: &[usize],
@@ -143,7 +146,9 @@ fn learn(
         let (first, other) = *found.entry(record.version).or_insert((value, *place));
         if first != value {
             let version = shown(record.version);
-            let what = format!("op {other} and op {place} found two values of {version}");
+            let what = format!(
+                "conflicting reads: op {other} and op {place} returned different values for {version}"
+            );
             return Err((what, vec![other, *place]));
         }
     }
@@ -152,7 +157,9 @@ fn learn(
         if let Some(write) = writes.get(&version).copied() {
             if history[write].action.written() != Some(value) {
                 let version = shown(version);
-                let what = format!("op {read} found {value:?}, but op {write} wrote {version}");
+                let what = format!(
+                    "wrong value: op {read} returned {value:?} for {version}, but op {write} wrote another"
+                );
                 return Err((what, vec![write, read]));
             }
             continue;
@@ -160,7 +167,8 @@ fn learn(
         let candidates = unknown.get_mut(&(value, version.node));
         let Some(write) = candidates.and_then(VecDeque::pop_front) else {
             let version = shown(version);
-            let what = format!("op {read} found {version}, which no write can have made");
+            let what =
+                format!("phantom version: op {read} returned {version}, which matches no write");
             return Err((what, vec![read]));
         };
         writes.insert(version, write);
@@ -169,7 +177,7 @@ fn learn(
     Ok(learned)
 }
 
-/// Writes that may have happened, by what they wrote and through which node, earliest first.
+/// Groups the indeterminate writes by value and coordinator, earliest first.
 fn unknown_writes<'a>(
     history: &'a [Done],
     places: &[usize],
@@ -191,13 +199,14 @@ fn out_of_order(history: &[Done], writes: &Writes, begun: &Begun, seen: &Seen) -
     let place = begun.place;
     let (version, over) = (shown(begun.version), shown(*newest));
     let verb = match (begun.is_write, &history[place].outcome) {
-        (true, Outcome::Unknown(_)) => "wrote, as others read,",
+        (true, Outcome::Unknown(_)) => "wrote (according to reads)",
         (true, _) => "wrote",
-        (false, _) => "found",
+        (false, _) => "returned",
     };
-    let what =
-        format!("op {place} began after op {before} ended with {over}, and {verb} {version}");
-    // Together with the writes of both versions.
+    let what = format!(
+        "real-time order violated: op {before} completed with {over}; op {place} started later and {verb} {version}"
+    );
+    // Also mark the writes of both versions.
     let mut shown = vec![*before, place];
     let both = [Some(*newest), begun.version].into_iter().flatten();
     shown.extend(both.filter_map(|version| writes.get(&version)));
@@ -206,7 +215,7 @@ fn out_of_order(history: &[Done], writes: &Writes, begun: &Begun, seen: &Seen) -
     (what, shown)
 }
 
-/// Counts keys on which ok writes overlapped: without them nothing is tested here.
+/// Counts the key if acknowledged writes of it overlapped. Without contention the check proves little.
 fn count_contention(history: &[Done], writes: &Writes, tally: &mut Tally) {
     let mut times: Vec<(u64, u64)> = writes
         .values()

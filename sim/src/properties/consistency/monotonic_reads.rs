@@ -1,4 +1,4 @@
-//! P4 Quorum reads are monotonic, across clients: what one found, a later one finds too, or newer.
+//! P4 monotonic-reads: a quorum read returns a version no older than any earlier quorum read did, across all clients.
 
 use harness::violation::Violation;
 
@@ -10,7 +10,7 @@ use crate::{
     system::{found_at, history::History},
 };
 
-/// Looks at all reads at QUORUM and above.
+/// Checks all reads at QUORUM and above.
 pub fn check(history: &History) -> Result<(), Violation> {
     for (key, places) in history.by_key() {
         let reads = reads(history, places, is_quorum);

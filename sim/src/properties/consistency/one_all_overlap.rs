@@ -1,4 +1,5 @@
-//! P8 Write ALL then read ONE, and the reverse, see each other on an unchanged ring. What is true of ONE is true of SESSION.
+//! P8 one-all-overlap: while the ring is unchanged, a read at ONE sees a write at ALL, and a read at ALL sees a write
+//! at ONE. SESSION counts as ONE.
 
 use harness::violation::Violation;
 use kv::core::quorum::Level;
@@ -11,14 +12,14 @@ use crate::{
     system::history::History,
 };
 
-/// Looks at reads at ONE and SESSION after writes at ALL, and at reads at ALL after writes at these.
+/// Checks reads at ONE and SESSION against writes at ALL, and the reverse.
 pub fn check(history: &History, ring_changes: bool) -> Result<(), Violation> {
     if ring_changes {
         return Ok(());
     }
     for (key, places) in history.by_key() {
         let is_all = |level: Level| level == Level::All;
-        // What a majority answered is P3's.
+        // P3 covers the majority levels.
         let is_less = |level: Level| !level.is_majority();
         let ways: [[&dyn Fn(Level) -> bool; 2]; 2] = [[&is_all, &is_less], [&is_less, &is_all]];
         for [written, read] in ways {

@@ -1,5 +1,5 @@
-//! P3 Quorum reads see quorum writes: a write that was ok before a read began, both at least at
-//! QUORUM, is found, or a newer one.
+//! P3 quorum-visibility: a quorum read returns every quorum write that was acknowledged before the read started, or a
+//! newer one.
 
 use harness::violation::Violation;
 
@@ -11,7 +11,7 @@ use crate::{
     system::history::History,
 };
 
-/// Looks at all reads at QUORUM and above.
+/// Checks all reads at QUORUM and above.
 pub fn check(history: &History) -> Result<(), Violation> {
     for (key, places) in history.by_key() {
         let seen = writes(history, places, is_quorum);

@@ -1,5 +1,5 @@
-//! P7 SESSION: a read at SESSION finds what its client wrote or read before, or something newer, or it
-//! fails: read your writes, and monotonic reads.
+//! P7 session-guarantees: read-your-writes and monotonic reads. A read at SESSION returns a version no older than any
+//! that its client wrote or read before, or it fails.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ use crate::{
     system::{history::History, version},
 };
 
-/// Looks at the reads at SESSION, client by client.
+/// Checks each client's reads at SESSION.
 pub fn check(history: &History) -> Result<(), Violation> {
     for (key, places) in history.by_key() {
         let mut by_client: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
-        // The auditor remembers nothing: each of its questions is a session of its own.
+        // The auditor keeps no session state: each of its requests is a separate session.
         for place in places.iter().copied().filter(|place| history[*place].client != AUDITOR) {
             by_client.entry(history[place].client).or_default().push(place);
         }

@@ -1,9 +1,9 @@
-//! P6 The later ok write wins: of two ok writes of a key at QUORUM or above, the second begun after the first was
-//! answered, the second has the greater version, whoever coordinated them and whatever their clocks say.
+//! P6 write-order: if a quorum write of a key starts after another was acknowledged, it gets the higher version,
+//! whichever nodes coordinate them and whatever their clocks read.
 //!
-//! Writes at ONE and SESSION are no part of it: no majority is told of them, or tells. Nor is a write whose outcome is
-//! unknown: it has no version that its client knows of, and may have two. An ok write that was issued again is held to
-//! its last version, which is the one that it was answered with.
+//! Writes at ONE and SESSION are exempt, because they wait for no majority. So is an indeterminate write: its client
+//! learns no version, and it may have two. An acknowledged write that was reissued is checked with its last version,
+//! which is the one in its reply.
 
 use harness::{order::overtaken, violation::Violation};
 
@@ -16,7 +16,7 @@ use crate::{
     text::versions::shown,
 };
 
-/// Looks at all writes at QUORUM and above.
+/// Checks all writes at QUORUM and above.
 pub fn check(history: &History) -> Result<(), Violation> {
     for (key, places) in history.by_key() {
         let seen = writes(history, places, is_quorum);
@@ -31,7 +31,7 @@ pub fn check(history: &History) -> Result<(), Violation> {
             let (later, place) = (shown(begun.version), begun.place);
             let newest = shown(newest);
             let what = format!(
-                "op {place} began after op {before} ended with {newest}, and wrote {later}"
+                "lost update: op {before} completed with {newest}; op {place} started later and wrote {later}, which is not newer"
             );
             return Err(Violation::new(Property::P6, what).shown_by(key, &[before, place]));
         }
