@@ -1,4 +1,5 @@
-//! In which scenarios the store promises something: not too many members may die, and not too many disks may rot.
+//! The fault budget: the limits on permanent failures, corrupt disks and wrong clocks within which the guarantees
+//! apply.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +11,7 @@ use kv::core::time::Micros;
 
 use crate::scenario::{ChangeAsked, ChangeKind, Cluster, Scenario};
 
-/// Why the store promises nothing in a scenario, if it does not. The swarm makes none like that, but one that was edited
-/// may be.
+/// Returns why a scenario exceeds the fault budget, if it does. Generated scenarios never do, but edited ones may.
 pub fn unfair(scenario: &Scenario) -> Option<&'static str> {
     let Scenario { cluster, changes, faults, network, cut_off, .. } = scenario;
     let deaths = changes.iter().filter(|change| dies(change)).count();
@@ -26,52 +26,52 @@ pub fn unfair(scenario: &Scenario) -> Option<&'static str> {
         && wrong_clocks.iter().all(|node| *node <= cluster.nodes)
         && members_at_least(cluster, changes, true) >= 2;
     let reasons = [
-        (!changes.iter().all(is_there), "a member that dies for good is none of the first ones"),
+        (!changes.iter().all(is_there), "a member that fails permanently is not an initial member"),
         (
             deaths > mortal(cluster, changes),
-            "more members die for good than the others can do without",
+            "more members fail permanently than the cluster tolerates",
         ),
         (
             cut_off.len() > spare(cluster, changes, faults) as usize,
-            "more members stay cut off than the others can do without",
+            "more members stay cut off than the cluster tolerates",
         ),
         (
             joins(ChangeKind::KillJoiner) > joins(ChangeKind::Join),
-            "more members die while they join than there are joins",
+            "there are more KillJoiner changes than joins",
         ),
         (
             cluster.config.request_timeout.0 < needed_us(cluster, network),
-            "cluster.config.request_timeout is too short for such a network and such disks",
+            "cluster.config.request_timeout is too short for the network and disk latencies",
         ),
-        (rots > 0 && !(rots == 1 && may_rot(cluster, changes)), "too many journals rot"),
+        (rots > 0 && !(rots == 1 && may_rot(cluster, changes)), "too many journals are corrupted"),
         (!wrong_clocks.is_empty() && !is_one_of_several, "too many clocks are wrong"),
         (
             cluster.clocks.iter().any(|clock| is_off(clock, scenario)),
-            "a clock is further off than cluster.config.max_clock_drift allows, or will be before all is healed",
+            "a clock's skew exceeds cluster.config.max_clock_drift before the faults heal",
         ),
     ];
     reasons.into_iter().find(|(is_so, _)| *is_so).map(|(_, why)| why)
 }
 
-/// Whether the store promises something in a scenario.
+/// Returns whether a scenario is within the fault budget.
 pub fn is_fair(scenario: &Scenario) -> bool {
     unfair(scenario).is_none()
 }
 
-/// How many members may die for good.
+/// Returns how many members may fail permanently.
 pub(super) fn mortal(cluster: &Cluster, changes: &[ChangeAsked]) -> usize {
     let least = members_at_least(cluster, changes, false);
     (least.saturating_sub(1) / 2).min(least.min(cluster.replication) / 2)
 }
 
-/// How many of the first members the others can do without, whatever else happens: each owner set keeps a majority.
+/// Returns how many initial members may stay cut off while every replica set keeps a majority, whatever else happens.
 pub(super) fn spare(cluster: &Cluster, changes: &[ChangeAsked], faults: &[Fault]) -> u32 {
     let is_lost = |fault: &Fault| matches!(fault.kind, FaultKind::Rot(_));
     if changes.iter().any(dies) || faults.iter().any(is_lost) {
         return 0;
     }
     let owners = members_at_least(cluster, changes, true).min(cluster.replication);
-    u32::try_from(owners.saturating_sub(1) / 2).expect("few nodes")
+    u32::try_from(owners.saturating_sub(1) / 2).expect("the number of nodes fits in u32")
 }
 
 pub(super) fn may_rot(cluster: &Cluster, changes: &[ChangeAsked]) -> bool {
@@ -80,7 +80,8 @@ pub(super) fn may_rot(cluster: &Cluster, changes: &[ChangeAsked]) -> bool {
         && !changes.iter().any(dies)
 }
 
-/// How many of the first members stay at least, whoever may go; the dead are gone, or still counted.
+/// Returns a lower bound on the initial members that remain. Permanently failed members are subtracted only if
+/// `dead_are_gone`.
 pub(super) fn members_at_least(
     cluster: &Cluster,
     changes: &[ChangeAsked],
@@ -96,7 +97,7 @@ pub(super) fn members_at_least(
     (cluster.nodes as usize).saturating_sub(changes.iter().filter(goes).count())
 }
 
-/// Whether somebody dies for good.
+/// Returns whether a change involves a permanent failure.
 pub(super) fn dies(change: &ChangeAsked) -> bool {
     match change.kind {
         ChangeKind::Kill(_) | ChangeKind::KillJoiner | ChangeKind::Replace(_) => true,
@@ -108,14 +109,14 @@ pub(super) fn dies(change: &ChangeAsked) -> bool {
     }
 }
 
-/// Whether a clock is wrong by itself at some time before all is healed.
+/// Returns whether a clock's own offset and drift exceed the drift bound before the faults heal.
 fn is_off(clock: &ClockSpec, Scenario { cluster, heal_at_ms, .. }: &Scenario) -> bool {
     let Micros(most) = cluster.config.max_clock_drift;
     let drift_us = clock.drift_ppm.unsigned_abs() * heal_at_ms / 1_000;
     most > 0 && clock.offset_us.unsigned_abs() + drift_us > most
 }
 
-/// Whose clock a fault makes wrong.
+/// Returns the node whose clock a fault moves.
 fn whose_clock(fault: &Fault) -> Option<u32> {
     match fault.kind {
         FaultKind::ClockJump(node, _) => Some(node),
@@ -123,10 +124,10 @@ fn whose_clock(fault: &Fault) -> Option<u32> {
     }
 }
 
-/// How long a request may need without faults.
+/// Returns the time that a request may need without faults.
 pub(super) fn needed_us(cluster: &Cluster, network: &Network) -> u64 {
     let links = network.links.iter().map(|(_, _, link)| link).chain([&network.usual]);
     let slowest_us = links.map(|link| link.latency_us.1).max().unwrap_or(0);
-    // A third goes by before silent owners are replaced; then there are two round trips.
+    // A third of the timeout passes before silent replicas are replaced, and two round trips follow.
     6 * slowest_us + 3 * cluster.sync_us.1
 }

@@ -1,9 +1,8 @@
-//! Scenarios with a focus: each stresses one or two mechanisms of the store, and leaves the others idle.
+//! Focused scenarios: each stresses one or two mechanisms of the store, and leaves the others idle.
 //!
-//! A scenario of the swarm has a little of everything. Most of its time goes into mechanisms that have nothing to do with a
-//! given bug, and these often hide it: hints repair what anti-entropy missed, and later writes replace what was lost. A
-//! focused scenario begins as a small, quiet cluster, and each focus adds the load and the faults that make its mechanism
-//! work hard.
+//! An ordinary scenario has a little of everything. It spends most of its time on mechanisms that are unrelated to a
+//! given bug and often hide it: hints repair what anti-entropy missed, and later writes replace lost ones. A focused
+//! scenario starts as a small, quiet cluster, and each focus adds the load and faults that exercise its mechanism.
 //!
 //! Source: Groce et al., "Swarm Testing" (2012), on features that suppress bugs.
 
@@ -34,36 +33,36 @@ use crate::{
 /// A mechanism of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, VariantArray)]
 pub enum Focus {
-    /// Joins, leaves and evictions. It comes first, for it decides how many nodes there are.
+    /// Joins, leaves and evictions. Sorts first, because it determines the number of nodes.
     RingChanges,
-    /// The fence between epochs: a coordinator goes on with a ring that the others have left behind.
+    /// Epoch fencing: a coordinator keeps using an outdated ring.
     Fence,
-    /// Writes that race each other, on clocks that differ.
+    /// Concurrent writes with skewed clocks.
     Writes,
-    /// Reads of all kinds, from replicas that lag.
+    /// Reads and scans at all levels, from lagging replicas.
     Reads,
-    /// Anti-entropy and hints.
+    /// Anti-entropy and hinted handoff.
     Repair,
-    /// Deletes, and the collection of their tombstones.
+    /// Deletes and tombstone GC.
     Tombstones,
-    /// Repair below the horizon: a replica lacks a record that is older than the tombstones that it has collected.
+    /// Repair below the GC horizon: a replica lacks a record that is older than the tombstones that it has purged.
     Horizon,
-    /// Nodes that start again while messages of their earlier lives are under way.
+    /// Restarts while messages of earlier incarnations are in flight.
     Restarts,
-    /// Journals on disks that fail.
+    /// Journals on faulty disks.
     Journals,
     /// The failure detector.
     Detector,
-    /// Clocks that jump, and nodes that stand still.
+    /// Clock jumps and process pauses.
     Time,
 }
 
-/// What the scenario of a seed is about: one mechanism, or two that meet.
+/// Returns the one or two mechanisms that a seed's scenario stresses.
 pub fn of(seed: u64) -> Vec<Focus> {
     let random = &mut Random::new(seed, "focus");
     let mut chosen = vec![pick(Focus::VARIANTS, random)];
     if random.random_bool(0.5) {
-        // A change of the ring reaches into all other mechanisms.
+        // Favor ring changes, which interact with all other mechanisms.
         let other = pick(Focus::VARIANTS, random);
         chosen.push(pick(&[Focus::RingChanges, other], random));
     }
@@ -72,7 +71,7 @@ pub fn of(seed: u64) -> Vec<Focus> {
     chosen
 }
 
-/// Makes the focused scenario of a seed.
+/// Generates the focused scenario of a seed.
 pub fn scenario(seed: u64) -> Scenario {
     let random = &mut Random::new(seed, "focused scenario");
     let draw = || {
@@ -80,10 +79,10 @@ pub fn scenario(seed: u64) -> Scenario {
         of(seed).into_iter().for_each(|focus| draft.stress(focus, random));
         draft.finish(random)
     };
-    std::iter::repeat_with(draw).find(is_fair).expect("most drafts are fair")
+    std::iter::repeat_with(draw).find(is_fair).expect("most drafts are within the fault budget")
 }
 
-/// A scenario that is being made.
+/// A scenario under construction.
 struct Draft {
     cluster: Cluster,
     link: Link,
@@ -91,15 +90,15 @@ struct Draft {
     stale: Option<u32>,
     faults: Vec<Fault>,
     operations: Vec<Operation>,
-    /// For how long clients are busy.
+    /// The duration of the client load.
     load_ms: u64,
 }
 
-/// Clients that do the same kind of work.
+/// A group of clients with the same workload.
 struct Clients {
     count: u32,
     operations: usize,
-    /// How many keys they use. All clients begin with the same ones.
+    /// The number of keys. All groups use a prefix of the same list.
     keys: usize,
     levels: Vec<Level>,
     /// The weights of puts, deletes and gets.
@@ -107,7 +106,7 @@ struct Clients {
 }
 
 impl Draft {
-    /// Three nodes that nobody asks, to which nothing happens.
+    /// Creates a cluster of three nodes without clients or faults.
     fn quiet(seed: u64, random: &mut Random) -> Self {
         let mut config = NodeConfig {
             shards: pick(&[1, 1, 1, 2], random),
@@ -159,12 +158,12 @@ impl Draft {
     }
 
     fn ring_changes(&mut self, random: &mut Random) {
-        // Few replicas hide little of what a change loses.
+        // With few replicas, redundancy cannot mask data that a change loses.
         let sizes = [(2, 1), (3, 1), (2, 2), (3, 2), (3, 3), (4, 3)];
         (self.cluster.nodes, self.cluster.replication) = pick(&sizes, random);
         (self.changes, self.stale) = ring_changes(&self.cluster, self.load_ms, random);
         self.changes.truncate(pick(&[1, 2, 3, usize::MAX], random));
-        // A small ring changes within a few round trips. Here the change lasts, or messages outlast it.
+        // A small ring changes within a few round trips. Slow the change down, or delay messages beyond it.
         let config = &mut self.cluster.config;
         config.pull_every = Micros::from_millis(pick(&[20, 100, 400], random));
         config.bounds.slots_pulled = pick(&[4, config.bounds.slots_pulled], random);
@@ -179,7 +178,7 @@ impl Draft {
     }
 
     fn fence(&mut self, random: &mut Random) {
-        // A join needs a majority, and does not wait for a member that only loses slots by it.
+        // A join needs a majority, but does not wait for a member that only loses slots.
         (self.cluster.nodes, self.cluster.replication) =
             (self.cluster.nodes.max(3), pick(&[1, 2, 2, 3], random));
         self.cluster.config.pull_every = Micros::from_millis(pick(&[20, 100, 400], random));
@@ -200,11 +199,11 @@ impl Draft {
         let levels = vec![levels, pick(&[levels, Level::One, Level::All], random)];
         let count = random.random_range(3..=10);
         let clients = Clients { count, operations: 80, keys: 1, levels, kinds: (6, 1, 1) };
-        // A coordinator that is no owner learns of other writes only from the answers to its own.
+        // A coordinator that is not a replica learns of other writes only from the acks of its own.
         if self.changes.is_empty() {
             self.cluster.replication = pick(&[1, 2, 3], random);
         }
-        // The writes of one coordinator race each other, too.
+        // Writes through the same coordinator also race.
         let (busy, share) = (self.node(random), pick(&[0.0, 0.7, 0.7], random));
         for operation in self.add(&clients, random) {
             if random.random_bool(share) {
@@ -227,7 +226,7 @@ impl Draft {
         }
     }
 
-    /// Nobody reads, and few keys are written twice: either would repair them.
+    /// Uses no reads and few overwrites, because either would mask a missed repair.
     fn repair(&mut self, random: &mut Random) {
         self.cluster.config.max_hints = pick(&[0, 0, 2, 1_024], random);
         self.cluster.config.sync_every = Micros::from_millis(pick(&[200, 1_000], random));
@@ -247,7 +246,7 @@ impl Draft {
         self.add(&Clients { count: 4, operations: 30, keys: 8, levels, kinds: (2, 3, 1) }, random);
     }
 
-    /// One slot has all keys, few are written twice, and tombstones go as soon as they may.
+    /// Puts all keys in one slot, with few overwrites, and purges tombstones as early as possible.
     fn horizon(&mut self, random: &mut Random) {
         let config = &mut self.cluster.config;
         (config.max_hints, config.gc_grace) = (0, Micros::from_millis(pick(&[10, 50], random)));
@@ -275,7 +274,7 @@ impl Draft {
     }
 
     fn journals(&mut self, random: &mut Random) {
-        // A journal needs no peers.
+        // Journal bugs need no peers.
         if self.operations.is_empty() && random.random_bool(0.7) {
             self.cluster.nodes = 1;
         }
@@ -292,7 +291,7 @@ impl Draft {
                 pick(&[FaultKind::CrashAll, FaultKind::Crash(vec![self.node(random)])], random);
             self.fault(kind, 20, random);
         }
-        // Only a start after a loss of power shows what a journal has.
+        // Only recovery after a power failure reveals what a journal holds.
         self.faults.push(Fault {
             at_ms: self.load_ms + 1_000,
             for_ms: 1,
@@ -310,7 +309,7 @@ impl Draft {
         for _ in 0..random.random_range(1..=3) {
             self.cut_off(15 * period_ms, random);
         }
-        // An eviction needs something to lose.
+        // Write some data that an eviction could lose.
         let levels = vec![Level::One, Level::Quorum];
         self.add(&Clients { count: 2, operations: 8, keys: 8, levels, kinds: (1, 0, 0) }, random);
     }
@@ -326,22 +325,23 @@ impl Draft {
         self.add(&Clients { count: 3, operations: 20, keys: 2, levels, kinds: (4, 1, 2) }, random);
     }
 
-    /// How many nodes there are in the end, with those that join.
+    /// Returns the number of nodes, including joiners.
     fn nodes(&self) -> u32 {
         let joins = self.changes.iter().filter(|change| change.kind == ChangeKind::Join).count();
-        self.cluster.nodes + u32::try_from(joins).expect("few changes")
+        self.cluster.nodes + u32::try_from(joins).expect("the number of joins fits in u32")
     }
 
     fn node(&self, random: &mut Random) -> u32 {
         random.random_range(1..=self.nodes())
     }
 
-    /// Replicas miss writes, or get them late.
+    /// Makes replicas miss writes or receive them late.
     fn lag(&mut self, random: &mut Random) {
         (self.link.loss, self.link.reorder) = pick(&[(300, 0), (0, 400), (150, 200)], random);
     }
 
-    /// A fault that begins under load, and lasts for up to so long. Where the ring changes, half of them begin with a change.
+    /// Adds a fault that starts under load and lasts at most the given time. If the ring changes, half of these faults
+    /// start with the first change.
     fn fault(&mut self, kind: FaultKind, most_ms: u64, random: &mut Random) {
         let at_ms = match self.changes.first() {
             Some(change) if random.random_bool(0.5) => change.at_ms + random.random_range(0..100),
@@ -354,7 +354,7 @@ impl Draft {
         self.fault(FaultKind::Partition(vec![self.node(random)]), most_ms, random);
     }
 
-    /// Adds clients: their operations.
+    /// Adds a group of clients, and returns their operations.
     fn add(&mut self, clients: &Clients, random: &mut Random) -> &mut [Operation] {
         let Clients { count, operations, keys, ref levels, kinds } = *clients;
         let first = self.operations.iter().map(|operation| operation.client + 1).max().unwrap_or(0);
@@ -363,7 +363,7 @@ impl Draft {
         let before = self.operations.len();
         self.operations.extend((before..before + operations).map(|number| Operation {
             client: first + random.random_range(0..count),
-            // Half of them follow the one before at once.
+            // Half of the operations follow the previous one immediately.
             after_us: pick(&[0, 3], random) * random.random_range(0..=pause_us),
             node: random.random_range(1..=nodes),
             action: workload::action(number, &MANY_KEYS[..keys], levels, kinds, random),
@@ -371,7 +371,7 @@ impl Draft {
         &mut self.operations[before..]
     }
 
-    /// Adds what any scenario may have: keys of one slot, deadlines, long values, and a fault of any kind.
+    /// Adds the features that any scenario may have: keys in one slot, TTLs, long values, and a fault of any kind.
     fn finish(self, random: &mut Random) -> Scenario {
         let nodes = self.nodes();
         let Self { mut cluster, link, changes, stale, faults: mut all, mut operations, load_ms } =
@@ -386,7 +386,8 @@ impl Draft {
             all.extend(faults(cluster.nodes, nodes, load_ms, random).pop());
         }
         all.extend(crash_point_and_long_tail(nodes, load_ms, random));
-        // A link goes on holding messages back after healing. With so many late ones, no request is sure to be in time.
+        // Reorder through a storm, which ends. A link would keep delaying messages after healing, and then any request
+        // could time out.
         let (usual, storm) = (
             Link { reorder: 0, ..link },
             FaultKind::Storm { loss: 0, duplicate: 0, reorder: link.reorder },

@@ -1,5 +1,5 @@
-//! Scenarios from bytes, for fuzzers. Each byte decides one little thing, so that a small change of an input is a small
-//! change of a run; and any bytes are a scenario, if perhaps none in which the store promises anything.
+//! Scenario generation from fuzzer input. Each byte makes one small decision, so a small mutation of the input changes
+//! the run only a little. Any input decodes to a scenario, though it may exceed the fault budget.
 
 use harness::{
     fault::{Fault, FaultKind, FaultName},
@@ -14,15 +14,15 @@ use crate::{
     system::Store,
 };
 
-/// Further bytes are not looked at: a run should be over soon.
+/// Bytes beyond this limit are ignored, to keep runs short.
 const MOST_BYTES: usize = 600;
-/// Inputs with more changes of the ring are passed over, for the same reason.
+/// Inputs with more ring changes are skipped, to keep runs short.
 const MOST_CHANGES: usize = 8;
 const KEYS: [&str; 4] = ["a", "b", "{tag}x", "{tag}y"];
-/// How long clients are busy and faults may begin, in milliseconds.
+/// The duration of the client load, during which faults may start, in milliseconds.
 const LOAD_MS: u64 = 2_000;
 
-/// Reads bytes one after the other: behind the end there are zeros.
+/// A byte reader that yields zeros after the end of the input.
 struct Bytes<'a>(&'a [u8]);
 
 impl Bytes<'_> {
@@ -36,7 +36,7 @@ impl Bytes<'_> {
         u32::from(self.next()) % count.max(1)
     }
 
-    /// One of these nodes.
+    /// Picks a node from 1 to `nodes`.
     fn node(&mut self, nodes: u32) -> u32 {
         1 + self.below(nodes)
     }
@@ -45,20 +45,21 @@ impl Bytes<'_> {
         from[usize::from(self.next()) % from.len()].clone()
     }
 
-    /// A moment of the load.
+    /// Picks a time during the load.
     fn at_ms(&mut self) -> u64 {
         u64::from(self.next()) * LOAD_MS / 256
     }
 
-    /// Short ones are as likely as long ones.
+    /// Picks a delay on a quadratic scale, so that both short and long ones are common.
     fn pause_us(&mut self) -> u64 {
         u64::from(self.next()).pow(2) * 4
     }
 }
 
-/// The scenario of an input. Its first two bytes choose the cluster and the network of a focused scenario: those are small, and a
-/// fuzzer learns only from many runs. The rest are operations of clients, faults and changes. None: the store promises nothing
-/// there.
+/// Decodes a scenario from fuzzer input. Returns `None` if it is invalid, too large or exceeds the fault budget.
+///
+/// The first two bytes select the cluster and network of a focused scenario, because those are small and a fuzzer needs
+/// many runs. The rest encode client operations, faults and ring changes.
 pub fn scenario(input: &[u8]) -> Option<Scenario> {
     let mut bytes = Bytes(&input[..input.len().min(MOST_BYTES)]);
     let seed = u16::from_le_bytes([bytes.next(), bytes.next()]);
@@ -67,7 +68,7 @@ pub fn scenario(input: &[u8]) -> Option<Scenario> {
     scenario.operations.clear();
     scenario.faults.clear();
     scenario.changes.clear();
-    // With those that join.
+    // Grows with each join.
     let mut nodes = scenario.cluster.nodes;
     while !bytes.0.is_empty() {
         match bytes.next() % 32 {
@@ -92,7 +93,7 @@ pub fn scenario(input: &[u8]) -> Option<Scenario> {
 
 fn operation(number: usize, client: u32, nodes: u32, bytes: &mut Bytes<'_>) -> Operation {
     let (key, level) = (bytes.pick(&KEYS).to_string(), bytes.pick(&Level::EVERY));
-    // Values name their writes.
+    // A value must identify its write.
     let value = format!("v{number}");
     let action = match bytes.next() % 8 {
         0 | 1 => Action::Put(key, value, level),

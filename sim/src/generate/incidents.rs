@@ -8,7 +8,8 @@ use harness::{
 
 use crate::scenario::{ChangeAsked, ChangeKind, Cluster};
 
-/// In some seeds several processes ask to join at once. Half of these have owner sets that admit two joiners at a time.
+/// In some seeds, makes several processes join at once. Half of these seeds get replica sets that admit two joiners at
+/// a time.
 pub(super) fn scale_up(cluster: &mut Cluster, changes: &mut Vec<ChangeAsked>, random: &mut Random) {
     let Some(&ChangeAsked { at_ms, .. }) = changes.first() else { return };
     if !random.random_bool(0.08) {
@@ -20,12 +21,12 @@ pub(super) fn scale_up(cluster: &mut Cluster, changes: &mut Vec<ChangeAsked>, ra
     }
 }
 
-/// In some seeds all nodes lose power. Two return first, one of them with a clock that has fallen back.
+/// In some seeds, cuts the power of all nodes. Two return first, one of them with a clock that has fallen back.
 pub(super) fn clock_reset(nodes: u32, load_ms: u64, faults: &mut Vec<Fault>, random: &mut Random) {
     if nodes < 2 || !random.random_bool(0.06) {
         return;
     }
-    // One clock of a cluster may be wrong.
+    // The fault budget allows only one wrong clock.
     faults.retain(|fault| !matches!(fault.kind, FaultKind::ClockJump(..)));
     let wrong = random.random_range(1..=nodes);
     let others: Vec<u32> = (1..=nodes).filter(|node| *node != wrong).collect();

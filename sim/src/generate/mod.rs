@@ -1,5 +1,5 @@
-//! From a seed to a scenario. Each seed switches its own subset of operations, levels, faults and
-//! sizes, so that rare combinations come up as often as common ones.
+//! Scenario generation by swarm testing. Each seed enables its own subset of operations, levels, faults and sizes, so
+//! that rare combinations occur as often as common ones.
 //!
 //! Source: Groce et al., "Swarm Testing" (2012).
 
@@ -35,23 +35,24 @@ use crate::{
     scenario::{ChangeAsked, ChangeKind, ChangeName, Cluster, Scenario, World},
 };
 
-/// What the swarm is told to keep fixed.
+/// The parameters that the generator keeps fixed instead of drawing them.
 #[derive(Clone, Debug, Default)]
 pub struct Fixed {
-    /// Nodes.
+    /// The number of initial members.
     pub nodes: Option<u32>,
-    /// R.
+    /// The replication factor, R.
     pub replication: Option<usize>,
-    /// Operations.
+    /// The number of client operations.
     pub operations: Option<usize>,
-    /// The level of every operation of a client.
+    /// The level of every client operation.
     pub level: Option<Level>,
-    /// Whether each scenario has a [`focus`]. That decides all of the above.
+    /// Whether each scenario has a [`focus`], which overrides all of the above.
     pub is_focused: bool,
 }
 
 impl Fixed {
-    /// Whether the swarm is free to choose all sizes, so that it meets every gate of its levels.
+    /// Returns whether the generator chooses all sizes. Only then can a sweep meet every coverage assertion of its
+    /// levels.
     pub fn leaves_sizes(&self) -> bool {
         !self.is_focused
             && self.nodes.is_none()
@@ -60,20 +61,20 @@ impl Fixed {
     }
 }
 
-/// Makes the scenario of a seed.
+/// Generates the scenario of a seed.
 pub fn scenario(seed: u64, fixed: &Fixed) -> Scenario {
     if fixed.is_focused { focus::scenario(seed) } else { mixed(seed, fixed) }
 }
 
-/// A scenario that may have something of everything.
+/// Generates an unfocused scenario, which may mix all features.
 fn mixed(seed: u64, fixed: &Fixed) -> Scenario {
     let mut sizes = Random::new(seed, "sizes");
     let mut cluster = cluster(seed, fixed, &mut sizes);
-    // Dense seeds, where operations overlap all the time, and sparse ones, where faults outlast them.
+    // In short loads operations overlap constantly; in long ones faults outlast them.
     let load_ms = pick(&[1_500, 3_000, 6_000, 10_000], &mut sizes);
     let mut rings = Random::new(seed, "ring changes");
     let is_changed = rings.random_bool(0.6);
-    // Few replicas hide little of what a change loses.
+    // With few replicas, redundancy cannot mask data that a change loses.
     if is_changed && fixed.replication.is_none() && rings.random_bool(0.4) {
         cluster.replication = pick(&[1, 1, 2], &mut rings);
     }
@@ -85,22 +86,21 @@ fn mixed(seed: u64, fixed: &Fixed) -> Scenario {
         incidents::scale_up(&mut cluster, &mut changes, &mut Random::new(seed, "scale-up"));
     }
     let mut network = network(cluster.nodes, &mut Random::new(seed, "links"));
-    // In some seeds replicas lag: much is lost, little is repaired, and reads at a quorum have to
-    // make up for it.
+    // In some seeds replicas lag: loss is high and anti-entropy is slow, so quorum reads must compensate.
     let lagging = sizes.random_bool(if changes.is_empty() { 0.35 } else { 0.6 });
     if lagging {
         cluster.config.sync_every = Micros::from_millis(3_000);
         cluster.config.hedge_after = Micros::from_millis(100);
         network.usual.loss = sizes.random_range(150..400);
     }
-    // A cluster that cannot answer in time without faults promises nothing.
+    // The guarantees need a timeout that a fault-free request can meet.
     let needed = Micros(needed_us(&cluster, &network));
     cluster.config.request_timeout = cluster.config.request_timeout.max(needed);
     cluster.config.pause_after = cluster.config.request_timeout;
     let mut workload = Random::new(seed, "workload");
-    // Clients ask those who join too, and faults are theirs too.
+    // Joiners get requests and faults too.
     let joins = changes.iter().filter(|change| change.kind == ChangeKind::Join).count();
-    let most = cluster.nodes + u32::try_from(joins).expect("few changes");
+    let most = cluster.nodes + u32::try_from(joins).expect("the number of joins fits in u32");
     let mut operations = workload::operations(
         &cluster,
         (most, !changes.is_empty()),
@@ -119,7 +119,7 @@ fn mixed(seed: u64, fixed: &Fixed) -> Scenario {
         cluster.config.bounds.bytes_sent = pick(&[100, 1_000, 10_000], &mut sizes);
     }
     workload::expire(&mut operations, load_ms, &mut Random::new(seed, "deadlines"));
-    // Who hears of no ring is asked more often than others.
+    // Send more requests to the node that receives no ring updates.
     if let Some(stale) = stale {
         let asked = operations.iter_mut().filter(|_| rings.random_bool(0.25));
         asked.for_each(|operation| operation.node = stale);
@@ -151,7 +151,7 @@ fn mixed(seed: u64, fixed: &Fixed) -> Scenario {
         let random = &mut Random::new(seed, "clock reset");
         incidents::clock_reset(cluster.nodes, load_ms, &mut faults, random);
     }
-    // The only member of a ring has nobody to tell it the time.
+    // A sole member has no peer to check its clock against.
     if members_at_least(&cluster, &changes, true) < 2 {
         faults.retain(|fault| !matches!(fault.kind, FaultKind::ClockJump(..)));
     }
@@ -171,12 +171,12 @@ fn mixed(seed: u64, fixed: &Fixed) -> Scenario {
         faults,
         script: Vec::new(),
         heal_at_ms,
-        // Joins take turns.
+        // Joins may have to run one at a time.
         converge_within_ms: 120_000 + 30_000 * joins.saturating_sub(1) as u64,
     }
 }
 
-/// Where the ring changes, first members say where clients reach them, some of them at one time.
+/// In some seeds with ring changes, makes up to three initial members advertise client addresses at the same time.
 fn say_clients(
     changes: &mut Vec<ChangeAsked>,
     cluster: &Cluster,
@@ -194,7 +194,7 @@ fn say_clients(
     }
 }
 
-/// The scenario that speeds are measured on: five nodes, R = 3, four clients, default faults.
+/// Generates the benchmark scenario: five nodes, R = 3, four clients, default faults.
 pub fn standard(seed: u64) -> Scenario {
     let fixed =
         Fixed { nodes: Some(5), replication: Some(3), operations: Some(400), ..Fixed::default() };
@@ -223,13 +223,13 @@ pub fn standard(seed: u64) -> Scenario {
     }
 }
 
-/// Who joins, leaves, dies and is accused in a seed, if any; and a node that hears of none of it.
+/// Draws the ring changes of a seed and, optionally, a node that receives no ring updates.
 fn ring_changes(
     cluster: &Cluster,
     load_ms: u64,
     random: &mut Random,
 ) -> (Vec<ChangeAsked>, Option<u32>) {
-    // All at once, or one after the other.
+    // The changes come all at once or spread out.
     let spread_ms = pick(&[1, load_ms / 4, load_ms * 3 / 4], random);
     let first_ms = random.random_range(0..load_ms / 4);
     let kinds = [
@@ -256,14 +256,14 @@ fn ring_changes(
                 ChangeName::Replace => ChangeKind::Replace(node.min(cluster.nodes)),
                 ChangeName::Accuse => ChangeKind::Accuse(node),
                 ChangeName::Cancel => ChangeKind::Cancel,
-                // Those are drawn by themselves.
+                // Never drawn here; see `advertise_clients`.
                 ChangeName::Client => ChangeKind::Client(node),
             };
             ChangeAsked { at_ms, kind }
         })
         .collect();
-    // A majority of the members outlives the deaths, and of each owner set as many as a change needs, whoever
-    // goes before.
+    // Limit permanent failures so that a majority of the members survives, and enough of each replica set for a change,
+    // whichever members leave first.
     let mut mortal = mortal(cluster, &changes);
     changes.retain(|change| {
         let is_death = dies(change);
@@ -271,21 +271,21 @@ fn ring_changes(
         mortal -= usize::from(is_death && may);
         may
     });
-    // Who dies while it joins has to join.
+    // Each `KillJoiner` needs a join.
     let doomed = changes.iter().filter(|change| change.kind == ChangeKind::KillJoiner);
     let joins: Vec<ChangeAsked> =
         doomed.map(|doomed| ChangeAsked { kind: ChangeKind::Join, ..*doomed }).collect();
     changes.extend(joins);
     changes.sort_by_key(|change| change.at_ms);
-    // A joint ring waits for all but those who only lose by it: with joins alone it passes the one by that
-    // hears of nothing.
+    // A joint ring waits for every member except those that only lose slots. So joins alone can complete without the
+    // stale node.
     let stale = random
         .random_bool(if joins_only { 0.8 } else { 0.4 })
         .then(|| random.random_range(1..=cluster.nodes));
     (changes, stale)
 }
 
-/// Half of the faults come while the ring changes.
+/// Moves half of the faults to just after a ring change.
 fn bring_near(faults: &mut [Fault], changes: &[ChangeAsked], load_ms: u64, random: &mut Random) {
     if changes.is_empty() {
         return;
@@ -298,7 +298,8 @@ fn bring_near(faults: &mut [Fault], changes: &[ChangeAsked], load_ms: u64, rando
     }
 }
 
-/// In some seeds members that leave are cut off meanwhile: what only they have is handed over later.
+/// In some seeds, partitions leaving members while they leave, so that records which only they hold are handed over
+/// late.
 fn cut_off_leavers(changes: &[ChangeAsked], random: &mut Random) -> Vec<Fault> {
     if !random.random_bool(0.5) {
         return Vec::new();
@@ -314,7 +315,7 @@ fn cut_off_leavers(changes: &[ChangeAsked], random: &mut Random) -> Vec<Fault> {
     cut_off.collect()
 }
 
-/// Machines differ in how many cores they have, and one may come back with others.
+/// In some seeds, draws several shard counts: hosts differ in their cores, even across a restart.
 fn shards(random: &mut Random) -> Vec<u16> {
     match random.random_bool(0.3) {
         true => (0..random.random_range(2..=3)).map(|_| pick(&[1, 2, 3, 4, 6], random)).collect(),
@@ -348,7 +349,7 @@ fn cluster(seed: u64, fixed: &Fixed, random: &mut Random) -> Cluster {
         sync_every: Micros::from_millis(pick(&[200, 1_000, 3_000], random)),
         probe_every: Micros::from_millis(pick(&[300, 1_000], random)),
         detect_every: Micros::from_millis(detect_ms),
-        // Sooner, and members go before they could be heard of.
+        // With a shorter delay, members would be evicted before they could refute a suspicion.
         evict_after: Micros::from_millis(pick(&[0, 5, 20], random) * detect_ms),
         pull_every: Micros::from_millis(pick(&[20, 20, 50, 100], random)),
         page: pick(&[1, 2, 256], random),
@@ -358,13 +359,13 @@ fn cluster(seed: u64, fixed: &Fixed, random: &mut Random) -> Cluster {
     };
     let sync_us = pick(&[(50, 500), (50, 500), (1_000, 20_000), (20_000, 200_000)], random);
     let clocks = clocks(nodes, &config, 0.5, random);
-    // A ring of thousands of slots costs most of the time where it changes, and shows little that a small one does not.
+    // Changes of a large ring dominate the run time, and reveal little more than those of a small one.
     let slots = pick(&[32, 32, 256, 256, 256, 256, 4_096, RING_SIZE], random);
     let slots = if nodes > 16 { slots.max(256) } else { slots };
     hints(&mut config, &mut Random::new(seed, "hints"));
     bounds(&mut config, slots, &mut Random::new(seed, "bounds"));
     let journal = journal(nodes, &mut Random::new(seed, "journals"));
-    // Numbers of operations have room for so many starts, and then begin anew.
+    // Operation ids wrap around after 2^20 starts.
     let opened = pick(&[0, 0, 0, (1 << 20) - 2], &mut Random::new(seed, "earlier starts"));
     let world = World::default();
     let shards = shards(&mut Random::new(seed, "shards"));
@@ -383,9 +384,10 @@ fn cluster(seed: u64, fixed: &Fixed, random: &mut Random) -> Cluster {
     }
 }
 
-/// Clocks that differ in a share of the seeds, all within an eighth of the bound. Jumps beyond it are faults of one node.
+/// Draws clocks that are skewed in a share of the seeds, by at most an eighth of the drift bound. Larger jumps are
+/// faults of a single node.
 fn clocks(nodes: u32, config: &NodeConfig, share: f64, random: &mut Random) -> Vec<ClockSpec> {
-    let eighth = i64::try_from(config.max_clock_drift.0 / 8).expect("small");
+    let eighth = i64::try_from(config.max_clock_drift.0 / 8).expect("the drift bound fits in i64");
     let spread = if random.random_bool(share) { eighth * 3 / 4 } else { 0 };
     let tick_us = pick(&[1, 1_000, 10_000], random);
     (0..nodes)
@@ -397,15 +399,15 @@ fn clocks(nodes: u32, config: &NodeConfig, share: f64, random: &mut Random) -> V
         .collect()
 }
 
-/// In some seeds tombstones are collected while clients still use their keys, and sooner than a request takes: that may
-/// cost writes, and nothing else.
+/// In some seeds, purges tombstones while clients still use their keys, even within the duration of a request. That may
+/// lose writes, but must have no other effect.
 fn gc_grace(seed: u64) -> Micros {
     let usual = NodeConfig::default().gc_grace;
     let some = [usual, usual].into_iter().chain([200, 1_000, 3_000].map(Micros::from_millis));
     pick(&some.collect::<Vec<_>>(), &mut Random::new(seed, "tombstones"))
 }
 
-/// What goes wrong with the disks of those who have any.
+/// Draws disk faults, if the nodes have simulated disks.
 fn disk_faults(cluster: &Cluster, changes: &[ChangeAsked], load_ms: u64) -> Vec<Fault> {
     if cluster.journal.is_none() {
         return Vec::new();
@@ -417,13 +419,13 @@ fn disk_faults(cluster: &Cluster, changes: &[ChangeAsked], load_ms: u64) -> Vec<
     rot.into_iter().chain(full).chain(slow).collect()
 }
 
-/// In some seeds the journal of one member is damaged: where no other disk is lost, and each key is on others too.
+/// In some seeds, corrupts one member's journal, provided that no other disk is lost and every key has another replica.
 fn rot_where_it_may(cluster: &Cluster, changes: &[ChangeAsked], load_ms: u64) -> Option<Fault> {
     let random = &mut Random::new(cluster.config.seed, "rot");
     may_rot(cluster, changes).then(|| rot(cluster.nodes, load_ms, random)).flatten()
 }
 
-/// In some seeds there is room for few hints, and in some they are soon too old.
+/// In some seeds, allows few hints, and in some makes them expire early.
 fn hints(config: &mut NodeConfig, random: &mut Random) {
     let few = random.random_range(1..=3);
     config.max_hints = pick(&[0, few, few, 1_024, 1_024, 1_024, 1_024, 1_024], random);
@@ -432,30 +434,30 @@ fn hints(config: &mut NodeConfig, random: &mut Random) {
     }
 }
 
-/// In some seeds messages and rounds are soon full: what comes after that is seen with a few keys.
+/// In some seeds, shrinks the limits on messages and rounds, so that a few keys exceed them.
 fn bounds(config: &mut NodeConfig, slots: u16, random: &mut Random) {
     if !random.random_bool(0.4) {
         return;
     }
     for (name, bound) in config.bounds.all() {
-        // A few at a time, thousands of slots would take minutes.
+        // Thousands of slots would take minutes at a few per round.
         let is_long = slots > 256 && name.starts_with("slots");
         if random.random_bool(0.3) && !is_long {
             let some = random.random_range(1..=3);
-            // A slot a time, hundreds would take longer than a cluster has to converge.
+            // At one slot per round, hundreds would exceed the time allowed for convergence.
             *bound = if name.starts_with("slots") { some * usize::from(slots / 32) } else { some };
         }
     }
 }
 
-/// In most seeds nodes keep their journals on disks, in segments that are soon full.
+/// In most seeds, puts the journals on simulated disks, with small segments.
 fn journal(nodes: u32, random: &mut Random) -> Option<JournalSpec> {
     if !random.random_bool(0.8) {
         return None;
     }
     let segment_pages = pick(&[3, 4, 6, 12], random);
     Some(JournalSpec {
-        // The ring of many nodes fills several pages, and should not fill most of a journal.
+        // A ring with many members takes several pages, and should not fill most of the journal.
         segment_pages: if nodes > 16 { 24 } else { segment_pages },
         sector_bytes: pick(&[512, 4_096, 4_096], random),
         sync_fails: pick(&[0, 0, 1, 3], random),

@@ -1,4 +1,5 @@
-//! Scenarios of the store that are simpler than others, and what keeps those that are bred sound.
+//! The store's part of shrinking and mutation: simpler clusters and operations, and unique values for mutated
+//! scenarios.
 
 use std::collections::BTreeSet;
 
@@ -57,7 +58,7 @@ impl Simpler for Store {
         }
         with(&|c| c.slots = RING_SIZE);
         with(&|c| c.sync_us = (c.sync_us.0, c.sync_us.0));
-        // Operators wait for members that evict others as long as those may take.
+        // With automatic eviction, the operator waits for it, which lengthens the run.
         let never = Micros(0);
         with(&|c| (c.config.detect_every, c.config.evict_after) = (never, never));
         let usual = NodeConfig::default();
@@ -79,7 +80,7 @@ impl Simpler for Store {
         };
         let mut simpler = vec![with(&shorten_value), with(&drop_deadline)];
         let keys: BTreeSet<&str> = all.iter().map(|operation| operation.action.key()).collect();
-        // Keys differ in their owners, so several short ones are tried.
+        // Keys have different replicas, so try several short ones.
         for long in keys.iter().filter(|key| key.len() > 1) {
             for short in SHORT_KEYS.into_iter().filter(|short| !keys.contains(short)) {
                 simpler.push(with(&|action| {
@@ -93,7 +94,7 @@ impl Simpler for Store {
     }
 }
 
-/// Long values are padded with dots.
+/// Removes the dots that pad a long value.
 fn shorten_value(action: &mut Action) {
     if let Some(value) = action.value_mut() {
         value.truncate(value.trim_end_matches('.').len());

@@ -1,4 +1,4 @@
-//! What clients do in a seed: how many they are, the keys, levels and kinds of their operations, and when.
+//! Workload generation: the number of clients, and the keys, levels, kinds and timing of their operations.
 
 use std::collections::BTreeSet;
 
@@ -14,15 +14,16 @@ use kv::{
 use super::Fixed;
 use crate::scenario::{Action, Cluster, Operation};
 
-/// Of some keys in each seed, and of nearly all in some.
+/// The hash tag that some keys share in every seed, and nearly all keys in some.
 const TAG: &str = "{tag}";
-/// Keys of seeds that have many.
+/// The keys of seeds that use many.
 pub(super) const MANY_KEYS: [&str; 24] = [
     "k0", "k1", "k2", "k3", "k4", "k5", "k6", "k7", "k8", "k9", "l0", "l1", "l2", "l3", "l4", "l5",
     "l6", "l7", "l8", "l9", "m0", "m1", "m2", "m3",
 ];
 
-/// What the clients do. Of those that clients can ask there are `most` in the end.
+/// Generates the clients' operations. The tuple holds the number of nodes including joiners, and whether the ring
+/// changes.
 pub(super) fn operations(
     cluster: &Cluster,
     (most, is_changed): (u32, bool),
@@ -35,7 +36,7 @@ pub(super) fn operations(
     let keys = ["", "a", "{tag}x", "{tag}y", "b", long, "c", "d", "e"];
     let count = pick(&[1, 1, 2, 4, 8], random);
     let mut keys: Vec<&str> = (0..count).map(|_| pick(&keys, random)).collect();
-    // A ring changes under each of its keys once: with many keys it changes under many.
+    // A ring change moves each key at most once, so more keys give more chances to catch a move.
     if is_changed && random.random_bool(0.6) {
         keys.extend(MANY_KEYS);
     }
@@ -54,16 +55,16 @@ pub(super) fn operations(
         kinds = (2, random.random_range(0..2), gets);
     }
     if cluster.config.gc_grace < NodeConfig::default().gc_grace {
-        // Else there is little to collect.
+        // Without more deletes there would be little to purge.
         kinds.1 = 3;
     }
     let clients = random.random_range(if lagging { 6 } else { 1 }..=12);
     let least = if lagging { 500 } else { 50 };
     let operations = fixed.operations.unwrap_or(random.random_range(least..1_000));
-    // So that the clients are busy for about as long as the load lasts.
+    // Keep the clients busy for about the duration of the load.
     let mean_us = load_ms * 1_000 * u64::from(clients) / operations.max(1) as u64;
     let bursts = random.random_bool(0.5);
-    // A client that stays with one node, and one that goes round, see different things.
+    // A client that sticks to one node sees different anomalies than one that switches.
     let stays = random.random_bool(0.3);
     let mut emptied = Vec::new();
     (0..operations)
@@ -74,7 +75,7 @@ pub(super) fn operations(
             let node = random.random_range(1..=most);
             let node = if stays { client % cluster.nodes + 1 } else { node };
             let mut action = action(number, &keys, &levels, kinds, random);
-            // The empty value at most once per key: values name their writes.
+            // Use the empty value at most once per key, because a value must identify its write.
             if let Action::Put(key, value, _) = &mut action
                 && random.random_bool(0.05)
                 && !emptied.contains(key)
@@ -87,7 +88,7 @@ pub(super) fn operations(
         .collect()
 }
 
-/// What the four clients do of the scenario that speeds are measured on.
+/// Generates the operations of the benchmark scenario's four clients.
 pub(super) fn standard(random: &mut Random) -> Vec<Operation> {
     let keys = ["a", "b", "c", "d"];
     (0..400)
@@ -100,7 +101,7 @@ pub(super) fn standard(random: &mut Random) -> Vec<Operation> {
         .collect()
 }
 
-/// In some seeds, gives some keys to LINEARIZABLE: written at that level only, and mostly read at it.
+/// In some seeds, makes some keys linearizable: all their writes and most of their reads use LINEARIZABLE.
 pub(super) fn make_linearizable(operations: &mut [Operation], random: &mut Random) {
     if !random.random_bool(0.5) {
         return;
@@ -135,7 +136,7 @@ pub(super) fn action(
     }
 }
 
-/// In some seeds, makes some values long: their longest.
+/// In some seeds, pads some values, and returns the maximum length.
 pub(super) fn enlarge(operations: &mut [Operation], random: &mut Random) -> Option<usize> {
     if !random.random_bool(0.1) {
         return None;
@@ -146,7 +147,7 @@ pub(super) fn enlarge(operations: &mut [Operation], random: &mut Random) -> Opti
             && !value.is_empty()
             && random.random_bool(0.2)
         {
-            // They still name their writes.
+            // Padded values remain unique.
             let length = random.random_range(value.len()..=longest);
             value.extend(std::iter::repeat_n('.', length - value.len()));
         }
@@ -154,7 +155,7 @@ pub(super) fn enlarge(operations: &mut [Operation], random: &mut Random) -> Opti
     Some(longest)
 }
 
-/// In some seeds, gives some values a deadline.
+/// In some seeds, gives some values a TTL.
 pub(super) fn expire(operations: &mut [Operation], load_ms: u64, random: &mut Random) {
     if !random.random_bool(0.2) {
         return;
@@ -171,7 +172,7 @@ pub(super) fn expire(operations: &mut [Operation], load_ms: u64, random: &mut Ra
     }
 }
 
-/// In some seeds, some clients do not read a key, but look for it among those of its slot.
+/// In some seeds, replaces some reads with scans.
 pub(super) fn list(operations: &mut [Operation], random: &mut Random) {
     if !random.random_bool(0.15) {
         return;
@@ -186,7 +187,8 @@ pub(super) fn list(operations: &mut [Operation], random: &mut Random) {
     }
 }
 
-/// In a share of the seeds, gives all keys one hash tag, so that one slot has them, and is sent in pages. Whether it did.
+/// In a share of the seeds, gives the keys one hash tag, so that they fill a single slot that needs paging. Returns
+/// whether it did.
 pub(super) fn gather(operations: &mut [Operation], share: f64, random: &mut Random) -> bool {
     let is_gathered = random.random_bool(share);
     if is_gathered {

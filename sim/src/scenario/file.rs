@@ -1,4 +1,4 @@
-//! Scenarios as files.
+//! Reading and writing of scenario files.
 
 use std::{fs, io::Read as _, path::Path};
 
@@ -6,42 +6,46 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::Scenario;
 
-/// Bytes of a scenario at most.
+/// The maximum size of a scenario file, in bytes.
 const MOST: u64 = 64 * 1024 * 1024;
 
 /// Reads a scenario.
 ///
 /// # Errors
 ///
-/// The file cannot be read, or is none: where, and why.
+/// The file cannot be read, or is not a valid scenario. A parse error gives the position and the reason.
 pub fn read(path: &Path) -> Result<Scenario> {
     let mut text = String::new();
     let read = fs::File::open(path).and_then(|file| file.take(MOST + 1).read_to_string(&mut text));
-    let size = read.with_context(|| format!("{} cannot be read", path.display()))?;
-    ensure!(size as u64 <= MOST, "{} has more than {MOST} bytes: no scenario does", path.display());
+    let size = read.with_context(|| format!("cannot read {}", path.display()))?;
+    ensure!(
+        size as u64 <= MOST,
+        "{} is too large for a scenario (limit: {MOST} bytes)",
+        path.display()
+    );
     Scenario::parse(&text).with_context(|| format!("{} is not a valid scenario", path.display()))
 }
 
-/// Writes a text.
+/// Writes text to a file.
 ///
 /// # Errors
 ///
 /// The file cannot be written.
 pub fn write(path: &Path, text: &str) -> Result<()> {
-    fs::write(path, text).with_context(|| format!("{} cannot be written", path.display()))
+    fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Writes a text so that the file has all of it or what it had before, whenever the process ends.
+/// Replaces a file's contents atomically: whenever the process exits, the file has either the old text or the new.
 ///
 /// # Errors
 ///
 /// The file cannot be written.
 pub fn replace(path: &Path, text: &str) -> Result<()> {
-    // A device or a link is not to be replaced by a file.
+    // Write through a device or symlink instead of replacing it with a file.
     if fs::symlink_metadata(path).is_ok_and(|there| !there.is_file()) {
         return write(path, text);
     }
     let new = path.with_added_extension("new");
     let replaced = fs::write(&new, text).and_then(|()| fs::rename(&new, path));
-    replaced.with_context(|| format!("{} cannot be written", path.display()))
+    replaced.with_context(|| format!("cannot write {}", path.display()))
 }

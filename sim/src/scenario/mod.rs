@@ -1,4 +1,4 @@
-//! Scenarios of the store: its cluster, what its clients ask, and how its ring changes.
+//! Scenarios of the store: the cluster, the client operations and the ring changes.
 
 pub mod file;
 
@@ -19,20 +19,20 @@ use strum::VariantArray;
 
 use crate::adapter::journal::JournalSpec;
 
-/// Everything that decides a run of the store.
+/// The complete input of a run.
 pub type Scenario = scenario::Scenario<Cluster, Action, ChangeKind>;
-/// What a client does.
+/// A scheduled client operation.
 pub type Operation = scenario::Operation<Action>;
-/// A change of the ring that somebody wants.
+/// A scheduled ring change.
 pub type ChangeAsked = Wanted<ChangeKind>;
 
-/// What a scenario runs on. Both see the same clusters, clients, faults and changes.
+/// The simulation that runs a scenario. Both take the same clusters, clients, faults and changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 pub enum World {
-    /// Nodes: the core and its locks, thousands of runs a minute
+    /// Node simulation: the core and its locks, at thousands of runs a minute
     #[default]
     Node,
-    /// Whole servers: connections, links between peers and journals, too
+    /// Full-server simulation: adds client connections, peer links and journals
     Full,
 }
 
@@ -42,41 +42,42 @@ impl World {
     }
 }
 
-/// The cluster.
+/// The cluster of a scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
-    /// What its nodes are.
+    /// The simulation that runs the nodes.
     #[serde(default, skip_serializing_if = "World::is_usual")]
     pub world: World,
-    /// How many nodes run: n1, n2, …
+    /// The number of initial members: n1, n2, …
     pub nodes: u32,
-    /// R.
+    /// The replication factor, R.
     pub replication: usize,
-    /// The ring's slots. A smaller ring changes sooner.
+    /// The number of slots in the ring. Changes of a smaller ring complete sooner.
     #[serde(default = "usual_slots")]
     pub slots: u16,
-    /// How often each node's journal was opened before the run.
+    /// The number of times that each node's journal was opened before the run.
     #[serde(default, skip_serializing_if = "is_never")]
     pub opened: u32,
-    /// The nodes' settings.
+    /// The nodes' configuration.
     pub config: NodeConfig,
-    /// How many shards they have, each node and each start the next of these. Empty: as many as the settings say.
+    /// Shard counts, which rotate across nodes and restarts. If empty, `config.shards` applies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shards: Vec<u16>,
-    /// How long a sync of a journal takes, from and to, in microseconds.
+    /// The minimum and maximum duration of a journal fsync, in microseconds.
     pub sync_us: (u64, u64),
-    /// Each node's clock; nodes beyond the list have a true one.
+    /// Each node's clock. Nodes beyond the end of the list have a perfect clock.
     pub clocks: Vec<ClockSpec>,
-    /// The nodes' journals, on simulated disks. None: they are lists of entries, kept perfectly.
+    /// Real journals on simulated disks. If `None`, each journal is a perfect list of entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub journal: Option<JournalSpec>,
-    /// A last fault for whole servers, once the cluster has converged. It runs only if the ring cannot change.
+    /// A final fault for the full-server simulation, once the cluster has converged. It runs only if the ring cannot
+    /// change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<Drill>,
 }
 
-/// A fault that is injected into a healed cluster of whole servers.
+/// A fault that the full-server simulation injects into a healed cluster.
 #[derive(
     Clone,
     Copy,
@@ -96,9 +97,9 @@ pub enum Drill {
     ClonedDisk {
         /// The member.
         node: u32,
-        /// The copy is a snapshot of the running member. Otherwise the member is stopped for it.
+        /// Whether the copy is a snapshot of the running member. Otherwise the member is stopped first.
         while_running: bool,
-        /// The member's peer address then leads to the copy.
+        /// Whether the copy takes over the member's peer address.
         takes_address: bool,
     },
     /// A member reaches its memory limit.
@@ -110,7 +111,7 @@ pub enum Drill {
 }
 
 impl Drill {
-    /// The member that it affects.
+    /// Returns the affected member.
     pub fn node(self) -> u32 {
         let (Self::ClonedDisk { node, .. } | Self::FullMemory(node) | Self::ClockSkew(node)) = self;
         node
@@ -118,7 +119,7 @@ impl Drill {
 }
 
 impl Cluster {
-    /// The settings of a node at one of its starts.
+    /// Returns the configuration for one start of a node.
     pub fn config(&self, node: u32, start: u32) -> NodeConfig {
         let turn = node.wrapping_add(start) as usize % self.shards.len().max(1);
         let shards = self.shards.get(turn).copied().unwrap_or(self.config.shards);
@@ -164,8 +165,8 @@ impl Setup for Cluster {
         let nodes = match (self.world, self.nodes) {
             (World::Node, 1) => "node",
             (World::Node, _) => "nodes",
-            (World::Full, 1) => "whole server",
-            (World::Full, _) => "whole servers",
+            (World::Full, 1) => "full server",
+            (World::Full, _) => "full servers",
         };
         format!("{} {nodes}, R = {}", self.nodes, self.replication)
     }
@@ -188,7 +189,7 @@ impl Setup for Cluster {
     }
 }
 
-/// A year.
+/// The maximum for `hint_for` and `gc_grace`: one year.
 const MOST_KEPT_US: u64 = 365 * 24 * 3_600_000_000;
 
 fn check_config(config: &NodeConfig) -> Sense {
@@ -214,11 +215,11 @@ fn check_config(config: &NodeConfig) -> Sense {
     at_least("report_every", 1_000, config.report_every)?;
     at_least("evict_after", 0, config.evict_after)?;
     at_least("max_clock_drift", 0, config.max_clock_drift)?;
-    // For how long something is kept: longer than any run.
+    // Retention periods may be longer than any run.
     for (name, Micros(kept)) in [("hint_for", config.hint_for), ("gc_grace", config.gc_grace)] {
         within(&named(name), kept, 0..=MOST_KEPT_US)?;
     }
-    // Zero is never.
+    // Zero disables the timer.
     for (name, every) in [("sync_every", config.sync_every), ("detect_every", config.detect_every)]
     {
         if every.0 > 0 {
@@ -228,25 +229,25 @@ fn check_config(config: &NodeConfig) -> Sense {
     Ok(())
 }
 
-/// What somebody wants of the ring. Members are named by their ids: those that join get the next ones.
+/// A ring change in a scenario. Members are identified by id; joiners get the next free ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::EnumDiscriminants)]
 #[strum_discriminants(name(ChangeName), derive(VariantArray), doc = "The kinds of changes.")]
 pub enum ChangeKind {
-    /// Another process joins.
+    /// A new process joins.
     Join,
     /// A member leaves.
     Leave(u32),
-    /// A member dies for good, and is evicted.
+    /// A member fails permanently and is evicted.
     Kill(u32),
-    /// A member loses its disk, and starts again as a new member of the same address.
+    /// A member loses its disk and rejoins as a new member at the same address.
     Replace(u32),
-    /// The next process that joins dies for good while it is being filled, and is evicted.
+    /// The next joiner fails permanently while it pulls its slots, and is evicted.
     KillJoiner,
-    /// A member is evicted though it lives.
+    /// A live member is evicted.
     Accuse(u32),
-    /// The change that is under way is given up.
+    /// The change in progress is cancelled.
     Cancel,
-    /// A member says where clients reach it.
+    /// A member advertises a client address.
     Client(u32),
 }
 
@@ -263,22 +264,23 @@ impl scenario::Wish for ChangeKind {
     }
 }
 
-/// What a client asks.
+/// A client operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Action {
-    /// Store a value. Values are unique per key, so that a read names its write.
+    /// Stores a value. Values are unique per key, so that a read identifies its write.
     Put(String, String, Level),
-    /// The same; it is gone after so many milliseconds.
+    /// Stores a value with a TTL in milliseconds.
     PutFor(String, String, u64, Level),
-    /// Delete.
+    /// Deletes a key.
     Delete(String, Level),
-    /// Read.
+    /// Reads a key.
     Get(String, Level),
-    /// Look for the key among those of its slot, from its place on.
+    /// Scans the key's slot, starting at the key's position.
     List(String),
 }
 
-/// What is asked, and at which level: each operation of each run is counted by this, so that it is not put together then.
+/// Joins an operation's name and level at compile time. Every operation is counted under this name, so it must not
+/// allocate.
 macro_rules! at_level {
     ($what:literal, $level:expr) => {
         match $level {
@@ -311,7 +313,7 @@ impl scenario::Action for Action {
 }
 
 impl Action {
-    /// The key.
+    /// Returns the key.
     pub fn key(&self) -> &str {
         match self {
             Action::Put(key, ..)
@@ -322,7 +324,7 @@ impl Action {
         }
     }
 
-    /// The key, to change it.
+    /// Returns the key mutably.
     pub fn key_mut(&mut self) -> &mut String {
         match self {
             Action::Put(key, ..)
@@ -333,7 +335,7 @@ impl Action {
         }
     }
 
-    /// The level.
+    /// Returns the consistency level.
     pub fn level(&self) -> Level {
         match self {
             Action::Put(_, _, level)
@@ -344,7 +346,7 @@ impl Action {
         }
     }
 
-    /// Asks at another level, if there is a choice.
+    /// Sets the consistency level. Scans always use QUORUM.
     pub fn set_level(&mut self, to: Level) {
         match self {
             Action::Put(_, _, level)
@@ -355,7 +357,7 @@ impl Action {
         }
     }
 
-    /// Whether it writes.
+    /// Returns whether the action is a write.
     pub fn is_write(&self) -> bool {
         match self {
             Action::Put(..) | Action::PutFor(..) | Action::Delete(..) => true,
@@ -363,7 +365,7 @@ impl Action {
         }
     }
 
-    /// What it writes: a value, or nothing. None: it reads.
+    /// Returns the value written: `Some(None)` for a delete, and `None` for a read or scan.
     pub fn written(&self) -> Option<Option<&str>> {
         match self {
             Action::Put(_, value, _) | Action::PutFor(_, value, ..) => Some(Some(value)),
@@ -372,7 +374,7 @@ impl Action {
         }
     }
 
-    /// The value that it writes, to change it.
+    /// Returns the written value mutably.
     pub fn value_mut(&mut self) -> Option<&mut String> {
         match self {
             Action::Put(_, value, _) | Action::PutFor(_, value, ..) => Some(value),
