@@ -1,4 +1,4 @@
-//! From a scenario of nodes to one of whole servers.
+//! Adaptation of node scenarios to the full-server simulation.
 
 use anyhow::{Result, ensure};
 use harness::{
@@ -13,7 +13,7 @@ use crate::{
     scenario::{Action, ChangeName, Scenario, World},
 };
 
-/// The journals of a run that has no wishes.
+/// The journal settings for a scenario that specifies none.
 const USUAL_JOURNAL: JournalSpec = JournalSpec {
     segment_pages: 64,
     sector_bytes: 512,
@@ -22,14 +22,14 @@ const USUAL_JOURNAL: JournalSpec = JournalSpec {
     cut_starts: 0,
 };
 
-/// A scenario of nodes gets disks that are this many times slower, so that some syncs outlast a request's timeout.
+/// Slow disks of a node scenario become this many times slower, so that some fsyncs outlast the request timeout.
 const SLOW_DISK_FACTOR: u64 = 3;
 
-/// Faults of single steps and of single messages. Servers have tasks and streams instead.
+/// Faults of single steps and single messages, which do not apply to the servers' tasks and streams.
 pub const NOT_OF_SERVERS: [FaultName; 2] = [FaultName::CrashPoint, FaultName::LongTail];
 
-/// Leaves out of a scenario what whole servers have no part for: nodes that hear of no ring or stay cut off, and some faults and
-/// changes of the ring.
+/// Adapts a scenario to the full-server simulation. Removes the stale node, unsupported faults and ring changes, and
+/// any final partition that the cluster may not tolerate.
 pub fn fit(scenario: Scenario) -> Scenario {
     let is_new = scenario.cluster.world != World::Full;
     let Scenario { mut changes, mut cluster, mut faults, .. } = scenario;
@@ -41,9 +41,9 @@ pub fn fit(scenario: Scenario) -> Scenario {
             }
         }
     }
-    // To fill a large file takes longer than much of a run.
+    // Use small segments: preallocating a large file would dominate the run time.
     cluster.journal.get_or_insert(USUAL_JOURNAL);
-    // Their rings have all slots. A few at a time would take minutes.
+    // Servers always use the full ring, which would take minutes at a few slots per round.
     cluster.slots = RING_SIZE;
     let usual = Bounds::default();
     cluster.config.bounds = Bounds {
@@ -61,7 +61,7 @@ pub fn fit(scenario: Scenario) -> Scenario {
         | ChangeName::Accuse => true,
         ChangeName::KillJoiner | ChangeName::Client => false,
     });
-    // Each key keeps a majority of its owners, and the cluster one of its members, whoever these few are.
+    // Keep the partition only if every replica set and the cluster retain a majority, whichever nodes it cuts off.
     let (owners, few) = (cluster.replication.min(cluster.nodes as usize), scenario.cut_off.len());
     let cut_off = match changes.is_empty() && few <= owners.saturating_sub(1) / 2 {
         true => scenario.cut_off,
@@ -74,16 +74,16 @@ pub fn fit(scenario: Scenario) -> Scenario {
     fitted
 }
 
-/// Whether servers take all commands of a scenario. One that they rightly refuse would pass for a wrong answer.
+/// Checks that servers accept all commands of a scenario. A legitimate rejection would be mistaken for a wrong reply.
 ///
 /// # Errors
 ///
-/// Which operation or limit it is, and what is allowed.
+/// An operation or a limit is out of range. The message names it and the allowed range.
 pub fn check_commands(scenario: &Scenario) -> Result<()> {
     let (limits, usual) = (scenario.cluster.config.limits, Limits::default());
     ensure!(
         limits.key >= usual.key && limits.value >= usual.value,
-        "whole servers need cluster.config.limits of at least {} for keys and {} for values",
+        "full servers need cluster.config.limits of at least {} for keys and {} for values",
         usual.key,
         usual.value
     );
@@ -96,13 +96,13 @@ pub fn check_commands(scenario: &Scenario) -> Result<()> {
             let length = text.chars().count();
             ensure!(
                 length <= most,
-                "the {what} of operation {place} has {length} characters, and cluster.config.limits allows {most}"
+                "the {what} of operation {place} has {length} characters, but cluster.config.limits allows {most}"
             );
         }
         if let Action::PutFor(_, _, ms, _) = action {
             ensure!(
                 (1..=MAX_MS).contains(ms),
-                "the value of operation {place} lasts {ms} ms, and must last from 1 to {MAX_MS}"
+                "the TTL of operation {place} is {ms} ms, but must be from 1 to {MAX_MS}"
             );
         }
     }

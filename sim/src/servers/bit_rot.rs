@@ -1,5 +1,4 @@
-//! Damage at rest: a byte of a journal that was safe is another one when its process starts again. And whether there is
-//! anything in a journal that could be lost.
+//! Bit rot: corrupts a durable byte of a stopped node's journal. Also checks whether a journal has any records to lose.
 
 use std::{
     fs, io,
@@ -12,7 +11,7 @@ use kv::{
 };
 use madsim::rand::{Rng as _, thread_rng};
 
-/// Folders or files whose names begin so, in order.
+/// Lists the directory entries whose names start with a prefix, in sorted order.
 fn named(folder: &Path, beginning: &str) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder)? {
@@ -25,7 +24,7 @@ fn named(folder: &Path, beginning: &str) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// The batches in a segment, and their entries as bytes.
+/// Returns the batches of a segment, each with its encoded entries.
 fn batches(segment: &[u8]) -> impl Iterator<Item = (BatchHead, &[u8])> {
     segment.chunks(PAGE).enumerate().filter_map(|(page, chunk)| {
         let head = read_batch_head(chunk)?;
@@ -35,7 +34,7 @@ fn batches(segment: &[u8]) -> impl Iterator<Item = (BatchHead, &[u8])> {
     })
 }
 
-/// Whether the member that a process was last ever wrote a record.
+/// Returns whether the newest member in a data directory has any record in its journal.
 ///
 /// # Errors
 ///
@@ -52,8 +51,8 @@ pub fn has_records(data: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Changes a byte of records that a member wrote and synced. False: there are none. Where something else is damaged, such as
-/// who it was, the process cannot go on without an operator.
+/// Flips a byte in an fsynced batch that has only records. Returns false if there is no such batch. Other entries are
+/// spared, because a process with corrupt metadata, such as its identity, cannot continue without an operator.
 ///
 /// # Errors
 ///

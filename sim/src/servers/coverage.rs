@@ -1,4 +1,4 @@
-//! What must have happened in a sweep of whole servers.
+//! Coverage assertions of the full-server simulation.
 
 use harness::{
     fault::FaultName,
@@ -10,78 +10,78 @@ use strum::{IntoStaticStr, VariantArray, VariantNames as _};
 use super::adapt_scenario::NOT_OF_SERVERS;
 use crate::scenario::Drill;
 
-/// What should happen now and then in runs of whole servers.
+/// Events that should occur in some runs of a full-server sweep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, IntoStaticStr)]
 pub enum Sometimes {
-    /// Its answers are lost, and its commands may have been done.
+    /// A client lost its connection, so its pending commands are indeterminate.
     #[strum(serialize = "a client was cut off from its server")]
     CutOff,
-    /// The protocol changed between two commands that were sent together.
+    /// HELLO was sent in the middle of a pipeline.
     #[strum(serialize = "HELLO among other commands")]
     Hello,
-    /// The server read its commands one byte at a time.
+    /// The server read a client's commands one byte at a time.
     #[strum(serialize = "a client sent one byte at a time")]
     ByteByByte,
-    /// A client closed its sending half after its commands, and got all answers.
+    /// A client shut down its write half after its commands, and got all replies.
     #[strum(serialize = "a client that had closed its half was answered")]
     HalfClosed,
-    /// A client asked for more than its stream holds before it read anything, and got all answers.
+    /// A client requested more than its stream holds before it read anything, and got all replies.
     #[strum(serialize = "a flood of commands was answered")]
     Flooded,
-    /// A command was about more keys than a connection may have under way, and was answered for each.
+    /// An MGET had more keys than a connection may have in flight, and got a result for each.
     #[strum(serialize = "an MGET took several waves")]
     Waves,
-    /// An operator gave up a change.
+    /// The operator cancelled a change.
     #[strum(serialize = "a change was given up")]
     Cancelled,
-    /// A command was about several keys.
+    /// A command had several keys.
     #[strum(serialize = "MGET, MSET, or DEL of several keys")]
     Several,
-    /// A process was started, and asked for a place in the ring.
+    /// A new process started and requested to join.
     #[strum(serialize = "a process was to join")]
     Joins,
-    /// An operator asked a member to go.
+    /// The operator requested that a member leave.
     #[strum(serialize = "a member was to leave")]
     Leaves,
-    /// An operator evicted a member that had died for good.
+    /// The operator evicted a member that had failed permanently.
     #[strum(serialize = "a member died for good")]
     Died,
-    /// An operator evicted a member that lives: it comes back as another one.
+    /// The operator evicted a live member, which rejoins as a new one.
     #[strum(serialize = "a member was evicted though it lives")]
     Accused,
-    /// A member came back without what was on its disk.
+    /// A member restarted with an empty disk.
     #[strum(serialize = "a member lost its disk")]
     LostItsDisk,
-    /// Too few members would have stayed.
+    /// A leave was rejected because too few members would remain.
     #[strum(serialize = "a leave was refused")]
     Refused,
-    /// Something that had been safe was damaged.
+    /// Durable data in a journal was corrupted.
     #[strum(serialize = "a journal was damaged")]
     Damaged,
-    /// Its disk was full, and there was no room for what had to be written.
+    /// A process exited because its disk was full or failed.
     #[strum(serialize = "a process ended with its disk")]
     EndedWithItsDisk,
-    /// A process ended by itself, and was started again.
+    /// A process exited on its own and was restarted.
     #[strum(serialize = "a process that had ended was started again")]
     StartedAgain,
-    /// A process was asked to shut down gracefully, shortly before a crash.
+    /// A process got SIGTERM shortly before a crash.
     #[strum(serialize = "a process received SIGTERM")]
     Terminated,
-    /// A node told which keys there are, and that was right.
+    /// A final SCAN returned the correct keys.
     #[strum(serialize = "keys were listed")]
     Listed,
-    /// A read found nothing where a value's deadline had passed.
+    /// A read returned nothing for a key with an expired value.
     #[strum(serialize = "a value was over")]
     Expired,
-    /// A few nodes were cut off, and the others read and wrote.
+    /// The majority served while a minority was cut off.
     #[strum(serialize = "the others served without some")]
     ServedWithoutSome,
-    /// A process that left, or whose place was given up, ended by itself.
+    /// A process exited after leaving the cluster.
     #[strum(serialize = "a process ended by itself")]
     Ended,
 }
 
-/// What a sweep must have seen. Where clients use one level only, what happens at others only is left out.
+/// Returns the coverage assertions of a sweep. If clients use only one level, omits those that need another.
 pub fn gates(only: Option<Level>) -> Vec<Gate> {
     let faults = FaultName::VARIANTS.iter().filter(|of| !NOT_OF_SERVERS.contains(of));
     let mut gates: Vec<Gate> = faults.map(|of| Gate::new(Topic::Fault, of.name())).collect();
@@ -94,8 +94,8 @@ pub fn gates(only: Option<Level>) -> Vec<Gate> {
         gates.push(Gate::new(Topic::Operation, "list quorum ok"));
     }
     gates.extend(["BUSY", "CLOCK", "PAUSED"].map(|why| Gate::new(Topic::Operation, why)));
-    // A journal goes on in the room that it has: its disk ends a process in one of a thousand runs. Who is silent for so
-    // long that its join is given up is as seldom.
+    // Exempt: a journal reuses its preallocated space, so a full disk stops a process in only one run in a thousand. A
+    // joiner that is silent until its join is aborted is just as rare.
     let seldom = [Sometimes::EndedWithItsDisk, Sometimes::StartedAgain];
     let events = Sometimes::VARIANTS.iter().filter(|of| !seldom.contains(of));
     gates.extend(events.map(|event| Gate::new(Topic::Event, <&str>::from(event))));

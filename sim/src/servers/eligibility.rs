@@ -1,4 +1,4 @@
-//! Which guarantees and drills apply to a scenario.
+//! Rules for which guarantees and drills apply to a scenario.
 
 use harness::{
     fault::{Fault, FaultKind},
@@ -8,7 +8,7 @@ use kv::core::time::Micros;
 
 use crate::scenario::{Drill, Scenario};
 
-/// Whether every member keeps its identity throughout a run.
+/// Returns whether every member keeps its identity throughout a run.
 pub fn ring_stays(scenario: &Scenario) -> bool {
     let is_rot = |fault: &Fault| matches!(fault.kind, FaultKind::Rot(_));
     scenario.changes.is_empty()
@@ -16,7 +16,7 @@ pub fn ring_stays(scenario: &Scenario) -> bool {
         && !scenario.faults.iter().any(is_rot)
 }
 
-/// The drill for a scenario that comes from a seed, if its cluster allows one.
+/// Draws a drill for a generated scenario, if its cluster allows one.
 pub fn draw(scenario: &Scenario) -> Option<Drill> {
     let random = &mut Random::new(scenario.seed, "drill");
     let node = random.random_range(1..=scenario.cluster.nodes);
@@ -32,7 +32,7 @@ pub fn draw(scenario: &Scenario) -> Option<Drill> {
     is_possible(drill, scenario).then_some(drill)
 }
 
-/// Whether a drill's guarantee applies to a scenario.
+/// Returns whether a drill's guarantee applies to a scenario.
 pub fn is_possible(drill: Drill, scenario: &Scenario) -> bool {
     let cluster = &scenario.cluster;
     let min_nodes = match drill {

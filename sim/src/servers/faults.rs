@@ -1,7 +1,8 @@
-//! Fault injection for whole servers.
+//! Fault injection for the full-server simulation.
 //!
-//! A story describes each fault with [`FaultKind::beginning`], so each fault does here what that text says. Anything else that
-//! happens to a node gets a line of its own. Faults overlap: the state of links and disks is computed from all active faults.
+//! A story describes each fault with [`FaultKind::beginning`], so the effects here must match that text. Any other
+//! effect on a node gets its own story line. Faults overlap, so the state of links and disks is computed from all
+//! active faults.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard},
@@ -37,7 +38,7 @@ const MAX_SIGTERM_LEAD_MS: u64 = 500;
 /// A fault that has begun and not ended.
 struct Active<'a> {
     fault: &'a Fault,
-    /// The nodes that it keeps down or paused. A node that is added later is not affected.
+    /// The nodes that the fault keeps down or paused. Nodes added later are not affected.
     struck: Vec<u32>,
     /// False while a flapping partition is off.
     is_on: bool,
@@ -57,7 +58,7 @@ pub struct Faults<'a> {
 }
 
 impl<'a> Faults<'a> {
-    /// An injector without active faults.
+    /// Creates an injector with no active faults.
     pub fn new(
         scenario: &'a Scenario,
         cluster: Arc<Cluster>,
@@ -71,7 +72,7 @@ impl<'a> Faults<'a> {
     }
 
     fn active(&self) -> MutexGuard<'_, Vec<Active<'a>>> {
-        self.active.lock().expect("nobody panics while it is held")
+        self.active.lock().expect("the lock is not poisoned")
     }
 
     /// Begins a fault of the scenario.
@@ -110,8 +111,7 @@ impl<'a> Faults<'a> {
         for of in ended.iter().filter(|of| !matches!(of.fault.kind, FaultKind::ClockJump(..))) {
             self.apply(of.fault, &of.struck, false);
         }
-        let tasks =
-            std::mem::take(&mut *self.damaged.lock().expect("nobody panics while it is held"));
+        let tasks = std::mem::take(&mut *self.damaged.lock().expect("the lock is not poisoned"));
         for task in tasks {
             task.await.expect("damaging does not panic");
         }
@@ -125,14 +125,14 @@ impl<'a> Faults<'a> {
         self.notes.tell(happened(kind));
     }
 
-    /// The existing nodes among those that a fault names.
+    /// Returns the existing nodes among those that a fault names.
     fn targets(&self, kind: &FaultKind) -> Vec<u32> {
         let mut nodes = self.cluster.nodes();
         nodes.retain(|node| *kind == FaultKind::CrashAll || kind.nodes().contains(node));
         nodes
     }
 
-    /// Does what happens once when a fault begins or ends.
+    /// Applies the one-time effects of a fault's start or end.
     fn apply(&self, fault: &Fault, struck: &[u32], begins: bool) {
         let struck = struck.iter().copied();
         match &fault.kind {
@@ -155,7 +155,7 @@ impl<'a> Faults<'a> {
                 let lasts_ms = fault.for_ms.min(self.scenario.heal_at_ms - fault.at_ms);
                 let until = Instant::now() + Duration::from_millis(lasts_ms);
                 let task = spawn(self.cluster.clone().damage(node, until));
-                self.damaged.lock().expect("nobody panics while it is held").push(task);
+                self.damaged.lock().expect("the lock is not poisoned").push(task);
             }),
             // `update` applies these.
             FaultKind::Partition(_)
@@ -170,7 +170,7 @@ impl<'a> Faults<'a> {
         }
     }
 
-    /// All nodes of the run, including those that have yet to join.
+    /// Returns all nodes of the run, including those that have yet to join.
     fn machines(&self) -> impl Iterator<Item = u32> + use<> {
         let joins = self.scenario.changes.iter().filter(|of| of.kind == ChangeKind::Join);
         1..=joins.fold(self.scenario.cluster.nodes, |nodes, _| nodes + 1)
@@ -229,7 +229,7 @@ impl<'a> Faults<'a> {
         self.notes.narrate("fault", text);
     }
 
-    /// The graceful shutdowns that precede a crash: when, in milliseconds of the load, and of which node.
+    /// Draws the graceful shutdowns that precede a crash, as times in milliseconds of the load and nodes.
     pub fn sigterms(&self, fault: &Fault) -> Vec<(u64, u32)> {
         let nodes = match &fault.kind {
             FaultKind::Crash(nodes) => nodes.clone(),
@@ -264,7 +264,7 @@ fn degrade(mut link: Link, kind: &FaultKind, from: u32, to: u32) -> Link {
     link
 }
 
-/// The switches of a flapping partition: when, in milliseconds of the load, and whether it is on afterwards.
+/// Returns the switches of a flapping partition: the time in milliseconds of the load, and whether it is on afterwards.
 pub fn flaps(fault: &Fault) -> Vec<(u64, bool)> {
     let FaultKind::Flapping(_, period_ms) = &fault.kind else { return Vec::new() };
     let turns = (1_u64..).map(|turn| (turn * (*period_ms).max(1), turn.is_multiple_of(2)));

@@ -1,4 +1,4 @@
-//! The lines that servers write into their logs: for the story of a run.
+//! Capture of the servers' log lines, for the story of a run.
 
 use std::{
     fmt::{Debug, Write as _},
@@ -14,10 +14,10 @@ use tracing::{
 
 use super::{cluster::node_on, recorder::Notes};
 
-/// Takes the lines of all servers of this thread.
+/// A subscriber for the log lines of all servers on this thread.
 struct Lines(Arc<Notes>);
 
-/// Notes what servers write into their logs, until the guard is dropped.
+/// Records the servers' log lines until the guard is dropped.
 pub fn noted_in(notes: &Arc<Notes>) -> DefaultGuard {
     set_default(Lines(notes.clone()))
 }

@@ -1,8 +1,8 @@
-//! Whole servers in the simulation: sessions that speak the Redis protocol, links between peers, group commit and
-//! journals, over pipes that are slow, cut anywhere and break.
+//! The full-server simulation: RESP sessions, peer links, group commit and journals, over byte streams that are slow,
+//! split writes anywhere and break.
 //!
-//! The server is that of `kv`, unchanged. madsim runs its tasks, and [`pipes`] is the network. A scenario is the same as
-//! for nodes alone; [`fit`] leaves out what has no part here yet.
+//! The server is that of `kv`, unchanged. madsim runs its tasks, and [`pipes`] is the network. Scenarios are the same
+//! as for the node simulation; [`fit`] removes the unsupported parts.
 
 mod adapt_scenario;
 mod bit_rot;
@@ -77,17 +77,18 @@ use crate::{
     system::{Done, Happened, Verdict, history::History},
 };
 
-/// A cluster that is started or healed has to serve within this time.
+/// The time within which a cluster must serve after starting or healing.
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
-/// What each node writes in the end. No client does.
+/// The key that each node writes at the end of a run. No client uses it.
 const WRITTEN: &str = "written in the end";
-/// Between two looks.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// A client that hears nothing for this many request timeouts gives its connection up.
+/// A client drops its connection after this many request timeouts without a reply.
 const PATIENCE: u32 = 3;
 
-/// Runs a scenario with whole servers, in a thread of its own: the standard library's hash maps take their order from
-/// the first one of a thread. A panic is a violated invariant. `keep_text`: keep the log's text, and what a story tells.
+/// Runs a scenario with full servers, and reports a panic as an invariant violation. `keep_text` retains the event log
+/// and the events for a story.
+///
+/// Each run gets its own thread, because std seeds its hash maps once per thread.
 pub fn run_caught(scenario: &Scenario, keep_text: bool) -> Verdict {
     thread::scope(|scope| {
         let run = scope.spawn(|| {
@@ -99,7 +100,7 @@ pub fn run_caught(scenario: &Scenario, keep_text: bool) -> Verdict {
 }
 
 fn run(scenario: &Scenario, keep_text: bool) -> Verdict {
-    let folder = temp_dir::new().expect("there can be a folder for the journals");
+    let folder = temp_dir::new().expect("a temporary directory for the journals can be created");
     let runtime = Runtime::with_seed_and_config(scenario.seed, madsim::Config::default());
     runtime.block_on(whole(scenario, folder.path(), keep_text))
 }
@@ -127,7 +128,7 @@ async fn whole(scenario: &Scenario, folder: &Path, keep_text: bool) -> Verdict {
     };
     let converged = run.go().await.map_err(|violation| run.notes.violated(violation)).ok();
     let verdict = run.verdict(converged);
-    // The runtime forgets tasks without an end, and their files would stay open.
+    // The runtime leaks unfinished tasks, which would keep their files open.
     for node in run.cluster.nodes() {
         run.cluster.kill(node);
     }
@@ -135,16 +136,16 @@ async fn whole(scenario: &Scenario, folder: &Path, keep_text: bool) -> Verdict {
     verdict
 }
 
-/// What a true clock says, in microseconds.
+/// Returns true wall-clock time, in microseconds.
 fn wall_us() -> u64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_micros()).expect("a run is in this age")
+    u64::try_from(since.as_micros()).expect("the wall clock fits in u64")
 }
 
 struct Run<'a> {
     scenario: &'a Scenario,
     started: Instant,
-    /// What a true clock said then, in microseconds.
+    /// True wall-clock time at `started`, in microseconds.
     wall_us: u64,
     patience: Duration,
     network: Arc<Network>,
@@ -154,32 +155,32 @@ struct Run<'a> {
     faults: Faults<'a>,
 }
 
-/// The nodes agreed in the end.
+/// The result of a run that converged.
 struct Converged {
-    /// How long that took, once all was healed.
+    /// The time from healing to convergence.
     took_us: u64,
-    /// How many operations there were before: the others find what is there.
+    /// The history index of the first final read.
     audit: usize,
 }
 
-/// What happens in the load.
+/// An event of the load phase.
 enum Event<'a> {
     Fault(&'a Fault, bool),
-    /// A partition is healed for a moment, or is there again.
+    /// A flapping partition switches off or on.
     Flap(&'a Fault, bool),
-    /// A node is asked to shut down, ahead of a crash.
+    /// A node gets SIGTERM ahead of a crash.
     Sigterm(u32),
     Change(ChangeKind),
 }
 
 impl<'a> Run<'a> {
-    /// Load under faults, then healing, convergence and service.
+    /// Applies the load and faults, heals them, and checks that the cluster converges and serves.
     async fn go(&self) -> Result<Converged, Violation> {
         self.phase("start");
         for node in 1..=self.scenario.cluster.nodes {
             self.cluster.add(node, false);
         }
-        self.until("serve after its start", || self.what_does_not_serve()).await?;
+        self.until("serve after startup", || self.what_does_not_serve()).await?;
         self.phase("load");
         let (load, clients) = (Instant::now(), self.clients());
         let operator = spawn(self.operator.clone().run());
@@ -205,38 +206,39 @@ impl<'a> Run<'a> {
         }
         self.serve_without_some().await?;
         let healed = Instant::now();
-        self.until("end its changes", || self.operator.what_is_missing()).await?;
+        self.until("finish its ring changes", || self.operator.what_is_missing()).await?;
         operator.abort();
-        self.until("serve after it was healed", || self.what_does_not_serve()).await?;
+        self.until("serve after healing", || self.what_does_not_serve()).await?;
         self.until("converge", || self.what_differs()).await?;
-        self.until("take writes", || self.what_refuses(&[])).await?;
-        let took_us = u64::try_from(healed.elapsed().as_micros()).expect("a run is short");
+        self.until("accept writes", || self.what_refuses(&[])).await?;
+        let took_us =
+            u64::try_from(healed.elapsed().as_micros()).expect("a run's duration fits in u64");
         self.phase("converged");
         let audit = self.notes.operations();
         for node in self.cluster.nodes() {
-            self.until("answer at QUORUM", || self.audit(node)).await?;
+            self.until("serve reads at QUORUM", || self.audit(node)).await?;
         }
-        self.until("answer clients of all manners", || self.what_is_not_answered()).await?;
+        self.until("serve every client behavior", || self.what_is_not_answered()).await?;
         self.check_lists().await?;
         self.drill().await?;
         Ok(Converged { took_us, audit })
     }
 
-    /// While a minority is cut off, the others read and write.
+    /// Checks that the majority serves reads and writes while a minority is cut off.
     async fn serve_without_some(&self) -> Result<(), Violation> {
         let away = &self.scenario.cut_off;
         if away.is_empty() {
             return Ok(());
         }
-        self.until("serve after it was healed", || self.what_does_not_serve()).await?;
+        self.until("serve after healing", || self.what_does_not_serve()).await?;
         self.faults.isolate(away, true);
-        self.until("serve without those who are cut off", || self.what_refuses(away)).await?;
+        self.until("serve while a minority is cut off", || self.what_refuses(away)).await?;
         self.faults.isolate(away, false);
         self.notes.sometimes(Sometimes::ServedWithoutSome);
         Ok(())
     }
 
-    /// How far a clock may be off, in microseconds: at first, and by all that it was set.
+    /// Returns an upper bound on clock skew in microseconds: the largest initial offset plus all jumps.
     fn off_us(&self) -> u64 {
         let clocks =
             self.scenario.cluster.clocks.iter().map(|clock| clock.offset_us.unsigned_abs());
@@ -244,7 +246,7 @@ impl<'a> Run<'a> {
             FaultKind::ClockJump(_, by_us) => by_us.unsigned_abs(),
             _ => 0,
         });
-        // Offsets are told in milliseconds.
+        // Offsets are configured in milliseconds.
         clocks.max().unwrap_or(0) + jumps.sum::<u64>() + 1_000
     }
 
@@ -253,7 +255,7 @@ impl<'a> Run<'a> {
         self.notes.tell(Happened::Phase(name));
     }
 
-    /// Waits until nothing is missing.
+    /// Polls `missing` until it has no complaint. Reports a liveness violation on timeout.
     async fn until<W: Future<Output = Option<String>>>(
         &self,
         does: &str,
@@ -264,10 +266,10 @@ impl<'a> Run<'a> {
             + Duration::from_millis(self.scenario.converge_within_ms);
         while let Some(missing) = missing().await {
             if Instant::now() >= until {
-                let what = format!("the cluster does not {does}: {missing}");
+                let what = format!("the cluster failed to {does}: {missing}");
                 return Err(Violation::new("liveness", what));
             }
-            // A process may end for its disk was full although there is room again by now.
+            // A process may exit because its disk was full, even if there is space again by now.
             self.cluster.nodes().into_iter().for_each(|node| self.cluster.start(node));
             sleep(LOOK_EVERY).await;
         }
@@ -293,7 +295,7 @@ impl<'a> Run<'a> {
         (0..count).map(run).collect()
     }
 
-    /// What goes wrong and what is changed, by time.
+    /// Returns the faults and ring changes in time order.
     fn events(&self) -> Vec<(u64, Event<'a>)> {
         let mut events = Vec::new();
         for fault in self.scenario.faults.iter().filter(|of| of.at_ms < self.scenario.heal_at_ms) {
@@ -311,7 +313,7 @@ impl<'a> Run<'a> {
         events
     }
 
-    /// What a node answers for some keys, where it answers for all of them. It is no part of the history.
+    /// Reads keys at a node, outside the history. Returns `None` unless every read succeeds.
     async fn ask(&self, node: u32, keys: &[String], level: Level) -> Option<Vec<Option<String>>> {
         let apart = Arc::new(Notes::new(false));
         let server = self.cluster.server(node)?;
@@ -323,7 +325,7 @@ impl<'a> Run<'a> {
         (is_whole && told.history.iter().all(is_answered)).then_some(told.values)
     }
 
-    /// Reads keys, so many at a time that no node is too busy.
+    /// Reads keys in batches that are small enough to avoid BUSY.
     async fn read(&self, connection: &mut Connection, keys: &[String], level: Level) -> bool {
         for some in keys.chunks(self.scenario.cluster.config.max_in_flight.min(8)) {
             some.iter().for_each(|key| connection.add(&Action::Get(key.clone(), level)));
@@ -334,29 +336,29 @@ impl<'a> Run<'a> {
         true
     }
 
-    /// A node that does not answer at ALL, if there is one.
+    /// Describes a node that fails a read at ALL, if any.
     async fn what_does_not_serve(&self) -> Option<String> {
         for node in self.cluster.nodes() {
             if self.ask(node, &["is it there?".into()], Level::All).await.is_none() {
-                return Some(format!("n{node} does not answer"));
+                return Some(format!("n{node} does not serve reads"));
             }
         }
         None
     }
 
-    /// Two nodes that answer differently at ONE, if there are such.
+    /// Describes two nodes that return different values at ONE, if any.
     async fn what_differs(&self) -> Option<String> {
         let keys = self.keys();
         let mut first = None;
         for node in self.cluster.nodes() {
             let Some(values) = self.ask(node, &keys, Level::One).await else {
-                return Some(format!("n{node} does not answer"));
+                return Some(format!("n{node} does not serve reads"));
             };
             let (other, expected) = first.get_or_insert_with(|| (node, values.clone()));
             let mut all = keys.iter().zip(values.iter().zip(&*expected));
             if let Some((key, (found, expected))) = all.find(|(_, (found, held))| found != held) {
                 return Some(format!(
-                    "{key:?} is {found:?} at n{node}, and {expected:?} at n{other}"
+                    "{key:?} is {found:?} at n{node} but {expected:?} at n{other}"
                 ));
             }
         }
@@ -368,7 +370,7 @@ impl<'a> Run<'a> {
         keys.collect::<BTreeSet<String>>().into_iter().collect()
     }
 
-    /// A node that does not write at ALL, if there is one; at QUORUM, while some are away. These need not.
+    /// Describes a node that fails a write at ALL, if any. If some nodes are `away`, checks the others at QUORUM.
     async fn what_refuses(&self, away: &[u32]) -> Option<String> {
         let level = if away.is_empty() { Level::All } else { Level::Quorum };
         for node in self.cluster.nodes().into_iter().filter(|node| !away.contains(node)) {
@@ -385,17 +387,16 @@ impl<'a> Run<'a> {
             told.violation.into_iter().for_each(|violation| self.notes.violated(violation));
             let outcome = told.history.first().map(|done| done.outcome.clone());
             if outcome != Some(Outcome::Unknown(ANSWERED)) {
-                return Some(format!("n{node} does not write: {outcome:?}"));
+                return Some(format!("a write at n{node} failed: {outcome:?}"));
             }
         }
         None
     }
 
-    /// A manner of clients whose commands are not all answered, if there is one. Under load, nobody can tell such a failure from
-    /// a fault.
+    /// Describes a client behavior that misses replies, if any. Under load, that would look like a fault.
     async fn what_is_not_answered(&self) -> Option<String> {
         let server = self.cluster.nodes().into_iter().find_map(|node| self.cluster.server(node))?;
-        // The answer often wins the race against the end of the stream, so one success says little.
+        // The reply often wins the race against the end of the stream, so one success proves little.
         for manner in Manner::VARIANTS.iter().chain(&[Manner::HalfClosed; 10]) {
             let (apart, mut is_answered) = (Arc::new(Notes::new(false)), false);
             if let Some(mut open) = Connection::open(server.clone(), &apart, self.patience).await {
@@ -404,13 +405,13 @@ impl<'a> Run<'a> {
             }
             apart.take().violation.into_iter().for_each(|violation| self.notes.violated(violation));
             if !is_answered {
-                return Some(format!("n{} does not answer one that is {manner:?}", server.1));
+                return Some(format!("n{} does not reply to a {manner:?} client", server.1));
             }
         }
         None
     }
 
-    /// What is there in the end is part of the history. Tells whether a node does not answer.
+    /// Adds final reads at a node to the history. Returns a complaint if any fails.
     async fn audit(&self, node: u32) -> Option<String> {
         let before = self.notes.operations();
         let server = self.cluster.server(node)?;
@@ -418,7 +419,7 @@ impl<'a> Run<'a> {
             self.read(&mut connection, &self.keys(), Level::Quorum).await;
         }
         let answered = self.notes.answered_since(before);
-        (answered < self.keys().len()).then(|| format!("n{node} answers {answered} reads"))
+        (answered < self.keys().len()).then(|| format!("n{node} served only {answered} reads"))
     }
 
     fn verdict(&self, converged: Option<Converged>) -> Verdict {
@@ -460,7 +461,7 @@ impl<'a> Run<'a> {
     }
 }
 
-/// What was written, by key and version. A value that is over becomes a tombstone of its version: the value counts.
+/// Indexes the written records by key and version. A value takes precedence over its expiry tombstone.
 fn by_version(written: Vec<Written>) -> BTreeMap<(Key, Version), Option<Value>> {
     let mut all: BTreeMap<(Key, Version), Option<Value>> = BTreeMap::new();
     for Written { key, record: Record { version, value }, .. } in written {
@@ -470,15 +471,15 @@ fn by_version(written: Vec<Written>) -> BTreeMap<(Key, Version), Option<Value>> 
     all
 }
 
-/// Whether every ok write has to be there in the end: no disk was lost or damaged, and no tombstone was collected so early
-/// that owners refuse what is handed over later.
+/// Returns whether every acknowledged write must survive: no disk was lost or corrupted, and no tombstone was purged so
+/// early that replicas could reject a late handover.
 fn keeps_all(config: &NodeConfig, tally: &Tally) -> bool {
     let disks_lost = [Sometimes::Died, Sometimes::LostItsDisk, Sometimes::Damaged];
     let was_seen = |of: Sometimes| tally.count(Topic::Event, of.into()) > 0;
     config.gc_grace >= NodeConfig::default().gc_grace && !disks_lost.into_iter().any(was_seen)
 }
 
-/// `newest` has reads that are as new as they may be, `certain` only what is certain.
+/// Checks the history. In `newest`, ambiguous reads have their newest possible version; `certain` omits them.
 fn judge(newest: &History, certain: &History, tally: &mut Tally) -> Result<(), Violation> {
     read_validity::check(newest, tally)?;
     quorum_visibility::check(newest)?;

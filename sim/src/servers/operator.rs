@@ -1,4 +1,4 @@
-//! Sees to it that the ring becomes what the scenario wants, with the commands that an operator has.
+//! The operator of the full-server simulation. It applies the scenario's ring changes with `RING` commands.
 
 use std::{
     sync::{
@@ -20,38 +20,37 @@ use super::{
 };
 use crate::scenario::ChangeKind;
 
-/// Between two looks at the ring.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// A member that is to go.
+/// A member that is to be removed.
 #[derive(Clone, Copy, Debug)]
 struct Leaver {
     member: u32,
-    /// It is gone already, or is taken for gone: it is evicted.
+    /// Whether the member is dead, or presumed dead, and must be evicted.
     is_gone: bool,
 }
 
-/// Who changes the ring.
+/// The simulated operator.
 pub struct Operator {
     cluster: Arc<Cluster>,
     notes: Arc<Notes>,
     patience: Duration,
     leavers: Mutex<Vec<Leaver>>,
-    /// The number of the next node that joins.
+    /// The node number of the next joiner.
     next: Mutex<u32>,
-    /// A change is to be given up.
+    /// Whether a cancellation is pending.
     cancels: AtomicBool,
 }
 
 impl Operator {
-    /// Nobody is to go yet, and those who join have numbers beyond those of the first nodes.
+    /// Creates an operator with no pending changes. Joiners are numbered after the `first` initial members.
     pub fn new(cluster: Arc<Cluster>, notes: Arc<Notes>, patience: Duration, first: u32) -> Self {
         let (leavers, next) = (Mutex::default(), Mutex::new(first + 1));
         Self { cluster, notes, patience, leavers, next, cancels: AtomicBool::new(false) }
     }
 
     fn with<T>(&self, change: impl FnOnce(&mut Vec<Leaver>) -> T) -> T {
-        change(&mut self.leavers.lock().expect("nobody panics while it is held"))
+        change(&mut self.leavers.lock().expect("the lock is not poisoned"))
     }
 
     fn leavers(&self) -> Vec<Leaver> {
@@ -60,7 +59,7 @@ impl Operator {
 
     fn must_go(&self, member: u32, is_gone: bool) {
         self.with(|leavers| match leavers.iter_mut().find(|leaver| leaver.member == member) {
-            // It was about to leave, and dies.
+            // The member died while it was leaving.
             Some(leaver) => leaver.is_gone |= is_gone,
             None => leavers.push(Leaver { member, is_gone }),
         });
@@ -70,7 +69,7 @@ impl Operator {
     pub fn begin(&self, change: ChangeKind) {
         let what = match change {
             ChangeKind::Join => {
-                let mut next = self.next.lock().expect("nobody panics while it is held");
+                let mut next = self.next.lock().expect("the lock is not poisoned");
                 self.cluster.add(*next, true);
                 *next += 1;
                 Sometimes::Joins
@@ -100,13 +99,13 @@ impl Operator {
                 self.cancels.store(true, Ordering::Relaxed);
                 return;
             }
-            // `fit` leaves them out.
+            // `fit` removes these.
             ChangeKind::KillJoiner | ChangeKind::Client(_) => return,
         };
         self.notes.sometimes(what);
     }
 
-    /// Sees to all that was begun, for ever.
+    /// Drives all pending changes, forever.
     pub async fn run(self: Arc<Self>) {
         loop {
             sleep(LOOK_EVERY).await;
@@ -125,11 +124,11 @@ impl Operator {
         }
     }
 
-    /// Gives up the change that is under way, if there is one.
+    /// Cancels the change in progress, if any.
     async fn cancel(&self) {
         for node in self.cluster.nodes() {
             if let Some(answer) = self.ask(node, &["RING", "CANCEL"]).await {
-                self.notes.say(format!("n{node} answers {answer:?} to RING CANCEL"));
+                self.notes.say(format!("n{node} replies {answer:?} to RING CANCEL"));
                 if let Reply::Word(_) = answer {
                     return self.notes.sometimes(Sometimes::Cancelled);
                 }
@@ -137,13 +136,13 @@ impl Operator {
         }
     }
 
-    /// Asks a node that somebody may go. Whether it sees to it.
+    /// Sends a leave or eviction to a node. Returns whether the node accepted it.
     async fn tell(&self, node: u32, Leaver { member, is_gone }: Leaver) -> bool {
         let id = NodeId(member).to_string();
         let parts: &[&str] =
             if is_gone { &["RING", "EVICT", &id, "FORCE"] } else { &["RING", "LEAVE", &id] };
         let Some(answer) = self.ask(node, parts).await else { return false };
-        self.notes.say(format!("n{node} answers {answer:?} to {}", parts.join(" ")));
+        self.notes.say(format!("n{node} replies {answer:?} to {}", parts.join(" ")));
         let is_refused = |why: &str| why.contains("would stay") || why.contains("the last member");
         if matches!(&answer, Reply::Error(why) if is_refused(why)) {
             self.notes.sometimes(Sometimes::Refused);
@@ -151,7 +150,7 @@ impl Operator {
             self.cluster.may_leave(member, false);
         }
         let is_done = !matches!(answer, Reply::Error(_));
-        // Who is evicted may come back as another member.
+        // Only for leaves: an evicted process may rejoin as a new member.
         if is_done && !is_gone {
             self.cluster.may_leave(member, true);
         }
@@ -163,7 +162,7 @@ impl Operator {
         Connection::open(server, &self.notes, self.patience).await?.ask(parts).await
     }
 
-    /// Why the ring is not what it is to be, as far as a node knows.
+    /// Returns why the ring changes are not complete on every node, or `None` if they are.
     pub async fn what_is_missing(&self) -> Option<String> {
         let mut epochs = Vec::new();
         for node in self.cluster.nodes() {
@@ -171,14 +170,14 @@ impl Operator {
                 Some(Reply::Value(text)) => serde_json::from_str::<Value>(&text).ok(),
                 _ => None,
             };
-            let Some(ring) = told else { return Some(format!("n{node} tells no ring")) };
+            let Some(ring) = told else { return Some(format!("n{node} does not report a ring")) };
             if ring["joint"] != Value::Bool(false) {
                 return Some(format!("n{node} is on a joint ring: {}", ring["epoch"]));
             }
             let members = ring["members"].as_array().cloned().unwrap_or_default();
             let is_there = |id: u32| members.iter().any(|of| of["id"] == NodeId(id).to_string());
             if let Some(leaver) = self.leavers().iter().find(|of| is_there(of.member)) {
-                return Some(format!("n{} is still a member, says n{node}", leaver.member));
+                return Some(format!("n{} is still a member according to n{node}", leaver.member));
             }
             epochs.push(ring["epoch"].clone());
         }

@@ -1,4 +1,4 @@
-//! What is noted of a run: what clients did, what happened, and what was counted.
+//! The recorder of a run: its history, event log and counters.
 
 use std::{
     borrow::Cow,
@@ -25,53 +25,53 @@ use crate::{
     system::{Done, Happened, Store},
 };
 
-/// Stands for an answer whose version is not known yet.
+/// The placeholder outcome of a successful operation whose version is not yet inferred.
 pub const ANSWERED: &str = "answered";
 
-/// What is noted of a run. All of its tasks have it.
+/// The recorder that all tasks of a run share.
 #[derive(Debug)]
 pub struct Notes {
     started: Instant,
     moment: AtomicU64,
-    /// A number for each connection, or part of one, that promises to remember.
+    /// The next id for a connection, or for a session within one.
     memories: AtomicU64,
-    /// Clients begin nothing any more.
+    /// Set when clients must stop starting operations.
     pub is_over: AtomicBool,
     inner: Mutex<Inner>,
 }
 
-/// What a run showed.
+/// The recorded data of a run.
 #[derive(Debug, Default)]
 pub struct Inner {
-    /// What clients did. Versions are found out later.
+    /// The clients' operations. Their versions are inferred later.
     pub history: Vec<Done>,
-    /// On which connection, by place.
+    /// The connection of each operation.
     pub connections: Vec<u32>,
-    /// What reads found, and writes wrote, by place.
+    /// The value that each operation read or wrote.
     pub values: Vec<Option<String>>,
-    /// The log, where it is kept.
+    /// The event log, if retained.
     pub text: Option<String>,
-    /// What a story tells, where the log is kept.
+    /// The events for a story, if the log is retained.
     pub told: Told<Store>,
-    /// Of all that was noted.
+    /// The hash of all log lines.
     hash: DefaultHasher,
-    /// Its lines.
+    /// The number of log lines.
     pub events: u64,
-    /// What was counted.
+    /// The counters.
     pub tally: Tally,
-    /// The first thing that was wrong.
+    /// The first violation.
     pub violation: Option<Violation>,
 }
 
 impl Inner {
-    /// The log's hash.
+    /// Returns the hash of the log.
     pub fn hash(&self) -> u64 {
         self.hash.finish()
     }
 }
 
 impl Notes {
-    /// Nothing was noted yet. `keep_text`: keep the log's text, and what a story tells.
+    /// Creates an empty recorder. `keep_text` retains the event log and the events for a story.
     pub fn new(keep_text: bool) -> Self {
         let inner = Inner { text: keep_text.then(String::new), ..Inner::default() };
         Self {
@@ -84,29 +84,30 @@ impl Notes {
     }
 
     fn with<T>(&self, change: impl FnOnce(&mut Inner) -> T) -> T {
-        change(&mut self.inner.lock().expect("nobody panics while it is held"))
+        change(&mut self.inner.lock().expect("the lock is not poisoned"))
     }
 
-    /// All that was noted.
+    /// Takes all recorded data.
     pub fn take(&self) -> Inner {
         self.with(std::mem::take)
     }
 
-    /// How long the run has gone on, in microseconds.
+    /// Returns the time since the start of the run, in microseconds.
     pub fn at_us(&self) -> u64 {
-        u64::try_from(self.started.elapsed().as_micros()).expect("a run is short")
+        u64::try_from(self.started.elapsed().as_micros()).expect("a run's duration fits in u64")
     }
 
     fn moment(&self) -> u64 {
         self.moment.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// A number that no other connection has.
+    /// Returns a new, unique id for a connection or session.
     pub fn memory(&self) -> u32 {
-        u32::try_from(self.memories.fetch_add(1, Ordering::Relaxed)).expect("few connections")
+        u32::try_from(self.memories.fetch_add(1, Ordering::Relaxed))
+            .expect("the number of sessions fits in u32")
     }
 
-    /// Writes a line into the log.
+    /// Appends a line to the event log.
     pub fn say(&self, line: impl AsRef<str>) {
         let (at, line) = (self.at_us(), line.as_ref());
         self.with(|inner| {
@@ -118,7 +119,7 @@ impl Notes {
         });
     }
 
-    /// Something happened that a story tells.
+    /// Records an event for the story.
     pub fn tell(&self, happened: Happened) {
         let at = self.at_us();
         self.with(|inner| {
@@ -133,24 +134,24 @@ impl Notes {
         self.tell(Happened::Said(label, text));
     }
 
-    /// A server wrote a line into its own log.
+    /// Adds a server's log line to the story.
     pub fn logged(&self, line: &str) {
         self.tell(Happened::Said("log", line.to_string()));
     }
 
-    /// Counts something.
+    /// Increments a counter.
     pub fn count(&self, topic: Topic, name: impl Into<Cow<'static, str>>) {
         self.with(|inner| inner.tally.add(topic, name));
     }
 
-    /// Something happened that should happen now and then.
+    /// Logs and counts a coverage event.
     pub fn sometimes(&self, what: Sometimes) {
         let name = <&str>::from(what);
         self.say(name);
         self.count(Topic::Event, name);
     }
 
-    /// Something is wrong.
+    /// Records a violation. Only the first is reported.
     pub fn violated(&self, violation: Violation) {
         self.say(violation.to_string());
         self.with(|inner| {
@@ -158,18 +159,18 @@ impl Notes {
         });
     }
 
-    /// How many operations were asked for.
+    /// Returns the number of operations started.
     pub fn operations(&self) -> usize {
         self.with(|inner| inner.history.len())
     }
 
-    /// How many operations from this place on were answered.
+    /// Returns the number of successful operations from this history index on.
     pub fn answered_since(&self, place: usize) -> usize {
         let is_answered = |done: &&Done| done.outcome == Outcome::Unknown(ANSWERED);
         self.with(|inner| inner.history[place..].iter().filter(is_answered).count())
     }
 
-    /// A client asks something on a connection: its place in the history.
+    /// Records the start of an operation, and returns its history index.
     pub fn asked(&self, connection: u32, client: u32, node: u32, action: &Action) -> usize {
         let (invoked, invoked_us) = (self.moment(), self.at_us());
         let outcome = Outcome::Unknown("no answer");
@@ -190,14 +191,14 @@ impl Notes {
             inner.values.push(value);
             inner.history.len() - 1
         });
-        self.say(format!("op{place} c{client} asks n{node}: {action:?}"));
+        self.say(format!("op{place} c{client} -> n{node}: {action:?}"));
         self.tell(Happened::Invoked(place));
         place
     }
 
-    /// It was answered: with what it found, where it is a read. The version is not known yet.
+    /// Records a successful reply, with the value if it is a read. The version is inferred later.
     pub fn answered(&self, place: usize, found: Option<String>) {
-        self.say(format!("op{place} finds {found:?}"));
+        self.say(format!("op{place} returns {found:?}"));
         self.ended(place, Outcome::Unknown(ANSWERED), "ok");
         self.with(|inner| {
             if let Action::Get(..) | Action::List(_) = inner.history[place].action {
@@ -206,12 +207,12 @@ impl Notes {
         });
     }
 
-    /// Nothing came of it, or nobody knows what.
+    /// Records a definite failure or an indeterminate outcome.
     pub fn failed(&self, place: usize, outcome: Outcome<()>) {
         let (outcome, why) = match outcome {
             Outcome::Failed(why) => (Outcome::Failed(why), why),
             Outcome::Unknown(why) => (Outcome::Unknown(why), why),
-            Outcome::Ok(()) => unreachable!("something came of it"),
+            Outcome::Ok(()) => unreachable!("successes are recorded by `answered`"),
         };
         self.say(format!("op{place}: {why}"));
         self.ended(place, outcome, why);

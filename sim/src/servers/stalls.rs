@@ -14,7 +14,7 @@ pub struct Stalls(Mutex<Stall>);
 
 impl Stalls {
     fn current(&self) -> MutexGuard<'_, Stall> {
-        self.0.lock().expect("nobody panics while it is held")
+        self.0.lock().expect("the lock is not poisoned")
     }
 
     /// Diverts the next request of each client to this node.
@@ -27,7 +27,7 @@ impl Stalls {
         self.current().take_if(|(stalled, _)| *stalled == node);
     }
 
-    /// The node that gets this client's next request, if a stall diverts it.
+    /// Returns the node that gets this client's next request, if a stall diverts it.
     pub fn divert(&self, client: u32) -> Option<u32> {
         let mut current = self.current();
         let (node, diverted) = current.as_mut()?;

@@ -1,14 +1,14 @@
-//! The folders of runs, in memory where the system has a place for that.
+//! Temporary directories for runs, in `/dev/shm` if it exists.
 
 use std::{io, path::Path, sync::Once};
 
 use tempfile::TempDir;
 
-/// A folder for the journals of a run. It is gone with this.
+/// Creates a directory for a run's journals. It is removed when the value is dropped.
 ///
 /// # Errors
 ///
-/// There is no room for one.
+/// The directory cannot be created.
 pub fn new() -> io::Result<TempDir> {
     let memory = Path::new("/dev/shm");
     let in_memory = memory.is_dir();
@@ -20,10 +20,10 @@ pub fn new() -> io::Result<TempDir> {
     if in_memory { folder.tempdir_in(memory) } else { folder.tempdir() }
 }
 
-/// What the folders of runs are called, before the number of their process.
+/// The prefix of the directory names, which continue with the process id.
 const FOLDER: &str = "orrery-simulation-";
 
-/// A process that was interrupted removes nothing, and what is in memory stays there.
+/// Removes the directories of interrupted processes, which would otherwise occupy memory indefinitely.
 fn remove_leftovers(memory: &Path) {
     for entry in std::fs::read_dir(memory).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();

@@ -1,8 +1,7 @@
-//! A connection sees its own writes: of commands on one key, each comes after those that were sent before it, though all
-//! of them are under way at a time. That is half of P15; the other half is the order of the answers, which a client sees
-//! at once.
+//! P15 pipeline-order: a connection's commands on one key take effect in the order sent, even if all are in flight at
+//! once. The other half of P15, the order of the replies, is checked by the client as they arrive.
 //!
-//! It is judged at QUORUM and above, where what was acknowledged is seen by whoever asks next.
+//! Only QUORUM and above are checked, where every later request sees an acknowledged write.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +13,7 @@ use crate::{
     system::{Answer, Done},
 };
 
-/// Looks at what each connection read after its own writes. `connections` has the one of each operation.
+/// Checks each connection's operations against its earlier writes. `connections` has the connection of each operation.
 pub fn check(history: &[Done], connections: &[u32]) -> Result<(), Violation> {
     let mut written: BTreeMap<(u32, &str), (usize, Version)> = BTreeMap::new();
     for (place, (done, connection)) in history.iter().zip(connections).enumerate() {
@@ -27,7 +26,7 @@ pub fn check(history: &[Done], connections: &[u32]) -> Result<(), Violation> {
                 let before = written.insert((*connection, key), (place, *version));
                 if let Some((write, _)) = before.filter(|(_, before)| before >= version) {
                     let what = format!(
-                        "op {place} wrote, and op {write} counts as later, which was sent before it on the same connection"
+                        "reordered writes: op {place} was sent after op {write} on the same connection, but its version is not newer"
                     );
                     return Err(Violation::new(P15, what).shown_by(key, &[write, place]));
                 }
@@ -37,7 +36,7 @@ pub fn check(history: &[Done], connections: &[u32]) -> Result<(), Violation> {
                 let found = found.as_ref().map(|record| record.version);
                 if found < Some(*version) {
                     let what = format!(
-                        "op {place} found less than op {write} had written, which was sent before it on the same connection"
+                        "stale read: op {place} was sent after op {write} on the same connection, but missed its write"
                     );
                     return Err(Violation::new(P15, what).shown_by(key, &[*write, place]));
                 }

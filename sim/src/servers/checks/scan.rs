@@ -1,4 +1,4 @@
-//! What SCAN tells at each node, once the cluster has converged.
+//! P18 scan-completeness for full servers: checks SCAN at each node once the cluster has converged.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,7 +27,7 @@ use crate::{
     },
 };
 
-/// A node that is well lists its keys before it was asked so often.
+/// The number of attempts within which a healthy node must complete a scan.
 const TRIES: u32 = 50;
 
 /// The keys that SCAN returned at one node for a range of slots.
@@ -38,8 +38,8 @@ struct Listing {
 }
 
 impl Listing {
-    /// P18, given the values that QUORUM reads found before and after the scan. Values with an expiry time are exempt,
-    /// because each node judges expiry by its own clock.
+    /// Checks P18, given the values that QUORUM reads returned before and after the scan. Values with an expiry time
+    /// are exempt, because each node judges expiry by its own clock.
     fn check(
         &self,
         before: &BTreeMap<String, String>,
@@ -47,17 +47,18 @@ impl Listing {
         expiring: &BTreeSet<(&str, &str)>,
     ) -> Result<(), Violation> {
         let violation = |what: &str, key: &str| {
-            Err(Violation::new(Property::P18, format!("SCAN at n{} {what}", self.node)).about(key))
+            Err(Violation::new(Property::P18, format!("wrong scan: n{} {what}", self.node))
+                .about(key))
         };
         for (key, value) in after {
             let is_scanned = self.slots.contains(&slot_of(key.as_str(), RING_SIZE).0);
             if is_scanned && !expiring.contains(&(key, value)) && !self.keys.contains(key) {
-                return violation("omits a key that exists", key);
+                return violation("omitted a key that exists", key);
             }
         }
         for key in &self.keys {
             if !before.contains_key(key) && !expiring.iter().any(|(of, _)| of == key) {
-                return violation("returns a key that does not exist", key);
+                return violation("returned a key that does not exist", key);
             }
         }
         Ok(())
@@ -65,7 +66,7 @@ impl Listing {
 }
 
 impl Run<'_> {
-    /// Each node lists the keys of some slots: those that have a value, and no others.
+    /// Scans some slots at each node, which must return exactly the keys that have a value.
     pub(crate) async fn check_lists(&self) -> Result<(), Violation> {
         let mut keys = self.keys();
         keys.push(WRITTEN.into());
@@ -82,25 +83,29 @@ impl Run<'_> {
             };
             let mut tries = 0;
             let (before, (slots, listed), after) = loop {
-                // Where messages take long, and the key is gone, to find the next one may take too long.
+                // Alternate the start: on a slow network, a scan from an absent key may time out before it finds the
+                // next one.
                 let first = if tries % 2 == 0 { &*keys[0] } else { WRITTEN };
-                // In this order: values end meanwhile, and none comes.
+                // The order matters: values may expire meanwhile, but none is added.
                 let (before, listed, after) =
                     (live().await, self.list(node, first).await, live().await);
                 if let (Some(before), Some(listed), Some(after)) = (before, listed, after) {
                     break (before, listed, after);
                 }
-                // One that leaves has still answered for a while.
+                // A leaving node may have exited since the last attempt.
                 if self.cluster.server(node).is_none() {
                     continue 'nodes;
                 }
                 tries += 1;
-                // SCAN asks for several slots at a time.
+                // SCAN requests several slots at a time, which this limit rejects.
                 if self.scenario.cluster.config.max_in_flight == 1 {
                     return Ok(());
                 }
                 if tries == TRIES {
-                    return Err(Violation::new("liveness", format!("n{node} lists no keys")));
+                    return Err(Violation::new(
+                        "liveness",
+                        format!("SCAN keeps failing at n{node}"),
+                    ));
                 }
                 sleep(LOOK_EVERY).await;
             };
@@ -110,7 +115,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// What a node answers to SCAN from a key's slot on, and of which slots that is.
+    /// Scans at a node, starting at a key's slot. Returns the slots covered and their keys.
     async fn list(&self, node: u32, key: &str) -> Option<(Range<u16>, BTreeSet<String>)> {
         let apart = Arc::new(Notes::new(false));
         let mut connection =

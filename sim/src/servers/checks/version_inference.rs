@@ -1,12 +1,12 @@
-//! From values to versions. A server tells its clients no version, but what nodes write into their journals has one, and
-//! no two writes of a run write the same value.
+//! Version inference. RESP replies carry no versions, but journal records do, and each write of a run has a unique
+//! value.
 //!
-//! Where it is not certain which version somebody saw, the history says so, and the properties look elsewhere:
+//! Where an operation's version is ambiguous, the history marks its outcome as unknown and the checkers skip it:
 //!
-//! - A write that was issued again has two versions, and was answered under the later one. Which of them a read found
-//!   nobody knows. Where a write of the same time was newer everywhere, no journal has the later one ([`last_is_known`]).
-//! - A read that found nothing may have found any tombstone that was there, a value whose deadline had passed, or none.
-//!   It may be as new as the newest of them, but nothing rests on it ([`Nothing`]).
+//! - A reissued write has two versions, and is acknowledged under the later one. A read may have returned either. If a
+//!   concurrent write superseded it on every replica, no journal has the later version ([`last_is_known`]).
+//! - A read that returned nothing may have seen any existing tombstone, an expired value, or no record. It may be as
+//!   new as the newest of these, but no check may rely on that ([`EmptyRead`]).
 
 use crate::text::as_text::AsText as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,43 +27,44 @@ use crate::{
     system::{Answer, Done},
 };
 
-/// What a read that found nothing is taken for, where there were tombstones.
+/// The interpretation of a read that returned nothing although its key had tombstones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Nothing {
-    /// It found the newest tombstone: for whoever asks whether reads are too old.
+    /// The read saw the newest tombstone. For checks that reads are not stale.
     Newest,
-    /// Nobody knows: for whoever asks what was seen before.
+    /// The outcome is unknown. For checks that use reads as lower bounds on later operations.
     Unknown,
 }
 
-/// Of what no journal has.
+/// The version of a value that is in no journal.
 const NOBODYS: Version = Version { timestamp: Timestamp(0), node: NodeId(0) };
 
-/// True time, and how far the nodes' clocks may be from it.
+/// True time, and the bound on the nodes' clock skew.
 #[derive(Clone, Copy, Debug)]
 pub struct Time {
-    /// When the run began.
+    /// The start of the run.
     pub started: std::time::Instant,
-    /// What a true clock said then, in microseconds.
+    /// True wall-clock time at `started`, in microseconds.
     pub wall_us: u64,
-    /// No clock is further off, in microseconds.
+    /// The maximum skew of any clock, in microseconds.
     pub off_us: u64,
 }
 
 /// All versions that were ever written.
 pub struct Versions {
-    /// Of each key and value.
+    /// The versions of each key and value.
     values: BTreeMap<(String, String), BTreeSet<Version>>,
-    /// The tombstones of each key, with when each was first written, in microseconds of the run.
+    /// The tombstones of each key, with the time at which each was first written, in microseconds since the start of
+    /// the run.
     tombstones: BTreeMap<String, BTreeMap<Version, u64>>,
-    /// The values with a deadline of each key, with when the first clock says that it has passed.
+    /// The versions of each key that have a TTL, with the earliest time at which any clock considers them expired.
     mortal: BTreeMap<String, BTreeMap<Version, u64>>,
-    /// When all clocks say that a value's deadline has passed.
+    /// The time from which all clocks consider a value expired.
     over: BTreeMap<(String, String), u64>,
 }
 
 impl Versions {
-    /// What is in the journals.
+    /// Indexes the records in the journals.
     pub fn of(written: &[Written], time: Time) -> Self {
         let (mut values, mut tombstones) = (BTreeMap::new(), BTreeMap::new());
         let (mut mortal, mut over) = (BTreeMap::new(), BTreeMap::new());
@@ -76,7 +77,7 @@ impl Versions {
                     let of: &mut BTreeMap<Version, u64> =
                         mortal.entry(written.0.clone()).or_default();
                     of.insert(*version, ends.saturating_sub(time.off_us));
-                    // It is there until the end of its last millisecond.
+                    // A value is live until the end of its last millisecond.
                     over.insert(written.clone(), ends + 1_000 + time.off_us);
                 }
                 let of: &mut BTreeSet<Version> = values.entry(written).or_default();
@@ -87,7 +88,7 @@ impl Versions {
                 of.entry(*version).or_insert(u64::try_from(at).unwrap_or(u64::MAX));
             }
         }
-        // What is made of a value that is over has its version: nobody deleted it.
+        // The tombstone of an expired value keeps its version, and is not a delete.
         for (key, tombstones) in &mut tombstones {
             let of_key = mortal.get(key);
             tombstones.retain(|version, _| of_key.is_none_or(|of| !of.contains_key(version)));
@@ -95,11 +96,12 @@ impl Versions {
         Self { values, tombstones, mortal, over }
     }
 
-    /// P17: no read finds a value that was over before it began. How many found nothing where one was over.
+    /// Checks P17: no read returns a value that expired before the read started. Returns the number of reads that
+    /// returned nothing for a key with an expired value.
     ///
     /// # Errors
     ///
-    /// One did.
+    /// A read returned an expired value.
     pub fn check_deadlines(
         &self,
         history: &[Done],
@@ -121,20 +123,22 @@ impl Versions {
             let over = self.over.get(&(key.to_string(), value.clone()));
             if let Some(over) = over.filter(|over| done.invoked_us > **over) {
                 let late = (done.invoked_us - over) / 1_000;
-                let what =
-                    format!("n{} finds {value:?}, which was over {late} ms before", done.node);
+                let what = format!(
+                    "expired read: n{} returned {value:?} {late} ms after it expired",
+                    done.node
+                );
                 return Err(Violation::new("P17", what).about(key));
             }
         }
         Ok(missed)
     }
 
-    /// A write that a majority acknowledged is in some journal, unless another one of its key was under way, which may
-    /// have been newer everywhere.
+    /// Checks that each write acknowledged by a majority is in some journal, unless a concurrent write of its key may
+    /// have superseded it everywhere.
     ///
     /// # Errors
     ///
-    /// One is not.
+    /// Such a write is in no journal.
     pub fn check_writes(&self, history: &[Done]) -> Result<(), Violation> {
         for done in history {
             let Action::Put(key, value, level) = &done.action else { continue };
@@ -148,17 +152,19 @@ impl Versions {
                 let is_later = done.returned.is_some_and(|returned| other.invoked > returned);
                 other.action.is_write() && other.action.key() == key && !is_over && !is_later
             };
-            // It overlaps itself.
+            // The count includes the write itself.
             if history.iter().filter(|other| overlaps(other)).count() == 1 {
-                let what =
-                    format!("n{} acknowledged {value:?}, and no node has written it", done.node);
+                let what = format!(
+                    "lost write: n{} acknowledged {value:?}, but it is in no journal",
+                    done.node
+                );
                 return Err(Violation::new(INVARIANT, what).about(key));
             }
         }
         Ok(())
     }
 
-    /// The history, with the version of each answer, where it is known.
+    /// Returns the history with the version of each reply, where it can be inferred.
     pub fn history(
         &self,
         history: &[Done],
@@ -167,7 +173,7 @@ impl Versions {
     ) -> Vec<Done> {
         let mut known = history.to_vec();
         for (done, value) in known.iter_mut().zip(values) {
-            // Who was asked may have become another member before it did it.
+            // The coordinator may have rejoined under another member id before it ran the write.
             if let (Some(Some(value)), Outcome::Unknown(_)) = (done.action.written(), &done.outcome)
                 && let Some(versions) =
                     self.values.get(&(done.action.key().to_string(), value.to_string()))
@@ -187,19 +193,19 @@ impl Versions {
         }
         let is_known: Vec<bool> = known.iter().map(|done| last_is_known(done, &known)).collect();
         for (done, _) in known.iter_mut().zip(is_known).filter(|(_, is_known)| !is_known) {
-            done.outcome = Outcome::Unknown("no journal has its last version");
+            done.outcome = Outcome::Unknown("final version is in no journal");
         }
         known
     }
 
-    /// A write, or a read that found a value.
+    /// Infers the outcome of a put, or of a read that returned a value.
     fn with_value(&self, done: &Done, value: &str) -> crate::system::Outcome {
         let versions = self.values.get(&(done.action.key().to_string(), value.to_string()));
         match (&done.action, versions) {
             (Action::Get(..), Some(versions)) if versions.len() > 1 => {
                 Outcome::Unknown("written under two versions")
             }
-            // Nobody wrote what no journal has: P0 says so.
+            // A value that is in no journal was never written, which P0 reports.
             (Action::Get(..), _) => {
                 let version = versions.and_then(BTreeSet::last).copied().unwrap_or(NOBODYS);
                 Outcome::Ok(found(version, Some(value)))
@@ -207,18 +213,18 @@ impl Versions {
             (_, Some(versions)) => {
                 Outcome::Ok(Answer::Written(versions.last().copied().unwrap_or(NOBODYS)))
             }
-            (_, None) => Outcome::Unknown("newer ones were there before it"),
+            (_, None) => Outcome::Unknown("superseded before it was journaled"),
         }
     }
 
-    /// The tombstones of a key that were there when an operation returned.
+    /// Returns the tombstones of an operation's key that existed when it completed.
     fn tombstones(&self, done: &Done) -> impl DoubleEndedIterator<Item = (Version, u64)> {
         let returned = done.returned_us.unwrap_or(u64::MAX);
         let all = self.tombstones.get(done.action.key()).into_iter().flatten();
         all.map(|(version, at)| (*version, *at)).filter(move |(_, at)| *at <= returned)
     }
 
-    /// A read that found nothing.
+    /// Infers the outcome of a read that returned nothing.
     fn no_value(&self, done: &Done, nothing: Nothing) -> crate::system::Outcome {
         let returned = done.returned_us.unwrap_or(u64::MAX);
         let mortal = self.mortal.get(done.action.key()).into_iter().flatten();
@@ -227,16 +233,17 @@ impl Versions {
         match (newest, nothing) {
             (None, _) => Outcome::Ok(Answer::Found(None)),
             (Some(version), Nothing::Newest) => Outcome::Ok(found(version, None)),
-            (Some(_), Nothing::Unknown) => Outcome::Unknown("nothing, or some tombstone"),
+            (Some(_), Nothing::Unknown) => Outcome::Unknown("no record or a tombstone"),
         }
     }
 
-    /// A delete. The node that was asked gave it its version meanwhile, and may have given others to other deletes.
+    /// Infers the outcome of a delete. Its coordinator issued its version while it was in flight, but may also have
+    /// issued versions for other deletes.
     fn deleted(&self, done: &Done, history: &[Done]) -> crate::system::Outcome {
         let overlaps = |other: &&Done| {
             let is_like_it = matches!(other.action, Action::Delete(..))
                 && (other.node, other.action.key()) == (done.node, done.action.key());
-            // Who was not answered may write at any time.
+            // A delete without a reply may take effect at any time.
             let is_over = other.outcome == Outcome::Unknown(ANSWERED)
                 && other.returned.is_some_and(|returned| returned < done.invoked);
             is_like_it && !is_over && done.returned.is_none_or(|returned| other.invoked < returned)
@@ -252,10 +259,10 @@ impl Versions {
     }
 }
 
-/// Whether a write was answered under the version that the journals have of it.
+/// Returns whether a write was acknowledged under the version that the journals have for it.
 ///
-/// It was not where an earlier one had beaten that version: it was issued again. Its next version is in no journal only if
-/// one of a write that overlaps it was newer everywhere.
+/// If an earlier write has a higher version, this one was reissued. Its second version can be missing from all journals
+/// only if a concurrent write superseded it everywhere.
 fn last_is_known(done: &Done, history: &[Done]) -> bool {
     let Some(version) = version_of(done) else { return true };
     let of_key = |other: &&Done| other.action.is_write() && other.action.key() == done.action.key();
@@ -271,7 +278,7 @@ fn last_is_known(done: &Done, history: &[Done]) -> bool {
     !is_beaten || !beside.any(|other| version_of(other).is_none() || is_newer(other))
 }
 
-/// The version of a write, if it is known.
+/// Returns the version of a write, if it is known.
 fn version_of(done: &Done) -> Option<Version> {
     match done.outcome {
         Outcome::Ok(Answer::Written(version)) => Some(version),
@@ -297,7 +304,7 @@ mod tests {
     fn a_value_that_is_over_by_all_clocks_is_not_found() {
         let started = Instant::now();
         let version = Version { timestamp: Timestamp::from_micros(WALL_US), node: NodeId(1) };
-        // Until 50 ms after the start, and clocks are off by 5 ms.
+        // The value expires 50 ms after the start, and clocks are skewed by up to 5 ms.
         let deadline = Some((WALL_US / 1_000 + 50).try_into().unwrap());
         let record = Record { version, value: Some(Value::trusted("v").until(deadline)) };
         let at = started + Duration::from_millis(1);
@@ -319,9 +326,9 @@ mod tests {
         let why = finds(57_000).unwrap_err();
         assert_eq!(
             (why.property, why.what.as_str()),
-            ("P17", "n1 finds \"v\", which was over 1 ms before")
+            ("P17", "expired read: n1 returned \"v\" 1 ms after it expired")
         );
-        // Who finds nothing may have come too late, but not before any clock says so.
+        // An empty read counts as expiry only once some clock has passed the expiry time.
         let nothing = |at_us| versions.check_deadlines(&[read(at_us)], &[None]).unwrap();
         assert_eq!((nothing(44_999), nothing(45_000)), (0, 1));
         let history = |at_us| versions.history(&[read(at_us)], &[None], Nothing::Newest);
@@ -352,7 +359,7 @@ mod tests {
         assert!(versions.check_writes(&[first, later]).is_err());
     }
 
-    /// Found by the simulation: a write was issued again, and a write of the same time was newer everywhere.
+    /// A write is reissued, and a concurrent write supersedes its second version everywhere.
     #[test]
     fn a_write_whose_last_version_is_in_no_journal_has_none() {
         let started = Instant::now();
@@ -380,7 +387,7 @@ mod tests {
             known.iter().map(|done| version_of(done).is_some()).collect()
         };
         let [first, second] = [write("a", 1, 2), write("b", 3, 6)];
-        // Nothing else can have beaten it: it is P6 that is violated.
+        // No concurrent write can have superseded it, so its version is known and violates P6.
         assert_eq!(known(&[first.clone(), second.clone()]), [true, true]);
         assert_eq!(known(&[first.clone(), second.clone(), write("c", 7, 8)]), [true, true, true]);
         assert_eq!(known(&[first, second, write("c", 4, 5)]), [true, false, true]);

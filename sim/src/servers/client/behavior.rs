@@ -1,4 +1,4 @@
-//! How clients of whole servers send their commands, and when they read the answers.
+//! Client behaviors: how clients of full servers send commands, and when they read the replies.
 
 use std::{io, time::Duration};
 
@@ -12,26 +12,27 @@ use tokio::io::AsyncWriteExt as _;
 
 use crate::servers::coverage::Sometimes;
 
-/// A slow client waits for so long before it reads.
+/// The delay before a slow client reads.
 const SLOW: Duration = Duration::from_millis(20);
-/// So many echoes of so many bytes are more than a stream holds, together with what a session keeps of its answers.
+/// The number and size of a flood's ECHO commands. Their replies exceed the stream's and the session's buffers
+/// combined.
 const FLOOD: (usize, usize) = (400, 1_000);
 
-/// How a client sends its commands, and when it reads the answers.
+/// A client's pattern of sending commands and reading replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
 pub enum Manner {
     Usual,
-    /// It rests before it reads.
+    /// Waits before it reads.
     Slow,
     ByteByByte,
-    /// It closes its sending half after the commands.
+    /// Shuts down its write half after the commands.
     HalfClosed,
-    /// It sends a flood of commands with long answers, and rests before it reads.
+    /// Sends many commands with long replies, and waits before it reads.
     Flooding,
 }
 
 impl Manner {
-    /// The costly ones are rare.
+    /// Draws a behavior. The expensive ones are rare.
     pub fn draw() -> Self {
         match thread_rng().gen_range(0..1_000) {
             0..100 => Self::Slow,
@@ -42,7 +43,7 @@ impl Manner {
         }
     }
 
-    /// What is counted when all was answered.
+    /// Returns the coverage event to count once all replies have arrived.
     pub fn sign(self) -> Option<Sometimes> {
         match self {
             Self::Usual | Self::Slow => None,
@@ -52,25 +53,25 @@ impl Manner {
         }
     }
 
-    /// What it wants echoed after its other commands.
+    /// Returns the ECHO payloads to send after the other commands.
     pub fn echoes(self) -> impl Iterator<Item = String> {
         let (count, bytes) = if self == Self::Flooding { FLOOD } else { (0, 0) };
         (0..count).map(move |number| number.to_string() + &".".repeat(bytes))
     }
 
-    /// How long it waits for all answers. A flood needs several round trips.
+    /// Returns the timeout for all replies. A flood needs several round trips.
     pub fn patience(self, usual: Duration) -> Duration {
         if self == Self::Flooding { 4 * usual } else { usual }
     }
 
-    /// Sends commands, and returns when it is time to read.
+    /// Sends commands, and returns when the client should start reading.
     pub async fn send(
         self,
         stream: &mut TcpStream,
         commands: &[u8],
         patience: Duration,
     ) -> io::Result<()> {
-        // A stream hands its reader no more at a time than was written at a time.
+        // A stream delivers at most one write per read.
         let at_a_time = if self == Self::ByteByByte { 1 } else { usize::MAX };
         for piece in commands.chunks(at_a_time) {
             stream.write_all(piece).await?;

@@ -1,4 +1,4 @@
-//! Clients of whole servers: connections that speak the Redis protocol, with several commands under way.
+//! Clients of full servers: RESP connections that pipeline their commands.
 
 pub(super) mod behavior;
 pub(super) mod reply_parser;
@@ -28,33 +28,33 @@ use self::{behavior::Manner, reply_parser::Reply};
 use super::{cluster::Cluster, coverage::Sometimes, recorder::Notes, stalls::Stalls};
 use crate::scenario::{Action, Operation};
 
-/// Answers come in the order of the commands, one each, whatever is cut.
+/// P15 pipeline-order: each command gets one reply, in order, wherever the stream is split.
 pub const P15: &str = "P15";
-/// A client that cannot reach a server waits for so long before it tries again.
+/// The delay before a client retries a failed connection.
 const REST: Duration = Duration::from_millis(20);
-/// So many operations a client sends before it waits for the first answer, at most.
+/// The maximum number of operations in one pipeline.
 const MOST_AT_ONCE: usize = 6;
-/// More keys than a connection may have under way.
+/// More keys than a connection may have in flight.
 const MANY_KEYS: usize = 600;
-/// Errors after which nothing has happened.
+/// The error codes that mean that nothing was applied.
 const NOTHING_HAPPENED: [&str; 6] = ["BUSY", "CLOCK", "LOADING", "PAUSED", "STALE", "UNAVAILABLE"];
 
-/// What a connection waits for.
+/// The reply that a connection expects. A `u8` is the RESP version in effect.
 #[derive(Debug)]
 enum Expected {
-    /// That a level is set.
+    /// `OK`, for a connection setting.
     Set,
-    /// Its own words.
+    /// The payload of an ECHO.
     Echo(String),
-    /// Who the server is, in this version of the protocol.
+    /// The reply to HELLO.
     Hello(u8),
-    /// The answer to an operation, by its place in the history, in this version of the protocol.
+    /// The reply to the operation at this history index.
     Operation(usize, Action, u8),
-    /// The answer to a command about several keys: an operation for each.
+    /// The reply to a multi-key command, which has one operation per key.
     Several(Vec<(usize, Action)>, u8),
-    /// No value for each of [`MANY_KEYS`] keys that nobody writes, in this version of the protocol.
+    /// A null for each of [`MANY_KEYS`] keys that are never written.
     Absent(u8),
-    /// The answer to something else.
+    /// Any reply, for [`Connection::request`].
     Other,
 }
 
@@ -63,27 +63,27 @@ pub struct Connection {
     stream: TcpStream,
     notes: Arc<Notes>,
     patience: Duration,
-    /// The member that answers.
+    /// The member id of the server.
     node: u32,
-    /// Who it is in the history: who has set another level for reads is somebody else.
+    /// The client id in the history. It changes with the read level, which starts a new session.
     client: u32,
-    /// Its number.
+    /// The connection's id.
     number: u32,
-    /// The protocol's version, once all that was added is answered.
+    /// The RESP version after all queued commands.
     version: u8,
-    /// Whether it goes on to read at SESSION once it has begun: else it would hardly recall anything.
+    /// Whether reads stay at SESSION once one has used it. Otherwise sessions would be too short to track anything.
     is_faithful: bool,
-    /// The levels of reads and of writes.
+    /// The current levels: of writes, then of reads.
     levels: [Option<Level>; 2],
     out: Vec<u8>,
     input: Vec<u8>,
     expected: VecDeque<Expected>,
-    /// The answer to [`Connection::ask`].
+    /// The reply to [`Connection::request`].
     told: Option<Reply>,
 }
 
 impl Connection {
-    /// Connects to a node. None: nobody listens, or nobody answers in time.
+    /// Connects to a node. Returns `None` if the connection is refused or times out.
     pub async fn open(
         (address, node): (String, u32),
         notes: &Arc<Notes>,
@@ -113,19 +113,21 @@ impl Connection {
         self.expected.push_back(expected);
     }
 
-    /// Asks to be told of a failure this soon, as clients do that have less patience than a node.
+    /// Queues `CLIENT DEADLINE`, as a client does whose timeout is shorter than the node's.
     pub fn set_deadline(&mut self, ms: u64) {
         self.say(&["CLIENT", "DEADLINE", &ms.to_string()], Expected::Set);
     }
 
-    /// Adds one command for all of these: they are of one kind and one level, and each is about another key.
+    /// Queues one multi-key command. The actions must have the same kind and level, and distinct keys.
     fn add_several(&mut self, actions: &[Action]) {
         self.set_level(&actions[0]);
         let mut parts = match &actions[0] {
             Action::Get(..) => vec!["MGET"],
             Action::Put(..) => vec!["MSET"],
             Action::Delete(..) => vec!["DEL"],
-            Action::PutFor(..) | Action::List(_) => unreachable!("no command has several of these"),
+            Action::PutFor(..) | Action::List(_) => {
+                unreachable!("these actions have no multi-key command")
+            }
         };
         for action in actions {
             parts.push(action.key());
@@ -139,7 +141,7 @@ impl Connection {
         self.notes.sometimes(Sometimes::Several);
     }
 
-    /// The level of an operation, as this connection has it.
+    /// Queues `CONSISTENCY` if the action needs another level than the connection has.
     fn set_level(&mut self, action: &Action) {
         let is_read = matches!(action, Action::Get(..));
         let level = action.level();
@@ -152,7 +154,7 @@ impl Connection {
         }
     }
 
-    /// Adds an operation to what is sent next, and now and then something that has nothing to do with it.
+    /// Queues an operation, sometimes followed by an unrelated command.
     pub fn add(&mut self, action: &Action) {
         let is_read = matches!(action, Action::Get(..));
         let mut action = action.clone();
@@ -190,7 +192,7 @@ impl Connection {
         }
     }
 
-    /// Adds a read of so many keys that the server has to send its requests in waves.
+    /// Queues an MGET with more keys than the server can request at once.
     fn add_many_keys(&mut self) {
         let keys: Vec<String> = (0..MANY_KEYS).map(|number| format!("absent {number}")).collect();
         let parts: Vec<&str> =
@@ -198,18 +200,18 @@ impl Connection {
         self.say(&parts, Expected::Absent(self.version));
     }
 
-    /// Asks something else: the answer.
+    /// Sends a command outside the history, and returns its reply.
     pub async fn ask(&mut self, parts: &[&str]) -> Option<Reply> {
         self.say(parts, Expected::Other);
         if self.go().await { self.told.take() } else { None }
     }
 
-    /// Sends what was added, and waits for all answers. False: the connection is of no use any more.
+    /// Sends the queued commands and waits for all replies. Returns false if the connection is no longer usable.
     pub async fn go(&mut self) -> bool {
         self.go_in(Manner::Usual).await
     }
 
-    /// The same in some manner. True: all was answered. The connection is of no use after [`Manner::HalfClosed`].
+    /// Like [`Connection::flush`], with the given behavior. The connection is unusable after [`Behavior::HalfClosed`].
     pub async fn go_in(&mut self, manner: Manner) -> bool {
         for mark in manner.echoes() {
             self.say(&["ECHO", &mark], Expected::Echo(mark.clone()));
@@ -220,9 +222,9 @@ impl Connection {
                 return true;
             }
             Ok(Err(why)) => why,
-            Err(_) => "no answer in time".into(),
+            Err(_) => "timed out".into(),
         };
-        self.notes.say(format!("c{} is cut off from n{}: {ended}", self.client, self.node));
+        self.notes.say(format!("c{} lost its connection to n{}: {ended}", self.client, self.node));
         self.notes.sometimes(Sometimes::CutOff);
         for expected in std::mem::take(&mut self.expected) {
             let places = match expected {
@@ -290,12 +292,13 @@ impl Connection {
             ) => false,
         };
         if !is_right {
-            let what = format!("n{} answers {reply:?} where {expected:?} is due", self.node);
+            let what =
+                format!("unexpected reply: n{} sent {reply:?}, expected {expected:?}", self.node);
             self.notes.violated(Violation::new(P15, what));
         }
     }
 
-    /// What came of a command about several keys.
+    /// Records the outcomes of a multi-key command.
     fn came_of_several(&self, all: &[(usize, Action)], version: u8, reply: &Reply) {
         let is_of = |reply: &Reply| !matches!(reply, Reply::Nothing(of) if *of != version);
         match reply {
@@ -313,16 +316,16 @@ impl Connection {
                 }
             }
             other => {
-                let what = format!("n{} answers {other:?} to {all:?}", self.node);
+                let what = format!("unexpected reply: n{} sent {other:?} for {all:?}", self.node);
                 self.notes.violated(Violation::new(P15, what));
             }
         }
     }
 
-    /// A server told which keys some slots have. Of a large slot it tells a part.
+    /// Records the outcome of a SCAN. The reply may cover only part of a large slot.
     fn listed(&self, place: usize, key: &str, told: &[Reply]) {
         let [Reply::Value(next), Reply::Many(keys)] = told else {
-            let what = format!("n{} answers {told:?} to SCAN", self.node);
+            let what = format!("unexpected reply: n{} sent {told:?} for SCAN", self.node);
             return self.notes.violated(Violation::new(P15, what));
         };
         let is_there = keys.contains(&Reply::Value(key.into()));
@@ -333,7 +336,7 @@ impl Connection {
         }
     }
 
-    /// What came of an operation.
+    /// Records the outcome of an operation.
     fn came_of(&self, place: usize, action: &Action, reply: &Reply) {
         match (action, reply) {
             (Action::Get(..), Reply::Value(found)) => {
@@ -360,7 +363,10 @@ impl Connection {
                 match NOTHING_HAPPENED.into_iter().find(|known| word == Some(known)) {
                     Some(known) => self.notes.failed(place, Outcome::Failed(known)),
                     None => {
-                        let what = format!("n{} answers {other:?} to {action:?}", self.node);
+                        let what = format!(
+                            "unexpected reply: n{} sent {other:?} for {action:?}",
+                            self.node
+                        );
                         self.notes.violated(Violation::new(P15, what));
                     }
                 }
@@ -369,7 +375,7 @@ impl Connection {
     }
 }
 
-/// Adds operations: each as a command of its own, or some of them together.
+/// Queues operations, randomly merging consecutive ones into multi-key commands.
 fn add_all(connection: &mut Connection, mut all: &[Action]) {
     while let Some(first) = all.first() {
         let is_like_it = |other: &Action| {
@@ -393,7 +399,7 @@ fn add_all(connection: &mut Connection, mut all: &[Action]) {
     }
 }
 
-/// Does what a client of the scenario does, until it is over.
+/// Runs one client's operations until they or the load phase end.
 pub async fn run(
     cluster: Arc<Cluster>,
     notes: Arc<Notes>,

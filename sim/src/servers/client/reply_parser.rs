@@ -1,27 +1,27 @@
-//! What a server answers, as the Redis protocol writes it in both of its versions.
+//! A parser for RESP2 and RESP3 replies.
 
-/// An answer.
+/// A RESP reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
-    /// A word.
+    /// A simple string.
     Word(String),
-    /// A number.
+    /// An integer.
     Number(i64),
-    /// Why not: the first word says what kind of error it is.
+    /// An error. Its first word is the error code.
     Error(String),
-    /// A value.
+    /// A bulk string.
     Value(String),
-    /// There is no value, as this version of the protocol says it.
+    /// A null, in the encoding of this RESP version.
     Nothing(u8),
-    /// Several: those of a map by twos.
+    /// An array, or a map flattened into keys and values.
     Many(Vec<Reply>),
 }
 
-/// Takes the first answer out of what was read. None: there is not all of it yet.
+/// Removes the first reply from the buffer. Returns `None` if it is incomplete.
 ///
 /// # Errors
 ///
-/// It is no answer.
+/// The buffer does not start with a valid reply.
 pub fn take(read: &mut Vec<u8>) -> Result<Option<Reply>, String> {
     let Some((reply, rest)) = parse(read)? else { return Ok(None) };
     let used = read.len() - rest.len();
@@ -29,13 +29,13 @@ pub fn take(read: &mut Vec<u8>) -> Result<Option<Reply>, String> {
     Ok(Some(reply))
 }
 
-/// The first answer, and what comes after it.
+/// Returns the first reply and the remaining bytes.
 fn parse(read: &[u8]) -> Result<Option<(Reply, &[u8])>, String> {
     let Some(end) = read.windows(2).position(|two| two == b"\r\n") else { return Ok(None) };
     let line = String::from_utf8_lossy(&read[..end]).into_owned();
-    let (kind, text) = line.split_at_checked(1).ok_or("an empty line")?;
+    let (kind, text) = line.split_at_checked(1).ok_or("empty reply line")?;
     let mut rest = &read[end + 2..];
-    let number = || text.parse::<i64>().map_err(|_| format!("the number {text:?}"));
+    let number = || text.parse::<i64>().map_err(|_| format!("invalid integer {text:?}"));
     let reply = match kind {
         "+" => Reply::Word(text.into()),
         "-" => Reply::Error(text.into()),
@@ -46,7 +46,7 @@ fn parse(read: &[u8]) -> Result<Option<(Reply, &[u8])>, String> {
             let length = usize::try_from(number()?).map_err(|why| why.to_string())?;
             let Some(value) = rest.get(..length + 2) else { return Ok(None) };
             rest = &rest[length + 2..];
-            let value = value.strip_suffix(b"\r\n").ok_or("a value that is longer than it says")?;
+            let value = value.strip_suffix(b"\r\n").ok_or("bulk string exceeds its length")?;
             Reply::Value(String::from_utf8_lossy(value).into_owned())
         }
         "*" | "%" => {
@@ -64,7 +64,7 @@ fn parse(read: &[u8]) -> Result<Option<(Reply, &[u8])>, String> {
     Ok(Some((reply, rest)))
 }
 
-/// Writes a command.
+/// Encodes a command.
 pub fn command(out: &mut Vec<u8>, parts: &[&str]) {
     out.extend(format!("*{}\r\n", parts.len()).bytes());
     for part in parts {

@@ -1,4 +1,4 @@
-//! The processes of a run: whole servers, each on a machine of its own, with a folder that outlives it.
+//! The server processes of a run. Each has its own host, and a data directory that outlives it.
 
 mod outages;
 
@@ -33,17 +33,17 @@ use crate::{
 const CLIENT_PORT: u16 = 7_000;
 const PEER_PORT: u16 = 17_000;
 
-/// The processes of a run.
+/// The supervisor of a run's processes.
 pub struct Cluster {
     network: Arc<Network>,
     notes: Arc<Notes>,
-    /// What the scenario says of them.
+    /// The scenario's cluster configuration.
     setup: scenario::Cluster,
-    /// Of the first nodes, but for their addresses.
+    /// The settings of the initial members, without their addresses.
     settings: Settings,
     clocks: Vec<i64>,
     folder: PathBuf,
-    /// Nothing makes a member another one: the ring stays, and no disk is damaged.
+    /// Whether every member keeps its id: the ring does not change, and no disk is corrupted.
     ring_stays: bool,
     processes: Processes,
     outages: Mutex<BTreeMap<u32, Outages>>,
@@ -62,15 +62,15 @@ type Processes = Arc<Mutex<BTreeMap<u32, Process>>>;
 
 struct Process {
     settings: Settings,
-    /// The member that it is. Zero: it is none yet.
+    /// The member id, or zero before the process first serves.
     member: Arc<AtomicU32>,
-    /// Somebody asked it to leave: its process may refuse to start again.
+    /// Whether the member has a pending leave, in which case it may refuse to restart.
     is_to_leave: Arc<AtomicBool>,
-    /// Its process is told to end in order.
+    /// The signal for a graceful shutdown.
     stop: Arc<watch::Sender<bool>>,
     runs: Option<NodeHandle>,
     starts: u32,
-    /// It was told how its process ended: one whose journal cannot be written ends without a word.
+    /// Whether the process reported its exit. One that cannot write its journal exits without a report.
     has_said: Arc<AtomicBool>,
 }
 
@@ -82,7 +82,7 @@ impl Process {
         Self { settings, member, is_to_leave, stop, runs: None, starts: 0, has_said }
     }
 
-    /// It is about to start, perhaps with other settings than before.
+    /// Prepares for a start, which may use different settings than the last.
     fn begins(&mut self, setup: &scenario::Cluster, node: u32) {
         self.stop.send_replace(false);
         self.has_said.store(false, Ordering::Relaxed);
@@ -91,23 +91,23 @@ impl Process {
     }
 }
 
-/// The machine of a node.
+/// Returns the IP address of a node's host.
 pub fn machine(node: u32) -> IpAddr {
     let [_, _, high, low] = node.to_be_bytes();
     IpAddr::V4(Ipv4Addr::new(10, 0, high, low))
 }
 
-/// Where the server on a node's machine listens for clients.
+/// Returns a node's client address.
 pub fn client_of(node: u32) -> String {
     format!("{}:{CLIENT_PORT}", machine(node))
 }
 
-/// Where it listens for peers.
+/// Returns a node's peer address.
 pub fn peer_of(node: u32) -> String {
     format!("{}:{PEER_PORT}", machine(node))
 }
 
-/// The node on a machine, if one is there.
+/// Returns the node on a host, if any.
 pub fn node_on(machine: IpAddr) -> Option<u32> {
     match machine {
         IpAddr::V4(address) => match address.octets() {
@@ -118,26 +118,26 @@ pub fn node_on(machine: IpAddr) -> Option<u32> {
     }
 }
 
-/// A process ended by itself.
+/// Builds the violation for a process that exited on its own.
 fn unasked(node: u32) -> Violation {
-    Violation::new(INVARIANT, format!("the process of n{node} ended, and nobody asked it to"))
+    Violation::new(INVARIANT, format!("unexpected exit: n{node} stopped on its own"))
 }
 
-/// The next process of a node begins with nothing.
+/// Makes a node's next process start with an empty data directory.
 fn take_an_empty_folder(processes: &Processes, node: u32) {
-    let mut processes = processes.lock().expect("nobody panics while it is held");
+    let mut processes = processes.lock().expect("the lock is not poisoned");
     let data = processes.get_mut(&node).and_then(|one| one.settings.data.as_mut());
     data.into_iter().for_each(|data| data.as_mut_os_string().push(".empty"));
 }
 
-/// How a process ended, as all processes of the simulation say it: without a backtrace, and without the folder of the run.
+/// Describes a process's exit deterministically: without a backtrace or the path of the run's directory.
 fn how_it_ended(ended: &anyhow::Result<Ended>, data: Option<&Path>) -> String {
     let how = ended.as_ref().map_or_else(|why| format!("{why:#}"), |how| format!("{how:?}"));
     let folder = data.and_then(Path::parent).map(|folder| folder.display().to_string());
     folder.map_or(how.clone(), |folder| how.replace(&folder, "DATA"))
 }
 
-/// A process from its start to its end.
+/// One run of a process, from start to exit.
 struct Life {
     node: u32,
     ring_stays: bool,
@@ -157,54 +157,54 @@ impl Life {
             notes.say(format!("n{node} serves as {id}"));
             let before = self.member.swap(id.0, Ordering::Relaxed);
             if self.ring_stays && before != 0 && before != id.0 {
-                let what = format!("n{node} came back with its data as {id}");
+                let what = format!("identity changed: n{node} restarted with its data but as {id}");
                 notes.violated(Violation::new(INVARIANT, what));
             }
         };
         let stopped = async move { drop(stop.wait_for(|stop| *stop).await) };
-        // The runtime drops the tasks of the last process a moment after its end, and only then its files are closed.
+        // The runtime drops the previous process's tasks, and so closes its files, a moment after it exits.
         sleep(Duration::from_millis(1)).await;
         let ended = serve(self.settings.clone(), stopped, ready).await;
         self.judge(ended);
         end_process();
     }
 
-    /// Whether it may have ended so.
+    /// Checks that the process had a valid reason to exit.
     fn judge(&self, ended: anyhow::Result<Ended>) {
         let (node, notes, data) = (self.node, &self.notes, self.settings.data.as_deref());
         let how = how_it_ended(&ended, data);
-        notes.say(format!("n{node} ended: {how}"));
+        notes.say(format!("n{node} exited: {how}"));
         notes.narrate("node", format!("n{node} exits: {how}"));
         self.has_said.store(true, Ordering::Relaxed);
         let is_to_leave = self.is_to_leave.load(Ordering::Relaxed);
         match ended {
             Ok(Ended::Drained) if *self.stop.borrow() => {}
-            // Its join was given up. It may be there in place of a member whose disk is lost: it is started again.
+            // The join was aborted. The process may be replacing a member that lost its disk, so it is restarted.
             Ok(Ended::Cancelled) if !self.ring_stays => {}
             Ok(Ended::Drained | Ended::Cancelled) => notes.violated(unasked(node)),
             Ok(Ended::Left) if !is_to_leave => notes.violated(unasked(node)),
-            // It says so, and starts again where there is room.
+            // The process reported a disk fault, and restarts once there is space.
             Err(_) if pipes::disk().had_faults => notes.sometimes(Sometimes::EndedWithItsDisk),
-            // It was silent for too long, and says what to do.
+            // The joiner was silent for too long, and its error advises a restart.
             Err(why) if format!("{why:#}").contains("start it again to try anew") => {}
             Err(why) if needs_an_empty_folder(&why, data) => {
                 take_an_empty_folder(&self.processes, node);
             }
             Err(_) if !is_to_leave || !how.contains("has left its cluster") => {
-                let what = format!("the process of n{node} ended: {how}");
+                let what = format!("unexpected exit: n{node} failed: {how}");
                 notes.violated(Violation::new(INVARIANT, what));
             }
-            // It left: it does not come back.
+            // The member left and does not return.
             _ => {
                 notes.sometimes(Sometimes::Ended);
-                self.processes.lock().expect("nobody panics while it is held").remove(&node);
+                self.processes.lock().expect("the lock is not poisoned").remove(&node);
             }
         }
     }
 }
 
 impl Cluster {
-    /// A cluster that does not run yet.
+    /// Creates a cluster with no running nodes.
     pub fn new(
         scenario: &Scenario,
         network: Arc<Network>,
@@ -240,10 +240,10 @@ impl Cluster {
     }
 
     fn with<T>(&self, change: impl FnOnce(&mut BTreeMap<u32, Process>) -> T) -> T {
-        change(&mut self.processes.lock().expect("nobody panics while it is held"))
+        change(&mut self.processes.lock().expect("the lock is not poisoned"))
     }
 
-    /// Adds a node: one of the first, or one that joins them.
+    /// Adds and starts a node: an initial member, or a joiner.
     pub fn add(&self, node: u32, joins: bool) {
         let (client, peer) = (client_of(node), peer_of(node));
         let (Start::Form { members, .. } | Start::Join { members }) = &self.settings.start;
@@ -268,7 +268,7 @@ impl Cluster {
         self.start(node);
     }
 
-    /// Starts a node, unless it runs or a fault keeps it down.
+    /// Starts a node, unless it is running or a fault keeps it down.
     pub fn start(&self, node: u32) {
         let outages = self.outages(node, |outages| *outages);
         if outages.down > 0 {
@@ -313,7 +313,7 @@ impl Cluster {
         drop(runs.spawn(life.live()));
     }
 
-    /// A process that ended without a word has a disk that was full, or failed.
+    /// Checks that a process that exited without a report had a full or failed disk.
     fn judge_disk(&self, node: u32, was_silent: bool) {
         let mut had_faults = false;
         self.network.change_disk(machine(node), |disk| {
@@ -324,7 +324,7 @@ impl Cluster {
         }
     }
 
-    /// Starts those whose processes ended by themselves: an operator sees to that.
+    /// Restarts the members whose processes exited on their own, as a supervisor would.
     pub fn start_again(&self) {
         let ended = self.with(|processes| {
             let has_ended = |process: &Process| {
@@ -338,8 +338,8 @@ impl Cluster {
         ended.into_iter().for_each(|node| self.start(node));
     }
 
-    /// Who asks for a place, and was told of nobody but those who are gone, is started anew with those who are there. Who
-    /// ended before it had one is started again.
+    /// Restarts the joiners that exited before they became members. A joiner whose seed nodes have all gone is
+    /// restarted with the current nodes as seeds.
     pub fn help_joiners(&self) {
         let stranded = self.with(|processes| {
             let there: Vec<String> = processes.keys().copied().map(peer_of).collect();
@@ -368,16 +368,16 @@ impl Cluster {
         stranded.into_iter().for_each(|node| self.start(node));
     }
 
-    /// Kills a node for good. Where `is_replaced`, its machine comes back without what was on its disk.
+    /// Kills a node permanently. If `is_replaced`, its host returns with an empty disk.
     pub fn lose(&self, node: u32, is_replaced: bool) {
         self.kill(node);
         let lost = self.with(|processes| processes.remove(&node));
         let Some(lost) = lost else { return };
-        self.notes.say(format!("n{node} is lost for good"));
+        self.notes.say(format!("n{node} fails permanently"));
         let fate = if is_replaced { "its disk is replaced" } else { "it never returns" };
         self.notes.narrate("change", format!("n{node} loses its disk; {fate}"));
         if is_replaced {
-            // Its new disk is another folder.
+            // A different directory stands in for the new disk.
             let data = lost.settings.data.map(|data| data.with_extension("again"));
             let settings = Settings { data, ..lost.settings };
             let process = Process::new(settings);
@@ -392,13 +392,13 @@ impl Cluster {
         self.with(|processes| processes.remove(&node)).expect("the node exists").settings
     }
 
-    /// Somebody asks a node to leave.
+    /// Records that the operator requested a node's leave.
     pub fn must_leave(&self, node: u32) {
         let is_to_leave = self.with(|processes| Some(processes.get(&node)?.is_to_leave.clone()));
         is_to_leave.inspect(|flag| flag.store(true, Ordering::Relaxed));
     }
 
-    /// The others let a member go, or not.
+    /// Records whether the cluster accepted a member's leave.
     pub fn may_leave(&self, member: u32, may: bool) {
         self.with(|processes| {
             let is_it = |process: &&Process| process.member.load(Ordering::Relaxed) == member;
@@ -408,30 +408,30 @@ impl Cluster {
         });
     }
 
-    /// Ends the failures of a node's syncs, and starts the node.
+    /// Stops a node's fsync failures, and starts the node.
     pub fn heal(&self, node: u32) {
         self.network.change_disk(machine(node), |disk| disk.failures = 0);
         self.start(node);
     }
 
-    /// Whether nothing changes the ring.
+    /// Returns whether the ring stays unchanged throughout the run.
     pub fn ring_stays(&self) -> bool {
         self.ring_stays
     }
 
-    /// All nodes that there are.
+    /// Returns all supervised nodes.
     pub fn nodes(&self) -> Vec<u32> {
         self.with(|processes| processes.keys().copied().collect())
     }
 
-    /// Where clients reach a node, and which member it is. None: there is no such node, or it has not served yet.
+    /// Returns a node's client address and member id, or `None` if the node does not exist or has not yet served.
     pub fn server(&self, node: u32) -> Option<(String, u32)> {
         let member =
             self.with(|processes| Some(processes.get(&node)?.member.load(Ordering::Relaxed)))?;
         (member > 0).then(|| (client_of(node), member))
     }
 
-    /// The node that is this member, if it runs as it.
+    /// Returns the node that last served under this member id.
     pub fn node_of(&self, member: u32) -> Option<u32> {
         self.with(|processes| {
             let is_it = |of: &Process| of.member.load(Ordering::Relaxed) == member;
@@ -440,8 +440,9 @@ impl Cluster {
     }
 }
 
-/// Whether a process ended because others know another one as the member that it was, and an operator has to say that what
-/// it holds may go: it came back without its disk, and has written records since. Without any it would have to go on.
+/// Returns whether a process exited because its peers know another process under its member id, and an operator must
+/// discard its data. That happens if it restarted without its disk and has written records since. Without records it
+/// must continue on its own.
 fn needs_an_empty_folder(why: &anyhow::Error, data: Option<&Path>) -> bool {
     let says_so = format!("{why:#}").contains("or an empty one to join as a new");
     says_so && data.is_some_and(|data| has_records(data).unwrap_or(true))

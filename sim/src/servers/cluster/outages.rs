@@ -22,9 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Cluster {
     pub(super) fn outages<T>(&self, node: u32, change: impl FnOnce(&mut Outages) -> T) -> T {
-        change(
-            self.outages.lock().expect("nobody panics while it is held").entry(node).or_default(),
-        )
+        change(self.outages.lock().expect("the lock is not poisoned").entry(node).or_default())
     }
 
     /// Kills a node's process and cuts its power: unsynced writes survive in full, in part or not at all.
@@ -56,7 +54,7 @@ impl Cluster {
         self.start(node);
     }
 
-    /// Asks a node's process to shut down gracefully, if it runs.
+    /// Sends SIGTERM to a node's process, if it is running.
     pub fn terminate(&self, node: u32) {
         let is_signalled = self.with(|processes| {
             let Some(process) = processes.get(&node) else { return false };
@@ -78,11 +76,11 @@ impl Cluster {
         let runs = self.with(|processes| Some(processes.get(&node)?.runs.as_ref()?.id()));
         match (runs, pauses) {
             (Some(runs), 0) => {
-                self.notes.say(format!("n{node} goes on"));
+                self.notes.say(format!("n{node} resumes"));
                 Handle::current().resume(runs);
             }
             (Some(runs), 1) if begins => {
-                self.notes.say(format!("n{node} stands still"));
+                self.notes.say(format!("n{node} is paused"));
                 Handle::current().pause(runs);
             }
             _ => {}

@@ -20,7 +20,7 @@ impl Run<'_> {
         expect(async || {
             let pong = self.text(node, &["PING"]).await;
             if !pong.starts_with("CLOCK ") {
-                return Some(format!("n{node} rejects all writes, and answers PING with {pong:?}"));
+                return Some(format!("n{node} rejects all writes but answers PING with {pong:?}"));
             }
             for other in self.cluster.nodes() {
                 let table = self.text(other, &["CLUSTER", "NODES"]).await;
@@ -28,14 +28,14 @@ impl Run<'_> {
                     |line: &str| line.contains(&address) && !line.ends_with("connected");
                 if !table.contains("myself") || table.lines().any(has_slots) {
                     return Some(format!(
-                        "n{node} rejects all writes, and n{other} sends clients to it"
+                        "n{node} rejects all writes, but n{other} routes clients to it"
                     ));
                 }
             }
             None
         })
         .await?;
-        self.notes.narrate("fault", format!("the clock of n{node} is set right"));
+        self.notes.narrate("fault", format!("the clock of n{node} is corrected"));
         self.network.move_clock(machine(node), -HOUR_US);
         self.await_full_mesh().await
     }

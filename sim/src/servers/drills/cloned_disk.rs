@@ -40,8 +40,10 @@ impl Run<'_> {
     ) -> Result<(), Violation> {
         for key in KEYS {
             let is_written = async || self.text(node, &["SET", key, key]).await == "OK";
-            expect(async || (!is_written().await).then(|| format!("n{node} does not write")))
-                .await?;
+            expect(async || {
+                (!is_written().await).then(|| format!("n{node} does not accept writes"))
+            })
+            .await?;
         }
         let settings = self.cluster.take(node);
         let data = settings.data.clone().expect("simulated servers have data directories");
@@ -66,7 +68,7 @@ impl Run<'_> {
         self.notes
             .narrate("fault", format!("the copy of n{node} starts on the machine of n{SPARE}"));
         if takes_address {
-            self.notes.narrate("fault", format!("the address of n{node} leads to the copy"));
+            self.notes.narrate("fault", format!("the copy takes over the address of n{node}"));
             self.network.redirect(peer_of(node).parse().expect("an address"), machine(SPARE));
             for peer in self.cluster.nodes() {
                 self.network.break_streams(machine(peer), machine(node));
@@ -110,7 +112,7 @@ impl Run<'_> {
         let Some(Reply::Value(found)) = self.command(node, &["GET", key]).await else {
             return None;
         };
-        let what = format!("n{node} returns {found:?}, the value of another key");
+        let what = format!("wrong value: n{node} returned {found:?}, which belongs to another key");
         (found != key).then(|| Violation::new("P0", what).about(key))
     }
 }

@@ -43,7 +43,7 @@ impl Run<'_> {
         let used = self.dataset(node).await?;
         let Some(rejected) = rejected.filter(|_| used <= limit + OVERSHOOT) else {
             return Err(violated(format!(
-                "n{via} fills n{node} to {used} bytes; its limit is {limit}"
+                "memory limit not enforced: n{via} filled n{node} to {used} bytes (limit {limit})"
             )));
         };
         self.notes.narrate("fault", format!("n{via} rejects a write with OOM"));
@@ -72,7 +72,7 @@ impl Run<'_> {
         expect(async || {
             let reply = self.command(node, words).await;
             (!reply.as_ref().is_some_and(&is_expected))
-                .then(|| format!("n{node} answers {words:?} with {reply:?}"))
+                .then(|| format!("unexpected reply: n{node} sent {reply:?} for {words:?}"))
         })
         .await
     }

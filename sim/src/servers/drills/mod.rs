@@ -65,7 +65,7 @@ impl Run<'_> {
         Connection::open((server, node), &apart, self.patience).await?.ask(words).await
     }
 
-    /// The text that a node replies with, or an empty one.
+    /// Returns the text of a node's reply, or an empty string.
     async fn text(&self, node: u32, words: &[&str]) -> String {
         match self.command(node, words).await {
             Some(Reply::Value(text) | Reply::Word(text) | Reply::Error(text)) => text,
