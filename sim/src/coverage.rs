@@ -1,5 +1,5 @@
-//! What must have happened in a sweep of the store: every outcome of every operation, every rare branch of its
-//! nodes, and every event that its operators and checks look for. What has no gate says why not.
+//! Coverage assertions of the node simulation. A sweep must reach every outcome of every operation, every rare path in
+//! the nodes, and every event that the operator and the checkers count. Each exemption states its reason.
 
 use std::borrow::Cow;
 
@@ -7,106 +7,106 @@ use harness::tally::{Gate, Topic};
 use kv::core::{env::Note, quorum::Level};
 use strum::{IntoStaticStr, VariantArray};
 
-/// What should happen now and then in runs of the store.
+/// Events that should occur in some runs of a sweep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, VariantArray, IntoStaticStr)]
 pub enum Sometimes {
-    /// A ring that two sets of owners share was decided.
+    /// A joint ring was decided.
     #[strum(serialize = "joint ring")]
     JointRing,
-    /// A ring with one set of owners was decided.
+    /// A final ring was decided.
     #[strum(serialize = "final ring")]
     FinalRing,
-    /// A process became a member, and started.
+    /// A process became a member and started.
     #[strum(serialize = "a process joined")]
     Joined,
-    /// A member reported its part of a change as done, and had what clients had been told of its new slots.
+    /// A member reported its part of a change as done, and had the acknowledged versions of its new slots.
     #[strum(serialize = "a member that had pulled was checked")]
     ReportChecked,
-    /// The others can do without a node that left.
+    /// A node that left was released: the cluster no longer needs it.
     #[strum(serialize = "a member was released")]
     Released,
-    /// Nobody had asked for it, and it lived.
+    /// Peers evicted a live member without a request from the operator.
     #[strum(serialize = "a member was evicted by its peers")]
     EvictedAlive,
-    /// Nobody had asked for it, and it was dead.
+    /// Peers evicted a dead member without a request from the operator.
     #[strum(serialize = "a dead member was evicted by its peers")]
     EvictedDead,
-    /// A process that its peers had evicted joined again.
+    /// A process that its peers had evicted rejoined.
     #[strum(serialize = "an evicted process joined anew")]
     JoinedAnew,
-    /// A partition came and went, and nobody was evicted for it.
+    /// A partition flapped without causing an eviction.
     #[strum(serialize = "a flapping node stayed a member")]
     FlappingStayed,
-    /// The ring did not allow a change.
+    /// The ring rejected a change.
     #[strum(serialize = "a change was refused")]
     Refused,
-    /// A change did not show in time.
+    /// A change did not take effect in time, and was requested again.
     #[strum(serialize = "a change was asked for again")]
     AskedAgain,
-    /// The new owners have all.
+    /// A change completed: the new replicas have all the data.
     #[strum(serialize = "a change was finished")]
     Finished,
-    /// The old owners stay.
+    /// A change was cancelled: the old replicas stay.
     #[strum(serialize = "a change was given up")]
     GivenUp,
-    /// A change began before the last one was over.
+    /// A change began before the previous one completed.
     #[strum(serialize = "a joint ring followed a joint one")]
     JointAfterJoint,
-    /// A process that was joining is no member after all.
+    /// A joiner was removed before its join completed.
     #[strum(serialize = "a joiner was dropped")]
     JoinerDropped,
-    /// A process died while it was joining.
+    /// A joiner failed permanently.
     #[strum(serialize = "a joiner died for good")]
     JoinerDied,
-    /// A member of a larger ring died.
+    /// A member failed permanently, in a ring that did not have exactly three.
     #[strum(serialize = "a member died for good")]
     MemberDied,
-    /// A member left by its own wish.
+    /// A member left voluntarily.
     #[strum(serialize = "a member left")]
     Left,
-    /// A third of the members died.
+    /// One of three members failed permanently.
     #[strum(serialize = "one of three died for good")]
     OneOfThreeDied,
-    /// One change brings several members.
+    /// One change added several members.
     #[strum(serialize = "several joined at once")]
     SeveralJoined,
-    /// A node had measured one other clock only, and that was behind its journal.
+    /// A node had measured only one other clock, and that clock was behind its journal.
     #[strum(serialize = "a journal broke the tie between two clocks")]
     JournalBrokeClockTie,
-    /// A ring changed addresses of clients, and nothing else.
+    /// A ring changed only client addresses.
     #[strum(serialize = "members said where clients reach them")]
     ClientsMoved,
-    /// A fault began in the middle of a change.
+    /// A fault began during a ring change.
     #[strum(serialize = "a fault began while the ring was joint")]
     FaultWhileJoint,
-    /// A ring was decided while a partition was on.
+    /// A ring was decided during a partition.
     #[strum(serialize = "the ring changed across a partition")]
     ChangedAcross,
-    /// A client asked a node that had not heard of the last ring.
+    /// A request reached a coordinator that was one ring behind.
     #[strum(serialize = "asked a coordinator that is a ring behind")]
     RingBehind,
-    /// A client asked a node that had not heard of several rings.
+    /// A request reached a coordinator that was several rings behind.
     #[strum(serialize = "asked a coordinator that is rings behind")]
     RingsBehind,
-    /// A request that came out of a socket late was not served.
+    /// A node rejected a request that had waited in its socket during a pause.
     #[strum(serialize = "a request that its client had given up was refused after a pause")]
     RefusedLate,
-    /// ONE promises no more.
+    /// A read at ONE was stale, as that level allows.
     #[strum(serialize = "stale read at one")]
     StaleAtOne,
-    /// Last write wins, by the clock.
+    /// Clock skew made the later of two writes lose.
     #[strum(serialize = "lost update between coordinators")]
     LostUpdate,
-    /// The empty value is a value.
+    /// A read returned the empty value.
     #[strum(serialize = "empty value read")]
     EmptyRead,
-    /// A value had a deadline.
+    /// A read found an expired value.
     #[strum(serialize = "a value was over when it was read")]
     Over,
     /// A write that had timed out took effect.
     #[strum(serialize = "unknown write read later")]
     UnknownRead,
-    /// A connection at SESSION saw more keys than it remembers.
+    /// A connection at SESSION saw more keys than it can track.
     #[strum(serialize = "session overflowed")]
     SessionOverflowed,
     /// Writes at LINEARIZABLE overlapped.
@@ -115,43 +115,43 @@ pub enum Sometimes {
     /// A write at LINEARIZABLE that had timed out took effect.
     #[strum(serialize = "unknown linearizable write read later")]
     UnknownLinearizable,
-    /// A key was among those of its slot.
+    /// A scan returned its key.
     #[strum(serialize = "a key was listed")]
     Listed,
-    /// A key was gone, and was not among them.
+    /// A scan omitted its key, which was absent.
     #[strum(serialize = "a key was not listed")]
     NotListed,
-    /// A member whose journal was damaged came back as another one, with what could be read.
+    /// A member with a corrupt journal rejoined as a new member, with its salvaged records.
     #[strum(serialize = "a damaged member came back as another one")]
     CameBackDamaged,
-    /// A node started again with what it keeps for others.
+    /// A node recovered hints from its journal.
     #[strum(serialize = "a journal had hints")]
     HintsRecovered,
     /// As many disks were lost as had acknowledged a write.
     #[strum(serialize = "an ok write was lost with its disks")]
     LostWithDisks,
-    /// A write at ONE was handed over by a node that had lost the slot, when newer deletes were forgotten.
+    /// A former replica handed over a write at ONE after newer tombstones had been purged.
     #[strum(serialize = "an ok write at one came too late to its owners")]
     BroughtTooLate,
 }
 
-/// At which levels of its clients a sweep must have seen something.
+/// The condition under which a sweep must cover an event.
 enum When {
-    /// At any of these.
+    /// Required if clients use any of these levels.
     At(&'static [Level]),
-    /// Never: why not.
+    /// Exempt, for this reason.
     Never(&'static str),
 }
 
 use When::{At, Never};
 
-/// At any level.
+/// Required at every level.
 const ALWAYS: When = At(&Level::EVERY);
-/// The levels at which a read repairs before it answers.
+/// The levels at which a read repairs before it replies.
 const MAJORITY: When = At(&[Level::Quorum, Level::All, Level::Linearizable]);
-/// The levels at which a write is newer than those before it only by its coordinator's clock.
+/// The levels at which only the coordinator's clock orders a write after earlier ones.
 const BY_CLOCK: When = At(&[Level::One, Level::Session]);
-/// The levels at which a write that owners held something newer than is issued again.
+/// The levels at which a superseded write is reissued.
 const REISSUED: When = At(&[Level::Quorum, Level::All]);
 const SESSION: When = At(&[Level::Session]);
 const LINEARIZABLE: When = At(&[Level::Linearizable]);
@@ -165,9 +165,9 @@ impl Sometimes {
             Self::Listed | Self::NotListed => At(&[Level::Quorum]),
             Self::ReportChecked => At(&[Level::Quorum, Level::All, Level::Linearizable]),
             Self::Contended | Self::UnknownLinearizable => LINEARIZABLE,
-            Self::LostWithDisks => Never("it takes deaths at just the wrong time"),
+            Self::LostWithDisks => Never("needs precisely timed permanent failures"),
             Self::BroughtTooLate => Never(
-                "it takes a node that is behind the ring, acknowledges a write alone, and hands it over late",
+                "needs a node on an old ring that acknowledges a write alone and hands it over late",
             ),
             Self::JointRing
             | Self::FinalRing
@@ -204,17 +204,17 @@ impl Sometimes {
     }
 }
 
-/// Why no sweep is asked whether a read asked twice.
+/// The exemption for reads that are retried because a tombstone may have been purged.
 const OUTLASTS: When = Never(
-    "it takes a read that goes on while a tombstone is collected, or an owner that lacks a value older than that",
+    "needs a read in flight during a tombstone purge, or a replica that lacks a value older than the purge",
 );
 
-/// Why no sweep is asked whether leftovers were forgotten.
+/// The exemption for dropping the leftover records of a regained slot.
 const GOT_BACK: When = Never(
-    "it takes a node that lost a slot, gets it back, and finds that its owners have collected a tombstone since",
+    "needs a node that loses a slot and regains it after its replicas have purged a tombstone",
 );
 
-/// At which levels a branch of a node is taken.
+/// Returns the condition under which a sweep must reach a counted path.
 fn when_noted(note: Note) -> When {
     match note {
         Note::VersionsTimedOut | Note::VersionsHedged => LINEARIZABLE,
@@ -223,15 +223,15 @@ fn when_noted(note: Note) -> When {
         Note::WriteReissued => REISSUED,
         Note::SessionBehind => SESSION,
         Note::NotOwner => Never(
-            "only a late record of anti-entropy bypasses the fence, and that after a change of the ring",
+            "only an anti-entropy record that is delayed past a ring change bypasses the fence",
         ),
         Note::SessionStale => Never(
-            "some owner has what a session saw; a coordinator that is behind the ring hardly ever misses that one",
+            "some replica has the session's version, and even a coordinator on an old ring rarely misses it",
         ),
         Note::LeftoversForgotten => GOT_BACK,
-        Note::GossipRefused => Never(
-            "it takes a message that SWIM does not expect, which is rare: some sweeps of 400 seeds have none",
-        ),
+        Note::GossipRefused => {
+            Never("needs a message that SWIM does not expect; some sweeps of 400 seeds have none")
+        }
         Note::Busy
         | Note::ClockRefused
         | Note::ClockJumped
@@ -276,7 +276,7 @@ fn when_noted(note: Note) -> When {
     }
 }
 
-/// What no sweep is asked for, and why not: the names of branches and events, with the reasons.
+/// Returns the paths and events that are exempt from coverage assertions, with the reasons.
 pub fn never() -> Vec<(&'static str, &'static str)> {
     let notes = Note::VARIANTS.iter().map(|note| (note.name(), when_noted(*note)));
     let events = Sometimes::VARIANTS.iter().map(|event| (event.into(), event.when()));
@@ -287,7 +287,7 @@ pub fn never() -> Vec<(&'static str, &'static str)> {
     notes.chain(events).filter_map(reason).collect()
 }
 
-/// What a sweep must have seen. Where clients use one level only, what happens at others only is left out.
+/// Returns the coverage assertions of a sweep. If clients use only one level, omits those that need another.
 pub fn gates(only: Option<Level>) -> Vec<Gate> {
     let is_used = |level: &Level| only.is_none_or(|only| only == *level);
     let is_asked = |when: When| match when {
@@ -301,7 +301,7 @@ pub fn gates(only: Option<Level>) -> Vec<Gate> {
         for kind in ["put", "delete", "get"] {
             gates.push(Gate::new(Topic::Operation, name(kind, "ok")));
         }
-        // To a coordinator a tombstone is a value like any other.
+        // A coordinator treats a tombstone like any other value, so either timeout suffices.
         let writes = ["put", "delete"].map(|kind| Cow::Owned(name(kind, "timeout")));
         gates.push(Gate { topic: Topic::Operation, any_of: writes.into() });
         gates.push(Gate::new(Topic::Operation, name("get", "timeout")));

@@ -1,4 +1,4 @@
-//! A simulated machine's disk: the journal's side of what the harness gives it.
+//! The journal's disk traits, implemented on the harness's simulated disk.
 
 use std::io;
 
@@ -8,7 +8,7 @@ use kv::journal::disk::{Disk, DiskFile};
 #[derive(Clone, Debug, Default)]
 pub struct SimDisk(pub harness::disk::Disk);
 
-/// A file of a simulated disk.
+/// A file on a simulated disk.
 #[derive(Clone, Debug)]
 pub struct SimFile(pub harness::disk::File);
 

@@ -1,5 +1,5 @@
-//! The nodes' journals: those of `kv`, unchanged, on the harness's simulated disks. A node's process does with it what
-//! the server's thread for it does.
+//! The journal of `kv`, unchanged, on the harness's simulated disks. It is driven the way the server's writer thread
+//! drives it.
 
 use harness::{
     disk::Disk,
@@ -20,32 +20,32 @@ use serde::{Deserialize, Serialize};
 
 use super::disk::SimDisk;
 
-/// The nodes' journals, and what goes wrong with their disks.
+/// The journal settings and disk faults of a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JournalSpec {
-    /// The pages of a segment: with few of them, segments are cleaned and used again all the time.
+    /// The number of pages in a segment. Small segments are compacted and recycled constantly.
     pub segment_pages: u32,
-    /// The bytes of a disk's sector, of which each is written by itself.
+    /// The sector size in bytes. Each sector is written independently.
     pub sector_bytes: u32,
-    /// So many syncs fail at most.
+    /// The maximum number of failed fsyncs.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub sync_fails: u32,
-    /// One in so many syncs fails, as long as any may. By default one in 200.
+    /// One in this many fsyncs fails, until `sync_fails` is reached. The default is 200.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sync_fails_one_in: Option<u32>,
-    /// So many starts are cut off by a loss of power at most.
+    /// The maximum number of starts that a power failure interrupts.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub cut_starts: u32,
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde asks for it")]
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde requires a reference")]
 fn is_zero(number: &u32) -> bool {
     *number == 0
 }
 
 impl JournalSpec {
-    /// The same, as the harness has it.
+    /// Returns the disk settings for the harness.
     pub fn disks(&self) -> Disks {
         Disks {
             sector_bytes: self.sector_bytes as usize,
@@ -55,23 +55,23 @@ impl JournalSpec {
         }
     }
 
-    /// How many syncs fail at most, and one in how many does.
+    /// Returns the maximum number of failed fsyncs, and the N of their one-in-N rate.
     pub fn failing_syncs(&self) -> (u32, u32) {
         (self.sync_fails, self.disks().sync_fails_one_in)
     }
 
-    /// The same, as a journal has it.
+    /// Returns the settings for the journal.
     pub fn settings(&self) -> Settings {
         Settings { segment_bytes: u64::from(self.segment_pages) * PAGE as u64 }
     }
 
-    /// Whether its numbers make sense.
+    /// Validates the settings.
     ///
     /// # Errors
     ///
-    /// What makes none.
+    /// A setting is out of range.
     pub fn check(&self) -> Sense {
-        // One for its head, and two for batches: with one alone, cleaning takes as much as it frees.
+        // One page for the header and two for batches. With only one, compaction uses as much space as it frees.
         within("cluster.journal.segment_pages", self.segment_pages, 3..=1_024)?;
         within("cluster.journal.sector_bytes", self.sector_bytes, 8..=4_096)?;
         within("cluster.journal.sync_fails_one_in", self.disks().sync_fails_one_in, 1..=1_000_000)?;
@@ -82,11 +82,11 @@ impl JournalSpec {
     }
 }
 
-/// A journal that is open.
+/// An open journal.
 struct StoreJournal {
     log: Log<SimDisk>,
     pending: Pending,
-    /// All records of the oldest segment that count are among what is written next.
+    /// Whether the next write includes all remaining live records of the oldest segment.
     is_cleaned: bool,
     counted: Counts,
 }
@@ -95,7 +95,7 @@ struct StoreJournal {
 ///
 /// # Errors
 ///
-/// It cannot be opened.
+/// The disk failed, or the journal is corrupt.
 pub fn open(
     spec: &JournalSpec,
     node: u32,
@@ -128,7 +128,7 @@ pub fn open(
     Ok(Opened { journal: Box::new(journal), entries, mark })
 }
 
-/// Whether two rows of entries leave a node with the same.
+/// Returns whether two sequences of entries recover to the same state.
 pub fn says_the_same(found: &[Entry], appended: &[Entry]) -> bool {
     let replay = |entries: &[Entry]| Recovered::replay(entries.iter().cloned());
     replay(found) == replay(appended)

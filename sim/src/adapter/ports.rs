@@ -1,4 +1,4 @@
-//! The ports of a simulated node: the store's side of what the harness gives it.
+//! A node's [`Ports`], implemented on the harness's I/O.
 
 use std::cell::RefCell;
 
@@ -13,20 +13,20 @@ use kv::{
     node::{Alarm, Outbox, Ports, Position},
 };
 
-/// A node's ports.
+/// The ports of a simulated node.
 pub struct SimPorts<S: System> {
     io: Io<S>,
-    /// The boxes of messages that arrived: the next ones leave in them, while they are in the processor's cache.
+    /// The boxes of received messages. Outgoing messages reuse them while they are still in the CPU cache.
     spare: RefCell<Vec<S::Message>>,
 }
 
 impl<S: System<Message = Box<Message>>> SimPorts<S> {
-    /// The ports of a node that has this way to the world.
+    /// Creates the ports on a node's I/O handle.
     pub fn new(io: Io<S>) -> Self {
         Self { io, spare: RefCell::default() }
     }
 
-    /// Takes a message out of its box.
+    /// Unboxes a message, and keeps the box for reuse.
     #[inline]
     pub fn unpack(&self, mut boxed: Box<Message>) -> Message {
         let nothing = Message { epoch: Epoch(0), body: Body::Gossip(Vec::new()) };

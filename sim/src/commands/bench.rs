@@ -1,7 +1,7 @@
-//! The simulation's speed, beside that of the runtime alone.
+//! `cargo sim bench`: the speed of the simulation, compared with the bare runtime.
 //!
-//! Both deliver equally many messages, in turns, on one thread, measured in CPU time: on a machine that others use too,
-//! only the ratio means something, and of some turns the middle one.
+//! Both deliver the same number of messages, in alternating rounds on one thread, measured in CPU time. On a shared
+//! machine only the median ratio is meaningful.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -17,14 +17,14 @@ use serde_json::json;
 
 use crate::{generate, runner::nodes::run};
 
-/// Turns of both.
+/// The number of rounds.
 const TURNS: u64 = 9;
-/// Runs of the standard scenario in each turn: enough for most of a second of CPU time.
+/// The runs of the standard scenario per round: almost a second of CPU time.
 const RUNS: u64 = 100;
 /// The tag of the bare loop's messages.
 const TAG: u64 = 1;
 
-/// What a turn took.
+/// The measurements of one round.
 struct Turn {
     messages: u64,
     simulated: Duration,
@@ -32,7 +32,8 @@ struct Turn {
     bare_cpu: Duration,
 }
 
-/// Measures and prints. The scenario must hold, or the figures are worth nothing.
+/// Runs the benchmark and prints the result. Fails if the scenario violates a property, which would invalidate the
+/// figures.
 pub fn command(as_json: bool) -> Result<bool> {
     let turns = measure()?;
     let rate = |count: f64, cpu: Duration| count / cpu.as_secs_f64();
@@ -66,11 +67,10 @@ pub fn command(as_json: bool) -> Result<bool> {
     text::print(&table.to_string())?;
     text::print(&format!("ratio of the rates: {ratio:.2}"))?;
     text::print(&format!("simulated seconds per CPU second: {simulated:.0}"))?;
-    text::print(&format!("medians of {TURNS} turns, {messages} messages each way"))?;
+    text::print(&format!("medians of {TURNS} rounds, {messages} messages per benchmark"))?;
     Ok(true)
 }
 
-/// The middle one.
 fn median(mut all: Vec<f64>) -> f64 {
     all.sort_by(f64::total_cmp);
     all[all.len() / 2]
@@ -82,7 +82,7 @@ fn measure() -> Result<Vec<Turn>> {
     thread.join().map_err(|_| anyhow::anyhow!("the measurement panicked"))?
 }
 
-/// The standard scenario with the seeds from one on, and then the bare loop.
+/// Measures the standard scenario on consecutive seeds starting at `from`, and then the bare loop.
 fn measure_once(from: u64) -> Result<Turn> {
     let mut tally = Tally::default();
     let mut simulated_us = 0;
@@ -102,7 +102,7 @@ fn measure_once(from: u64) -> Result<Turn> {
     Ok(Turn { messages, simulated: Duration::from_micros(simulated_us), cpu, bare_cpu })
 }
 
-/// Two nodes, one that sends and one that receives.
+/// Sends messages from one bare madsim node to another.
 fn bare_loop(messages: u64) -> Result<()> {
     let runtime = Runtime::with_seed_and_config(0, madsim::Config::default());
     let from: SocketAddr = "10.0.0.1:1".parse()?;
@@ -120,7 +120,7 @@ fn bare_loop(messages: u64) -> Result<()> {
         });
         let sending = sender.spawn(async move {
             let endpoint = Endpoint::bind(from).await?;
-            // The receiver is bound before the first message arrives.
+            // Let the receiver bind before the first message arrives.
             madsim::time::sleep(Duration::from_secs(1)).await;
             for _ in 0..messages {
                 endpoint.send_to(to, TAG, &[0; 40]).await?;

@@ -1,4 +1,4 @@
-//! The seeds that failed, kept with the date and the commit: a seed means something else in other code.
+//! The log of failed seeds. Each has its date and commit, because a seed means something else in other code.
 
 use std::{
     fs::OpenOptions,
@@ -11,14 +11,14 @@ use std::{
 use anyhow::{Context as _, Result};
 use harness::sweep::Failed;
 
-/// The folder of a package of this workspace. Cargo names the one that it runs: the workspace may have been copied or moved
-/// since this was built.
+/// Returns the directory of a package of this workspace. Prefers the path that Cargo sets at run time, because the
+/// workspace may have been copied or moved since the build.
 fn package() -> PathBuf {
     let run = std::env::var_os("CARGO_MANIFEST_DIR");
     run.map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from)
 }
 
-/// The commit of the code that runs, in words. None: there is no git.
+/// Describes the current commit. Returns `None` if git is unavailable.
 pub(crate) fn commit() -> Option<String> {
     let git = |arguments: &[&str]| {
         Command::new("git").arg("-C").arg(package()).args(arguments).output().ok()
@@ -26,38 +26,38 @@ pub(crate) fn commit() -> Option<String> {
     let last = git(&["log", "-1", "--format=%h of %cs"]).filter(|said| said.status.success())?;
     let last = String::from_utf8(last.stdout).ok()?;
     let is_changed = git(&["diff", "--quiet", "HEAD"]).is_some_and(|said| !said.status.success());
-    let since = if is_changed { ", and what was changed since" } else { "" };
+    let since = if is_changed { ", with uncommitted changes" } else { "" };
     Some(format!("commit {}{since}", last.trim()))
 }
 
-/// A file in the folder for failures, which is in the workspace's folder for what is built.
+/// Returns the path of a file in the workspace's `target/shrunk` directory.
 ///
 /// # Errors
 ///
-/// The folder cannot be made.
+/// The directory cannot be created.
 pub fn file(name: &str) -> Result<PathBuf> {
     let package = package();
-    let root = package.parent().context("the package is in a workspace")?;
+    let root = package.parent().context("the package directory has no parent")?;
     let folder = root.join("target/shrunk");
     std::fs::create_dir_all(&folder)
-        .with_context(|| format!("{} cannot be made", folder.display()))?;
+        .with_context(|| format!("cannot create {}", folder.display()))?;
     let path = folder.join(name);
-    // Short, where the reader is in the workspace.
+    // Prefer a relative path if the current directory contains the file.
     let here = std::env::current_dir().ok();
     let short = here.and_then(|here| path.strip_prefix(here).map(Path::to_path_buf).ok());
     Ok(short.unwrap_or(path))
 }
 
-/// The command that replays a seed of a sweep with these flags.
+/// Returns the command that replays a seed of a sweep with these flags.
 pub fn replay(seed: u64, flags: &str) -> String {
     format!("cargo sim replay --seed {seed}{flags}")
 }
 
-/// Appends a line for each seed to a list: the time, the commit, the property and the command, with tabs between them.
+/// Appends a tab-separated line for each failed seed: time, commit, property and replay command.
 ///
 /// # Errors
 ///
-/// The list cannot be written.
+/// The file cannot be written.
 pub fn keep(list: &Path, all: &[Failed], flags: &str, now: SystemTime) -> Result<()> {
     let now = humantime::format_rfc3339_seconds(now);
     let commit = commit().unwrap_or_else(|| "no commit".into());
@@ -67,7 +67,7 @@ pub fn keep(list: &Path, all: &[Failed], flags: &str, now: SystemTime) -> Result
     let lines: String = all.iter().map(line).collect();
     let file = OpenOptions::new().create(true).append(true).open(list);
     let written = file.and_then(|mut file| file.write_all(lines.as_bytes()));
-    written.with_context(|| format!("{} cannot be written", list.display()))
+    written.with_context(|| format!("cannot write {}", list.display()))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What fuzzers run here: whole clusters, and files of scenarios. Stable Rust replays the corpora.
+//! The fuzz targets for clusters and scenario files. Stable Rust replays their corpora.
 
 use std::time::Duration;
 
@@ -11,41 +11,40 @@ use crate::{
     scenario::Scenario,
 };
 
-/// A target's body.
+/// The body of a fuzz target.
 pub type Body = fn(&[u8]);
 
 /// All targets by name.
 pub const TARGETS: [(&str, Body); 2] = [("cluster", cluster), ("scenario", scenario)];
 
-/// For how long an input that fails is made smaller.
+/// The time budget for shrinking a failing input.
 const SHRINK_FOR: Duration = Duration::from_secs(60);
 
-/// Operations of clients, faults and ring changes, of which each byte decides a little: the store keeps its promises.
+/// Decodes client operations, faults and ring changes from the input, runs them, and checks the properties.
 ///
 /// # Panics
 ///
-/// Where it does not, after it wrote the smallest scenario to a file, and told its story.
+/// If a property is violated, after saving the shrunk scenario and printing its story.
 pub fn cluster(input: &[u8]) {
     let Some(scenario) = from_bytes::scenario(input) else { return };
-    // A fresh thread: what one does must not depend on what ran before it.
+    // Use a fresh thread, so that the run does not depend on earlier ones.
     let run = || run_caught(&scenario, false).violation;
     let ran = std::thread::scope(|scope| scope.spawn(run).join());
     let Ok(None) = ran else {
         let budget = Budget { time: SHRINK_FOR, jobs: 1 };
         let told = shrink::command(World::Node, &scenario, budget, None, false);
-        panic!("the scenario of this input fails, and {told:?}");
+        panic!("this input violates a property; shrinking returned {told:?}");
     };
 }
 
-/// A text is a scenario, or is refused: one that is read is written as a text that says the same.
+/// Checks that any text that parses as a scenario survives a round trip.
 ///
 /// # Panics
 ///
-/// Where it says something else.
+/// If the round trip changes the scenario.
 pub fn scenario(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let Ok(scenario) = Scenario::parse(text) else { return };
-    let again =
-        Scenario::parse(&scenario.text()).expect("a scenario that was read can be read again");
+    let again = Scenario::parse(&scenario.text()).expect("a serialized scenario parses");
     assert_eq!(again, scenario);
 }

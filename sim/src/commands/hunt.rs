@@ -1,4 +1,4 @@
-//! `cargo sim hunt`: a search that learns from what it saw.
+//! `cargo sim hunt`: coverage-guided search.
 
 use anyhow::{Context as _, Result};
 use harness::{
@@ -17,18 +17,18 @@ use crate::{
     system::Store,
 };
 
-/// Hunts, and shrinks the first scenario that fails. Whether nothing does.
+/// Runs a hunt and shrinks the first failing scenario. Returns whether all scenarios passed.
 ///
 /// # Errors
 ///
-/// The smallest scenario cannot be written.
+/// The shrunk scenario cannot be written.
 pub fn command(what: Hunt, budget: Budget, json: bool) -> Result<bool> {
     let bar = if json { ProgressBar::hidden() } else { ProgressBar::new(what.runs) };
     let style = "{elapsed_precise} {wide_bar} {pos}/{len} runs, {msg}";
-    bar.set_style(ProgressStyle::with_template(style).context("the progress bar's template")?);
+    bar.set_style(ProgressStyle::with_template(style).context("invalid progress bar template")?);
     let hunted = hunt::<Store>(what, focus::scenario, run_caught, |runs, seen| {
         bar.set_position(runs);
-        bar.set_message(format!("{seen} things seen"));
+        bar.set_message(format!("{seen} features covered"));
     });
     bar.finish_and_clear();
     let cpu_s = hunted.cpu.as_secs_f64();
@@ -49,7 +49,7 @@ pub fn command(what: Hunt, budget: Budget, json: bool) -> Result<bool> {
         return Ok(hunted.failed.is_none());
     }
     text::print(&format!(
-        "{} scenarios in {cpu_s:.1} s of CPU; they showed {} different things",
+        "{} scenarios in {cpu_s:.1} s of CPU; {} features covered",
         hunted.runs,
         hunted.kept.len(),
     ))?;

@@ -1,4 +1,4 @@
-//! `cargo sim shrink`: a scenario that fails, as small as it can be.
+//! `cargo sim shrink`: minimizes a failing scenario.
 
 use std::{
     hash::BuildHasher as _,
@@ -22,10 +22,10 @@ use crate::{
     system::Store,
 };
 
-/// How often the clock beside the progress moves.
+/// The refresh interval of the progress bar.
 const TICK: Duration = Duration::from_millis(200);
 
-/// Shrinks a scenario, writes the smallest one to a file, and tells its story. Whether nothing is violated.
+/// Shrinks a scenario, saves the result, and prints its story. Returns true if the scenario violates nothing.
 ///
 /// # Errors
 ///
@@ -40,7 +40,7 @@ pub fn command(
     let save = save.map_or_else(|| failed_seeds::file(&file_name(scenario)), Ok)?;
     let bar = if json { ProgressBar::hidden() } else { ProgressBar::new_spinner() };
     let style = ProgressStyle::with_template("{elapsed_precise} {spinner} shrinking: {wide_msg}");
-    bar.set_style(style.context("the progress bar's template")?);
+    bar.set_style(style.context("invalid progress bar template")?);
     bar.enable_steady_tick(TICK);
     let commit =
         failed_seeds::commit().map(|commit| format!("// at {commit}\n")).unwrap_or_default();
@@ -49,7 +49,7 @@ pub fn command(
         budget,
         |of, keep| world.run(of, keep),
         |shrunk| {
-            // Whenever it is stopped, the best so far is kept.
+            // Save the best result so far, in case the process is interrupted.
             let _ = file::replace(&save, &file(shrunk, &commit));
             let (runs, size) = (count(shrunk.runs, "run"), size(&shrunk.scenario));
             bar.set_message(format!("{runs}, {size}; the smallest is in {}", save.display()));
@@ -57,7 +57,7 @@ pub fn command(
     );
     bar.finish_and_clear();
     let Some(shrunk) = shrunk else {
-        text::tell("nothing is violated: there is nothing to shrink");
+        text::tell("no property is violated: nothing to shrink");
         if json {
             text::print(r#"{ "violation": null }"#)?;
         }
@@ -81,7 +81,7 @@ pub fn command(
     Ok(false)
 }
 
-/// What is kept of a scenario that fails: what it violates, and in which code.
+/// Returns the file contents for a shrunk scenario, with its violation and commit as comments.
 fn file(shrunk: &Shrunk<Scenario>, commit: &str) -> String {
     let violation = shrunk.violation.to_string().replace(['\n', '\r'], " ");
     format!("// {violation}\n{commit}{}\n", shrunk.scenario.text())
@@ -93,19 +93,19 @@ fn told(world: World, scenario: &Scenario, shrunk: &Shrunk<Scenario>, save: &Pat
         size(scenario),
         size(&shrunk.scenario),
         count(shrunk.runs, "run"),
-        if shrunk.is_done { "nothing more can be taken away" } else { "time is up" },
+        if shrunk.is_done { "nothing more can be removed" } else { "time budget exhausted" },
         world.flag(),
         save.display()
     )
 }
 
-/// A seed has many scenarios: plain and focused ones, and others with each flag of a sweep.
+/// Returns a file name that includes a digest, because focus and sweep flags give one seed many scenarios.
 fn file_name(scenario: &Scenario) -> String {
     let digest = FxBuildHasher.hash_one(scenario.text()) >> 40;
     format!("seed-{}-{digest:06x}.ron", scenario.seed)
 }
 
-/// How large a scenario is, in words.
+/// Describes the size of a scenario.
 fn size(scenario: &Scenario) -> String {
     let parts = [
         count(scenario.operations.len(), "operation"),

@@ -1,5 +1,5 @@
-//! What membership and comparisons cost as a cluster grows: the messages and bytes of nodes that hold records
-//! and serve nobody, counted in the simulation.
+//! `cargo sim cost`: the background traffic of failure detection, clock probes and anti-entropy as a cluster grows.
+//! Counts the messages and bytes of simulated nodes that hold records but serve no clients.
 
 use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
 
@@ -23,21 +23,21 @@ use crate::{
     scenario::{Action, Cluster, Operation, Scenario, World},
 };
 
-/// The sizes that are measured.
+/// The cluster sizes to measure.
 const SIZES: [u32; 4] = [3, 10, 30, 100];
-/// R.
 const REPLICATION: usize = 3;
-/// The first seconds are left out: nodes that start have more to say.
+/// The initial seconds to skip, because starting nodes send more.
 const WARM_UP_S: u64 = 20;
-/// So many seconds are measured.
+/// The duration of the measurement, in seconds.
 const MEASURED_S: u64 = 60;
-/// Written before the measurement, by so many clients. Each step looks at all records of a shard: more take long.
+/// The number of records written before the measurement. Each step checks all records of a shard, so more would be
+/// slow.
 const RECORDS: u32 = 2_000;
 const CLIENTS: u32 = 20;
-/// With which message a shard begins to compare with a peer.
+/// The kind of message that starts an anti-entropy session.
 const COMPARISON: &str = "compare";
 
-/// Counts messages and their bytes, by kind, from some time on.
+/// A counter of messages and bytes, by kind of message.
 #[derive(Clone, Debug, Default)]
 pub struct Meter {
     from_us: u64,
@@ -46,12 +46,12 @@ pub struct Meter {
 }
 
 impl Meter {
-    /// A meter that counts from so many microseconds of a run on.
+    /// Creates a meter that starts counting `from_us` microseconds into a run.
     pub fn new(from_us: u64) -> Self {
         Self { from_us, ..Self::default() }
     }
 
-    /// A message leaves a node.
+    /// Counts a message that was sent at time `at`.
     pub fn count(&mut self, at: u64, message: &Message) {
         if at < self.from_us {
             return;
@@ -63,13 +63,13 @@ impl Meter {
         *bytes += self.buffer.len() as u64;
     }
 
-    /// How many messages there were of each kind, and how many bytes.
+    /// Returns the number of messages and bytes of each kind.
     pub fn counts(&self) -> &BTreeMap<&'static str, (u64, u64)> {
         &self.counts
     }
 }
 
-/// What the messages of a kind are for.
+/// Returns the mechanism that a kind of message belongs to.
 fn purpose(kind: &str) -> &'static str {
     match kind {
         "gossip" => "detector",
@@ -81,18 +81,18 @@ fn purpose(kind: &str) -> &'static str {
     }
 }
 
-/// The records that the cluster gets.
+/// Returns the writes that populate the cluster.
 fn writes(nodes: u32) -> Vec<Operation> {
     let write = |number: u32| {
         let action = Action::Put(format!("key{number}"), "v".into(), Level::All);
-        // Before, the nodes' clocks are not compared yet.
+        // Wait until the nodes have compared their clocks.
         let after_us = if number < CLIENTS { 5_000_000 } else { 0 };
         Operation { client: number % CLIENTS, after_us, node: number % nodes + 1, action }
     };
     (0..RECORDS).map(write).collect()
 }
 
-/// A cluster that nobody uses once it has its records.
+/// Returns a scenario whose cluster is idle after its initial writes.
 pub fn idle(nodes: u32) -> Scenario {
     let usual = Link { latency_us: (200, 1_000), loss: 0, duplicate: 0, reorder: 0 };
     Scenario {
@@ -126,17 +126,17 @@ pub fn idle(nodes: u32) -> Scenario {
     }
 }
 
-/// What a node sends for a purpose, per second.
+/// One node's traffic per second for one mechanism.
 #[derive(Clone, Copy, Debug, Default)]
 struct Rate {
     messages: f64,
     bytes: f64,
 }
 
-/// What was measured of a cluster.
+/// The measurements for one cluster size.
 struct Measured {
     rates: BTreeMap<&'static str, Rate>,
-    /// Bytes of all messages of a comparison of a shard with a replica that is equal.
+    /// The total bytes of one anti-entropy session between equal replicas of a shard.
     comparison: f64,
     cpu: f64,
 }
@@ -157,7 +157,7 @@ fn measure(nodes: u32) -> Result<Measured> {
     anyhow::ensure!(failed.is_none(), "an idle cluster of {nodes} nodes failed: {failed:?}");
     let mut rates: BTreeMap<&'static str, Rate> = BTreeMap::new();
     let comparisons = counts.get(COMPARISON).map_or(0, |(messages, _)| *messages);
-    anyhow::ensure!(comparisons > 0, "{nodes} nodes compared nothing");
+    anyhow::ensure!(comparisons > 0, "a cluster of {nodes} nodes ran no anti-entropy");
     let node_seconds = f64::from(nodes) * MEASURED_S as f64;
     for (kind, (messages, bytes)) in counts {
         let rate = rates.entry(purpose(kind)).or_default();
@@ -168,7 +168,7 @@ fn measure(nodes: u32) -> Result<Measured> {
     Ok(Measured { rates, comparison, cpu })
 }
 
-/// Measures and prints.
+/// Runs the measurements and prints the results.
 pub fn command(as_json: bool) -> Result<bool> {
     let mut table = Table::new();
     table.load_style(UTF8_BORDERS_ONLY);
@@ -204,11 +204,11 @@ pub fn command(as_json: bool) -> Result<bool> {
     }
     table.column_iter_mut().for_each(|column| column.set_cell_alignment(CellAlignment::Right));
     text::print(&format!(
-        "Sent per node and second by a cluster that holds {RECORDS} records and that nobody uses, R = {REPLICATION}"
+        "Traffic per node and second in an idle cluster with {RECORDS} records, R = {REPLICATION}"
     ))?;
     text::print(&table.to_string())?;
     text::print(&format!(
-        "A shard and an equal replica compare all that they share in {most:.0} bytes at most."
+        "Anti-entropy between equal replicas of a shard takes at most {most:.0} bytes per session."
     ))?;
     Ok(true)
 }

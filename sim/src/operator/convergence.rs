@@ -1,4 +1,4 @@
-//! When the store has converged, and what it is asked then.
+//! Convergence detection, and the auditor's final requests.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -12,28 +12,28 @@ use crate::{
     system::{Done, Store, inspect},
 };
 
-/// Keys that the auditor reads at most.
+/// The maximum number of keys that the auditor reads.
 const AUDITED_KEYS: usize = 12;
 
 impl StoreOperator {
-    /// Why the cluster has not converged, if it has not.
+    /// Returns why the cluster has not converged, or `None` if it has.
     pub(super) fn what_is_missing(&mut self, hosts: &Hosts<Store>) -> Option<String> {
-        // It may have something to hand over, though it is no member any more.
+        // Even a former member may have records to hand over.
         let is_away = |node: &u32| hosts.node(*node).is_none();
         if let Some(node) = hosts.that_go_on().find(is_away) {
-            return Some(format!("n{node} is to start again"));
+            return Some(format!("n{node} has not restarted"));
         }
         let seems_dead = self.who_seems_dead(hosts);
         let ring = self.current();
         if !self.is_done() {
-            let joint = if ring.is_joint() { "joint" } else { "not the last" };
-            return Some(format!("the ring {} is {joint}", ring.epoch()));
+            let joint = if ring.is_joint() { "joint" } else { "not the last: changes are pending" };
+            return Some(format!("ring {} is {joint}", ring.epoch()));
         }
         for node in ring.members().keys() {
             if let Some((hints, late)) = inspect(hosts, *node, |node| node.hints())
                 && hints + late > 0
             {
-                return Some(format!("{node} keeps {hints} hints, and may keep {late} more"));
+                return Some(format!("{node} has {hints} hints, and may store {late} more"));
             }
             match inspect(hosts, *node, |node| (node.oldest_epoch(), node.moving())) {
                 Some((epoch, _)) if epoch != ring.epoch() => {
@@ -43,18 +43,18 @@ impl StoreOperator {
                 Some((_, (pulls, gives))) => {
                     return Some(format!("{node} has {pulls} slots to pull, {gives} to hand over"));
                 }
-                None => return Some(format!("{node} does not run")),
+                None => return Some(format!("{node} is not running")),
             }
         }
         let stranded = self.stranded(hosts);
         let mut left = self.left_and_running(hosts);
         if let Some((node, _)) = left.find(|(node, _)| !stranded.contains(node)) {
-            return Some(format!("{node} is no member, and was not released"));
+            return Some(format!("{node} is no longer a member but has not been released"));
         }
         seems_dead.or_else(|| evidence::difference(hosts, ring, |_| true))
     }
 
-    /// Nodes that run and are no members any more, with the rings that they know.
+    /// Returns the former members that are still running, with their rings.
     fn left_and_running<'a>(
         &'a self,
         hosts: &'a Hosts<Store>,
@@ -64,8 +64,8 @@ impl StoreOperator {
         rings.filter_map(|node| inspect(hosts, node, |n| n.ring()).map(|ring| (node, ring)))
     }
 
-    /// Those of them that heard of nothing until all whom they knew had gone: they find nobody any more, and
-    /// what they alone hold is lost.
+    /// Returns the running former members whose known peers have all gone. They cannot reach the cluster, so any record
+    /// that only they hold is lost.
     pub(super) fn stranded(&self, hosts: &Hosts<Store>) -> BTreeSet<NodeId> {
         let runs = |node: &NodeId| hosts.node(node.0).is_some();
         let is_alone = |(node, ring): &(NodeId, Arc<Ring>)| {
@@ -74,9 +74,8 @@ impl StoreOperator {
         self.left_and_running(hosts).filter(is_alone).map(|(node, _)| node).collect()
     }
 
-    /// A member that another one took for dead or suspect whenever it was looked at in this phase, if they look
-    /// at each other at all. That nobody suspects anybody at a moment is not to be had from many nodes on a
-    /// network that loses messages.
+    /// Describes a member that some peer has considered dead or suspect at every poll in this phase. Returns `None` if
+    /// failure detection is off. A large cluster on a lossy network may never be free of suspicion at a single instant.
     fn who_seems_dead(&mut self, hosts: &Hosts<Store>) -> Option<String> {
         if !self.detects {
             return None;
@@ -93,14 +92,15 @@ impl StoreOperator {
                 if seems == Health::Alive {
                     seen.insert(other, ());
                 } else if missed.is_none() && seen.get(other).is_none() {
-                    missed = Some(format!("{node} takes {other} for {seems:?}"));
+                    missed = Some(format!("{node} reports {other} as {seems:?}"));
                 }
             }
         }
         missed
     }
 
-    /// The auditor writes through each of these nodes, and reads keys through each at one of the levels.
+    /// Returns the auditor's requests: a write through each selected node, and reads of the keys through each at one of
+    /// the levels.
     pub(super) fn questions(
         &self,
         history: &[Done],

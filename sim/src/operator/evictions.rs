@@ -1,4 +1,4 @@
-//! Which dead members the cluster evicts without an operator.
+//! Predicts which dead members the cluster evicts without an operator.
 
 use std::collections::BTreeSet;
 
@@ -7,8 +7,8 @@ use kv::core::{
     types::NodeId,
 };
 
-/// Whether the members evict who died, as far as the ring goes: there is one more than R who could take over,
-/// and enough are left who have what the dead held.
+/// Returns whether the ring allows automatic eviction of the dead members: it has more than R members to take over
+/// their slots, and enough replicas of their data survive.
 pub(super) fn can_evict(ring: &Ring, died: &BTreeSet<NodeId>) -> bool {
     let stay = ring.members().values().filter(|member| member.state.is_new()).count();
     let enough_left = || {
@@ -20,7 +20,7 @@ pub(super) fn can_evict(ring: &Ring, died: &BTreeSet<NodeId>) -> bool {
     stay > ring.replication() && enough_left()
 }
 
-/// Whether a change evicts a joiner. Members drop a dead one themselves, even where they evict no member.
+/// Returns whether a change evicts a joiner. Members drop a dead joiner themselves, even if automatic eviction is off.
 pub(super) fn is_joiner(ring: &Ring, change: &Change) -> bool {
     matches!(change, Change::Evict(id) if ring.states().get(*id) == Some(MemberState::Joining))
 }

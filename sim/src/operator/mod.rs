@@ -1,5 +1,5 @@
-//! The operators of the simulation: they ask members for changes of the ring, start the processes that
-//! join, and stop those that learn that they are members no more. What is decided the nodes decide.
+//! The simulated operator. It requests ring changes, starts joining processes, and stops those that have been released.
+//! The nodes make all decisions.
 
 mod convergence;
 mod evictions;
@@ -38,65 +38,67 @@ use crate::{
     },
 };
 
-/// How often the operators look, in microseconds.
+/// The interval at which the operator polls the cluster, in microseconds.
 const LOOK_EVERY_US: u64 = 20_000;
-/// How long after it was asked for, a change that does not show is asked for again.
+/// The delay before a change that has not taken effect is requested again, in microseconds.
 const ASK_AGAIN_US: u64 = 300_000;
-/// Evicted processes that join anew in a run, at most.
+/// The maximum number of evicted processes that rejoin in one run.
 const MOST_RETURNS: usize = 8;
-/// How long a process that is to die when it joins lives at most, in microseconds.
+/// The maximum lifetime of a joiner that is marked to die, in microseconds.
 const DOOMED_WITHIN_US: u64 = 300_000;
-/// What nodes answer while others are cut off.
+/// The levels that must remain available while some nodes are cut off.
 const WITHOUT_SOME: [Level; 4] = [Level::One, Level::Session, Level::Quorum, Level::Linearizable];
-/// Processes that join count from here: zero is the first members'.
+/// The first instance id for joiners. The initial members have zero.
 const FIRST_INSTANCE: u64 = 1;
 
-/// A change that is to be made.
+/// A ring change that has not yet taken effect.
 struct Wanted {
-    /// What. A ring to be given up is whichever is joint when it is asked for.
+    /// A cancellation targets the ring that is joint when it is first requested.
     change: Change,
-    /// When it is asked for next, in microseconds of the run.
+    /// The time of the next request, in microseconds since the start of the run.
     at: u64,
     asked: bool,
-    /// It is about a node that died.
+    /// Whether the change evicts a dead node.
     is_dead: bool,
 }
 
-/// The operators.
+/// The simulated operator.
 pub struct StoreOperator {
     first: Arc<Ring>,
-    /// The newest ring that any node has for certain.
+    /// The newest ring that is durable on any node.
     newest: Arc<Ring>,
     wanted: Vec<Wanted>,
-    /// Nodes that die for good, and when.
+    /// The scheduled permanent failures: time and node.
     deaths: Vec<(u64, NodeId)>,
-    /// Processes that die soon after they joined, so many more.
+    /// The number of future joiners that die soon after joining.
     doomed: usize,
-    /// Nodes that died, and those that were told to go: whoever else is evicted was taken for dead.
+    /// The nodes that failed permanently.
     died: BTreeSet<NodeId>,
+    /// The nodes whose removal the operator requested. Any other evicted node was evicted by its peers.
     told_to_go: BTreeSet<NodeId>,
-    /// The addresses of all that were members.
+    /// The addresses of all past and present members.
     addresses: BTreeMap<NodeId, String>,
-    /// Processes that were members at any time.
+    /// The instance ids of all past and present members.
     instances: BTreeSet<u64>,
-    /// Evicted processes that join anew, so many more.
+    /// The number of evicted processes that may still rejoin.
     returns: usize,
-    /// Members evict whom they take for dead, and operators leave them that long to do it.
+    /// Whether members evict dead peers automatically.
     evicts: bool,
+    /// The time that the operator waits for an automatic eviction.
     patience_us: u64,
-    /// When the faults are healed.
+    /// When the faults heal.
     heal_at_us: u64,
     next_instance: u64,
-    /// What could be read of damaged journals, for the processes that come back.
+    /// The records salvaged from corrupt journals, by the instance id of the rejoining process.
     head_starts: BTreeMap<u64, Vec<Entry>>,
-    /// The operators have begun to look.
+    /// Whether polling has started.
     is_looking: bool,
     random: Random,
-    /// What was on each disk that was lost.
+    /// The contents of each lost disk.
     disks_lost: BTreeMap<NodeId, OnDisk>,
-    /// Who took whom for alive since the phase began.
+    /// The peers that each node has seen alive in this phase.
     seen_alive: BTreeMap<NodeId, NodeMap<()>>,
-    /// Whether members look at each other.
+    /// Whether failure detection is on.
     detects: bool,
 }
 
@@ -106,7 +108,7 @@ impl StoreOperator {
         let addresses: Vec<String> = (1..=nodes).map(|n| format!("node{n}:1")).collect();
         let first = Ring::form(&addresses, replication, slots)
             .and_then(|ring| ring.with_limits(scenario.cluster.config.limits))
-            .expect("a scenario's cluster is checked when it is read");
+            .expect("the cluster was validated when the scenario was parsed");
         let first = Arc::new(first);
         let (mut deaths, mut doomed) = (Vec::new(), 0);
         let mut wanted = Vec::new();
@@ -138,7 +140,7 @@ impl StoreOperator {
             let is_dead = matches!(asked.kind, ChangeKind::Kill(_));
             wanted.push(Wanted { change, at, asked: false, is_dead });
         }
-        // Where the members themselves evict who is dead, nobody asks for it until they had the time.
+        // If members evict dead peers automatically, give them time to do so first.
         let config = &scenario.cluster.config;
         let evicts = config.detect_every.0 > 0 && config.evict_after.0 > 0;
         let patience_us = match evicts {
@@ -173,22 +175,22 @@ impl StoreOperator {
         }
     }
 
-    /// The ring that the nodes start with.
+    /// Returns the initial ring.
     pub fn first(&self) -> &Arc<Ring> {
         &self.first
     }
 
-    /// The newest ring that any node has for certain.
+    /// Returns the newest ring that is durable on any node.
     pub fn current(&self) -> &Arc<Ring> {
         &self.newest
     }
 
-    /// Whether all that was wanted is done, and no change is under way.
+    /// Returns whether all requested changes are done and none is in progress.
     pub fn is_done(&self) -> bool {
         self.wanted.is_empty() && self.deaths.is_empty() && !self.newest.is_joint()
     }
 
-    /// Starts those who have become members, and stops those who know that they are members no more.
+    /// Starts new members and stops released ones.
     fn see(&mut self, world: &mut World<Store>) {
         for node in world.hosts.nodes().map(NodeId) {
             if inspect(&world.hosts, node, |n| n.is_released()) == Some(true) {
@@ -222,7 +224,7 @@ impl StoreOperator {
         }
     }
 
-    /// A process that joined dies, mostly before it has all that it is to have.
+    /// Schedules the death of a joiner, usually before it has pulled all its slots.
     fn dies_soon(&mut self, node: NodeId, now: u64) {
         let at = now + self.random.random_range(0..DOOMED_WITHIN_US);
         self.deaths.push((at, node));
@@ -230,7 +232,7 @@ impl StoreOperator {
         self.wanted.push(Wanted { change, at, asked: false, is_dead: true });
     }
 
-    /// Whoever is gone from a ring without being told to was evicted by its peers.
+    /// Counts automatic evictions: members that left the ring without a request from the operator.
     fn see_who_is_gone(&mut self, ring: &Ring, world: &mut World<Store>) {
         for (id, member) in self.newest.members() {
             self.addresses.entry(*id).or_insert_with(|| member.address.clone());
@@ -245,7 +247,7 @@ impl StoreOperator {
         }
     }
 
-    /// An evicted process that was not told to go joins anew.
+    /// Makes an evicted process rejoin, unless the operator requested its removal.
     fn comes_back(&mut self, node: NodeId, world: &mut World<Store>) {
         if self.told_to_go.contains(&node) || self.returns == 0 {
             return;
@@ -258,7 +260,7 @@ impl StoreOperator {
         self.wanted.push(Wanted { change, at: world.at(), asked: false, is_dead: false });
     }
 
-    /// Asks members for what is wanted, and asks again what does not show.
+    /// Requests the changes that are due, and retries those that have not taken effect.
     fn ask(&mut self, world: &mut World<Store>) {
         let (now, newest, instances) = (world.at(), self.newest.clone(), &self.instances);
         let mut wanted = std::mem::take(&mut self.wanted);
@@ -270,13 +272,13 @@ impl StoreOperator {
             if let Change::Cancel(epoch) = &mut wanted.change
                 && !wanted.asked
             {
-                // It waits for something to be given up.
+                // Wait until there is a change to cancel.
                 if !newest.is_joint() && now < self.heal_at_us {
                     return true;
                 }
                 *epoch = newest.epoch();
             }
-            // Whoever died is to be evicted, even if somebody cancels it.
+            // A dead node must end up evicted, even if its eviction is cancelled.
             let is_done = match &wanted.change {
                 Change::Evict(node) if wanted.is_dead => !newest.members().contains_key(node),
                 Change::Join(joiner) => instances.contains(&joiner.instance),
@@ -288,14 +290,14 @@ impl StoreOperator {
             if newest.reflects(&wanted.change) && wanted.is_dead {
                 return true;
             }
-            // Where the members can evict the dead themselves, nobody does it for them.
+            // Leave the eviction to the members if they can do it themselves.
             let drops_it = self.detects && is_joiner(&newest, &wanted.change);
             if wanted.is_dead && (drops_it || self.evicts && can_evict(&newest, &self.died)) {
                 return true;
             }
             let refused = newest.allows(&wanted.change).err();
             if matches!(refused, Some(ChangeError::Last(_))) && wanted.is_dead {
-                // All the others are to go: that has to be given up first.
+                // All other members are leaving, so that change must be cancelled first.
                 let member = members[self.random.random_range(0..members.len())];
                 world.change(member.0, Change::Cancel(newest.epoch()));
                 wanted.at = now + ASK_AGAIN_US;
@@ -379,8 +381,8 @@ impl Operator<Store> for StoreOperator {
         self.can_do_without(NodeId(node))
     }
 
-    /// As the server does (`kv/src/server/storage/data_dir/mod.rs`): the process asks for a place as another member, and begins with
-    /// the records that can be read.
+    /// Mirrors the server (`kv/src/server/storage/data_dir/mod.rs`): the process rejoins as a new member, starting with
+    /// the salvaged records.
     fn damaged(&mut self, world: &mut World<Store>, node: u32, readable: Vec<Entry>) {
         let id = NodeId(node);
         self.died.insert(id);
@@ -434,7 +436,7 @@ impl Operator<Store> for StoreOperator {
     fn unsettled_without(&mut self, world: &World<Store>, cut_off: &[u32]) -> Option<String> {
         let (hosts, ring) = (&world.hosts, self.current());
         let is_there = |node: &NodeId| !cut_off.contains(&node.0);
-        // While a change waits for those who are cut off, the others serve, and need not be equal.
+        // While a change waits for the cut-off nodes, the others must serve but need not converge.
         let differ = (!ring.is_joint()).then(|| evidence::difference(hosts, ring, is_there));
         differ.flatten()
     }
@@ -455,7 +457,7 @@ impl Operator<Store> for StoreOperator {
         self.newest.members().contains_key(&NodeId(node))
     }
 
-    /// A node that goes and comes is not to go for good.
+    /// Counts the runs in which a flapping node was not evicted.
     fn over(&mut self, world: &mut World<Store>, flapped: &[&FaultKind]) {
         let stays = |node: &u32| self.newest.members().contains_key(&NodeId(*node));
         let all_stay = |kind: &&FaultKind| kind.nodes().iter().all(stays);
@@ -465,14 +467,14 @@ impl Operator<Store> for StoreOperator {
     }
 }
 
-/// What a node's disk has for certain.
+/// Returns the durable versions on a node's disk.
 fn on_disk(world: &World<Store>, id: NodeId) -> Option<OnDisk> {
     let records = newest(&world.hosts.durable_entries(id.0)?);
     Some(records.into_iter().map(|(key, record)| (key, record.version)).collect())
 }
 
 impl StoreOperator {
-    /// What was on each disk that was lost for good, and on those of nodes that find nobody.
+    /// Returns the contents of each permanently lost disk, and of the disks of stranded nodes.
     pub fn disks_lost(&self, world: &World<Store>) -> BTreeMap<NodeId, OnDisk> {
         let stranded = self.stranded(&world.hosts);
         let stranded = stranded.into_iter().filter_map(|node| Some((node, on_disk(world, node)?)));

@@ -1,5 +1,5 @@
-//! Who dies for good, and when. A scenario counts on the members that it has. But peers evict who seems dead to them,
-//! and then the others may not be able to do without one more. So a death waits until they are.
+//! Scheduling of permanent failures. A scenario assumes its planned members, but peers may evict a live node, after
+//! which the cluster may not tolerate another loss. A failure is therefore postponed until it does.
 
 use kv::core::{
     ring::{Change, Member, MemberState, NodeSet, Ring},
@@ -8,11 +8,11 @@ use kv::core::{
 
 use super::{LOOK_EVERY_US, StoreOperator};
 
-/// A death that waits for so long after all was healed is left out, in microseconds.
+/// A failure that is still postponed this long after the faults heal is skipped, in microseconds.
 const WAITS_US: u64 = 10_000_000;
 
 impl StoreOperator {
-    /// Those whose time has come.
+    /// Returns the nodes that fail now, and postpones the failures that the cluster cannot tolerate yet.
     pub(super) fn dead_now(&mut self, now: u64) -> Vec<NodeId> {
         let mut dead = Vec::new();
         for (at, node) in std::mem::take(&mut self.deaths) {
@@ -33,8 +33,8 @@ impl StoreOperator {
         dead
     }
 
-    /// Whether the others have to serve without those who are cut off: not where they could have done so at first, and
-    /// peers have evicted so many since that slots are left without majorities of their owners.
+    /// Returns whether the other nodes must serve without the cut-off ones. They need not if the initial ring allowed
+    /// it but evictions have since left some slot without a reachable majority.
     pub(super) fn must_serve_without(&self, cut_off: &[u32]) -> bool {
         let is_there = |node: &NodeId| !cut_off.contains(&node.0) && !self.died.contains(node);
         let have_majorities = |ring: &Ring| {
@@ -47,7 +47,7 @@ impl StoreOperator {
         have_majorities(&self.newest) || !have_majorities(&self.first)
     }
 
-    /// Whether a majority of the members is left without this one. Who is still joining does not count.
+    /// Returns whether a majority of the active members survives the loss of this node. Joiners do not count.
     pub(super) fn can_do_without(&self, node: NodeId) -> bool {
         let is_active = |member: &Member| member.state == MemberState::Active;
         let members = self.newest.members();
@@ -59,8 +59,7 @@ impl StoreOperator {
         left.count() * 2 > active.count()
     }
 
-    /// Changes when something is asked for that is wanted only because a node dies: that it is evicted, and that a process
-    /// joins in its place.
+    /// Reschedules the changes that depend on a node's death: its eviction, and the join of its replacement.
     fn because_of(&mut self, node: NodeId, change: impl Fn(&mut u64)) {
         let address = self.newest.members().get(&node).map(|member| &member.address);
         for wanted in &mut self.wanted {

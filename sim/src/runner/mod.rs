@@ -1,4 +1,4 @@
-//! What a scenario runs on.
+//! Dispatch to the node simulation or the full-server simulation.
 
 pub mod nodes;
 
@@ -9,7 +9,7 @@ pub use crate::scenario::World;
 use crate::{coverage, scenario::Scenario, servers, system::Verdict};
 
 impl World {
-    /// Leaves out of a scenario what this world has no part for.
+    /// Adapts a scenario to this simulation by removing the parts that it does not support.
     pub fn fit(self, mut scenario: Scenario) -> Scenario {
         match self {
             Self::Node => {
@@ -20,7 +20,8 @@ impl World {
         }
     }
 
-    /// Runs a scenario; a panic is a violated invariant. `keep_text`: keep the log's text, and what a story tells.
+    /// Runs a scenario, and reports a panic as an invariant violation. `keep_text` retains the event log and the events
+    /// for a story.
     pub fn run(self, scenario: &Scenario, keep_text: bool) -> Verdict {
         match self {
             Self::Node => nodes::run_caught(scenario, keep_text),
@@ -28,7 +29,7 @@ impl World {
         }
     }
 
-    /// What a sweep must have seen. Where clients use one level only, what happens at others only is left out.
+    /// Returns the coverage assertions of a sweep. If clients use only one level, omits those that need another.
     pub fn gates(self, only: Option<Level>) -> Vec<Gate> {
         match self {
             Self::Node => coverage::gates(only),
@@ -36,7 +37,7 @@ impl World {
         }
     }
 
-    /// What no sweep is asked for, and why not.
+    /// Returns the events that are exempt from coverage assertions, with the reasons.
     pub fn never(self) -> Vec<(&'static str, &'static str)> {
         match self {
             Self::Node => coverage::never(),
@@ -44,7 +45,7 @@ impl World {
         }
     }
 
-    /// The flag that makes the same choice again.
+    /// Returns the command-line flag that selects this simulation.
     pub fn flag(self) -> &'static str {
         match self {
             Self::Node => "",

@@ -1,5 +1,5 @@
-//! Runs of the store, each under a runtime of its own: madsim's, which takes the place of the C library's clocks
-//! and random numbers, so that nothing in a node can make a run differ from its repetition.
+//! The node simulation. Each run gets its own madsim runtime, which replaces the C library's clocks and randomness, so
+//! that nothing in a node can make a replay diverge.
 
 use std::time::Duration;
 
@@ -15,24 +15,24 @@ use crate::{
     },
 };
 
-/// Runs a scenario. `keep_text`: keep the log's text, and what a story tells.
+/// Runs a scenario. `keep_text` retains the event log and the events for a story.
 pub fn run(scenario: &Scenario, keep_text: bool) -> Verdict {
     drive(scenario, Run::new(scenario, keep_text))
 }
 
-/// The same; a panic is a violated invariant.
+/// Like [`run`], but reports a panic as an invariant violation.
 pub fn run_caught(scenario: &Scenario, keep_text: bool) -> Verdict {
     caught(|| run(scenario, keep_text))
 }
 
-/// Runs a scenario, and records what each node was given and did.
+/// Runs a scenario, and records each node's inputs and effects.
 pub fn run_recorded(scenario: &Scenario) -> Vec<Moved> {
     let mut run = Run::new(scenario, false);
     run.record_steps();
     moves(drive(scenario, run).trace)
 }
 
-/// Runs a scenario, and shows each message as it leaves its node, and when.
+/// Runs a scenario, and passes each message to `meter` with the time at which it was sent.
 pub fn run_metered(scenario: &Scenario, mut meter: impl FnMut(u64, &Message) + 'static) -> Verdict {
     let mut run = Run::<Store>::new(scenario, false);
     run.meter(move |at, message| meter(at, message));
@@ -45,8 +45,8 @@ fn drive(scenario: &Scenario, mut run: Run<'_, Store>) -> Verdict {
         let start = Instant::now();
         let mut seconds = 0;
         while let Some(at) = run.next_at() {
-            // The queue says what time it is, and each node has clocks of its own: nobody looks at the
-            // runtime's, which goes along once a second.
+            // The event queue defines the time, and each node has its own clocks. Nothing reads the runtime's clock, so
+            // it advances only once a second.
             if at / 1_000_000 >= seconds {
                 madsim::time::sleep_until(start + Duration::from_micros(at)).await;
                 seconds = at / 1_000_000 + 1;

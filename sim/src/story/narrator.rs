@@ -1,11 +1,11 @@
-//! The words in which a story of the store is told.
+//! The store's narrator: selects and words the lines of a story.
 
 use crate::text::as_text::AsText as _;
 use std::collections::{BTreeMap, BTreeSet};
 
 use harness::{
     history::Outcome,
-    story::narrator::{Message as Told, Narrated, Narrator},
+    story::narrator::{Message as Delivery, Narrated, Narrator},
 };
 use kv::core::{
     message::{Body, KeyAnswer, Message, ShardBody},
@@ -31,7 +31,7 @@ use crate::{
 impl Narrated for Store {
     type Narrator = StoreNarrator;
     const CHANGE: &str = "ring change";
-    const BEHIND: &str = "hears of no ring until the faults are healed";
+    const BEHIND: &str = "receives no ring updates until the faults heal";
 
     fn held_json(node: u32, held: &Held) -> Value {
         json!({
@@ -56,22 +56,22 @@ impl Narrated for Store {
     }
 }
 
-/// The words of a story.
+/// The narrator of one story.
 pub struct StoreNarrator {
     names: Names,
-    /// The key that all is about, if it is about one.
+    /// The key of the violation, if it has one.
     key: Option<String>,
     /// The operations that show the violation.
     marked: BTreeSet<usize>,
-    /// The versions that matter.
+    /// The versions that are relevant to the violation.
     versions: BTreeSet<Version>,
-    /// Which marked operation a coordinator asked for by which number.
+    /// The history index of the marked operation behind each coordinator's operation id.
     asked: BTreeMap<(NodeId, OpId), usize>,
-    /// Which version arrived where.
+    /// The versions that each node has received.
     arrived: BTreeSet<(NodeId, Version)>,
 }
 
-/// Whether a violation is about what nodes hold in the end.
+/// Returns whether a property concerns the final state of the nodes.
 fn is_about_the_end(property: &str) -> bool {
     let known = Property::VARIANTS.iter().find(|known| <&str>::from(**known) == property);
     match known {
@@ -91,7 +91,7 @@ fn is_about_the_end(property: &str) -> bool {
             | Property::P16
             | Property::P18,
         )
-        // Of a step, or of the harness.
+        // A step invariant, or one of the harness's own checks.
         | None => false,
     }
 }
@@ -122,12 +122,12 @@ impl Narrator<Store> for StoreNarrator {
 
     fn legend(&self, key: &str) -> Option<String> {
         Some(format!(
-            "The key is {key:?}. v3@n2 is the third of its versions in their order, given by n2; > marks \
-             the operations that show the violation."
+            "Key {key:?}. v3@n2 is its third-oldest version, issued by n2; > marks the operations that \
+             show the violation."
         ))
     }
 
-    /// The writes of what they found.
+    /// Returns the writes whose versions the marked operations returned.
     fn related(&self, verdict: &Verdict, marked: &BTreeSet<usize>) -> BTreeSet<usize> {
         let history = &verdict.history;
         let of = |place: &usize| version(history.get(*place)?);
@@ -154,16 +154,16 @@ impl Narrator<Store> for StoreNarrator {
         match answer {
             Answer::Written(version) => format!("ok {}", self.names.version(key, *version)),
             Answer::Found(record) => format!("found {}", self.names.record(key, record.as_ref())),
-            Answer::Listed(true) => "it is there".into(),
-            Answer::Listed(false) => "it is not there".into(),
+            Answer::Listed(true) => "key present".into(),
+            Answer::Listed(false) => "key absent".into(),
         }
     }
 
     fn change(&self, node: u32, change: &Change) -> (&'static str, String) {
-        ("ring", format!("n{node} is asked {}", actions::change(change)))
+        ("ring", format!("operator -> n{node}: {}", actions::change(change)))
     }
 
-    /// What a coordinator asks for an operation that shows the violation.
+    /// Links a coordinator's request to the marked operation that caused it.
     fn sent(&mut self, verdict: &Verdict, at: u64, from: u32, message: &Box<Message>) {
         let Body::KeyRequest(request) = &message.body else { return };
         let (op, key) = (request.op(), request.key());
@@ -183,9 +183,9 @@ impl Narrator<Store> for StoreNarrator {
         }
     }
 
-    /// It brings a version that matters to a node that has not had it, or answers an operation that shows the
-    /// violation. Each step of a script matters.
-    fn message(&mut self, verdict: &Verdict, told: &Told<'_, Box<Message>>) -> Option<String> {
+    /// Describes a message if it first brings a relevant version to a node, responds to a marked operation, or is a
+    /// step of a script.
+    fn message(&mut self, verdict: &Verdict, told: &Delivery<'_, Box<Message>>) -> Option<String> {
         let (from, to, message) = (NodeId(told.from), NodeId(told.to), told.message);
         let verb = verb(&message.body);
         if let Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Found { op, record, .. })) =
@@ -194,7 +194,7 @@ impl Narrator<Store> for StoreNarrator {
             let place = self.asked.get(&(to, *op)).copied();
             let key = match place {
                 Some(place) => verdict.history[place].action.key(),
-                // Of a model, which has one key.
+                // Scripts come from models, which have a single key.
                 None if told.is_scripted => verdict.history.first()?.action.key(),
                 None => return None,
             };
@@ -227,7 +227,7 @@ impl Narrator<Store> for StoreNarrator {
     }
 
     fn held(&self, key: &str, held: &Held) -> String {
-        let role = if held.is_owner { "an owner" } else { "no owner" };
+        let role = if held.is_owner { "a replica" } else { "not a replica" };
         format!("{role}, holds {}", self.names.record(key, held.record.as_ref()))
     }
 

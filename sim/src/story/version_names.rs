@@ -1,4 +1,4 @@
-//! Short names for the versions of a key: `v3@n2` is the third of its versions in their order, given by n2.
+//! Short names for versions: `v3@n2` is the third-oldest version of its key, issued by n2.
 
 use crate::text::as_text::AsText as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,11 +12,11 @@ use crate::{
     text::{messages::records, versions::shown},
 };
 
-/// The names of all versions that a run showed.
+/// The versions of each key that appear in a run, oldest first.
 pub struct Names(BTreeMap<String, Vec<Version>>);
 
 impl Names {
-    /// Names for what clients saw, what messages carried, and what nodes held in the end.
+    /// Collects the versions from the history, the messages and the final state of the nodes.
     pub fn new(verdict: &Verdict) -> Self {
         let mut all: BTreeMap<String, BTreeSet<Version>> = BTreeMap::new();
         let mut add = |key: &str, version| {
@@ -47,32 +47,32 @@ impl Names {
         Self(all.into_iter().map(sorted).collect())
     }
 
-    /// The name of a version of a key.
+    /// Returns the short name of a version of a key.
     pub fn version(&self, key: &str, version: Version) -> String {
         let place = self.0.get(key).and_then(|all| all.binary_search(&version).ok());
         match place {
             Some(place) => format!("v{}@{}", place + 1, version.node),
-            // Nothing that was told has it.
+            // The version appears nowhere else in the story.
             None => shown(version),
         }
     }
 
-    /// A record of a key.
+    /// Describes a record of a key.
     pub fn record(&self, key: &str, record: Option<&Record>) -> String {
         let Some(record) = record else { return "nothing".into() };
         let version = self.version(key, record.version);
         match &record.value {
             Some(value) => format!("{} {version}", quoted(value.as_str())),
-            None => format!("a deletion {version}"),
+            None => format!("tombstone {version}"),
         }
     }
 
-    /// A text with the names of a key's versions for what [`shown`] says.
+    /// Replaces each version of the key in `text`, as [`format_version`] formats it, with its short name.
     pub fn named(&self, key: &str, text: &str) -> String {
         let mut all: Vec<(String, String)> = (self.0.get(key).into_iter().flatten())
             .map(|version| (shown(*version), self.version(key, *version)))
             .collect();
-        // One may be the beginning or the end of another.
+        // Longest first, because one may be a prefix or suffix of another.
         all.sort_by_key(|(long, _)| std::cmp::Reverse(long.len()));
         all.iter().fold(text.to_string(), |text, (long, short)| text.replace(long, short))
     }

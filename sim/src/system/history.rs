@@ -1,4 +1,4 @@
-//! What clients did, and which of it is about each key.
+//! The history of client operations, indexed by key.
 
 use std::ops::Deref;
 
@@ -6,21 +6,21 @@ use rustc_hash::FxHashMap;
 
 use super::Done;
 
-/// Operations in the order in which they began. Most properties look at them key by key, so they are sorted by key once.
+/// Operations in the order in which they started. Most checkers work key by key, so the index is built once.
 #[derive(Clone, Debug)]
 pub struct History {
     all: Vec<Done>,
-    /// The places of each key's operations, ascending by key.
+    /// The history indices of each key's operations, in key order.
     places: Vec<Vec<usize>>,
 }
 
 impl History {
-    /// The operations of each key, as places in the history, ascending by key.
+    /// Returns each key with the history indices of its operations, in key order.
     pub fn by_key(&self) -> impl Iterator<Item = (&str, &[usize])> {
         self.places.iter().map(|places| (self.all[places[0]].action.key(), &places[..]))
     }
 
-    /// The operations.
+    /// Returns the operations.
     pub fn into_vec(self) -> Vec<Done> {
         self.all
     }

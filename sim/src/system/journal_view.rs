@@ -1,4 +1,4 @@
-//! What the entries of a node's journal say, read without the store's help.
+//! Queries on a node's journal entries, independent of the store's recovery code.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use kv::core::{
 use super::Store;
 use crate::text::as_text::AsText as _;
 
-/// The newest record of each key, by versions alone: what a journal says without the store's help.
+/// Returns the newest record of each key in a journal, by version alone.
 pub fn newest(entries: &[Entry]) -> BTreeMap<Key, Record> {
     let mut newest: BTreeMap<Key, Record> = BTreeMap::new();
     for entry in entries {
@@ -22,7 +22,7 @@ pub fn newest(entries: &[Entry]) -> BTreeMap<Key, Record> {
                 keys.iter().for_each(|key| drop(newest.remove(key)));
             }
             Entry::Record(key, record) => {
-                // What is appended once more may have become a tombstone.
+                // A re-appended record may have expired and become a tombstone.
                 let rank = |record: &Record| (record.version, record.value.is_none());
                 if newest.get(key).is_none_or(|held| rank(held) < rank(record)) {
                     newest.insert(key.clone(), record.clone());
@@ -40,10 +40,11 @@ pub fn newest(entries: &[Entry]) -> BTreeMap<Key, Record> {
     newest
 }
 
-/// The version of each key that is on a disk.
+/// The version of each key on a disk.
 pub type OnDisk = BTreeMap<Key, Version>;
 
-/// Whether a node's journal had this version of a key, or a newer one, for certain; or it refuses what is so old.
+/// Returns whether a node ever durably stored this version of a key or a newer one, or has a durable GC horizon at or
+/// above it.
 pub fn had(hosts: &Hosts<Store>, id: NodeId, key: &Key, ring: &Ring, version: Version) -> bool {
     let slot = ring.slot_of(key.as_str());
     had_it(hosts, id, key, version)
@@ -53,7 +54,7 @@ pub fn had(hosts: &Hosts<Store>, id: NodeId, key: &Key, ring: &Ring, version: Ve
         })
 }
 
-/// Whether a node's journal had this version of a key, or a newer one, for certain.
+/// Returns whether a node ever durably stored this version of a key or a newer one.
 pub fn had_it(hosts: &Hosts<Store>, id: NodeId, key: &Key, version: Version) -> bool {
     has_entry(hosts, id, |entry| match entry {
         Entry::Record(of, record) => record.version >= version && of == key,

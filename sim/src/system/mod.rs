@@ -1,5 +1,5 @@
-//! The store as a system of the harness: its nodes are those of `kv`, unchanged, and its clients do what the
-//! server's connections do.
+//! The store as a harness [`System`]. Its nodes are those of `kv`, unchanged, and its clients behave like the server's
+//! connections.
 
 pub mod history;
 pub mod journal_view;
@@ -40,66 +40,66 @@ use crate::{
     text::messages,
 };
 
-/// So often within the shortest pause a node looks at its clocks when nothing happens.
+/// The number of times that an idle node checks its clocks within `pause_after`.
 const LOOKS: u64 = 4;
-/// A client that hears nothing for this many request timeouts stops waiting.
+/// The client timeout, as a multiple of the request timeout.
 const PATIENCE: u64 = 3;
-/// Keys that a client remembers; few, so that some have more.
+/// The number of keys that a session tracks. It is small so that some sessions overflow.
 const SESSION_KEYS: usize = 3;
 
 /// The store.
 pub struct Store;
 
-/// What a run of the store showed.
+/// The result of a run.
 pub type Verdict = VerdictOf<Store>;
-/// An operation on the store.
+/// An operation in the history.
 pub type Done = DoneOf<Store>;
-/// How an operation on the store ended.
+/// The outcome of an operation.
 pub type Outcome = harness::history::Outcome<Answer>;
-/// What a story of the store may tell.
+/// An event that may appear in a story.
 pub type Happened = harness::log::Happened<Store>;
 
-/// The ports of a node of the store.
+/// The ports of a simulated node.
 pub type SimPorts = ports::SimPorts<Store>;
 
-/// A node that runs.
+/// A running node.
 pub struct Running {
     /// The node.
     pub node: Node<SimPorts>,
     batch: Batch,
     outbox: Outbox,
-    /// The key that its last step was about, if it was about one.
+    /// The key of the node's last step, if it had one.
     pub touched: Option<Key>,
-    /// The version that it holds of that key.
+    /// The node's version of that key.
     pub holds: Option<Version>,
-    /// The peer whose clock it measured in its last step, and how many microseconds ahead it found it.
+    /// The peer whose clock the node measured in its last step, and how far ahead it was, in microseconds.
     pub measured: Option<(NodeId, i64)>,
 }
 
-/// What a client was told that has its answer.
+/// The result of a successful operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// A write is done, under this version.
+    /// The write was acknowledged with this version.
     Written(Version),
-    /// A read was answered.
+    /// The read returned this record, or none.
     Found(Option<Record>),
-    /// The keys of a slot were listed, from the place of this one on: whether it was among them.
+    /// Whether a scan of the key's slot, starting at the key's position, returned the key.
     Listed(bool),
 }
 
-/// What a client asks a node for.
+/// A client's request to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Asked {
-    /// Something of a key.
+    /// A read or write of one key.
     Request(Request),
-    /// The keys of this one's slot, from its place on.
+    /// A scan of this key's slot, starting at its position.
     List(Key),
 }
 
-/// A connection to the store.
+/// A client connection.
 pub struct Client {
     seen: Seen,
-    /// The epoch at which the coordinator was for the key of each operation that is under way.
+    /// The coordinator's epoch for the key of each operation in flight.
     epochs: BTreeMap<u64, Epoch>,
 }
 
@@ -109,12 +109,12 @@ impl System for Store {
     type Setup = Cluster;
     type Birth = Arc<Ring>;
     type Node = Running;
-    /// The harness moves each message and each question several times: a pointer is moved sooner.
+    /// Boxed, like requests, because the harness moves each one several times.
     type Message = Box<Message>;
     type Timer = Alarm;
     type Entry = Entry;
     type Action = Action;
-    /// Over a connection of this era of the node.
+    /// A request, with the node's pause generation for its connection.
     type Ask = Box<(Asked, Era)>;
     type Reply = Reply;
     type Answer = Answer;
@@ -124,7 +124,7 @@ impl System for Store {
 
     fn start(setup: &Cluster, id: u32, ring: Arc<Ring>, kept: Vec<Entry>, io: Io<Self>) -> Running {
         let (id, ports) = (NodeId(id), ports::SimPorts::new(io));
-        // What the journal says itself comes later, and counts.
+        // The journal's own incarnation entries come later and take precedence.
         let before = Entry::Opened(Incarnation(setup.opened));
         let recovered = Recovered::replay([before].into_iter().chain(kept));
         let config = setup.config(id.0, recovered.next_incarnation().0);
@@ -146,7 +146,7 @@ impl System for Store {
         disk: Disk,
         tally: &mut Tally,
     ) -> Result<Opened<Entry>, Unopened<Entry>> {
-        let spec = setup.journal.expect("the harness asks where there are disks");
+        let spec = setup.journal.expect("the harness opens journals only if disks are configured");
         journal::open(&spec, node, disk, tally)
     }
 
@@ -196,7 +196,7 @@ impl System for Store {
         *measured = timed.and_then(|(peer, before)| {
             offset(node, peer).filter(|now| Some(*now) != before).map(|now| (peer, now))
         });
-        // What is stored changes together with the journal.
+        // The store changes only together with the journal.
         let has_written = io.appended() != before;
         match touched {
             Some(key) => {
@@ -274,7 +274,7 @@ impl System for Store {
         tally: &mut Tally,
     ) -> Self::Ask {
         let asked = match (action, client) {
-            // As a connection of the server does.
+            // Mirrors a server connection.
             (Action::Get(key, Level::Session), Some(client)) => {
                 client.note_epoch(ticket, action, running);
                 let request = client.seen.read(Key::trusted(key));
@@ -322,7 +322,7 @@ impl System for Store {
     }
 
     fn again(action: &mut Action) {
-        // A value may be written once only.
+        // Each value may be written only once.
         action.value_mut().into_iter().for_each(|value| value.push('!'));
     }
 }
@@ -335,7 +335,7 @@ impl Client {
     }
 }
 
-/// The key that an input is about, if it is about one.
+/// Returns the key of an input, if it has one.
 fn key_of(input: &Input<Store>) -> Option<Key> {
     match input {
         Input::Ask(_, ask) => match &ask.0 {
@@ -347,23 +347,24 @@ fn key_of(input: &Input<Store>) -> Option<Key> {
     }
 }
 
-/// The peer that tells its time with an input, if one does.
+/// Returns the sender if the input is a reply to a clock probe.
 fn tells_the_time(input: &Input<Store>) -> Option<NodeId> {
     let Input::Message(from, message) = input else { return None };
     matches!(message.body, Body::Shard(ShardBody::ProbeReply { .. })).then_some(NodeId(*from))
 }
 
-/// How far ahead a node takes a peer's clock to be. All its shards hear the same.
+/// Returns a node's estimate of how far ahead a peer's clock is. All its shards have the same estimate.
 fn offset(node: &Node<SimPorts>, peer: NodeId) -> Option<i64> {
     node.inspect(0, |shard| shard.clocks().offsets().get(peer))
 }
 
-/// Where a list of keys begins that begins with this one.
+/// Returns the cursor of a scan that starts at this key.
 fn slot_and_place(node: &Node<SimPorts>, key: &Key) -> (Slot, u32) {
     (node.ring().slot_of(key.as_str()), place_of(key.as_bytes()))
 }
 
-/// The shards that an input may move, as long as nothing is written: a ring is, before a shard has it.
+/// Returns the shards that an input can affect without writing to the journal. A ring is journaled before any shard
+/// receives it.
 fn shards_of(input: &Input<Store>, all: usize) -> Range<usize> {
     let one = |shard: u16| usize::from(shard)..all.min(usize::from(shard) + 1);
     match input {
@@ -386,8 +387,7 @@ fn check_all(node: &Node<SimPorts>) {
     (0..node.shards()).for_each(|shard| node.inspect(shard, |s| s.check_invariants()));
 }
 
-/// Whether a read at SESSION found what its client is sure not to be behind of, as a connection of the
-/// server looks at it.
+/// Returns whether a read at SESSION is known not to be behind its session, by the same test as a server connection.
 fn is_covered(client: Option<&Client>, done: &Done, running: Option<&Running>) -> bool {
     let (Action::Get(key, Level::Session), Some(client)) = (&done.action, client) else {
         return true;
@@ -396,7 +396,7 @@ fn is_covered(client: Option<&Client>, done: &Done, running: Option<&Running>) -
     client.seen.covers(&Key::trusted(key), ring.unwrap_or_default())
 }
 
-/// What is asked, at a time by the node's clock.
+/// Builds the request for an action. `now` is the node's clock.
 fn asked(action: &Action, now: Timestamp) -> Asked {
     let key = Key::trusted(action.key());
     let level = action.level();
@@ -412,7 +412,7 @@ fn asked(action: &Action, now: Timestamp) -> Asked {
     })
 }
 
-/// What a failure tells the client.
+/// Maps a failure to the outcome that the client sees.
 pub fn of_failure(failure: Failure) -> Outcome {
     let name = match failure {
         Failure::Busy => "busy",
@@ -429,7 +429,7 @@ pub fn of_failure(failure: Failure) -> Outcome {
     }
 }
 
-/// The version that an ok write or read is about. None for a read that found nothing, and for a list.
+/// Returns the version of a successful write or read. Returns `None` for a read that found nothing, and for a scan.
 pub fn version(done: &Done) -> Option<Version> {
     match done.outcome.answer()? {
         Answer::Written(version) => Some(*version),
@@ -438,7 +438,7 @@ pub fn version(done: &Done) -> Option<Version> {
     }
 }
 
-/// The moment at which an ok write ended.
+/// Returns the completion time and version of an acknowledged write.
 pub fn written_at(done: &Done) -> Option<(u64, Version)> {
     match done.outcome.answer()? {
         Answer::Written(version) => done.returned.map(|at| (at, *version)),
@@ -446,7 +446,7 @@ pub fn written_at(done: &Done) -> Option<(u64, Version)> {
     }
 }
 
-/// The moment at which an ok read ended, and what it found.
+/// Returns the completion time and result of a successful read.
 pub fn found_at(done: &Done) -> Option<(u64, Option<&Record>)> {
     match done.outcome.answer()? {
         Answer::Found(record) => done.returned.map(|at| (at, record.as_ref())),
@@ -454,7 +454,7 @@ pub fn found_at(done: &Done) -> Option<(u64, Option<&Record>)> {
     }
 }
 
-/// Looks at a node that runs.
+/// Applies a function to a node. Returns `None` if the node is not running.
 pub fn inspect<T>(
     hosts: &Hosts<Store>,
     id: NodeId,
@@ -463,7 +463,7 @@ pub fn inspect<T>(
     hosts.node(id.0).map(|running| look(&running.node))
 }
 
-/// All records of a node. None where it does not run.
+/// Returns all records of a node, or an empty map if it is not running.
 pub fn records(hosts: &Hosts<Store>, id: NodeId) -> BTreeMap<Key, Record> {
     let all = |node: &Node<SimPorts>| {
         let shards = 0..node.shards();

@@ -1,4 +1,4 @@
-//! The recorded steps of a run in the store's own types, as the model follows them.
+//! The recorded steps of a run, in the store's own types, for the model to replay.
 
 use harness::{system::Input, trace::RecordedStep};
 use kv::{
@@ -14,37 +14,37 @@ use strum::VariantArray as _;
 
 use super::{Asked, Store};
 
-/// What a node was given.
+/// The input of a step.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Given {
-    /// It starts, on what its journal kept.
+    /// The node starts from its journal.
     Start,
-    /// It stops at once, and loses what is not durable.
+    /// The node crashes and loses everything that is not durable.
     Crash,
-    /// A client asks.
+    /// A client request arrives.
     Request(RequestId, Request),
-    /// A client asks for the keys of this one's slot, from its place on.
+    /// A client requests a scan of this key's slot, starting at its position.
     List(RequestId, Key),
     /// A peer's message arrives.
     Message(NodeId, Message),
     /// A timer fires.
     Timer(Alarm),
-    /// So many entries of its journal are durable.
+    /// This many journal entries are now durable.
     Durable(u64),
 }
 
-/// What a node did, up to the next thing that it was given.
+/// The effects of a step, up to the node's next input.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Effects {
-    /// Entries for its journal.
+    /// The journal entries appended.
     pub entries: Vec<Entry>,
-    /// Timers that it armed.
+    /// The timers set.
     pub timers: Vec<(Alarm, Micros)>,
-    /// Branches that it counted.
+    /// The counters incremented.
     pub notes: Vec<Note>,
-    /// Messages that left it.
+    /// The messages sent.
     pub messages: Vec<(NodeId, Message)>,
-    /// Answers that left it.
+    /// The replies sent.
     pub replies: Vec<(RequestId, Reply)>,
 }
 
@@ -53,17 +53,17 @@ pub struct Effects {
 pub struct Moved {
     /// The node.
     pub node: NodeId,
-    /// Its wall clock.
+    /// The node's wall clock.
     pub now: Timestamp,
-    /// Its monotonic clock.
+    /// The node's monotonic clock.
     pub uptime: Micros,
-    /// What it was given.
+    /// The input.
     pub given: Given,
-    /// What it did.
+    /// The effects.
     pub effects: Effects,
 }
 
-/// The steps of a recorded run, in the store's own types.
+/// Converts the steps of a recorded run to the store's own types.
 pub fn moves(steps: Vec<RecordedStep<Store>>) -> Vec<Moved> {
     steps.into_iter().map(moved).collect()
 }
@@ -104,6 +104,6 @@ fn given(given: harness::trace::Given<Store>) -> Given {
         },
         Recorded::Input(Input::Timer(alarm)) => Given::Timer(alarm),
         Recorded::Input(Input::Durable(upto)) => Given::Durable(upto),
-        Recorded::Input(Input::Change(_)) => unreachable!("what operators ask is not recorded"),
+        Recorded::Input(Input::Change(_)) => unreachable!("operator requests are not recorded"),
     }
 }

@@ -1,22 +1,22 @@
-//! What operators and clients do, in words.
+//! Descriptions of operator and client actions, for stories.
 
 use harness::text::{nodes, quoted};
 use kv::core::ring::{Change, MemberState, Ring};
 
 use crate::scenario::Action;
 
-/// What a node is asked for.
+/// Describes a requested membership change.
 pub fn change(of: &Change) -> String {
     match of {
-        Change::Join(joiner) => format!("that {} joins", joiner.address),
-        Change::Leave(node) => format!("that {node} leaves"),
-        Change::Evict(node) => format!("that {node} is evicted"),
-        Change::Cancel(epoch) => format!("that the change of ring {} is cancelled", epoch.0),
-        Change::Client(node, client) => format!("that {node} tells clients {client}"),
+        Change::Join(joiner) => format!("join {}", joiner.address),
+        Change::Leave(node) => format!("leave {node}"),
+        Change::Evict(node) => format!("evict {node}"),
+        Change::Cancel(epoch) => format!("cancel the change of ring {}", epoch.0),
+        Change::Client(node, client) => format!("set the client address of {node} to {client}"),
     }
 }
 
-/// A ring that was decided.
+/// Describes a decided ring.
 pub fn ring(of: &Ring) -> String {
     let named = |wanted: MemberState| -> Vec<u32> {
         let members = of.members().iter().filter(|(_, member)| member.state == wanted);
@@ -35,22 +35,22 @@ pub fn ring(of: &Ring) -> String {
         }
     }
     match changes.is_empty() {
-        true => format!("ring {epoch} is decided: {}", nodes(&named(MemberState::Active))),
-        false => format!("ring {epoch} is decided, joint: {}", changes.join(", ")),
+        true => format!("ring {epoch} decided: {}", nodes(&named(MemberState::Active))),
+        false => format!("ring {epoch} decided (joint): {}", changes.join(", ")),
     }
 }
 
-/// What a client asks; without the key where all is about one.
+/// Describes a client operation. Stories about a single key omit the key.
 pub fn action(of: &Action, with_key: bool) -> String {
     let key = if with_key { format!(" {}", quoted(of.key())) } else { String::new() };
     let level = of.level();
     match of {
         Action::Put(_, value, _) => format!("put{key} {} at {level}", quoted(value)),
         Action::PutFor(_, value, ms, _) => {
-            format!("put{key} {} for {ms} ms at {level}", quoted(value))
+            format!("put{key} {} with TTL {ms} ms at {level}", quoted(value))
         }
         Action::Delete(..) => format!("delete{key} at {level}"),
         Action::Get(..) => format!("get{key} at {level}"),
-        Action::List(_) => format!("list keys from{key} on"),
+        Action::List(_) => format!("scan{key}"),
     }
 }

@@ -1,10 +1,11 @@
-//! Keys and values may be any bytes. Those of a simulation are texts: its scenarios are read by people.
+//! Text access to keys and values. The store allows any bytes, but the simulation writes only UTF-8, so that scenarios
+//! are readable.
 
 use kv::core::types::{Key, Value};
 
-/// What a simulation wrote.
+/// A key or value that the simulation wrote.
 pub trait AsText {
-    /// Its text.
+    /// Returns the bytes as text.
     fn as_str(&self) -> &str;
 }
 
@@ -21,5 +22,5 @@ impl AsText for Value {
 }
 
 fn text(bytes: &[u8]) -> &str {
-    std::str::from_utf8(bytes).expect("a simulation writes texts")
+    std::str::from_utf8(bytes).expect("the simulation writes only UTF-8")
 }

@@ -1,4 +1,4 @@
-//! What messages say: to scripts and to stories.
+//! Descriptions of peer messages, for scripts and stories.
 
 use kv::core::{
     message::{Body, KeyAnswer, KeyRequest, ShardBody, SlotsAnswer, SlotsRequest, TopologyBody},
@@ -6,7 +6,7 @@ use kv::core::{
     types::{Incarnation, Key, OpId},
 };
 
-/// Whether a message is about records: a story may tell of those.
+/// Returns whether a message concerns records. Only those appear in stories.
 pub fn is_about_records(body: &Body) -> bool {
     match body {
         Body::KeyRequest(_) => true,
@@ -39,14 +39,14 @@ pub fn is_about_records(body: &Body) -> bool {
     }
 }
 
-/// The key that a message is about, where it is about one.
+/// Returns the key of a single-key request.
 pub fn key_of(body: &Body) -> Option<&Key> {
     let Body::KeyRequest(request) = body else { return None };
     Some(request.key())
 }
 
-/// How a script names a message: what it is, and of which operation, as `write 1.0`: the first of the sender's
-/// or the receiver's first incarnation.
+/// Returns a message's name in scripts: its kind and operation. `write 1.0` belongs to the first operation of its
+/// coordinator's first incarnation.
 pub fn name(body: &Body) -> String {
     let name = body.name();
     let of = |op: OpId| {
@@ -60,7 +60,7 @@ pub fn name(body: &Body) -> String {
     }
 }
 
-/// The records that a message carries, with their keys. What a read found says of which key by its read.
+/// Returns the records in a message, with their keys. Omits read responses, whose key is only in the request.
 pub fn records(body: &Body) -> Vec<(&Key, &Record)> {
     match body {
         Body::KeyRequest(KeyRequest::Write { key, record, .. }) => vec![(key, record)],
@@ -99,18 +99,18 @@ fn records_of_shard(body: &ShardBody) -> Vec<(&Key, &Record)> {
     }
 }
 
-/// What a message does, where that is not said by what it carries.
+/// Returns the verb that describes a message in a story.
 pub fn verb(body: &Body) -> &'static str {
     match body {
         Body::KeyRequest(_) => body.name(),
         Body::Shard(shard) => match shard {
             ShardBody::KeyAnswer(KeyAnswer::Written { .. }) => "acknowledged",
             ShardBody::KeyAnswer(KeyAnswer::Found { .. }) => "found",
-            ShardBody::KeyAnswer(KeyAnswer::Fenced { .. }) => "refused, for its ring is newer",
-            ShardBody::KeyAnswer(KeyAnswer::TooLate { .. }) => "refused, for it is too old",
+            ShardBody::KeyAnswer(KeyAnswer::Fenced { .. }) => "rejected (stale epoch)",
+            ShardBody::KeyAnswer(KeyAnswer::TooLate { .. }) => "rejected (below GC horizon)",
             ShardBody::Delta { .. }
             | ShardBody::SlotsAnswer { answer: SlotsAnswer::Newer { .. }, .. } => {
-                "compared, and sent"
+                "anti-entropy repair"
             }
             ShardBody::SlotsRequest { .. }
             | ShardBody::SlotsAnswer {

@@ -1,15 +1,15 @@
-//! Versions and times as people are shown them.
+//! Formatting of versions and timestamps.
 
 use harness::world::clock::START_US;
 use kv::core::{record::Version, time::Timestamp};
 
-/// True time, `at` microseconds into a run.
+/// Returns true time at `at` microseconds into a run.
 pub fn true_time(at: u64) -> Timestamp {
     Timestamp::from_micros(START_US + at)
 }
 
-/// A version as people are shown it: when it was given, in milliseconds of the run by its coordinator's clock
-/// (and its place among those of that microsecond), and by whom.
+/// Formats a version as `TIME@NODE`. The time is in milliseconds since the start of the run by the coordinator's clock,
+/// followed by the logical counter if that is not zero.
 pub fn shown(version: impl Into<Option<Version>>) -> String {
     match version.into() {
         Some(version) => format!("{}@{}", relative_ms(version.timestamp), version.node),
@@ -17,7 +17,7 @@ pub fn shown(version: impl Into<Option<Version>>) -> String {
     }
 }
 
-/// A timestamp in milliseconds of the run.
+/// Formats a timestamp as milliseconds since the start of the run.
 pub fn relative_ms(timestamp: Timestamp) -> String {
     let micros = i128::from(timestamp.micros()) - i128::from(START_US);
     let sign = if micros < 0 { "-" } else { "" };
