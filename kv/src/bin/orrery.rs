@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-/// The memory of many clients is in small pieces, between others that stay: the system's allocator kept most of
-/// it when they were gone (measured: 299 of 355 MB; this one 33 of 339).
+/// Client buffers are small allocations interleaved with long-lived ones, so the system allocator retains most of their
+/// memory after the clients disconnect (measured: 299 of 355 MB, against 33 of 339 MB with mimalloc).
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -26,87 +26,86 @@ struct Cli {
 enum Command {
     /// Run a node.
     Serve(node::serve::ServeArgs),
-    /// Run a cluster on this machine, each node a process of its own. Ctrl-C ends all.
+    /// Run a local cluster with one process per node, until Ctrl-C.
     Dev(node::dev::DevArgs),
-    /// Print the value of a key. Exits with 1 if there is none.
+    /// Print the value of a key. Exits with 1 if the key does not exist.
     Get {
-        /// The key.
+        /// Key to read.
         key: OsString,
-        /// Print the bytes of the value as they are, and nothing else. Without it, bytes that are no text are escaped.
+        /// Print the exact bytes of the value, without a newline. By default, non-printable bytes are escaped.
         #[arg(long, conflicts_with = "json")]
         raw: bool,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Store a value.
+    /// Set the value of a key.
     Put {
-        /// The key.
+        /// Key to write.
         key: OsString,
-        /// The value. Without it, the standard input is read to its end, and taken as it is.
+        /// Value to store [default: all of standard input, unmodified]
         value: Option<OsString>,
-        /// Seconds until the value expires.
+        /// Expire the key after this many seconds.
         #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
         ttl: Option<u64>,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Delete a key. Exits with 1 if it had no value.
+    /// Delete a key. Exits with 1 if the key does not exist.
     Del {
-        /// The key.
+        /// Key to delete.
         key: OsString,
         #[command(flatten)]
         client: ClientArgs,
     },
     /// Print the status of a node.
     Status {
-        /// Print its state and its remaining work every second, in a few lines.
+        /// Print a summary of the node's state and pending work every second.
         #[arg(long)]
         watch: bool,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Print the ring: its members, and their shares of it.
+    /// Print the members of the ring and their shares of the slots.
     Ring(ring::plan::RingArgs),
-    /// Examine the data folder of a node that does not run, and say what it holds and whether it is whole. Writes nothing.
-    /// Exits with 1 if something is damaged.
+    /// Verify the data directory of a stopped node, without modifying it. Exits with 1 if it is corrupt.
     Check(node::check::CheckArgs),
-    /// Back up the cluster into a folder, or resume a backup. The cluster serves meanwhile.
+    /// Back up a running cluster to a directory, or resume an interrupted backup.
     Backup(backup::create::BackupArgs),
-    /// Write a backup into a cluster of any size. Each record keeps its version: what is newer in the cluster stays,
-    /// deletes included, unless --undelete or --overwrite is given.
+    /// Restore a backup into a cluster of any size. Records keep their versions, so newer values and deletes in the
+    /// cluster win, unless --undelete or --overwrite is given.
     Restore(backup::restore::RestoreArgs),
-    /// Let a member hand over what it holds, and leave the ring. Its process ends with 0.
+    /// Decommission a member: it hands over its data, leaves the ring and exits with 0.
     Leave {
-        /// The member. By default, the connected node.
+        /// Id of the member, such as n4 [default: the connected node]
         node: Option<NodeId>,
         #[command(flatten)]
         change: ChangeArgs,
     },
-    /// Remove members that are gone for good from the ring: the others replace them.
+    /// Remove permanently failed members from the ring, and re-replicate their data.
     Evict {
-        /// The members.
+        /// Ids of the members, such as n4.
         #[arg(required = true)]
         nodes: Vec<NodeId>,
-        /// Evict them even if they seem alive: they hand over less than with `leave`, and rejoin.
+        /// Evict members even if they appear to be alive. They hand over less data than with `leave`, and then rejoin.
         #[arg(long)]
         force: bool,
-        /// Let the connected node decide alone, because so many are gone for good that the others cannot: no majority
-        /// of the members is left, or of some keys' owners. What only they held is lost.
+        /// Let the connected node evict without consensus, when a majority of the members or of some key's replicas has
+        /// failed permanently. Data held only by the evicted members is lost.
         #[arg(long)]
         accept_loss: bool,
         #[command(flatten)]
         change: ChangeArgs,
     },
-    /// Cancel the change of the ring that is under way, and the joins that wait for their turn at the connected node. A
-    /// process whose join is cancelled exits with 1.
+    /// Cancel the membership change in progress, and the joins queued at the connected node. A node whose join is
+    /// cancelled exits with 1.
     Cancel {
         #[command(flatten)]
         change: ChangeArgs,
     },
-    /// Let a node that is alone and empty join another cluster. (To start a node that joins: orrery
-    /// serve --join.)
+    /// Make an empty single-node cluster join another cluster. To start a new node that joins, use `orrery serve
+    /// --join`.
     Join {
-        /// The peer address of a member.
+        /// Peer address of a member of the cluster to join.
         member: String,
         #[command(flatten)]
         change: ChangeArgs,
@@ -114,7 +113,7 @@ enum Command {
 }
 
 impl Command {
-    /// Whether what a command has to say is for a program.
+    /// Returns whether the command was given `--json`.
     fn wants_json(&self) -> bool {
         match self {
             Command::Serve(_) | Command::Dev(_) => false,
@@ -134,7 +133,7 @@ impl Command {
     }
 }
 
-/// Runs the command line. Exit codes: 0 done, 1 absent or failed, 2 wrong usage.
+/// Runs the command line. Exits with 0 on success, 1 on failure or a missing key, and 2 on invalid usage.
 pub fn main() -> ExitCode {
     let matches = taking_negative_numbers(Cli::command()).get_matches();
     let command = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command;
@@ -162,7 +161,7 @@ pub fn main() -> ExitCode {
     };
     let code = match done {
         Err(error) if wants_json => {
-            // A reader that went away is no error of ours.
+            // The exit code reports the failure even if the output cannot be written.
             let _ = client::say(&serde_json::json!({ "error": format!("{error:#}") }));
             ExitCode::from(1)
         }
@@ -177,7 +176,7 @@ pub fn main() -> ExitCode {
     code
 }
 
-/// A number below zero is a value that is refused with its bounds, not an unknown option.
+/// Makes clap parse a negative number as a value, so that the error names the valid range instead of an unknown option.
 fn taking_negative_numbers(command: clap::Command) -> clap::Command {
     let take = |arg: clap::Arg| match arg.get_action().takes_values() {
         true => arg.allow_negative_numbers(true),

@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 
-/// Acts, on a thread of its own, at the first signal that asks this process to end. From its return on no such
-/// signal ends the process otherwise.
+/// Runs `handler` on its own thread at the first SIGINT, SIGTERM or SIGHUP (unless SIGHUP is ignored). Once this
+/// function returns, those signals no longer kill the process.
 pub fn on_signal(act: impl FnOnce() + Send + 'static) -> Result<()> {
     use tokio::signal::unix::{SignalKind, signal};
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -26,7 +26,7 @@ pub fn on_signal(act: impl FnOnce() + Send + 'static) -> Result<()> {
     Ok(())
 }
 
-/// Whether this process is to outlive its terminal, as with nohup. Where that is not known, it is.
+/// Returns whether SIGHUP is ignored, as under nohup. Returns true if that cannot be determined.
 pub fn ignores_hangup() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

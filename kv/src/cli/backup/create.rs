@@ -1,8 +1,8 @@
-//! `orrery backup`: what a cluster holds, into a folder.
+//! `orrery backup`: a copy of a running cluster's records in a directory.
 //!
-//! Each part of the slots is read from all members that answer, and of each key the newest record is taken. So it has
-//! every write that a majority had acknowledged before the part was read, as long as no more members are silent than
-//! a majority of the owners can do without.
+//! Each range of slots is read from all reachable members, and the newest record of each key is kept. The backup thus
+//! has every quorum write acknowledged before its range was read, as long as a majority of each slot's replicas is
+//! reachable.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,18 +32,18 @@ use crate::{
     resp::{codec::reply_parser::Answer, command::MOST_LISTED},
 };
 
-/// Who waits for so long is told why.
+/// After retrying for this long, the command prints the cause.
 const TOLD_AFTER: Duration = Duration::from_secs(3);
-/// Between two tries.
 const PAUSE: Duration = Duration::from_millis(500);
-/// After this time all members have the newest ring, but for those that are cut off.
+/// Time for a new ring to reach every member that is not partitioned.
 const SETTLED: Duration = Duration::from_secs(10);
 
 #[derive(Args)]
 pub struct BackupArgs {
-    /// The directory, created if missing. An unfinished backup in it is resumed. Only this user can read the files.
+    /// Backup directory, created if missing. An unfinished backup in it is resumed. Only the current user can read the
+    /// files.
     dir: PathBuf,
-    /// Give up when the ring changes, or too many members are silent, for this long.
+    /// Fail if the ring keeps changing, or too many members are unreachable, for this long.
     #[arg(long, default_value_t = 60, value_name = "SECONDS")]
     timeout: u32,
     #[command(flatten)]
@@ -51,13 +51,13 @@ pub struct BackupArgs {
 }
 
 impl BackupArgs {
-    /// Whether what it says is for a program.
+    /// Returns whether `--json` was given.
     pub fn wants_json(&self) -> bool {
         self.node.json
     }
 }
 
-/// What of RING matters here.
+/// The fields of the RING reply that a backup needs.
 #[derive(Deserialize)]
 struct Ring {
     cluster: String,
@@ -74,35 +74,35 @@ struct Member {
 }
 
 impl Ring {
-    /// How many members may be silent: of as many owners as a slot has at least, a majority is left.
+    /// Returns how many members may be unreachable while every slot still has a majority of its replicas.
     fn may_be_silent(&self) -> usize {
         let count = |other: &str| self.members.iter().filter(|m| m.state != other).count();
         let stay = |m: &&Member| m.state != "Leaving" && m.state != "Evicted";
-        // A slot's old owners, and its new ones.
+        // During a membership change, use the smaller of the old and the new member sets.
         let fewest = count("Joining").min(self.members.iter().filter(stay).count());
         (self.replication.min(fewest).max(1) - 1) / 2
     }
 }
 
-/// The newest record of each key of a part.
+/// The newest record of each key in a range of slots.
 type Found = BTreeMap<(Slot, Key), Record>;
 
 struct Backup<'a> {
     args: &'a BackupArgs,
     cluster: String,
-    /// A connection to each member, by its address.
+    /// Open connections, by client address.
     connections: BTreeMap<String, Connection>,
-    /// Who was silent when the last part was read: it is not waited for again, as long as it is not needed.
+    /// Members that were unreachable during the last read. They are skipped for as long as the others suffice.
     skipped: BTreeSet<String>,
-    /// Who was silent while a part was read.
+    /// Members that were unreachable during any read, for the final report.
     silent: BTreeSet<String>,
-    /// So many slots are read at a time: more where they have little.
+    /// Slots per read, adapted to the amount of data in them.
     at_once: u16,
 }
 
-/// If some slots have more bytes of records than this, fewer slots are read next time.
+/// After a read of at least this many bytes, the next one covers fewer slots.
 const AT_ONCE: usize = 32 * 1024 * 1024;
-/// If they have no more than this, more slots are.
+/// After a read of at most this many bytes, the next one covers more slots.
 const LITTLE: usize = AT_ONCE / 8;
 
 /// Takes a backup.
@@ -119,7 +119,7 @@ pub fn run(args: &BackupArgs) -> Result<bool> {
     let (parts, shown) = (Parts::make(&args.dir)?, Escaped(args.dir.display()));
     let all = Parts::all().count();
     let (before, mut records, mut values) = backup.before(&parts)?;
-    ensure!(before < all, "{shown} has a whole backup already; give another folder");
+    ensure!(before < all, "{shown} already holds a complete backup; choose another directory");
     let mut progress = Progress::default();
     for (at, slots) in Parts::all().enumerate() {
         if parts.has(&slots) {
@@ -137,7 +137,7 @@ pub fn run(args: &BackupArgs) -> Result<bool> {
             }))
         });
         parts.write(&cluster, &slots, some)?;
-        progress.show(&format_args!("part {} of {all}, {records} records", at + 1));
+        progress.show(&format_args!("file {} of {all}, {records} records", at + 1));
     }
     progress.end();
     let (cluster, silent) = (&backup.cluster, &backup.silent);
@@ -148,28 +148,28 @@ pub fn run(args: &BackupArgs) -> Result<bool> {
         }))?;
         return Ok(true);
     }
-    let mut text = format!("{shown}: {records} records, {values} of them with a value");
+    let mut text = format!("{shown}: {records} records ({values} values)");
     if before > 0 {
-        text += &format!("; {before} of the {all} parts were there before");
+        text += &format!("; resumed with {before} of {all} files complete");
     }
     if !silent.is_empty() {
         let silent: Vec<&str> = silent.iter().map(String::as_str).collect();
-        text += &format!("; {} did not answer, the others were enough", silent.join(", "));
+        text += &format!("; {} unreachable, but a quorum was read", silent.join(", "));
     }
     say(&text)?;
     Ok(true)
 }
 
 impl Backup<'_> {
-    /// Looks at the parts that are there: how many there are, with how many records, and values.
+    /// Verifies the files of an interrupted backup. Returns the numbers of files, records and values.
     fn before(&self, parts: &Parts) -> Result<(usize, usize, usize)> {
         let (mut count, mut records, mut values) = (0, 0, 0);
         for slots in Parts::all().filter(|slots| parts.has(slots)) {
-            let again = "remove that file, and the part is taken anew";
+            let again = "delete that file and run the backup again";
             let mut part = parts.read(&slots).context(again)?;
             ensure!(
                 part.cluster == self.cluster,
-                "{} has a part of a backup of the cluster {}, and this is {}; give another folder",
+                "{} holds a backup of cluster {}, but this is cluster {}; choose another directory",
                 self.args.dir.display(),
                 part.cluster,
                 self.cluster
@@ -191,7 +191,7 @@ impl Backup<'_> {
         }
     }
 
-    /// Asks a node. A connection that failed is forgotten.
+    /// Sends a command to a node. Drops the connection if it fails.
     fn ask(&mut self, address: &str, words: &[Vec<u8>]) -> Result<Answer> {
         let mut connection = match self.connections.remove(address) {
             Some(connection) => connection,
@@ -202,14 +202,14 @@ impl Backup<'_> {
         Ok(answer)
     }
 
-    /// Reads some slots, and decides how many the next ones may be.
+    /// Reads a range of slots, and adapts the size of the next range.
     fn slots(&mut self, slots: &RangeInclusive<u16>) -> Result<Vec<(Key, Record)>> {
         let found = self.read_all(slots)?;
         let found: Vec<(Key, Record)> =
             found.into_iter().map(|((_, key), record)| (key, record)).collect();
         let bytes: usize = found.iter().map(|(key, record)| record.bytes(key)).sum();
         match bytes {
-            // Four times as many slots like these still fit.
+            // Four times as many such slots still stay below the limit.
             0..=LITTLE => self.at_once = (4 * self.at_once).min(256),
             AT_ONCE.. => self.at_once = (self.at_once / 4).max(1),
             _ => {}
@@ -217,7 +217,7 @@ impl Backup<'_> {
         Ok(found)
     }
 
-    /// Reads some slots: again where the ring changed meanwhile.
+    /// Reads a range of slots, retrying until the timeout while the ring changes or too many members are unreachable.
     fn read_all(&mut self, slots: &RangeInclusive<u16>) -> Result<Found> {
         let (begun, patience) = (Instant::now(), Duration::from_secs(self.args.timeout.into()));
         let mut is_told = false;
@@ -226,7 +226,7 @@ impl Backup<'_> {
                 Ok(found) => return Ok(found),
                 Err(why) if begun.elapsed() > patience => {
                     return Err(why.context(format!(
-                        "slots {} to {} could not be read; finished parts are kept; run the command again",
+                        "cannot read slots {} to {}; completed files are kept; run the command again to resume",
                         slots.start(),
                         slots.end()
                     )));
@@ -234,10 +234,7 @@ impl Backup<'_> {
                 Err(why) => {
                     if !is_told && begun.elapsed() > TOLD_AFTER {
                         is_told = true;
-                        tell(&format_args!(
-                            "it tries again for up to {} s: {why:#}",
-                            patience.as_secs()
-                        ));
+                        tell(&format_args!("retrying for up to {} s: {why:#}", patience.as_secs()));
                     }
                     std::thread::sleep(PAUSE);
                 }
@@ -245,23 +242,25 @@ impl Backup<'_> {
         }
     }
 
-    /// Reads some slots from all members that answer. While the ring may be about to settle, one that has another ring is not
-    /// taken for silent: what only that one has would be missing.
+    /// Reads a range of slots from all reachable members. While `may_settle` holds, a member at another epoch fails the
+    /// attempt instead of counting as unreachable, so that records held only by that member are not missed.
     fn try_part(&mut self, slots: &RangeInclusive<u16>, may_settle: bool) -> Result<Found> {
         let ring = self.ring()?;
         ensure!(
             ring.cluster == self.cluster,
-            "the node is of the cluster {} now, and was of {}",
+            "the node now belongs to cluster {}, not {}",
             ring.cluster,
             self.cluster
         );
         let (mut found, mut silent) = (Found::new(), Vec::new());
-        // Who only joins has nothing yet that the others do not have.
+        // A joining member has no records that the others lack.
         for member in ring.members.iter().filter(|member| member.state != "Joining") {
             let read = match &member.client {
-                _ if self.skipped.contains(&member.id) => Err(anyhow!("it was silent before")),
+                _ if self.skipped.contains(&member.id) => {
+                    Err(anyhow!("unreachable in the last read"))
+                }
                 Some(client) => self.read(client, (&member.id, ring.epoch), slots, &mut found),
-                None => Err(anyhow!("nobody knows where clients reach it")),
+                None => Err(anyhow!("its client address is unknown")),
             };
             match read {
                 Ok(()) => {}
@@ -271,11 +270,11 @@ impl Backup<'_> {
         }
         let (count, most) = (silent.len(), ring.may_be_silent());
         if count > most {
-            // Next time all are asked again.
+            // The next attempt contacts every member again.
             self.skipped.clear();
-            let (id, why) = silent.pop().expect("one of them");
+            let (id, why) = silent.pop().expect("count is nonzero");
             return Err(why.context(format!(
-                "{count} of {} members could not be read, {id} among them, and {most} may be silent",
+                "{count} of {} members could not be read, including {id}; at most {most} may be unreachable",
                 ring.members.len()
             )));
         }
@@ -284,7 +283,7 @@ impl Backup<'_> {
         Ok(found)
     }
 
-    /// Adds what a member holds.
+    /// Merges one member's records of these slots into `newest_records`.
     fn read(
         &mut self,
         client: &str,
@@ -298,14 +297,14 @@ impl Backup<'_> {
         loop {
             let page = match self.ask(client, &words)? {
                 Answer::All(answers) => {
-                    Page::of(answers).context("the node is no node of Orrery")?
+                    Page::of(answers).context("invalid reply to RECORDS LIST")?
                 }
                 Answer::Error(why) if why.starts_with("TRYAGAIN") => bail!(RingMoves),
                 other => bail!(reason(other)),
             };
-            // Another process may be at the address of one that is gone.
+            // Another process may have taken over the address of a failed member.
             let is_it = page.cluster == self.cluster && page.id == id;
-            ensure!(is_it, "{} of the cluster {} is at its address", page.id, page.cluster);
+            ensure!(is_it, "its address is used by {} of cluster {}", page.id, page.cluster);
             ensure!(page.epoch == epoch, RingMoves);
             if let Some((key, _)) = page.records.last() {
                 words.truncate(5);
@@ -325,12 +324,12 @@ impl Backup<'_> {
     }
 }
 
-/// A member has another ring than the one that was asked first.
+/// A member's epoch differs from that of the connected node.
 #[derive(Debug, thiserror::Error)]
-#[error("the ring changed meanwhile")]
+#[error("the ring changed during the read")]
 struct RingMoves;
 
-/// What RECORDS LIST answers.
+/// A reply to RECORDS LIST.
 struct Page {
     cluster: String,
     id: String,
@@ -366,7 +365,7 @@ impl Page {
             records.push((Key::trusted(&key), Record { version, value }));
         }
         let is_last = is_last == 1;
-        // One that has more and names none would be asked for ever.
+        // An empty page that is not the last would be requested forever.
         (is_last || !records.is_empty()).then_some(())?;
         Some(Self { cluster, id, epoch: epoch.parse().ok()?, is_last, records })
     }

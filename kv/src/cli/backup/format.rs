@@ -1,5 +1,5 @@
-//! The files of a backup: one for each part of the slots, a line of JSON for each record, and a checksum at the end.
-//! A part has its name only once it is whole and on the disk.
+//! The backup format: one file (a *part*) per range of slots, with a header, one line of JSON per record, and a
+//! checksum. A file gets its final name only when it is complete and durable.
 
 use std::{
     fs::{self, File, TryLockError},
@@ -24,25 +24,24 @@ use crate::{
     journal::directory::create_private_dir,
 };
 
-/// The version of the format. Version 1 had texts only, and version 2 no deadlines; they are read as they are.
+/// The format version. Version 1 had only UTF-8 data and version 2 had no expiry times; both are still readable.
 const FORMAT: u32 = 3;
-/// How many slots a part has.
 const SLOTS: u16 = 256;
-/// The longest line, in bytes: one with a key and a value of the longest kind that any node takes, escaped.
+/// Maximum line length: enough for the largest key and value that any node accepts, escaped.
 const MOST: u64 = 8 * 1024 * 1024;
 
-/// The first line.
+/// The first line of a file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Head {
     orrery_backup: u32,
-    /// The cluster that it is of.
+    /// The id of the source cluster.
     pub cluster: String,
     first_slot: u16,
     last_slot: u16,
 }
 
-/// A line of a record.
+/// The line of one record.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Line {
@@ -54,7 +53,7 @@ struct Line {
     until: Option<Deadline>,
 }
 
-/// The last line. The checksum is over all lines before it.
+/// The last line of a file. The checksum covers all preceding lines.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct End {
@@ -62,59 +61,59 @@ struct End {
     crc32c: String,
 }
 
-/// The folder of a backup.
+/// A backup directory.
 #[derive(Debug)]
 pub struct Parts {
     path: PathBuf,
-    /// The folder itself: locked, where it is written to.
+    /// A handle to the directory, locked while a backup writes to it.
     this: File,
 }
 
 impl Parts {
-    /// All parts, by their slots.
+    /// Returns the slot range of each part.
     pub fn all() -> impl Iterator<Item = RangeInclusive<u16>> {
         (0..RING_SIZE).step_by(SLOTS.into()).map(|first| first..=first + (SLOTS - 1))
     }
 
-    /// A folder to write to, made if it is not there. Nobody else writes to it.
+    /// Creates the directory if it is missing, and locks it for writing.
     ///
     /// # Errors
     ///
-    /// It can't be made, or another command writes to it.
+    /// The directory cannot be created, or another process holds its lock.
     pub fn make(folder: &Path) -> Result<Self> {
         let shown = folder.display();
-        create_private_dir(folder).with_context(|| format!("{shown} cannot be made"))?;
-        let this = File::open(folder).with_context(|| format!("{shown} cannot be read"))?;
+        create_private_dir(folder).with_context(|| format!("cannot create {shown}"))?;
+        let this = File::open(folder).with_context(|| format!("cannot read {shown}"))?;
         match this.try_lock() {
             Ok(()) => Ok(Self { path: folder.to_path_buf(), this }),
             Err(TryLockError::WouldBlock) => {
                 bail!(
-                    "another command takes a backup into {shown}, or a node runs there; wait for it, or give another folder"
+                    "{shown} is locked by another backup or a node; wait, or choose another directory"
                 )
             }
-            Err(TryLockError::Error(why)) => Err(why).context(format!("{shown} cannot be locked")),
+            Err(TryLockError::Error(why)) => Err(why).context(format!("cannot lock {shown}")),
         }
     }
 
-    /// A folder that has all parts of one cluster.
+    /// Opens a complete backup for reading.
     ///
     /// # Errors
     ///
-    /// It hasn't.
+    /// The directory is unreadable, or files are missing.
     pub fn open(folder: &Path) -> Result<Self> {
         let shown = folder.display();
-        let unreadable = || format!("{shown} cannot be read");
-        // Before it is opened: opening a named pipe blocks.
+        let unreadable = || format!("cannot read {shown}");
+        // Check the type first: opening a named pipe blocks.
         let is_dir = fs::metadata(folder).with_context(unreadable)?.is_dir();
-        ensure!(is_dir, "{shown} is a file; a backup is a folder");
+        ensure!(is_dir, "{shown} is a file; a backup is a directory");
         let this = File::open(folder).with_context(unreadable)?;
         let parts = Self { path: folder.to_path_buf(), this };
         let all = Self::all().count();
         let missing = Self::all().filter(|slots| !parts.path(slots).is_file()).count();
-        ensure!(missing < all, "{shown} has no backup in it");
+        ensure!(missing < all, "{shown} contains no backup");
         ensure!(
             missing == 0,
-            "{shown} has {} of the {all} parts of a backup: it was not finished; orrery backup {shown} resumes it",
+            "{shown} holds an incomplete backup ({} of {all} files); resume it with orrery backup {shown}",
             all - missing
         );
         Ok(parts)
@@ -124,20 +123,20 @@ impl Parts {
         self.path.join(format!("slots-{:05}-{:05}.jsonl", slots.start(), slots.end()))
     }
 
-    /// Whether a part is there.
+    /// Returns whether the part for these slots is complete.
     pub fn has(&self, slots: &RangeInclusive<u16>) -> bool {
         self.path(slots).is_file()
     }
 
-    /// Begins to read a part.
+    /// Opens a part and validates its header.
     ///
     /// # Errors
     ///
-    /// It is not there, or it does not begin as one.
+    /// The file is missing, or its header is invalid.
     pub fn read(&self, slots: &RangeInclusive<u16>) -> Result<Part> {
         let path = self.path(slots);
         let shown = path.display().to_string();
-        let file = File::open(&path).with_context(|| format!("{shown} cannot be read"))?;
+        let file = File::open(&path).with_context(|| format!("cannot read {shown}"))?;
         let mut part = Part {
             shown,
             reader: BufReader::new(file),
@@ -147,26 +146,26 @@ impl Parts {
         };
         let line = part.line()?;
         let Ok(head) = serde_json::from_slice::<Head>(&line) else {
-            bail!("{} does not begin as a part of a backup", part.shown);
+            bail!("{} has no valid backup header", part.shown);
         };
         ensure!(
             (1..=FORMAT).contains(&head.orrery_backup),
-            "{} has version {} of the format; this program reads versions 1 to {FORMAT}",
+            "{} has format version {}; this program reads versions 1 to {FORMAT}",
             part.shown,
             head.orrery_backup
         );
         let is_here = (head.first_slot, head.last_slot) == (*slots.start(), *slots.end());
-        ensure!(is_here, "{} does not match its name", part.shown);
+        ensure!(is_here, "{} holds other slots than its name indicates", part.shown);
         part.cluster = head.cluster;
         part.checksum = crc32c_append(part.checksum, &line);
         Ok(part)
     }
 
-    /// Writes a part, whose records come in several pieces. It has its name only once all of it is on the disk.
+    /// Writes a part from chunks of records. The file gets its final name only after it is fsynced.
     ///
     /// # Errors
     ///
-    /// The disk fails, or there is an error among the records.
+    /// An I/O operation fails, or `records` yields an error.
     pub fn write(
         &self,
         cluster: &str,
@@ -175,7 +174,7 @@ impl Parts {
     ) -> Result<()> {
         let path = self.path(slots);
         let unfinished = path.with_extension("unfinished");
-        let unwritten = || format!("{} cannot be written", path.display());
+        let unwritten = || format!("cannot write {}", path.display());
         let mut writer = BufWriter::new(create_private(&unfinished).with_context(unwritten)?);
         let (mut checksum, mut count) = (0, 0);
         let mut add = |line: &[u8], writer: &mut BufWriter<File>| {
@@ -223,32 +222,32 @@ impl Line {
     }
 }
 
-/// A part that is being read.
+/// A streaming reader of one part, which verifies its checksum.
 pub struct Part {
     shown: String,
     reader: BufReader<File>,
-    /// Of the lines so far.
+    /// The checksum of the lines read so far.
     checksum: u32,
     records: u64,
-    /// The cluster that it is of.
+    /// The id of the source cluster.
     pub cluster: String,
 }
 
 impl Part {
-    /// A line with its end.
+    /// Reads one line, including its newline.
     fn line(&mut self) -> Result<Vec<u8>> {
         let mut line = Vec::new();
         let read = (&mut self.reader).take(MOST).read_until(b'\n', &mut line);
-        read.with_context(|| format!("{} cannot be read", self.shown))?;
-        ensure!(line.ends_with(b"\n"), "{} is not whole: its end is missing", self.shown);
+        read.with_context(|| format!("cannot read {}", self.shown))?;
+        ensure!(line.ends_with(b"\n"), "{} is truncated", self.shown);
         Ok(line)
     }
 
-    /// The next record; none behind the last one, when all of them are as they were written.
+    /// Returns the next record, or `None` once the trailer has been read and verified.
     ///
     /// # Errors
     ///
-    /// It can't be read, or is not as it was written.
+    /// The file is unreadable or corrupt.
     pub fn next(&mut self) -> Result<Option<(Key, Record)>> {
         let line = self.line()?;
         if let Some(record) = serde_json::from_slice(&line).ok().and_then(record) {
@@ -260,12 +259,12 @@ impl Part {
         let end: Option<End> = serde_json::from_slice(&line).ok();
         let is_whole = end.is_some_and(|end| end.records == self.records && end.crc32c == crc32c);
         let is_end = self.reader.fill_buf().is_ok_and(<[u8]>::is_empty);
-        ensure!(is_whole && is_end, "{} is damaged: it is not as it was written", self.shown);
+        ensure!(is_whole && is_end, "{} is corrupt: its contents fail verification", self.shown);
         Ok(None)
     }
 }
 
-/// What a line says. None: it is no line of ours.
+/// Decodes a record line. Returns `None` if its base64 is invalid.
 fn record(Line { key, time, node, value, until }: Line) -> Option<(Key, Record)> {
     let version = Version { timestamp: Timestamp(time), node: NodeId(node) };
     let value = match value {
@@ -319,7 +318,7 @@ mod tests {
                 bytes[at] ^= 1;
                 bytes
             }] {
-                // That of another cluster is found by who compares them.
+                // Skip changes to the cluster id, which `read_all` checks with an assertion.
                 let is_name = changed.len() == bytes.len()
                     && (0..bytes.len()).contains(&at)
                     && bytes[at..].starts_with(b"c1")
@@ -331,22 +330,22 @@ mod tests {
             }
         }
         fs::write(&path, [&bytes[..], b"\n"].concat()).unwrap();
-        assert!(read_all(&parts).is_err(), "something follows");
+        assert!(read_all(&parts).is_err(), "trailing data");
     }
 
     #[test]
     fn a_folder_without_all_parts_says_so() {
         let folder = tempfile::tempdir().unwrap();
         let why = |parts: Result<Parts>| parts.unwrap_err().to_string();
-        assert!(why(Parts::open(&folder.path().join("nowhere"))).contains("cannot be read"));
-        assert!(why(Parts::open(folder.path())).contains("has no backup in it"));
+        assert!(why(Parts::open(&folder.path().join("nowhere"))).contains("cannot read"));
+        assert!(why(Parts::open(folder.path())).contains("contains no backup"));
         let parts = Parts::make(folder.path()).unwrap();
-        assert!(why(Parts::make(folder.path())).contains("another command takes a backup into"));
-        let fails = parts.write("c1", &(0..=255), [Err(anyhow::anyhow!("why"))].into_iter());
-        assert_eq!(fails.unwrap_err().to_string(), "why");
-        assert!(why(Parts::open(folder.path())).contains("has no backup in it"));
+        assert!(why(Parts::make(folder.path())).contains("is locked by another backup"));
+        let fails = parts.write("c1", &(0..=255), [Err(anyhow::anyhow!("injected"))].into_iter());
+        assert_eq!(fails.unwrap_err().to_string(), "injected");
+        assert!(why(Parts::open(folder.path())).contains("contains no backup"));
         parts.write("c1", &(0..=255), [].into_iter()).unwrap();
-        assert!(why(Parts::open(folder.path())).contains("has 1 of the 64 parts"));
+        assert!(why(Parts::open(folder.path())).contains("(1 of 64 files)"));
     }
 
     #[test]
@@ -371,6 +370,6 @@ mod tests {
         let pipe = parent.path().join("pipe");
         mkfifoat(CWD, &pipe, Mode::RUSR | Mode::WUSR).unwrap();
         assert!(Parts::open(&pipe).unwrap_err().to_string().contains("is a file"));
-        assert!(Parts::make(&pipe).unwrap_err().to_string().contains("cannot be made"));
+        assert!(Parts::make(&pipe).unwrap_err().to_string().contains("cannot create"));
     }
 }

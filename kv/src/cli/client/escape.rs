@@ -1,24 +1,24 @@
-//! Keys and values in JSON and on a terminal: they may be any bytes.
+//! Escaping of binary keys and values, for JSON and for terminals.
 
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
-/// Bytes in JSON: text as text, and others as `{"base64": …}`.
+/// A byte string in JSON: a plain string if it is UTF-8, otherwise `{"base64": …}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Written {
     /// UTF-8.
     Text(String),
-    /// Anything else.
+    /// Bytes that are not UTF-8.
     #[serde(rename_all = "lowercase")]
     Other {
-        /// With the padding at the end.
+        /// Standard base64, with padding.
         base64: String,
     },
 }
 
 impl Written {
-    /// As these bytes are written.
+    /// Encodes a byte string.
     pub fn of(bytes: &[u8]) -> Self {
         match std::str::from_utf8(bytes) {
             Ok(text) => Self::Text(text.to_string()),
@@ -26,7 +26,7 @@ impl Written {
         }
     }
 
-    /// The bytes. None: it is no base64.
+    /// Decodes the bytes. Returns `None` if the base64 is invalid.
     pub fn into_bytes(self) -> Option<Vec<u8>> {
         match self {
             Self::Text(text) => Some(text.into_bytes()),
@@ -35,14 +35,14 @@ impl Written {
     }
 }
 
-/// Bytes for a terminal: text as it is, and others by their numbers. So are characters that would control the terminal.
+/// Formats bytes for a terminal, escaping control characters and anything that is not UTF-8.
 pub fn shown(bytes: &[u8]) -> String {
-    let shown = |letter: char| match letter.is_control() && !matches!(letter, '\n' | '\t') {
+    let escape = |letter: char| match letter.is_control() && !matches!(letter, '\n' | '\t') {
         true => letter.escape_default().to_string(),
         false => letter.to_string(),
     };
     match std::str::from_utf8(bytes) {
-        Ok(text) => text.chars().map(shown).collect(),
+        Ok(text) => text.chars().map(escape).collect(),
         Err(_) => bytes.escape_ascii().to_string(),
     }
 }

@@ -1,4 +1,4 @@
-//! `orrery get`, `put`, `del` and `status`: a small client of the Redis protocol.
+//! `orrery get`, `put`, `del` and `status`, and the blocking RESP client that all commands share.
 
 pub(super) mod escape;
 
@@ -24,25 +24,25 @@ use crate::{
     resp::codec::{reply, reply_parser::Answer},
 };
 
-/// How long a node may take: more than its own timeout.
+/// Timeout for connecting, sending and receiving. Longer than the node's own request timeout.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Added to the errors of writes.
+/// Context for connection errors during a write, whose outcome is unknown.
 const MAY_BE_WRITTEN: &str = "the write may or may not take effect";
-/// What is read at a time, in bytes.
+/// Bytes per socket read.
 const READ: usize = 64 * 1024;
 /// How often a non-blocking standard stream is polled.
 const STREAM_POLL: Duration = Duration::from_millis(5);
 
 pub struct Connection {
     stream: TcpStream,
-    /// What came, and is not taken yet.
+    /// Received bytes that are not parsed yet.
     input: BytesMut,
-    /// It answered before: it is a node, and its port for clients.
+    /// Whether the server has replied before, which shows that this is a node's client port.
     is_known: bool,
 }
 
 impl Connection {
-    /// A connection at the level that was chosen.
+    /// Connects and sets the consistency level, if one was given.
     fn open(args: &ClientArgs) -> Result<Self> {
         let mut connection = Self::to(&args.connect)?;
         if let Some(level) = args.level {
@@ -55,11 +55,12 @@ impl Connection {
         Ok(connection)
     }
 
-    /// A connection to a node.
+    /// Connects to a node's client address.
     pub fn to(address: &str) -> Result<Self> {
-        let found = address.to_socket_addrs().with_context(|| format!("{address} is not found"))?;
-        // A name may stand for several: localhost often does.
-        let mut tried = Err(anyhow!("{address} is not found"));
+        let found =
+            address.to_socket_addrs().with_context(|| format!("cannot resolve {address}"))?;
+        // A hostname such as localhost may resolve to several addresses.
+        let mut tried = Err(anyhow!("cannot resolve {address}"));
         for at in found {
             tried = TcpStream::connect_timeout(&at, PATIENCE).map_err(anyhow::Error::from);
             if tried.is_ok() {
@@ -67,45 +68,44 @@ impl Connection {
             }
         }
         let stream = tried.with_context(|| {
-            format!("cannot connect to {address}; is a node there? (--connect chooses another)")
+            format!("cannot connect to {address}; is the node running? (see --connect)")
         })?;
         stream.set_read_timeout(Some(PATIENCE))?;
         stream.set_write_timeout(Some(PATIENCE))?;
         Ok(Self { stream, input: BytesMut::new(), is_known: false })
     }
 
-    /// Sends a command: the answer.
+    /// Sends a command and returns its reply.
     pub fn ask(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Answer> {
         let mut answers = self.ask_all(&[words])?;
-        Ok(answers.pop().expect("a command has an answer"))
+        Ok(answers.pop().expect("one reply per command"))
     }
 
-    /// Sends commands at once: their answers.
+    /// Pipelines commands and returns their replies, in order.
     pub fn ask_all<W: AsRef<[u8]>>(&mut self, commands: &[impl AsRef<[W]>]) -> Result<Vec<Answer>> {
         let mut out = Vec::new();
         commands.iter().for_each(|words| reply::command(&mut out, words.as_ref()));
-        self.stream.write_all(&out).context("the node does not take the command")?;
+        self.stream.write_all(&out).context("failed to send the command")?;
         commands.iter().map(|_| self.next_answer()).collect()
     }
 
     fn next_answer(&mut self) -> Result<Answer> {
         let is_known = std::mem::replace(&mut self.is_known, true);
         self.answer().map_err(|why| {
-            // The system drops what it did not send yet: a write must not arrive after this command has ended.
+            // Zero linger discards unsent data on close: a write must not reach the node after this process has exited.
             let _ = sockopt::set_socket_linger(&self.stream, Some(Duration::ZERO));
             let kind = why.downcast_ref::<std::io::Error>().map(std::io::Error::kind);
             match kind {
                 Some(ErrorKind::WouldBlock | ErrorKind::TimedOut) => anyhow!(
-                    "the node did not answer within {} s; it may be starting, paused or overloaded",
+                    "the node did not reply within {} s; it may be starting, paused or overloaded",
                     PATIENCE.as_secs()
                 ),
                 Some(ErrorKind::ConnectionReset) => why.context(
-                    "the node closed the connection: it was paused, or it ended; try again",
+                    "the node closed the connection: it was paused or has exited; try again",
                 ),
-                _ if is_known => why.context("the node does not answer"),
+                _ if is_known => why.context("no reply from the node"),
                 _ => why.context(
-                    "no node answers there; --connect takes its address for clients, not that for \
-                     peers",
+                    "no valid reply; --connect needs a node's client address, not its peer address",
                 ),
             }
         })
@@ -124,7 +124,7 @@ impl Connection {
             match read {
                 // A socket with a timeout reports this after SIGSTOP and SIGCONT, even without a signal handler.
                 Err(why) if why.kind() == ErrorKind::Interrupted => {}
-                read => ensure!(read? > 0, "the connection ended"),
+                read => ensure!(read? > 0, "connection closed"),
             }
         }
     }
@@ -135,7 +135,7 @@ pub fn get(args: &ClientArgs, key: &[u8], raw: bool) -> Result<bool> {
     match Connection::open(args)?.ask(&[b"GET", key])? {
         Answer::Bytes(value) if raw => match write_out(&value) {
             Err(why) if why.kind() == ErrorKind::BrokenPipe => Ok(true),
-            written => written.map(|()| true).context("the output cannot be written"),
+            written => written.map(|()| true).context("cannot write to standard output"),
         },
         Answer::Bytes(value) => {
             let (key, json) = (Written::of(key), Written::of(&value));
@@ -154,14 +154,14 @@ pub fn get(args: &ClientArgs, key: &[u8], raw: bool) -> Result<bool> {
     }
 }
 
-/// Writes all of a value, or fails. What is still in the buffer when the process ends could be lost without an error.
+/// Writes to standard output and flushes: bytes that are still buffered at exit could be lost without an error.
 fn write_out(value: &[u8]) -> std::io::Result<()> {
     let mut output = Blocking(std::io::stdout().lock());
     output.write_all(value)?;
     output.flush()
 }
 
-/// A standard stream that waits, even if another process that shares it has made it non-blocking.
+/// A standard stream that blocks, even if another process that shares it has made it non-blocking.
 struct Blocking<S>(S);
 
 impl<S> Blocking<S> {
@@ -198,10 +198,10 @@ pub fn put(args: &ClientArgs, key: &[u8], value: Option<&[u8]>, ttl: Option<u64>
         None => {
             let (most, mut read) = (MAX_VALUE_BYTES, Vec::new());
             let input = Blocking(std::io::stdin()).take(most as u64 + 1).read_to_end(&mut read);
-            input.context("the standard input cannot be read")?;
+            input.context("cannot read standard input")?;
             ensure!(
                 read.len() <= most,
-                "the standard input has more than {most} bytes, the limit of values"
+                "standard input exceeds the maximum value size of {most} bytes"
             );
             Cow::Owned(read)
         }
@@ -240,9 +240,9 @@ pub fn status(args: &ClientArgs, watch: bool) -> Result<bool> {
             other => failed(args, other),
         };
     }
-    // At once, also while a node does not answer.
+    // Exit immediately, even while waiting for an unresponsive node.
     on_signal(|| std::process::exit(0))?;
-    // To the top, on an empty screen.
+    // Clears the screen and moves the cursor to the top.
     let clear = if std::io::stdout().is_terminal() { "\x1b[2J\x1b[H" } else { "" };
     loop {
         match Connection::open(args).and_then(|mut node| node.ask(&["INFO"])) {
@@ -251,10 +251,10 @@ pub fn status(args: &ClientArgs, watch: bool) -> Result<bool> {
                 let text = if args.json { status_text(args, &info) } else { watch_text(&info) };
                 match write_out(format!("{clear}{text}\n").as_bytes()) {
                     Err(why) if why.kind() == ErrorKind::BrokenPipe => return Ok(true),
-                    written => written.context("the output cannot be written")?,
+                    written => written.context("cannot write to standard output")?,
                 }
             }
-            // A node that is away may come back.
+            // Keep polling: the node may come back.
             Ok(other) => tell(&reason(other)),
             Err(why) => tell(&format_args!("{why:#}")),
         }
@@ -262,7 +262,7 @@ pub fn status(args: &ClientArgs, watch: bool) -> Result<bool> {
     }
 }
 
-/// What of INFO changes while a node starts, or while the ring does.
+/// The INFO fields that `--watch` shows: those that change during startup and membership changes.
 const WATCHED: [&str; 14] = [
     "node",
     "state",
@@ -280,7 +280,7 @@ const WATCHED: [&str; 14] = [
     "live_records",
 ];
 
-/// A node in a few lines.
+/// Formats the summary that `--watch` prints.
 fn watch_text(info: &str) -> String {
     let all: Vec<(&str, &str)> = info.lines().filter_map(|line| line.split_once(':')).collect();
     let mut lines = Vec::new();
@@ -288,7 +288,7 @@ fn watch_text(info: &str) -> String {
         let found = all.iter().find(|(found, _)| *found == name);
         lines.extend(found.map(|(name, value)| format!("  {name:<28} {value}")));
     }
-    // Of a hundred peers those that are not well are of interest.
+    // There may be a hundred peers, so group them by liveness and name only those that are not alive.
     let mut peers: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (name, value) in &all {
         if let Some(id) = name.strip_prefix("peer_") {
@@ -320,7 +320,8 @@ fn status_text(args: &ClientArgs, info: &str) -> String {
     info.lines().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// A number where it is written as one: the name of a cluster may have digits only, and is none.
+/// Converts an INFO value to JSON, as a number if it parses as one. A cluster id stays a string even if it is all
+/// digits.
 fn json_value(name: &str, value: &str) -> Value {
     let number = value.parse::<Number>().ok().filter(|_| name != "cluster");
     number.map_or_else(|| Value::from(value), Value::Number)
@@ -333,15 +334,15 @@ fn show(args: &ClientArgs, text: &str, json: Value) -> Result<()> {
     }
 }
 
-/// A line for whoever reads the output. One who has read enough is no error.
+/// Prints a line to standard output. A broken pipe is not an error.
 pub fn say(line: &dyn Display) -> Result<()> {
     match write_out(format!("{line}\n").as_bytes()) {
         Err(why) if why.kind() == ErrorKind::BrokenPipe => Ok(()),
-        done => done.context("the output cannot be written"),
+        done => done.context("cannot write to standard output"),
     }
 }
 
-/// A line that shows how far a command is, where somebody looks: once a second at most.
+/// A progress line on standard error, shown only on a terminal and updated at most once a second.
 #[derive(Default)]
 pub struct Progress(Option<Instant>);
 
@@ -350,12 +351,12 @@ impl Progress {
         let is_due = self.0.is_none_or(|shown| shown.elapsed() >= Duration::from_secs(1));
         if is_due && std::io::stderr().is_terminal() {
             self.0 = Some(Instant::now());
-            // Whoever looks at a terminal may stop it.
+            // Unlike the log, this may block: a user can suspend the terminal's output.
             let _ = write!(std::io::stderr(), "\r\x1b[K{line}");
         }
     }
 
-    /// Nothing more is shown: the line is cleared.
+    /// Clears the progress line.
     pub fn end(&mut self) {
         if self.0.take().is_some() {
             let _ = write!(std::io::stderr(), "\r\x1b[K");
@@ -363,7 +364,7 @@ impl Progress {
     }
 }
 
-/// A line beside the output. Whoever does not read it has the exit code.
+/// Prints a diagnostic line to standard error, best effort: the exit code also reports a failure.
 pub fn tell(line: &dyn Display) {
     log::tell(&log::Escaped(line).to_string());
 }
@@ -377,7 +378,7 @@ fn failed(args: &ClientArgs, answer: Answer) -> Result<bool> {
     Ok(false)
 }
 
-/// Why an answer is not the one that was hoped for.
+/// Returns the error message for an error reply, or for a reply of an unexpected type.
 pub fn reason(answer: Answer) -> String {
     match answer {
         Answer::Error(why) => why,
@@ -385,7 +386,7 @@ pub fn reason(answer: Answer) -> String {
         | Answer::Bytes(_)
         | Answer::Number(_)
         | Answer::Nothing
-        | Answer::All(_) => "the node's answer makes no sense; is it Orrery?".into(),
+        | Answer::All(_) => "unexpected reply; is this an Orrery node?".into(),
     }
 }
 

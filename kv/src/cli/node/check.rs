@@ -1,4 +1,4 @@
-//! `orrery check`: what a data folder holds, and whether it is whole. Writes nothing.
+//! `orrery check`: read-only verification of a data directory.
 
 use std::{
     collections::BTreeMap,
@@ -24,7 +24,7 @@ use crate::{
 
 #[derive(Args)]
 pub struct CheckArgs {
-    /// The data folder of a node: what was given to `orrery serve --data`. The node must not run.
+    /// Data directory of a stopped node, as given to `orrery serve --data`.
     dir: PathBuf,
     /// Print JSON.
     #[arg(long)]
@@ -32,32 +32,32 @@ pub struct CheckArgs {
 }
 
 impl CheckArgs {
-    /// Whether what it says is for a program.
+    /// Returns whether `--json` was given.
     pub fn wants_json(&self) -> bool {
         self.json
     }
 }
 
-/// What a journal is found to be.
+/// The result of scanning a journal.
 struct Checked {
     folder: PathBuf,
     recovered: Recovered,
     batches: usize,
     entries: u64,
     bytes: u64,
-    /// Pages behind the end that somebody began to write.
+    /// Pages after the end of the journal that hold a torn write.
     cut: u64,
-    /// Segments whose first page is not as it should be. What they hold says itself where it belongs.
+    /// Segments with a corrupt header page. No data is lost, because each batch records its own position.
     headless: Vec<u32>,
     has_mark: bool,
     damage: Vec<Damage>,
 }
 
-/// Checks a folder. False: something is damaged.
+/// Verifies a data directory. Returns false if its journal is corrupt.
 pub fn run(args: &CheckArgs) -> Result<bool> {
     check_unused(&args.dir)?;
     let checked = newest(&args.dir);
-    // Again: a node may have started meanwhile, and what it writes may be all that looks damaged.
+    // Check again: a node may have started during the scan, and its writes would look like corruption.
     check_unused(&args.dir)?;
     let checked = checked?;
     match args.json {
@@ -70,31 +70,31 @@ pub fn run(args: &CheckArgs) -> Result<bool> {
 fn check_unused(dir: &Path) -> Result<()> {
     ensure!(
         !server::is_in_use(dir),
-        "a node runs with {}: what it writes just then would look damaged; end it first",
+        "{} is in use by a running node, whose writes would look like corruption; stop it first",
         dir.display()
     );
     Ok(())
 }
 
-/// What can be read of the member that a node was last.
+/// Recovers the readable state of the node's latest membership.
 ///
 /// # Errors
 ///
-/// It was none, or its journal cannot be read.
+/// The node was never a member, or its journal cannot be read.
 pub fn last_member(dir: &Path) -> Result<Recovered> {
     Ok(newest(dir)?.recovered)
 }
 
 fn newest(dir: &Path) -> Result<Checked> {
     let shown = dir.display();
-    ensure!(!dir.is_file(), "{shown} is a file: give the folder that `orrery serve` was given");
+    ensure!(!dir.is_file(), "{shown} is a file; expected the directory given to `serve --data`");
     let members = server::members_in(dir)?;
-    // A process that ended before it was a member again left a folder without a journal: the one before it counts.
+    // A process that exited while rejoining leaves a directory without a journal; the previous one is then the latest.
     let has_journal =
         |path: &Path| Folder::open_to_read(path).is_ok_and(|f| is_there(&f).unwrap_or(true));
     let newest = members.iter().rev().find(|(_, path)| has_journal(path));
     let (_, newest) = newest.or(members.last()).with_context(|| {
-        format!("{shown} is no data folder of a node, or its node was never a member of a cluster")
+        format!("{shown} is not a data directory, or its node never joined a cluster")
     })?;
     check(newest)
 }
@@ -126,7 +126,7 @@ fn check(path: &Path) -> Result<Checked> {
 }
 
 impl Checked {
-    /// Whether some slots are on this member only.
+    /// Returns whether this member is the only replica of some slots.
     fn is_alone(&self) -> bool {
         let (member, ring) = (self.recovered.member(), self.recovered.ring());
         member.zip(ring).is_some_and(|(me, ring)| server::only_owner(ring, me) > 0)
@@ -166,49 +166,47 @@ impl Checked {
         let mut lines = vec![Escaped(self.folder.display()).to_string()];
         match (self.recovered.member(), self.recovered.ring()) {
             (Some(member), Some(ring)) => lines.push(format!(
-                "  {member} of the cluster {}, {} ring {}",
+                "  {member} of cluster {}, {} at epoch {}",
                 ring.cluster(),
-                if ring.members().contains_key(&member) { "in" } else { "no member any more in" },
+                if ring.members().contains_key(&member) { "a member" } else { "removed" },
                 ring.epoch().0
             )),
-            (_, None) | (None, _) => lines.push("  it does not name its member".into()),
+            (_, None) | (None, _) => lines.push("  member id unknown".into()),
         }
         let numbers = self.numbers();
         lines.push(format!(
-            "  {} records, {} of them with a value; {} entries in {} batches; {} bytes",
+            "  {} records ({} values); {} entries in {} batches; {} bytes",
             numbers["records"], numbers["values"], self.entries, self.batches, self.bytes
         ));
         if self.cut > 0 {
             lines.push(format!(
-                "  {} pages behind the end were being written when the node ended: nothing in them was acknowledged",
+                "  {} pages of torn writes after the end of the journal; none of them was acknowledged",
                 self.cut
             ));
         }
         for segment in &self.headless {
             lines.push(format!(
-                "  the first page of segment {segment} is damaged; nothing is lost by that"
+                "  the header page of segment {segment} is corrupt; this alone loses no data"
             ));
         }
         if !self.has_mark {
-            lines.push(
-                "  the file `mark` is missing or damaged: nothing is lost by that alone".into(),
-            );
+            lines.push("  the file `mark` is missing or corrupt; this alone loses no data".into());
         }
-        lines.extend(self.damage.iter().map(|damage| format!("  damaged: {damage}")));
+        lines.extend(self.damage.iter().map(|damage| format!("  corrupt: {damage}")));
         lines.push(match (self.damage.is_empty(), self.is_alone()) {
             (true, _) if !self.has_mark => {
-                "whole, as far as can be seen: nothing says whether something is missing at the end".into()
+                "no corruption found, but a lost tail cannot be detected without `mark`".into()
             }
-            (true, _) => "whole: all that was acknowledged is there".into(),
+            (true, _) => "intact: all acknowledged writes are present".into(),
             (false, _) if self.recovered.member().is_none() => {
-                "damaged: its node can only come back as a new member, with an empty folder and --join"
+                "corrupt: the node can only rejoin as a new member, with an empty directory and --join"
                     .into()
             }
-            (false, true) => "damaged: some of its slots are nowhere else, so its node needs a restored copy of the \
-                              folder, or --accept-loss, to start"
+            (false, true) => "corrupt: some slots have no other replica; restore a copy of the directory, \
+                              or start the node with --accept-loss"
                 .into(),
             (false, false) => {
-                "damaged: its node comes back as another member, with the records that can be read"
+                "corrupt: the node will rejoin as a new member, with its readable records"
                     .into()
             }
         });

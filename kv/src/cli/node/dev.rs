@@ -1,4 +1,4 @@
-//! `orrery dev`: a cluster on this machine.
+//! `orrery dev`: a local cluster with one child process per node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,63 +27,62 @@ use crate::{
     server::USUAL_REPLICATION,
 };
 
-/// So many nodes run where nobody says how many.
 const USUAL_NODES: u16 = 3;
-/// There are no more.
+/// The highest node number.
 const MOST_NODES: u16 = 200;
-/// The ports for peers are so far above those for clients.
+/// A node's peer port is its client port plus this offset.
 const PEERS_ABOVE: u16 = 10_000;
 
 #[derive(Args)]
 pub struct DevArgs {
-    /// Nodes. By default 3, or as many as --data has.
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=100))]
+    /// Number of nodes [default: 3, or the size of the cluster in --data]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=100))]
     nodes: Option<u16>,
-    /// How many nodes hold each key: all, while there are fewer. By default 3.
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=100))]
+    /// Number of replicas of each key; in a smaller cluster, every node is a replica [default: 3]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=100))]
     replication: Option<u16>,
-    /// The client port of the first node; the others follow. Peer ports are 10000 higher.
+    /// Client port of the first node; the others use the following ports. Peer ports are 10000 higher.
     #[arg(long, default_value_t = 7_001, value_parser = clap::value_parser!(u16).range(1..=55_000))]
     port: u16,
-    /// Where the nodes keep their data, each in a folder of its own: they continue from it next time. By default, in a
-    /// temporary folder, deleted at the end.
+    /// Directory for the nodes' data, with one subdirectory per node. A later run resumes the cluster from it [default:
+    /// a temporary directory, deleted on exit]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Keep nothing on disk.
+    /// Write nothing to disk.
     #[arg(long, conflicts_with = "data")]
     in_memory: bool,
     #[command(flatten)]
     limits: LimitArgs,
 }
 
-/// How long the last lines may take.
+/// How long to wait for the last lines of output to be written.
 const LAST_WORDS: Duration = Duration::from_secs(1);
-/// How long the nodes may take to end.
+/// How long the nodes may take to stop before they are killed.
 const FAREWELL: Duration = Duration::from_secs(10);
-/// How long the nodes may take until all serve.
+/// How long to wait for the next node to become ready.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 enum News {
-    /// The node with this number has this id.
+    /// The node with this number is ready, and has this member id.
     Ready(u16, String),
-    /// The node with this number.
+    /// The node with this number has exited.
     Ended(u16),
     Stop,
 }
 
-/// The nodes that a folder has of earlier times.
+/// The cluster that an earlier run left in `--data`.
 #[derive(Default)]
 struct Before {
-    /// The newest ring that one of them knows.
+    /// The newest ring in any node's journal.
     ring: Option<Arc<Ring>>,
-    /// Those of them that are its members, by their numbers.
+    /// The node numbers of that ring's members.
     numbers: Vec<u16>,
-    /// Those that have a folder.
+    /// The numbers of the nodes that have a data directory.
     kept: BTreeSet<u16>,
 }
 
 impl Before {
-    /// Looks for them. The ports of the first one begin at `port`.
+    /// Reads the nodes' data directories under `data`. `port` is the client port of the first node.
     fn in_folder(data: &Path, port: u16) -> Result<Self> {
         let mut found = Self::default();
         let Ok(entries) = fs::read_dir(data) else { return Ok(found) };
@@ -104,7 +103,7 @@ impl Before {
             }
             if found.ring.as_ref().is_some_and(|other| other.cluster() != ring.cluster()) {
                 bail!(
-                    "{} has nodes of different clusters: give each cluster a folder",
+                    "{} holds nodes of different clusters; use one directory per cluster",
                     data.display()
                 );
             }
@@ -113,7 +112,7 @@ impl Before {
         }
         let members = || found.ring.iter().flat_map(|ring| ring.members().values());
         let number = |member: &Member| number_at(&member.address, port);
-        // Another one may be at the address of one that was evicted.
+        // Skip evicted members: another node may have taken over the address.
         let there = members().filter(|member| member.state != MemberState::Evicted);
         let numbers: BTreeSet<u16> = there.filter_map(number).collect();
         let deciding: Vec<u16> =
@@ -121,8 +120,8 @@ impl Before {
         let kept = deciding.iter().filter(|number| found.kept.contains(number)).count();
         if !deciding.is_empty() && 2 * kept <= deciding.len() {
             bail!(
-                "{} has the folders of {kept} of {} nodes: that is no majority, and nobody could take the others in; put the \
-                 missing ones back, or choose another folder",
+                "{} holds the data of only {kept} of {} nodes, and the others cannot rejoin without a majority; \
+                 restore the missing directories, or choose another --data",
                 data.display(),
                 deciding.len()
             );
@@ -131,27 +130,27 @@ impl Before {
         Ok(found)
     }
 
-    /// Which nodes are to run: those of before, or as many new ones as are wanted.
+    /// Returns the numbers of the nodes to start: those of the existing cluster, or `wanted` new ones.
     fn to_start(&self, wanted: Option<u16>) -> Result<Vec<u16>> {
         match (wanted, self.numbers.len()) {
             (wanted, 0) => Ok((1..=wanted.unwrap_or(USUAL_NODES)).collect()),
             (Some(wanted), count) if usize::from(wanted) != count => bail!(
-                "--data has a cluster of {count}, and --nodes is {wanted}: start it without --nodes; to add nodes, see \
-                 the last line that it prints"
+                "--data holds a {count}-node cluster, but --nodes is {wanted}; omit --nodes, and add nodes with \
+                 the command that is printed at startup"
             ),
             _ => Ok(self.numbers.clone()),
         }
     }
 }
 
-/// The number of the node that listens for peers here, where the ports of the first one begin at `port`.
+/// Returns the number of the node with this peer address. `port` is the client port of the first node.
 fn number_at(address: &str, port: u16) -> Option<u16> {
     let at: u16 = address.strip_prefix("127.0.0.1:")?.parse().ok()?;
     let above = at.checked_sub(port + PEERS_ABOVE)?;
     (above < MOST_NODES).then_some(above + 1)
 }
 
-/// Nodes that run. They end with this process, however it ends: their standard input closes.
+/// The child processes. They exit when their standard input closes, so they stop even if this process is killed.
 struct Nodes(Vec<Child>);
 
 impl Drop for Nodes {
@@ -161,7 +160,8 @@ impl Drop for Nodes {
         }
         let until = Instant::now() + FAREWELL;
         for child in &mut self.0 {
-            // One that reads a long journal, or whose disk hangs, does not hear that it is to end. Its journal is whole.
+            // A node that is replaying a long journal, or whose disk is stalled, does not stop in time. Killing it
+            // leaves its journal intact.
             while let Ok(None) = child.try_wait() {
                 if Instant::now() >= until {
                     let _ = child.kill();
@@ -172,7 +172,7 @@ impl Drop for Nodes {
     }
 }
 
-/// Starts the nodes, and waits for the end.
+/// Starts the nodes and supervises them until a termination signal arrives.
 pub fn run(args: &DevArgs) -> Result<bool> {
     let before = match &args.data {
         Some(data) => Before::in_folder(data, args.port)?,
@@ -182,19 +182,21 @@ pub fn run(args: &DevArgs) -> Result<bool> {
     let wanted = args.replication.map_or(USUAL_REPLICATION, usize::from);
     let replication = before.ring.as_ref().map_or(wanted, |ring| ring.replication());
     if args.replication.is_some() && wanted != replication {
-        tell(&format_args!("--replication {wanted} is ignored: this cluster keeps {replication}"));
+        tell(&format_args!(
+            "--replication {wanted} is ignored: this cluster has R = {replication}"
+        ));
     }
     let clients: Vec<u16> = numbers.iter().map(|number| args.port + number - 1).collect();
     for port in clients.iter().flat_map(|port| [*port, port + PEERS_ABOVE]) {
         TcpListener::bind(("127.0.0.1", port)).with_context(|| {
-            format!("port {port} is taken; end what uses it, or choose others with --port")
+            format!("port {port} is in use; free it, or choose other ports with --port")
         })?;
     }
     let temporary = match args.data.is_none() && !args.in_memory {
-        true => Some(tempfile::tempdir().context("a temporary folder cannot be made; try --data")?),
+        true => Some(tempfile::tempdir().context("cannot create a temp directory; try --data")?),
         false => None,
     };
-    // None: the nodes keep nothing.
+    // `None` with `--in-memory`.
     let data = args.data.as_deref().or(temporary.as_ref().map(TempDir::path));
     let (sender, news) = mpsc::channel();
     // Before the first node starts, so that an early Ctrl-C still removes the temporary directory.
@@ -208,19 +210,17 @@ pub fn run(args: &DevArgs) -> Result<bool> {
     }
     drop(sender);
 
-    // Whoever does not read it is not waited for: the nodes run.
+    // Non-blocking, so that a stalled reader cannot hold up supervision.
     let output = Lines::to_standard_output()?;
     let mut ready = BTreeMap::new();
     while ready.len() < clients.len() {
         match news.recv_timeout(PATIENCE) {
             Ok(News::Ready(number, id)) => drop(ready.insert(number, id)),
-            Ok(News::Ended(number)) => bail!("node {number} ended before it was ready"),
+            Ok(News::Ended(number)) => bail!("node {number} exited before it was ready"),
             Ok(News::Stop) => return Ok(end(nodes, args, &output)),
-            // Each says why, if it ends.
+            // No time limit with existing data: a node that fails exits and logs the cause.
             Err(_) if args.data.is_some() => {
-                tell(&format_args!(
-                    "the nodes are not ready yet: they may still read what they hold"
-                ));
+                tell(&format_args!("nodes are not ready yet; they may be replaying journals"));
             }
             Err(_) => bail!("the nodes are not ready after {PATIENCE:?}"),
         }
@@ -236,9 +236,9 @@ pub fn run(args: &DevArgs) -> Result<bool> {
             Ok(News::Ended(number)) => {
                 left -= 1;
                 if left == 0 {
-                    bail!("node {number} ended, and it was the last one");
+                    bail!("node {number} exited; no nodes are left");
                 }
-                tell(&format_args!("node {number} ended; {left} still run"));
+                tell(&format_args!("node {number} exited; {left} still running"));
             }
             Ok(News::Ready(..)) => {}
             Ok(News::Stop) | Err(_) => return Ok(end(nodes, args, &output)),
@@ -246,7 +246,7 @@ pub fn run(args: &DevArgs) -> Result<bool> {
     }
 }
 
-/// How many nodes there are, how to talk to them, and how to start one more, with this number.
+/// Returns the banner: the cluster's size, how to connect, and the command that adds node number `next`.
 fn what_to_do(args: &DevArgs, clients: &[u16], replication: usize, next: u16) -> String {
     let keeps = match &args.data {
         Some(data) => format!("--data {}", shell_word(&node_dir(data, next))),
@@ -254,8 +254,8 @@ fn what_to_do(args: &DevArgs, clients: &[u16], replication: usize, next: u16) ->
     };
     let (count, port) = (clients.len(), clients[0]);
     format!(
-        "{count} {}, R = {replication}. Try: redis-cli -p {port}. Ctrl-C ends all.\n\
-         One more: orrery serve --join 127.0.0.1:{} --client 127.0.0.1:{} --peer 127.0.0.1:{} {keeps}",
+        "{count} {}, R = {replication}. Try: redis-cli -p {port}. Ctrl-C stops the cluster.\n\
+         To add a node: orrery serve --join 127.0.0.1:{} --client 127.0.0.1:{} --peer 127.0.0.1:{} {keeps}",
         if count == 1 { "node" } else { "nodes" },
         port + PEERS_ABOVE,
         args.port + next - 1,
@@ -263,13 +263,13 @@ fn what_to_do(args: &DevArgs, clients: &[u16], replication: usize, next: u16) ->
     )
 }
 
-/// The data directory of a node, in a form that cannot be mistaken for an option.
+/// Returns the data directory of a node, in a form that cannot be mistaken for an option.
 fn node_dir(data: &Path, number: u16) -> PathBuf {
     let dir = data.join(format!("n{number}"));
     if dir.to_string_lossy().starts_with('-') { Path::new(".").join(dir) } else { dir }
 }
 
-/// A path as one word of a shell command.
+/// Quotes a path as one word of a shell command.
 fn shell_word(path: &Path) -> String {
     let text = Escaped(path.display()).to_string();
     match text.chars().all(|letter| letter.is_alphanumeric() || "/._-".contains(letter)) {
@@ -278,15 +278,15 @@ fn shell_word(path: &Path) -> String {
     }
 }
 
-/// Ends the nodes, and says so.
+/// Stops the nodes and reports where their data is.
 fn end(nodes: Nodes, args: &DevArgs, output: &Lines) -> bool {
-    output.line(b"ending all nodes");
+    output.line(b"stopping all nodes");
     drop(nodes);
     let kept = match &args.data {
-        Some(data) => format!("what they hold is in {}", Escaped(data.display())),
-        None => "what they held is gone".into(),
+        Some(data) => format!("their data is in {}", Escaped(data.display())),
+        None => "their data is discarded".into(),
     };
-    output.line(format!("all nodes have ended, and {kept}").as_bytes());
+    output.line(format!("all nodes stopped; {kept}").as_bytes());
     output.flush(LAST_WORDS);
     true
 }
@@ -301,7 +301,7 @@ fn start(
     let peers: Vec<String> =
         clients.iter().map(|port| format!("127.0.0.1:{}", port + PEERS_ABOVE)).collect();
     let client = args.port + number - 1;
-    let program = std::env::current_exe().context("this program cannot be found")?;
+    let program = std::env::current_exe().context("cannot locate the orrery executable")?;
     let mut command = Command::new(program);
     command
         .args(["serve", "--exit-with-stdin", "--allow-flush"])
@@ -309,7 +309,7 @@ fn start(
         .args(["--peer", &format!("127.0.0.1:{}", client + PEERS_ABOVE)])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped());
-    // Without its folder a member can only join again.
+    // A member that lost its data directory must rejoin.
     if before.ring.is_some() && !before.kept.contains(&number) {
         command.args(["--join", &peers.join(",")]);
     } else {
@@ -326,10 +326,10 @@ fn start(
     if std::env::var_os("ORRERY_LOG").is_none_or(|filter| filter.is_empty()) {
         command.env("ORRERY_LOG", "error");
     }
-    // A process group of its own: Ctrl-C reaches us, and we end the nodes.
+    // A separate process group, so that Ctrl-C reaches only this process, which then stops the nodes.
     std::os::unix::process::CommandExt::process_group(&mut command, 0);
-    let mut child = command.spawn().context("a node cannot be started")?;
-    let output = child.stdout.take().context("the node has an output")?;
+    let mut child = command.spawn().context("cannot start a node")?;
+    let output = child.stdout.take().context("stdout is piped")?;
     let news = news.clone();
     thread::spawn(move || {
         for line in BufReader::new(output).lines() {
@@ -342,7 +342,7 @@ fn start(
     Ok(child)
 }
 
-/// The id of a node, in the line in which it says that it is ready.
+/// Extracts the member id from a node's `ready` line.
 fn id_of_ready(line: &str) -> Option<&str> {
     line.strip_prefix("ready ")?.split_once("node=").map(|(_, id)| id)
 }

@@ -22,9 +22,9 @@ use crate::{
     },
 };
 
-/// Where more sessions are ready at a time than a worker's queue holds, 256, the others wait in a queue that all workers
-/// share. Every second turn is one of these: by default it is about every tenth, and with a thousand clients that send all the
-/// time some waited for thirty times as long as others.
+/// Tokio's `global_queue_interval`. When more sessions are ready than a worker's local queue holds (256), the rest wait
+/// in the global queue. By default a worker polls that queue about every tenth tick, and with a thousand busy clients
+/// some waited thirty times as long as others.
 const TURNS_OF_THE_OVERFLOW: u32 = 2;
 
 /// Relative to the working directory.
@@ -32,128 +32,123 @@ const DEFAULT_DATA_DIR: &str = "orrery-data";
 
 #[derive(Args)]
 pub struct ServeArgs {
-    /// Where this node listens for clients. Port 0 takes a free one.
-    #[arg(long, default_value = "127.0.0.1:7001", value_parser = listening_address)]
+    /// Address to listen on for clients. Port 0 picks a free port.
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7001", value_parser = listening_address)]
     client: String,
-    /// Where clients reach this node, as listed in the ring. By default --client; needed if that is all
-    /// addresses of this machine, such as 0.0.0.0:7001.
+    /// Address at which clients reach this node, as published in the ring. Required if --client is a wildcard address,
+    /// such as 0.0.0.0:7001 [default: --client]
     #[arg(long, value_name = "HOST:PORT", value_parser = advertised_address)]
     advertise_client: Option<String>,
-    /// Where this node listens for peers.
-    #[arg(long, default_value = "127.0.0.1:17001", value_parser = peer_address)]
+    /// Address to listen on for peers.
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:17001", value_parser = peer_address)]
     peer: String,
-    /// Where the other members reach this node: its entry in --initial-cluster. By default --peer; needed
-    /// where that is all addresses of this machine, such as 0.0.0.0:17001.
+    /// Address at which peers reach this node: its entry in --initial-cluster. Required if --peer is a wildcard
+    /// address, such as 0.0.0.0:17001 [default: --peer]
     #[arg(long, value_name = "HOST:PORT", value_parser = advertised_address)]
     advertise_peer: Option<String>,
-    /// The comma-separated peer addresses of all members, the same on each node. By
-    /// default, this node alone.
-    #[arg(long, value_delimiter = ',', value_parser = peer_address)]
+    /// Comma-separated peer addresses of all initial members. Must be the same on every node [default: this node alone]
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = peer_address)]
     initial_cluster: Vec<String>,
-    /// A name that no earlier cluster of the same members had, the same on each node. A member that comes back
-    /// with its old folder is then refused.
+    /// Name that distinguishes this cluster from earlier ones at the same addresses, so that a node with an old data
+    /// directory is rejected. Must be the same on every node.
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     cluster_name: String,
-    /// The comma-separated peer addresses of some members of a running cluster: this node
-    /// joins it as a new member.
-    #[arg(long, value_delimiter = ',', value_parser = peer_address, conflicts_with_all = ["initial_cluster", "cluster_name", "replication", "max_key", "max_value"])]
+    /// Join a running cluster as a new member, through these comma-separated peer addresses.
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = peer_address, conflicts_with_all = ["initial_cluster", "cluster_name", "replication", "max_key", "max_value"])]
     join: Vec<String>,
-    /// How many members hold each key, the same on each node: all, while there are fewer. By default 3.
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=100))]
+    /// Number of replicas of each key; in a smaller cluster, every member is a replica. Must be the same on every node
+    /// [default: 3]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=100))]
     replication: Option<u16>,
-    /// The directory of this node's journal: created if missing, and used by no other process. A node that restarts with
-    /// it is still the same member. By default orrery-data, or orrery-data-HOST-PORT (from the peer address) if that
-    /// belongs to another node.
+    /// Data directory, created if missing and locked while the node runs. A node that restarts with it remains the same
+    /// member [default: orrery-data, or orrery-data-HOST-PORT (from the peer address) if that belongs to another node]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Exit unless the data directory holds a member's data. Add it after a node's first start, so that a volume that is
-    /// not mounted cannot make it start empty.
+    /// Exit unless the data directory holds a member's data. Add this after a node's first start, so that an unmounted
+    /// volume cannot make it start empty.
     #[arg(long)]
     require_data: bool,
-    /// Keep nothing on disk: what this node holds is lost when it ends, and it comes back as a new member.
+    /// Write nothing to disk. The node loses its data when it exits, and rejoins as a new member.
     #[arg(long, conflicts_with_all = ["data", "require_data", "durability", "accept_loss"])]
     in_memory: bool,
-    /// What an acknowledgement waits for.
-    #[arg(long, value_enum, default_value_t)]
+    /// When the journal is fsynced.
+    #[arg(long, value_name = "MODE", value_enum, default_value_t)]
     durability: Durability,
-    /// Start even if part of the journal is damaged, and this node was the only owner of what is lost.
+    /// Start from a corrupt journal even if no other replica has the lost data.
     #[arg(long)]
     accept_loss: bool,
-    /// Parts of the store that work in parallel. By default, two for each thread.
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=256))]
+    /// Number of shards [default: 2 per worker, at most 64]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=256))]
     shards: Option<u16>,
-    /// Threads. By default, one for each core but one.
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
+    /// Number of worker threads [default: cores - 1, at least 1]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=1024))]
     workers: Option<u16>,
-    /// Client connections at a time.
-    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
+    /// Maximum number of client connections.
+    #[arg(long, value_name = "COUNT", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
     max_clients: u32,
-    /// Bytes that all client connections together may hold: incomplete commands, and answers that were not read. Above
-    /// it, the connections that hold the most are closed. A command, and the values of an answer, may use an eighth of
-    /// it.
-    #[arg(long, default_value_t = 256 * 1024 * 1024, value_parser = clap::value_parser!(u64).range(1024 * 1024..=1 << 40))]
+    /// Memory limit for the buffers of all clients: incomplete commands and unread replies. Above it, the connections
+    /// with the largest buffers are closed. One command, or the values of one reply, may use an eighth of it.
+    #[arg(long, value_name = "BYTES", default_value_t = 256 * 1024 * 1024, value_parser = clap::value_parser!(u64).range(1024 * 1024..=1 << 40))]
     max_client_memory: u64,
-    /// Bytes of records and hints above which writes are rejected with OOM; 0 for no limit. By default, three quarters
-    /// of the memory available to the process (RAM, cgroup limit, half of ulimit -v) less 512 MiB, and at least a quarter.
+    /// Memory limit for records and hints, above which writes are rejected with OOM; 0 disables it [default: 3/4 of the
+    /// available memory (RAM, cgroup limit or half of ulimit -v) minus 512 MiB, and at least 1/4]
     #[arg(long, value_name = "BYTES", value_parser = max_memory)]
     max_memory: Option<u64>,
     #[command(flatten)]
     limits: LimitArgs,
-    /// The default level of reads: one, session, quorum, all or
-    /// linearizable.
-    #[arg(long, default_value_t = Level::Quorum)]
+    /// Default consistency level of reads: one, session, quorum, all or linearizable.
+    #[arg(long, value_name = "LEVEL", default_value_t = Level::Quorum)]
     default_read: Level,
-    /// The default level of writes: one, session, quorum, all or
-    /// linearizable.
-    #[arg(long, default_value_t = Level::Quorum)]
+    /// Default consistency level of writes: one, session, quorum, all or linearizable.
+    #[arg(long, value_name = "LEVEL", default_value_t = Level::Quorum)]
     default_write: Level,
-    /// Say in HELLO and INFO that this is a cluster, for clients that look there. CLUSTER is answered in any case.
+    /// Report cluster mode in HELLO and INFO, for Redis Cluster clients. CLUSTER commands work either way.
     #[arg(long)]
     cluster_clients: bool,
-    /// Take FLUSHALL and FLUSHDB, which delete all keys of the cluster. Without this they are refused.
+    /// Allow FLUSHALL and FLUSHDB, which delete every key in the cluster.
     #[arg(long)]
     allow_flush: bool,
-    /// Seconds of silence after which a member is evicted, if as many members stay as there are replicas. 0: no
+    /// Evict a member after it has been unreachable for this long, if at least --replication members remain; 0 disables
     /// automatic eviction.
-    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(..=86_400))]
+    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u32).range(..=86_400))]
     evict_after: u32,
-    /// For how many seconds, at least, every owner remembers a deleted key. 0: for ever.
-    #[arg(long, default_value_t = 86_400, value_parser = clap::value_parser!(u32).range(..=31_536_000))]
+    /// Minimum time a tombstone is kept; 0 keeps tombstones forever.
+    #[arg(long, value_name = "SECONDS", default_value_t = 86_400, value_parser = clap::value_parser!(u32).range(..=31_536_000))]
     gc_grace: u32,
-    /// For tests and trials: the node goes by a wall clock that is so many milliseconds ahead of this machine's.
+    /// Add this offset to the wall clock, for tests and benchmarks.
     #[arg(long, hide = true, default_value_t = 0, allow_negative_numbers = true, value_parser = clap::value_parser!(i64).range(-1_000_000_000_000..=1_000_000_000_000))]
     clock_offset_ms: i64,
-    /// End when the standard input does: whoever started this process is gone.
+    /// Exit when standard input is closed, which means that the parent process is gone.
     #[arg(long, hide = true)]
     exit_with_stdin: bool,
 }
 
-/// How long keys and values may be.
+/// Size limits of keys and values.
 #[derive(Args)]
 pub struct LimitArgs {
-    /// The longest key that clients may write: in characters if it is text, otherwise in bytes, and never more than 512
-    /// bytes. Set when a cluster is formed, the same on each node, and fixed from then on.
+    /// Maximum key length: in characters for UTF-8, otherwise in bytes, and never more than 512 bytes. Fixed when the
+    /// cluster is created, and must be the same on every node.
     #[arg(long, value_name = "LENGTH", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=MAX_KEY_BYTES as i64))]
     max_key: u32,
-    /// The same for values, which never exceed 1 MiB.
+    /// Maximum value length, counted and fixed like --max-key, and never more than 1 MiB.
     #[arg(long, value_name = "LENGTH", default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=MAX_VALUE_BYTES as i64))]
     max_value: u32,
 }
 
 impl LimitArgs {
-    /// As the arguments of another process.
+    /// Returns these limits as arguments for a child process.
     pub fn arguments(&self) -> [String; 2] {
         [format!("--max-key={}", self.max_key), format!("--max-value={}", self.max_value)]
     }
 
-    /// The most bytes that a value may have.
+    /// Returns the maximum size of a value, in bytes.
     fn value_bytes(&self) -> u64 {
-        // A character has four at most.
+        // A UTF-8 character takes up to four bytes.
         (4 * u64::from(self.max_value)).min(MAX_VALUE_BYTES as u64)
     }
 }
 
-/// A memory limit. A small number is most likely meant in another unit.
+/// Parses `--max-memory`. Rejects small numbers, which were most likely meant in another unit.
 fn max_memory(text: &str) -> Result<u64, &'static str> {
     let is_valid = |bytes: &u64| *bytes == 0 || *bytes >= 1 << 20;
     text.parse()
@@ -162,7 +157,7 @@ fn max_memory(text: &str) -> Result<u64, &'static str> {
         .ok_or("expected a number of bytes, at least 1048576, or 0 for no limit")
 }
 
-/// An address: a host, and a port that is not 0.
+/// Parses a peer address: a host and a nonzero port.
 fn peer_address(text: &str) -> Result<String, AddressError> {
     match is_address(text) {
         true => Ok(text.to_string()),
@@ -170,7 +165,7 @@ fn peer_address(text: &str) -> Result<String, AddressError> {
     }
 }
 
-/// An address that others connect to.
+/// Parses an address to advertise, which must not be a wildcard.
 fn advertised_address(text: &str) -> Result<String, AddressError> {
     match is_wildcard(text) {
         true => Err(AddressError::Wildcard),
@@ -178,26 +173,26 @@ fn advertised_address(text: &str) -> Result<String, AddressError> {
     }
 }
 
-/// Whether it stands for all addresses of a machine.
+/// Returns whether the host is the unspecified address, `0.0.0.0` or `[::]`.
 fn is_wildcard(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
     host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
 }
 
-/// The address that others are told: the one that is said, or else the one to listen at.
+/// Returns the address to advertise: the configured one, or else the listen address. Exits if that is a wildcard.
 fn advertised(said: Option<String>, listens: &str, name: &str, who: &str) -> String {
     match said {
         Some(said) => said,
         None if is_wildcard(listens) => crate::cli::args::wrong_usage(format_args!(
-            "--{name} {listens} listens at all addresses of this machine, and {who} have to be told one of \
-             them: add --advertise-{name} HOST:PORT, at which they reach this node"
+            "--{name} {listens} is a wildcard address, which {who} cannot connect to; \
+             add --advertise-{name} HOST:PORT"
         )),
         None => listens.to_string(),
     }
 }
 
-/// An address to listen at: port 0 takes a free one.
+/// Parses a listen address, in which port 0 picks a free port.
 fn listening_address(text: &str) -> Result<String, AddressError> {
     match text.strip_suffix(":0").filter(|host| is_address(&format!("{host}:1"))) {
         Some(_) => Ok(text.to_string()),
@@ -205,26 +200,26 @@ fn listening_address(text: &str) -> Result<String, AddressError> {
     }
 }
 
-/// Runs a node until it is asked to end.
+/// Runs a node until it is stopped or leaves the cluster.
 pub fn run(mut args: ServeArgs) -> Result<bool> {
-    let peer = advertised(args.advertise_peer.clone(), &args.peer, "peer", "its peers");
+    let peer = advertised(args.advertise_peer.clone(), &args.peer, "peer", "peers");
     let client = advertised(args.advertise_client.clone(), &args.client, "client", "clients");
     let lost_lines = log::start()?.lost();
     log::abort_on_panic();
-    // One list for all nodes has this one, too.
+    // All nodes may share one `--join` list, which then includes this node.
     let is_to_join = !args.join.is_empty();
     args.join.retain(|member| *member != peer);
     if is_to_join && args.join.is_empty() {
-        bail!("--join names {peer} alone, which is this process; give the --peer of a member");
+        bail!("--join lists only this node's own address {peer}; give a member's peer address");
     }
     if args.client == args.peer {
-        bail!("--client and --peer are both {}; peers and clients need a port each", args.peer);
+        bail!("--client and --peer are both {}; they must use different ports", args.peer);
     }
-    // A command is its value and a little more.
+    // A command may use an eighth of the client memory, and must fit the largest value plus some overhead.
     let needed = 8 * (args.limits.value_bytes() + 64 * 1024);
     if args.max_client_memory < needed {
         crate::cli::args::wrong_usage(format_args!(
-            "--max-client-memory {} is too little for values as long as --max-value {} allows: {needed} is needed",
+            "--max-client-memory {} is too small for --max-value {}; at least {needed} is required",
             args.max_client_memory, args.limits.max_value
         ));
     }
@@ -244,16 +239,16 @@ pub fn run(mut args: ServeArgs) -> Result<bool> {
         .global_queue_interval(TURNS_OF_THE_OVERFLOW)
         .enable_all()
         .build()
-        .context("the runtime cannot be started")?;
+        .context("cannot start the async runtime")?;
     let ended = runtime.block_on(async {
-        survive_signals().context("signals cannot be handled")?;
+        survive_signals().context("cannot install signal handlers")?;
         let stop = stop(exit_with_stdin)?;
         server::serve_with(settings, options, stop, |address, node| {
             output.line(format!("ready client={address} peer={peer} node={node}").as_bytes());
         })
         .await
     });
-    // Threads that wait for input, or for a name server, are not waited for.
+    // Do not wait for threads that are blocked on standard input or a DNS lookup.
     runtime.shutdown_background();
     Ok(match ended? {
         Ended::Drained | Ended::Left => true,
@@ -272,7 +267,7 @@ fn settings(
     places: Places,
     lost_lines: Lost,
 ) -> Settings {
-    // The more there are, the fewer commands of a batch are about one.
+    // More shards mean fewer commands per lock acquisition, so the default is capped.
     let shards = (2 * workers(&args)).min(64) as u16;
     let members = match args.initial_cluster.is_empty() {
         true => vec![advertise_peer.clone()],
@@ -291,7 +286,7 @@ fn settings(
         limits: Limits { key: args.limits.max_key as usize, value: args.limits.max_value as usize },
         evict_after: Micros::from_millis(u64::from(args.evict_after) * 1_000),
         gc_grace,
-        // Owners refuse what is older than the deletes that they have forgotten.
+        // Replicas reject records below their GC horizon, so an older hint would be useless.
         hint_for: match gc_grace {
             Micros(0) => usual.hint_for,
             gc_grace => usual.hint_for.min(gc_grace),
@@ -321,7 +316,8 @@ fn settings(
 
 /// Handles the signals that would otherwise kill a node by accident.
 fn survive_signals() -> std::io::Result<()> {
-    // A handler stays installed for good. A write beyond `ulimit -f` then fails with an error that names the cause.
+    // The handler stays installed after the drop. A write beyond `ulimit -f` then fails with an error that names the
+    // cause.
     drop(signal(SignalKind::from_raw(Signal::XFSZ.as_raw()))?);
     // Sent by log rotation, `systemctl reload` and a terminal that closes.
     let mut hangup = signal(SignalKind::hangup())?;
@@ -333,10 +329,12 @@ fn survive_signals() -> std::io::Result<()> {
     Ok(())
 }
 
-/// Done when the process is asked to end.
+/// Returns a future that completes on SIGTERM or SIGINT or, with `exit_with_stdin`, when standard input is closed.
 fn stop(exit_with_stdin: bool) -> Result<impl Future<Output = ()>> {
-    let mut terminate = signal(SignalKind::terminate()).context("signals cannot be handled")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("signals cannot be handled")?;
+    let mut terminate =
+        signal(SignalKind::terminate()).context("cannot install signal handlers")?;
+    let mut interrupt =
+        signal(SignalKind::interrupt()).context("cannot install signal handlers")?;
     let (gone, mut parent_gone) = tokio::sync::mpsc::channel::<()>(1);
     if exit_with_stdin {
         std::thread::spawn(move || {
@@ -344,7 +342,7 @@ fn stop(exit_with_stdin: bool) -> Result<impl Future<Output = ()>> {
             let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
         });
     } else {
-        // Kept open: nobody's end is waited for.
+        // Leak the sender, so that the channel never closes.
         std::mem::forget(gone);
     }
     let (stop, stopped) = tokio::sync::oneshot::channel();
@@ -356,7 +354,7 @@ fn stop(exit_with_stdin: bool) -> Result<impl Future<Output = ()>> {
             _ = parent_gone.recv() => {}
         }
         let _ = stop.send(());
-        // One that comes at once means the same: a terminal and a parent may both send one.
+        // An immediate second signal is a duplicate: the terminal and the parent process may each send one.
         let begun = std::time::Instant::now();
         loop {
             tokio::select! {
@@ -365,7 +363,7 @@ fn stop(exit_with_stdin: bool) -> Result<impl Future<Output = ()>> {
                 _ = interrupt.recv() => {}
             }
             if begun.elapsed() >= IMPATIENT {
-                tracing::warn!("asked to end a second time: this process ends at once");
+                tracing::warn!("received a second signal; exiting immediately");
                 crate::log::flush();
                 std::process::exit(1);
             }
@@ -376,6 +374,6 @@ fn stop(exit_with_stdin: bool) -> Result<impl Future<Output = ()>> {
     })
 }
 
-/// A second signal ends the process at once if it comes at least this long after the first: to read a journal may
-/// take minutes.
+/// A second signal forces an exit if it arrives at least this long after the first. A graceful stop may have to wait
+/// minutes for journal replay.
 const IMPATIENT: std::time::Duration = std::time::Duration::from_secs(2);

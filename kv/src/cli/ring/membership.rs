@@ -1,4 +1,4 @@
-//! `orrery ring`, `leave`, `evict`, `cancel` and `join`: an operator looks at the ring, and changes it.
+//! `orrery ring`, `leave`, `evict`, `cancel` and `join`: inspecting and changing the membership.
 
 use std::{
     collections::BTreeSet,
@@ -21,16 +21,16 @@ use crate::{
     server::NO_PLACE_YET,
 };
 
-/// Between two looks at the ring, and between two requests for a change: a node that heard one may have
+/// How often the ring is polled, and how often a change is requested again: the node that received the request may have
 /// died.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// A change that gets no further for so long may wait for somebody who is gone.
+/// A change that makes no progress for this long may be waiting for a failed member, so a hint is printed.
 const HINT_AFTER: Duration = Duration::from_secs(10);
-/// How long a node that joins another cluster may not answer.
+/// How long a node may be unreachable while it joins another cluster.
 const ABSENCE: Duration = Duration::from_secs(60);
 
-/// A node that an operator talks to.
+/// A connection to a node, reopened after an error.
 struct Node<'a> {
     args: &'a NodeArgs,
     connection: Option<Connection>,
@@ -58,7 +58,7 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// A look at a node that may not be there yet. An error when waiting is of no use.
+    /// Polls a node that may not be up yet. Fails only if waiting longer cannot help.
     fn look(&mut self) -> Result<Look> {
         Ok(match self.ask(&["RING"]) {
             Ok(Answer::Bytes(text)) => Look::View(serde_json::from_slice(&text)?),
@@ -75,7 +75,7 @@ impl<'a> Node<'a> {
         Ok(serde_json::from_value(self.json()?)?)
     }
 
-    /// Asks for a change: what the node says to it.
+    /// Requests a membership change and returns the node's reply.
     fn change(&mut self, words: &[impl AsRef<[u8]>]) -> Result<String> {
         match self.ask(words)? {
             Answer::Text(text) => Ok(text),
@@ -83,7 +83,7 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// The end of a command.
+    /// Prints the command's final result.
     fn done(&mut self, text: &str) -> Result<bool> {
         match self.args.json {
             true => say(&json!({ "done": text }))?,
@@ -93,14 +93,15 @@ impl<'a> Node<'a> {
     }
 }
 
-/// What a node that may not be there yet is like.
+/// The result of polling a node.
 enum Look {
     View(View),
-    /// It is not there, or does not serve: why.
+    /// The node is unreachable or not serving yet, for this reason.
     NotYet(String),
 }
 
-/// Whether a refusal is for a node that is not ready, or has no room, and not for what was asked.
+/// Returns whether an error reply means that the node is not ready or is out of connections, so that a retry may
+/// succeed.
 fn is_for_now(why: &str) -> bool {
     let reasons = ["LOADING ", "max number of clients", NO_PLACE_YET];
     reasons.iter().any(|reason| why.contains(reason))
@@ -118,7 +119,7 @@ pub fn show(args: &NodeArgs, wait: Option<Duration>) -> Result<bool> {
     }
     let view = node.view()?;
     say(&format_args!(
-        "cluster {}, epoch {} ({}), R = {}, as {} knows it",
+        "cluster {}, epoch {} ({}), R = {}, reported by {}",
         view.cluster,
         view.epoch,
         view.kind(),
@@ -127,7 +128,9 @@ pub fn show(args: &NodeArgs, wait: Option<Duration>) -> Result<bool> {
     ))?;
     let mut table = Table::new();
     table.load_style(UTF8_BORDERS_ONLY);
-    table.set_header(["member", "clients", "peers", "state", "seems", "tokens", "slots", "share"]);
+    table.set_header([
+        "member", "clients", "peers", "state", "liveness", "tokens", "slots", "share",
+    ]);
     for member in &view.members {
         table.add_row([
             member.id.clone(),
@@ -162,39 +165,39 @@ pub fn leave(leaver: Option<NodeId>, args: &ChangeArgs) -> Result<bool> {
     let name = leaver.to_string();
     let words = ["RING", "LEAVE", &name].map(String::from);
     node.change(&words)?;
-    // Once it is no member, it has nothing to ask for any more.
+    // Stop repeating the request once the member is out of the ring.
     let again = |view: &View| if view.has(leaver) { words.to_vec() } else { Vec::new() };
     let goes = |m: &MemberView| m.id == name && (m.state == "Leaving" || m.state == "Evicted");
     if before.joint && !before.members.iter().any(goes) {
-        tell(&format_args!("another change is under way: {name} leaves after it"));
+        tell(&format_args!("another change is in progress; {name} will leave after it"));
     }
     if args.no_wait {
-        return node.done(&format!("{name} is asked to leave"));
+        return node.done(&format!("requested that {name} leave"));
     }
-    // Who leaves ends soon after it has said that the others can do without it. If it was not heard to say so,
-    // it may have ended for another reason.
+    // A leaving node exits soon after it reports that it is released. If it disappears without that report, it may have
+    // exited for another reason.
     let is_itself = leaver == asked;
     let is_over = |view: &View| {
         !view.has(leaver) && (!is_itself || view.released || view.node != before.node)
     };
     let view = follow(&mut node, &[leaver], again, is_over).map_err(|lost| match lost {
         Lost::Connection(why) if is_itself => why.context(format!(
-            "{name} went away, and it is not known whether the others have all that it held: orrery ring at another \
-             member shows whether it is still there"
+            "lost contact with {name} before it confirmed the handover of its data; run orrery ring at another \
+             member to see whether it has left"
         )),
         lost => lost.why(),
     })?;
     let (epoch, stay) = (view.epoch, members(view.members.len()));
-    // The node connected to is about to end.
+    // If the connected node is the one that left, it is about to exit: suggest another.
     let other = view.members.iter().find_map(|member| member.client.as_ref());
     let next = match other.filter(|_| is_itself) {
-        Some(other) => format!("; from now on ask another one: --connect {other}"),
+        Some(other) => format!("; from now on use --connect {other}"),
         None => String::new(),
     };
-    node.done(&format!("{name} is no member any more: epoch {epoch} has {stay}{next}"))
+    node.done(&format!("{name} has left the ring: epoch {epoch} has {stay}{next}"))
 }
 
-/// So many members, in words.
+/// Formats a member count.
 fn members(count: usize) -> String {
     match count {
         1 => "1 member".into(),
@@ -217,11 +220,11 @@ pub fn evict(nodes: &[NodeId], force: bool, accept_loss: bool, args: &ChangeArgs
     let list = names.join(", ");
     match (accept_loss, args.no_wait) {
         (true, _) => return node.done(&told),
-        (false, true) => return node.done(&format!("the members are asked to evict {list}")),
+        (false, true) => return node.done(&format!("requested eviction of {list}")),
         (false, false) => {}
     }
     let is_over = |view: &View| !gone.iter().any(|node| view.has(*node));
-    // Those who are out already are no members to ask for.
+    // Repeat the request only for those that are still in the ring.
     let again = |view: &View| {
         let rest = gone.iter().zip(&names).filter(|(node, _)| view.has(**node));
         let rest: Vec<&str> = rest.map(|(_, name)| name.as_str()).collect();
@@ -239,14 +242,18 @@ pub fn cancel(args: &ChangeArgs) -> Result<bool> {
     let View { epoch, joint, .. } = before;
     let told = node.change(&["RING", "CANCEL"])?;
     let told = told.strip_prefix("OK, ").unwrap_or(&told).to_string();
-    // Joins that wait are refused at once.
+    // Queued joins are rejected immediately, so there is nothing to wait for unless the ring is joint.
     if args.no_wait || !joint {
         return node.done(&told);
     }
-    // Asked once: what is under way a moment later may be another change.
+    // Never repeat the request: it could cancel a later change.
     let view =
         follow(&mut node, &[], |_| Vec::new(), |view| view.epoch > epoch).map_err(Lost::why)?;
-    ensure!(!before.became(&view), "too late: the change had ended; {}", view.progress());
+    ensure!(
+        !before.became(&view),
+        "too late: the change has already completed; {}",
+        view.progress()
+    );
     node.done(&format!("{told}; {}", view.progress()))
 }
 
@@ -256,43 +263,43 @@ pub fn join(member: &str, args: &ChangeArgs) -> Result<bool> {
     let before = node.view()?;
     node.change(&["RING", "JOIN", member])?;
     if args.no_wait {
-        return node.done("the node is asked to join");
+        return node.done("requested to join");
     }
     let mut absent_since = Instant::now();
     loop {
         sleep(LOOK_EVERY);
         match node.view() {
             Ok(view) if view.cluster != before.cluster => {
-                return node.done(&format!("the node is {} now: {}", view.node, view.progress()));
+                return node.done(&format!("joined as {}: {}", view.node, view.progress()));
             }
             Ok(View { join_error: Some(why), .. }) => bail!(why),
             Ok(_) => absent_since = Instant::now(),
-            // It lets its clients go before it joins.
+            // The node disconnects its clients before it joins.
             Err(why) => ensure!(absent_since.elapsed() < ABSENCE, "{why:#}"),
         }
     }
 }
 
-/// Why the end of a change was not seen.
+/// The reason why a change could not be followed to completion.
 enum Lost {
-    /// The node does not answer any more.
+    /// The node stopped responding.
     Connection(anyhow::Error),
-    /// The change is refused now.
+    /// The change was rejected or cancelled.
     Change(anyhow::Error),
 }
 
 impl Lost {
     fn why(self) -> anyhow::Error {
         match self {
-            Lost::Connection(why) => {
-                why.context("the node went away; orrery ring at another member shows the result")
+            Lost::Connection(error) => {
+                error.context("lost contact with the node; run orrery ring at another member")
             }
-            Lost::Change(why) => why,
+            Lost::Change(error) => error,
         }
     }
 }
 
-/// Tells how far a change is, each time that it is further, and what may keep it from going on.
+/// Prints the progress of a change whenever it advances, and a hint when it stalls.
 struct Teller {
     told: String,
     hint_at: Instant,
@@ -305,7 +312,7 @@ impl Teller {
         Self { told, hint_at: Instant::now() + HINT_AFTER, hinted }
     }
 
-    /// Once for each news.
+    /// Prints a line unless it repeats the previous one.
     fn tell(&mut self, news: String) {
         if news != self.told {
             tell(&news);
@@ -316,7 +323,7 @@ impl Teller {
 
     fn tell_view(&mut self, view: &View) {
         self.tell(view.progress());
-        // Once for each reason: who is down is seen late.
+        // Print each distinct hint once. Hints change, because failures are detected with a delay.
         if Instant::now() >= self.hint_at && view.hint() != self.hinted {
             self.hinted = view.hint();
             tell(&self.hinted);
@@ -324,8 +331,8 @@ impl Teller {
     }
 }
 
-/// Waits until a node answers, and its ring and what it holds are settled. A node that was just started does
-/// not listen yet, or not serve yet, and may go away once more: none of that ends the waiting.
+/// Waits until the node responds and [`View::is_settled`] holds. A node that was just started may not listen or serve
+/// yet, and may disconnect again to rejoin; none of these ends the wait.
 fn wait_until_settled(node: &mut Node<'_>, timeout: Duration) -> Result<()> {
     let (until, mut teller) = (Instant::now() + timeout, Teller::new());
     loop {
@@ -335,11 +342,11 @@ fn wait_until_settled(node: &mut Node<'_>, timeout: Duration) -> Result<()> {
                 return Ok(());
             }
             Look::View(view) => teller.tell_view(&view),
-            Look::NotYet(why) => teller.tell(format!("not yet: {why}")),
+            Look::NotYet(why) => teller.tell(format!("waiting: {why}")),
         }
         ensure!(
             Instant::now() < until,
-            "{} is not settled after {} s (--timeout); last: {}",
+            "{} is not settled after {} s (--timeout); last status: {}",
             node.args.connect,
             timeout.as_secs(),
             teller.told
@@ -348,8 +355,9 @@ fn wait_until_settled(node: &mut Node<'_>, timeout: Duration) -> Result<()> {
     }
 }
 
-/// Looks at the ring until the change is over, tells how far it is, and asks again for what is to be asked for. Not any more
-/// when one of those who are to go was about to, and stays: somebody gave that up.
+/// Polls the ring and prints progress until `is_complete` holds, periodically sending the command that `retry_command`
+/// returns. Fails if a member of `departing` starts to leave and then becomes active again, which means that the change
+/// was cancelled.
 fn follow(
     node: &mut Node<'_>,
     to_go: &[NodeId],
@@ -359,7 +367,7 @@ fn follow(
     let (mut teller, mut asked) = (Teller::new(), Instant::now());
     let mut going = BTreeSet::new();
     loop {
-        // A connection may break for its own reasons: once is not enough.
+        // Retry once: a broken connection does not mean that the node is gone.
         let view = node.view().or_else(|_| node.view()).map_err(Lost::Connection)?;
         teller.tell_view(&view);
         if is_over(&view) {
@@ -372,13 +380,13 @@ fn follow(
                 going.insert(member.id.clone());
             } else if going.contains(&member.id) {
                 let id = &member.id;
-                return Err(Lost::Change(anyhow!("{id} stays: the change was given up")));
+                return Err(Lost::Change(anyhow!("{id} remains a member: change cancelled")));
             }
         }
         if asked.elapsed() >= ASK_EVERY {
             asked = Instant::now();
             let words = again(&view);
-            // What is refused may have been done meanwhile: then it is not asked for any more.
+            // The retry may be rejected because the change has just completed. Fail only if it is still needed.
             if !words.is_empty()
                 && let Answer::Error(why) = node.ask(&words).map_err(Lost::Connection)?
                 && again(&node.view().map_err(Lost::Connection)?) == words

@@ -1,4 +1,4 @@
-//! `orrery ring plan`: what a cluster would look like as it grows. (`orrery ring` alone is in [`members`].)
+//! `orrery ring plan`: the slot distribution of a cluster as it grows. Plain `orrery ring` is in [`membership`].
 
 use std::{fs, path::PathBuf, str::FromStr, time::Duration};
 
@@ -19,7 +19,7 @@ use crate::{
     },
 };
 
-/// Tokens of the random rings that are measured beside ours.
+/// Tokens per member in the random rings that serve as a baseline.
 const RANDOM_TOKENS: [usize; 3] = [16, 64, 256];
 
 #[derive(Args)]
@@ -27,11 +27,11 @@ const RANDOM_TOKENS: [usize; 3] = [16, 64, 256];
 pub struct RingArgs {
     #[command(subcommand)]
     command: Option<RingCommand>,
-    /// Wait until the node answers, no change of the ring is under way, and the node has all its records: then you can
-    /// restart the next node, for example.
+    /// Wait until the node responds, no membership change is in progress, and the node has all its records. Use this
+    /// between the steps of a rolling restart.
     #[arg(long)]
     wait: bool,
-    /// With --wait: give up after so many seconds, and exit with 1.
+    /// With --wait, exit with 1 after this long.
     #[arg(
         long,
         value_name = "SECONDS",
@@ -44,7 +44,7 @@ pub struct RingArgs {
 }
 
 impl RingArgs {
-    /// Whether what the command has to say is for a program.
+    /// Returns whether `--json` was given.
     pub fn wants_json(&self) -> bool {
         match &self.command {
             Some(RingCommand::Plan(plan)) => plan.json,
@@ -55,19 +55,20 @@ impl RingArgs {
 
 #[derive(Subcommand)]
 enum RingCommand {
-    /// Print how evenly slots are spread as members join one by one, and how much each join moves, versus random
-    /// tokens. Needs no cluster.
+    /// Compute the slot balance and the data moved by each join as a cluster grows, compared with random tokens. Needs
+    /// no cluster.
     Plan(PlanArgs),
 }
 
 #[derive(Args)]
 struct PlanArgs {
-    /// The sizes of the first and of the last ring.
-    #[arg(long, default_value = "1..100")]
+    /// Range of cluster sizes.
+    #[arg(long, value_name = "FROM..TO", default_value = "1..100")]
     nodes: Nodes,
-    /// How many members hold each key; comma-separated if several.
+    /// Comma-separated replication factors.
     #[arg(
         long,
+        value_name = "R,...",
         default_value = "1,3,5",
         value_delimiter = ',',
         value_parser = clap::value_parser!(u16).range(1..=100)
@@ -76,21 +77,21 @@ struct PlanArgs {
     /// Print JSON.
     #[arg(long)]
     json: bool,
-    /// Write a plot to this file.
+    /// Write an SVG plot to this file.
     #[arg(long, value_name = "FILE")]
     svg: Option<PathBuf>,
 }
 
-/// From so many members to so many.
+/// An inclusive range of cluster sizes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Nodes {
     from: usize,
     to: usize,
 }
 
-/// A text is no [`Nodes`].
+/// An invalid `--nodes` argument.
 #[derive(Debug, PartialEq, thiserror::Error)]
-#[error("two numbers from 1 to 100, the smaller one first, such as 1..100")]
+#[error("expected two ascending numbers from 1 to 100, such as 1..100")]
 struct NotNodes;
 
 impl FromStr for Nodes {
@@ -107,13 +108,13 @@ impl FromStr for Nodes {
     }
 }
 
-/// A ring on the way, with the random rings beside it: the largest share in parts of the mean.
+/// One cluster size: the planned ring, and the max/mean share of each random ring.
 struct Row {
     step: PlanStep,
     random: [f64; RANDOM_TOKENS.len()],
 }
 
-/// The way at one R.
+/// The growth of a cluster at one replication factor.
 struct Plan {
     replication: usize,
     rows: Vec<Row>,
@@ -133,7 +134,7 @@ fn plan(args: &PlanArgs) -> Result<bool> {
     let plans = measure(args)?;
     if let Some(path) = &args.svg {
         let text = svg::svg(&panels(&plans), plans.len());
-        fs::write(path, text).with_context(|| format!("{} cannot be written", path.display()))?;
+        fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))?;
     }
     if args.json {
         let rows: Vec<Value> = plans.iter().flat_map(in_json).collect();
@@ -151,7 +152,7 @@ fn plan(args: &PlanArgs) -> Result<bool> {
 fn measure(args: &PlanArgs) -> Result<Vec<Plan>> {
     let Nodes { from, to } = args.nodes;
     let replications: Vec<usize> = args.replication.iter().copied().map(usize::from).collect();
-    // Random tokens are drawn once for all R.
+    // The same random tokens serve all replication factors.
     let random: Vec<Vec<Vec<f64>>> = (from..=to)
         .map(|nodes| {
             let each = RANDOM_TOKENS.iter();
@@ -195,7 +196,7 @@ fn table(plan: &Plan) -> String {
     table.to_string()
 }
 
-/// The worst of a way.
+/// Summarizes the worst balance and the worst data movement of a plan.
 fn summary(plan: &Plan) -> String {
     let worst = |figure: &dyn Fn(&Row) -> Option<f64>| {
         let figures = plan.rows.iter().filter_map(|row| Some((figure(row)?, row.step.nodes)));
@@ -236,7 +237,7 @@ fn in_json(plan: &Plan) -> impl Iterator<Item = Value> + '_ {
     })
 }
 
-/// One for each R, all with the same axes.
+/// Returns one panel per replication factor, all with the same axes.
 fn panels(plans: &[Plan]) -> Vec<Panel> {
     let curves: Vec<Vec<Curve>> = plans.iter().map(curves).collect();
     let points = || curves.iter().flatten().flat_map(|curve| &curve.points);

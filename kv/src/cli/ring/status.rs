@@ -1,10 +1,10 @@
-//! What a node says of its ring, and what an operator is told of it.
+//! The reply to RING, and the progress lines and hints derived from it.
 
 use serde::Deserialize;
 
 use crate::core::types::NodeId;
 
-/// What a node says of its ring.
+/// A node's view of the ring: its reply to RING.
 #[derive(Clone, Debug, Deserialize)]
 pub struct View {
     pub cluster: String,
@@ -50,7 +50,8 @@ impl MemberView {
 }
 
 impl View {
-    /// Whether a change that is under way here went through by then: who joined is there, or who was to go is not.
+    /// Returns whether the change in progress in this view has completed by `later`: a joining member is still in the
+    /// ring, or a departing one is gone.
     pub fn became(&self, later: &View) -> bool {
         let is_there =
             |member: &MemberView| later.members.iter().any(|other| other.id == member.id);
@@ -66,8 +67,8 @@ impl View {
         self.members.iter().any(|member| member.id == node.to_string())
     }
 
-    /// Whether no change is under way, and this node is a member that serves, and has all that it is to have, and
-    /// nothing else. One that does not serve may know an old ring, and be about to join anew.
+    /// Returns whether no change is in progress and the node is an active, serving member with nothing to pull, hand
+    /// over or repair. A node that is not serving may have a stale ring and be about to rejoin.
     pub fn is_settled(&self) -> bool {
         let is_active = |member: &MemberView| member.id == self.node && member.state == "Active";
         let is_there = self.members.iter().any(is_active);
@@ -75,22 +76,22 @@ impl View {
         is_there && self.serves && !self.joint && moves_nothing && !self.is_behind()
     }
 
-    /// Whether the node may lack records that its peers have.
+    /// Returns whether the node may lack records that its peers have.
     fn is_behind(&self) -> bool {
         self.records_behind > 0 || !self.peers_to_compare.is_empty()
     }
 
     pub fn kind(&self) -> &'static str {
-        if self.joint { "joint" } else { "final" }
+        if self.joint { "membership change in progress" } else { "stable" }
     }
 
-    /// The ids of some members.
+    /// Returns the space-separated ids of the members that match.
     fn ids(&self, is: impl Fn(&&MemberView) -> bool) -> String {
         let ids = self.members.iter().filter(is).map(|member| member.id.as_str());
         ids.collect::<Vec<_>>().join(" ")
     }
 
-    /// What to do where no majority of the members seems alive.
+    /// Returns advice if no majority of the members appears to be alive.
     fn no_majority(&self) -> Option<String> {
         let decides = |member: &&MemberView| member.state != "Joining";
         let deciding = self.members.iter().filter(decides).count();
@@ -98,76 +99,77 @@ impl View {
         let silent = self.ids(|member| member.is_down());
         (deciding > 0 && alive <= deciding / 2).then(|| {
             format!(
-                "{alive} of {deciding} members seem alive, and a majority has to decide. Down: {silent}. If these \
-                 still run, this node's log says why it cannot reach them; if they serve clients without it, evict \
-                 nobody. If they are gone for good or restarted, run orrery evict {silent} --accept-loss at one member \
-                 only: what only they held is lost"
+                "only {alive} of {deciding} members are reachable, and changes need a majority. Down: {silent}. If they \
+                 are still running, this node's log shows why it cannot reach them; do not evict them while they serve \
+                 clients. If they failed permanently or restarted without their data, run orrery evict {silent} \
+                 --accept-loss at one member only; data held only by them is lost"
             )
         })
     }
 
-    /// What to do where a member that joins seems down.
+    /// Returns advice if a joining member appears to be down.
     fn dead_joiner(&self) -> Option<String> {
         let silent = self.ids(|member| member.is_down() && member.state == "Joining");
-        let what = "seems down while it joins: the others give it up after a while, or at once with orrery cancel";
+        let what = "went down while joining; wait for the join to be aborted, or run orrery cancel";
         (!silent.is_empty()).then(|| format!("{silent} {what}"))
     }
 
-    /// What is known to block membership changes, and how to resolve it.
+    /// Returns the known cause that blocks membership changes, with its remedy.
     pub fn blocker(&self) -> Option<String> {
         let reported = || self.blocked.as_ref().map(|blocked| blocked.message.clone());
         self.no_majority().or_else(reported).or_else(|| self.dead_joiner())
     }
 
-    /// What may keep a change from going on.
+    /// Returns the likely causes of a stalled change, with their remedies.
     pub fn hint(&self) -> String {
         let down = self.ids(|member| member.is_down() && member.state != "Evicted");
         let gone = self.ids(|member| member.is_down() || member.state == "Evicted");
-        let mut hint = "no progress for a while".to_string();
+        let mut hint = "no recent progress".to_string();
         if let Some(why) = self.blocker() {
             return format!("{hint}; {why}");
         }
         if self.joint {
-            hint += "; orrery cancel cancels the change that is under way";
+            hint += "; orrery cancel cancels the change in progress";
         }
         if !down.is_empty() {
             hint += &format!("; if {down} will not return: orrery evict {down}");
         }
         if !gone.is_empty() {
             hint += &format!(
-                "; if most owners of some keys are gone for good, nobody can replace them: orrery evict {gone} \
-                 --accept-loss gives up what only they held"
+                "; if a majority of some key's replicas has failed permanently: orrery evict {gone} \
+                 --accept-loss, which loses data held only by them"
             );
         }
         hint
     }
 
-    /// How far the node is behind, where it is.
+    /// Describes the node's replication lag. Empty if there is none.
     fn behind(&self) -> String {
-        let peers = self.peers_to_compare.join(" ");
+        let peers = self.peers_to_compare.join(", ");
         match (self.peers_to_compare.is_empty(), self.records_behind) {
             (true, 0) => String::new(),
-            (_, 0) => format!(", and has to compare with {peers}"),
+            (_, 0) => format!("; anti-entropy pending with {peers}"),
             (_, records) => {
-                format!(", lacks {records} records at least, and has to compare with {peers}")
+                format!("; at least {records} records behind; anti-entropy pending with {peers}")
             }
         }
     }
 
-    /// How far a change is.
+    /// Describes the state of the ring and the node's remaining work, in one line.
     pub fn progress(&self) -> String {
         let View { epoch, node, slots_to_pull, slots_to_hand_over, .. } = self;
         let busy = self.members.iter().filter(|member| member.state != "Active");
-        let mut busy: Vec<String> = busy.map(|m| format!("{} {}", m.id, m.state)).collect();
+        let mut busy: Vec<String> =
+            busy.map(|m| format!("{} {}", m.id, m.state.to_lowercase())).collect();
         if !self.members.iter().any(|member| member.id == *node) {
-            busy.push(format!("{node} is no member"));
+            busy.push(format!("{node} is not a member"));
         }
         if !self.serves {
-            busy.push(format!("{node} does not serve yet"));
+            busy.push(format!("{node} is not serving yet"));
         }
-        let busy = if busy.is_empty() { "all Active".into() } else { busy.join(", ") };
+        let busy = if busy.is_empty() { "all members active".into() } else { busy.join(", ") };
         format!(
-            "epoch {epoch}, {}: {busy}; {node} has {slots_to_pull} slots to pull, \
+            "epoch {epoch}: {} ({busy}); {node}: {slots_to_pull} slots to pull, \
              {slots_to_hand_over} to hand over{}",
             self.kind(),
             self.behind()

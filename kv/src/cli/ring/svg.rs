@@ -1,48 +1,48 @@
-//! A plot of curves side by side, as SVG.
+//! SVG line charts, arranged in a grid of panels.
 
 use std::fmt::Write as _;
 
-/// A curve by its points.
+/// A data series, drawn as a line.
 pub struct Curve {
-    /// What it shows: curves of one name have one colour in all panels.
+    /// The label in the legend. Curves with the same name have the same color in all panels.
     pub name: String,
-    /// From left to right.
+    /// The (x, y) points, in ascending order of x.
     pub points: Vec<(f64, f64)>,
 }
 
-/// A scale and its name.
+/// An axis of a panel.
 pub struct Axis {
-    /// What is counted, and in which unit.
+    /// The label, including the unit.
     pub name: String,
-    /// The least value that has room.
+    /// The minimum value.
     pub from: f64,
-    /// The largest one.
+    /// The maximum value.
     pub to: f64,
-    /// Whether equal steps multiply.
+    /// Whether the scale is logarithmic.
     pub is_log: bool,
 }
 
-/// Curves with common axes.
+/// A chart of curves that share their axes.
 pub struct Panel {
-    /// What stands above it.
+    /// The title, drawn above the chart.
     pub title: String,
-    /// From left to right.
+    /// The horizontal axis.
     pub x: Axis,
-    /// Upwards.
+    /// The vertical axis.
     pub y: Axis,
     /// The curves, in the order of the legend.
     pub curves: Vec<Curve>,
 }
 
 const COLOURS: [&str; 6] = ["#0b6e4f", "#c1440e", "#d9a441", "#5b7db1", "#7a4e8a", "#777777"];
-/// Sizes in pixels: of a panel, of the curves' part of it, and of the rest to the left and above.
+/// In pixels: the size of a panel, the size of its plot area, and its left and top margins.
 const PANEL: (f64, f64) = (420.0, 360.0);
 const INSIDE: (f64, f64) = (340.0, 260.0);
 const BEFORE: (f64, f64) = (60.0, 40.0);
 /// The height of a line of the legend.
 const LINE: f64 = 18.0;
 
-/// The panels in rows of so many, and one legend.
+/// Renders the panels in a grid with `columns` columns, above a shared legend.
 pub fn svg(panels: &[Panel], in_a_row: usize) -> String {
     let in_a_row = in_a_row.clamp(1, panels.len().max(1));
     let rows = panels.len().div_ceil(in_a_row).max(1);
@@ -72,14 +72,14 @@ pub fn svg(panels: &[Panel], in_a_row: usize) -> String {
 }
 
 impl Axis {
-    /// From 0 at its beginning to 1 at its end.
+    /// Maps a value to its position on the axis, from 0 to 1.
     fn place(&self, value: f64) -> f64 {
         let scale = |value: f64| if self.is_log { value.log10() } else { value };
         let room = scale(self.to) - scale(self.from);
         if room > 0.0 { (scale(value) - scale(self.from)) / room } else { 0.5 }
     }
 
-    /// The values that it names.
+    /// Returns the values to label.
     fn ticks(&self) -> Vec<f64> {
         match self.is_log {
             true => powers(self.from, self.to),
@@ -146,7 +146,7 @@ impl Panel {
     }
 }
 
-/// The names of the curves, each once.
+/// Returns the distinct names of the curves.
 fn names(panels: &[Panel]) -> Vec<&str> {
     let mut names = Vec::new();
     for curve in panels.iter().flat_map(|panel| &panel.curves) {
@@ -157,7 +157,7 @@ fn names(panels: &[Panel]) -> Vec<&str> {
     names
 }
 
-/// The colour of each name, in so many lines that are no longer than the panels.
+/// Renders the legend, wrapped to `width`. Returns it with its number of lines.
 fn legend(names: &[&str], (width, below): (f64, f64)) -> (String, usize) {
     let (mut out, mut x, mut lines) = (String::new(), BEFORE.0, 1);
     for (place, name) in names.iter().enumerate() {
@@ -179,7 +179,7 @@ fn legend(names: &[&str], (width, below): (f64, f64)) -> (String, usize) {
     (out, lines)
 }
 
-/// A number in few characters: `2.5`, `30`, `100k`, `1M`.
+/// Formats a number compactly: `2.5`, `30`, `100k`, `1M`.
 fn short(value: f64) -> String {
     let (value, unit) = match value.abs() {
         1e6.. => (value / 1e6, "M"),
@@ -189,7 +189,8 @@ fn short(value: f64) -> String {
     format!("{}{unit}", (value * 1_000.0).round() / 1_000.0)
 }
 
-/// The powers of ten from `from` to `to`, and twice and five times of each if there are few.
+/// Returns the ticks of a logarithmic axis: the powers of ten in range, and their multiples by 2 and 5 if there are
+/// few.
 fn powers(from: f64, to: f64) -> Vec<f64> {
     let (first, last) = (from.log10().floor() as i32, to.log10().floor() as i32);
     let times: &[f64] = if last - first < 3 { &[1.0, 2.0, 5.0] } else { &[1.0] };
@@ -197,7 +198,7 @@ fn powers(from: f64, to: f64) -> Vec<f64> {
     all.filter(|value| (from..=to * 1.000_001).contains(value)).collect()
 }
 
-/// Round numbers from `first` to `last`, four to nine of them.
+/// Returns the ticks of a linear axis: four to nine round numbers from `first` to `last`.
 fn ticks(first: f64, last: f64) -> Vec<f64> {
     let rough = (last - first) / 4.0;
     if rough <= 0.0 {
@@ -245,7 +246,7 @@ mod tests {
         assert_eq!([0.0, 2.5, 30.0, 20_000.0, 1.5e6].map(short), ["0", "2.5", "30", "20k", "1.5M"]);
     }
 
-    /// A curve of one value has no room of its own.
+    /// An axis whose range is a single value must not divide by zero.
     #[test]
     fn an_axis_of_one_value_has_it_in_the_middle() {
         assert_eq!(

@@ -1,8 +1,8 @@
-//! `orrery restore`: a backup into a cluster.
+//! `orrery restore`: merging a backup into a cluster.
 //!
-//! Each record is written with the version that it has: what is newer in the cluster stays, and to restore twice
-//! changes nothing. `RECORDS RESTORE` replies OK even if the record lost to a newer one, so each key is read back to learn
-//! whether the record took effect. That needs only commands that every release has.
+//! Each record is written with its original version, so newer records in the cluster win and a restore is idempotent.
+//! `RECORDS RESTORE` replies OK even if the record lost to a newer one, so each key is read back to learn whether the
+//! record took effect. That needs only commands that every release has.
 
 mod report;
 mod window;
@@ -35,31 +35,31 @@ use crate::{
     resp::codec::reply_parser::Answer,
 };
 
-/// Records under way at once.
+/// Maximum records in flight.
 const WINDOW: usize = 256;
-/// The bytes of their values, about.
+/// Approximate limit on the bytes of values in flight.
 const WINDOW_BYTES: usize = 4 * 1024 * 1024;
-/// Before what failed is tried again.
 const PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Args)]
 pub struct RestoreArgs {
-    /// The folder of a backup.
+    /// Backup directory.
     dir: PathBuf,
-    /// Give up when nothing could be written for this long.
+    /// Fail after making no progress for this long.
     #[arg(long, default_value_t = 60, value_name = "SECONDS")]
     timeout: u32,
-    /// Write records as new ones if they are refused: as older than forgotten deletes, or as from the future.
-    #[arg(long)]
+    /// Write rejected records as new writes: those that predate purged tombstones, and those with a version in the
+    /// future.
+    #[arg(long = "as-new-writes", alias = "anew")]
     anew: bool,
-    /// Bring back keys that were deleted after the backup, by FLUSHALL for example: write the backup's value as a new
-    /// write wherever the key has no value. Newer values stay.
+    /// Bring back keys that were deleted after the backup, for example by FLUSHALL: write the backup's value as a new
+    /// write if the key has no value. Newer values are kept.
     #[arg(long, conflicts_with = "overwrite")]
     undelete: bool,
-    /// Like --undelete, and also replace newer values with those of the backup. Deletes no key.
+    /// Like --undelete, but also replace newer values with those of the backup. Never deletes a key.
     #[arg(long)]
     overwrite: bool,
-    /// The level at which each record is written, and read back.
+    /// Consistency level at which each record is written and read back.
     #[arg(long, default_value_t = Level::Quorum)]
     level: Level,
     #[command(flatten)]
@@ -67,13 +67,13 @@ pub struct RestoreArgs {
 }
 
 impl RestoreArgs {
-    /// Whether what it says is for a program.
+    /// Returns whether `--json` was given.
     pub fn wants_json(&self) -> bool {
         self.node.json
     }
 }
 
-/// What a ring says of its limits.
+/// The size limits in the RING reply.
 #[derive(Deserialize)]
 struct Agreed {
     max_key: usize,
@@ -86,7 +86,7 @@ pub fn run(args: &RestoreArgs) -> Result<bool> {
     let RestoreArgs { anew, undelete, overwrite, .. } = *args;
     let policy = Policy { anew, undelete, overwrite, has_waited: false };
     let mut restore = Restore { args, policy, connection: None, report: Report::default() };
-    // Whether somebody is there is known before all is checked.
+    // Connect first, so that a wrong address fails before the entire backup is verified.
     restore.connection = Some(restore.connect()?);
     let mut progress = Progress::default();
     let limits = restore.limits()?;
@@ -120,15 +120,15 @@ pub fn run(args: &RestoreArgs) -> Result<bool> {
     Ok(restore.report.is_complete())
 }
 
-/// In which order the records of some slots are written. When deletes and values that are over are there, they may be
-/// forgotten at once, and what is older and comes after that would be taken for deleted.
+/// The passes over each part, in order. Old tombstones and expired values go last: the cluster may purge them
+/// immediately, and would then reject older records as below its GC horizon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Turn {
-    /// Values that last.
+    /// Values without an expiry time.
     First,
-    /// Values with a deadline, which may pass while others are written.
+    /// Values that may expire while the restore runs.
     Second,
-    /// Deletes, and values that are over.
+    /// Tombstones and expired values.
     Last,
 }
 
@@ -144,17 +144,17 @@ impl Turn {
     }
 }
 
-/// By this machine's clock.
+/// Returns the local wall-clock time.
 fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     Timestamp::from_micros(u64::try_from(since.as_micros()).unwrap_or(u64::MAX))
 }
 
-/// Records that a cluster would refuse.
+/// A tally of the records that exceed the cluster's size limits.
 #[derive(Default)]
 struct TooLong {
     records: u64,
-    /// What a cluster has to take, that they fit.
+    /// The limits under which all records would fit.
     needs: Limits,
 }
 
@@ -168,13 +168,13 @@ impl TooLong {
         self.needs.value = self.needs.value.max(length(value));
     }
 
-    /// Nothing is written where some would be missing in the end.
+    /// Fails if any record is too long, so that a restore that cannot complete writes nothing.
     fn refuse(&self, limits: &Limits) -> Result<()> {
         let (records, needs) = (self.records, self.needs);
         ensure!(
             records == 0,
-            "{records} records are too long for this cluster, where keys may have {} and values {}; nothing was \
-             restored: take a cluster that was formed with --max-key {} --max-value {}",
+            "{records} records exceed this cluster's limits (--max-key {}, --max-value {}); nothing was \
+             restored; use a cluster created with --max-key {} --max-value {}",
             limits.key,
             limits.value,
             needs.key,
@@ -184,8 +184,8 @@ impl TooLong {
     }
 }
 
-/// Reads all of a backup: whose it is, and how many records it has. Nothing is written of one that is not whole, or that
-/// this cluster does not take.
+/// Verifies the checksums and the record sizes of the entire backup, before anything is written. Returns the source
+/// cluster's id and the number of records.
 fn check(
     args: &RestoreArgs,
     parts: &Parts,
@@ -199,7 +199,7 @@ fn check(
         let first = cluster.get_or_insert_with(|| part.cluster.clone());
         ensure!(
             *first == part.cluster,
-            "{} has parts of backups of two clusters, {first} and {}",
+            "{} mixes backups of two clusters, {first} and {}",
             args.dir.display(),
             part.cluster
         );
@@ -207,7 +207,7 @@ fn check(
             total += 1;
             too_long.look(&key, &record, limits);
         }
-        progress.show(&format_args!("checked part {} of {all}, {total} records", at + 1));
+        progress.show(&format_args!("verified file {} of {all}, {total} records", at + 1));
     }
     too_long.refuse(limits)?;
     Ok((cluster.unwrap_or_default(), total))
@@ -221,7 +221,7 @@ struct Restore<'a> {
 }
 
 impl Restore<'_> {
-    /// A connection at the level that was chosen.
+    /// Connects and sets the consistency level.
     fn connect(&self) -> Result<Connection> {
         let mut connection = Connection::to(&self.args.node.connect)?;
         let level = self.args.level.to_string();
@@ -231,9 +231,9 @@ impl Restore<'_> {
         }
     }
 
-    /// How long keys and values may be there.
+    /// Fetches the cluster's size limits.
     fn limits(&mut self) -> Result<Limits> {
-        let connection = self.connection.as_mut().expect("there is one");
+        let connection = self.connection.as_mut().expect("connected by the caller");
         match connection.ask(&["RING"])? {
             Answer::Bytes(ring) => {
                 let Agreed { max_key, max_value } = serde_json::from_slice(&ring)?;
@@ -243,7 +243,7 @@ impl Restore<'_> {
         }
     }
 
-    /// Restores some records, with retries until each has an outcome.
+    /// Restores a window of records, retrying until each has an outcome.
     fn write(&mut self, records: Vec<(Key, Record)>) -> Result<()> {
         let timeout = Duration::from_secs(self.args.timeout.into());
         let (mut window, mut moved) = (Window::new(records), Instant::now());
@@ -268,10 +268,10 @@ impl Restore<'_> {
                         true => {
                             "running the command again may rewrite keys that clients have changed since"
                         }
-                        false => "to restore the backup again does no harm",
+                        false => "it is safe to run the command again",
                     };
                     let restored = self.report.restored();
-                    return Err(why.context(format!("{restored} records are restored; {again}")));
+                    return Err(why.context(format!("{restored} records were restored; {again}")));
                 }
             }
         }
@@ -284,7 +284,7 @@ impl Restore<'_> {
             None => self.connect().map_err(Failed::Transient)?,
         };
         let tried = window.attempt(&mut connection, self.policy, &mut self.report);
-        // After a broken exchange, replies may still be on their way: the connection is not used again.
+        // After a connection error, replies may still be in flight, so the connection is not reused.
         let rejected = tried.map_err(Failed::Transient)?;
         self.connection = Some(connection);
         rejected.map_or(Ok(()), Err)

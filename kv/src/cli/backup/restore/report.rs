@@ -1,11 +1,11 @@
-//! The report of a restore: how many records had which outcome.
+//! The report of a restore: record counts by outcome.
 
 use serde_json::{Value, json};
 use strum::EnumCount;
 
 use crate::core::record::Record;
 
-/// What became of one record of the backup.
+/// The outcome of restoring one record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, EnumCount)]
 pub enum Outcome {
     /// The key reads as it does in the backup.
@@ -30,10 +30,10 @@ const SUPERSEDED: [Outcome; 2] = [Outcome::SupersededByDelete, Outcome::Supersed
 
 /// The explanation of each outcome that is not the expected one.
 const EXPLANATIONS: [(Outcome, &str); 6] = [
-    (Outcome::Rewritten, "of them were superseded, and were written as new writes"),
+    (Outcome::Rewritten, "restored records were superseded, and were written as new writes"),
     (
         Outcome::RejectedAndRewritten,
-        "of them were written as new writes: they predate purged tombstones, or are from the future",
+        "restored records were written as new writes: they predate purged tombstones, or are from the future",
     ),
     (Outcome::Expired, "records NOT restored: their values have expired"),
     (
@@ -47,7 +47,7 @@ const EXPLANATIONS: [(Outcome, &str); 6] = [
     (
         Outcome::Rejected,
         "records NOT restored: they predate purged tombstones, so their keys may have been deleted, or they are from the \
-         future; --anew writes them as new writes",
+         future; --as-new-writes writes them anyway",
     ),
 ];
 
@@ -55,7 +55,7 @@ const EXPLANATIONS: [(Outcome, &str); 6] = [
 #[derive(Debug, Default)]
 pub struct Report {
     records: [u64; Outcome::COUNT],
-    /// Of the records, those that are not tombstones.
+    /// The same counts, without tombstones.
     values: [u64; Outcome::COUNT],
 }
 
@@ -65,17 +65,18 @@ impl Report {
         self.values[outcome as usize] += u64::from(record.value.is_some());
     }
 
-    /// Records that have an outcome.
+    /// Returns the number of records that have an outcome.
     pub fn total(&self) -> u64 {
         self.records.iter().sum()
     }
 
-    /// Records that took effect.
+    /// Returns the number of records that took effect.
     pub fn restored(&self) -> u64 {
         sum(&self.records, &RESTORED)
     }
 
-    /// Whether the cluster accepted every record. A superseded record is no failure: merging is what a restore does.
+    /// Returns whether the cluster accepted every record. A superseded record is not a failure, because a restore is a
+    /// merge.
     pub fn is_complete(&self) -> bool {
         self.records[Outcome::Rejected as usize] == 0
     }
@@ -99,7 +100,7 @@ impl Report {
 
     pub fn text(&self) -> String {
         let (records, values) = (self.restored(), sum(&self.values, &RESTORED));
-        let mut lines = vec![format!("{records} records restored, {values} of them with a value")];
+        let mut lines = vec![format!("{records} records restored ({values} values)")];
         for (outcome, explanation) in EXPLANATIONS {
             let count = self.records[outcome as usize];
             lines.extend((count > 0).then(|| format!("{count} {explanation}")));

@@ -14,31 +14,31 @@ use crate::{
     resp::codec::reply_parser::Answer,
 };
 
-/// Error codes that pass by themselves: the node is busy, starts, or cannot reach enough of the others.
+/// Codes of transient errors: the node is busy, is starting, or cannot reach enough replicas.
 const TRANSIENT: [&str; 6] = ["BUSY", "TIMEOUT", "UNAVAILABLE", "PAUSED", "CLOCK", "LOADING"];
 
-/// Whether an error reply rejects a record whose version is ahead of the clocks. Released nodes have no code of its own
-/// for that.
+/// Returns whether an error reply rejects a record because its version is ahead of the clocks. Released nodes have no
+/// dedicated error code for that.
 pub fn is_from_the_future(error: &str) -> bool {
     error.starts_with("CLOCK the record is")
 }
 
-/// Why records could not be restored.
+/// The failure of an attempt.
 pub enum Failed {
     /// A retry may succeed.
     Transient(anyhow::Error),
-    /// It will not.
+    /// A retry cannot succeed.
     Permanent(anyhow::Error),
 }
 
-/// Which records are written as new writes.
+/// The flags that select records to write as new writes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Policy {
-    /// Those whose version is rejected.
+    /// Rewrite records whose version is rejected.
     pub anew: bool,
-    /// Values whose key has none.
+    /// Rewrite values whose key has no value.
     pub undelete: bool,
-    /// Values whose key has none, or another one.
+    /// Rewrite values whose key has no value or a different one.
     pub overwrite: bool,
     /// The restore has waited once for the clocks, so a record from the future now counts as rejected.
     pub has_waited: bool,
@@ -53,7 +53,7 @@ enum Found {
 }
 
 impl Policy {
-    /// The outcome to aim for. `is_live`: the record is a value that has not expired.
+    /// Returns the intended outcome of a record. `is_live` means that it is a value that has not expired.
     fn decide(self, is_rejected: bool, is_live: bool, found: Found) -> Outcome {
         let rewrites = is_live
             && match found {
@@ -74,7 +74,7 @@ impl Policy {
 
 type Command = Vec<Vec<u8>>;
 
-/// Records, until each has an outcome.
+/// A batch of records, retried until each has an outcome.
 pub struct Window {
     records: Vec<(Key, Record)>,
     /// The indices of the records that have no outcome yet. A record that has one is never sent again: clients may have
@@ -136,7 +136,7 @@ impl Window {
                 continue;
             }
             let why = reason(answer);
-            // A record whose version is from a clock that was ahead must not keep those after it from being restored.
+            // A record from a clock that was ahead must not block the rest of the restore.
             match why.starts_with("TOOLATE") || (policy.has_waited && is_from_the_future(&why)) {
                 true => merged.push((index, true)),
                 false => self.fail(why),
@@ -145,7 +145,7 @@ impl Window {
         Ok(merged)
     }
 
-    /// Reads the value and the expiry time of each key, and decides what becomes of its record.
+    /// Reads the value and the expiry time of each key, and decides the outcome of its record.
     fn read_back(
         &mut self,
         connection: &mut Connection,
@@ -156,7 +156,7 @@ impl Window {
         let reads: Vec<[&[u8]; 2]> =
             keys.flat_map(|key| [[&b"GET"[..], key], [b"PEXPIRETIME", key]]).collect();
         let answers = connection.ask_all(&reads)?;
-        // After the reads, and by the node's clock: a value that a read found expired is expired by this time too.
+        // Read the node's clock after the keys, so that any value that a read found expired is also expired at `now`.
         let now = node_time(connection)?;
         let mut decided = Vec::new();
         for ((index, is_rejected), answers) in merged.iter().zip(answers.chunks_exact(2)) {
@@ -188,7 +188,7 @@ impl Window {
         report.count(&self.records[index].1, outcome);
     }
 
-    /// Notes an error reply. The first permanent one outranks all others.
+    /// Records an error reply. The first permanent error takes precedence over all others.
     fn fail(&mut self, why: String) {
         if !matches!(self.failure, Some(Failed::Permanent(_))) {
             let is_transient = TRANSIENT.iter().any(|code| why.starts_with(code));
@@ -202,7 +202,7 @@ impl Window {
 const NO_EXPIRY: i64 = -1;
 const NO_SUCH_KEY: i64 = -2;
 
-/// Whether the replies of GET and PEXPIRETIME describe this value.
+/// Returns whether the replies of GET and PEXPIRETIME describe this value.
 fn equals(value: &Value, bytes: &[u8], expiry: i64) -> bool {
     let expected = value.deadline().map_or(NO_EXPIRY.into(), |at| i128::from(at.as_millis()));
     value.as_bytes() == bytes && expected == i128::from(expiry)
@@ -218,7 +218,7 @@ fn node_time(connection: &mut Connection) -> Result<Timestamp> {
     micros().map(Timestamp::from_micros).context("invalid reply to TIME")
 }
 
-/// The command that writes a record with a new version.
+/// Builds the command that writes a record with a new version.
 fn rewrite((key, record): &(Key, Record)) -> Command {
     let Some(value) = &record.value else {
         return [b"DEL", key.as_bytes()].map(<[u8]>::to_vec).to_vec();
@@ -230,7 +230,7 @@ fn rewrite((key, record): &(Key, Record)) -> Command {
     words
 }
 
-/// The command that merges a record with its own version.
+/// Builds the command that merges a record with its original version.
 fn restore((key, Record { version, value }): &(Key, Record)) -> Command {
     let mut words = [b"RECORDS", &b"RESTORE"[..], key.as_bytes()].map(<[u8]>::to_vec).to_vec();
     let numbers = [version.timestamp.0.to_string(), version.node.to_string()];
