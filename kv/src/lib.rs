@@ -1,11 +1,11 @@
 //! Orrery: a leaderless, replicated key-value store with tunable consistency.
 //!
-//! The core ([`mod@core`]) is plain values and plain functions: it takes an input and
-//! an environment ([`core::env`]), and knows no socket, file, task or date. A [`node`] puts the core behind
-//! locks. The worlds that run it are production (the `server` feature), a seeded
-//! simulation, lock interleavings and a model checker. `ARCHITECTURE.md` is the map.
+//! The core ([`mod@core`]) is a set of synchronous state machines. Each takes an input and an environment
+//! ([`core::env`]), and uses no sockets, files, tasks or system time. A [`node`] puts the core behind locks. The same
+//! code runs in production (the `server` feature), in a seeded simulation, under loom and in a model checker. See
+//! `ARCHITECTURE.md` for an overview.
 //!
-//! Three nodes in one process, with a queue for a network:
+//! Three nodes in one process, with a queue as the network:
 //!
 //! ```
 //! use std::{cell::RefCell, collections::VecDeque, rc::Rc, sync::Arc};
@@ -23,15 +23,15 @@
 //! };
 //!
 //! #[derive(Default)]
-//! struct World {
+//! struct Network {
 //!     messages: RefCell<VecDeque<(NodeId, NodeId, Message)>>,
 //!     replies: RefCell<Vec<Reply>>,
 //! }
 //!
-//! /// What a node is plugged into: its clocks stand still, and its journal is always durable.
-//! struct Plug(NodeId, Rc<World>);
+//! /// A node's environment, with frozen clocks and a journal that is always durable.
+//! struct MemoryPorts(NodeId, Rc<Network>);
 //!
-//! impl Ports for Plug {
+//! impl Ports for MemoryPorts {
 //!     type Lock<T> = RefCell<T>;
 //!     fn now(&self) -> Timestamp { Timestamp::from_micros(1) }
 //!     fn uptime(&self) -> Micros { Micros(1) }
@@ -40,41 +40,41 @@
 //!     fn durable(&self) -> Position { Position(0) }
 //!     fn note(&self, _: Note) {}
 //!     fn send(&self, outbox: &mut Outbox) {
-//!         let Plug(me, world) = self;
+//!         let MemoryPorts(me, network) = self;
 //!         let sent = outbox.messages.drain(..).map(|(to, message)| (*me, to, message));
-//!         world.messages.borrow_mut().extend(sent);
-//!         world.replies.borrow_mut().extend(outbox.replies.drain(..).map(|(_, reply)| reply));
+//!         network.messages.borrow_mut().extend(sent);
+//!         network.replies.borrow_mut().extend(outbox.replies.drain(..).map(|(_, reply)| reply));
 //!     }
 //! }
 //!
-//! let world = Rc::new(World::default());
+//! let network = Rc::new(Network::default());
 //! let ring = Arc::new(Ring::form(&["a:1", "b:1", "c:1"].map(String::from), 3, RING_SIZE)?);
 //! let config = NodeConfig { max_clock_drift: Micros(0), ..NodeConfig::default() };
 //! let nodes = [1, 2, 3].map(NodeId).map(|id| {
-//!     let plug = Plug(id, world.clone());
-//!     Node::start(id, &config, ring.clone(), Recovered::default(), plug)
+//!     let ports = MemoryPorts(id, network.clone());
+//!     Node::start(id, &config, ring.clone(), Recovered::default(), ports)
 //! });
 //!
-//! // Asks a node, delivers until nobody says anything more, and takes the reply.
-//! let ask = |node: &Node<Plug>, request: Request| {
+//! // Submits a request, delivers messages until there are none left, and returns the reply.
+//! let execute = |node: &Node<MemoryPorts>, request: Request| {
 //!     let mut batch = node.batch();
 //!     node.request(&mut batch, RequestId(1), request);
 //!     node.run_and_flush(&mut batch);
 //!     loop {
-//!         let Some((from, to, message)) = world.messages.borrow_mut().pop_front() else { break };
+//!         let Some((from, to, message)) = network.messages.borrow_mut().pop_front() else { break };
 //!         let node = nodes.iter().find(|node| node.id() == to).expect("a member");
 //!         node.message(&mut batch, from, message);
 //!         node.run_and_flush(&mut batch);
 //!     }
-//!     world.replies.borrow_mut().pop()
+//!     network.replies.borrow_mut().pop()
 //! };
 //!
 //! let (limits, level) = (Limits::default(), Level::Quorum);
 //! let (key, value) = (Key::new(b"planet", &limits)?, Value::new(b"Jupiter", &limits)?);
 //! let put = Request::Put { key: key.clone(), value: Some(value.clone()), level };
-//! assert!(matches!(ask(&nodes[0], put), Some(Reply::Written(_))));
+//! assert!(matches!(execute(&nodes[0], put), Some(Reply::Written(_))));
 //!
-//! let found = ask(&nodes[2], Request::Get { key, level, at_least: None });
+//! let found = execute(&nodes[2], Request::Get { key, level, at_least: None });
 //! let Some(Reply::Found(Some(record))) = found else { panic!("{found:?}") };
 //! assert_eq!(record.value, Some(value));
 //! # Ok::<(), Box<dyn std::error::Error>>(())

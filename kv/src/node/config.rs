@@ -1,4 +1,4 @@
-//! What a node can be told, with its defaults.
+//! Node configuration and its defaults.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,51 +14,51 @@ use crate::core::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeConfig {
-    /// Shards: requests on different shards run in parallel.
+    /// Number of shards. Requests on different shards run in parallel.
     pub shards: u16,
-    /// Decides where the stores' keys lie. Secret in production, so that nobody can make them collide.
+    /// Seed of the stores' key hash. Secret in production, so that clients cannot craft collisions.
     pub seed: u64,
-    /// A request that too few owners answered fails after this long, and before twice as long.
+    /// A request that gets too few replica responses times out after at least this long, and less than twice as long.
     pub request_timeout: Micros,
-    /// A node that stood still for longer than this takes no request that lies in its sockets, and coordinates
-    /// nothing before a majority has told it that its ring is the newest.
+    /// Minimum length of a process pause. After a longer one, the node rejects the requests buffered in its sockets,
+    /// and coordinates nothing until a majority confirms that its ring is current.
     pub pause_after: Micros,
-    /// Silent owners are asked again after this, until round trips were measured.
+    /// Delay before a request is resent to unresponsive replicas, until round-trip times have been measured.
     pub hedge_after: Micros,
-    /// Between two comparisons of a shard's digests with a peer's. Zero: never.
+    /// Interval between a shard's anti-entropy sessions. Zero disables anti-entropy.
     pub sync_every: Micros,
-    /// A tombstone is collected when it is older than this, and every owner of its slot has it. Longer than any request
-    /// lives. Zero: never.
+    /// Minimum age at which a tombstone is purged, provided that every replica of its slot has it. Must exceed the
+    /// lifetime of any request. Zero disables tombstone GC.
     pub gc_grace: Micros,
-    /// Between two looks at peers' clocks.
+    /// Interval between probes of the peers' clocks.
     pub probe_every: Micros,
-    /// Between two requests for a newer ring.
+    /// Interval between requests for a newer ring.
     pub fetch_every: Micros,
-    /// Between two rounds of pulls from a slot's old owners, and of offers to its new ones.
+    /// Interval between rounds of pulls from a slot's old replicas, and of handover offers to its new ones.
     pub pull_every: Micros,
-    /// Records in an answer to a pull, and versions of a slot in an offer, at most.
+    /// Maximum records in a response to a pull, and maximum versions of a slot in an offer.
     pub page: usize,
-    /// The shortest time between two proposals of a next ring.
+    /// Minimum interval between proposals of the next ring.
     pub propose_every: Micros,
-    /// Between two reports that a node has done its part of a change.
+    /// Interval between a node's reports that it has finished its part of a membership change.
     pub report_every: Micros,
-    /// Between two looks at whether a peer is alive. Zero: nobody looks.
+    /// The failure detector's protocol period. Zero disables the detector.
     pub detect_every: Micros,
-    /// A member that seemed dead for so long is evicted, if enough others stay for all replicas. Zero:
-    /// nobody is.
+    /// A member that appears dead for this long is evicted, if enough members remain for all replicas. Zero disables
+    /// automatic eviction.
     pub evict_after: Micros,
-    /// How far a version may be ahead of true time. Zero: clocks are not judged.
+    /// How far a version may be ahead of true time. Zero disables the clock checks.
     pub max_clock_drift: Micros,
-    /// Requests under way per shard; further ones fail with BUSY.
+    /// Maximum requests in flight per shard; further ones fail with BUSY.
     pub max_in_flight: usize,
-    /// Records kept per shard for owners that did not acknowledge them, each 256 bytes of large ones counted as one;
-    /// anti-entropy brings further ones. Zero: none is kept.
+    /// Maximum hints per shard, counting a large record once per 256 bytes. Writes beyond that are left to
+    /// anti-entropy. Zero disables hinted handoff.
     pub max_hints: usize,
-    /// How old such a record may be.
+    /// Maximum age of a hint.
     pub hint_for: Micros,
-    /// How long keys and values may be in a cluster that this node forms. One that is there has its own.
+    /// Size limits of keys and values, if this node bootstraps a cluster. An existing cluster has its own in the ring.
     pub limits: Limits,
-    /// How much goes into messages and rounds: for simulations.
+    /// Size limits of messages and rounds, which simulations lower.
     #[serde(skip_serializing_if = "is_default")]
     pub bounds: Bounds,
 }
@@ -80,7 +80,8 @@ impl Default for NodeConfig {
             probe_every: Micros::from_millis(1_000),
             fetch_every: Micros::from_millis(200),
             pull_every: Micros::from_millis(20),
-            // A member answers no client while it makes a page, or takes one. But under load each page waits for a round trip.
+            // A trade-off: a shard serves no client while it builds or applies a page, but under load each page costs a
+            // round trip.
             page: 256,
             propose_every: Micros::from_millis(50),
             report_every: Micros::from_millis(500),
@@ -97,7 +98,7 @@ impl Default for NodeConfig {
 }
 
 impl NodeConfig {
-    /// What the topology of a node with this configuration is told.
+    /// Returns the configuration of the node's topology.
     pub fn topology(&self, node: NodeId) -> TopologyConfig {
         TopologyConfig {
             node,
@@ -109,7 +110,7 @@ impl NodeConfig {
         }
     }
 
-    /// What the detector of a node with this configuration is told.
+    /// Returns the configuration of the node's failure detector.
     pub fn detector(&self, node: NodeId) -> DetectorConfig {
         DetectorConfig {
             node,
@@ -119,7 +120,7 @@ impl NodeConfig {
         }
     }
 
-    /// What one of the shards of a node with this configuration is told.
+    /// Returns the configuration of one of the node's shards.
     pub fn shard(&self, node: NodeId, shard: u16) -> ShardConfig {
         ShardConfig {
             node,

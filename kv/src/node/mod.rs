@@ -1,9 +1,9 @@
-//! A node: shards and topology, each behind a lock, and the gate that holds effects back until the
-//! journal has what they rest on.
+//! The node runtime: the core's state machines, each behind its own lock, and the durability barrier, which holds their
+//! outputs until the journal entries behind them are durable.
 //!
-//! The way of an input: [`Node::request`] or [`Node::message`] sorts it into a [`Batch`];
-//! [`Node::run`] takes one lock per machine that has inputs, runs them, releases the lock, and leaves
-//! what may leave now in the [`Outbox`]; [`Node::flush`] hands that to the world.
+//! [`Node::request`] and [`Node::message`] route an input into a [`Batch`]. [`Node::run`] locks each state machine that
+//! has inputs once, feeds it, and puts the outputs that need not wait into the [`Outbox`]. [`Node::flush`] hands those
+//! to the environment.
 
 pub mod config;
 pub mod durability;

@@ -1,4 +1,4 @@
-//! The state of a node, and a look at it.
+//! The [`Node`] type and its read-only accessors.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -19,19 +19,20 @@ use crate::core::{
     types::{Epoch, Key, NodeId, Slot},
 };
 
-/// A machine, and what its steps wrote.
+/// A state machine and its journal positions, kept under one lock.
 pub(crate) struct Guarded<T> {
     pub(super) machine: T,
     pub(super) wrote: Wrote,
 }
 
-/// Places in the journal.
+/// The journal positions of a state machine's latest entries.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wrote {
-    /// Of the last entry: what the machine does leaves the node when that is durable.
+    /// Position of the last entry. The machine's outputs wait for it to be durable.
     pub(super) highest: Position,
-    /// Of the last one that is no record. Requests to peers wait for that only: by it, no version is issued twice, and no
-    /// request has the number of another one. A record that a crash takes back was a write that its owners may have.
+    /// Position of the last entry that is not a record. Requests to peers wait only for this to be durable, which
+    /// prevents reuse of versions and request ids after a crash. A record that the crash loses is then an
+    /// unacknowledged write that other replicas may have.
     pub(super) no_record: Position,
 }
 
@@ -46,50 +47,50 @@ pub struct Node<P: Ports> {
     pub(super) ports: P,
     pub(super) id: NodeId,
     pub(super) ring_size: u16,
-    /// The epoch of the topology's ring, to see later ones without its lock.
+    /// The epoch of the topology's ring, for detecting newer epochs without taking its lock.
     pub(super) epoch: AtomicU64,
     pub(super) shards: Vec<P::Lock<Guarded<Shard>>>,
     pub(super) topology: P::Lock<Guarded<Topology>>,
-    /// The newest ring that the journal holds for sure.
+    /// The newest ring that is durable in the journal.
     pub(super) ring: P::Lock<Arc<Ring>>,
     pub(super) detector: P::Lock<Guarded<Detector>>,
     pub(super) gate: Gate,
     pub(super) pauses: Pauses,
 }
 
-/// A record takes about so many bytes more in the journal than in memory.
+/// Approximate bytes that a record takes in the journal beyond its size in memory.
 pub(super) const MORE_ON_DISK: usize = 12;
-/// A hint takes so many bytes there, without the record that it may have.
+/// Approximate bytes of a hint in the journal, excluding its record.
 pub(super) const HINT_ON_DISK: usize = 64;
 
 impl<P: Ports> Node<P> {
-    /// This node's id.
+    /// Returns this node's id.
     pub fn id(&self) -> NodeId {
         self.id
     }
 
-    /// The epoch of the ring that all of this node has gone over to. That costs no lock.
+    /// Returns the epoch of the ring that all of this node's state machines have adopted. Takes no lock.
     pub fn epoch(&self) -> Epoch {
         Epoch(self.epoch.load(Ordering::Acquire))
     }
 
-    /// What the node is plugged into.
+    /// Returns the node's interface to its environment.
     pub fn ports(&self) -> &P {
         &self.ports
     }
 
-    /// The newest ring that this node will not forget: who is told of it may count on it.
+    /// Returns the newest durable ring. It survives a crash, so it is safe to report to others.
     pub fn ring(&self) -> Arc<Ring> {
         self.ring.lock().clone()
     }
 
-    /// Whether it is no member, and a majority of the others knows it.
+    /// Returns whether this node is no longer a member, and a majority of the members knows that.
     pub fn is_let_go(&self) -> bool {
         self.topology.lock().machine.is_released()
     }
 
-    /// Whether the others can do without this node: it is no member, they know it, and they have all
-    /// that it held. The shards learn of a ring after the topology, and only then what to hand over.
+    /// Returns whether this node may exit: it is no longer a member, a majority knows that, and it has handed over all
+    /// its data. The shards adopt a ring after the topology does, and only then know what to hand over.
     pub fn is_released(&self) -> bool {
         let epoch = {
             let topology = self.topology.lock();
@@ -100,34 +101,34 @@ impl<P: Ports> Node<P> {
         (0..self.shards()).all(|shard| self.inspect(shard, is_through))
     }
 
-    /// How far this node is behind: what it has still to get or to find out.
+    /// Returns this node's replication lag: the records and anti-entropy sessions that are outstanding.
     pub fn behind(&self) -> Behind {
         let uptime = self.ports.uptime();
         let of = |shard| self.inspect(shard, |shard| shard.behind(uptime));
         (0..self.shards()).map(of).fold(Behind::default(), Behind::and)
     }
 
-    /// Records here: all, and those that are not tombstones.
+    /// Returns the number of records, with and without tombstones.
     pub fn counts(&self) -> (usize, usize) {
         self.sum(Shard::counts)
     }
 
-    /// Values that have a deadline, and how many were over since the node started.
+    /// Returns the number of values with a TTL, and the number that have expired since the node started.
     pub fn expiry(&self) -> (usize, usize) {
         self.sum(Shard::expiry)
     }
 
-    /// The number of values with a TTL that this node holds in a slot.
+    /// Returns the number of values with a TTL that this node holds in a slot.
     pub fn expiring_in(&self, slot: Slot) -> usize {
         self.inspect(self.shard_of(slot), |shard| shard.expiring_in(slot))
     }
 
-    /// Hints that wait for owners that did not acknowledge a write, and puts that may become some.
+    /// Returns the number of undelivered hints, and of writes that may still become hints.
     pub fn hints(&self) -> (usize, usize) {
         self.sum(Shard::hints)
     }
 
-    /// The bytes that count of the journal, about, but for those entries of which only the latest does.
+    /// Estimates the live bytes of the journal, excluding metadata entries.
     pub fn live(&self) -> u64 {
         let (records, hints) = self.sum(|shard| {
             let records = shard.record_bytes() + MORE_ON_DISK * shard.counts().0;
@@ -136,50 +137,50 @@ impl<P: Ports> Node<P> {
         (records + hints) as u64
     }
 
-    /// Slots that this node has still to pull, and slots that it has still to hand over.
+    /// Returns the numbers of slots that this node still has to pull and to hand over.
     pub fn moving(&self) -> (usize, usize) {
         self.sum(Shard::moving)
     }
 
-    /// Adds up over the shards.
+    /// Sums a pair of counts over the shards.
     fn sum(&self, look: impl Fn(&Shard) -> (usize, usize)) -> (usize, usize) {
         let all = (0..self.shards()).map(|shard| self.inspect(shard, &look));
         all.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
     }
 
-    /// How each other member seems.
+    /// Returns the liveness of each other member, as the failure detector reports it.
     pub fn health(&self) -> BTreeMap<NodeId, Health> {
         self.detector.lock().machine.health()
     }
 
-    /// How many shards this node has.
+    /// Returns the number of shards.
     pub fn shards(&self) -> usize {
         self.shards.len()
     }
 
-    /// The shard that has a slot.
+    /// Returns the index of the shard that owns a slot.
     pub(super) fn shard_of(&self, slot: Slot) -> usize {
         let (slot, shards) = (usize::from(slot.0), self.shards.len());
         if shards.is_power_of_two() { slot & (shards - 1) } else { slot % shards }
     }
 
-    /// Looks at a shard, under its lock.
+    /// Calls `read` on a shard, under its lock.
     pub fn inspect<T>(&self, shard: usize, look: impl FnOnce(&Shard) -> T) -> T {
         look(&self.shards[shard].lock().machine)
     }
 
-    /// Looks at the shard of a key.
+    /// Calls `read` on the shard of a key, under its lock.
     pub fn inspect_key<T>(&self, key: &Key, look: impl FnOnce(&Shard) -> T) -> T {
         self.inspect(self.locate(key).1, look)
     }
 
-    /// The slot of a key, and the number of its shard.
+    /// Returns the slot of a key and the index of its shard.
     pub fn locate(&self, key: &Key) -> (Slot, usize) {
         let slot = crate::core::ring::slot_of(key.as_bytes(), self.ring_size);
         (slot, self.shard_of(slot))
     }
 
-    /// The epochs of all shards, the oldest.
+    /// Returns the lowest epoch among the shards.
     pub fn oldest_epoch(&self) -> Epoch {
         let epochs = (0..self.shards.len()).map(|shard| self.inspect(shard, Shard::epoch));
         epochs.min().expect("a node has a shard")

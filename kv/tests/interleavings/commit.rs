@@ -1,5 +1,5 @@
-//! Group commit: nobody is told before the sync that covers it, nobody waits for ever, and a sync that fails lets
-//! nobody through.
+//! Group commit: an entry is reported durable only after its fsync, no thread waits forever, and a failed fsync
+//! releases nothing.
 
 use std::{future::poll_fn, sync::Arc};
 
@@ -20,11 +20,10 @@ fn entry(number: u64) -> Entry {
     Entry::ClockFloor(Timestamp::from_micros(number))
 }
 
-/// How many entries are safe on a disk.
+/// The number of entries that are fsynced.
 type Disk = AtomicU64;
 
-/// The writer: writes, syncs and tells until nothing will come any more, or until a sync fails. Says how many syncs
-/// there were.
+/// Runs the writer until the buffer is closed or fsync number `fails_at` fails. Returns the number of fsyncs.
 fn write(commit: &Commit, disk: &Disk, fails_at: Option<u64>) -> u64 {
     let (mut pending, mut written, mut syncs) = (Pending::default(), 0, 0);
     loop {
@@ -39,17 +38,17 @@ fn write(commit: &Commit, disk: &Disk, fails_at: Option<u64>) -> u64 {
                 disk.store(written, SeqCst);
                 commit.synced(upto);
             }
-            Taken::Nothing => panic!("it waits for ever"),
+            Taken::Nothing => panic!("an unbounded wait returned nothing"),
             Taken::Closed => return syncs,
         }
     }
 }
 
-/// Appends an entry, and looks: whatever is durable is on the disk.
+/// Appends an entry, and checks that everything reported durable is on the disk.
 fn append(commit: &Commit, disk: &Disk, number: u64) -> Position {
     let position = commit.append(&entry(number));
     let Position(durable) = commit.durable();
-    assert!(durable <= disk.load(SeqCst), "it is told before it is safe");
+    assert!(durable <= disk.load(SeqCst), "reported durable before the fsync");
     position
 }
 
@@ -60,22 +59,22 @@ fn loom_what_is_appended_is_safe_before_it_is_told_and_the_writer_always_wakes()
         let shared = (commit.clone(), disk.clone());
         let writer = thread::spawn(move || write(&shared.0, &shared.1, None));
         let shared = commit.clone();
-        // One of them looks: which one does not matter, for each of them is the first in some interleavings.
+        // Only one appender checks. That suffices, because either one is first in some interleaving.
         let other = thread::spawn(move || shared.append(&entry(1)));
         let mine = append(&commit, &disk, 2);
         let other = other.join().unwrap();
-        assert_eq!(mine.0 + other.0, 3, "each has a place of its own");
+        assert_eq!(mine.0 + other.0, 3, "positions are distinct");
         commit.close();
         let syncs = writer.join().unwrap();
         assert!((1..=2).contains(&syncs), "{syncs} syncs");
-        assert_eq!(commit.durable(), Position(2), "all of it is safe when the writer ends");
+        assert_eq!(commit.durable(), Position(2), "all entries are durable when the writer exits");
         assert_eq!(disk.load(SeqCst), 2);
     });
 }
 
 #[test]
 fn loom_a_sync_that_fails_lets_nobody_through() {
-    explore("commit, a sync that fails", || {
+    explore("commit, failed fsync", || {
         let (commit, disk) = (Arc::new(Commit::default()), Arc::new(Disk::default()));
         let shared = (commit.clone(), disk.clone());
         let writer = thread::spawn(move || write(&shared.0, &shared.1, Some(1)));
@@ -85,11 +84,11 @@ fn loom_a_sync_that_fails_lets_nobody_through() {
         other.join().unwrap();
         writer.join().unwrap();
         assert_eq!(commit.durable(), Position(0));
-        assert_eq!(append(&commit, &disk, 3), Position(3), "nobody hangs");
+        assert_eq!(append(&commit, &disk, 3), Position(3), "appending does not block");
     });
 }
 
-/// A thread that gathers until nothing will come any more.
+/// Spawns a gatherer that runs until the buffer is closed.
 fn gather(commit: &Arc<Commit>) -> thread::JoinHandle<()> {
     let commit = commit.clone();
     thread::spawn(move || {
@@ -99,18 +98,18 @@ fn gather(commit: &Arc<Commit>) -> thread::JoinHandle<()> {
     })
 }
 
-/// The next entries, whenever they are due: up to where.
+/// Waits until entries are due, takes them, and returns the last position.
 fn taken(commit: &Commit) -> Position {
     let mut pending = Pending::default();
     match commit.take(&mut pending, Wait::ForEver) {
         Taken::Upto(upto) => upto,
-        Taken::Nothing | Taken::Closed => panic!("there are entries"),
+        Taken::Nothing | Taken::Closed => panic!("expected entries"),
     }
 }
 
 #[test]
 fn loom_each_entry_is_gathered_though_none_follows_it() {
-    explore("commit, entries one after the other and who gathers", || {
+    explore("commit, consecutive entries and the gatherer", || {
         let commit = Arc::new(Commit::default());
         let gatherer = gather(&commit);
         for number in 1..=2 {
@@ -124,7 +123,7 @@ fn loom_each_entry_is_gathered_though_none_follows_it() {
 
 #[test]
 fn loom_a_writer_that_waits_is_woken_by_who_gathers() {
-    explore("commit, an entry, the writer, and who gathers", || {
+    explore("commit, an entry, the writer, and the gatherer", || {
         let commit = Arc::new(Commit::default());
         let gatherer = gather(&commit);
         let writing = commit.clone();

@@ -1,4 +1,4 @@
-//! The locks of the machines: nobody waits for ever, nothing is lost.
+//! The state machines' locks: no deadlock and no lost update.
 
 use loom::thread;
 
@@ -50,7 +50,7 @@ fn loom_two_writes_and_a_read_of_one_key_have_an_order() {
                 match reply {
                     Reply::Written(version) => written.push(*version),
                     Reply::Found(record) => found = record.as_ref().map(|record| record.version),
-                    Reply::Listed(..) => panic!("nobody lists keys here"),
+                    Reply::Listed(..) => panic!("unexpected scan reply"),
                     Reply::Failed(why) => panic!("{why}"),
                 }
             }
@@ -73,7 +73,7 @@ fn loom_the_shards_and_the_topology_never_wait_for_each_other() {
         let asker = thread::spawn(move || asker.ask(1, request));
         let (installer, ring) = (node.clone(), setup.next_ring());
         let installer = thread::spawn(move || installer.install(ring));
-        // A peer that asks for the ring, and one that looks at both.
+        // Concurrently, a peer requests the ring, and this thread reads the epochs of the shard and the node.
         node.hear(1, TopologyBody::RingRequest);
         let seen = node.inspect(0, Shard::epoch);
         assert!(seen <= node.ring().epoch());

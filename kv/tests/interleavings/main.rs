@@ -1,8 +1,8 @@
-//! Every interleaving of the node's locks, of the gate, of the queues and of their wake-ups, explored by
-//! loom. Each test runs to exhaustion: no limit of time, of runs or of preemptions.
+//! Loom tests of the node's locks, durability barrier, queues and wake-ups. Each test is exhaustive: there is no limit
+//! on time, runs or preemptions.
 //!
-//! A test is a few threads on a small node: one or two shards, a ring of four slots. Its world keeps a
-//! log, and looks at everything that leaves the node: does it rest on what is not durable?
+//! A test runs a few threads on a small node, with one or two shards and a ring of four slots. Its environment logs
+//! every output, and checks that none depends on an entry that is not durable.
 
 #![cfg(loom)]
 #![allow(clippy::disallowed_types)]
@@ -20,7 +20,7 @@ use std::{
     future::poll_fn,
     ops::Deref,
     sync::{
-        Arc, Mutex as Unseen,
+        Arc, Mutex as StdMutex,
         atomic::{AtomicU64 as Count, Ordering::Relaxed},
     },
     time::Instant,
@@ -57,11 +57,11 @@ const PEER: NodeId = NodeId(2);
 const EVERYTHING: u64 = 1_000;
 
 /// Explores a model, and prints how many interleavings it has.
-#[expect(clippy::print_stdout, reason = "a test's own count; its helpers are not taken for tests")]
+#[expect(clippy::print_stdout, reason = "test output; clippy does not treat helpers as tests")]
 fn explore(name: &str, model: impl Fn() + Send + Sync + 'static) {
     let (runs, started) = (Arc::new(Count::new(0)), Instant::now());
     let mut builder = loom::model::Builder::new();
-    // The environment must not make a test smaller than it says.
+    // Environment variables must not be able to cut the exploration short.
     (builder.max_permutations, builder.max_duration) = (None, None);
     (builder.preemption_bound, builder.checkpoint_file) = (None, None);
     let counted = runs.clone();
@@ -73,28 +73,28 @@ fn explore(name: &str, model: impl Fn() + Send + Sync + 'static) {
     println!("{name}: {runs} interleavings in {seconds:.1} s");
 }
 
-/// Entries are durable when a thread of the test says so.
+/// A journal whose entries become durable when a test thread advances `durable`.
 struct Journal {
     entries: AtomicU64,
     durable: AtomicU64,
 }
 
-/// What a node is plugged into.
+/// The test node's environment.
 struct World {
-    /// None: every entry is durable at once.
+    /// `None` if every entry is durable immediately.
     journal: Option<Journal>,
-    /// None: what leaves is only looked at. The queues have tests of their own.
+    /// `None` if outputs are only checked and logged. The queues have their own tests.
     delivery: Option<Delivery>,
-    /// What both clocks say, in microseconds. Seen by loom: a thread may have read it before a pause.
+    /// The value of both clocks, in microseconds. Visible to loom, because a thread may read it before a pause.
     clock: AtomicU64,
-    log: Unseen<Log>,
+    log: StdMutex<Log>,
 }
 
-/// What happened. Not among what loom sees, so that keeping it adds no interleavings.
+/// The record of a run. Hidden from loom, so that logging adds no interleavings.
 #[derive(Default)]
 struct Log {
     appended: u64,
-    /// Where in the journal each record, each floor of the clock and each ring is.
+    /// The journal position of each record, clock high-water mark and ring.
     records: BTreeMap<Version, u64>,
     floors: Vec<(Timestamp, u64)>,
     rings: BTreeMap<Epoch, u64>,
@@ -113,7 +113,7 @@ impl Deref for TestNode {
     }
 }
 
-/// A node n1 with so many shards in a cluster of so many members, each of which owns everything.
+/// A builder for node n1 of a cluster in which every member is a replica of every slot.
 struct Setup {
     serves: bool,
     ring: Arc<Ring>,
@@ -123,7 +123,7 @@ struct Setup {
 impl Setup {
     fn new(members: usize, shards: u16) -> Self {
         let addresses: Vec<String> = (1..=members).map(|n| format!("h{n}:1")).collect();
-        let ring = Arc::new(Ring::form(&addresses, members, 4).expect("a good ring"));
+        let ring = Arc::new(Ring::form(&addresses, members, 4).expect("a valid ring"));
         let config = NodeConfig {
             shards,
             max_clock_drift: Micros(0),
@@ -133,17 +133,17 @@ impl Setup {
         Self { serves: false, ring, config }
     }
 
-    /// The node has sessions, and queues to its peers.
+    /// Gives the node sessions and peer queues.
     fn serving(self) -> Self {
         Self { serves: true, ..self }
     }
 
-    /// A node whose journal is durable at once.
+    /// Starts a node whose journal is durable immediately.
     fn node(&self) -> Arc<TestNode> {
         self.start(None)
     }
 
-    /// A node whose journal is durable as far as `journal_reaches` says.
+    /// Starts a node whose journal is durable only as far as `advance_durable` sets it.
     fn slow_node(&self) -> Arc<TestNode> {
         let node =
             self.start(Some(Journal { entries: AtomicU64::new(0), durable: AtomicU64::new(0) }));
@@ -153,12 +153,12 @@ impl Setup {
 
     fn start(&self, journal: Option<Journal>) -> Arc<TestNode> {
         let delivery = self.serves.then(|| Delivery::new(ME, 8));
-        let world = World { journal, delivery, clock: AtomicU64::new(1), log: Unseen::default() };
+        let world = World { journal, delivery, clock: AtomicU64::new(1), log: StdMutex::default() };
         let (ring, recovered) = (self.ring.clone(), Recovered::default());
         Arc::new(TestNode(Node::start(ME, &self.config, ring, recovered, world)))
     }
 
-    /// A key of a shard.
+    /// Returns a key that belongs to this shard.
     fn key(&self, shard: u16) -> Key {
         let keys = ('a'..='z').map(|letter| Key::trusted(&letter.to_string()));
         let mut of_shard =
@@ -166,19 +166,19 @@ impl Setup {
         of_shard.next().expect("26 keys and few slots")
     }
 
-    /// The same members, an epoch later.
+    /// Returns a ring with the same members and the next epoch.
     fn next_ring(&self) -> Arc<Ring> {
         next(&self.ring)
     }
 
-    /// The first operation that a shard issues.
+    /// Returns the id of the first operation that a shard issues.
     fn first_op(&self, shard: u16) -> OpId {
         OpId::first_of(shard, Incarnation(1))
     }
 }
 
 fn next(ring: &Ring) -> Arc<Ring> {
-    Arc::new(ring.next(ring.members().clone()).expect("a good ring"))
+    Arc::new(ring.next(ring.members().clone()).expect("a valid ring"))
 }
 
 fn put(key: &Key, level: Level) -> Request {
@@ -200,7 +200,7 @@ impl TestNode {
         self.run_and_flush(&mut batch);
     }
 
-    /// Asks as a session does for a put of this value, or for a get: on the short path, and else in a batch.
+    /// Runs a put of `value`, or a get, as a session does: on the fast path if possible, and otherwise in a batch.
     fn ask_local(&self, id: u64, key: &Key, value: Option<&[u8]>) {
         let (slot, level) = (self.locate(key).0, Level::One);
         let request = Local { slot, key: key.as_bytes(), value, level };
@@ -215,7 +215,7 @@ impl TestNode {
                     Ran::Held => None,
                     Ran::Done(Done::Written(version)) => Some(Reply::Written(version)),
                     Ran::Done(Done::Found(found)) => Some(Reply::Found(found.map(|value| {
-                        // A test writes one value.
+                        // Each test writes only one value.
                         let version = self.log(|log| log.records.keys().next().copied());
                         let value = Some(Value::trusted(value));
                         Record { version: version.expect("it was written"), value }
@@ -224,7 +224,7 @@ impl TestNode {
                 true
             },
         );
-        // It leaves at once, and is checked like all that does.
+        // Send the immediate reply through the outbox, so that it is checked like any other output.
         outbox.replies.extend(told.map(|reply| (RequestId(id), reply)));
         self.flush(&mut outbox);
         if !is_run {
@@ -238,13 +238,13 @@ impl TestNode {
         self.run_and_flush(&mut batch);
     }
 
-    /// So many entries become durable.
+    /// Makes the entries up to `upto` durable.
     fn journal_reaches(&self, upto: u64) {
         self.journal().durable.fetch_max(upto, AcqRel);
         self.durable();
     }
 
-    /// All that was appended so far becomes durable.
+    /// Makes all entries appended so far durable.
     fn journal_reaches_all(&self) {
         self.journal_reaches(self.journal().entries.load(Acquire));
     }
@@ -257,7 +257,7 @@ impl TestNode {
         look(&self.ports().log.lock().unwrap())
     }
 
-    /// The requests that were answered, in ascending order.
+    /// Returns the ids of the requests that got a reply, in ascending order.
     fn answered(&self) -> Vec<u64> {
         let mut ids: Vec<u64> = self.log(|log| log.replies.iter().map(|(id, _)| id.0).collect());
         ids.sort_unstable();
@@ -266,8 +266,8 @@ impl TestNode {
 }
 
 impl Log {
-    /// Panics when an effect rests on what is not durable: a record or a version that the clock
-    /// could issue again, or a ring. A record may be on its way to others before it is durable.
+    /// Panics if an output depends on something that is not durable: a record, a ring, or a version that the clock
+    /// could issue again. A record may be replicated before it is durable.
     fn check(&self, Position(durable): Position, outbox: &Outbox) {
         let check_issued = |version: Version| {
             if version.node == ME {
@@ -275,13 +275,13 @@ impl Log {
                     |(floor, at): &(Timestamp, u64)| version.timestamp < *floor && *at <= durable;
                 assert!(
                     self.floors.iter().any(is_below),
-                    "a version above the durable floor leaves"
+                    "sent a version above the durable clock high-water mark"
                 );
             }
         };
         let check_version = |version: Version| {
             if let Some(at) = self.records.get(&version) {
-                assert!(*at <= durable, "the record {at} leaves, and {durable} are durable");
+                assert!(*at <= durable, "sent record {at}, but only {durable} are durable");
             }
             check_issued(version);
         };
@@ -295,7 +295,7 @@ impl Log {
         }
         for (_, message) in &outbox.messages {
             if let Some(at) = self.rings.get(&message.epoch) {
-                assert!(*at <= durable, "a node speaks of a ring that a crash takes back");
+                assert!(*at <= durable, "sent the epoch of a ring that is not durable");
             }
             match &message.body {
                 Body::KeyRequest(KeyRequest::Write { record, .. }) => check_issued(record.version),
@@ -365,8 +365,7 @@ impl Ports for World {
     }
 
     fn send(&self, outbox: &mut Outbox) {
-        // Looked at before the log is locked: loom must not switch threads under a lock that it
-        // does not see.
+        // Read before locking the log: loom must not switch threads under a lock that it cannot see.
         let durable = self.durable();
         let mut log = self.log.lock().unwrap();
         log.check(durable, outbox);
@@ -383,7 +382,7 @@ impl Ports for World {
     }
 }
 
-/// A session as a server has one: it asks, and waits for answers until it is asked to end and has all.
+/// A model of a server's session: it sends requests, and waits until it is signaled to finish and has all replies.
 struct Session {
     number: u32,
     answers: Arc<Answers>,
@@ -401,16 +400,16 @@ impl Session {
         node.ask(SessionRequest { session: self.number, sequence }.id().0, request);
     }
 
-    /// Waits for answers, or to be told to end.
+    /// Waits for replies or for the signal to finish.
     fn wait(&mut self) {
         let mut taken = Vec::new();
         let open = block_on(poll_fn(|cx| self.answers.poll_take(cx, &mut taken)));
-        assert!(open || !self.ends, "told twice");
+        assert!(open || !self.ends, "close reported twice");
         self.ends |= !open;
         self.got.append(&mut taken);
     }
 
-    /// Serves until it is asked to end, and so many answers are there.
+    /// Runs until the session is signaled to finish and has received `answers` replies.
     fn serve(mut self, node: &TestNode, answers: usize) -> Vec<u32> {
         while !self.ends || self.got.len() < answers {
             self.wait();

@@ -1,4 +1,4 @@
-//! A thread that is stopped with a request in its hands, and the others that go on after the pause.
+//! Pauses: one thread is stopped while it holds a request, and the others resume first.
 
 use loom::thread;
 
@@ -15,13 +15,13 @@ use kv::{
     node::sync::locks::atomic::Ordering::AcqRel,
 };
 
-/// Longer than a request may take.
+/// Longer than the request timeout.
 const PAUSE_US: u64 = 2_000_000;
 
 #[test]
 fn loom_a_request_of_before_a_pause_never_beats_what_came_after_it() {
     let setup = Setup::new(2, 1);
-    explore("pause, a request and what came after", move || {
+    explore("pause, a stale request and a later write", move || {
         let node = setup.node();
         let key = setup.key(0);
         let (asker, request, era) = (node.clone(), put(&key, Level::One), node.era());
@@ -31,10 +31,10 @@ fn loom_a_request_of_before_a_pause_never_beats_what_came_after_it() {
             asker.request(&mut batch, RequestId(1), request);
             asker.run_and_flush(&mut batch);
         });
-        // The pause is over: what was acknowledged by others meanwhile arrives.
+        // The pause ends, and a write that other nodes acknowledged during it arrives.
         node.ports().clock.fetch_add(PAUSE_US, AcqRel);
         let version = Version { timestamp: Timestamp::from_micros(PAUSE_US), node: PEER };
-        let record = Record { version, value: Some(Value::trusted("of meanwhile")) };
+        let record = Record { version, value: Some(Value::trusted("during the pause")) };
         node.hear(
             1,
             KeyRequest::Write {
@@ -46,11 +46,11 @@ fn loom_a_request_of_before_a_pause_never_beats_what_came_after_it() {
             },
         );
         asker.join().unwrap();
-        assert!(node.era() > era, "the pause was noticed");
+        assert!(node.era() > era, "the pause was detected");
         let answers = node.log(|log| log.replies.clone());
         match answers.as_slice() {
             [(_, Reply::Failed(Failure::Paused))] => {}
-            [(_, Reply::Written(old))] => assert!(*old < version, "{old} beats {version}"),
+            [(_, Reply::Written(old))] => assert!(*old < version, "{old} supersedes {version}"),
             other => panic!("{other:?}"),
         }
         let held = node.inspect_key(&key, |shard| shard.version(key.as_bytes()));

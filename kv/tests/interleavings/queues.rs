@@ -17,7 +17,7 @@ use kv::{
     },
 };
 
-/// Takes what is there, or waits. False when it was told to end.
+/// Takes the queued items, waiting if there are none. Returns false if the queue reports that it was closed.
 fn take<T>(queue: &Queue<T>, into: &mut Vec<T>) -> bool {
     let mut taken = Vec::new();
     let open = block_on(poll_fn(|cx| queue.poll_take(cx, &mut taken)));
@@ -27,7 +27,7 @@ fn take<T>(queue: &Queue<T>, into: &mut Vec<T>) -> bool {
 
 #[test]
 fn loom_a_taker_gets_all_that_is_pushed_in_its_order() {
-    explore("queue, one pushes and one takes", || {
+    explore("queue, one producer", || {
         let queue = Arc::new(Queue::new(8));
         let pusher = queue.clone();
         let pusher = thread::spawn(move || (1..4).for_each(|item| pusher.push_all([item])));
@@ -42,7 +42,7 @@ fn loom_a_taker_gets_all_that_is_pushed_in_its_order() {
 
 #[test]
 fn loom_what_two_threads_push_is_taken_once() {
-    explore("queue, two push and one takes", || {
+    explore("queue, two producers", || {
         let queue = Arc::new(Queue::new(8));
         let pushers = [[1, 2], [11, 12]].map(|items| {
             let queue = queue.clone();
@@ -80,7 +80,7 @@ fn loom_what_is_pushed_after_a_queue_was_cleared_arrives() {
         let queue = Arc::new(Queue::new(8));
         let pusher = queue.clone();
         let pusher = thread::spawn(move || [1, 2].into_iter().for_each(|i| pusher.push_all([i])));
-        // As a link does that comes up: what waited is old.
+        // A link does this when it connects, because the queued messages are stale.
         queue.clear();
         queue.push_all([3]);
         let mut taken = Vec::new();
@@ -124,7 +124,7 @@ fn answer(session: u32, sequence: u32) -> (RequestId, Reply) {
 
 #[test]
 fn loom_answers_of_two_threads_reach_their_sessions_once() {
-    explore("sessions, two answer", || {
+    explore("sessions, two replying threads", || {
         let sessions = Arc::new(Sessions::default());
         let (first, of_first) = sessions.open(8);
         let (second, of_second) = sessions.open(8);
@@ -186,7 +186,7 @@ fn loom_a_session_that_opens_while_all_are_asked_to_end_is_asked_too() {
 
 #[test]
 fn loom_a_new_peer_is_given_to_the_one_who_sends_to_it() {
-    explore("peers, one of a ring and a stranger", || {
+    explore("peers, a member and a non-member", || {
         let addresses = ["h1:1", "h2:1"].map(String::from);
         let ring = Ring::form(&addresses, 1, 4).unwrap();
         let directory = Arc::new(Directory::new(NodeId(1), 8));

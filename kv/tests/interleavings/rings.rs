@@ -1,4 +1,4 @@
-//! The publication of a ring, against requests in flight.
+//! Ring publication racing with requests in flight.
 
 use loom::thread;
 
@@ -11,7 +11,7 @@ use kv::core::{
     types::{Epoch, OpId},
 };
 
-/// The epochs of the messages of a kind, in their order.
+/// Returns the epochs of the matching messages, in the order sent.
 fn epochs(node: &TestNode, is_it: impl Fn(&Body) -> bool) -> Vec<u64> {
     let sent = |log: &super::Log| -> Vec<u64> {
         log.messages
@@ -49,10 +49,10 @@ fn loom_an_answer_of_the_old_epoch_is_never_counted_on_the_new_ring() {
     });
 }
 
-/// A request that is not answered waits for a round that the other owner was asked for.
+/// Checks that a pending request was sent to the other replica at the new epoch, and completes it.
 fn finish(node: &TestNode, op: OpId, rounds: &[u64], restarted: bool) {
     let mut rounds = rounds.to_vec();
-    // Two threads flushed: the messages may leave in any order, and each has its shard's epoch.
+    // Two threads flushed, so the messages may be sent in any order. Each carries its shard's epoch.
     rounds.sort_unstable();
     assert_eq!(rounds, if restarted { vec![1, 2] } else { vec![2] });
     node.hear(2, KeyAnswer::Written { op, again: false, newer: None });

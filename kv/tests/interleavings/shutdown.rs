@@ -1,4 +1,4 @@
-//! A server that ends: each session is told, gets what it waits for, and is gone.
+//! Shutdown: each session is signaled, receives its outstanding replies, and closes.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -44,7 +44,7 @@ fn loom_a_delivery_that_meets_the_end_answers_its_session() {
         assert_eq!(session.serve(&node, 1), [1]);
         drainer.join().unwrap();
         deliverer.join().unwrap();
-        // A late answer finds nobody.
+        // A late acknowledgement finds no session.
         node.hear(1, KeyAnswer::Written { op, again: false, newer: None });
         assert_eq!(node.sessions().counts(), (0, 1));
     });

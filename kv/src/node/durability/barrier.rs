@@ -1,4 +1,4 @@
-//! Outboxes that are held back until the journal is far enough.
+//! The durability barrier: holds outputs until the journal entries behind them are durable.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -17,58 +17,59 @@ use crate::{
     },
 };
 
-/// What waits for the journal.
+/// The outboxes that wait for the journal.
 pub(crate) struct Gate {
-    /// Two threads that step one machine may come here in the other order: nothing rests on the order, for each waits
-    /// for all that its machine wrote.
+    /// Two threads that step the same machine may arrive here out of order. That is safe, because each outbox waits for
+    /// everything that its machine has written.
     waiting: Mutex<Waiting>,
-    /// [`Gate::waits_since`], plus one. Zero: nothing waits. No promise rests on it, so loom does not look at it.
+    /// [`DurabilityBarrier::waits_since`] plus one, or zero if nothing waits. No guarantee depends on it, so it is
+    /// hidden from loom.
     since: std::sync::atomic::AtomicU64,
-    /// A disk that takes longer hangs.
+    /// The disk counts as stalled after making no progress for this long.
     pub(crate) patience: Micros,
-    /// The entry that says that the node started.
+    /// The position of this incarnation's `Opened` entry.
     pub(crate) opened: Position,
 }
 
 #[derive(Default)]
 struct Waiting {
     outboxes: Vec<(Position, Outbox)>,
-    /// The bytes of the values in their messages, about.
+    /// Approximate bytes of the values in their messages.
     bytes: usize,
 }
 
-/// Messages with values that wait for the disk have so many bytes at most: while it is slow, peers ask for values again and
-/// again. What is left out is lost, as messages may be.
+/// Limit on the bytes of values in held messages, because peers keep retrying their reads while the disk is slow.
+/// Messages beyond it are dropped, which the protocols tolerate.
 const MOST_BYTES: usize = 32 << 20;
 
 fn bytes(outbox: &Outbox) -> usize {
     outbox.messages.iter().map(|(_, message)| message.body.bytes()).sum()
 }
 
-/// Whoever asks may have less patience than a disk that works.
+/// A lower bound, because the request timeout may be shorter than an fsync on a healthy disk.
 const LEAST: Micros = Micros::from_millis(1_000);
 
 impl Gate {
-    /// Nothing waits. Whoever asks gives up after this long; and this entry says that the node started.
+    /// Creates an empty barrier. `opened` is the position of this incarnation's `Opened` entry.
     pub(crate) fn new(request_timeout: Micros, opened: Position) -> Self {
         let patience = Micros(request_timeout.0.saturating_mul(2)).max(LEAST);
         Self { waiting: Mutex::default(), since: Default::default(), patience, opened }
     }
 
-    /// Since when the journal has not moved though something waits for it, by the monotonic clock. None: nothing waits.
+    /// Returns the monotonic time since which outputs have waited without journal progress, or `None` if none wait.
     #[inline]
     pub(crate) fn waits_since(&self) -> Option<Micros> {
         self.since.load(Relaxed).checked_sub(1).map(Micros)
     }
 
-    /// Keeps an outbox until the journal is that far, or hands it back if it is.
+    /// Holds an outbox until `upto` is durable. Returns the outbox if that is already so.
     pub(crate) fn hold(
         &self,
         upto: Position,
         mut held: Outbox,
         ports: &impl Ports,
     ) -> Option<Outbox> {
-        // The lock is held over the look at the journal: whoever moves it on drains after us.
+        // Read the durable position under the lock, so that a thread that advances it later sees this outbox.
         let mut waiting = self.waiting.lock();
         if upto <= ports.durable() {
             return Some(held);
@@ -85,8 +86,8 @@ impl Gate {
         None
     }
 
-    /// Takes out the answers that clients wait for: each learns that it took too long, for what it asked for may still be
-    /// done.
+    /// Removes the held client replies and turns the successful ones into timeouts: their requests may still take
+    /// effect.
     pub(crate) fn give_up_answers(&self) -> Vec<(RequestId, Reply)> {
         let mut waiting = self.waiting.lock();
         let answers = waiting.outboxes.iter_mut().flat_map(|(_, outbox)| outbox.replies.drain(..));
@@ -99,7 +100,7 @@ impl Gate {
         answers.map(|(id, reply)| (id, too_late(reply))).collect()
     }
 
-    /// The journal is that far now: what need not wait any longer.
+    /// Releases the outboxes that waited for positions up to `upto`, which is now durable.
     pub(crate) fn open(&self, upto: Position, now: Micros) -> Vec<Outbox> {
         let mut waiting = self.waiting.lock();
         let ready = waiting.outboxes.extract_if(.., |(at, _)| *at <= upto);

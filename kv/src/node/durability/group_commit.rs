@@ -1,9 +1,11 @@
-//! Group commit: machines append under their locks, and one thread writes and syncs for all of them.
+//! Group commit: state machines append under their locks, and one writer thread writes and fsyncs for all of them.
 //!
-//! What is appended while a sync is under way waits for the next one. A sync costs about as much for one entry as for
-//! hundreds, so it begins only when nobody is about to append more: a task *gathers*. It is woken by the first entry,
-//! lets all other tasks that can run go first, and only then wakes the writer. There is no timer: where nobody else
-//! has anything to do, that is at once.
+//! Entries appended during an fsync wait for the next one. An fsync costs about as much for one entry as for hundreds,
+//! so it starts only when no task is about to append more. The *gatherer* task decides that: the first entry wakes it,
+//! it yields to all other runnable tasks, and then it marks the entries as *due* and wakes the writer. There is no
+//! timer, so on an idle node the fsync starts immediately.
+//!
+//! A *vital* entry must be fsynced before the outputs that depend on it are released, in every durability mode.
 
 use std::{
     task::{Context, Poll, Waker},
@@ -22,23 +24,23 @@ use crate::{
     },
 };
 
-/// What waits for the disk, between the machines that append and the thread that writes.
+/// The commit buffer between the state machines, which append, and the writer.
 #[derive(Debug, Default)]
 pub struct Commit {
     shared: Mutex<Shared>,
     wake: Condvar,
-    /// After how many entries all is safe. It moves after the sync, and before anybody is told.
+    /// The number of durable entries. It advances after the fsync and before any output is released.
     durable: AtomicU64,
-    /// The first entry that is not on the disk and has to be, whatever acknowledgements wait for. 0: there is none.
+    /// The position of the first vital entry that is not fsynced yet, or 0 if there is none.
     vital: AtomicU64,
 }
 
-/// With a durability of `interval` or `none`, acknowledgements do not wait for the disk while fewer bytes than this
-/// do. Beyond that they wait, too: clients that are faster than the disk would fill the memory.
+/// With durability `interval` or `none`, acknowledgements also wait for the disk once this many bytes are pending.
+/// Otherwise clients that outpace the disk would exhaust the memory.
 const MOST_WAITING: usize = 64 * 1024 * 1024;
 
-/// Whether an entry has to be on the disk before anything rests on it: else two rings could have one number, or two
-/// operations. Of a clock that is behind, the time of day makes up for what was lost.
+/// Returns whether an entry is vital: losing it could give two rings the same epoch, or two operations the same id. The
+/// clock high-water mark is not, because the wall clock makes up for a lost one.
 fn is_vital(entry: &Entry) -> bool {
     matches!(entry, Entry::Opened(_) | Entry::Member(_) | Entry::Ring(_) | Entry::Acceptor(..))
 }
@@ -46,58 +48,58 @@ fn is_vital(entry: &Entry) -> bool {
 #[derive(Debug, Default)]
 struct Shared {
     pending: Pending,
-    /// How many entries there ever were.
+    /// The number of entries ever appended.
     appended: u64,
-    /// The last of those that have to be on the disk.
+    /// The position of the last vital entry.
     last_vital: u64,
-    /// What waits is to be written now.
+    /// Whether the pending entries should be written now.
     is_due: bool,
     gatherer: Gatherer,
-    /// Whether the writer waits to be woken.
+    /// Whether the writer is waiting on the condition variable.
     is_idle: bool,
-    /// The writer, where it is a task and not a thread.
+    /// The writer's waker, if it is a task instead of a thread.
     writer: Option<Waker>,
     is_closed: bool,
 }
 
-/// The task that decides when entries are due.
+/// The state of the task that decides when entries are due.
 #[derive(Debug, Default)]
 enum Gatherer {
-    /// There is none: entries are due at once.
+    /// There is no gatherer, so entries are due immediately.
     #[default]
     Nobody,
-    /// It is to be woken by the next entry.
+    /// The gatherer is waiting for the next entry.
     Waits(Waker),
-    /// It will say that they are due.
+    /// The gatherer is awake and will mark the entries as due.
     Runs,
 }
 
-/// For how long the writer waits.
+/// How long [`Commit::take`] blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wait {
-    /// Until something is due.
+    /// Blocks until entries are due.
     ForEver,
-    /// The same, for so long at most: then it takes what there is.
+    /// Blocks until entries are due or the timeout passes, then takes all pending entries.
     AtMost(Duration),
-    /// Not at all, and it takes only what is due.
+    /// Does not block, and takes entries only if they are due.
     Not,
-    /// Not at all, and it takes what there is.
+    /// Does not block, and takes all pending entries.
     TakeAll,
 }
 
-/// What the writer got.
+/// The result of [`Commit::take`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Taken {
-    /// Entries, up to this one.
+    /// The entries up to this position were taken.
     Upto(Position),
     /// There was nothing to take.
     Nothing,
-    /// Nothing will come any more.
+    /// The buffer is closed and empty.
     Closed,
 }
 
 impl Commit {
-    /// Appends an entry. No I/O, and no wait but for others that append.
+    /// Appends an entry and returns its position. Does no I/O, and blocks only on the buffer's lock.
     pub fn append(&self, entry: &Entry) -> Position {
         let mut shared = self.shared.lock();
         shared.pending.push(entry);
@@ -126,7 +128,7 @@ impl Commit {
         position
     }
 
-    /// For the gatherer: waits until something is appended that is not due. False: nothing will be any more.
+    /// Waits for entries that are not due yet. Returns false once the buffer is closed. Called by the gatherer.
     pub fn poll_appended(&self, cx: &mut Context<'_>) -> Poll<bool> {
         let mut shared = self.shared.lock();
         if shared.is_closed {
@@ -140,7 +142,7 @@ impl Commit {
         Poll::Ready(true)
     }
 
-    /// For the gatherer: all that waits is due.
+    /// Marks all pending entries as due. Called by the gatherer.
     pub fn gathered(&self) {
         let shared = self.shared.lock();
         if !shared.pending.is_empty() {
@@ -148,7 +150,7 @@ impl Commit {
         }
     }
 
-    /// What waits is to be written now: wakes the writer.
+    /// Marks the pending entries as due and wakes the writer.
     fn make_due(&self, mut shared: MutexGuard<'_, Shared>) {
         shared.is_due = true;
         let (wakes, writer) = (std::mem::take(&mut shared.is_idle), shared.writer.take());
@@ -159,24 +161,24 @@ impl Commit {
         writer.into_iter().for_each(Waker::wake);
     }
 
-    /// Up to where all is safe.
+    /// Returns the position up to which entries are durable.
     pub fn durable(&self) -> Position {
         Position(self.durable.load(Ordering::Acquire))
     }
 
-    /// Up to where nothing rests on an entry that has to be on the disk and is not.
+    /// Returns the last position before the first vital entry that is not fsynced, or the maximum if there is none.
     pub fn vital(&self) -> Position {
         Position(self.vital.load(Ordering::Acquire).wrapping_sub(1))
     }
 
-    /// For the writer: all up to here is on the disk.
+    /// Records that the entries up to `upto` are fsynced, including the vital ones. Called by the writer.
     pub fn vital_synced(&self, upto: Position) {
         let shared = self.shared.lock();
         let next = if shared.last_vital > upto.0 { upto.0 + 1 } else { 0 };
         self.vital.store(next, Ordering::Release);
     }
 
-    /// For the writer: moves all that waits into `into`, which is empty.
+    /// Moves the pending entries to `into`, which must be empty. Called by the writer.
     pub fn take(&self, into: &mut Pending, mut wait: Wait) -> Taken {
         let mut shared = self.shared.lock();
         loop {
@@ -192,7 +194,7 @@ impl Commit {
                 Wait::Not | Wait::TakeAll => return Taken::Nothing,
                 Wait::ForEver => self.wake.wait(shared),
                 Wait::AtMost(most) => {
-                    // Woken for no reason: the writer comes again.
+                    // A spurious wake-up only ends the wait early: the writer calls again.
                     wait = Wait::TakeAll;
                     self.wake.wait_for(shared, most)
                 }
@@ -203,7 +205,7 @@ impl Commit {
         Taken::Upto(Position(shared.appended))
     }
 
-    /// For a writer that is a task: waits until something is due, or nothing will be any more.
+    /// Waits until entries are due or the buffer is closed. Called by a writer that is a task.
     pub fn poll_due(&self, cx: &mut Context<'_>) -> Poll<()> {
         let mut shared = self.shared.lock();
         if shared.is_due || shared.is_closed {
@@ -213,17 +215,18 @@ impl Commit {
         Poll::Pending
     }
 
-    /// For the writer: all up to here is safe. Whoever holds effects back is to be told after this.
+    /// Records that the entries up to `upto` are durable. The writer calls this before it notifies the durability
+    /// barrier.
     pub fn synced(&self, upto: Position) {
         self.durable.store(upto.0, Ordering::Release);
     }
 
-    /// Whether it was closed.
+    /// Returns whether [`Commit::close`] was called.
     pub fn is_closed(&self) -> bool {
         self.shared.lock().is_closed
     }
 
-    /// Nothing will be appended any more: the writer ends when it has written what waits.
+    /// Declares that nothing more will be appended. The writer exits after writing the pending entries.
     pub fn close(&self) {
         let mut shared = self.shared.lock();
         shared.is_closed = true;

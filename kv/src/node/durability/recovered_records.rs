@@ -1,4 +1,4 @@
-//! The records that a journal holds, while it is read.
+//! The records accumulated during journal replay.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,12 @@ use crate::core::{
     types::Key,
 };
 
-/// Records, of each key the newest.
+/// The newest record of each key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Records {
-    /// By their keys.
+    /// One map, ordered by key.
     Sorted(BTreeMap<Key, Record>),
-    /// Where the shards of a node will have them: a server then reads a journal once, and is done.
+    /// One store per shard, which the shards take over as they are, so that a server starts in a single pass.
     OfShards(Vec<Store>),
 }
 
@@ -25,7 +25,7 @@ impl Default for Records {
 }
 
 impl Records {
-    /// None yet, for so many shards, whose stores have this seed, in a ring of the usual size.
+    /// Creates an empty store for each shard, for a ring of the standard size.
     pub(crate) fn of_shards(shards: u16, seed: u64) -> Self {
         Self::OfShards((0..shards.max(1)).map(|_| Store::new(seed, RING_SIZE)).collect())
     }
@@ -58,7 +58,7 @@ impl Records {
         }
     }
 
-    /// How many there are, and how many are not tombstones.
+    /// Returns the number of records, with and without tombstones.
     pub(crate) fn counts(&self) -> (usize, usize) {
         match self {
             Self::Sorted(records) => {
@@ -71,7 +71,7 @@ impl Records {
         }
     }
 
-    /// All of them.
+    /// Calls `visit` for each record.
     pub(crate) fn each(&self, mut take: impl FnMut(Key, Record)) {
         match self {
             Self::Sorted(records) => {

@@ -1,4 +1,4 @@
-//! What a node finds in its journal when it starts again.
+//! Recovery: rebuilding a node's state from its journal.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -17,7 +17,7 @@ use crate::{
     node::config::NodeConfig,
 };
 
-/// What a journal holds of a node.
+/// The state of a node, as recovered from its journal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Recovered {
     incarnation: Incarnation,
@@ -25,37 +25,36 @@ pub struct Recovered {
     member: Option<NodeId>,
     floor: Timestamp,
     ring: Option<Arc<Ring>>,
-    /// What was promised and accepted about the next ring, and after which one.
+    /// The Paxos acceptor state for the next ring, and the epoch of the ring that it follows.
     acceptor: (Epoch, Acceptor),
     records: Records,
-    /// Up to where the tombstones of each slot were collected.
+    /// The GC horizon of each slot.
     horizons: BTreeMap<Slot, Timestamp>,
     hints: BTreeMap<(NodeId, Key), Hint>,
-    /// The same for each shard, once there are shards.
+    /// The hints, partitioned by shard when the first shard is built.
     hints_of_shards: Vec<Vec<(NodeId, Key, Hint)>>,
 }
 
 impl Recovered {
-    /// Nothing yet, of a journal that a server reads: its records go where the shards of a node with this configuration
-    /// will have them.
+    /// Creates an empty state that replays records directly into the shard stores of a node with this configuration.
     pub fn of_server(config: &NodeConfig) -> Self {
         Self { records: Records::of_shards(config.shards, config.seed), ..Self::default() }
     }
 
-    /// Takes the entries of a journal, in order.
+    /// Replays the entries of a journal, in order.
     pub fn replay(entries: impl IntoIterator<Item = Entry>) -> Self {
         let mut recovered = Self::default();
         entries.into_iter().for_each(|entry| recovered.take(entry));
         recovered
     }
 
-    /// Takes the next entry.
+    /// Applies the next journal entry.
     pub fn take(&mut self, entry: Entry) {
         match entry {
             Entry::Opened(incarnation) => self.incarnation = incarnation,
             Entry::Member(member) => self.member = Some(member),
             Entry::ClockFloor(floor) => self.floor = self.floor.max(floor),
-            // A journal that was cleaned may have an older one behind it.
+            // After compaction, an older ring may follow a newer one.
             Entry::Ring(ring)
                 if self.ring.as_ref().is_some_and(|known| known.epoch() > ring.epoch()) => {}
             Entry::Ring(ring) => self.ring = Some(ring),
@@ -81,22 +80,22 @@ impl Recovered {
     /// Sets a number, random for each process, that the node mixes into the ids of its requests.
     ///
     /// Two processes that start from copies of one journal have the same incarnation. With different nonces, neither
-    /// takes a reply to the other for its own.
+    /// mistakes a reply to the other for its own.
     #[must_use]
     pub fn with_nonce(self, nonce: u64) -> Self {
         Self { nonce, ..self }
     }
 
-    /// The incarnation that begins when the journal is opened again.
+    /// Returns the incarnation that starts when the journal is reopened.
     pub fn next_incarnation(&self) -> Incarnation {
         Incarnation(self.incarnation.0 + 1)
     }
 
-    /// The same records for another member: who it was, on which ring, and what it promised are not its own. What was
-    /// said of the clock may be among what is lost: it is past all records at least.
+    /// Salvages the records for a new member, discarding the old member's id, ring and Paxos promises. The clock
+    /// high-water mark may have been lost, so it is raised above every record.
     ///
-    /// Up to where deletes were forgotten counts only for one that goes on alone: the others compare that with what they
-    /// forgot, and what is behind it may have been among what is lost.
+    /// GC horizons are kept only if the member continues alone. Peers would compare them with their own, and records
+    /// below a horizon may have been lost instead of purged.
     pub fn without_identity(self, is_alone: bool) -> Self {
         let mut floor = self.floor;
         self.records.each(|_, record| floor = floor.max(record.version.timestamp.successor()));
@@ -108,9 +107,9 @@ impl Recovered {
         }
     }
 
-    /// What another member's journal begins with, that goes on with this: the clock, or a start of that member before
-    /// its clock has moved would be behind its records; the records; and up to where tombstones were collected. There may be
-    /// very many.
+    /// Emits the entries that start the journal of a new member that inherits this state: the clock high-water mark,
+    /// the records and the GC horizons. Without the mark, an early restart would leave the clock behind the member's
+    /// own records. Entries are streamed, because there may be very many.
     pub fn head_start(&self, mut take: impl FnMut(Entry)) {
         if self.floor > Timestamp::default() {
             take(Entry::ClockFloor(self.floor));
@@ -121,17 +120,17 @@ impl Recovered {
         }
     }
 
-    /// Whose the journal is, if it says so.
+    /// Returns the id of the journal's member, if the journal records it.
     pub fn member(&self) -> Option<NodeId> {
         self.member
     }
 
-    /// The newest ring in the journal.
+    /// Returns the newest ring in the journal.
     pub fn ring(&self) -> Option<&Arc<Ring>> {
         self.ring.as_ref()
     }
 
-    /// A topology that goes on where the journal ended, on this ring.
+    /// Builds the topology on `ring`, with the recovered acceptor state if that belongs to this ring.
     pub fn topology(&self, config: TopologyConfig, ring: Arc<Ring>) -> Topology {
         let (epoch, acceptor) = &self.acceptor;
         let is_of_ring = *epoch == ring.epoch();
@@ -139,13 +138,13 @@ impl Recovered {
         Topology::new(config, ring, if is_of_ring { acceptor } else { Acceptor::default() })
     }
 
-    /// How many records there are, and how many of them are not tombstones.
+    /// Returns the number of records, with and without tombstones.
     pub fn counts(&self) -> (usize, usize) {
         self.records.counts()
     }
 
-    /// A shard that goes on where the journal ended, on this ring. It takes its records along if they are where a shard
-    /// has them.
+    /// Builds a shard on `ring` from the recovered state. Records that were replayed into shard stores are moved, not
+    /// copied.
     pub fn shard(&mut self, config: ShardConfig, ring: Arc<Ring>) -> Shard {
         let (node_shard, shards) = (config.shard, config.shards);
         let mut shard = Shard::new(config, ring.clone(), self.floor, self.next_incarnation());
@@ -164,8 +163,8 @@ impl Recovered {
                 }
             }
             Records::OfShards(stores) => {
-                assert_eq!(usize::from(shards), stores.len(), "they are for this node");
-                assert_eq!(ring.size(), RING_SIZE, "servers have rings of one size");
+                assert_eq!(usize::from(shards), stores.len(), "replayed for this shard count");
+                assert_eq!(ring.size(), RING_SIZE, "servers use the standard ring size");
                 let store = &mut stores[usize::from(node_shard)];
                 shard.restore_all(std::mem::replace(store, Store::new(0, RING_SIZE)));
             }

@@ -1,9 +1,9 @@
-//! What a node does when it notices that it stood still.
+//! Pause handling: rejecting the requests that predate a process pause.
 //!
-//! Whatever lies in the sockets of a node when it wakes is old. A request that were run then would get a new
-//! version, and beat what was acknowledged to others meanwhile. So each request is of an *era*, the time
-//! between two pauses in which its connection was taken, and in a later era it is refused. Whoever feeds a node
-//! looks at the clocks first, and who finds a pause begins the next era before it feeds anything.
+//! When a node resumes, the requests buffered in its sockets are stale. Executed now, a write would get a fresh version
+//! and supersede writes that were acknowledged during the pause. So each request carries an *era*, the pause generation
+//! in which its connection was accepted, and is rejected in any later era. Every thread checks the clocks before it
+//! feeds the node, and one that detects a pause starts the next era first.
 
 use super::{
     env::{OfShard, OfTopology},
@@ -23,25 +23,25 @@ use crate::{
 };
 
 impl<P: Ports> Node<P> {
-    /// The era that it is now, as far as somebody noticed.
+    /// Returns the current era, without checking for a new pause.
     pub fn era(&self) -> Era {
         self.pauses.era()
     }
 
-    /// The era that it is now, after a look at the clocks. To be called several times within
-    /// [`crate::node::config::NodeConfig::pause_after`] also when nothing else happens, or idleness is taken for a pause.
+    /// Checks the clocks for a pause, and returns the current era. Must be called several times per
+    /// [`crate::node::config::NodeConfig::pause_after`] even on an idle node, or idleness is mistaken for a pause.
     pub fn look(&self) -> Era {
         self.times();
         self.era()
     }
 
-    /// Whether requests are coordinated: no pause was noticed, or a majority has said since that this
-    /// node's ring is the newest.
+    /// Returns whether the node coordinates requests: no pause was detected, or a majority has confirmed since then
+    /// that its ring is current.
     pub fn is_confirmed(&self) -> bool {
         self.pauses.lets_through(self.era(), Epoch(u64::MAX))
     }
 
-    /// The clocks. A pause is noticed before whoever reads them goes on.
+    /// Reads the clocks. Any pause is handled before this returns.
     #[inline]
     pub(crate) fn times(&self) -> Times {
         let read = || (self.ports.now(), self.ports.uptime());
@@ -54,7 +54,8 @@ impl<P: Ports> Node<P> {
         times
     }
 
-    /// Nothing is fed before every machine knows: whoever comes by waits for its turn.
+    /// Starts the next era and notifies the shards and the topology. Other threads block in the pause detector
+    /// meanwhile, so no input is fed before that.
     fn begin_era(&self, length: Micros) -> (Pause, Outbox) {
         let times = (self.ports.now(), self.ports.uptime());
         let era = Era(self.pauses.era.fetch_add(1, Ordering::AcqRel) + 1);
@@ -71,7 +72,7 @@ impl<P: Ports> Node<P> {
         (Pause { era, length }, outbox)
     }
 
-    /// A majority said, in this era, that the ring of this epoch is the newest.
+    /// Records that a majority confirmed, in `era`, that the ring of `epoch` is current.
     pub(crate) fn confirm(&self, era: Era, epoch: Epoch) {
         self.pauses.confirmed_at.fetch_max(epoch.0, Ordering::AcqRel);
         self.pauses.confirmed.fetch_max(era.0, Ordering::AcqRel);
@@ -99,7 +100,7 @@ mod tests {
         node::{Alarm, Position, config::NodeConfig, durability::recovery::Recovered},
     };
 
-    /// A world whose clocks the test sets.
+    /// An environment whose clocks the test sets.
     #[derive(Default)]
     struct World {
         wall: Cell<u64>,
@@ -149,7 +150,7 @@ mod tests {
         }
     }
 
-    /// The node n1 of a cluster of so many, for which a second is a pause.
+    /// Starts n1 of a cluster of `members` nodes, with a pause threshold of one second.
     fn node(world: &World, members: usize) -> Node<&World> {
         world.wall.set(1_000_000_000);
         let addresses: Vec<String> = (1..=members).map(|n| format!("h{n}:1")).collect();
@@ -158,7 +159,7 @@ mod tests {
         Node::start(NodeId(1), &config, ring, Recovered::default(), world)
     }
 
-    /// What is answered at once to a write of a connection that was taken in this era.
+    /// Writes on a connection accepted in `era`, and returns the immediate reply, if any.
     fn put(node: &Node<&World>, era: Era, level: Level) -> Option<Reply> {
         let mut batch = node.batch();
         batch.set_era(era);
@@ -192,7 +193,7 @@ mod tests {
         node.message(&mut batch, NodeId(2), Message { epoch: Epoch(1), body });
         node.run_and_flush(&mut batch);
         assert!(matches!(put(&node, after, Level::One), Some(Reply::Written(_))));
-        assert_eq!(put(&node, before, Level::One), REFUSED, "an old connection stays old");
+        assert_eq!(put(&node, before, Level::One), REFUSED, "a stale connection stays stale");
         assert_eq!((node.era().pauses(), world.messages.borrow().is_empty()), (1, false));
     }
 
@@ -220,9 +221,9 @@ mod tests {
         world.pass(20);
         assert_eq!(node.look(), first);
         world.wall.set(world.wall.get() + 1_500_000);
-        assert!(node.look() > first, "a machine was suspended, and its monotonic clock with it");
+        assert!(node.look() > first, "a suspension stops the monotonic clock");
         assert_eq!(world.paused.borrow()[..], [Micros(1_500_000)]);
-        assert!(node.is_confirmed(), "the only member needs nobody's word");
+        assert!(node.is_confirmed(), "a sole member confirms its own ring");
     }
 
     #[test]

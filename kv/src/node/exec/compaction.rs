@@ -1,4 +1,4 @@
-//! What still counts of the oldest part of a journal is appended once more.
+//! The node's part of journal compaction: re-appending the live entries of the oldest segment.
 
 use std::collections::BTreeSet;
 
@@ -18,8 +18,8 @@ use crate::{
 };
 
 impl<P: Ports> Node<P> {
-    /// Which of these versions of keys this node holds. The entries of the others are of no use: a record that comes back
-    /// is appended anew. Each shard is asked once.
+    /// Returns, for each key and version, whether this node holds it. The entries of the others are dead: a record that
+    /// comes back is journaled again. Locks each shard once.
     pub fn holds(&self, records: &[(&[u8], Version)]) -> Vec<bool> {
         let mut of_shards: Vec<Vec<usize>> = self.shards.iter().map(|_| Vec::new()).collect();
         for (at, (key, _)) in records.iter().enumerate() {
@@ -35,12 +35,12 @@ impl<P: Ports> Node<P> {
         held
     }
 
-    /// Appends what this node still needs of these entries once more. Each is looked at and appended under its shard's
-    /// lock: a record that is dropped meanwhile would come back with a later start. Tells how many bytes that was, about.
+    /// Re-appends the entries that are still live, and returns their approximate size in bytes. Each is checked and
+    /// appended under its shard's lock; otherwise a record dropped in between would reappear after a restart.
     pub fn append_again(&self, entries: impl IntoIterator<Item = Entry>) -> usize {
         let mut bytes = 0;
         let mut of_shards: Vec<Vec<Entry>> = self.shards.iter().map(|_| Vec::new()).collect();
-        // A slot may have collected many tombstones up to one timestamp: to say so once is enough.
+        // Many entries of a slot may have the same GC horizon; one is enough.
         let mut horizons = BTreeSet::new();
         for entry in entries {
             if let Entry::Collected(slot, horizon, _) = &entry
@@ -57,7 +57,7 @@ impl<P: Ports> Node<P> {
                 continue;
             }
             let guarded = shard.lock();
-            // No effect rests on them: what is appended again is safe where it was.
+            // No output waits for these entries, because their originals are already durable.
             for entry in entries {
                 if let Some(entry) = needed(&guarded.machine, entry) {
                     bytes += size(&entry);
@@ -68,14 +68,15 @@ impl<P: Ports> Node<P> {
         bytes
     }
 
-    /// The slot that an entry is about, where there may be anything in it that still counts.
+    /// Returns the slot of an entry, or `None` if a shard never re-appends entries of its kind.
     fn slot_of_entry(&self, entry: &Entry) -> Option<Slot> {
         match entry {
             Entry::Record(key, _) | Entry::Hint(_, key, _) => {
                 Some(slot_of(key.as_bytes(), self.ring_size))
             }
             Entry::Collected(slot, ..) => Some(*slot),
-            // What was dropped is of earlier segments, which are no more; the rest are states.
+            // Removals refer to earlier segments, which are gone. The rest is metadata, which the journal carries
+            // forward.
             Entry::Dropped(..)
             | Entry::HintsOver(..)
             | Entry::Opened(_)
@@ -87,7 +88,7 @@ impl<P: Ports> Node<P> {
     }
 }
 
-/// How many bytes an entry takes that is appended again, about.
+/// Estimates the journal bytes of a re-appended entry.
 fn size(entry: &Entry) -> usize {
     match entry {
         Entry::Record(key, record) => record.bytes(key) + MORE_ON_DISK,
@@ -96,8 +97,8 @@ fn size(entry: &Entry) -> usize {
     }
 }
 
-/// What a shard still needs of an entry: a record or a hint that it holds, and up to where tombstones were collected, but
-/// not which.
+/// Returns the live part of an entry: a record or hint that the shard still holds, or the current GC horizon without
+/// the purged keys.
 fn needed(shard: &Shard, entry: Entry) -> Option<Entry> {
     if let Entry::Collected(slot, horizon, _) = entry {
         let collected = Entry::Collected(slot, horizon, Vec::<Key>::new());
@@ -106,7 +107,7 @@ fn needed(shard: &Shard, entry: Entry) -> Option<Entry> {
     if let Entry::Record(key, record) = &entry
         && record.value.as_ref().is_some_and(|value| value.deadline().is_some())
     {
-        // It may be a tombstone by now, which takes less.
+        // The value may have expired into a tombstone, which is smaller.
         let held = shard.record(key).filter(|held| held.version == record.version);
         return held.map(|held| Entry::Record(key.clone(), held));
     }

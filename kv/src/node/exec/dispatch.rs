@@ -1,4 +1,4 @@
-//! Inputs, from whoever feeds a node to the machine that they are for.
+//! Dispatch: routing inputs to a node's state machines, and running them.
 
 use std::{ops::RangeInclusive, sync::Arc};
 
@@ -33,7 +33,7 @@ use crate::{
 };
 
 impl<P: Ports> Node<P> {
-    /// Starts a node: anew, with `first_ring`, or where its journal ended.
+    /// Starts a node from its recovered state. `first_ring` is used only if the journal has no ring.
     pub fn start(
         id: NodeId,
         config: &NodeConfig,
@@ -46,8 +46,8 @@ impl<P: Ports> Node<P> {
         let shards = config.shards.max(1);
         let new_shard = |shard| recovered.shard(config.shard(id, shard), ring.clone());
         let machines: Vec<Shard> = (0..shards).map(new_shard).collect();
-        // The machines' first entry is this one: nothing leaves a node whose incarnation could be
-        // taken a second time.
+        // Every machine's outputs wait for this entry, so nothing is sent under an incarnation that a restart could
+        // reuse.
         let opened = ports.append(Entry::Opened(incarnation));
         let wrote = Wrote::upto(opened);
         let guard = |machine| Lock::new(Guarded { machine, wrote });
@@ -82,7 +82,7 @@ impl<P: Ports> Node<P> {
         node
     }
 
-    /// An empty batch for this node, of the era that it is now.
+    /// Returns an empty batch for this node, in the current era.
     pub fn batch(&self) -> Batch {
         let shards = self.shards.iter().map(|_| Vec::new()).collect();
         let (topology, detector, outbox) = (Vec::new(), Vec::new(), Outbox::default());
@@ -95,13 +95,13 @@ impl<P: Ports> Node<P> {
         batch.shards[shard].push(Input::Request(id, slot, request));
     }
 
-    /// Adds to a batch that a client asks for the keys of a slot, from a place on.
+    /// Adds a client's scan of a slot to a batch, starting at position `from`.
     pub fn list(&self, batch: &mut Batch, id: RequestId, slot: Slot, from: u32) {
         let shard = self.shard_of(slot);
         batch.shards[shard].push(Input::List(id, slot, from));
     }
 
-    /// Adds to a batch that nobody waits any more for the answers to these requests.
+    /// Adds the cancellation of these requests to a batch: their client no longer waits for the replies.
     pub fn give_up(&self, batch: &mut Batch, requests: &RangeInclusive<RequestId>) {
         for inputs in &mut batch.shards {
             inputs.push(Input::GivenUp(requests.clone()));
@@ -127,8 +127,8 @@ impl<P: Ports> Node<P> {
         }
     }
 
-    /// Runs a batch, which is empty afterwards. What may leave the node at once is added to the
-    /// outbox; what rests on entries that are not durable yet leaves with [`Node::durable`].
+    /// Runs and empties a batch. Outputs that can be sent immediately are added to the outbox; those that depend on
+    /// entries that are not durable yet are sent by [`Node::durable`].
     pub fn run(&self, batch: &mut Batch, outbox: &mut Outbox) {
         let times = self.times();
         if self.is_stuck(times.1) {
@@ -156,9 +156,9 @@ impl<P: Ports> Node<P> {
         self.pass(leaving);
     }
 
-    /// Feeds a shard, whose lock is held. Clients' requests only if no pause was noticed since they were
-    /// sent: this thread may have been stopped after it read the clocks, and another one may have moved the
-    /// shard's clock on since.
+    /// Feeds inputs to a locked shard. Client requests are rejected if a pause was detected since their era. That is
+    /// checked under the lock, because this thread may have been stopped after it read the clocks, while another one
+    /// advanced the shard's clock.
     fn feed(
         &self,
         inputs: &mut Vec<Input>,
@@ -182,7 +182,7 @@ impl<P: Ports> Node<P> {
         }
     }
 
-    /// Adds to a batch that a timer fired that a machine had set.
+    /// Adds the expiry of a timer to a batch.
     pub fn timer(&self, batch: &mut Batch, alarm: Alarm) {
         match alarm {
             Alarm::Shard(shard, timer) => {
@@ -193,35 +193,35 @@ impl<P: Ports> Node<P> {
         }
     }
 
-    /// The way to a peer is cut, or is not any more: others are asked first meanwhile.
+    /// Reports that the link to a peer went down or came back. While it is down, requests prefer other replicas.
     pub fn cut(&self, peer: NodeId, is_cut: bool) {
         let mut batch = self.batch();
         batch.detector.push(DetectorInput::Cut(peer, is_cut));
         self.run_and_flush(&mut batch);
     }
 
-    /// Somebody asks for a change of the ring. Whether it is made shows in [`Node::ring`].
+    /// Requests a membership change. [`Node::ring`] shows whether it happens.
     pub fn change(&self, change: Change) {
         let mut batch = self.batch();
         batch.topology.push(TopologyInput::Change(change));
         self.run_and_flush(&mut batch);
     }
 
-    /// Whoever asked for a change does not any more. It may be under way, or done.
+    /// Withdraws the request for a change, which may already be in progress or complete.
     pub fn withdraw(&self, change: Change) {
         let mut batch = self.batch();
         batch.topology.push(TopologyInput::Withdraw(change));
         self.run_and_flush(&mut batch);
     }
 
-    /// An operator decided on a ring.
+    /// Installs a ring that an operator has forced.
     pub fn install(&self, ring: Arc<Ring>) {
         let mut batch = self.batch();
         batch.topology.push(TopologyInput::Install(ring));
         self.run_and_flush(&mut batch);
     }
 
-    /// Runs a batch and sends what may leave at once.
+    /// Runs a batch and sends the outputs that need not wait for the journal.
     pub fn run_and_flush(&self, batch: &mut Batch) {
         let mut outbox = std::mem::take(&mut batch.outbox);
         self.run(batch, &mut outbox);
@@ -230,7 +230,8 @@ impl<P: Ports> Node<P> {
     }
 }
 
-/// The disk hangs: clients are told that nothing was done, and what peers said is lost, as if the node were down.
+/// Sheds load while the disk is stalled: client requests fail with BUSY, and peer messages are dropped as if the node
+/// were down.
 fn turn_away(inputs: &mut Vec<Input>, outbox: &mut Outbox) {
     inputs.retain(|input| match input {
         Input::Request(id, ..) | Input::List(id, ..) => {

@@ -1,4 +1,4 @@
-//! What a machine of a node does its work with.
+//! The environment that a node gives to a state machine for one step.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -25,14 +25,14 @@ use crate::{
     },
 };
 
-/// The step of a shard, by its number.
+/// Marks a step of the shard with this index.
 pub(crate) struct OfShard(pub(crate) u16);
-/// The step of the topology.
+/// Marks a step of the topology.
 pub(crate) struct OfTopology;
-/// The step of the detector.
+/// Marks a step of the failure detector.
 pub(crate) struct OfDetector;
 
-/// The environment of one step: effects go to the outbox, entries and timers straight to the world.
+/// The environment of one step. Outputs go to the outbox; journal entries and timers go straight to the ports.
 pub(crate) struct Step<'a, P, N> {
     pub(crate) ports: &'a P,
     pub(crate) name: N,

@@ -1,4 +1,4 @@
-//! A look at the records of some slots, a page after the other: for backups, and for clients that ask what is where.
+//! Paged export of records and keys by slot, for backups and the CLUSTER commands.
 
 use std::ops::RangeInclusive;
 
@@ -12,29 +12,29 @@ use crate::{
     node::{io::ports::Ports, state::Node},
 };
 
-/// Bytes of keys and values in a page, about: its answer is built at once.
+/// Approximate limit on the bytes of keys and values in a page, whose reply is built in one piece.
 const PAGE_BYTES: usize = 1024 * 1024;
 
-/// Some of the records that a node holds.
+/// A page of the records that a node holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
     /// The epoch at which the node held all of them.
     pub epoch: Epoch,
-    /// The records, ascending by slot, and by key within one.
+    /// The records, ordered by slot and then by key.
     pub records: Vec<(Key, Record)>,
-    /// Nothing follows.
+    /// Whether this is the last page.
     pub is_last: bool,
 }
 
-/// A newer ring is on its way through a node's shards.
+/// The error when a node's shards are at different epochs, because they are adopting a new ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the ring is changing on this node just now; ask again")]
+#[error("the ring is changing on this node; try again")]
 pub struct RingMoves;
 
 impl<P: Ports> Node<P> {
-    /// The next records of some slots behind a key: `most` of them at most, which is not zero. While the ring
-    /// changes, these are records of slots that this node owned before the change. Each slot is looked at under its
-    /// shard's lock. What is there may not be on this node's disk yet.
+    /// Returns up to `limit` records of these slots, starting after the key `after`. `limit` must not be zero. During a
+    /// membership change, only the slots that this node owned before it are included. Each slot is read under its
+    /// shard's lock. The records may not be durable yet.
     ///
     /// # Errors
     ///
@@ -54,7 +54,7 @@ impl<P: Ports> Node<P> {
             let after = after.filter(|key| slot_of(key) == slot);
             let shard = self.shard_of(Slot(slot));
             let (epoch, (records, is_last)) = self.inspect(shard, |shard| {
-                // What it holds of other slots may have been deleted since.
+                // This node's records of other slots may have been deleted since.
                 let page = match shard.is_old_owner(Slot(slot)) {
                     true => shard.page(Slot(slot), after, &mut room),
                     false => (Vec::new(), true),
@@ -73,12 +73,12 @@ impl<P: Ports> Node<P> {
         Ok(page)
     }
 
-    /// How many keys with a value this node has of a slot.
+    /// Returns the number of keys with a value that this node holds in a slot.
     pub fn live_in(&self, slot: Slot) -> usize {
         self.inspect(self.shard_of(slot), |shard| shard.live_in(slot))
     }
 
-    /// Some of the keys with a value that this node has of a slot: the first so many, ascending.
+    /// Returns the first `limit` keys with a value that this node holds in a slot, in ascending order.
     pub fn keys_in(&self, slot: Slot, most: usize) -> Vec<Key> {
         let shard = self.shard_of(slot);
         let (mut keys, mut after, mut is_last) = (Vec::new(), None, most == 0);

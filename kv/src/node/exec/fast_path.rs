@@ -1,7 +1,8 @@
-//! Local requests (`core/shard/coordinator/fast_path.rs`), from a session's buffer to the shards and back, without a copy on the way.
+//! The fast path: requests that need no other node (`core/shard/coordinator/fast_path.rs`) go from a session's buffer
+//! to the shards and back without being copied.
 //!
-//! They pass the same checks as a batch: the disk does not hang, and no pause was noticed. And they pass the gate: an answer
-//! is told at once only if the journal has all that its shard wrote.
+//! They get the same checks as a batch, for a stalled disk and for pauses. They also respect the durability barrier: a
+//! reply is returned immediately only if everything that its shard wrote is durable.
 
 use super::{
     env::{OfShard, Step},
@@ -20,28 +21,29 @@ use crate::{
     },
 };
 
-/// The most requests of one call of [`Node::run_local`].
+/// Maximum requests in one call of [`Node::run_local`].
 pub const MOST_LOCAL: usize = 64;
 
-/// What became of a local request.
+/// The outcome of a fast-path request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ran<'a> {
-    /// It is done, and its client may be told.
+    /// The request is complete, and the reply may be sent.
     Done(Done<'a>),
-    /// It is done, but waits for the journal. Its reply comes as that of any request.
+    /// The request was executed, but its reply waits for the journal and arrives like that of any other request.
     Held,
 }
 
 impl<P: Ports> Node<P> {
-    /// Runs requests of an era, with one lock for each of their shards. `tell` hears what became of a request, by its place
-    /// among them, while that lock is held, and says whether to go on. `id` names the request at a place.
+    /// Runs requests of one era, locking each of their shards once. `on_result` receives the index and outcome of each
+    /// request under that lock, and returns whether to continue. `id` maps an index to its request id.
     ///
-    /// Where `tell` hears nothing, nothing was done: that request has to go into a batch. So do all later ones of its shard,
-    /// and so the requests for a key keep their order. The outbox has to be flushed afterwards.
+    /// A request for which `on_result` is not called was not executed, and the caller must put it into a batch. The
+    /// same then holds for all later requests of its shard, which preserves the order per key. The caller must flush
+    /// the outbox afterwards.
     ///
     /// # Panics
     ///
-    /// There are more than [`MOST_LOCAL`] requests.
+    /// There are more than [`MAX_LOCAL_REQUESTS`] requests.
     pub fn run_local(
         &self,
         (era, requests): (Era, &[Local<'_>]),
@@ -71,7 +73,7 @@ impl<P: Ports> Node<P> {
     }
 }
 
-/// Feeds a shard, whose lock is held, up to the first request that it does not do. False: `tell` wants no more.
+/// Feeds a locked shard up to the first request that cannot take the fast path. Returns false if `on_result` did.
 #[inline]
 fn feed<P: Ports>(
     requests: &[Local<'_>],
@@ -91,7 +93,7 @@ fn feed<P: Ports>(
                 env.reply(id(at), Reply::Written(version));
                 Ran::Held
             }
-            // A read must not show what a crash can take back.
+            // A read must not expose a write that a crash could undo.
             Some(Done::Found(_)) | None => break,
         };
         if !tell(at, ran) {
@@ -101,7 +103,7 @@ fn feed<P: Ports>(
     true
 }
 
-/// A set of places among requests, which is gone through in ascending order.
+/// A bit set of request indices, iterated in ascending order.
 #[derive(Clone)]
 struct Places(u64);
 
@@ -110,7 +112,7 @@ impl Places {
         Self(u64::MAX.unbounded_shr((MOST_LOCAL - count) as u32))
     }
 
-    /// Takes some out.
+    /// Removes and returns the indices that match.
     fn take_those(&mut self, is_meant: impl Fn(usize) -> bool) -> Self {
         let taken = self.clone().fold(0, |taken, at| taken | u64::from(is_meant(at)) << at);
         self.0 &= !taken;

@@ -23,7 +23,7 @@ impl<P: Ports> Node<P> {
         if !self.is_confirmed() {
             return Err(Failure::Paused);
         }
-        // The step only lends the shard its clocks: it writes and sends nothing.
+        // The step only gives the shard access to the clocks; it writes and sends nothing.
         let (mut outbox, mut clock) = (Outbox::default(), Ok(()));
         let mut leaving = Leaving::new(&mut outbox);
         self.step(OfShard(0), times, &self.shards[0], &mut leaving, |shard, env| {

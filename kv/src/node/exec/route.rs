@@ -1,4 +1,4 @@
-//! What a peer's shard says, sorted to our shards.
+//! Routing of messages from a peer's shard to the local shards.
 
 use crate::{
     core::{
@@ -14,11 +14,11 @@ use crate::{
     },
 };
 
-/// Who says something, and at which epoch.
+/// The sender of a message, and its epoch.
 type Sender = (NodeId, Epoch);
 
 impl<P: Ports> Node<P> {
-    /// Hands what a peer's shard says to those of our shards that it is for.
+    /// Routes a message from a peer's shard to the local shards that it concerns.
     pub(crate) fn sort(&self, batch: &mut Batch, from: NodeId, message: Message<ShardBody>) {
         let Message { epoch, body } = message;
         let shard = match body {
@@ -28,9 +28,9 @@ impl<P: Ports> Node<P> {
             ShardBody::KeyAnswer(ref answer) => usize::from(answer.op().shard),
             ShardBody::SlotsAnswer { shard, .. } => usize::from(shard),
             ShardBody::Delta { slot, .. } => self.shard_of(slot),
-            // Any shard can tell the time.
+            // Any shard can answer a clock probe.
             ShardBody::Probe { shard, .. } => self.shard_of(Slot(shard)),
-            // The clocks are those of all shards.
+            // Every shard needs the clock measurement.
             ShardBody::ProbeReply { .. } => {
                 for inputs in &mut batch.shards {
                     inputs.push(Input::Message(from, Message { epoch, body: body.clone() }));
@@ -38,14 +38,13 @@ impl<P: Ports> Node<P> {
                 return;
             }
         };
-        // A number beyond our shards answers nothing that we asked.
+        // An index out of range cannot be the reply to a request of this node.
         if let Some(inputs) = batch.shards.get_mut(shard) {
             inputs.push(Input::Message(from, Message { epoch, body }));
         }
     }
 
-    /// What is about many slots comes from one shard of a peer, which may have another number of
-    /// shards than we: each of our shards gets what is about its own slots.
+    /// Splits a multi-slot request among the local shards by slot. The peer may have a different number of shards.
     fn split(&self, batch: &mut Batch, sender: Sender, shard: u16, request: SlotsRequest) {
         match request {
             SlotsRequest::Compare { shards, .. } => {
@@ -56,7 +55,7 @@ impl<P: Ports> Node<P> {
                     }
                 }
             }
-            // It is for one of our shards, as long as we have as many as we had.
+            // Addressed to one local shard, and valid only if the number of shards has not changed.
             SlotsRequest::Groups { part, parts, .. } => {
                 let is_ours = usize::from(parts) == self.shards.len();
                 if let Some(inputs) = batch.shards.get_mut(usize::from(part)).filter(|_| is_ours) {
@@ -94,7 +93,7 @@ impl<P: Ports> Node<P> {
         }
     }
 
-    /// Each shard gets what is about its own slots.
+    /// Partitions a list by shard, and sends each shard a request with its part.
     fn split_list<T>(
         &self,
         batch: &mut Batch,
@@ -106,7 +105,7 @@ impl<P: Ports> Node<P> {
     ) {
         let shards = self.shards.len();
         let shard_of = |item: &T| self.shard_of(slot_of(item));
-        // A peer with as many shards speaks to one of ours.
+        // Common case: if the peer has the same number of shards, all items belong to one of ours.
         if let Some(only) = list.first().map(shard_of)
             && list.iter().all(|item| shard_of(item) == only)
         {

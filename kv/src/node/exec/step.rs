@@ -1,4 +1,4 @@
-//! The gate: what a machine does leaves the node only when the journal holds what it rests on.
+//! Steps: running a state machine under its lock, and passing its outputs through the durability barrier.
 
 use std::sync::Arc;
 
@@ -24,8 +24,8 @@ use crate::{
 };
 
 impl<P: Ports> Node<P> {
-    /// The journal's durable part grew: sends what waited for it, all at once, so that whoever waits for many answers
-    /// is woken for all of them.
+    /// Sends the outputs that waited for the journal, after its durable position has advanced. They are sent together,
+    /// so that a session waiting for many replies is woken once.
     pub fn durable(&self) {
         let upto = self.ports.durable();
         let mut ready = Outbox::default();
@@ -39,7 +39,7 @@ impl<P: Ports> Node<P> {
         self.flush(&mut ready);
     }
 
-    /// Sends all that is in an outbox. No lock of a machine may be held.
+    /// Sends everything in an outbox. The caller must not hold a state machine's lock.
     #[inline]
     pub fn flush(&self, outbox: &mut Outbox) {
         self.tell(outbox);
@@ -48,7 +48,7 @@ impl<P: Ports> Node<P> {
         }
     }
 
-    /// Tells the node's own machines what is for them in an outbox.
+    /// Delivers an outbox's internal events to the node's own state machines.
     fn tell(&self, outbox: &mut Outbox) {
         if let Some(told) = outbox.told.take() {
             self.tell_machines(*told);
@@ -102,7 +102,7 @@ impl<P: Ports> Node<P> {
         self.epoch.fetch_max(ring.epoch().0, Ordering::AcqRel);
     }
 
-    /// Runs `act` on a machine under its lock. What it did leaves with [`Self::pass`].
+    /// Runs `action` on a state machine under its lock. The caller must then hand `outputs` to [`Self::submit`].
     pub(crate) fn step<T, N>(
         &self,
         name: N,
@@ -113,7 +113,7 @@ impl<P: Ports> Node<P> {
     ) {
         let mut guarded = machine.lock();
         let Guarded { machine, wrote } = &mut *guarded;
-        // With nothing to wait for, effects go straight into the caller's outbox.
+        // If everything that the machine wrote is durable, outputs go straight into the caller's outbox.
         let durable = self.ports.durable();
         let is_open = wrote.highest <= durable;
         let Leaving { at_once, held } = leaving;
@@ -139,7 +139,7 @@ impl<P: Ports> Node<P> {
         held.upto = held.upto.max(wrote.highest);
     }
 
-    /// Lets what was held back through to the caller's outbox if the journal is far enough; else keeps it.
+    /// Moves the held outputs to the caller's outbox if their entries are durable, and otherwise to the barrier.
     #[inline]
     pub(crate) fn pass(&self, leaving: Leaving<'_>) {
         let Some(Held { outbox, mut requests, upto }) = leaving.held else { return };
@@ -151,13 +151,13 @@ impl<P: Ports> Node<P> {
         }
     }
 
-    /// For how long the journal has not moved, though something waits for it. While the process stood still it could not.
+    /// Returns how long outputs have waited without journal progress, not counting time before a process pause ended.
     pub fn waits_for_journal(&self) -> Option<Micros> {
         let since = self.gate.waits_since()?.max(self.pauses.pulse.resumed());
         Some(Micros(self.ports.uptime().0.saturating_sub(since.0)))
     }
 
-    /// While the disk hangs, whoever waits for it is told that this takes too long. To be called now and then.
+    /// Times out the clients that wait for a stalled disk. Must be called periodically.
     pub fn give_up_if_stuck(&self) {
         if self.is_stuck(self.ports.uptime()) {
             let replies = self.gate.give_up_answers();
@@ -165,37 +165,37 @@ impl<P: Ports> Node<P> {
         }
     }
 
-    /// Whether the disk hangs: then nothing is taken in that would wait for it, or memory would grow for as long as that
-    /// lasts. Whoever asked has given up by then.
+    /// Returns whether the disk is stalled. The node then accepts no work that would wait for it, which bounds memory;
+    /// the requests that already wait are past their timeout.
     pub(crate) fn is_stuck(&self, uptime: Micros) -> bool {
         let is_long = |since: Micros| uptime.0.saturating_sub(since.0) > self.gate.patience.0;
-        // Before the node's start is durable it says nothing at all.
+        // A node sends nothing, not even BUSY, until its `Opened` entry is durable.
         self.gate.waits_since().is_some_and(is_long)
             && is_long(self.pauses.pulse.resumed())
             && self.ports.durable() >= self.gate.opened
     }
 }
 
-/// What the steps of a batch did. All that has to wait for the journal waits for the last of its entries: whoever asked
-/// is then answered once, and not once for each shard.
+/// The outputs of a batch's steps. All held outputs wait for the batch's last entry, so that the client gets its
+/// replies together instead of once per shard.
 pub(crate) struct Leaving<'a> {
     at_once: &'a mut Outbox,
-    /// None in most batches: they write nothing.
+    /// `None` for most batches, which write nothing.
     held: Option<Held>,
 }
 
-/// What machines did while some of their entries were not durable.
+/// Outputs of machines that have entries that are not durable yet.
 #[derive(Default)]
 struct Held {
     outbox: Outbox,
-    /// What peers are asked about keys: it need not wait for records. So a write is on its way to the disks of its owners
-    /// while it is on its way to ours.
+    /// Key requests to peers, which need not wait for records. A write thus reaches the other replicas' disks in
+    /// parallel with the local one.
     requests: Vec<(NodeId, Message)>,
     upto: Position,
 }
 
 impl<'a> Leaving<'a> {
-    /// Nothing yet. What need not wait is added to this outbox.
+    /// Starts collecting outputs. Those that need not wait are added to `immediate`.
     pub(crate) fn new(at_once: &'a mut Outbox) -> Self {
         Self { at_once, held: None }
     }

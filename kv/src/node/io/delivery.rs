@@ -1,6 +1,5 @@
-//! Where what leaves a node goes: messages to the queues of its peers, answers to the queues of its
-//! sessions. Pure, beside the server that empties the queues, so that every interleaving of it can be
-//! explored.
+//! Delivery of a node's outputs: messages to peer queues, and replies to session queues. The server drains the queues.
+//! This module does no I/O, so that loom can explore its interleavings.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,38 +28,38 @@ use crate::{
     },
 };
 
-/// A node that messages go to.
+/// A destination of messages.
 #[derive(Debug)]
 pub struct Peer {
-    /// Where it is reached.
+    /// The peer address.
     pub address: String,
-    /// What waits for it.
+    /// The messages waiting to be sent.
     pub queue: Queue<Message>,
 }
 
 /// The peers by their ids.
 pub type Peers = BTreeMap<NodeId, Arc<Peer>>;
 
-/// Answers on their way to a session: sequence and reply.
+/// A session's queue of replies, each with its request's sequence number.
 pub type Answers = Queue<(u32, Reply)>;
 
-/// The number of a session, and of a request within it.
+/// A request id, split into a session number and a sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionRequest {
     /// The session.
     pub session: u32,
-    /// Counts the session's requests.
+    /// The request's sequence number within the session.
     pub sequence: u32,
 }
 
 impl SessionRequest {
-    /// As the core knows it.
+    /// Packs both numbers into the core's request id.
     pub fn id(self) -> RequestId {
         RequestId(u64::from(self.session) << 32 | u64::from(self.sequence))
     }
 
-    /// The ids of this request and of those that follow it, `count` in all. Two ranges, where the sequence numbers
-    /// wrap around.
+    /// Returns the ids of `count` consecutive requests, starting with this one: two ranges if the sequence number
+    /// wraps.
     pub fn id_ranges(self, count: u32) -> Vec<RangeInclusive<RequestId>> {
         let at = |sequence| Self { sequence, ..self }.id();
         let last = self.sequence.wrapping_add(count.saturating_sub(1));
@@ -70,23 +69,24 @@ impl SessionRequest {
         }
     }
 
-    /// What the core calls so.
+    /// Unpacks a request id.
     pub fn of(id: RequestId) -> Self {
         let low = u32::try_from(id.0 & u64::from(u32::MAX)).expect("32 bits");
         Self { session: u32::try_from(id.0 >> 32).expect("32 bits"), sequence: low }
     }
 }
 
-/// Bytes of records that wait for a peer, about. What comes beyond them is lost, as on a network: it is sent again.
+/// Approximate limit on the bytes of records queued for a peer. Messages beyond it are dropped, and their protocols
+/// retry them.
 const QUEUE_BYTES: usize = 32 * 1024 * 1024;
-/// Peers at most that are no members: members of older and of newer rings.
+/// Maximum peers that are not members of the current ring, such as members of an older or a newer one.
 const MOST_STRANGERS: usize = 256;
 
-/// Who the peers are: all other members of the ring, and those that are no members but speak to us.
+/// The peer directory: all other members of the ring, and the non-members that have contacted this node.
 #[derive(Debug)]
 pub struct Directory {
     me: NodeId,
-    /// Of each peer's queue.
+    /// The capacity of each peer's queue.
     bound: usize,
     inner: Mutex<Entries>,
 }
@@ -94,12 +94,12 @@ pub struct Directory {
 #[derive(Debug, Default)]
 struct Entries {
     peers: Arc<Peers>,
-    /// Of the newest ring, and its epoch: two threads may come here in the other order.
+    /// The members and epoch of the newest ring. The epoch is needed because two threads may adopt rings out of order.
     members: BTreeSet<NodeId>,
     epoch: Epoch,
-    /// Those that nobody sends to yet.
+    /// Peers that have no sender task yet.
     new: Vec<(NodeId, Arc<Peer>)>,
-    /// Of the one who takes them.
+    /// The waker of the task that polls for them.
     waker: Option<Waker>,
 }
 
@@ -113,18 +113,18 @@ impl Entries {
 }
 
 impl Directory {
-    /// Nobody yet.
+    /// Creates an empty directory. Each peer's queue will hold `bound` messages.
     pub fn new(me: NodeId, bound: usize) -> Self {
         Self { me, bound, inner: Mutex::default() }
     }
 
-    /// All peers as they are now.
+    /// Returns a snapshot of the peers.
     pub fn peers(&self) -> Arc<Peers> {
         self.inner.lock().peers.clone()
     }
 
-    /// The members of this ring are peers from now on. Those of the ring before stay until
-    /// [`Directory::forget`]: they may still have to be told.
+    /// Adds the members of `ring` as peers. Former members stay until [`Directory::forget`], because they may still
+    /// need to learn of the new ring.
     pub fn adopt(&self, ring: &Ring) {
         let waker = {
             let mut inner = self.inner.lock();
@@ -145,7 +145,8 @@ impl Directory {
         waker.into_iter().for_each(Waker::wake);
     }
 
-    /// Somebody speaks to us, and is to be answered. False: there are too many who are no members.
+    /// Adds a node that contacted this one, so that it can get replies. Returns false if there are too many
+    /// non-members.
     pub fn meet(&self, id: NodeId, address: &str) -> bool {
         let waker = {
             let mut inner = self.inner.lock();
@@ -162,8 +163,8 @@ impl Directory {
         true
     }
 
-    /// A peer cannot be reached: whether nobody needs to try any more, because it is no member or has
-    /// another address now. Its queue is dropped then.
+    /// Handles an unreachable peer. Returns true, and drops its queue, if the caller should stop reconnecting because
+    /// the peer is not a member or has a new address.
     pub fn forget(&self, id: NodeId, peer: &Arc<Peer>) -> bool {
         let mut inner = self.inner.lock();
         let is_current = inner.peers.get(&id).is_some_and(|held| Arc::ptr_eq(held, peer));
@@ -176,7 +177,7 @@ impl Directory {
         true
     }
 
-    /// Waits for peers that nobody sends to yet: each is given out once. For one taker.
+    /// Waits for peers that have no sender task yet, and returns each of them once. Supports one consumer only.
     pub fn poll_new(&self, cx: &mut Context<'_>) -> Poll<Vec<(NodeId, Arc<Peer>)>> {
         let mut inner = self.inner.lock();
         if inner.new.is_empty() {
@@ -197,12 +198,12 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Without peers and sessions. Each peer's queue will have this bound.
+    /// Starts with no peers and no sessions. Each peer's queue will hold `bound` messages.
     pub fn new(me: NodeId, bound: usize) -> Self {
         Self { directory: Directory::new(me, bound), sessions: Sessions::default() }
     }
 
-    /// Takes all messages and replies out of an outbox, and wakes whoever waits for them.
+    /// Moves all messages and replies from an outbox to their queues, and wakes the consumers.
     pub fn send(&self, outbox: &mut Outbox) {
         let messages = mem::take(&mut outbox.messages);
         if !messages.is_empty() {
@@ -223,14 +224,14 @@ impl Delivery {
             let batch = std::iter::from_fn(|| messages.next_if(|(peer, _)| *peer == to));
             match peers.get(&to) {
                 Some(peer) => peer.queue.push_all(batch.map(|(_, message)| message)),
-                // A peer that is no member and does not speak to us. Lost, like any message.
+                // A non-member that has not contacted this node. The protocols tolerate message loss.
                 None => batch.for_each(drop),
             }
         }
     }
 }
 
-/// The sessions that are open.
+/// The reply queues of the open sessions.
 #[derive(Debug, Default)]
 pub struct Sessions {
     open: Mutex<Open>,
@@ -240,16 +241,16 @@ pub struct Sessions {
 #[derive(Debug, Default)]
 struct Open {
     answers: BTreeMap<u32, Arc<Answers>>,
-    /// All are asked to end, those that open from now on too.
+    /// Whether all sessions are signaled to finish, including those that open later.
     draining: bool,
 }
 
 impl Sessions {
-    /// Opens a session. Numbers are not used again, so that no late answer goes astray.
+    /// Opens a session. Numbers are not reused until they wrap around, so a late reply cannot reach the wrong session.
     pub fn open(&self, bound: usize) -> (u32, Arc<Answers>) {
         let answers = Arc::new(Queue::new(bound));
         let mut open = self.open.lock();
-        // After very many, some of before may still be there.
+        // After a wraparound, skip the numbers of sessions that are still open.
         let session = loop {
             let opened = self.opened.fetch_add(1, Ordering::Relaxed) + 1;
             let session = u32::try_from(opened & u64::from(u32::MAX)).expect("32 bits");
@@ -271,7 +272,7 @@ impl Sessions {
         self.open.lock().answers.remove(&session);
     }
 
-    /// Asks all sessions to end.
+    /// Signals all sessions to finish, including those that open later.
     pub fn drain(&self) {
         let answers: Vec<Arc<Answers>> = {
             let mut open = self.open.lock();
@@ -281,24 +282,24 @@ impl Sessions {
         answers.iter().for_each(|answers| answers.close());
     }
 
-    /// Asks those that are open now to end: how many they are.
+    /// Signals the sessions that are open now to finish, and returns their number.
     pub fn end_all(&self) -> usize {
         let answers: Vec<Arc<Answers>> = self.open.lock().answers.values().cloned().collect();
         answers.iter().for_each(|answers| answers.close());
         answers.len()
     }
 
-    /// Those that open from now on are not asked to end.
+    /// Stops draining: sessions that open from now on are served normally.
     pub fn resume(&self) {
         self.open.lock().draining = false;
     }
 
-    /// How many are open, and how many were ever opened.
+    /// Returns the number of open sessions, and the number ever opened.
     pub fn counts(&self) -> (usize, u64) {
         (self.open.lock().answers.len(), self.opened.load(Ordering::Relaxed))
     }
 
-    /// Hands answers to their sessions. Those of a session that is closed are dropped.
+    /// Delivers replies to their sessions. Replies to a closed session are dropped.
     pub fn answer(&self, mut replies: Vec<(RequestId, Reply)>) {
         let session_of = |id: RequestId| SessionRequest::of(id).session;
         replies.sort_by_key(|(id, _)| session_of(*id));
@@ -350,14 +351,14 @@ mod tests {
         let peers = new(&directory);
         assert_eq!(ids(&peers), [2, 3]);
         let (id, peer) = &peers[1];
-        assert!(!directory.forget(*id, peer), "it is a member");
+        assert!(!directory.forget(*id, peer), "a member is kept");
         directory.adopt(&ring(2));
-        assert_eq!(directory.peers().len(), 2, "it may still have to be told");
+        assert_eq!(directory.peers().len(), 2, "a former member may still need the new ring");
         assert!(directory.forget(*id, peer));
         assert_eq!(directory.peers().len(), 1);
         directory.adopt(&ring(3));
-        assert_eq!(ids(&new(&directory)), [3], "who is a member again is sent to again");
-        assert!(directory.forget(*id, peer), "the old queue is nobody's");
+        assert_eq!(ids(&new(&directory)), [3], "a returning member gets a new sender");
+        assert!(directory.forget(*id, peer), "the old queue is obsolete");
         assert_eq!(directory.peers().len(), 2);
     }
 
@@ -374,7 +375,7 @@ mod tests {
         }
     }
 
-    /// Found in review: the one that was still there heard nothing any more.
+    /// When session numbers wrap around, a session that is still open must keep receiving its replies.
     #[test]
     fn no_two_sessions_that_are_open_have_one_number() {
         let sessions = Sessions::default();
@@ -396,7 +397,7 @@ mod tests {
         assert!(!directory.meet(NodeId(999), "s:1"));
         new(&directory);
         directory.adopt(&ring(3));
-        assert_eq!(ids(&new(&directory)), [3], "the ring knows better where it is");
+        assert_eq!(ids(&new(&directory)), [3], "the ring's address takes precedence");
         assert_eq!(directory.peers()[&NodeId(3)].address, "h3:1");
     }
 }

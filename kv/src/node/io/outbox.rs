@@ -1,4 +1,4 @@
-//! What goes into a node, and what waits to leave it.
+//! Batches of inputs to a node, and outboxes of its outputs.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -15,31 +15,31 @@ use crate::{
     node::pause::era::Era,
 };
 
-/// Effects that wait to leave a node.
+/// Outputs that have not been sent yet.
 #[derive(Debug, Default)]
 pub struct Outbox {
     /// Messages to peers.
     pub messages: Vec<(NodeId, Message)>,
     /// Replies to clients.
     pub replies: Vec<(RequestId, Reply)>,
-    /// Seldom there, and an outbox is made and moved for each step.
+    /// Boxed, because it is rarely present and an outbox is created and moved for each step.
     pub(crate) told: Option<Box<Told>>,
 }
 
-/// What the node's own machines tell each other.
+/// Events from one of a node's state machines to its others.
 #[derive(Debug, Default)]
 pub(crate) struct Told {
     /// Rings for the shards.
     pub(crate) rings: Vec<Arc<Ring>>,
-    /// Shards that have done what a ring asks of them, for the topology.
+    /// Shards that have finished their part of a ring change, for the topology.
     pub(crate) synced: Vec<(u16, Epoch)>,
-    /// Who did not answer lately, for the shards: what the detector said last.
+    /// The detector's latest set of unresponsive members, for the shards.
     pub(crate) silent: Option<BTreeSet<NodeId>>,
-    /// Who seems to be gone, for the topology: what the detector said last.
+    /// The detector's latest set of members presumed dead, for the topology.
     pub(crate) gone: Option<BTreeSet<NodeId>>,
     /// The joiners that the detector last reported as dead, for the topology.
     pub(crate) dead_joiners: Option<BTreeSet<NodeId>>,
-    /// In which era a majority said that the ring of which epoch is the newest.
+    /// The era in which a majority confirmed the ring, and that ring's epoch.
     pub(crate) confirmed: Option<(Era, Epoch)>,
 }
 
@@ -52,12 +52,12 @@ impl Told {
 }
 
 impl Outbox {
-    /// Whether nothing waits.
+    /// Returns whether the outbox has no outputs.
     pub fn is_empty(&self) -> bool {
         self.messages.is_empty() && self.replies.is_empty() && self.told.is_none()
     }
 
-    /// What the machines tell each other, to be added to.
+    /// Returns the internal events for appending, allocating them if needed.
     pub(crate) fn told(&mut self) -> &mut Told {
         self.told.get_or_insert_default()
     }
@@ -69,7 +69,7 @@ impl Outbox {
         [self.messages.len(), self.replies.len(), rings, synced]
     }
 
-    /// Takes out what was added since and rests on no record.
+    /// Extracts the messages added since [`Outbox::marks`] that do not depend on a record being durable.
     pub(crate) fn take_requests(
         &mut self,
         [messages, ..]: [usize; 4],
@@ -79,7 +79,7 @@ impl Outbox {
         into.extend(self.messages.extract_if(messages.., may_go));
     }
 
-    /// Moves what was added since to another outbox.
+    /// Moves the outputs added since [`Outbox::marks`] to another outbox.
     pub(crate) fn move_behind(
         &mut self,
         [messages, replies, rings, synced]: [usize; 4],
@@ -96,7 +96,7 @@ impl Outbox {
         }
     }
 
-    /// Adds what another outbox has.
+    /// Appends the contents of another outbox.
     pub(crate) fn append(&mut self, mut other: Self) {
         self.messages.append(&mut other.messages);
         self.replies.append(&mut other.replies);
@@ -111,37 +111,37 @@ impl Outbox {
     }
 }
 
-/// Inputs, sorted by the machine that they are for. Kept and used again by whoever feeds a node.
+/// Inputs, grouped by the state machine that they are for. Callers reuse a batch to avoid allocations.
 #[derive(Debug)]
 pub struct Batch {
     pub(crate) shards: Vec<Vec<Input>>,
     pub(crate) topology: Vec<TopologyInput>,
     pub(crate) detector: Vec<DetectorInput>,
-    /// Of which era the clients' requests in it are.
+    /// The era of the client requests in the batch.
     pub(crate) era: Era,
-    /// Empty between two runs: only its room is kept.
+    /// Empty between runs; kept only for its capacity.
     pub(crate) outbox: Outbox,
 }
 
 impl Batch {
-    /// From now on it is for the requests of a connection that was taken in this era.
+    /// Sets the era of the batch's client requests: the era in which their connection was accepted.
     pub fn set_era(&mut self, era: Era) {
         self.era = era;
     }
 
-    /// Gives back room for more inputs than so many, if none waits.
+    /// Releases spare capacity beyond about `capacity` inputs.
     pub fn shrink(&mut self, usual: usize) {
         let usual = (usual / self.shards.len()).max(4);
         self.shards.iter_mut().for_each(|inputs| inputs.shrink_to(usual));
     }
 
-    /// How many inputs wait.
+    /// Returns the number of inputs.
     pub fn len(&self) -> usize {
         let others = self.topology.len() + self.detector.len();
         self.shards.iter().map(Vec::len).sum::<usize>() + others
     }
 
-    /// Whether no input waits.
+    /// Returns whether the batch has no inputs.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

@@ -1,4 +1,4 @@
-//! What a node is plugged into, and the names of its parts.
+//! Ports: the interface through which a node uses clocks, timers, the journal and the network.
 
 use std::{fmt, sync::Arc};
 
@@ -17,23 +17,23 @@ use crate::{
     },
 };
 
-/// A place in the journal: after that many entries.
+/// A journal position: the number of entries appended up to that point.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position(pub u64);
 
-/// A timer of one of a node's machines.
+/// A timer of one of a node's state machines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Alarm {
-    /// Of a shard, by its number.
+    /// A timer of the shard with this index.
     Shard(u16, ShardTimer),
-    /// Of the topology.
+    /// A timer of the topology.
     Topology(TopologyTimer),
-    /// Of the detector.
+    /// The failure detector's timer.
     Detector,
 }
 
 impl Alarm {
-    /// What is due, and of which shard, unless it is the first.
+    /// Returns the timer's name, with its shard unless that is shard 0.
     pub fn name(self) -> String {
         match self {
             Alarm::Shard(0, timer) => format!("{timer:?}"),
@@ -44,7 +44,7 @@ impl Alarm {
     }
 }
 
-/// Whose it is, and what is due.
+/// Formats the state machine and the timer.
 impl fmt::Display for Alarm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -55,35 +55,37 @@ impl fmt::Display for Alarm {
     }
 }
 
-/// What a node is plugged into: the world's side of the traits in [`crate::core::env`].
+/// The services that an environment provides to a node, which implements the traits in [`crate::core::env`] with them.
 pub trait Ports {
-    /// What guards each machine: [`crate::node::sync::locks::Mutex`] where threads share the node.
+    /// The lock around each state machine: [`crate::node::sync::locks::Mutex`] if threads share the node.
     type Lock<T>: Lock<T>;
 
-    /// The wall clock.
+    /// Reads the wall clock.
     fn now(&self) -> Timestamp;
-    /// The monotonic clock.
+    /// Reads the monotonic clock.
     fn uptime(&self) -> Micros;
-    /// Arms a timer: [`crate::node::Node::timer`] is to be called after this long, or later.
+    /// Arms a timer. The environment must call [`crate::node::Node::timer`] after at least this delay.
     fn set_timer(&self, alarm: Alarm, after: Micros);
-    /// Appends to the commit buffer. Called under a machine's lock: no I/O.
+    /// Appends to the commit buffer. Called under a state machine's lock, so it must do no I/O.
     fn append(&self, entry: Entry) -> Position;
-    /// The same, for a record whose bytes are borrowed.
+    /// Like [`Ports::append`], for a borrowed record.
     fn append_record(&self, record: &RecordRef<'_>) -> Position {
         self.append(Entry::from(record))
     }
-    /// Up to where the journal is durable. When it moves, [`crate::node::Node::durable`] is to be called.
+    /// Returns the position up to which the journal is durable. The environment must call
+    /// [`crate::node::Node::durable`] whenever it advances.
     fn durable(&self) -> Position;
-    /// Counts something that seldom happens.
+    /// Counts a rare event.
     fn note(&self, note: Note);
     /// Takes messages and replies out of the outbox, and sends them.
     fn send(&self, outbox: &mut Outbox);
-    /// The node goes over to a ring: before anything that rests on it leaves, so that the way to a new
-    /// member is there when the first message to it is.
+    /// Called when the node adopts a ring, before any output that depends on it is sent, so that a new member has a
+    /// link before the first message to it.
     fn adopted(&self, _ring: &Arc<Ring>) {}
-    /// The node stood still, and knows it: client connections of earlier eras are to be closed, for what lies
-    /// in them is old.
+    /// Called when the node detects a pause. The environment must close the client connections of earlier eras, because
+    /// the requests buffered in them are stale.
     fn paused(&self, _pause: Pause) {}
-    /// In this era, a majority said that the ring of this epoch is the newest: the node coordinates again.
+    /// Called when a majority confirms, in this era, that the ring of this epoch is current. The node then coordinates
+    /// requests again.
     fn confirmed(&self, _era: Era, _epoch: Epoch) {}
 }

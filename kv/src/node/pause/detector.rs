@@ -1,8 +1,8 @@
-//! How a process notices that it stood still: because it was stopped, or its machine was suspended, or paused.
+//! Pause detection: noticing that the process was stopped, or that its host or virtual machine was suspended.
 //!
-//! The monotonic clock shows the pause of a process. It may stand still while a machine is suspended, or a
-//! virtual one is paused, and so a leap of the wall clock against it counts as a pause too. (CLOCK_BOOTTIME knows
-//! of suspensions, but not of a hypervisor that stops a guest and sets its wall clock afterwards.)
+//! A process pause shows as a gap in the monotonic clock. That clock may itself stop during a suspension, so a forward
+//! jump of the wall clock relative to it also counts as a pause. (CLOCK_BOOTTIME covers suspensions, but not a
+//! hypervisor that stops a guest and sets its wall clock afterwards.)
 
 use crate::{
     core::time::{Micros, Timestamp},
@@ -12,42 +12,42 @@ use crate::{
     },
 };
 
-/// Both clocks: the wall clock and the monotonic one.
+/// A reading of the wall clock and the monotonic clock.
 pub type Times = (Timestamp, Micros);
 
-/// Looks that are closer together are not all written down: threads share the cache line.
+/// Checks closer together than this are not recorded, to limit writes to a cache line that all threads share.
 const QUIET: Micros = Micros::from_millis(10);
-/// Who does not look for so long stands still, or has nothing to do.
+/// A gap this long between checks means that the process was stalled or idle.
 const STILL: Micros = Micros::from_millis(500);
-/// How often both clocks are read again when they were not read at one moment.
+/// Maximum retries to read both clocks without being descheduled in between.
 const READINGS: usize = 4;
 
-/// The latest look at the clocks. Whoever looks, and finds that the last look was long ago, notices a pause.
+/// Detects pauses from the gap between consecutive clock checks, by any thread.
 #[derive(Debug)]
 pub struct Pulse {
-    /// What is longer than this is a pause.
+    /// A longer gap is a pause.
     after: Micros,
-    /// The monotonic clock at the last look that was written down, and the wall clock less it then.
+    /// The monotonic time of the last recorded check, and the wall clock's offset from it.
     last: AtomicU64,
     lead: AtomicU64,
-    /// When this process went on after it had last stood still for a while: by the monotonic clock.
+    /// The monotonic time at which the process last resumed after a stall.
     resumed: AtomicU64,
-    /// Held by the one who writes down a look.
+    /// Held by the thread that records a check.
     turn: Mutex<()>,
 }
 
-/// Wall clock less monotonic clock: constant but for leaps.
+/// Returns the wall clock minus the monotonic clock, which is constant unless the wall clock jumps.
 fn lead((now, uptime): Times) -> u64 {
     now.micros().wrapping_sub(uptime.0)
 }
 
-/// By how much a lead grew.
+/// Returns how much the offset grew, or zero if it shrank.
 fn growth(from: u64, to: u64) -> Micros {
     Micros(u64::try_from(to.wrapping_sub(from).cast_signed()).unwrap_or(0))
 }
 
 impl Pulse {
-    /// Begins to look, at these times.
+    /// Creates a detector for gaps longer than `threshold`, starting at `times`.
     pub fn new(after: Micros, times: Times) -> Self {
         Self {
             after,
@@ -58,9 +58,9 @@ impl Pulse {
         }
     }
 
-    /// Looks at the clocks: what they said. A pause is noticed before that, by this thread or by another one, and
-    /// `noticed` is done, with its length, before any thread goes on. Idleness is taken for a pause: somebody has to
-    /// look several times within the shortest one.
+    /// Reads the clocks and returns the reading. If the process was paused, one thread calls `on_pause` with the length
+    /// of the pause before any thread returns. Idleness looks like a pause, so this must be called several times per
+    /// threshold.
     pub fn look(&self, read: impl Fn() -> Times, noticed: impl FnOnce(Micros)) -> Times {
         let times = read();
         if self.gap(times) >= QUIET {
@@ -73,22 +73,22 @@ impl Pulse {
             if length >= STILL {
                 self.resumed.store(times.1.0, Ordering::Release);
             }
-            // In this order: who sees the new pulse sees what was done.
+            // Stored last, so that a thread that sees the new time also sees the effects of `on_pause`.
             self.lead.store(lead(times), Ordering::Release);
             self.last.store(times.1.0, Ordering::Release);
-            // Not the first reading: the thread may have been stopped between its two clocks.
+            // Not the first reading: the thread may have been stopped between its two clock reads.
             return times;
         }
         times
     }
 
-    /// When this process went on after it had last stood still, or had nothing to do: what took long before that says
-    /// nothing of others.
+    /// Returns when the process last resumed after a stall or an idle period. A delay that began before then is no
+    /// evidence that a peer or the disk is slow.
     pub fn resumed(&self) -> Micros {
         Micros(self.resumed.load(Ordering::Acquire))
     }
 
-    /// How long ago the last look was, by the clock that says more.
+    /// Returns the time since the last recorded check, by whichever clock shows more.
     #[inline]
     fn gap(&self, times: Times) -> Micros {
         let since = times.1.0.saturating_sub(self.last.load(Ordering::Acquire));
@@ -97,7 +97,7 @@ impl Pulse {
     }
 }
 
-/// Both clocks, at nearly one moment: a thread may be stopped between two readings.
+/// Reads both clocks at nearly the same instant, retrying if the thread was stopped in between.
 fn at_once(read: impl Fn() -> Times) -> Times {
     let mut times = read();
     for _ in 0..READINGS {

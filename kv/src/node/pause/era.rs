@@ -1,4 +1,4 @@
-//! The eras of a node: the time between two of its pauses.
+//! Eras, or pause generations: the numbered periods between a node's pauses.
 
 use super::detector::{Pulse, Times};
 use crate::{
@@ -9,33 +9,33 @@ use crate::{
     node::sync::locks::atomic::{AtomicU64, Ordering},
 };
 
-/// The time of a node between two of its pauses. No two of a node are the same, whatever its incarnation.
+/// A pause generation: the period between two pauses of a node. Unique across the node's incarnations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Era(pub u64);
 
 impl Era {
     const PAUSES_BITS: u32 = 32;
 
-    /// How many pauses were before it, since the node started.
+    /// Returns the number of pauses between the node's start and this era.
     pub fn pauses(self) -> u64 {
         self.0 & ((1 << Self::PAUSES_BITS) - 1)
     }
 }
 
-/// A pause that a node noticed.
+/// A detected pause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pause {
-    /// The era that begins with its end.
+    /// The era that starts when the pause ends.
     pub era: Era,
-    /// How long it was, at least about.
+    /// An approximate lower bound on its length.
     pub length: Micros,
 }
 
-/// The eras of a node.
+/// A node's pause detector and its current era.
 pub(crate) struct Pauses {
     pub(crate) pulse: Pulse,
     pub(crate) era: AtomicU64,
-    /// The era in which a majority said that this node's ring is the newest, and the epoch of that ring.
+    /// The latest era in which a majority confirmed that this node's ring is current, and that ring's epoch.
     pub(crate) confirmed: AtomicU64,
     pub(crate) confirmed_at: AtomicU64,
 }
@@ -46,7 +46,7 @@ impl Pauses {
         Self {
             pulse: Pulse::new(after, times),
             era: AtomicU64::new(first),
-            // What it did before it started is another matter.
+            // The first era follows no pause, so it needs no confirmation.
             confirmed: AtomicU64::new(first),
             confirmed_at: AtomicU64::new(0),
         }
@@ -57,7 +57,7 @@ impl Pauses {
         Era(self.era.load(Ordering::Acquire))
     }
 
-    /// Whether requests of an era may still be coordinated, at a shard's epoch.
+    /// Returns whether a shard at `epoch` may coordinate requests from `era`.
     #[inline]
     pub(crate) fn lets_through(&self, era: Era, epoch: Epoch) -> bool {
         era == self.era()

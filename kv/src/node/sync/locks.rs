@@ -1,5 +1,5 @@
-//! The lock types: the standard library's, or loom's where all interleavings are explored. The only
-//! file of the library with `cfg(loom)`.
+//! Lock types: the standard library's, or loom's when interleavings are explored. This is the library's only file with
+//! `cfg(loom)`.
 
 use std::{cell::RefCell, ops::DerefMut};
 
@@ -10,17 +10,17 @@ use std::sync as imp;
 
 pub use imp::{Arc, MutexGuard, atomic};
 
-/// Lets threads wait for something that a [`Mutex`] guards.
+/// A condition variable for [`Mutex`].
 #[derive(Debug, Default)]
 pub struct Condvar(imp::Condvar);
 
 impl Condvar {
-    /// Releases the lock, waits to be woken, and takes it again. It may also be woken for no reason.
+    /// Releases the lock, waits for a notification, and reacquires the lock. Spurious wake-ups are possible.
     pub fn wait<'a, T>(&self, guard: MutexGuard<'a, T>) -> MutexGuard<'a, T> {
         self.0.wait(guard).expect("a thread panicked while it held this lock")
     }
 
-    /// The same, for so long at most. loom has no time: there it waits for ever.
+    /// Like [`Condvar::wait`], with a timeout. Under loom, which has no time, it never times out.
     pub fn wait_for<'a, T>(
         &self,
         guard: MutexGuard<'a, T>,
@@ -29,33 +29,33 @@ impl Condvar {
         self.0.wait_timeout(guard, most).expect("a thread panicked while it held this lock").0
     }
 
-    /// Wakes one that waits.
+    /// Wakes one waiting thread.
     pub fn notify_one(&self) {
         self.0.notify_one();
     }
 }
 
-/// Mutual exclusion. A panic while it is held is a broken invariant: whoever locks it next panics too.
+/// A mutex. A panic while it is held means a broken invariant, so the next thread to lock it panics too.
 #[derive(Debug, Default)]
 pub struct Mutex<T>(imp::Mutex<T>);
 
 impl<T> Mutex<T> {
-    /// A mutex around `value`.
+    /// Creates a mutex around `value`.
     pub fn new(value: T) -> Self {
         Self(imp::Mutex::new(value))
     }
 
-    /// Waits for the lock.
+    /// Blocks until the lock is acquired.
     pub fn lock(&self) -> MutexGuard<'_, T> {
         self.0.lock().expect("a thread panicked while it held this lock")
     }
 }
 
-/// What guards a machine of a node: a [`Mutex`] where threads share the node, and a [`RefCell`] where one thread has it.
+/// The lock around a state machine: a [`Mutex`] if threads share the node, or a [`RefCell`] if one thread owns it.
 ///
-/// Either is held by one step at a time. A thread that takes it twice hangs at a mutex, and panics at a `RefCell`.
+/// It is not reentrant: locking it twice deadlocks with a mutex, and panics with a `RefCell`.
 pub trait Lock<T> {
-    /// A lock around `value`.
+    /// Creates a lock around `value`.
     fn new(value: T) -> Self;
 
     /// Takes the lock.

@@ -1,5 +1,5 @@
-//! A bounded queue with a wake-up: from whatever thread runs a step to the task that writes to a
-//! socket. Ours, on the facade's mutex, so that every interleaving of it can be explored.
+//! A bounded multi-producer, single-consumer queue, from the threads that run steps to the task that writes to a
+//! socket. It is built on this crate's [`Mutex`], so that loom can explore its interleavings.
 
 use std::{
     collections::VecDeque,
@@ -8,18 +8,18 @@ use std::{
 
 use super::locks::Mutex;
 
-/// Items that weigh more leave a few at a time, and others overtake them: on a link, a small message does not wait until
-/// megabytes have left.
+/// Items above this weight are dequeued a few at a time, and lighter ones overtake them, so that a small message on a
+/// peer link does not wait behind megabytes.
 const HEAVY: usize = 1024;
-/// So many of them leave at a time, until they weigh so much together.
+/// One poll dequeues heavy items until their total weight reaches this.
 const HEAVY_AT_ONCE: usize = 64 * 1024;
 
-/// A queue.
+/// A bounded queue that drops items when it is full, and wakes its consumer.
 #[derive(Debug)]
 pub struct Queue<T> {
     inner: Mutex<Inner<T>>,
     bound: usize,
-    /// What all items may weigh together, and what weighs one.
+    /// The limit on the total weight, and the function that weighs an item.
     most_weight: usize,
     weigh: fn(&T) -> usize,
 }
@@ -27,16 +27,16 @@ pub struct Queue<T> {
 #[derive(Debug)]
 struct Inner<T> {
     items: VecDeque<T>,
-    /// Those that are heavy, and what each weighs.
+    /// The heavy items, with their weights.
     heavy: VecDeque<(usize, T)>,
-    /// Of all.
+    /// The total weight of all items.
     weight: usize,
     waker: Option<Waker>,
     closing: Closing,
     dropped: u64,
 }
 
-/// Whether whoever takes was asked to end, and knows it.
+/// Whether the queue was closed, and whether the consumer has seen that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Closing {
     Open,
@@ -45,12 +45,12 @@ enum Closing {
 }
 
 impl<T> Queue<T> {
-    /// An empty queue that holds at most `bound` items.
+    /// Creates an empty queue that holds at most `bound` items.
     pub fn new(bound: usize) -> Self {
         Self::weighed(bound, usize::MAX, |_| 0)
     }
 
-    /// The same, and together they weigh no more than this: but for one that is alone.
+    /// Like [`Queue::new`], but also limits the total weight. An empty queue accepts one item of any weight.
     pub fn weighed(bound: usize, most_weight: usize, weigh: fn(&T) -> usize) -> Self {
         let (items, heavy) = (VecDeque::new(), VecDeque::new());
         let closing = Closing::Open;
@@ -78,12 +78,13 @@ impl<T> Queue<T> {
             }
             inner.waker.take()
         };
-        // Woken without the lock: the one that wakes up takes it.
+        // Wake after unlocking, because the consumer takes the lock first thing.
         waker.into_iter().for_each(Waker::wake);
     }
 
-    /// Takes all items but the heavy ones, and some of those; or waits for some. False once after the queue was closed, with
-    /// what it held then; what comes later is waited for and taken as before. For one taker.
+    /// Moves all light items and some heavy ones to `into`, or registers the waker if there are none. Returns false
+    /// exactly once after [`Queue::close`], along with any items; later polls behave as before. Supports one consumer
+    /// only.
     pub fn poll_take(&self, cx: &mut Context<'_>, into: &mut Vec<T>) -> Poll<bool> {
         let mut inner = self.inner.lock();
         into.extend(inner.items.drain(..));
@@ -114,7 +115,7 @@ impl<T> Queue<T> {
         inner.weight = 0;
     }
 
-    /// Asks whoever takes to end, once. What is still to come can be pushed and taken.
+    /// Signals the consumer to finish, once. Items can still be pushed and taken afterwards.
     pub fn close(&self) {
         let waker = {
             let mut inner = self.inner.lock();
@@ -126,7 +127,7 @@ impl<T> Queue<T> {
         waker.into_iter().for_each(Waker::wake);
     }
 
-    /// How many items were dropped because the queue was full.
+    /// Returns the number of items dropped because the queue was full.
     pub fn dropped(&self) -> u64 {
         self.inner.lock().dropped
     }
@@ -186,7 +187,7 @@ mod tests {
         let queue = Queue::weighed(9, 3 * MANY, |item: &usize| *item);
         let (mut cx, mut taken) = (Context::from_waker(Waker::noop()), Vec::new());
         queue.push_all([MANY + 1, 1, MANY + 2, MANY + 3]);
-        assert_eq!(queue.dropped(), 1, "they are too much together");
+        assert_eq!(queue.dropped(), 1, "the total weight exceeds the limit");
         let mut take = |wanted: &[usize]| {
             assert_eq!(queue.poll_take(&mut cx, &mut taken), Poll::Ready(true));
             assert_eq!(taken, wanted);

@@ -1,9 +1,9 @@
-//! Local requests pass the same checks as a batch.
+//! Fast-path requests get the same checks as a batch.
 
 use super::*;
 use crate::core::shard::{Done, Local};
 
-/// Runs puts and gets of an era. For each: `OK`, the value that was found, `held`, or `-` where nothing was done.
+/// Runs puts and gets in `era`. Returns one word for each: `OK`, the value read, `held`, or `-` if it was not executed.
 fn run(node: &Node<&Slow>, era: Era, requests: &[(&str, Option<&str>)]) -> String {
     let requests: Vec<Local<'_>> = (requests.iter())
         .map(|(key, value)| Local {

@@ -1,4 +1,4 @@
-//! Nodes by hand: the journal is durable as far as the test says.
+//! Unit tests of a node, driven by hand with a journal whose durable position the test controls.
 
 mod fast_path;
 mod nonce;
@@ -25,7 +25,7 @@ use crate::core::{
     types::{Epoch, Incarnation, Key, NodeId, OpId, RequestId, Value},
 };
 
-/// A world in which the journal is durable as far as the test says.
+/// An environment in which the test sets the journal's durable position.
 #[derive(Default)]
 struct Slow {
     entries: RefCell<Vec<Entry>>,
@@ -33,7 +33,7 @@ struct Slow {
     uptime: Cell<u64>,
     messages: RefCell<Vec<(NodeId, Message)>>,
     replies: RefCell<Vec<(RequestId, Reply)>>,
-    /// How often something left.
+    /// The number of calls to `send`.
     sent: Cell<usize>,
 }
 
@@ -79,7 +79,7 @@ fn node_with<'a>(world: &'a Slow, members: usize, config: &NodeConfig) -> Node<&
     Node::start(NodeId(1), config, ring, Recovered::default(), world)
 }
 
-/// What a journal begins with that goes on with this, in some order.
+/// Returns the salvaged entries of a recovered state, for comparison regardless of order.
 fn head_start(recovered: &Recovered) -> BTreeSet<String> {
     let mut entries = BTreeSet::new();
     recovered.head_start(|entry| entries.extend([format!("{entry:?}")]));
@@ -103,13 +103,13 @@ fn a_put_is_not_acknowledged_before_it_is_durable_nor_is_anything_that_rests_on_
     node.request(&mut batch, RequestId(2), Request::Get { key, level, at_least: None });
     node.run_and_flush(&mut batch);
     node.durable();
-    assert!(world.replies.borrow().is_empty(), "a read must not show what a crash takes back");
+    assert!(world.replies.borrow().is_empty(), "a read must not expose a non-durable write");
     world.durable.set(world.entries.borrow().len() as u64);
     node.durable();
     let answered: Vec<u64> = world.replies.borrow().iter().map(|(id, _)| id.0).collect();
     assert_eq!(answered, [1, 2]);
     put(&node, 3, "a");
-    assert_eq!(world.replies.borrow().len(), 2, "the next one waits for its own entry");
+    assert_eq!(world.replies.borrow().len(), 2, "the next write waits for its own entry");
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn a_disk_that_hangs_lets_nothing_in_and_memory_does_not_grow() {
     let timeout = NodeConfig::default().request_timeout;
     write(1);
     put(&node, 6, "b");
-    // It does not stand still itself.
+    // Advance in small steps, so that the node detects no pause.
     while world.uptime.get() < 2 * timeout.0 {
         world.uptime.set(world.uptime.get() + timeout.0 / 4);
         node.look();
@@ -146,11 +146,11 @@ fn a_disk_that_hangs_lets_nothing_in_and_memory_does_not_grow() {
     world.uptime.set(world.uptime.get() + 1);
     write(3);
     put(&node, 7, "a");
-    assert_eq!(entries(), before, "nothing is taken in");
+    assert_eq!(entries(), before, "nothing is appended");
     let failed = |id: u64, why: Failure| (RequestId(id), Reply::Failed(why));
-    assert_eq!(world.replies.borrow_mut().pop(), Some(failed(7, Failure::Busy)), "at once");
+    assert_eq!(world.replies.borrow_mut().pop(), Some(failed(7, Failure::Busy)), "immediate");
     assert!(world.replies.borrow().is_empty());
-    // Found in review: clients that waited already did so for as long as the disk hung.
+    // Clients that are already waiting must time out, and not hang for as long as the disk does.
     node.give_up_if_stuck();
     node.give_up_if_stuck();
     assert_eq!(*world.replies.borrow(), [failed(6, Failure::Timeout)]);
@@ -158,7 +158,7 @@ fn a_disk_that_hangs_lets_nothing_in_and_memory_does_not_grow() {
     sync();
     assert_eq!(node.waits_for_journal(), None);
     write(4);
-    assert_eq!(entries(), before + 1, "it goes on");
+    assert_eq!(entries(), before + 1, "writes resume");
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn what_waits_for_one_sync_leaves_at_once() {
         }
         node.run_and_flush(&mut batch);
     }
-    // One entry is missing: it is of the last batch, which is not answered in part.
+    // The last entry is not durable, so no request of the last batch gets its reply.
     world.durable.set(world.entries.borrow().len() as u64 - 1);
     node.durable();
     assert_eq!((world.sent.get() - sent, world.replies.borrow().len()), (1, 40));
@@ -199,7 +199,7 @@ fn one_shard_asks_for_the_time_and_all_of_them_hear_the_answer() {
         _ => None,
     });
     let answers: Vec<(NodeId, Message)> = answers.collect();
-    assert_eq!(answers.len(), 2, "once each peer");
+    assert_eq!(answers.len(), 2, "one probe per peer");
     let knows = || [0, 1, 2, 3].map(|shard| node.inspect(shard, Shard::has_measured_clocks));
     assert_eq!(knows(), [false; 4]);
     let mut batch = node.batch();
@@ -238,7 +238,7 @@ fn what_the_detector_says_of_silent_members_reaches_each_shard() {
     node.flush(&mut outbox);
     assert_eq!(asked(), BTreeSet::from([3]));
     node.cut(NodeId(3), true);
-    assert_eq!(asked(), BTreeSet::from([2]), "what it says last counts");
+    assert_eq!(asked(), BTreeSet::from([2]), "the latest report wins");
     node.cut(NodeId(3), false);
     assert_eq!(asked(), BTreeSet::from([2, 3]));
 }
@@ -259,7 +259,7 @@ fn what_was_overwritten_is_not_held() {
         })
         .collect();
     assert_eq!(node.holds(&records), [false, true, true, true]);
-    // Two keys may have one version: they were written by two shards.
+    // Keys of different shards may have the same version.
     assert_eq!(node.holds(&[(b"a", records[1].1), (b"unknown", records[1].1)]), [false, false]);
 }
 
@@ -309,8 +309,8 @@ fn a_server_puts_the_records_of_a_journal_where_its_shards_would_have_them() {
     }
 }
 
-/// Found by whole servers in simulation: a member that was alone gave a process a place, lost its power, and gave the
-/// same place to the next one. The first was refused for ever.
+/// Otherwise a sole member could admit a joiner, lose power, and give the same id to the next joiner, which would lock
+/// out the first one permanently.
 #[test]
 fn nobody_hears_of_a_ring_before_it_is_durable() {
     let world = Slow::default();
@@ -347,12 +347,12 @@ fn who_is_evicted_is_not_released_before_its_shards_know() {
         );
         node.run_and_flush(&mut batch);
     }
-    assert_eq!(node.oldest_epoch(), Epoch(2), "the ring without it is not durable here yet");
-    assert!(!node.is_released(), "it did not hand over what it held");
+    assert_eq!(node.oldest_epoch(), Epoch(2), "the final ring is not durable yet");
+    assert!(!node.is_released(), "the handover has not started");
     world.durable.set(u64::MAX);
     node.durable();
     assert_eq!(node.oldest_epoch(), last.epoch());
-    assert!(!node.is_released(), "it offers what it held");
+    assert!(!node.is_released(), "the handover is in progress");
 }
 
 #[test]
@@ -372,7 +372,7 @@ fn a_journal_gives_back_what_it_holds_to_any_number_of_shards() {
     assert!(matches!(again.entries.borrow()[0], Entry::Opened(Incarnation(2))));
 }
 
-/// Operations, probes, pulls and eras each keep some bits of the incarnation: these are the last that fit.
+/// Ids of operations, probes, pulls and eras each embed some bits of the incarnation. These values are at their limits.
 #[test]
 fn a_node_starts_and_writes_where_the_bits_of_its_incarnation_run_out() {
     let ring = node(&Slow::default(), 1, 1).ring();
@@ -397,9 +397,9 @@ fn a_comparison_of_a_peer_with_another_number_of_shards_reaches_each_shard_that_
         node.message(&mut batch, NodeId(2), Message { epoch: Epoch(1), body });
         batch.shards.iter().map(Vec::len).collect::<Vec<usize>>()
     };
-    // Odd slots are on our shards 1 and 3.
+    // Odd slots belong to local shards 1 and 3.
     assert_eq!(hear(SlotsRequest::Compare { shards: 2, pass: 1 }), [0, 1, 0, 1]);
-    // Digests of groups are for one of them; of a node with so many shards as we had once, for none.
+    // Group digests address one shard, and none if they assume an earlier shard count.
     let groups =
         |part, parts| SlotsRequest::Groups { shards: 2, pass: 1, part, parts, groups: vec![] };
     assert_eq!(hear(groups(3, 4)), [0, 1, 0, 2]);
@@ -407,7 +407,7 @@ fn a_comparison_of_a_peer_with_another_number_of_shards_reaches_each_shard_that_
     assert_eq!(hear(groups(4, 4)), [0, 1, 0, 2]);
 }
 
-/// Lets each shard of a node compare with its peer, until nobody says anything any more.
+/// Starts anti-entropy on each shard of the first node, and delivers messages until there are none left.
 fn compare(nodes: [&Node<&Slow>; 2]) {
     let mut batch = nodes[0].batch();
     for shard in 0..nodes[0].shards() {
@@ -459,8 +459,8 @@ fn nodes_with_other_numbers_of_shards_compare_all_that_they_have() {
     }
 }
 
-/// Found by the simulation: the new member's journal said nothing of the clock, so that its next start was behind its own
-/// records. And the entry that says it may be the one that is damaged.
+/// Without a clock high-water mark in its journal, the new member would restart with a clock behind its own records.
+/// The old mark may itself be the corrupt entry.
 #[test]
 fn a_new_member_that_begins_with_old_records_does_not_forget_their_clock() {
     let record =
@@ -476,16 +476,12 @@ fn a_new_member_that_begins_with_old_records_does_not_forget_their_clock() {
         begins.head_start(|entry| written.push(entry));
         assert_eq!(written[0], wanted);
         assert_eq!(written[1..], records);
-        assert_eq!(Recovered::replay(written), begins, "the next start finds what this one has");
+        assert_eq!(Recovered::replay(written), begins, "a restart recovers the same state");
     }
-    assert_eq!(
-        head_start(&Recovered::default()).len(),
-        0,
-        "a node without a past has nothing to say"
-    );
+    assert_eq!(head_start(&Recovered::default()).len(), 0, "an empty journal salvages nothing");
 }
 
-/// Found in review: with less durability a member forgot what it had promised, and two rings could have one number.
+/// Otherwise, with relaxed durability, a member could lose a Paxos promise and two rings could get the same epoch.
 #[test]
 fn what_was_decided_about_the_ring_waits_for_the_disk_in_any_case() {
     let commit = Commit::default();
@@ -495,7 +491,7 @@ fn what_was_decided_about_the_ring_waits_for_the_disk_in_any_case() {
     assert_eq!(commit.vital(), all);
     commit.append(&Entry::Ring(ring.clone()));
     commit.append(&Entry::ClockFloor(Timestamp(2)));
-    assert_eq!(commit.vital(), Position(1), "what rests on more has to wait");
+    assert_eq!(commit.vital(), Position(1), "later outputs wait for the ring entry");
     commit.append(&Entry::Ring(ring));
     commit.vital_synced(Position(3));
     assert_eq!(commit.vital(), Position(3));

@@ -14,7 +14,7 @@ fn reading<'a>(world: &'a Slow, nonce: u64, key: &str) -> (Node<&'a Slow>, OpId)
     node.request(&mut batch, RequestId(1), get);
     node.run_and_flush(&mut batch);
     let op = world.messages.borrow().iter().find_map(|(_, message)| message.body.op());
-    (node, op.expect("n2 is asked"))
+    (node, op.expect("a request was sent to n2"))
 }
 
 #[test]
