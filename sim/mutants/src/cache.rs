@@ -1,5 +1,4 @@
-//! What the judges said is kept beside the builds: a thousand mutants take hours, and a run that was cut off goes on
-//! where it stopped.
+//! The verdict cache, stored next to the builds, so that an interrupted run of several hours can resume.
 
 use std::{
     collections::BTreeMap,
@@ -12,37 +11,37 @@ use serde::{Deserialize, Serialize};
 
 use crate::{checkers::Word, mutants::Mutant};
 
-/// What earlier runs were told.
+/// The verdicts of earlier runs.
 pub struct Kept {
     path: PathBuf,
-    /// The workspace as it is now.
+    /// The digest of the current workspace.
     tree: u64,
     notes: Notes,
 }
 
-/// By mutant.
+/// The cache entries, by [`Mutant::key`].
 type Notes = BTreeMap<String, Note>;
 
-/// What the judges said to a mutant.
+/// The engines' verdicts on one mutant.
 #[derive(Serialize, Deserialize)]
 struct Note {
-    /// The file that was changed, as it was then.
+    /// The hash of the mutated file at that time.
     file: u64,
-    /// The workspace in which they were asked.
+    /// The digest of the workspace at that time.
     tree: u64,
     words: Vec<(String, Word)>,
 }
 
 impl Kept {
-    /// Reads what the judges said. With `anew` that is nothing.
+    /// Loads the cache, or starts empty if `no_cache` is set.
     pub fn read(path: &Path, tree: u64, anew: bool) -> Self {
         let read = fs::read(path).ok().filter(|_| !anew);
         let notes = read.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
         Self { path: path.to_path_buf(), tree, notes }
     }
 
-    /// What these judges said to a change of the file as it is. What nobody noticed is asked about again as soon as
-    /// there may be new tests, unless there is a reason why nobody has to.
+    /// Returns the cached verdicts of these engines, if the mutated file is unchanged. A survivor is retested after any
+    /// change to the workspace, which may have added tests, unless its survival is explained.
     pub fn words(
         &self,
         mutant: &Mutant,
@@ -62,16 +61,16 @@ impl Kept {
         known.collect()
     }
 
-    /// Notes what the judges said to a mutant.
+    /// Records the verdicts on a mutant.
     ///
     /// # Errors
     ///
-    /// The notes cannot be written.
+    /// The cache cannot be written.
     pub fn note(&mut self, mutant: &Mutant, words: &[(&'static str, Word)]) -> Result<()> {
         let words = words.iter().map(|(judge, word)| ((*judge).to_string(), word.clone()));
         let note = Note { file: mutant.text, tree: self.tree, words: words.collect() };
         self.notes.insert(mutant.key(), note);
-        // A program that is ended while it writes leaves the notes as they were.
+        // Write and rename, so that an interruption leaves the old cache intact.
         let new = self.path.with_extension("new");
         fs::write(&new, serde_json::to_vec(&self.notes)?)?;
         fs::rename(&new, &self.path).with_context(|| self.path.display().to_string())
@@ -118,8 +117,12 @@ mod tests {
             assert_eq!(words, knows, "{tree} {text} {anew}");
         }
         let later = Kept::read(&path, 2, false);
-        assert_eq!(later.words(&of(1, 1), &["unit"], true).len(), 1, "nobody has to notice it");
-        // A judge that is no more.
+        assert_eq!(
+            later.words(&of(1, 1), &["unit"], true).len(),
+            1,
+            "explained survivors stay cached"
+        );
+        // Verdicts of an engine that no longer exists are ignored.
         assert_eq!(Kept::read(&path, 1, false).words(&of(0, 1), &["model"], false), []);
     }
 }

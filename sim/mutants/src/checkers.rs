@@ -1,4 +1,4 @@
-//! Who looks at a mutant: each a program that was built once, with all mutants in it.
+//! The engines that test a mutant. Each is a program that is built once, with all mutants in it.
 
 use std::{
     collections::BTreeSet,
@@ -23,16 +23,16 @@ use crate::{
     switch::{VARIABLE, WATCH},
 };
 
-/// How many seeds the simulation has for each mutant.
+/// The simulation's seed budget per mutant.
 pub const SEEDS: u64 = 100;
 
-/// Models whose every state is seen within seconds.
+/// Models that can be explored exhaustively within seconds.
 const MODELS: [&str; 5] = ["put-get", "hints", "tombstones", "quorum-again", "ring-shrunk"];
 
-/// All judges together run for hours, and are built once: that pays.
+/// Full optimization pays off: the engines are built once and run for hours.
 const FAST: [&str; 2] = ["--config", "profile.release.opt-level=3"];
 
-/// Unit tests are run with these, as everywhere.
+/// Unit tests run with these checks, as in a normal test build.
 const CHECKED: [&str; 4] = [
     "--config",
     "profile.release.package.kv.overflow-checks=true",
@@ -40,74 +40,75 @@ const CHECKED: [&str; 4] = [
     "profile.release.package.kv.debug-assertions=true",
 ];
 
-/// A mutant makes some programs take all memory that there is: KiB.
+/// Address space limit in KiB, because some mutants allocate without bound.
 const MOST_MEMORY: u32 = 4_000_000;
 
-/// How much of a core's time a judge may take, as a multiple of what it takes without a mutant; and so much more.
+/// An engine's CPU time limit: a multiple of its time without a mutant, plus a constant.
 const PATIENCE: (u32, Duration) = (5, Duration::from_secs(2));
-/// How long it may do nothing: then it waits for ever. The machine may have more to do, so how long it lasts says little.
+/// A process that uses no CPU for this long is considered hung. Total elapsed time would be unreliable on a busy
+/// machine.
 const IDLE: Duration = Duration::from_secs(30);
-/// Tests of one judge are run together up to so much time, and the next ones up to so many times as much: mostly one of
-/// the quick ones fails.
+/// The time budget of an engine's first batch of tests, and the factor by which each later batch grows. Usually one of
+/// the fast tests fails.
 const TOGETHER: (Duration, u32) = (Duration::from_millis(100), 8);
 
-/// One that looks.
+/// A program that tests mutants.
 pub struct Judge {
-    /// Its name.
+    /// The name in the report.
     pub name: &'static str,
-    /// It takes long, and is asked only about what nobody noticed so far.
+    /// Whether the engine is slow, and so runs only on mutants that survived the others.
     pub is_last: bool,
-    /// It looks at these files only: by a part of their paths.
+    /// The engine tests only mutants whose path contains this string.
     only: &'static str,
     program: PathBuf,
     arguments: Vec<String>,
     folder: PathBuf,
-    /// What it consists of, the quickest first.
+    /// Its tests or models, fastest first.
     parts: Vec<Part>,
 }
 
-/// A test, a model, or all that the judge does.
+/// One test or model of an engine, or its entire run.
 #[derive(Debug)]
 struct Part {
-    /// What the program is told to run: nothing, if there are no parts.
+    /// The argument that selects it, or `None` for an entire run.
     name: Option<String>,
-    /// The changed places that it comes by. No other one can matter to it.
+    /// The mutants whose code it executes. No other mutant can affect it.
     reaches: BTreeSet<u32>,
-    /// How much of a core's time it takes without a mutant.
+    /// Its CPU time without a mutant.
     took: Duration,
-    /// The hash of its runs' logs without a mutant, if it has any.
+    /// The hash of its event logs without a mutant, if it has any.
     logs: Option<String>,
 }
 
-/// What a judge says to a mutant.
+/// An engine's verdict on a mutant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Word {
-    /// What failed. None: it noticed nothing.
+    /// The failure, or `None` if the mutant survived.
     pub failed: Option<String>,
-    /// How many seeds it took, where there are seeds.
+    /// The number of seeds needed, if the engine uses seeds.
     pub seeds: Option<u64>,
-    /// How much of a core's time it took.
+    /// The CPU time used.
     pub took: Duration,
-    /// Whether it compared runs, and found them to be those without a mutant, event for event.
+    /// Whether the engine compared event logs and found them identical to those without a mutant.
     pub is_same: bool,
 }
 
-/// What a program said: the word, and the hash of its runs' logs, if it has any.
+/// The result of one process: its verdict, and the hash of its event logs if it has any.
 struct Said {
     word: Word,
     logs: Option<String>,
 }
 
-/// Builds them, and lets each look at the core without a mutant.
+/// Builds the engines, and runs each without a mutant to record its coverage and timing.
 ///
 /// # Errors
 ///
-/// Something does not build, or fails with no mutant.
+/// A build fails, or an engine fails without a mutant.
 pub fn all(tree: &Path, doing: impl Fn(String)) -> Result<Vec<Judge>> {
     doing("compiling".into());
     let (mut command, built) = cargo(tree, "build", MADSIM, "target");
     command.args(FAST).args(["-p", "sim", "-p", "model", "--bin", "sim", "--bin", "model"]);
-    succeeds(command.output().context("cargo cannot be run")?)?;
+    succeeds(command.output().context("cannot run cargo")?)?;
     let unit =
         test(tree, &[&["-p", "kv", "--no-default-features", "--lib"], &CHECKED[..]].concat())?;
     let trace = test(tree, &["-p", "model", "--test", "trace"])?;
@@ -117,7 +118,7 @@ pub fn all(tree: &Path, doing: impl Fn(String)) -> Result<Vec<Judge>> {
     let sweep = words(&["--jobs", "1", "--stop-at-first", "--json", "--seeds", &seeds]);
     let explore = words(&["--threads", "1", "--stop-at-first", "--json"]);
     let tests = words(&["--test-threads=1", "--exact"]);
-    // Others build into the same folder: `cargo sim bugs`.
+    // Copy the binaries, because `cargo sim bugs` builds into the same directory.
     let own = |program: &str| -> Result<PathBuf> {
         let copy = tree.join(format!("judge-{program}"));
         fs::copy(built.join(program), &copy).with_context(|| copy.display().to_string())?;
@@ -152,40 +153,40 @@ pub fn all(tree: &Path, doing: impl Fn(String)) -> Result<Vec<Judge>> {
     Ok(all)
 }
 
-/// The tests of a program whose names have this in them.
+/// Lists the tests of a binary whose names contain `filter`.
 fn listed(program: &Path, filter: &str) -> Result<Vec<String>> {
     let listed = Command::new(program).args(["--list", "--format=terse", filter]).output();
-    let listed = succeeds(listed.context("it cannot be run")?)?;
+    let listed = succeeds(listed.context("cannot run the program")?)?;
     let said = String::from_utf8_lossy(&listed.stdout);
     let tests = said.lines().filter_map(|line| line.strip_suffix(": test"));
     Ok(tests.map(str::to_string).collect())
 }
 
-/// Builds tests; where their program is.
+/// Builds a test binary and returns its path.
 fn test(tree: &Path, of: &[&str]) -> Result<PathBuf> {
     let (mut command, _) = cargo(tree, "test", MADSIM, "target");
     command.args(FAST).args(of).args(["--no-run", "--message-format=json"]);
-    let built = succeeds(command.output().context("cargo cannot be run")?)?;
+    let built = succeeds(command.output().context("cannot run cargo")?)?;
     let said = String::from_utf8_lossy(&built.stdout);
     let mut programs = said.lines().filter_map(|line| {
         let said: Value = serde_json::from_str(line).ok()?;
         said["profile"]["test"].as_bool().filter(|is_test| *is_test)?;
         said["executable"].as_str().map(PathBuf::from)
     });
-    programs.next().with_context(|| format!("the tests {of:?} have no program"))
+    programs.next().with_context(|| format!("no test binary for {of:?}"))
 }
 
 impl Judge {
-    /// Whether it looks at a mutant that was noticed before, or not.
+    /// Returns whether this engine should test the mutant, given whether another one has already detected it.
     pub fn looks_at(&self, mutant: &Mutant, is_noticed: bool) -> bool {
         mutant.file.contains(self.only) && !(self.is_last && is_noticed)
     }
 
-    /// Looks at a mutant: with all that comes by the changed place, the quickest first.
+    /// Tests a mutant with every part that executes its code, fastest first.
     ///
     /// # Errors
     ///
-    /// It cannot be run.
+    /// The program cannot be run.
     pub fn look(&self, mutant: &Mutant) -> Result<Word> {
         let mut all = Word { failed: None, seeds: None, took: Duration::ZERO, is_same: false };
         let mut left =
@@ -208,7 +209,7 @@ impl Judge {
         Ok(all)
     }
 
-    /// Runs a part without a mutant, and sees what it comes by.
+    /// Runs a part without a mutant, and records which mutation sites it reaches.
     fn watch(&self, name: Option<String>) -> Result<Part> {
         let told = self.folder.join("reached");
         let _ = fs::remove_file(&told);
@@ -219,10 +220,10 @@ impl Judge {
         ensure!(failed.is_none(), "{} {name:?} fails without a mutant: {failed:?}", self.name);
         let reached = fs::read_to_string(&told).unwrap_or_default();
         let reaches = reached.lines().map(str::parse).collect::<Result<_, _>>();
-        Ok(Part { name, reaches: reaches.context("what was reached")?, took: word.took, logs })
+        Ok(Part { name, reaches: reaches.context("invalid coverage file")?, took: word.took, logs })
     }
 
-    /// Runs these parts, which may take so much of a core's time.
+    /// Runs these parts in one process, with a CPU time limit.
     fn ask(
         &self,
         parts: &[&String],
@@ -234,9 +235,10 @@ impl Judge {
         command.arg("-c").arg(bounded).arg(&self.program).args(&self.arguments).args(parts);
         command.current_dir(&self.folder).env(variable, value);
         command.env("RUST_BACKTRACE", "0").stdin(Stdio::null()).stderr(Stdio::null());
-        let mut running = command.stdout(Stdio::piped()).spawn().context("it cannot be run")?;
-        let out = running.stdout.take().context("its output")?;
-        // It is read beside, for a full pipe would hold it up.
+        let mut running =
+            command.stdout(Stdio::piped()).spawn().context("cannot run the program")?;
+        let out = running.stdout.take().context("stdout is not piped")?;
+        // Read on another thread, because a full pipe would block the child.
         let has_failed = Arc::new(AtomicBool::new(false));
         let reader = std::thread::spawn({
             let has_failed = Arc::clone(&has_failed);
@@ -249,12 +251,12 @@ impl Judge {
                 (took, moved) = (so_far, Instant::now());
             }
             let is_over = took > limit || moved.elapsed() > IDLE;
-            match running.try_wait().context("it cannot be waited for")? {
+            match running.try_wait().context("cannot wait for the process")? {
                 Some(status) => break Some(status),
-                // One test that fails is enough.
+                // One failed test is enough.
                 None if is_over || has_failed.load(Relaxed) => {
-                    running.kill().context("it cannot be ended")?;
-                    let status = running.wait().context("it cannot be waited for")?;
+                    running.kill().context("cannot kill the process")?;
+                    let status = running.wait().context("cannot wait for the process")?;
                     break Some(status).filter(|_| !is_over);
                 }
                 None => std::thread::sleep(Duration::from_millis(5)),
@@ -262,7 +264,7 @@ impl Judge {
         };
         let said = reader.join().unwrap_or_default();
         let (failed, seeds) = match ended {
-            None => (Some("it takes for ever".to_string()), None),
+            None => (Some("timeout".to_string()), None),
             Some(status) if status.success() => (None, None),
             Some(_) => what_failed(&said),
         };
@@ -272,7 +274,7 @@ impl Judge {
     }
 }
 
-/// Reads what a program says, up to its end, and notes when a test of it failed.
+/// Reads a program's output to the end, and sets `has_failed` as soon as a test fails.
 fn read_all(out: impl Read, has_failed: &AtomicBool) -> String {
     let (mut out, mut said) = (BufReader::new(out), Vec::new());
     let mut line = 0;
@@ -285,23 +287,24 @@ fn read_all(out: impl Read, has_failed: &AtomicBool) -> String {
     String::from_utf8_lossy(&said).into_owned()
 }
 
-/// The test that failed, if a line of the runner tells that.
+/// Returns the name of the test if this line of the runner's output reports a failure.
 fn failed_test(line: &str) -> Option<String> {
     line.trim_end().strip_prefix("test ")?.strip_suffix(" ... FAILED").map(str::to_string)
 }
 
-/// How much time a process had on all cores, as Linux tells it: in hundredths of a second. None: it is over.
+/// Returns the CPU time of a process, which Linux reports in hundredths of a second. `None` if it is zero or the
+/// process is gone.
 fn cpu_time(process: u32) -> Option<Duration> {
     let stat = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
-    // The name of the program may have spaces; the times are the twelfth and thirteenth words behind it.
+    // The program's name may contain spaces; utime and stime are the twelfth and thirteenth fields after it.
     let mut words = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
     let mut next = || words.next()?.parse::<u64>().ok();
     Some(Duration::from_millis(10 * (next()? + next()?))).filter(|took| !took.is_zero())
 }
 
-/// The property, or the first test, that failed, and how many seeds that took.
+/// Extracts the failed property or the first failed test, and the number of seeds needed.
 fn what_failed(said: &str) -> (Option<String>, Option<u64>) {
-    let crashed = || (Some("it crashes".to_string()), None);
+    let crashed = || (Some("crash".to_string()), None);
     match serde_json::from_str::<Value>(said) {
         Ok(json) => {
             let seed = json["failed"][0]["seed"].as_u64().map(|seed| seed + 1);
@@ -351,6 +354,6 @@ mod tests {
         assert_eq!(of(models), (Some("P4".into()), None));
         let tests = "test a::b ... ok\ntest a::c ... FAILED\n";
         assert_eq!(of(tests), (Some("a::c".into()), None));
-        assert_eq!(of("test a::b ... "), (Some("it crashes".into()), None));
+        assert_eq!(of("test a::b ... "), (Some("crash".into()), None));
     }
 }

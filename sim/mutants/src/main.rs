@@ -1,5 +1,6 @@
-//! Changes the core in many small ways, one at a time, and sees which of the checks notice: `cargo run --release -p
-//! mutants`. All changes are built at once, and a variable turns one on: a build each would take days.
+//! Mutation testing of the core: `cargo run --release -p mutants` applies many small changes, one at a time, and
+//! reports which engines detect each. All mutants are compiled together and selected by an environment variable,
+//! because one build per mutant would take days.
 //!
 //! Source: Untch, Offutt and Harrold, "Mutation Analysis Using Mutant Schemata" (1993).
 
@@ -8,7 +9,7 @@ mod checkers;
 mod mutants;
 mod report;
 mod sites;
-#[expect(dead_code, reason = "it is built into the changed core")]
+#[expect(dead_code, reason = "it is compiled into the mutated core")]
 mod switch;
 
 use std::{
@@ -34,24 +35,24 @@ use self::{
     report::{Fate, LEAST_CAUGHT, Matrix},
 };
 
-/// Changes the core in many small ways, and sees which of the checks notice.
+/// Run mutation tests on the core, and report which engines detect each mutant.
 #[derive(Parser)]
 #[command(name = "mutants", version)]
 struct Cli {
-    /// How many of all changes are tried.
-    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
+    /// Number of mutants to sample.
+    #[arg(long, value_name = "COUNT", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
     draw: u32,
-    /// Which ones: each seed draws others.
+    /// Seed that selects the sample.
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// Take no further one after so many minutes.
+    /// Start no more mutants after this many minutes.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     minutes: Option<u64>,
-    /// How many are looked at beside each other. Unless told, as many as there are cores.
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    /// Number of mutants to test in parallel [default: number of cores]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
-    /// Ask about those, too, that were looked at before.
-    #[arg(long)]
+    /// Ignore cached results.
+    #[arg(long = "no-cache", alias = "anew")]
     anew: bool,
     /// Print JSON.
     #[arg(long)]
@@ -79,7 +80,7 @@ fn run(cli: &Cli) -> Result<bool> {
     let kept = Kept::read(&kept, digest(&root)?, cli.anew);
     let bar = if cli.json { ProgressBar::hidden() } else { ProgressBar::new(0) };
     let style = "{elapsed_precise} {spinner} {pos}/{len} {wide_bar} {msg}";
-    bar.set_style(ProgressStyle::with_template(style).context("the progress bar's template")?);
+    bar.set_style(ProgressStyle::with_template(style).context("invalid progress bar template")?);
     bar.enable_steady_tick(Duration::from_millis(200));
     let mutants = mutants::plant(&root, &tree, draw, |doing| bar.set_message(doing))?;
     let judges = checkers::all(&tree, |doing| bar.set_message(doing))?;
@@ -98,7 +99,7 @@ fn run(cli: &Cli) -> Result<bool> {
     let (mut fates, left): (Vec<_>, Vec<_>) =
         known.partition(|fate| next_judge(fate, &judges).is_none());
     bar.inc(fates.len() as u64);
-    fates.extend(judge(&left, &judges, &Mutex::new(kept), (until, jobs), &bar)?);
+    fates.extend(test_mutants(&left, &judges, &Mutex::new(kept), (until, jobs), &bar)?);
     fates.sort_by_key(|fate| fate.mutant.number);
     bar.finish_and_clear();
     let matrix = Matrix { fates, there, drawn: drawn.min(there), reasons };
@@ -111,8 +112,8 @@ fn run(cli: &Cli) -> Result<bool> {
     Ok(matrix.score() >= LEAST_CAUGHT)
 }
 
-/// Lets the judges look at each mutant who did not yet, at so many beside each other, until it is time to end.
-fn judge(
+/// Runs the remaining engines on each mutant, on `jobs` threads, until the deadline.
+fn test_mutants(
     known: &[Fate],
     judges: &[Judge],
     kept: &Mutex<Kept>,
@@ -129,7 +130,7 @@ fn judge(
                 fate.words.push((judge.name, word));
             }
             if !fate.is_caught() {
-                bar.suspend(|| text::tell(&format!("nobody notices {}", fate.mutant.name())));
+                bar.suspend(|| text::tell(&format!("survived: {}", fate.mutant.name())));
             }
             lock(kept).note(&fate.mutant, &fate.words)?;
             lock(&fates).push(fate);
@@ -145,14 +146,14 @@ fn judge(
     Ok(fates.into_inner().unwrap_or_else(PoisonError::into_inner))
 }
 
-/// Who has still to look at a mutant.
+/// Returns the next engine that still has to test a mutant.
 fn next_judge<'a>(fate: &Fate, judges: &'a [Judge]) -> Option<&'a Judge> {
     let has_spoken = |judge: &Judge| fate.words.iter().any(|(name, _)| *name == judge.name);
     let mut left = judges.iter().filter(|judge| !has_spoken(judge));
     left.find(|judge| judge.looks_at(&fate.mutant, fate.is_caught()))
 }
 
-/// Nobody panics while he holds one.
+/// Locks a mutex, ignoring poisoning: no thread panics while it holds one.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,4 +1,4 @@
-//! The mutants of a draw, and the one tree that has them all.
+//! Sampling mutants, and writing the one source tree that contains them all.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,61 +15,60 @@ use serde_json::Value;
 
 use crate::sites::{self, Site};
 
-/// What is changed.
+/// The directory that is mutated.
 const CORE: &str = "kv/src/core";
 
-/// A change, and where it is.
+/// A mutation and its location.
 #[derive(Clone, Debug)]
 pub struct Mutant {
-    /// What turns it on.
+    /// The number that enables it.
     pub number: u32,
-    /// The file, from the workspace.
+    /// The path of its file, relative to the workspace.
     pub file: String,
-    /// The change.
+    /// The mutation.
     pub site: Site,
-    /// The line where it begins.
+    /// The text of its first line.
     pub line: String,
-    /// A number that differs with what the file says, without the change and the tests.
+    /// The hash of the unmutated file, excluding its tests.
     pub text: u64,
 }
 
 impl Mutant {
-    /// For people.
+    /// Describes the mutant, with its line number.
     pub fn name(&self) -> String {
         let Self { file, site, .. } = self;
         format!("{file}:{}: `{}` becomes {}", site.lines.start(), site.was, site.becomes)
     }
 
-    /// What it is, wherever it is in its file.
+    /// Identifies the mutant without a line number, so that it survives edits elsewhere in the file.
     pub fn place(&self) -> String {
         let Self { file, site, line, .. } = self;
         format!("{file}: {line}: `{}` becomes {}", site.was, site.becomes)
     }
 
-    /// What no other change of the same file has.
+    /// Returns a unique key for the cache.
     pub fn key(&self) -> String {
         format!("{} {:?}", self.file, self.site)
     }
 }
 
-/// Some mutants of the core as it was when they were drawn.
+/// A sample of mutants, with the sources that it was drawn from.
 pub struct Draw {
     /// The mutants.
     pub mutants: Vec<Mutant>,
-    /// How many there are to draw from.
+    /// The number of possible mutants.
     pub there: usize,
-    /// The files that have them.
+    /// The contents of the core's files, by path.
     texts: BTreeMap<String, String>,
 }
 
-/// A number that differs with a text.
 fn number(text: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
     text.hash(&mut hasher);
     hasher.finish()
 }
 
-/// Draws so many of all changes of the core.
+/// Samples `count` of all possible mutants of the core.
 ///
 /// # Errors
 ///
@@ -98,15 +97,15 @@ pub fn draw(root: &Path, count: usize, seed: u64) -> Result<Draw> {
     Ok(Draw { mutants: all, there, texts })
 }
 
-/// The same in an order that the seed decides. What else there is to draw from changes nothing of it, so that most of a
-/// draw stays when the core changes.
+/// Shuffles mutants by seed. Each one's rank is independent of the others, so most of a sample stays the same when the
+/// core changes.
 pub fn mixed(mut mutants: Vec<Mutant>, seed: u64) -> Vec<Mutant> {
     let lot = |mutant: &Mutant| Random::new(seed, &mutant.place()).random_range(0..u64::MAX);
     mutants.sort_by_cached_key(lot);
     mutants
 }
 
-/// The files of a folder, but for tests.
+/// Lists the files of a directory recursively, excluding tests.
 fn files(root: &Path, folder: &str) -> Result<Vec<String>> {
     let mut found = Vec::new();
     let entries = fs::read_dir(root.join(folder)).with_context(|| folder.to_string())?;
@@ -125,25 +124,25 @@ fn files(root: &Path, folder: &str) -> Result<Vec<String>> {
     Ok(found)
 }
 
-/// Writes the tree with all of these, and leaves out those with which it does not build.
+/// Writes the tree with all sampled mutants, dropping those that do not compile.
 ///
 /// # Errors
 ///
-/// It does not build, and not because of them.
+/// The build fails for a reason other than a mutant.
 pub fn plant(root: &Path, tree: &Path, draw: Draw, doing: impl Fn(String)) -> Result<Vec<Mutant>> {
     let Draw { mut mutants, texts, .. } = draw;
     loop {
         lay(root, tree, &changed(&texts, &mutants))?;
-        doing(format!("{} mutants: looking for those that are no Rust", mutants.len()));
+        doing(format!("{} mutants: dropping those that do not compile", mutants.len()));
         let (mut command, _) = cargo(tree, "check", MADSIM, "target");
         command.args(["-p", "kv", "--no-default-features", "--lib", "--message-format=json"]);
-        let checked = command.output().context("cargo cannot be run")?;
+        let checked = command.output().context("cannot run cargo")?;
         if checked.status.success() {
             return Ok(mutants);
         }
         let wrong = wrong_lines(&checked);
         let before = mutants.len();
-        // The compiler may complain of a line near the change.
+        // The compiler may report the error on a nearby line.
         for reach in [0, 1, 3, 10, 30] {
             if mutants.len() == before {
                 mutants.retain(|mutant| !is_near(&wrong, mutant, reach));
@@ -157,14 +156,14 @@ pub fn plant(root: &Path, tree: &Path, draw: Draw, doing: impl Fn(String)) -> Re
     }
 }
 
-/// Whether one of these lines, by file, is no more than so many lines away from a change.
+/// Returns whether a compile error is within `reach` lines of a mutant.
 fn is_near(wrong: &BTreeMap<String, BTreeSet<usize>>, mutant: &Mutant, reach: usize) -> bool {
     let (first, last) = (mutant.site.lines.start(), mutant.site.lines.end());
     let near = first.saturating_sub(reach)..=last + reach;
     wrong.get(&mutant.file).is_some_and(|lines| lines.range(near).next().is_some())
 }
 
-/// All files of the core, with these mutants in them.
+/// Returns all files of the core, with these mutants applied.
 fn changed(texts: &BTreeMap<String, String>, mutants: &[Mutant]) -> Vec<(String, String)> {
     let of = |(file, text): (&String, &String)| {
         let ours = mutants.iter().filter(|mutant| mutant.file == *file);
@@ -176,7 +175,7 @@ fn changed(texts: &BTreeMap<String, String>, mutants: &[Mutant]) -> Vec<(String,
     texts.iter().map(of).chain([switch]).collect()
 }
 
-/// The lines of which the compiler complains, by file.
+/// Returns the lines that have compile errors, by file.
 fn wrong_lines(checked: &Output) -> BTreeMap<String, BTreeSet<usize>> {
     let mut wrong: BTreeMap<String, BTreeSet<usize>> = BTreeMap::new();
     let said = String::from_utf8_lossy(&checked.stdout);

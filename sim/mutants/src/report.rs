@@ -1,4 +1,4 @@
-//! What people and programs are shown of the mutants.
+//! Reports on mutants: the Markdown page and JSON.
 
 use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
@@ -9,15 +9,15 @@ use crate::{
     mutants::Mutant,
 };
 
-/// So many per cent at least are to be noticed by some judge: the score may not fall.
+/// The minimum mutation score, in percent.
 pub const LEAST_CAUGHT: f64 = 95.0;
 
-/// A mutant, and what each judge said to it.
+/// A mutant and each engine's verdict on it.
 #[derive(Clone)]
 pub struct Fate {
     /// The mutant.
     pub mutant: Mutant,
-    /// The judges by name, in their order.
+    /// The verdicts by engine name, in the order run.
     pub words: Vec<(&'static str, Word)>,
 }
 
@@ -27,37 +27,37 @@ impl Fate {
         caught.map(|(judge, _)| *judge).collect()
     }
 
-    /// Whether some judge noticed it.
+    /// Returns whether any engine detected the mutant.
     pub fn is_caught(&self) -> bool {
         !self.catchers().is_empty()
     }
 
-    /// Whether the simulation's runs come by it, and are event for event those without it.
+    /// Returns whether the simulation executes the mutant without any change to its events.
     fn is_same(&self) -> bool {
         self.words.iter().any(|(_, word)| word.is_same)
     }
 }
 
-/// All of them, and how they were drawn.
+/// The results of a sample of mutants.
 pub struct Matrix {
-    /// How they fared.
+    /// The result of each mutant.
     pub fates: Vec<Fate>,
-    /// How many changes there are to draw from.
+    /// The number of possible mutants.
     pub there: usize,
-    /// How many were drawn, with those that are no Rust.
+    /// The number sampled, including those that do not compile.
     pub drawn: usize,
-    /// Why some that nobody notices need not be: by their places.
+    /// The explanations of survivors, by [`Mutant::place`].
     pub reasons: BTreeMap<String, String>,
 }
 
 impl Matrix {
-    /// How many per cent some judge noticed.
+    /// Returns the percentage of mutants detected.
     pub fn score(&self) -> f64 {
         let caught = self.fates.iter().filter(|fate| fate.is_caught()).count();
         100.0 * caught as f64 / self.fates.len().max(1) as f64
     }
 
-    /// How many leave all runs of the simulation as they were, and how many per cent of the others some judge noticed.
+    /// Returns the number of survivors that change no simulated event, and the score without them.
     fn score_of_others(&self) -> (usize, f64) {
         let (caught, left): (Vec<&Fate>, _) = self.fates.iter().partition(|fate| fate.is_caught());
         let same = left.iter().filter(|fate| fate.is_same()).count();
@@ -68,12 +68,12 @@ impl Matrix {
         self.reasons.get(&fate.mutant.place())
     }
 
-    /// How long all judges together took.
+    /// Returns the total CPU time of all engines.
     fn took(&self) -> Duration {
         self.fates.iter().flat_map(|fate| &fate.words).map(|(_, word)| word.took).sum()
     }
 
-    /// What each judge noticed, and what nobody else did.
+    /// Returns, for each engine, how many mutants it detected, and how many no other engine did.
     fn by_judge(&self) -> Vec<(&'static str, usize, usize)> {
         let mut judges: Vec<&'static str> = Vec::new();
         for (judge, _) in self.fates.iter().flat_map(|fate| &fate.words) {
@@ -89,14 +89,14 @@ impl Matrix {
         judges.into_iter().map(of).collect()
     }
 
-    /// How many the simulation noticed within so many seeds.
+    /// Returns how many mutants the simulation detected within this many seeds.
     fn within(&self, seeds: u64) -> usize {
         let words = self.fates.iter().flat_map(|fate| &fate.words);
         let ours = words.filter(|(judge, _)| *judge == "simulation");
         ours.filter(|(_, word)| word.seeds.is_some_and(|took| took <= seeds)).count()
     }
 
-    /// The page in the documents.
+    /// Renders `docs/reports/mutants.md`.
     pub fn page(&self) -> String {
         let mut page = String::from(
             "# Mutants\n\n\
@@ -139,8 +139,8 @@ impl Matrix {
         for fate in self.fates.iter().filter(|fate| !fate.is_caught()) {
             let Mutant { file, site, .. } = &fate.mutant;
             let (line, was) = (site.lines.start(), site.was.replace('|', "\\|"));
-            let why = self.reason(fate).map_or("not looked at yet", String::as_str);
-            let runs = if fate.is_same() { "the same" } else { "others" };
+            let why = self.reason(fate).map_or("not explained yet", String::as_str);
+            let runs = if fate.is_same() { "identical" } else { "not identical" };
             let _ = writeln!(
                 page,
                 "| {file}:{line} | `{was}` becomes {} | {runs} | {why} |",
@@ -150,7 +150,7 @@ impl Matrix {
         page
     }
 
-    /// For programs.
+    /// Returns the report as JSON.
     pub fn json(&self) -> Value {
         let fates = self.fates.iter().map(|fate| {
             let words = fate.words.iter().map(|(judge, word)| {
@@ -171,7 +171,7 @@ impl Matrix {
     }
 }
 
-/// Reads why some need not be noticed: a line `place: reason` each, after a tab.
+/// Parses `survivors.txt`: each line has a mutant's place, a tab, and the explanation.
 pub fn reasons(text: &str) -> BTreeMap<String, String> {
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     lines
@@ -196,7 +196,7 @@ mod tests {
         let reasons = reasons(include_str!("../survivors.txt"));
         let missing: Vec<&String> =
             reasons.keys().filter(|place| !places.contains(*place)).collect();
-        assert!(missing.is_empty(), "there are no such changes: {missing:#?}");
+        assert!(missing.is_empty(), "survivors.txt lists unknown mutants: {missing:#?}");
         Ok(())
     }
 }

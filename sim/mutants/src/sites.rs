@@ -1,7 +1,7 @@
-//! The places of a file that can be changed, and how.
+//! Mutation sites: the expressions and statements of a file that can be mutated, and the edits that do it.
 //!
-//! A change is written as text around the places, within their lines: so a build names the lines of the file as it was.
-//! Nothing that is changed is written twice: else expressions within each other would grow without end.
+//! A mutation wraps its site in text on the same lines, so compiler errors keep the original line numbers. It never
+//! duplicates the original code, or nested expressions would grow exponentially.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -14,51 +14,51 @@ use syn::{
     visit::{self, Visit},
 };
 
-/// Where the changed core finds the mutant that is on.
+/// The path of the mutant switch within the mutated core.
 const SWITCH: &str = "crate::core::mutants::";
 
-/// A small change of one place.
+/// One mutation of one expression, statement or function.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Site {
-    /// The lines that it touches, from 1.
+    /// The lines that it spans, counted from 1.
     pub lines: RangeInclusive<usize>,
-    /// The text that it changes, shortened.
+    /// The original text, truncated.
     pub was: String,
-    /// What comes of it.
+    /// A description of the replacement.
     pub becomes: String,
-    /// What is written around it, and in place of its operator.
+    /// The edits that wrap the site and replace its operator.
     edits: Vec<Edit>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Edit {
-    /// What is replaced, in bytes.
+    /// The byte range to replace.
     range: Range<usize>,
-    /// By what; `#` stands for the mutant's number.
+    /// The replacement, in which `#` stands for the mutant's number.
     text: String,
-    /// Where several are written at one place: those that close come first, then the outer ones.
+    /// The order among edits at the same offset: closing ones first, then opening ones from the outermost inward.
     rank: (bool, usize),
 }
 
-/// All places of a file.
+/// Finds all mutation sites of a file.
 ///
 /// # Errors
 ///
-/// It is no Rust.
+/// The file is not valid Rust.
 pub fn find(text: &str) -> Result<Vec<Site>> {
-    let file: File = syn::parse_file(text).context("it cannot be read")?;
+    let file: File = syn::parse_file(text).context("cannot parse the file")?;
     let mut finder = Finder { text, sites: Vec::new() };
     finder.visit_file(&file);
     Ok(finder.sites)
 }
 
-/// The file with these places changed, each with the number of its mutant.
+/// Returns the file with these sites mutated, each under its mutant's number.
 pub fn changed(text: &str, sites: &[(u32, &Site)]) -> String {
     let mut edits: Vec<(&Edit, u32)> = Vec::new();
     for (number, site) in sites {
         edits.extend(site.edits.iter().map(|edit| (edit, *number)));
     }
-    // Two changes of the very same place: what one opens last, it closes first.
+    // Two mutations of the same site must nest: the one opened last is closed first.
     edits.sort_by_key(|(edit, number)| {
         let (opens, rank) = edit.rank;
         let inner = if opens { i64::from(*number) } else { -i64::from(*number) };
@@ -86,7 +86,7 @@ impl Finder<'_> {
         self.sites.push(Site { lines, was: shortened(&was), becomes: becomes.into(), edits });
     }
 
-    /// Writes something before and after a place.
+    /// Returns the edits that insert text before and after a syntax node.
     fn around(place: &impl Spanned, before: &str, after: &str) -> Vec<Edit> {
         let Range { start, end } = place.span().byte_range();
         let opening =
@@ -96,13 +96,13 @@ impl Finder<'_> {
         vec![opening, closing]
     }
 
-    /// Something that is true or false becomes the opposite.
+    /// Adds a site that negates a boolean expression.
     fn negate(&mut self, place: &impl Spanned) {
         let edits = Self::around(place, &format!("({SWITCH}is(#) ^ ("), "))");
         self.site(place, "the opposite", edits);
     }
 
-    /// An operator becomes a function of both sides.
+    /// Adds a site that replaces an operator with a call to a switch function.
     fn by_function(&mut self, of: &ExprBinary, name: &str, (left, right): (&str, &str), is: &str) {
         let mut edits = Self::around(of, &format!("{SWITCH}{name}(#, {left}("), "))");
         let range = of.op.span().byte_range();
@@ -110,7 +110,7 @@ impl Finder<'_> {
         self.site(of, is, edits);
     }
 
-    /// `a && b` is `!(!a || !b)`: the same operator does for both.
+    /// Adds a site that swaps `&&` and `||` by De Morgan's laws, so that the original operator serves for both.
     fn by_opposites(&mut self, of: &ExprBinary, is: &str) {
         let on = format!("{SWITCH}is(#)");
         let mut edits = Self::around(of, &format!("({on} ^ (({on} ^ ("), "))))");
@@ -120,7 +120,7 @@ impl Finder<'_> {
         self.site(of, is, edits);
     }
 
-    /// A condition that no operator makes.
+    /// Adds a site that negates a condition without an operator of its own.
     fn condition(&mut self, condition: &Expr) {
         if matches!(condition, Expr::Call(_) | Expr::MethodCall(_) | Expr::Path(_) | Expr::Field(_))
         {
@@ -128,7 +128,7 @@ impl Finder<'_> {
         }
     }
 
-    /// The whole function answers something at once.
+    /// Adds sites that make the function return a constant immediately.
     fn body(&mut self, signature: &Signature, block: &Block) {
         if block.stmts.is_empty() {
             return;
@@ -158,7 +158,7 @@ impl Finder<'_> {
     }
 
     fn function(&mut self, attributes: &[Attribute], signature: &Signature, block: &Block) {
-        // A constant is made before anything is on. What checks the core is no part of it.
+        // A `const fn` may run at compile time, and `check*` functions verify the core instead of implementing it.
         let name = signature.ident.to_string();
         if signature.constness.is_some() || is_for_tests(attributes) || name.starts_with("check") {
             return;
@@ -177,7 +177,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
 
     fn visit_item_impl(&mut self, item: &'ast ItemImpl) {
         let name = item.trait_.as_ref().and_then(|(path, _)| path.segments.last());
-        // What is only printed; and with a hash of less, equal values still have equal hashes.
+        // Formatting affects no behavior, and a weaker hash still maps equal values to equal hashes.
         let is_free = |name: &syn::PathSegment| {
             ["Display", "Debug", "Hash"].iter().any(|free| name.ident == free)
         };
@@ -200,7 +200,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
         }
     }
 
-    // Constants, types and patterns are none of what runs.
+    // Constants, types and patterns cannot be switched at run time.
     fn visit_item_const(&mut self, _: &'ast ItemConst) {}
     fn visit_item_static(&mut self, _: &'ast ItemStatic) {}
     fn visit_impl_item_const(&mut self, _: &'ast ImplItemConst) {}
@@ -220,7 +220,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     }
 
     fn visit_expr_if(&mut self, of: &'ast ExprIf) {
-        // All that it decides is whether something is counted.
+        // The condition only guards counters.
         if of.else_branch.is_none() && of.then_branch.stmts.iter().all(is_counted) {
             return;
         }
@@ -287,12 +287,12 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     }
 }
 
-/// Whether a statement only tells that something happened.
+/// Returns whether a statement only increments a counter.
 fn is_counted(statement: &Stmt) -> bool {
     matches!(statement, Stmt::Expr(Expr::MethodCall(call), _) if call.method == "note")
 }
 
-/// Whether one side binds names: such a chain has no value.
+/// Returns whether this is a `let` chain, which cannot be used as a value.
 fn has_let(of: &ExprBinary) -> bool {
     let binds = |side: &Expr| match side {
         Expr::Let(_) => true,
@@ -322,7 +322,7 @@ fn shortened(text: &str) -> String {
 mod tests {
     use super::*;
 
-    /// Each change of a function, as it is written.
+    /// Returns the mutated source for each site.
     fn all(text: &str) -> Vec<String> {
         let sites = find(text).unwrap();
         sites.iter().map(|site| changed(text, &[(7, site)]).replace(SWITCH, "")).collect()
@@ -353,7 +353,7 @@ mod tests {
                     const fn f() { a(); } impl Display for T { fn f() { a(); } }";
         assert_eq!(find(text).unwrap(), []);
         let counts = "fn f() { env.note(Note::A); if a > 0 { env.note(Note::B); } }";
-        assert_eq!(find(counts).unwrap().len(), 1, "the body as a whole");
+        assert_eq!(find(counts).unwrap().len(), 1, "only the function body is mutated");
         assert!(find("fn f() { if let Some(a) = b && c() { d } }").unwrap().len() < 3);
     }
 }

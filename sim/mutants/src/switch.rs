@@ -1,5 +1,5 @@
-//! Which mutant is on. This file is built into the changed core as `core::mutants`: each changed place asks here, by its
-//! number. With none on, the core does what it always does.
+//! The run-time mutant switch. This file is compiled into the mutated core as `core::mutants`, and each mutation site
+//! calls it with its number. With no mutant enabled, the core behaves normally.
 
 use std::{
     io::Write as _,
@@ -7,24 +7,25 @@ use std::{
     sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
 };
 
-/// The variable that has the number of the mutant that is on.
+/// The environment variable with the number of the enabled mutant.
 pub const VARIABLE: &str = "MUTANT";
 
-/// The variable that has a file: each changed place that is come by adds its number there, a line each.
+/// The environment variable with the path of a coverage file. Each site that is reached appends its number, one per
+/// line.
 pub const WATCH: &str = "MUTANTS_REACHED";
 
-/// More changes than there are.
+/// An upper bound on the mutant numbers.
 const MOST: usize = 1 << 16;
 
-/// Nobody has read yet which one is on.
+/// The environment has not been read yet.
 const UNREAD: u32 = u32::MAX;
-/// None is on, and what is come by is told.
+/// No mutant is enabled, and coverage is recorded.
 const WATCHING: u32 = u32::MAX - 1;
 
 static ON: AtomicU32 = AtomicU32::new(UNREAD);
 static REACHED: [AtomicBool; MOST] = [const { AtomicBool::new(false) }; MOST];
 
-/// Whether this mutant is on.
+/// Returns whether this mutant is enabled.
 #[inline(always)]
 pub fn is(number: u32) -> bool {
     let on = ON.load(Relaxed);
@@ -45,73 +46,73 @@ fn rarely(number: u32) -> bool {
 }
 
 fn tell(number: u32) {
-    let path = std::env::var_os(WATCH).expect("it is set");
+    let path = std::env::var_os(WATCH).expect("the coverage variable is set");
     let file = std::fs::OpenOptions::new().create(true).append(true).open(path);
     file.and_then(|mut file| file.write_all(format!("{number}\n").as_bytes()))
-        .expect("it is written");
+        .expect("the coverage file is writable");
 }
 
-/// `<`, or `<=`.
+/// `<`, mutated to `<=`.
 #[inline(always)]
 pub fn lt<T: PartialOrd>(number: u32, a: &T, b: &T) -> bool {
     if is(number) { a <= b } else { a < b }
 }
 
-/// `<=`, or `<`.
+/// `<=`, mutated to `<`.
 #[inline(always)]
 pub fn le<T: PartialOrd>(number: u32, a: &T, b: &T) -> bool {
     if is(number) { a < b } else { a <= b }
 }
 
-/// `>`, or `>=`.
+/// `>`, mutated to `>=`.
 #[inline(always)]
 pub fn gt<T: PartialOrd>(number: u32, a: &T, b: &T) -> bool {
     if is(number) { a >= b } else { a > b }
 }
 
-/// `>=`, or `>`.
+/// `>=`, mutated to `>`.
 #[inline(always)]
 pub fn ge<T: PartialOrd>(number: u32, a: &T, b: &T) -> bool {
     if is(number) { a > b } else { a >= b }
 }
 
-/// `+`, or `-`.
+/// `+`, mutated to `-`.
 #[inline(always)]
 pub fn add<T: Add<Output = T> + Sub<Output = T>>(number: u32, a: T, b: T) -> T {
     if is(number) { a - b } else { a + b }
 }
 
-/// `-`, or `+`.
+/// `-`, mutated to `+`.
 #[inline(always)]
 pub fn sub<T: Add<Output = T> + Sub<Output = T>>(number: u32, a: T, b: T) -> T {
     if is(number) { a + b } else { a - b }
 }
 
-/// `*`, or `+`.
+/// `*`, mutated to `+`.
 #[inline(always)]
 pub fn mul<T: Mul<Output = T> + Add<Output = T>>(number: u32, a: T, b: T) -> T {
     if is(number) { a + b } else { a * b }
 }
 
-/// `/`, or `*`.
+/// `/`, mutated to `*`.
 #[inline(always)]
 pub fn div<T: Div<Output = T> + Mul<Output = T>>(number: u32, a: T, b: T) -> T {
     if is(number) { a * b } else { a / b }
 }
 
-/// `+=`, or `-=`.
+/// `+=`, mutated to `-=`.
 #[inline(always)]
 pub fn add_to<T: AddAssign + SubAssign>(number: u32, a: &mut T, b: T) {
     if is(number) { *a -= b } else { *a += b }
 }
 
-/// `-=`, or `+=`.
+/// `-=`, mutated to `+=`.
 #[inline(always)]
 pub fn sub_from<T: AddAssign + SubAssign>(number: u32, a: &mut T, b: T) {
     if is(number) { *a += b } else { *a -= b }
 }
 
-/// A number, or the next one.
+/// An integer literal, mutated to its successor.
 #[inline(always)]
 pub fn number<T: Add<Output = T> + From<bool>>(number: u32, of: T) -> T {
     if is(number) { of + T::from(true) } else { of }

@@ -1,4 +1,4 @@
-//! Where bugs are planted.
+//! The source trees in which bugs are planted.
 
 use std::path::Path;
 
@@ -12,16 +12,16 @@ use crate::{
     tree::{self, Planted},
 };
 
-/// Where bugs are planted: one tree has most of them.
+/// Prepares the source tree for each bug. Most bugs share one combined tree, and so one build.
 pub struct Nursery<'a> {
     root: &'a Path,
     tree: &'a Path,
-    /// What one tree has of them.
+    /// The bugs in the shared tree.
     pub combined: Combined,
 }
 
 impl<'a> Nursery<'a> {
-    /// Lays and builds the tree that has most of these bugs.
+    /// Writes and builds the shared tree for these bugs.
     ///
     /// # Errors
     ///
@@ -38,16 +38,16 @@ impl<'a> Nursery<'a> {
         match engine::build(planted, &["sim", "model"], &told) {
             Ok(_) => Ok(nursery),
             Err(why) => {
-                // Each builds by itself: it only takes longer.
+                // Fall back to one build per bug, which is only slower.
                 text::tell(&format!(
-                    "the bugs are planted one by one, for together they do not build: {why:#}"
+                    "the shared tree does not build; planting the bugs one at a time: {why:#}"
                 ));
                 Ok(Self { combined: Combined::default(), ..nursery })
             }
         }
     }
 
-    /// The tree with nothing on.
+    /// Returns the shared tree with no bug enabled.
     ///
     /// # Errors
     ///
@@ -57,7 +57,7 @@ impl<'a> Nursery<'a> {
         Ok(Planted { tree: self.tree, number: 0 })
     }
 
-    /// The tree with this bug.
+    /// Returns a tree with this bug enabled.
     ///
     /// # Errors
     ///

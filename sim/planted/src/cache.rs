@@ -1,5 +1,5 @@
-//! What was found is kept beside the builds: a run takes hours, and one that was cut off goes on where it stopped. It
-//! counts for the very tree in which it was found.
+//! The result cache, stored next to the builds, so that an interrupted run of several hours can resume. It is valid
+//! only for an identical source tree.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,7 +17,7 @@ use crate::{
     tree,
 };
 
-/// What earlier runs found.
+/// The results of earlier runs.
 pub struct Kept {
     path: PathBuf,
     notes: Notes,
@@ -25,27 +25,27 @@ pub struct Kept {
 
 #[derive(Default, Serialize, Deserialize)]
 struct Notes {
-    /// The tree in which all of it was found.
+    /// The digest of the source tree that the results belong to.
     tree: u64,
-    /// Searches that found nothing where nothing was planted, as they should.
+    /// The control runs that passed.
     control: Vec<Search>,
-    /// What each engine found of a bug.
+    /// Each engine's result, by bug.
     found: BTreeMap<String, Vec<(Engine, Option<Found>)>>,
 }
 
-/// What an engine looks at.
+/// The scope of one engine's search.
 #[derive(Serialize, Deserialize)]
 pub struct Search {
     /// The engine.
     pub engine: Engine,
-    /// The tests that it runs, and properties.
+    /// The tests that it runs, and the properties of interest.
     pub may_fail: BTreeSet<String>,
-    /// The models that it explores. None stands for all.
+    /// The models that it explores. Empty means all.
     pub models: BTreeSet<String>,
 }
 
 impl Search {
-    /// Whether it looked at all that another one would look at.
+    /// Returns whether this search includes everything that `other` would run.
     fn covers(&self, other: &Self) -> bool {
         let has_all_models = self.models.is_empty()
             || !other.models.is_empty() && other.models.is_subset(&self.models);
@@ -59,12 +59,11 @@ impl Search {
 }
 
 impl Kept {
-    /// Reads what was found in the tree as it is now. With `anew`, or where the tree has changed since, that is
-    /// nothing.
+    /// Loads the cache. It starts empty if `no_cache` is set or the source tree has changed.
     ///
     /// # Errors
     ///
-    /// The tree cannot be read.
+    /// The source tree cannot be read.
     pub fn read(root: &Path, path: PathBuf, anew: bool) -> Result<Self> {
         let tree = tree::digest(root)?;
         let read = fs::read(&path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
@@ -73,31 +72,31 @@ impl Kept {
         Ok(Self { path, notes })
     }
 
-    /// Whether this search was made before, with nothing planted.
+    /// Returns whether a control run that covers this search has passed.
     pub fn is_clean(&self, search: &Search) -> bool {
         self.notes.control.iter().any(|made| made.covers(search))
     }
 
-    /// Notes a search that found nothing with nothing planted.
+    /// Records a control run that passed.
     ///
     /// # Errors
     ///
-    /// The notes cannot be written.
+    /// The cache cannot be written.
     pub fn clean(&mut self, search: Search) -> Result<()> {
         self.notes.control.push(search);
         self.write()
     }
 
-    /// What was found of a bug, if it was looked for.
+    /// Returns the cached results for a bug, if any.
     pub fn found(&self, bug: &Bug) -> Option<Vec<(Engine, Option<Found>)>> {
         self.notes.found.get(&name(bug)).cloned()
     }
 
-    /// Notes what was found of a bug.
+    /// Records the results for a bug.
     ///
     /// # Errors
     ///
-    /// The notes cannot be written.
+    /// The cache cannot be written.
     pub fn find(&mut self, bug: &Bug, found: &[(Engine, Option<Found>)]) -> Result<()> {
         self.notes.found.insert(name(bug), found.to_vec());
         self.write()
@@ -107,14 +106,14 @@ impl Kept {
         if let Some(folder) = self.path.parent() {
             fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
         }
-        // A program that is ended while it writes leaves the notes as they were.
+        // Write and rename, so that an interruption leaves the old cache intact.
         let new = self.path.with_extension("new");
         fs::write(&new, serde_json::to_vec(&self.notes)?)?;
         fs::rename(&new, &self.path).with_context(|| self.path.display().to_string())
     }
 }
 
-/// A bug as it is planted and looked for now.
+/// Returns a bug's cache key, which changes with its patch, engines, expected failures and models.
 fn name(bug: &Bug) -> String {
     let mut hasher = DefaultHasher::new();
     format!("{:?} {:?} {:?}", bug.kind, bug.may_fail, bug.models).hash(&mut hasher);
@@ -161,7 +160,7 @@ mod tests {
             (Engine::Unit, &["t3"], false),
             (Engine::Loom, &["t2"], false),
             (Engine::Model, &["m1"], true),
-            // All of them.
+            // Empty means all models.
             (Engine::Model, &[], false),
         ] {
             assert_eq!(kept.is_clean(&search(engine, names)), is_clean, "{engine:?} {names:?}");

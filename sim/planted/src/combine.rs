@@ -1,8 +1,8 @@
-//! One tree with many bugs in it. Each function that a patch changes has all its bodies, and a variable says which of them
-//! runs: so one build serves all of these bugs, and most of the time used to go into builds. With the variable unset, the
-//! tree does what that of the workspace does.
+//! The shared tree: many bugs in one build, because builds dominate the run time. Each patched function contains all
+//! versions of its body, and an environment variable selects one. With the variable unset, the tree behaves like the
+//! workspace.
 //!
-//! A patch that changes more than what functions do, a type for instance, has a tree of its own.
+//! A patch that changes more than function bodies, such as a type, gets its own tree.
 
 use std::{collections::BTreeMap, fs, ops::Range, path::Path};
 
@@ -17,29 +17,29 @@ use crate::{
     tree::VARIABLE,
 };
 
-/// Files by their names, as they are with some bugs in them, and the numbers of these.
+/// The files of the shared tree, and the numbers of the bugs in it.
 #[derive(Debug, Default)]
 pub struct Combined {
-    /// What differs from the workspace.
+    /// The files that differ from the workspace, as (path, contents).
     pub files: Vec<(String, String)>,
-    /// What turns each bug on.
+    /// The number that enables each bug, by bug id.
     pub numbers: BTreeMap<String, u32>,
 }
 
-/// A function of a file.
+/// A function in a source file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Function {
-    /// Where its body is, with its braces.
+    /// The byte range of its body, including the braces.
     body: Range<usize>,
-    /// Whether it may have several.
+    /// Whether its body can be selected at run time.
     can_choose: bool,
 }
 
-/// The bodies that patches give to a function of a file, each with the number of its bug.
+/// The patched bodies, each with its bug's number, by the function's index in the file.
 type Bodies = BTreeMap<usize, Vec<(u32, String)>>;
 
 impl Combined {
-    /// All of these bugs that one tree can have.
+    /// Combines all of these bugs that can share a tree.
     ///
     /// # Errors
     ///
@@ -72,7 +72,7 @@ impl Combined {
     }
 }
 
-/// The functions whose bodies differ, by their places in the file, and their new bodies. None: more than that differs.
+/// Returns the index and new body of each changed function, or `None` if the change cannot be selected at run time.
 fn different(before: &str, after: &str) -> Result<Option<Vec<(usize, String)>>> {
     let (old, new) = (functions(before)?, functions(after)?);
     if old.len() != new.len() || around(before, &old) != around(after, &new) {
@@ -91,14 +91,14 @@ fn different(before: &str, after: &str) -> Result<Option<Vec<(usize, String)>>> 
     Ok(Some(all))
 }
 
-/// What of a file is in no function's body.
+/// Returns the text outside all function bodies.
 fn around<'a>(text: &'a str, functions: &[Function]) -> Vec<&'a str> {
     let ends = functions.iter().map(|function| function.body.end);
     let starts = functions.iter().map(|function| function.body.start).chain([text.len()]);
     [0].into_iter().chain(ends).zip(starts).map(|(from, to)| &text[from..to]).collect()
 }
 
-/// A file whose functions choose between their bodies.
+/// Rewrites a file so that its patched functions select their body at run time.
 fn combined(text: &str, bodies: &Bodies) -> Result<String> {
     let chosen = format!(
         "{{ static ON: ::std::sync::LazyLock<u32> = ::std::sync::LazyLock::new(|| \
@@ -119,9 +119,9 @@ fn combined(text: &str, bodies: &Bodies) -> Result<String> {
     Ok(out + &text[done..])
 }
 
-/// All functions of a file in their order, but for those within others.
+/// Returns the functions of a file in source order, excluding nested ones.
 fn functions(text: &str) -> Result<Vec<Function>> {
-    let file = syn::parse_file(text).context("it cannot be read")?;
+    let file = syn::parse_file(text).context("cannot parse the file")?;
     let mut finder = Finder(Vec::new());
     finder.visit_file(&file);
     Ok(finder.0)
@@ -133,7 +133,7 @@ impl Finder {
     fn add(&mut self, signature: &Signature, block: &Block) {
         let braces = &block.brace_token.span;
         let body = braces.open().byte_range().start..braces.close().byte_range().end;
-        // A constant is made before anything is on. Two bodies are two types, where the type has no name.
+        // A `const fn` may run at compile time, and two bodies that return `impl Trait` have different types.
         let has_name = !matches!(&signature.output, ReturnType::Type(_, kind) if is_hidden(kind));
         self.0.push(Function { body, can_choose: signature.constness.is_none() && has_name });
     }

@@ -1,4 +1,4 @@
-//! The engines that look for a planted bug, each as the command that a reader would type.
+//! The engines that search for a planted bug. Each runs the same command that a developer would.
 
 use std::{
     fs,
@@ -14,81 +14,80 @@ use serde_json::Value;
 
 use super::tree::{LOOM, MADSIM, Planted, succeeds};
 
-/// A bug that takes the simulation more seeds than this was not found. Some need a node that starts again, or
-/// a change of the ring, at just the wrong time.
+/// The simulation's seed budget per bug. Some bugs need a restart or a membership change at exactly the wrong moment.
 pub const MOST_SEEDS: u64 = 4_000;
-/// The same for whole servers, which take longer.
+/// The seed budget of the full-server simulation, which is slower.
 const MOST_SEEDS_OF_SERVERS: u64 = 1_000;
-/// For so many seconds a scenario that fails is made smaller.
+/// Time budget for shrinking a failing scenario, in seconds.
 const SHRINK_FOR_S: u64 = 60;
 
-/// Is told what is being done.
+/// A callback that receives the current stage.
 pub type Doing<'a> = &'a dyn Fn(&str);
 
-/// What looks for bugs.
+/// A way to search for bugs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Engine {
     /// A sweep of seeds: `cargo sim`.
     Simulation,
-    /// The same with whole servers: `cargo sim --world full`.
+    /// A sweep of the full-server simulation: `cargo sim --world full`.
     Servers,
-    /// Every order of events of small clusters: `cargo model`.
+    /// Model checking of small clusters: `cargo model`.
     Model,
     /// Every interleaving of threads: `cargo loom`.
     Loom,
-    /// Simulated runs, followed by the model.
+    /// Trace validation: the model follows each step of simulated runs.
     Trace,
-    /// The tests of one machine by hand that the patch names: for what no engine with clients shows.
+    /// The unit tests that the patch names, for bugs that no client can observe in the other engines.
     Unit,
 }
 
-/// What an engine found.
+/// A failure that an engine found.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Found {
-    /// What failed: properties that are violated, or a test.
+    /// The violated properties, or the failed test.
     pub failed: String,
-    /// The model in which it is violated.
+    /// The model that found the violation.
     pub model: Option<String>,
-    /// How much it took, in the engine's own measure.
+    /// The effort needed, in the engine's own unit.
     pub effort: String,
-    /// The seeds that it took, where there are seeds.
+    /// The number of seeds needed, if the engine uses seeds.
     pub seeds: Option<u64>,
-    /// Seconds, without the build: of CPU for the simulation, else of time.
+    /// Seconds without the build: CPU time for the simulation, otherwise elapsed time.
     pub seconds: f64,
-    /// How small the simulation made the scenario that fails.
+    /// The size of the failing scenario after shrinking.
     pub shrunk: Option<Shrunk>,
-    /// What came of the path of a model in the simulation.
+    /// The result of replaying the model's counterexample in the simulation.
     pub replay: Replay,
 }
 
-/// A scenario that was made as small as it can be.
+/// The size of a shrunk scenario.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Shrunk {
-    /// Its operations.
+    /// The number of operations.
     pub operations: u64,
-    /// Its faults and ring changes.
+    /// The number of faults and membership changes.
     pub faults: u64,
-    /// How long that took, in seconds.
+    /// The time spent shrinking, in seconds.
     pub seconds: f64,
 }
 
-/// What came of the path of a model in the simulation.
+/// The result of replaying a model's counterexample in the simulation.
 #[derive(Clone, Serialize, Deserialize)]
 pub enum Replay {
-    /// The engine is no model.
+    /// The engine is not the model checker.
     None,
-    /// This failed, or nothing did.
+    /// The property that the replay violated, or "nothing violated".
     As(String),
-    /// There is no such scenario: why.
+    /// The counterexample cannot be expressed as a scenario, for this reason.
     Impossible(String),
 }
 
 impl Engine {
-    /// All of them.
+    /// All engines.
     pub const EVERY: [Self; 6] =
         [Self::Simulation, Self::Servers, Self::Model, Self::Loom, Self::Trace, Self::Unit];
 
-    /// As patches name it.
+    /// Returns the name used in patch headers.
     pub fn name(self) -> &'static str {
         match self {
             Self::Simulation => "simulation",
@@ -100,18 +99,18 @@ impl Engine {
         }
     }
 
-    /// The names, for people.
+    /// Returns all names, for error messages.
     pub fn names() -> String {
         Self::EVERY.map(Self::name).join(", ")
     }
 
-    /// The engine of a name.
+    /// Looks up an engine by name.
     pub fn of_name(name: &str) -> Option<Self> {
         Self::EVERY.into_iter().find(|engine| engine.name() == name)
     }
 
-    /// Looks for what is wrong with a tree, of which these properties and tests may fail, in these models where any
-    /// are named. None: it found nothing.
+    /// Searches a tree for a failure. `may_fail` lists the expected properties and tests, and `models` restricts the
+    /// models unless it is empty. Returns `None` if nothing fails.
     pub fn search(
         self,
         planted: Planted<'_>,
@@ -131,7 +130,7 @@ impl Engine {
 }
 
 impl Found {
-    /// For people: what failed, and where.
+    /// Describes what failed, and in which model.
     pub fn what(&self) -> String {
         match &self.model {
             Some(model) => format!("{} in {model}", self.failed),
@@ -139,19 +138,19 @@ impl Found {
         }
     }
 
-    /// Whether what failed is something that may. Anything else is not the bug's doing, or was not understood.
+    /// Returns whether the failure is one of those expected. Any other is unrelated to the bug, or not understood.
     pub fn is_among(&self, may_fail: &[String]) -> bool {
         self.properties().any(|of| may_fail.iter().any(|may| may == of))
     }
 
-    /// A promise of a model may be that of several properties.
+    /// Returns the violated properties. One model invariant may cover several.
     fn properties(&self) -> impl Iterator<Item = &str> {
         self.failed.split(", ")
     }
 
-    /// Whether the path that a model wrote, if any, breaks a property in the simulation too: the one that the model
-    /// saw, or another one that the bug may break, for the simulation tells of the first that it sees. Where the model
-    /// wrote none, the patch has to say so.
+    /// Returns whether the model's counterexample, if any, also fails in the simulation. Any property in `may_fail`
+    /// counts, because the simulation reports only the first violation. If no scenario could be generated, the patch
+    /// must declare that with `no replay`.
     pub fn replays(&self, may_fail: &[String], is_known_not_to: bool) -> bool {
         match &self.replay {
             Replay::None => true,
@@ -163,8 +162,8 @@ impl Found {
     }
 }
 
-/// Builds programs of the simulation and of the models; where they are. Both packages are named each time:
-/// apart, each would build the core with features of its own.
+/// Builds binaries of the `sim` and `model` packages, and returns their directory. Both packages are always named,
+/// because separately each would build the core with different features.
 pub fn build(planted: Planted<'_>, programs: &[&str], doing: Doing<'_>) -> Result<PathBuf> {
     doing("compiling");
     let (mut command, built) = planted.cargo("build", MADSIM, "target");
@@ -173,14 +172,14 @@ pub fn build(planted: Planted<'_>, programs: &[&str], doing: Doing<'_>) -> Resul
         command.args(["--bin", program]);
     }
     let again = || {
-        // A build that was interrupted may leave parts that do not fit together.
-        doing("compiling all anew");
+        // An interrupted build may leave inconsistent artifacts.
+        doing("rebuilding from scratch");
         fs::remove_dir_all(&built).with_context(|| built.display().to_string())
     };
-    let done = command.output().context("cargo cannot be run")?;
+    let done = command.output().context("cannot run cargo")?;
     if String::from_utf8_lossy(&done.stderr).contains("linking with") {
         again()?;
-        succeeds(command.output().context("cargo cannot be run")?)?;
+        succeeds(command.output().context("cannot run cargo")?)?;
     } else {
         succeeds(done)?;
     }
@@ -188,9 +187,10 @@ pub fn build(planted: Planted<'_>, programs: &[&str], doing: Doing<'_>) -> Resul
 }
 
 pub fn json(command: &mut Command) -> Result<Value> {
-    let done = command.stdin(Stdio::null()).output().context("it cannot be run")?;
-    serde_json::from_slice(&done.stdout)
-        .with_context(|| format!("it said {:?}", String::from_utf8_lossy(&done.stderr)))
+    let done = command.stdin(Stdio::null()).output().context("cannot run the program")?;
+    serde_json::from_slice(&done.stdout).with_context(|| {
+        format!("invalid JSON output; stderr: {:?}", String::from_utf8_lossy(&done.stderr))
+    })
 }
 
 fn simulation(
@@ -206,8 +206,8 @@ fn simulation(
     sweep.args(["--stop-at-first", "--json", "--seeds", &most]).args(world);
     let swept = json(&mut sweep)?;
     let Some(first) = swept["failed"].get(0) else { return Ok(None) };
-    let seeds = first["seed"].as_u64().context("a seed is a number")? + 1;
-    // The first that was looked at comes first; a bug may break several.
+    let seeds = first["seed"].as_u64().context("missing seed in the output")? + 1;
+    // A bug may violate several properties; they are listed in the order checked.
     let also = first["also"].as_array().into_iter().flatten();
     let all = [&first["property"]].into_iter().chain(also).filter_map(Value::as_str);
     let failed = all.collect::<Vec<_>>().join(", ");
@@ -220,14 +220,14 @@ fn simulation(
     Ok(Some(Found { failed, model, effort, seeds, seconds, shrunk, replay }))
 }
 
-/// Makes the scenario of a seed that fails as small as it can be.
+/// Shrinks the scenario of a failing seed.
 fn shrink(mut command: Command, seed: u64, world: [&str; 2], file: &Path) -> Result<Shrunk> {
     let started = Instant::now();
     let (seed, budget) = (seed.to_string(), SHRINK_FOR_S.to_string());
     command.args(["shrink", "--json", "--seed", &seed, "--budget", &budget]);
     command.args(world).arg("--save").arg(file);
     let small = json(&mut command)?;
-    let count = |of: &str| small[of].as_u64().with_context(|| format!("a number of {of}"));
+    let count = |of: &str| small[of].as_u64().with_context(|| format!("missing count of {of}"));
     let (operations, faults) = (count("operations")?, count("faults")? + count("changes")?);
     Ok(Shrunk { operations, faults, seconds: started.elapsed().as_secs_f64() })
 }
@@ -241,18 +241,20 @@ fn model(planted: Planted<'_>, names: &[String], doing: Doing<'_>) -> Result<Opt
     let Some(failing) = failing(&explored)? else { return Ok(None) };
     let seconds = started.elapsed().as_secs_f64();
     let property = failing["violated"][0].as_str().unwrap_or("?");
-    let name = failing["model"].as_str().context("a model has a name")?.to_string();
+    let name = failing["model"].as_str().context("missing model name")?.to_string();
     doing("looking for the shortest path");
     let paths = planted.tree.join("../paths");
     if paths.exists() {
         fs::remove_dir_all(&paths).with_context(|| paths.display().to_string())?;
     }
-    // Only now: to write all paths of those models that hold would take as long as they do.
+    // A second run, for this model only: writing the paths of the passing models would take as long as checking them.
     let written = explore(planted, &program, std::slice::from_ref(&name), Some(&paths))?;
-    let path = &self::failing(&written)?.context("it fails once more")?["paths"][0];
+    let path = &self::failing(&written)?.context("the failure did not recur")?["paths"][0];
     let replay = match path["file"].as_str() {
         Some(file) => Replay::As(replay(planted.program(&built.join("sim")), &paths.join(file))?),
-        None => Replay::Impossible(path["no_file"].as_str().context("a reason")?.to_string()),
+        None => Replay::Impossible(
+            path["no_file"].as_str().context("missing no_file reason")?.to_string(),
+        ),
     };
     let (states, steps) = (&failing["states"], &path["steps"]);
     Ok(Some(Found {
@@ -266,7 +268,7 @@ fn model(planted: Planted<'_>, names: &[String], doing: Doing<'_>) -> Result<Opt
     }))
 }
 
-/// Explores models, until one fails.
+/// Explores models until one fails.
 fn explore(
     planted: Planted<'_>,
     program: &Path,
@@ -281,25 +283,25 @@ fn explore(
     json(command.args(names))
 }
 
-/// The model that fails, if one does.
+/// Returns the failing model, if any.
 fn failing(explored: &Value) -> Result<Option<&Value>> {
-    let models = explored["models"].as_array().context("models are a list")?;
+    let models = explored["models"].as_array().context("missing list of models")?;
     Ok(models.iter().find(|model| model["violated"].get(0).is_some()))
 }
 
-/// The properties of a promise that has more to say: "P3, P4: quorum reads see …".
+/// Extracts the property ids from a model invariant's name, such as "P3, P4: quorum reads see …".
 fn short(property: &str) -> &str {
     property.split_once(':').map_or(property, |(short, _)| short)
 }
 
-/// What the simulation says to a path that the model wrote.
+/// Replays a model's counterexample in the simulation, and returns the violated property.
 fn replay(mut sim: Command, path: &Path) -> Result<String> {
     let told = json(sim.args(["replay", "--json"]).arg(path))?;
     let property = told["violation"]["property"].as_str();
     Ok(property.unwrap_or("nothing violated").to_string())
 }
 
-/// All interleavings of the tests that the patch names: some of the others take minutes.
+/// Runs only the loom tests that the patch names, because some of the others take minutes.
 fn loom(planted: Planted<'_>, may_fail: &[String], doing: Doing<'_>) -> Result<Option<Found>> {
     let package = ["-p", "kv", "--no-default-features", "--test", "interleavings"];
     tests(planted, LOOM, "target-loom", &package, may_fail, doing)
@@ -315,7 +317,7 @@ fn unit(planted: Planted<'_>, may_fail: &[String], doing: Doing<'_>) -> Result<O
     tests(planted, MADSIM, "target", &package, may_fail, doing)
 }
 
-/// Runs the tests that may fail.
+/// Runs the tests named in `may_fail`.
 fn tests(
     planted: Planted<'_>,
     flags: &str,
@@ -328,27 +330,27 @@ fn tests(
     ensure!(!names.is_empty(), "the patch names no test");
     let tested = test(planted, flags, folder, package, &names, doing)?;
     for name in names {
-        // A test that is gone finds nothing, and would be missed by nobody.
+        // Otherwise a renamed or deleted test would go unnoticed.
         let is_there = tested.begun.iter().any(|begun| begun == name) || tested.found.is_some();
-        ensure!(is_there, "there is no test {name}");
+        ensure!(is_there, "unknown test {name}");
     }
     Ok(tested.found)
 }
 
-/// What may fail and is a test, not a property: tests are sentences.
+/// Returns the entries of `may_fail` that are tests. Unlike property names, test names contain underscores.
 fn named_tests(may_fail: &[String]) -> impl Iterator<Item = &str> {
     may_fail.iter().map(String::as_str).filter(|name| name.contains('_'))
 }
 
-/// What came of tests.
+/// The result of a test run.
 struct Tested {
-    /// Those that began, by their last names.
+    /// The tests that started, without their module paths.
     begun: Vec<String>,
-    /// The first that failed.
+    /// The first failure.
     found: Option<Found>,
 }
 
-/// Runs the tests whose names have one of these parts, until one fails.
+/// Runs the tests that match any of `names`, and reports the first that fails.
 fn test(
     planted: Planted<'_>,
     flags: &str,
@@ -363,12 +365,13 @@ fn test(
         command.args(args);
         command
     };
-    succeeds(command().arg("--no-run").output().context("cargo cannot be run")?)?;
+    succeeds(command().arg("--no-run").output().context("cannot run cargo")?)?;
     doing("running");
     let started = Instant::now();
-    // Each name is printed before its test runs, so that one which ends the process is known, too.
+    // With these options each name is printed before its test runs, which also identifies a test that aborts the
+    // process.
     let listed = ["--", "--test-threads=1", "--format=pretty", "--nocapture"];
-    let done = command().args(listed).args(names).output().context("cargo cannot be run")?;
+    let done = command().args(listed).args(names).output().context("cannot run cargo")?;
     let begun = begun(&String::from_utf8_lossy(&done.stdout));
     if done.status.success() {
         return Ok(Tested { begun, found: None });
@@ -383,13 +386,13 @@ fn test(
     Ok(Tested { begun, found: Some(found) })
 }
 
-/// The tests that began, until the first that failed, or that ended the process.
+/// Returns the tests that started, up to the first that failed or aborted the process.
 fn begun(said: &str) -> Vec<String> {
     let mut begun: Vec<&str> = Vec::new();
     for line in said.lines() {
         let name = line.strip_prefix("test ").and_then(|rest| rest.split_once(" ... "));
         begun.extend(name.map(|(name, _)| name));
-        // What a test prints comes between its name and its result.
+        // A test's own output comes between its name and its result.
         if line == "FAILED" || line.ends_with(" ... FAILED") {
             break;
         }

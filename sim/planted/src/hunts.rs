@@ -1,4 +1,4 @@
-//! Whether a search that learns finds bugs sooner than plain seeds do, on the planted bugs that these need many tries for.
+//! A benchmark of coverage-guided search (hunts) against plain seeds, on planted bugs that take many seeds to find.
 
 use std::process::Command;
 
@@ -13,57 +13,62 @@ use crate::{
     patch::{Bug, Kind},
 };
 
-/// Each sweep has seeds of its own: those of the others are far away.
+/// The distance between the first seeds of consecutive trials, so that their ranges do not overlap.
 const APART: u64 = 1_000_000;
 
-/// A focused scenario is several times shorter than a plain one: so many take about as long as all plain seeds.
+/// The run budget for focused scenarios. They are several times shorter, so this takes about as long as the plain
+/// seeds.
 const MOST_FOCUSED: u64 = 6 * MOST_SEEDS;
 
-/// The searches of one kind for a bug.
+/// The trials of one search strategy on one bug.
 #[derive(Default, Serialize)]
 struct Searches {
-    /// CPU seconds until each one found the bug, or gave up.
+    /// The CPU seconds of each trial, until it found the bug or exhausted its budget.
     seconds: Vec<f64>,
-    /// How many found it.
+    /// The number of trials that found the bug.
     found: usize,
 }
 
 impl Searches {
-    /// One more search, for something that the bug may break.
+    /// Runs one more trial. Fails if it finds a violation that is not in `may_fail`.
     fn add(&mut self, mut sim: Command, args: &[&str], may_fail: &[String]) -> Result<()> {
         let said = engine::json(sim.args(args).arg("--json"))?;
         let failed = said["failed"].get(0).unwrap_or(&said["failed"]);
         if let Some(property) = failed["property"].as_str() {
-            // A run may violate several.
+            // A run may violate several properties.
             let also = || failed["also"].as_array().into_iter().flatten();
             let may = may_fail.iter().any(|may| may == property || also().any(|it| it == may));
-            ensure!(may, "{property} fails with {}: that is not the bug", args.join(" "));
+            ensure!(
+                may,
+                "{property} fails with {}, which the patch does not expect",
+                args.join(" ")
+            );
             self.found += 1;
         }
-        self.seconds.push(said["cpu_seconds"].as_f64().context("CPU seconds are a number")?);
+        self.seconds.push(said["cpu_seconds"].as_f64().context("missing cpu_seconds")?);
         Ok(())
     }
 
     fn words(&self) -> String {
         match self.seconds.len() - self.found {
             0 => format!("{:.2} s", median(&self.seconds)),
-            missed => format!("{:.2} s ({missed} gave up)", median(&self.seconds)),
+            missed => format!("{:.2} s ({missed} missed)", median(&self.seconds)),
         }
     }
 }
 
-/// What it takes to find a bug.
+/// The cost of finding one bug with each strategy.
 #[derive(Default, Serialize)]
 struct Needed {
     id: String,
     plain: Searches,
-    /// Seeds of the scenarios that hunts begin with: what hunts gain beyond these, they gain by breeding.
+    /// Sweeps of the scenarios that hunts start from. Any further gain of hunts is due to mutation.
     focused: Searches,
     hunt: Searches,
 }
 
 impl Needed {
-    /// How many times as long plain seeds need, by the medians. Zero where most hunts gave up.
+    /// Returns the speedup of hunts over plain seeds, by median CPU time. Zero if most hunts missed the bug.
     fn ratio(&self) -> f64 {
         if 2 * self.hunt.found < self.hunt.seconds.len() {
             return 0.0;
@@ -75,19 +80,19 @@ impl Needed {
         let [plain, focused, hunt] = [&self.plain, &self.focused, &self.hunt].map(Searches::words);
         let (id, ratio) = (&self.id, self.ratio());
         format!(
-            "{id}: plain seeds {plain}, focused seeds {focused}, hunts {hunt}: {ratio:.2} times sooner"
+            "{id}: plain seeds {plain}, focused seeds {focused}, hunts {hunt}: {ratio:.2} times faster"
         )
     }
 }
 
-/// The middle one, or the lower of two.
+/// Returns the lower median.
 fn median(all: &[f64]) -> f64 {
     let mut all = all.to_vec();
     all.sort_by(f64::total_cmp);
     all.get(all.len().saturating_sub(1) / 2).copied().unwrap_or(0.0)
 }
 
-/// Lets each search look for each bug, so many times. A search that does not find it counts with all that it ran.
+/// Runs `times` trials of each strategy on each bug. A trial that misses the bug counts with its full time.
 pub fn compare(
     nursery: &Nursery<'_>,
     bugs: &[Bug],
@@ -127,7 +132,7 @@ pub fn compare(
         }
         all.push(needed);
     }
-    ensure!(!all.is_empty(), "none of these bugs is for the simulation");
+    ensure!(!all.is_empty(), "none of these bugs uses the simulation engine");
     let middle = median(&all.iter().map(Needed::ratio).collect::<Vec<_>>());
     if as_json {
         let each = all.iter().map(|needed| {
@@ -138,9 +143,7 @@ pub fn compare(
         let each: Vec<Value> = each.collect();
         return Ok(text::print(&format!("{:#}", json!({ "bugs": each, "ratio": middle })))?);
     }
-    Ok(text::print(&format!(
-        "hunts find them {middle:.2} times sooner in CPU time, in the median"
-    ))?)
+    Ok(text::print(&format!("hunts find them {middle:.2} times faster (median CPU time)"))?)
 }
 
 #[cfg(test)]
@@ -152,10 +155,10 @@ mod tests {
         let of = |seconds: &[f64], found| Searches { seconds: seconds.to_vec(), found };
         let (plain, focused, hunt) = (of(&[9.0, 1.0, 6.0], 2), of(&[4.0], 1), of(&[2.0, 3.0], 2));
         let mut needed = Needed { id: "a".into(), plain, focused, hunt };
-        let line = "a: plain seeds 6.00 s (1 gave up), focused seeds 4.00 s, hunts 2.00 s: 3.00 times sooner";
+        let line = "a: plain seeds 6.00 s (1 missed), focused seeds 4.00 s, hunts 2.00 s: 3.00 times faster";
         assert_eq!(needed.line(), line);
         needed.hunt.found = 0;
-        assert!(needed.line().ends_with("(2 gave up): 0.00 times sooner"));
+        assert!(needed.line().ends_with("(2 missed): 0.00 times faster"));
         assert!(median(&[]).abs() < f64::EPSILON);
     }
 }

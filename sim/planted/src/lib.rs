@@ -1,5 +1,6 @@
-//! Planted bugs: real mistakes of others, as patches of our code. Each is planted in a copy of the tree, and each engine
-//! that must find it looks for it: after it found nothing in the copy without any.
+//! Planted bugs: real mistakes from other stores and from this one, as patches to this code. Each is applied to a copy
+//! of the source tree, where every engine that its patch names must find it. A control run first checks that the
+//! engines find nothing in the unpatched copy.
 
 mod bug_trees;
 mod cache;
@@ -25,19 +26,19 @@ use self::{
     tree::root,
 };
 
-/// How often the clock beside the progress bar moves.
+/// Refresh interval of the progress bar.
 const TICK: Duration = Duration::from_millis(200);
 
-/// Plants all bugs, or some, after a look at the tree without any. True when each was found, and soon. With `hunts`,
-/// guided searches are compared with plain seeds instead, that often. What was found in the same tree before is not
-/// looked for again, unless `anew` asks for it.
+/// Plants the bugs in `only`, or all if it is empty, after a control run. Returns whether each was found within the
+/// seed budget. With `hunts`, compares coverage-guided search with plain seeds instead, over that many trials. Cached
+/// results for the same tree are reused unless `no_cache` is set.
 pub fn command(only: &[String], hunts: Option<u32>, anew: bool, json: bool) -> Result<bool> {
     let root = root()?;
     let all = patch::read(&root.join("sim/bugs"))?;
     let known: Vec<String> = all.iter().map(|bug| bug.id.clone()).collect();
     let bugs = chosen(all, only)?;
     let tree = root.join("target/bugs/tree");
-    // All patches are tried before any is built: one that no longer applies is an error at once.
+    // Try all patches before building any, so that a stale one fails immediately.
     for bug in &bugs {
         if let Kind::Patch(patch, _) = &bug.kind {
             patch::patched(&root, patch).with_context(|| format!("the patch of {}", bug.id))?;
@@ -45,8 +46,8 @@ pub fn command(only: &[String], hunts: Option<u32>, anew: bool, json: bool) -> R
     }
     let bar = if json { ProgressBar::hidden() } else { ProgressBar::new(bugs.len() as u64) };
     let style = "{elapsed_precise} {spinner} {pos}/{len} {wide_bar} {msg}";
-    bar.set_style(ProgressStyle::with_template(style).context("the progress bar's template")?);
-    // A build takes a minute: the clock goes on meanwhile.
+    bar.set_style(ProgressStyle::with_template(style).context("invalid progress bar template")?);
+    // A build takes a minute; keep the elapsed time moving meanwhile.
     bar.enable_steady_tick(TICK);
     if let Some(times) = hunts {
         let nursery = Nursery::new(&root, &tree, &bugs, |doing| bar.set_message(doing))?;
@@ -56,7 +57,7 @@ pub fn command(only: &[String], hunts: Option<u32>, anew: bool, json: bool) -> R
     let mut kept = Kept::read(&root, root.join("target/bugs/kept.json"), anew)?;
     let planted = bugs.iter().filter(|bug| kept.found(bug).is_some()).count();
     if planted > 0 {
-        let what = "bugs were planted in this very tree before: --anew asks again";
+        let what = "bugs have cached results for this tree; --no-cache runs them again";
         text::tell(&format!("{planted} {what}"));
     }
     let nursery = Nursery::new(&root, &tree, &bugs, |doing| bar.set_message(doing))?;
@@ -64,12 +65,12 @@ pub fn command(only: &[String], hunts: Option<u32>, anew: bool, json: bool) -> R
     let page = root.join("docs/reports/bugs.md");
     let before = fs::read_to_string(&page).unwrap_or_default();
     let mut fates = Vec::new();
-    // Those with a tree of their own come last: a build that serves many is made once.
+    // Bugs that need their own tree go last, so that the shared tree is built only once.
     let mut bugs = bugs;
     bugs.sort_by_key(|bug| !nursery.combined.numbers.contains_key(&bug.id));
     for bug in bugs {
         let fate = plant(&nursery, bug, &mut kept, |doing| bar.set_message(doing))?;
-        // Each takes a build: whoever waits sees them come in, on a terminal or not.
+        // Bugs are slow to test, so report each one as it finishes, even without a terminal.
         bar.suspend(|| text::tell(&report::line(&fate)));
         fates.push(fate);
         let text = report::page(&before, &fates, &known);
@@ -87,8 +88,8 @@ pub fn command(only: &[String], hunts: Option<u32>, anew: bool, json: bool) -> R
     Ok(report::verdict(&fates, are_all).0)
 }
 
-/// Whether the tree compiles with each of these bugs, or of all. A patch may still apply after the code that it calls has
-/// changed.
+/// Returns whether the tree compiles with each bug in `only`, or with every bug if it is empty. A patch may still apply
+/// after the code that it calls has changed.
 ///
 /// # Errors
 ///
@@ -114,13 +115,13 @@ pub fn check(only: &[String]) -> Result<bool> {
     text::print(match all_compile {
         true => "verdict: all patches compile",
         false => {
-            "verdict: a patch does not compile; find the line of the error in sim/bugs, and mend it there"
+            "verdict: a patch does not compile; find the failing line in sim/bugs and fix it there"
         }
     })?;
     Ok(all_compile)
 }
 
-/// The bugs that are named, by their numbers or names; all, where none is.
+/// Selects the bugs in `only`, by number or name, or all if it is empty.
 fn chosen(mut bugs: Vec<Bug>, only: &[String]) -> Result<Vec<Bug>> {
     let number = |id: &str| id.split('-').next()?.parse::<u32>().ok();
     let is_it = |bug: &Bug, one: &String| match one.parse() {
@@ -129,17 +130,14 @@ fn chosen(mut bugs: Vec<Bug>, only: &[String]) -> Result<Vec<Bug>> {
     };
     for one in only {
         let known = bugs.iter().map(|bug| bug.id.as_str()).collect::<Vec<_>>().join(", ");
-        ensure!(
-            bugs.iter().any(|bug| is_it(bug, one)),
-            "there is no bug {one:?}; there are {known}"
-        );
+        ensure!(bugs.iter().any(|bug| is_it(bug, one)), "unknown bug {one:?}; known bugs: {known}");
     }
     bugs.retain(|bug| only.is_empty() || only.iter().any(|one| is_it(bug, one)));
     Ok(bugs)
 }
 
-/// Lets each engine that will be asked search the tree without a bug, over the same seeds: where something
-/// fails there, it says nothing of the bugs that it fails with one.
+/// The control run: runs each required engine on the unpatched tree, with the same seeds. If an engine fails there, its
+/// failures with a planted bug prove nothing.
 fn control(
     nursery: &Nursery<'_>,
     bugs: &[Bug],
@@ -172,14 +170,14 @@ fn control(
         let found = found.with_context(|| format!("{}, with nothing planted", engine.name()))?;
         if let Some(found) = found {
             let (name, what, effort) = (engine.name(), found.what(), found.effort);
-            bail!("{name}: {what} fails after {effort} with no bug planted: it cannot judge any");
+            bail!("{name}: {what} fails after {effort} with no bug planted; fix that first");
         }
         kept.clean(search)?;
     }
     Ok(asked)
 }
 
-/// The models in which any of these bugs is looked for; none stands for all.
+/// Returns the models that any of these bugs needs. Empty means all.
 fn models(bugs: &[Bug]) -> Vec<String> {
     let asking = bugs.iter().filter(|bug| match &bug.kind {
         Kind::Patch(_, engines) => engines.contains(&Engine::Model),
@@ -246,7 +244,7 @@ mod tests {
         assert_eq!(ids(&[]).unwrap().len(), all().len());
     }
 
-    /// Each other one costs a build.
+    /// Every patch outside the shared tree costs a build.
     #[test]
     fn most_patches_share_a_tree() {
         let root = root().unwrap();

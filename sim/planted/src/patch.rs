@@ -1,17 +1,16 @@
-//! The bugs on disk: patches, their headers, and the tree with one of them applied.
+//! Bug files: parsing their headers and applying their patches.
 //!
-//! A patch begins with lines `# name: …`:
+//! A `.patch` file starts with header lines of the form `# name: …`:
 //!
-//! - `title`, `source`: what it does, and where it was seen,
-//! - `engine`: who must find it, all of these,
-//! - `may fail`: the properties, promises of models and tests that it may break, as the engines name them.
-//!   Where anything else fails, the bug is not found: the engine may have seen something else. The engine
-//!   `unit` runs the tests that are named here, and no others,
-//! - `models`: those that are explored, where not all are: the smallest one that sees the bug may have a path
-//!   that the simulation cannot take, while another one has one that it can,
-//! - `no replay`: why the simulation cannot take the model's path, where it cannot.
+//! - `title`, `source`: what the bug does, and where it was seen.
+//! - `engine`: the engines that must each find it.
+//! - `may fail`: the properties, model invariants and tests that it may break, as the engines name them. Any other
+//!   failure may be unrelated, and does not count as finding the bug. The `unit` engine runs only the tests named here.
+//! - `models`: the models to explore, if not all. The smallest model that finds the bug may have a counterexample that
+//!   the simulation cannot replay, while a larger one has one that it can.
+//! - `no replay`: why the simulation cannot replay the model's counterexample, if it cannot.
 //!
-//! An `.absent` has `title`, `source`, and `why` the design leaves no room for the bug.
+//! An `.absent` file has `title`, `source`, and `why` the design rules the bug out.
 
 use std::{fs, path::Path};
 
@@ -21,32 +20,32 @@ use super::{engine::Engine, tree};
 
 /// A bug to plant.
 pub struct Bug {
-    /// Its name: the number in the list of bugs, and a few words.
+    /// The file stem: a number and a few words.
     pub id: String,
-    /// What it does.
+    /// What the bug does.
     pub title: String,
-    /// Where it was seen.
+    /// Where the bug was seen.
     pub source: String,
-    /// The patch, and who must find it; or why there is none.
+    /// The patch and its engines, or the reason why there is no patch.
     pub kind: Kind,
-    /// The properties, promises of models and tests that it may break.
+    /// The properties, model invariants and tests that the bug may break.
     pub may_fail: Vec<String>,
-    /// The models that are explored; none stands for all.
+    /// The models to explore. Empty means all.
     pub models: Vec<String>,
-    /// Why the path of the model that finds it is not replayed, where that is known.
+    /// Why the model's counterexample cannot be replayed, if the patch declares that.
     pub no_replay: Option<String>,
 }
 
-/// What is to be planted.
+/// Whether a bug can be planted.
 #[derive(Debug)]
 pub enum Kind {
-    /// A patch, and the engines each of which must find it.
+    /// A patch, and the engines that must each find it.
     Patch(String, Vec<Engine>),
-    /// The design leaves no room for it: why.
+    /// The design rules the bug out, for this reason.
     NoRoom(String),
 }
 
-/// Reads the bugs of a folder, by name: `ID.patch`, or `ID.absent` with the reason.
+/// Reads the `ID.patch` and `ID.absent` files of a directory, sorted by id.
 pub fn read(folder: &Path) -> Result<Vec<Bug>> {
     let mut bugs = Vec::new();
     for entry in fs::read_dir(folder).with_context(|| folder.display().to_string())? {
@@ -58,7 +57,7 @@ pub fn read(folder: &Path) -> Result<Vec<Bug>> {
             line.map(str::to_string)
         };
         let header =
-            |name: &str| line(name).with_context(|| format!("{id} has no line `# {name}: …`"));
+            |name: &str| line(name).with_context(|| format!("{id} lacks the header `# {name}: …`"));
         let no_replay = line("no replay");
         let listed = |line: String| line.split(", ").map(str::to_string).collect();
         let models = line("models").map(listed).unwrap_or_default();
@@ -87,24 +86,24 @@ fn engines(listed: &str, id: &str) -> Result<Vec<Engine>> {
     let parsed = |name: &str| {
         let name = name.trim();
         Engine::of_name(name).with_context(|| {
-            format!("{id}: there is no engine {name:?}; there are {}", Engine::names())
+            format!("{id}: unknown engine {name:?}; known engines: {}", Engine::names())
         })
     };
     listed.split(',').map(parsed).collect()
 }
 
-/// The files that a patch changes, as they are after it.
+/// Applies a patch in memory, and returns the path and new contents of each file that it changes.
 pub fn patched(root: &Path, patch: &str) -> Result<Vec<(String, String)>> {
     let mut files = Vec::new();
     for part in split_by_file(patch) {
-        let diff = diffy::Patch::from_str(&part).context("it cannot be read")?;
-        let name = diff.modified().context("it names no file")?;
+        let diff = diffy::Patch::from_str(&part).context("cannot parse the patch")?;
+        let name = diff.modified().context("the patch names no file")?;
         let name = name.strip_prefix("b/").unwrap_or(name).to_string();
         let before = fs::read_to_string(root.join(&name)).with_context(|| name.clone())?;
         let after = diffy::apply(&before, &diff).with_context(|| format!("{name} has changed"))?;
         files.push((name, after));
     }
-    ensure!(!files.is_empty(), "it changes nothing");
+    ensure!(!files.is_empty(), "the patch is empty");
     Ok(files)
 }
 
@@ -122,7 +121,7 @@ fn split_by_file(patch: &str) -> Vec<String> {
     parts
 }
 
-/// Makes the tree that of the workspace, with a patch applied.
+/// Syncs `tree` with the workspace and applies a patch to it.
 pub fn apply(root: &Path, tree: &Path, patch: &str) -> Result<()> {
     tree::lay(root, tree, &patched(root, patch)?)
 }

@@ -1,4 +1,4 @@
-//! What people and programs are shown of the planted bugs.
+//! Reports on planted bugs: the terminal table, the Markdown page and JSON.
 
 use comfy_table::{ContentArrangement, Table, presets::UTF8_BORDERS_ONLY};
 use harness::text::count;
@@ -6,40 +6,39 @@ use serde_json::{Value, json};
 
 use super::engine::{Engine, Found, MOST_SEEDS, Replay, Shrunk};
 
-/// Half of the bugs that the simulation has to find may take it no more seeds than this: a simulation that
-/// needs more has become blunt.
+/// The maximum median number of seeds that the simulation may need per bug. More means that it has lost sensitivity.
 const MOST_MEDIAN_SEEDS: u64 = 20;
 
-/// A table that is narrower has no room for where a bug was seen.
+/// The minimum terminal width for the "seen in" column.
 const WIDE: usize = 120;
 
-/// How a bug fared.
+/// The result for one bug.
 pub struct Fate {
-    /// The bug's name.
+    /// The bug's id.
     pub id: String,
-    /// What it does.
+    /// What the bug does.
     pub title: String,
-    /// Where it was seen.
+    /// Where the bug was seen.
     pub source: String,
-    /// What came of it.
+    /// The engines' results.
     pub came: Came,
-    /// The properties, promises of models and tests that it may break.
+    /// The properties, model invariants and tests that the bug may break.
     pub may_fail: Vec<String>,
-    /// Why the path of the model that finds it is not replayed, where that is known.
+    /// Why the model's counterexample cannot be replayed, if the patch declares that.
     pub no_replay: Option<String>,
 }
 
-/// What came of a bug.
+/// The outcome of testing a bug.
 pub enum Came {
-    /// What each engine said that must find it. None: nothing.
+    /// The finding of each required engine, or `None` if it found nothing.
     Of(Vec<(Engine, Option<Found>)>),
-    /// The design leaves no room for it: why.
+    /// The design rules the bug out, for this reason.
     NoRoom(String),
 }
 
 impl Fate {
-    /// Whether each engine that must find the bug did, and the paths that the model wrote replay, unless the
-    /// patch says why they cannot.
+    /// Returns whether every required engine found the bug, and the model's counterexample replays unless the patch
+    /// declares that it cannot.
     pub fn is_found(&self) -> bool {
         match &self.came {
             Came::Of(all) => {
@@ -52,12 +51,13 @@ impl Fate {
         }
     }
 
-    /// Whether what failed is what the bug may break.
+    /// Returns whether the failure is one that the bug is expected to cause.
     fn counts(&self, found: &Found) -> bool {
         found.is_among(&self.may_fail)
     }
 
-    /// What an engine found of it, if that was asked: nothing, where something else failed.
+    /// Returns an engine's finding: `None` if the engine did not run, and `Some(None)` if it found nothing or something
+    /// else.
     fn of(&self, wanted: Engine) -> Option<Option<&Found>> {
         match &self.came {
             Came::Of(all) => {
@@ -69,22 +69,23 @@ impl Fate {
     }
 }
 
-/// The middle of the numbers of seeds that were needed.
+/// Returns the median number of seeds needed.
 fn median(fates: &[Fate]) -> Option<u64> {
     median_of(fates, |found| found.seeds)
 }
 
-/// The middle of what the simulation says of the bugs that it found.
+/// Returns the median of a metric over the bugs that the simulation found.
 fn median_of(fates: &[Fate], number: impl Fn(&Found) -> Option<u64>) -> Option<u64> {
     let found = fates.iter().filter_map(|fate| fate.of(Engine::Simulation)?);
     let mut all: Vec<u64> = found.filter_map(number).collect();
     all.sort_unstable();
-    // Of an even number of them, what lies between the two in the middle.
+    // For an even count, use the midpoint of the two middle values.
     let (low, high) = (all.get(all.len().checked_sub(1)? / 2)?, all.get(all.len() / 2)?);
     Some(low.midpoint(*high))
 }
 
-/// Whether every bug was found, and, where all were planted, soon enough; and that as a sentence.
+/// Returns whether every bug was found and, in a full run, within the median seed budget; and a sentence that states
+/// it.
 pub fn verdict(fates: &[Fate], are_all: bool) -> (bool, String) {
     let lost: Vec<&str> =
         fates.iter().filter(|fate| !fate.is_found()).map(|fate| fate.id.as_str()).collect();
@@ -93,18 +94,18 @@ pub fn verdict(fates: &[Fate], are_all: bool) -> (bool, String) {
         Some(median) if are_all && median > MOST_MEDIAN_SEEDS => (
             false,
             format!(
-                "all were found, but the simulation needed too long: a median of {median} seeds, \
-                 and no more than {MOST_MEDIAN_SEEDS} are allowed"
+                "all were found, but the simulation needed a median of {median} seeds; \
+                 the limit is {MOST_MEDIAN_SEEDS}"
             ),
         ),
         _ => (true, "all were found".into()),
     }
 }
 
-/// One bug in one line, as it comes in.
+/// Formats the progress line for one bug.
 pub fn line(fate: &Fate) -> String {
     let came = match &fate.came {
-        Came::NoRoom(_) => "no room".to_string(),
+        Came::NoRoom(_) => "impossible by design".to_string(),
         Came::Of(all) => {
             let each = all.iter().map(|(engine, found)| match found {
                 Some(found) => {
@@ -118,16 +119,16 @@ pub fn line(fate: &Fate) -> String {
     format!("{}: {came}", fate.id)
 }
 
-/// What failed, and whether that is the bug.
+/// Describes a failure, and flags it if the bug is not expected to cause it.
 fn what(fate: &Fate, found: &Found) -> String {
     let what = found.what();
     match fate.counts(found) {
         true => what,
-        false => format!("NOT FOUND, for {what} is not among {}", fate.may_fail.join(", ")),
+        false => format!("NOT FOUND: {what} is not among {}", fate.may_fail.join(", ")),
     }
 }
 
-/// For people: a row for each bug and engine, and a line for each engine.
+/// Formats the terminal table: a row per bug and engine, then a summary per engine.
 pub fn table(fates: &[Fate], are_all: bool, width: usize) -> String {
     let is_wide = width >= WIDE;
     let mut table = Table::new();
@@ -148,7 +149,9 @@ pub fn table(fates: &[Fate], are_all: bool, width: usize) -> String {
             table.add_row(cells(vec![id, title, source, engine.into(), what, effort, seconds]));
         };
         match &fate.came {
-            Came::NoRoom(why) => row("-", format!("no room: {why}"), "-".into(), "-".into()),
+            Came::NoRoom(why) => {
+                row("-", format!("impossible by design: {why}"), "-".into(), "-".into())
+            }
             Came::Of(all) => {
                 for (engine, found) in all {
                     let Some(found) = found else {
@@ -168,7 +171,7 @@ pub fn table(fates: &[Fate], are_all: bool, width: usize) -> String {
     text + "\nverdict: " + &verdict(fates, are_all).1
 }
 
-/// What else came of it: how small it is, or how the simulation replays a model's path.
+/// Describes the shrunk scenario, or the replay of the model's counterexample.
 fn more(found: &Found, known: Option<&str>) -> String {
     let shrunk = found.shrunk.as_ref().map(|shrunk| format!("; shrunk to {}", size(shrunk)));
     shrunk.unwrap_or_default() + &replay(found, known)
@@ -200,19 +203,19 @@ fn engine_line(fates: &[Fate], engine: Engine) -> Option<String> {
     let mut line = format!("\n{}: {found} of {} found", engine.name(), asked.len());
     if let (Engine::Simulation, Some(median)) = (engine, median(fates)) {
         line += &format!(
-            "; median of seeds {median}, which may be {MOST_MEDIAN_SEEDS}; none may need more than {MOST_SEEDS}"
+            "; median seeds {median} (limit {MOST_MEDIAN_SEEDS}, and {MOST_SEEDS} per bug)"
         );
         let shrunk = |number: fn(&Shrunk) -> u64| {
             median_of(fates, |found| found.shrunk.as_ref().map(number)).unwrap_or(0)
         };
         let (operations, faults) = (shrunk(|s| s.operations), shrunk(|s| s.faults));
-        line += &format!("; shrunk in the median to {}", sizes(operations, faults));
+        line += &format!("; median shrunk size {}", sizes(operations, faults));
     }
     Some(line)
 }
 
-/// For readers of the project: a page with a row for each bug and engine. The rows of bugs that were not planted this
-/// time stay as they were; those of bugs that are no more go.
+/// Renders `docs/reports/bugs.md`, with a row per bug and engine. Rows of bugs that were not run are copied from
+/// `before`, unless the bug no longer exists.
 pub fn page(before: &str, fates: &[Fate], known: &[String]) -> String {
     let mut page = String::from(
         "# Planted bugs\n\n\
@@ -250,22 +253,22 @@ fn rows_of(fate: &Fate) -> Vec<String> {
         row(format!("{name} | {what} | {after} | {:.1} | {shrunk}", found.seconds))
     };
     match &fate.came {
-        Came::NoRoom(why) => vec![row(format!("no room: {} | | | | ", cell(why)))],
+        Came::NoRoom(why) => vec![row(format!("impossible by design: {} | | | | ", cell(why)))],
         Came::Of(all) => all.iter().map(of_engine).collect(),
     }
 }
 
-/// Whether a line of the page is about a bug.
+/// Returns whether a line of the page is a bug's row.
 fn is_row(line: &str) -> bool {
     line.starts_with("| ") && !line.starts_with("| bug |") && !line.starts_with("| --- |")
 }
 
-/// The cells of a row.
+/// Splits a row into its cells.
 fn cells(row: &str) -> Vec<&str> {
     row.trim_start_matches("| ").trim_end_matches('|').split(" | ").map(str::trim).collect()
 }
 
-/// What an engine found, by the rows of the page.
+/// Summarizes an engine's results from the rows of the page.
 fn summary(rows: &[String], engine: Engine) -> Option<String> {
     let ours: Vec<Vec<&str>> = rows
         .iter()
@@ -290,12 +293,12 @@ fn summary(rows: &[String], engine: Engine) -> Option<String> {
         (numbers(5, 0), numbers(7, 0), numbers(7, 1))
     {
         let sizes = sizes(operations, faults);
-        line += &format!("; median of seeds {seeds}; shrunk in the median to {sizes}");
+        line += &format!("; median seeds {seeds}; median shrunk size {sizes}");
     }
     Some(line + "\n")
 }
 
-/// For programs.
+/// Returns the report as JSON.
 pub fn json(fates: &[Fate], control: &[Engine], are_all: bool) -> Value {
     let bugs: Vec<Value> = fates.iter().map(fate_json).collect();
     let control: Vec<&str> = control.iter().map(|engine| engine.name()).collect();
@@ -359,7 +362,7 @@ mod tests {
         let fates = [fate("P3", 4), fate("P0", 1)];
         assert!(fates[0].is_found() && !fates[1].is_found());
         assert_eq!(line(&fates[0]), "one: simulation: P3 after 4 seeds");
-        assert!(line(&fates[1]).contains("NOT FOUND, for P0 is not among P3"));
+        assert!(line(&fates[1]).contains("NOT FOUND: P0 is not among P3"));
         assert_eq!(median(&fates), Some(4));
         assert_eq!(verdict(&fates, true), (false, "not found: one".into()));
         let json = json(&fates, &[Engine::Simulation], true);
@@ -375,11 +378,11 @@ mod tests {
         let first = page("", &both, &known);
         assert!(first.contains("| two | a mistake | our own | simulation | P3 | 8 seeds | 0.0 |"));
         assert!(first.ends_with(
-            "\nsimulation: 2 of 2 found; median of seeds 4; shrunk in the median to 2 operations, 1 fault\n"
+            "\nsimulation: 2 of 2 found; median seeds 4; median shrunk size 2 operations, 1 fault\n"
         ));
         let again = page(&first, &[fate("P0", 6)], &known);
-        assert!(again.contains("| two |") && again.contains("NOT FOUND, for P0"));
-        assert!(again.contains("simulation: 1 of 2 found; median of seeds 6"), "{again}");
+        assert!(again.contains("| two |") && again.contains("NOT FOUND: P0"));
+        assert!(again.contains("simulation: 1 of 2 found; median seeds 6"), "{again}");
         assert!(!page(&first, &[fate("P3", 6)], &known[..1]).contains("| two |"));
     }
 

@@ -1,4 +1,4 @@
-//! A copy of the workspace, in which something is changed, and its builds.
+//! A modified copy of the workspace, and the cargo commands that build it.
 
 use std::{
     fs,
@@ -9,26 +9,26 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-/// The variable that has the number of the bug that is on.
+/// The environment variable with the number of the enabled bug.
 pub const VARIABLE: &str = "PLANTED";
 
-/// Most of the time goes into builds: these take a third of it, and what they build runs a quarter longer. Interleavings
-/// run for minutes, and are built as ever.
+/// Builds dominate the run time. These settings cut them to a third, and make the binaries a quarter slower. Loom tests
+/// run for minutes, so they keep the normal profile.
 const SOONER: [&str; 3] =
     ["profile.release.opt-level=1", "profile.release.debug=0", "profile.release.lto='off'"];
 
-/// What of the tree is built.
+/// The parts of the workspace that are copied.
 pub const COPIED: [&str; 8] =
     ["Cargo.toml", "Cargo.lock", "rustfmt.toml", ".cargo", "kv", "sim", "model", "tests"];
 
-/// Patches change the tree, and are not part of it.
+/// The directory of the patches, which are not part of the build.
 pub const PATCHES: &str = "sim/bugs";
-/// What is in the tree, and in nothing that is built.
+/// Copied paths that affect no build, and are excluded from the digest.
 const NOT_BUILT: [&str; 2] = [PATCHES, "sim/mutants/survivors.txt"];
 
-/// Flags of the simulation and of the models.
+/// Compiler flags for the simulation and the models.
 pub const MADSIM: &str = "target.'cfg(all())'.rustflags=['--cfg','madsim','--cap-lints','allow']";
-/// Flags of the checks of interleavings.
+/// Compiler flags for the loom tests.
 pub const LOOM: &str = "target.'cfg(all())'.rustflags=['--cfg','loom','--cap-lints','allow']";
 const UNITS: [&str; 3] = [
     "profile.release.package.kv.codegen-units=64",
@@ -36,19 +36,19 @@ const UNITS: [&str; 3] = [
     "profile.release.package.sim.codegen-units=64",
 ];
 
-/// The workspace: this package is in its folder `sim`.
+/// Returns the root of the workspace, which has this package under `sim`.
 ///
 /// # Errors
 ///
 /// The package was moved.
 pub fn root() -> Result<PathBuf> {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let root = package.ancestors().nth(2).context("the package is in a workspace")?;
+    let root = package.ancestors().nth(2).context("the package is not in a workspace")?;
     ensure!(root.join("sim/bugs").is_dir(), "{} has no sim/bugs", root.display());
     Ok(root.to_path_buf())
 }
 
-/// Makes the tree that of the workspace, with these files as they are here: by their names within it.
+/// Syncs `tree` with the workspace, overriding the files in `changed`, given as (relative path, contents).
 ///
 /// # Errors
 ///
@@ -84,7 +84,7 @@ fn remove_gone(root: &Path, tree: &Path, name: &Path, changed: &[(String, String
     }
 }
 
-/// Copies what differs, so that only what a patch changes is built anew.
+/// Copies only the files that differ, so that cargo rebuilds only what a patch changes.
 fn copy(root: &Path, tree: &Path, name: &Path, changed: &[(String, String)]) -> Result<()> {
     let from = root.join(name);
     if from.is_dir() {
@@ -110,22 +110,22 @@ fn write_if_new(path: &Path, bytes: &[u8]) -> Result<()> {
     fs::write(path, bytes).with_context(|| path.display().to_string())
 }
 
-/// A tree, and which of its bugs is on. 0: none, or the only one that it has.
+/// A source tree and its enabled bug.
 #[derive(Clone, Copy, Debug)]
 pub struct Planted<'a> {
-    /// The tree.
+    /// The root of the tree.
     pub tree: &'a Path,
-    /// The bug's number.
+    /// The bug's number in the shared tree. 0 if no bug is enabled, or if the bug has its own tree.
     pub number: u32,
 }
 
 impl Planted<'_> {
-    /// A program that was built in the tree, with the bug on.
+    /// Returns a command that runs a binary built in the tree, with the bug enabled.
     pub fn program(self, program: &Path) -> Command {
         self.on(Command::new(program))
     }
 
-    /// A cargo that builds in the tree and runs what it built, with the bug on; and where its programs are.
+    /// Returns a cargo command for the tree with the bug enabled, and the directory of its binaries.
     pub fn cargo(self, what: &str, flags: &str, folder: &str) -> (Command, PathBuf) {
         let (command, built) = cargo(self.tree, what, flags, folder);
         (self.on(command), built)
@@ -137,7 +137,7 @@ impl Planted<'_> {
     }
 }
 
-/// A cargo that builds in the tree, apart from the reader's own builds, and where its programs are.
+/// Returns a cargo command for the tree, and the directory of its binaries, which is separate from the developer's own.
 pub fn cargo(tree: &Path, what: &str, flags: &str, folder: &str) -> (Command, PathBuf) {
     let target = tree.join("..").join(folder);
     let mut command = cargo_into(tree, what, flags, &target);
@@ -147,26 +147,26 @@ pub fn cargo(tree: &Path, what: &str, flags: &str, folder: &str) -> (Command, Pa
     (command, target.join("release"))
 }
 
-/// Checks that the store and the simulation of a tree compile. Their dependencies are those of `cargo sim`, which need not be
-/// checked again; the tree's own packages have other settings, and so other files.
+/// Checks that the store and the simulation compile in a tree. It shares the target directory of `cargo sim` to reuse
+/// the dependencies; the tree's own packages have different settings, so their artifacts do not collide.
 ///
 /// # Errors
 ///
-/// They do not.
+/// They do not compile.
 pub fn check(root: &Path, tree: &Path) -> Result<()> {
     let flags = "target.'cfg(all())'.rustflags=['--cfg','madsim']";
     let mut command = cargo_into(tree, "check", flags, &root.join("target/sim"));
     let checked = command.args(["--quiet", "-p", "sim", "--lib"]).output();
-    succeeds(checked.context("cargo cannot be run")?).map(drop)
+    succeeds(checked.context("cannot run cargo")?).map(drop)
 }
 
 fn cargo_into(tree: &Path, what: &str, flags: &str, target: &Path) -> Command {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.current_dir(tree).env_remove("RUSTFLAGS").stdin(Stdio::null());
-    // Backtraces of what must fail would take most of the time.
+    // Backtraces of the expected failures would take most of the time.
     command.env("RUST_BACKTRACE", "0");
-    // A patch changes a few lines: only what they touch is built anew, which takes many small units.
+    // A patch changes a few lines, so incremental builds with many small codegen units rebuild the least.
     command.env("CARGO_INCREMENTAL", "1");
     command.args([what, "--release", "--config", flags]);
     command.args(UNITS.iter().flat_map(|units| ["--config", units]));
@@ -174,18 +174,18 @@ fn cargo_into(tree: &Path, what: &str, flags: &str, target: &Path) -> Command {
     command
 }
 
-/// What a build said, if it was one.
+/// Passes through the output of a successful build.
 ///
 /// # Errors
 ///
-/// It does not build.
+/// The build failed.
 pub fn succeeds(built: Output) -> Result<Output> {
     let said = String::from_utf8_lossy(&built.stderr);
-    ensure!(built.status.success(), "it does not build:\n{said}");
+    ensure!(built.status.success(), "build failed:\n{said}");
     Ok(built)
 }
 
-/// A number that differs with all that is built, and with who plants and looks.
+/// Hashes all sources that are built, including those of this package and of the engines.
 ///
 /// # Errors
 ///
