@@ -108,6 +108,12 @@ const DEVELOPMENT: &[Entry] = &[
         How::Outputs("hello"),
         PORTS,
     ),
+    entry(
+        "cargo run -p kv --example client -- 127.0.0.1:7001",
+        &["example client {n1}"],
+        How::Ends(0),
+        "another port, and reuses the test build",
+    ),
 ];
 
 /// Membership changes. Each entry depends on those before it.
@@ -413,76 +419,90 @@ const TRIALS: &[Entry] = &[
         DEBUG,
     ),
     entry(
-        "cargo run --release -p kv --example redis_pairs",
-        &["example redis_pairs --quick"],
+        "cargo run --release -p kv --example bench -- redis",
+        &["example bench redis --quick"],
         How::Ends(0),
         DEBUG,
     ),
     entry(
-        "cargo run --release -p kv --example redis_memory",
-        &["example redis_memory --records 2000 --wait 0 --connections 50"],
+        "cargo run --release -p kv --example bench -- memory",
+        &["example bench memory --records 2000 --wait 0 --connections 50"],
         How::Ends(0),
         DEBUG,
     ),
     entry(
-        "cargo run --release -p kv --example disk_pairs -- recovery",
-        &["example disk_pairs recovery --quick"],
+        "cargo run --release -p kv --example bench -- disk recovery",
+        &["example bench disk recovery --quick"],
         How::Ends(0),
         DEBUG,
     ),
     entry(
-        "cargo run --release -p kv --example disk_pairs -- quorum",
-        &["example disk_pairs quorum --quick --pipeline 2"],
+        "cargo run --release -p kv --example bench -- disk quorum",
+        &["example bench disk quorum --quick --pipeline 2"],
         How::Ends(0),
         DEBUG,
     ),
     entry(
-        "cargo run --release -p kv --example disk_pairs -- space",
-        &["example disk_pairs space --quick"],
+        "cargo run --release -p kv --example bench -- disk space",
+        &["example bench disk space --quick"],
         How::Ends(0),
         DEBUG,
     ),
     entry(
-        "cargo run --release -p kv --example syncs",
-        &["example syncs --rounds 1 --writes 10"],
+        "cargo run --release -p kv --example bench -- fsync",
+        &["example bench fsync --rounds 1 --writes 10"],
         How::Ends(0),
         DEBUG,
     ),
     entry(
-        "cargo run --release -p kv --example live_change",
-        &["example live_change --trials 1 --keys 2000 --operations 2000 --runs 1 --port {port}"],
+        "cargo run --release -p kv --example bench -- rebalance",
+        &[
+            "example bench rebalance --trials 1 --keys 2000 --operations 2000 --runs 1 --port {port}",
+        ],
         How::Ends(0),
         DEBUG,
     ),
     entry(
-        "cargo run --release -p kv --example join_steps",
-        &["example join_steps --records 2000 --turns 2"],
+        "cargo run --release -p kv --example bench -- shard-steps",
+        &["example bench shard-steps --records 2000 --turns 2"],
         How::Ends(0),
         DEBUG,
     ),
     entry(
-        "cargo run --release -p kv --example member_dies",
-        &["example member_dies --seconds 1"],
+        "cargo run --release -p kv --example bench -- failover",
+        &["example bench failover --seconds 1"],
         How::Ends(0),
         DEBUG,
     ),
     entry(
-        "cargo run --release -p kv --example large_values",
-        &["example large_values --values 8 --size 100000 --seconds 1"],
+        "cargo run --release -p kv --example bench -- large-values",
+        &["example bench large-values --values 8 --size 100000 --seconds 1"],
         How::Ends(0),
         DEBUG,
     ),
     entry(
-        "cargo run --release -p kv --example log_storm",
-        &["example log_storm --seconds 1"],
+        "cargo run --release -p kv --example bench -- log-storm",
+        &["example bench log-storm --seconds 1"],
         How::Ends(0),
         DEBUG,
     ),
     entry(
-        "cargo run --release -p kv --example big_slot",
-        &["example big_slot --keys 2000 --lacking 2000 --binary {orrery}"],
+        "cargo run --release -p kv --example bench -- hot-slot",
+        &["example bench hot-slot --keys 2000 --lacking 2000 --binary {orrery}"],
         How::Ends(0),
         DEBUG,
+    ),
+    entry(
+        "cargo run --release -p kv --example bench -- ring",
+        &["example bench ring --rounds 1"],
+        How::Ends(0),
+        DEBUG,
+    ),
+    entry(
+        "cargo run --release -p kv --example bench -- --help",
+        &["example bench --help"],
+        How::Ends(0),
+        "reuses the test build",
     ),
     entry(
         "cargo run --release -p kv --example ring_speed",
@@ -490,13 +510,24 @@ const TRIALS: &[Entry] = &[
         How::Ends(0),
         DEBUG,
     ),
+    entry(
+        "cargo run -p kv --example client",
+        &["example client"],
+        How::Ends(0),
+        "reuses the test build",
+    ),
+    entry(
+        "cargo run -p kv --example embedded",
+        &["example embedded"],
+        How::Ends(0),
+        "reuses the test build",
+    ),
 ];
 
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Benchmarks that need redis-server and redis-benchmark.
-const NEED_REDIS: [&str; 4] =
-    ["redis_pairs", "redis_memory", "live_change", "disk_pairs -- recovery"];
+const NEED_REDIS: [&str; 4] = ["-- redis", "-- memory", "-- rebalance", "-- disk recovery"];
 
 #[test]
 fn each_command_of_the_documents_has_an_entry_here_and_each_entry_is_in_the_documents() {
@@ -739,6 +770,8 @@ fn command(words: &[String]) -> Command {
     for name in ["RUSTFLAGS", "CARGO_ENCODED_RUSTFLAGS"] {
         command.env_remove(name);
     }
+    // A benchmark alias runs cargo. Selecting the entire workspace makes cargo reuse the test build.
+    command.env("ORRERY_BENCH_MANIFEST", tests::documents::root().join("Cargo.toml"));
     command.env("ORRERY_BIN", binary()).stdin(Stdio::null());
     command
 }

@@ -1,10 +1,6 @@
-//! The ring's speed with a hundred members: from a key to its owners, and a new owner table.
+//! Ring performance with 100 members: replica lookup, building the owner table, and token allocation.
 //!
-//! `cargo run --release -p kv --example ring_speed`. What each is measured against is measured in the
-//! same run, in turn, and medians are printed: on a machine that others use too, only the ratios mean
-//! something.
-
-#![allow(clippy::disallowed_types)] // It measures time.
+//! Each is compared with a baseline that is measured in the same run.
 
 use std::{
     collections::BTreeMap,
@@ -14,32 +10,35 @@ use std::{
     time::Instant,
 };
 
-use clap::Parser;
+use clap::Args;
 
 use kv::core::{
     ring::{Member, MemberState, RING_SIZE, Ring, allocate, slot_of},
     types::{NodeId, Slot},
 };
 
+use crate::support::{Result, median};
+
 const MEMBERS: usize = 100;
 const KEYS: usize = 100_000;
 
-#[derive(Parser)]
-struct Options {
-    /// How often each is measured.
+#[derive(Args)]
+pub struct Options {
+    /// Measurements of each operation.
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
 }
 
-/// A ring of three members that ninety-seven joined, one after the other.
-fn grown(replication: usize) -> Ring {
+/// Builds a ring of three members, and adds the other 97 one at a time.
+fn grow_ring(replication: usize) -> Ring {
     let addresses: Vec<String> = (1..=3).map(|n| format!("host{n}:17001")).collect();
     let mut ring = Ring::form(&addresses, replication.min(3), RING_SIZE).expect("a small ring");
     for id in 4..=MEMBERS {
         let mut members = ring.members().clone();
-        let tokens = allocate::join(&members, 1, replication, RING_SIZE).expect("there is room");
+        let tokens =
+            allocate::join(&members, 1, replication, RING_SIZE).expect("the ring has free slots");
         for tokens in tokens {
-            let id = u32::try_from(id).expect("a hundred");
+            let id = u32::try_from(id).expect("the id fits in u32");
             let (address, client) = (format!("host{id}:17001"), String::new());
             members.insert(
                 NodeId(id),
@@ -51,7 +50,7 @@ fn grown(replication: usize) -> Ring {
     ring
 }
 
-/// The first distinct members clockwise, by the tree of tokens: a ring without a table.
+/// Returns the first distinct members clockwise from `slot`. This is the baseline: a ring without an owner table.
 fn walk(tokens: &BTreeMap<Slot, NodeId>, slot: Slot, replication: usize) -> Vec<NodeId> {
     let mut owners = Vec::with_capacity(replication);
     for (_, id) in tokens.range(slot..).chain(tokens.range(..slot)) {
@@ -65,26 +64,24 @@ fn walk(tokens: &BTreeMap<Slot, NodeId>, slot: Slot, replication: usize) -> Vec<
     owners
 }
 
-/// The medians of two times in nanoseconds, measured in turn.
-fn medians(rounds: u16, mut ours: impl FnMut(), mut theirs: impl FnMut()) -> (f64, f64) {
+/// Times two functions alternately, and returns their medians in nanoseconds.
+fn medians(rounds: u16, mut subject: impl FnMut(), mut baseline: impl FnMut()) -> (f64, f64) {
     let time = |work: &mut dyn FnMut()| {
-        let begun = Instant::now();
+        let start_time = Instant::now();
         work();
-        begun.elapsed().as_nanos() as f64
+        start_time.elapsed().as_nanos() as f64
     };
-    let (mut a, mut b): (Vec<f64>, Vec<f64>) =
-        (0..rounds).map(|_| (time(&mut ours), time(&mut theirs))).unzip();
-    a.sort_by(f64::total_cmp);
-    b.sort_by(f64::total_cmp);
-    (a[a.len() / 2], b[b.len() / 2])
+    let (a, b): (Vec<f64>, Vec<f64>) =
+        (0..rounds).map(|_| (time(&mut subject), time(&mut baseline))).unzip();
+    (median(a), median(b))
 }
 
-fn main() -> io::Result<()> {
-    let (rounds, mut out) = (Options::parse().rounds, io::stdout());
+pub fn run(options: Options) -> Result<()> {
+    let (rounds, mut out) = (options.rounds, io::stdout());
     let keys: Vec<String> = (0..KEYS).map(|n| format!("user:{n:08}")).collect();
     writeln!(out, "{MEMBERS} members, medians of {rounds} rounds")?;
     for replication in [3, 5] {
-        let ring = at_replication(&grown(replication), replication);
+        let ring = at_replication(&grow_ring(replication), replication);
         let tokens: BTreeMap<Slot, NodeId> = (ring.members().iter())
             .flat_map(|(id, member)| member.tokens.iter().map(|token| (*token, *id)))
             .collect();
@@ -111,19 +108,19 @@ fn main() -> io::Result<()> {
             }
         };
         let per_key = |total: f64| total / KEYS as f64;
-        let (ours, theirs) = medians(rounds, lookup, hash);
-        let (ours, theirs) = (per_key(ours), per_key(theirs));
+        let (subject, baseline) = medians(rounds, lookup, hash);
+        let (subject, baseline) = (per_key(subject), per_key(baseline));
         writeln!(
             out,
-            "  key to owners   {ours:>9.1} ns  {:>6.2} of the CRC alone ({theirs:.1} ns)",
-            ours / theirs
+            "  key to owners   {subject:>9.1} ns  {:>6.2} of the CRC alone ({baseline:.1} ns)",
+            subject / baseline
         )?;
-        let (ours, theirs) = medians(rounds, lookup, tree);
-        let (ours, theirs) = (per_key(ours), per_key(theirs));
+        let (subject, baseline) = medians(rounds, lookup, tree);
+        let (subject, baseline) = (per_key(subject), per_key(baseline));
         writeln!(
             out,
-            "                  {ours:>9.1} ns  {:>6.2} of a walk in a tree of tokens ({theirs:.1} ns)",
-            ours / theirs
+            "                  {subject:>9.1} ns  {:>6.2} of a token-tree walk ({baseline:.1} ns)",
+            subject / baseline
         )?;
 
         let rebuild = || {
@@ -134,22 +131,25 @@ fn main() -> io::Result<()> {
                 black_box(walk(&tokens, Slot(slot), replication));
             }
         };
-        let (ours, theirs) = medians(rounds, rebuild, walks);
-        let (ours, theirs) = (ours / 1e3, theirs / 1e3);
+        let (subject, baseline) = medians(rounds, rebuild, walks);
+        let (subject, baseline) = (subject / 1e3, baseline / 1e3);
         writeln!(
             out,
-            "  owner table     {ours:>9.1} us  {:>6.2} of a walk for each slot ({theirs:.1} us)",
-            ours / theirs
+            "  owner table     {subject:>9.1} us  {:>6.2} of one walk per slot ({baseline:.1} us)",
+            subject / baseline
         )?;
         let join = || {
-            black_box(allocate::join(ring.members(), 1, replication, RING_SIZE).expect("room"));
+            black_box(
+                allocate::join(ring.members(), 1, replication, RING_SIZE)
+                    .expect("the ring has free slots"),
+            );
         };
-        let (ours, theirs) = medians(rounds, join, walks);
-        let (ours, theirs) = (ours / 1e3, theirs / 1e3);
+        let (subject, baseline) = medians(rounds, join, walks);
+        let (subject, baseline) = (subject / 1e3, baseline / 1e3);
         writeln!(
             out,
-            "  tokens of a join{ours:>9.1} us  {:>6.2} of a walk for each slot ({theirs:.1} us)",
-            ours / theirs
+            "  token allocation{subject:>9.1} us  {:>6.2} of one walk per slot ({baseline:.1} us)",
+            subject / baseline
         )?;
     }
     Ok(())

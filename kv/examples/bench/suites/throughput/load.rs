@@ -1,4 +1,4 @@
-//! The load: connections that each send a few commands in one piece, wait for all answers, and compare them.
+//! The load generator. Each connection sends a batch of commands, waits for all replies, and checks them.
 
 use std::time::{Duration, Instant};
 
@@ -10,42 +10,43 @@ use tokio::{
     task::JoinSet,
 };
 
-use crate::{Protocol, common::Result};
+use super::Protocol;
+use crate::support::Result;
 
-/// How long a server may be silent.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// Digits of a key, behind `key:`.
+/// Maximum wait for a reply.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Digits in a key, after `key:`.
 const DIGITS: usize = 12;
 
-/// What clients ask for.
+/// A workload.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Load {
-    /// They read, and do not write.
+    /// GET if true, otherwise SET.
     pub is_get: bool,
-    /// Commands that a connection has under way.
+    /// Commands in flight per connection.
     pub pipeline: usize,
     pub connections: usize,
-    /// Bytes of a value.
+    /// Value size in bytes.
     pub value: usize,
     pub keys: u32,
 }
 
-/// Commands in one piece, and what has to come back.
+/// Encoded commands, and the replies expected for them.
 #[derive(Clone)]
 struct Batch {
     bytes: Vec<u8>,
-    /// Where the digits of each key are.
+    /// Offset of each key's digits in `bytes`.
     keys: Vec<usize>,
-    answers: Vec<u8>,
+    replies: Vec<u8>,
 }
 
 impl Batch {
     fn new(protocol: Protocol, load: &Load) -> Self {
         let (key, value) = (format!("key:{:0>DIGITS$}", 0), "x".repeat(load.value));
-        let mut batch = Self { bytes: Vec::new(), keys: Vec::new(), answers: Vec::new() };
+        let mut batch = Self { bytes: Vec::new(), keys: Vec::new(), replies: Vec::new() };
         for _ in 0..load.pipeline {
             let begin = batch.bytes.len();
-            let answer = match (protocol, load.is_get) {
+            let reply = match (protocol, load.is_get) {
                 (Protocol::Redis, false) => {
                     kv::resp::codec::reply::command(&mut batch.bytes, &["SET", &key, &value]);
                     "+OK\r\n".to_string()
@@ -67,13 +68,13 @@ impl Batch {
             let command = &batch.bytes[begin..];
             let at = command.windows(4).position(|part| part == b"key:").unwrap_or_default();
             batch.keys.push(begin + at + 4);
-            batch.answers.extend(answer.as_bytes());
+            batch.replies.extend(reply.as_bytes());
         }
         batch
     }
 
-    /// Names the key of one of its commands.
-    fn about(&mut self, command: usize, mut key: u32) {
+    /// Sets the key of one command in place.
+    fn set_key(&mut self, command: usize, mut key: u32) {
         let at = self.keys[command];
         for digit in self.bytes[at..at + DIGITS].iter_mut().rev() {
             *digit = b'0' + (key % 10) as u8;
@@ -81,21 +82,21 @@ impl Batch {
         }
     }
 
-    /// Sends it, and waits for the answers.
-    async fn ask(&self, stream: &mut TcpStream, buffer: &mut Vec<u8>) -> Result<()> {
+    /// Sends the batch, and checks the replies.
+    async fn request(&self, stream: &mut TcpStream, buffer: &mut Vec<u8>) -> Result<()> {
         stream.write_all(&self.bytes).await?;
         buffer.clear();
-        while buffer.len() < self.answers.len() {
-            let read = tokio::time::timeout(PATIENCE, stream.read_buf(buffer));
-            if read.await.map_err(|_| "the server is silent")?? == 0 {
+        while buffer.len() < self.replies.len() {
+            let read = tokio::time::timeout(REPLY_TIMEOUT, stream.read_buf(buffer));
+            if read.await.map_err(|_| "timed out waiting for a reply")?? == 0 {
                 return Err("the server closed the connection".into());
             }
-            if !self.answers.starts_with(buffer) {
-                let differs = buffer.iter().zip(&self.answers).position(|(a, b)| a != b);
-                let from = differs.unwrap_or(self.answers.len()).min(buffer.len());
-                let said = String::from_utf8_lossy(&buffer[from.saturating_sub(20)..]);
-                let said: String = said.chars().take(200).collect();
-                return Err(format!("the server answers with something else: {said:?}").into());
+            if !self.replies.starts_with(buffer) {
+                let differs = buffer.iter().zip(&self.replies).position(|(a, b)| a != b);
+                let from = differs.unwrap_or(self.replies.len()).min(buffer.len());
+                let excerpt = String::from_utf8_lossy(&buffer[from.saturating_sub(20)..]);
+                let excerpt: String = excerpt.chars().take(200).collect();
+                return Err(format!("unexpected reply: {excerpt:?}").into());
             }
         }
         Ok(())
@@ -110,19 +111,19 @@ async fn connect(port: u16) -> Result<TcpStream> {
 
 /// Writes all keys once.
 pub async fn fill(protocol: Protocol, port: u16, load: Load) -> Result<()> {
-    const AT_ONCE: usize = 100;
-    let mut batch = Batch::new(protocol, &Load { is_get: false, pipeline: AT_ONCE, ..load });
+    const BATCH: usize = 100;
+    let mut batch = Batch::new(protocol, &Load { is_get: false, pipeline: BATCH, ..load });
     let (mut stream, mut buffer) = (connect(port).await?, Vec::new());
-    for first in (0..load.keys).step_by(AT_ONCE) {
-        for command in 0..AT_ONCE {
-            batch.about(command, (first + command as u32).min(load.keys - 1));
+    for first in (0..load.keys).step_by(BATCH) {
+        for command in 0..BATCH {
+            batch.set_key(command, (first + command as u32).min(load.keys - 1));
         }
-        batch.ask(&mut stream, &mut buffer).await?;
+        batch.request(&mut stream, &mut buffer).await?;
     }
     Ok(())
 }
 
-/// Connections that are spread over the ports, as many as a load has.
+/// Opens the workload's connections, round-robin across the ports.
 pub async fn connect_all(ports: &[u16], load: Load) -> Result<Vec<TcpStream>> {
     let mut streams = Vec::new();
     for port in ports.iter().cycle().take(load.connections) {
@@ -131,7 +132,7 @@ pub async fn connect_all(ports: &[u16], load: Load) -> Result<Vec<TcpStream>> {
     Ok(streams)
 }
 
-/// Asks for so long: how many commands were answered, and how long each batch took.
+/// Runs the workload for `time`. Returns the number of completed commands, and the latency of each batch.
 pub async fn run(
     protocol: Protocol,
     streams: Vec<TcpStream>,
@@ -144,21 +145,21 @@ pub async fn run(
         let mut batch = batch.clone();
         tasks.spawn(async move {
             let mut random = ChaCha8Rng::seed_from_u64(seed);
-            let (mut took, mut buffer) = (Vec::new(), Vec::with_capacity(batch.answers.len()));
+            let (mut latencies, mut buffer) = (Vec::new(), Vec::with_capacity(batch.replies.len()));
             while Instant::now() < end {
                 for command in 0..load.pipeline {
-                    batch.about(command, random.random_range(0..load.keys));
+                    batch.set_key(command, random.random_range(0..load.keys));
                 }
                 let begin = Instant::now();
-                batch.ask(&mut stream, &mut buffer).await?;
-                took.push(begin.elapsed());
+                batch.request(&mut stream, &mut buffer).await?;
+                latencies.push(begin.elapsed());
             }
-            Result::Ok(took)
+            Result::Ok(latencies)
         });
     }
     let mut all = Vec::new();
-    while let Some(took) = tasks.join_next().await {
-        all.extend(took??);
+    while let Some(latencies) = tasks.join_next().await {
+        all.extend(latencies??);
     }
     Ok((all.len() as u64 * load.pipeline as u64, all))
 }

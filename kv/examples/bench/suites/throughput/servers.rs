@@ -1,27 +1,27 @@
-//! The servers that are compared.
+//! The servers under comparison.
 
 use std::{
     process::{Command, Stdio},
     time::Duration,
 };
 
-use crate::{
+use super::{
     Protocol,
-    common::{Process, Result, binary, cpu_us, free_ports, until},
     load::{self, Load},
     report::Figures,
 };
+use crate::support::{Process, Result, binary, free_ports, p99_ms, wait_until};
 
-/// One that is installed.
+/// An installed server.
 pub struct Server {
     pub name: &'static str,
-    /// What it says of itself.
+    /// The first line of its `--version` output.
     pub version: String,
     protocol: Protocol,
     program: String,
 }
 
-/// Those that people may have, and where they get them.
+/// Third-party servers, and how to install them.
 const OTHERS: [(&str, Protocol, &str); 4] = [
     ("redis-server", Protocol::Redis, "apt install redis-server"),
     ("valkey-server", Protocol::Redis, "conda install -c conda-forge valkey-server"),
@@ -29,51 +29,54 @@ const OTHERS: [(&str, Protocol, &str); 4] = [
     ("mini-redis-server", Protocol::Redis, "cargo install mini-redis"),
 ];
 
-/// All that are here, and of the others why they are left out.
+/// Returns the installed servers, and a message for each missing one.
 pub fn all() -> Result<(Vec<Server>, Vec<String>)> {
-    let ours = binary()?.display().to_string();
-    let own = std::env::current_exe()?.display().to_string();
-    let version = version(&ours).ok_or("orrery --version says nothing")?;
+    let orrery = binary()?.display().to_string();
+    let this_program = std::env::current_exe()?.display().to_string();
+    let version = version(&orrery).ok_or("failed to run orrery --version")?;
     let limit = "a server that parses and answers, and does nothing else".to_string();
     let mut servers = vec![
-        Server { name: "orrery", version, protocol: Protocol::Redis, program: ours },
-        Server { name: "limit", version: limit, protocol: Protocol::Redis, program: own },
+        Server { name: "orrery", version, protocol: Protocol::Redis, program: orrery },
+        Server { name: "limit", version: limit, protocol: Protocol::Redis, program: this_program },
     ];
     let mut missing = Vec::new();
-    for (name, protocol, how) in OTHERS {
+    for (name, protocol, install) in OTHERS {
         match self::version(name) {
             Some(version) => {
                 servers.push(Server { name, version, protocol, program: name.into() });
             }
-            None => missing.push(format!("{name} is not installed: {how}")),
+            None => missing.push(format!("{name} is not installed: {install}")),
         }
     }
     Ok((servers, missing))
 }
 
-/// The one that this is about.
-pub fn ours(servers: &[Server]) -> Result<&Server> {
-    Ok(servers.iter().find(|server| server.name == "orrery").ok_or("orrery is among them")?)
+/// Returns Orrery's entry.
+pub fn orrery(servers: &[Server]) -> Result<&Server> {
+    Ok(servers
+        .iter()
+        .find(|server| server.name == "orrery")
+        .ok_or("orrery is not in the server list")?)
 }
 
 fn version(program: &str) -> Option<String> {
-    let said = Command::new(program).arg("--version").stdin(Stdio::null()).output().ok()?;
-    let said = String::from_utf8_lossy(&said.stdout).into_owned();
-    Some(said.lines().next().unwrap_or("its version is not known").trim().to_string())
+    let output = Command::new(program).arg("--version").stdin(Stdio::null()).output().ok()?;
+    let output = String::from_utf8_lossy(&output.stdout).into_owned();
+    Some(output.lines().next().unwrap_or("its version is not known").trim().to_string())
 }
 
-/// Its processes, which end with the measurement.
+/// A server's processes, which are killed on drop.
 pub struct Running {
     pub name: &'static str,
     protocol: Protocol,
     processes: Vec<Process>,
     ports: Vec<u16>,
-    /// What was written last: how many keys, and how long their values are.
+    /// The key count and value size of the last preload.
     filled: (u32, usize),
 }
 
 impl Running {
-    /// Starts it, as a cluster of so many members, with so many owners of each key.
+    /// Starts `members` processes, with `owners` replicas of each key.
     pub fn start(server: &Server, members: usize, owners: usize) -> Result<Self> {
         let (mut ports, mut peers) = (Vec::new(), Vec::new());
         for _ in 0..members {
@@ -94,10 +97,10 @@ impl Running {
                     }
                 }
                 "limit" => {
-                    command.args(["--limit", &port.to_string()]);
+                    command.args(["throughput", "--limit", &port.to_string()]);
                 }
                 "memcached" => {
-                    // It does not run as root unless it is told to.
+                    // memcached refuses to run as root without `-u root`.
                     command.args(["-l", "127.0.0.1", "-m", "4096", "-c", "4096", "-u", "root"]);
                     command.args(["-p", &port.to_string()]);
                 }
@@ -108,9 +111,7 @@ impl Running {
                     command.args(["--save", "", "--appendonly", "no", "--port", &port.to_string()]);
                 }
             }
-            let quiet = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-            let child = quiet.spawn().map_err(|why| format!("{}: {why}", server.name))?;
-            processes.push(Process(child));
+            processes.push(Process::start(server.name, &mut command)?);
         }
         let (name, protocol) = (server.name, server.protocol);
         let running = Self { name, protocol, processes, ports, filled: (0, 0) };
@@ -118,23 +119,23 @@ impl Running {
         Ok(running)
     }
 
-    /// Until all of them take a write.
+    /// Waits until every process accepts a write.
     fn wait(&self) -> Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let one = Load { is_get: false, pipeline: 1, connections: 1, value: 1, keys: 1 };
         for port in &self.ports {
-            until(&format!("{} serves", self.name), || {
+            wait_until(&format!("{} serves", self.name), || {
                 runtime.block_on(load::fill(self.protocol, *port, one)).is_ok()
             })?;
         }
         Ok(())
     }
 
-    /// Writes the keys that a load reads, if they are not there as they should be.
+    /// Preloads the keys that a workload reads, unless they already have values of the right size.
     pub async fn fill(&mut self, load: Load) -> Result<()> {
         if self.filled != (load.keys, load.value) {
             let filled = load::fill(self.protocol, self.ports[0], load).await;
-            filled.map_err(|why| format!("{}: {why}", self.name))?;
+            filled.map_err(|error| format!("{}: {error}", self.name))?;
             self.filled = (load.keys, load.value);
         }
         Ok(())
@@ -147,15 +148,13 @@ impl Running {
         let streams = load::connect_all(&self.ports, load).await?;
         let (before, begin) = (self.cpu_us()?, std::time::Instant::now());
         let done = load::run(self.protocol, streams, load, time).await;
-        let (count, mut took) = done.map_err(|why| format!("{}: {why}", self.name))?;
+        let (count, mut latencies) = done.map_err(|error| format!("{}: {error}", self.name))?;
         let seconds = begin.elapsed().as_secs_f64();
         let cpu_us = (self.cpu_us()? - before) / count as f64;
-        took.sort_unstable();
-        let p99 = took.get(took.len() * 99 / 100).copied().unwrap_or_default();
-        Ok(Figures { rate: count as f64 / seconds, cpu_us, p99_ms: p99.as_secs_f64() * 1e3 })
+        Ok(Figures { rate: count as f64 / seconds, cpu_us, p99_ms: p99_ms(&mut latencies) })
     }
 
     fn cpu_us(&self) -> Result<f64> {
-        self.processes.iter().map(cpu_us).sum()
+        self.processes.iter().map(Process::cpu_us).sum()
     }
 }

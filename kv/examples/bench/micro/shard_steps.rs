@@ -1,11 +1,8 @@
-//! How long each step of a shard takes while a fourth node joins and the first one leaves. A step holds the shard's lock, so
-//! the shard's clients wait for that long.
+//! The duration of each shard step while a fourth node joins and the first one leaves. A step holds the shard's lock,
+//! so the shard's clients wait for that long.
 //!
-//! `cargo run --release -p kv --example join_steps`. One of each node's two shards runs here, in one thread, on simulated
-//! time. So each turn takes the same steps, and the least of a step's times has no interruption by other processes in it.
-
-// A program that measures has real time.
-#![allow(clippy::disallowed_types, clippy::disallowed_methods)]
+//! One of each node's two shards runs in this thread, on simulated time. Every run therefore takes the same steps, and
+//! a step's minimum over all runs excludes preemption by other processes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use clap::Parser;
+use clap::Args;
 use kv::{
     core::{
         env::{
@@ -32,39 +29,36 @@ use kv::{
     node::config::NodeConfig,
 };
 
-/// As in the server.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use crate::support::Result;
 
-type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
-
-#[derive(Parser)]
-struct Options {
-    /// Records of the cluster, each with a value of 100 bytes.
+#[derive(Args)]
+pub struct Options {
+    /// Number of records, each with a 100-byte value.
     #[arg(long, default_value_t = 300_000)]
     records: u32,
-    /// How often all steps are taken.
+    /// Number of runs.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     turns: u16,
 }
 
-/// Shards of a node, of which the first one runs.
+/// Shards per node. Only the first one runs.
 const SHARDS: u16 = 2;
-/// How long a message takes.
+/// One-way network latency.
 const LATENCY: Micros = Micros(100);
-/// When the records were written.
+/// Timestamp of all records.
 const WRITTEN: Timestamp = Timestamp(1);
 
-/// What the shards run in.
+/// The simulated environment of the shards.
 #[derive(Default)]
 struct World {
     now_us: u64,
-    /// The node whose step it is.
+    /// The node that is taking a step.
     node: u32,
-    /// What is to come, by time and number, and to which node.
+    /// Pending inputs and their target nodes, ordered by time and sequence number.
     due: BTreeMap<(u64, u64), (u32, Input)>,
     queued: u64,
-    /// What the step sends, and when its timers fire: queued after it, as a node does after the lock.
+    /// Messages and timers of the current step. They are queued after the step, as a node does after releasing the
+    /// lock.
     effects: Vec<(Micros, u32, Input)>,
     journal: Pending,
 }
@@ -87,7 +81,7 @@ impl Timers<ShardTimer> for World {
 
 impl Network for World {
     fn send(&mut self, to: NodeId, Message { epoch, body }: Message) {
-        // There are no clients, so nothing is asked about keys.
+        // Without clients, only shard messages occur.
         if let Body::Shard(body) = body {
             let input = Input::Message(NodeId(self.node), Message { epoch, body });
             self.effects.push((LATENCY, to.0, input));
@@ -113,7 +107,7 @@ impl Progress for World {
     fn synced(&mut self, _: Epoch) {}
 }
 
-/// Four shards in their world, and how long their steps took.
+/// Four shards, their environment, and the duration of each step so far.
 struct Cluster {
     shards: Vec<Shard>,
     world: World,
@@ -145,7 +139,7 @@ impl Cluster {
         let name = match &input {
             Input::Message(_, message) => format!("message {}", message.body.name()),
             Input::Timer(timer) => format!("timer {timer:?}").to_lowercase(),
-            _ => "a new ring".into(),
+            _ => "new ring".into(),
         };
         let (world, begin) = (&mut self.world, Instant::now());
         world.node = node;
@@ -158,7 +152,7 @@ impl Cluster {
         }
     }
 
-    /// Goes over to a ring, and runs until nobody has anything left to pull or to hand over.
+    /// Installs a ring, and runs until no shard has slots left to pull or hand over.
     fn adopt(&mut self, ring: &Arc<Ring>) {
         (1..=4).for_each(|node| self.step(node, Input::Ring(ring.clone())));
         while self.shards.iter().any(|shard| shard.moving() != (0, 0))
@@ -170,15 +164,16 @@ impl Cluster {
     }
 }
 
-/// All steps of a join and of a leave.
-fn turn(records: u32) -> Result<Vec<(String, Duration)>> {
+/// Runs a join and a leave, and returns the name and duration of each step.
+fn run_once(records: u32) -> Result<Vec<(String, Duration)>> {
     let members = ["a:1", "b:1", "c:1"].map(String::from);
     let mut ring = Arc::new(Ring::form(&members, 3, RING_SIZE)?);
     let mut cluster = Cluster::new(&ring, records);
     let before = cluster.shards[0].counts();
     for change in [Change::Join(Joiner::new("d:1", 1)), Change::Leave(NodeId(1))] {
         for (changes, is_synced) in [(BTreeSet::from([change]), false), (BTreeSet::new(), true)] {
-            ring = Arc::new(ring.after(&changes, is_synced).ok_or("no ring follows")?);
+            ring =
+                Arc::new(ring.after(&changes, is_synced).ok_or("the change produced no new ring")?);
             cluster.adopt(&ring);
         }
     }
@@ -188,32 +183,35 @@ fn turn(records: u32) -> Result<Vec<(String, Duration)>> {
     }
 }
 
-fn main() -> Result<()> {
-    let Options { records, turns } = Options::parse();
-    let mut least = turn(records)?;
+pub fn run(options: Options) -> Result<()> {
+    let Options { records, turns } = options;
+    let mut fastest = run_once(records)?;
     for _ in 1..turns {
-        least.iter_mut().zip(turn(records)?).for_each(|(one, other)| one.1 = one.1.min(other.1));
+        fastest
+            .iter_mut()
+            .zip(run_once(records)?)
+            .for_each(|(one, other)| one.1 = one.1.min(other.1));
     }
     let mut kinds: BTreeMap<String, Vec<Duration>> = BTreeMap::new();
-    for (name, took) in least {
-        kinds.entry(name).or_default().push(took);
+    for (name, duration) in fastest {
+        kinds.entry(name).or_default().push(duration);
     }
     let mut out = io::stdout();
     writeln!(
         out,
-        "a join and a leave with {records} records; of each step the least of {turns} times"
+        "a join and a leave with {records} records; each step's minimum over {turns} runs"
     )?;
     writeln!(
         out,
         "{:<20} {:>8} {:>10} {:>10} {:>10}",
-        "", "steps", "median us", "longest us", "all ms"
+        "", "steps", "median us", "longest us", "total ms"
     )?;
     for (name, mut times) in kinds {
         times.sort_unstable();
         let micros = |at: usize| times[at].as_secs_f64() * 1e6;
-        let (count, all) = (times.len(), times.iter().sum::<Duration>().as_secs_f64() * 1e3);
+        let (count, total) = (times.len(), times.iter().sum::<Duration>().as_secs_f64() * 1e3);
         let (median, longest) = (micros(count / 2), micros(count - 1));
-        writeln!(out, "{name:<20} {count:>8} {median:>10.1} {longest:>10.1} {all:>10.1}")?;
+        writeln!(out, "{name:<20} {count:>8} {median:>10.1} {longest:>10.1} {total:>10.1}")?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! A server that parses commands and answers, and does nothing else: how fast one can be that keeps records, too.
+//! A null server that only parses commands and replies: the upper bound on the speed of a real server.
 
 use kv::resp::codec::{
     frame::{Parsed, Parser},
@@ -11,8 +11,7 @@ use tokio::{
 
 use super::Result;
 
-/// Serves until it is killed. A GET is answered with the value that was written last, whatever its key.
-/// Without a number of workers it has as many as a node.
+/// Serves until killed. GET returns the last value written, whatever its key. `workers` defaults to a node's default.
 pub fn serve(port: u16, workers: Option<usize>) -> Result<()> {
     let cores = std::thread::available_parallelism()?.get();
     let workers = workers.unwrap_or(cores.saturating_sub(1).max(1));
@@ -23,22 +22,22 @@ pub fn serve(port: u16, workers: Option<usize>) -> Result<()> {
         loop {
             let (stream, _) = listener.accept().await?;
             stream.set_nodelay(true)?;
-            tokio::spawn(answer(stream));
+            tokio::spawn(serve_connection(stream));
         }
     })
 }
 
-/// The value that was written last, by anybody.
+/// The last value written on any connection.
 static VALUE: std::sync::RwLock<Vec<u8>> = std::sync::RwLock::new(Vec::new());
 
-/// Room for what is read at once.
-const AT_ONCE: usize = 64 * 1_024;
+/// Bytes reserved for each read.
+const READ_SIZE: usize = 64 * 1_024;
 
-async fn answer(mut stream: TcpStream) -> Result<()> {
-    let (mut parser, mut read, mut answers) = (Parser::default(), Vec::new(), Vec::new());
+async fn serve_connection(mut stream: TcpStream) -> Result<()> {
+    let (mut parser, mut read, mut replies) = (Parser::default(), Vec::new(), Vec::new());
     let mut value = Vec::new();
     loop {
-        read.reserve(AT_ONCE);
+        read.reserve(READ_SIZE);
         if stream.read_buf(&mut read).await? == 0 {
             return Ok(());
         }
@@ -51,18 +50,18 @@ async fn answer(mut stream: TcpStream) -> Result<()> {
                         value = args.get(2).to_vec();
                         VALUE.write().map_err(|_| "a thread panicked")?.clone_from(&value);
                     }
-                    reply::simple(&mut answers, "OK");
+                    reply::simple(&mut replies, "OK");
                 }
                 _ if value.is_empty() => {
                     value.clone_from(&*VALUE.read().map_err(|_| "a thread panicked")?);
-                    reply::bulk(&mut answers, &value);
+                    reply::bulk(&mut replies, &value);
                 }
-                _ => reply::bulk(&mut answers, &value),
+                _ => reply::bulk(&mut replies, &value),
             }
             at += length;
         }
         read.drain(..at);
-        stream.write_all(&answers).await?;
-        answers.clear();
+        stream.write_all(&replies).await?;
+        replies.clear();
     }
 }

@@ -1,59 +1,58 @@
-//! What was measured, as lines, as JSON and as plots.
+//! Benchmark results as text, JSON and plots.
 
 use std::{fs, path::Path, time::Duration};
 
 use kv::cli::ring::svg::{Axis, Curve, Panel, svg};
 use serde_json::json;
 
-use crate::common::Result;
+use crate::support::Result;
 
-/// Of one server under one load.
+/// Results of one server under one workload.
 #[derive(Clone, Copy, Debug)]
 pub struct Figures {
-    /// Commands a second.
+    /// Commands per second.
     pub rate: f64,
-    /// CPU time of the server for each, in microseconds.
+    /// Server CPU time per command, in microseconds.
     pub cpu_us: f64,
-    /// 99 % of the batches are answered within so many milliseconds.
+    /// p99 latency of a batch, in milliseconds.
     pub p99_ms: f64,
 }
 
-/// All servers under one load.
-pub struct Measured {
+/// Results of all servers under one workload.
+pub struct Measurement {
     pub part: &'static str,
     pub value: usize,
     pub is_get: bool,
     pub figures: Vec<(&'static str, Figures)>,
 }
 
-/// Everything.
+/// Results of the entire run.
 pub struct Report {
     turns: u16,
     time: Duration,
     pub versions: Vec<(String, String)>,
-    pub rows: Vec<Measured>,
+    pub rows: Vec<Measurement>,
 }
 
-/// What stands above the lines.
-pub fn head() -> String {
-    "server: thousands a second / us of CPU for each / ms for 99 %; × its rate beside orrery's"
-        .into()
+/// Returns the table header.
+pub fn header() -> String {
+    "server: thousand ops/s / CPU us per op / p99 ms; × rate relative to orrery".into()
 }
 
-impl Measured {
+impl Measurement {
     fn command(&self) -> &'static str {
         if self.is_get { "GET" } else { "SET" }
     }
 
-    /// As a line.
+    /// Formats the results as a table row.
     pub fn line(&self) -> String {
-        let ours = self.figures.first().map_or(f64::NAN, |(_, figures)| figures.rate);
-        let one = |(name, of): &(&str, Figures)| {
+        let orrery = self.figures.first().map_or(f64::NAN, |(_, figures)| figures.rate);
+        let one = |(name, figures): &(&str, Figures)| {
             let ratio = match *name {
                 "orrery" => String::new(),
-                _ => format!(" ×{:.2}", of.rate / ours),
+                _ => format!(" ×{:.2}", figures.rate / orrery),
             };
-            let Figures { rate, cpu_us, p99_ms } = of;
+            let Figures { rate, cpu_us, p99_ms } = figures;
             format!("{name} {:.0} / {cpu_us:.2} / {p99_ms:.2}{ratio}", rate / 1e3)
         };
         let all: Vec<String> = self.figures.iter().map(one).collect();
@@ -66,14 +65,14 @@ impl Report {
         Self { turns, time, versions: Vec::new(), rows: Vec::new() }
     }
 
-    /// Writes the files.
-    pub fn write(&self, folder: &Path) -> Result<()> {
-        fs::create_dir_all(folder)?;
-        fs::write(folder.join("bench.json"), format!("{:#}\n", self.json()?))?;
-        let rates = self.plot("thousands a second", |figures| figures.rate / 1e3);
-        fs::write(folder.join("rates.svg"), rates)?;
-        let cpu = self.plot("us of CPU for each", |figures| figures.cpu_us);
-        Ok(fs::write(folder.join("cpu.svg"), cpu)?)
+    /// Writes bench.json, rates.svg and cpu.svg.
+    pub fn write(&self, directory: &Path) -> Result<()> {
+        fs::create_dir_all(directory)?;
+        fs::write(directory.join("bench.json"), format!("{:#}\n", self.json()?))?;
+        let rates = self.plot("thousand ops/s", |figures| figures.rate / 1e3);
+        fs::write(directory.join("rates.svg"), rates)?;
+        let cpu = self.plot("CPU us per op", |figures| figures.cpu_us);
+        Ok(fs::write(directory.join("cpu.svg"), cpu)?)
     }
 
     fn json(&self) -> Result<serde_json::Value> {
@@ -83,15 +82,18 @@ impl Report {
         let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?;
         let rows = self.rows.iter().flat_map(|row| {
-            row.figures.iter().map(|(server, of)| {
+            row.figures.iter().map(|(server, figures)| {
                 json!({
                     "changes": row.part, "value": row.value, "command": row.command(),
-                    "server": server, "per_second": of.rate, "cpu_us": of.cpu_us, "p99_ms": of.p99_ms,
+                    "server": server, "per_second": figures.rate, "cpu_us": figures.cpu_us, "p99_ms": figures.p99_ms,
                 })
             })
         });
-        let versions: serde_json::Map<String, serde_json::Value> =
-            self.versions.iter().map(|(name, it)| (name.clone(), it.clone().into())).collect();
+        let versions: serde_json::Map<String, serde_json::Value> = self
+            .versions
+            .iter()
+            .map(|(name, version)| (name.clone(), version.clone().into()))
+            .collect();
         Ok(json!({
             "unix_seconds": since.as_secs(),
             "machine": {
@@ -102,7 +104,7 @@ impl Report {
         }))
     }
 
-    /// A column for what changes, with SET above GET.
+    /// Draws one column per parameter, with SET above GET.
     fn plot(&self, unit: &str, figure: fn(&Figures) -> f64) -> String {
         let mut parts: Vec<&str> = self.rows.iter().map(|row| row.part).collect();
         parts.dedup();
@@ -121,11 +123,11 @@ impl Report {
             }
             let values = || rows().map(|row| row.value as f64);
             let points = || curves.iter().flat_map(|curve| &curve.points).map(|point| point.1);
-            let (least, most) = (points().fold(f64::MAX, f64::min), points().fold(0.0, f64::max));
+            let (min, max) = (points().fold(f64::MAX, f64::min), points().fold(0.0, f64::max));
             let (from, to) = (values().fold(f64::MAX, f64::min), values().fold(1.0, f64::max));
             let x = Axis { name: part.into(), from, to, is_log: to >= 10.0 };
-            // Equal steps are equal ratios.
-            let (from, to) = (least.max(0.001), most.max(0.001));
+            // On a log scale, equal distances are equal ratios.
+            let (from, to) = (min.max(0.001), max.max(0.001));
             let y = Axis { name: unit.into(), from, to, is_log: true };
             Panel { title: if is_get { "GET" } else { "SET" }.into(), x, y, curves }
         };

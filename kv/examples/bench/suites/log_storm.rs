@@ -1,14 +1,8 @@
-//! A log that cannot be written, under a storm: three nodes whose standard error is a full disk, a pipe that was
-//! closed, and a pipe that nobody reads, beside three nodes with a quiet log. Both clusters meet the same bad peers
-//! and bad clients while writers write.
+//! Throughput under invalid connections while the log cannot be written.
 //!
-//! `cargo run --release -p kv --example log_storm -- --seconds 60`. It fails if a node ends, hangs, or does not end
-//! when it is asked to. The two clusters are measured in turn: of the rates only their ratio means something.
-
-// A program that measures real processes has real time.
-#![allow(clippy::disallowed_types, clippy::disallowed_methods)]
-
-mod common;
+//! One cluster logs to a full disk, a closed pipe and an unread pipe; a second cluster has logging off. Both receive
+//! the same writes, and the same invalid client and peer connections. The benchmark fails if a node exits, hangs, or
+//! does not shut down on SIGTERM.
 
 use std::{
     fs::OpenOptions,
@@ -20,22 +14,26 @@ use std::{
     time::{Duration, Instant},
 };
 
-use clap::Parser;
-use common::{Client, Process, Result, binary, free_ports, median, until, until_it_serves};
+use clap::Args;
+use rustix::process::Signal;
 
-#[derive(Parser)]
-struct Options {
-    /// How long each of the two clusters is in the storm, in seconds.
+use crate::support::{
+    Client, Process, Result, binary, free_ports, median, wait_until, wait_until_serving,
+};
+
+#[derive(Args)]
+pub struct Options {
+    /// Seconds of load on each cluster.
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
 }
 
-/// Writers of each cluster, and what each sends at a time.
+/// Writers per cluster.
 const WRITERS: usize = 4;
 const PIPELINE: usize = 16;
-/// Between two bad connections to a port.
+/// Delay between invalid connections to a port.
 const PAUSE: Duration = Duration::from_millis(4);
-/// How long the clusters are measured in turn.
+/// Time spent on one cluster before switching to the other.
 const SLICE: Duration = Duration::from_secs(1);
 
 struct Cluster {
@@ -45,48 +43,48 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn start(log: &str, errors: [Stdio; 3]) -> Result<Self> {
+    fn start(log: &str, stderr: [Stdio; 3]) -> Result<Self> {
         let [a, b, c, d, e, f] = free_ports()?;
         let (clients, peers) = ([a, b, c], [d, e, f]);
         let list = peers.map(|port| format!("127.0.0.1:{port}")).join(",");
         let binary = binary()?;
         let mut nodes = Vec::new();
-        for (errors, (client, peer)) in errors.into_iter().zip(clients.iter().zip(&peers)) {
+        for (stderr, (client, peer)) in stderr.into_iter().zip(clients.iter().zip(&peers)) {
             let node = Command::new(&binary)
                 .args(["serve", "--in-memory", "--client", &format!("127.0.0.1:{client}")])
                 .args(["--peer", &format!("127.0.0.1:{peer}"), "--initial-cluster", &list])
                 .env("ORRERY_LOG", log)
                 .stdin(Stdio::null())
                 .stdout(Stdio::null())
-                .stderr(errors)
+                .stderr(stderr)
                 .spawn()?;
             nodes.push(Process(node));
         }
         for client in clients {
-            until_it_serves("a node", client)?;
+            wait_until_serving("a node", client)?;
         }
         Ok(Self { nodes, clients, peers })
     }
 
-    /// Writes acknowledged within a slice of the storm.
+    /// Returns the number of writes acknowledged during one time slice.
     fn measure(&self, slice: Duration, bad: &AtomicU64) -> Result<u64> {
         let (stop, ok) = (AtomicBool::new(false), AtomicU64::new(0));
-        let is_over = || stop.load(Ordering::Relaxed);
+        let should_stop = || stop.load(Ordering::Relaxed);
         scope(|scope| {
             let mut work = Vec::new();
             for writer in 0..WRITERS {
-                let (ok, is_over) = (&ok, &is_over);
+                let (ok, should_stop) = (&ok, &should_stop);
                 work.push(
-                    scope.spawn(move || write(self.clients[writer % 3], writer, ok, is_over)),
+                    scope.spawn(move || write(self.clients[writer % 3], writer, ok, should_stop)),
                 );
             }
             for (port, bytes) in self.clients.iter().map(|port| (*port, &b"*1\r\n$-7\r\n"[..])) {
-                scope.spawn(move || storm(port, bytes, bad, is_over));
+                scope.spawn(move || storm(port, bytes, bad, should_stop));
             }
             for (port, bytes) in
                 self.peers.iter().map(|port| (*port, &b"GET / HTTP/1.1\r\n\r\n"[..]))
             {
-                scope.spawn(move || storm(port, bytes, bad, is_over));
+                scope.spawn(move || storm(port, bytes, bad, should_stop));
             }
             sleep(slice);
             stop.store(true, Ordering::Relaxed);
@@ -98,47 +96,49 @@ impl Cluster {
         Ok(ok.load(Ordering::Relaxed))
     }
 
-    /// Ends the nodes as an operator does.
-    fn end(mut self) -> Result<()> {
+    /// Shuts the nodes down with SIGTERM, and checks that they exit cleanly.
+    fn shut_down(mut self) -> Result<()> {
         for (number, node) in (1..).zip(&mut self.nodes) {
             if let Some(status) = node.0.try_wait()? {
-                return Err(format!("node {number} ended in the storm: {status}").into());
+                return Err(format!("node {number} exited under load: {status}").into());
             }
-            Command::new("kill").arg(node.0.id().to_string()).status()?;
-            until(&format!("node {number} ends"), || matches!(node.0.try_wait(), Ok(Some(_))))?;
+            node.signal(Signal::TERM)?;
+            wait_until(&format!("node {number} exits"), || {
+                matches!(node.0.try_wait(), Ok(Some(_)))
+            })?;
             let status = node.0.wait()?;
             if !status.success() {
-                return Err(format!("node {number} ended with {status}").into());
+                return Err(format!("node {number} exited with {status}").into());
             }
         }
         Ok(())
     }
 }
 
-fn write(port: u16, writer: usize, ok: &AtomicU64, is_over: &dyn Fn() -> bool) -> Result<()> {
+fn write(port: u16, writer: usize, ok: &AtomicU64, should_stop: &dyn Fn() -> bool) -> Result<()> {
     let mut client = Client::connect(port)?;
-    for turn in 0.. {
+    for round in 0.. {
         let set = |n: usize| {
-            let key = (turn * PIPELINE + n) % 10_000;
-            ["SET".into(), format!("w{writer}-{key}"), format!("{turn:0>100}")].to_vec()
+            let key = (round * PIPELINE + n) % 10_000;
+            ["SET".into(), format!("w{writer}-{key}"), format!("{round:0>100}")].to_vec()
         };
         client.send(&(0..PIPELINE).map(set).collect::<Vec<_>>())?;
         for _ in 0..PIPELINE {
-            match client.answer()? {
+            match client.read_reply()? {
                 ('+', _) => ok.fetch_add(1, Ordering::Relaxed),
-                (_, why) => return Err(format!("a write was refused: {why}").into()),
+                (_, error) => return Err(format!("a write was refused: {error}").into()),
             };
         }
-        if is_over() {
+        if should_stop() {
             return Ok(());
         }
     }
-    unreachable!("it is told to stop")
+    unreachable!("the loop ends only by returning")
 }
 
-/// Connects, says something bad, and waits until it is thrown out.
-fn storm(port: u16, bytes: &[u8], bad: &AtomicU64, is_over: impl Fn() -> bool) {
-    while !is_over() {
+/// Repeatedly connects, sends invalid bytes, and waits for the server to close the connection.
+fn storm(port: u16, bytes: &[u8], bad: &AtomicU64, should_stop: impl Fn() -> bool) {
+    while !should_stop() {
         if let Ok(mut stream) = TcpStream::connect(("127.0.0.1", port)) {
             let _ = stream.set_read_timeout(Some(Duration::from_secs(5)));
             let _ = stream.write_all(bytes);
@@ -150,63 +150,62 @@ fn storm(port: u16, bytes: &[u8], bad: &AtomicU64, is_over: impl Fn() -> bool) {
     }
 }
 
-/// A pipe that is full, whose reader is only kept.
+/// Returns a full pipe. The caller keeps the read end open without reading.
 fn full_pipe() -> Result<(PipeReader, Stdio)> {
     let (reader, mut writer) = io::pipe()?;
     rustix::io::ioctl_fionbio(&writer, true)?;
     loop {
         match writer.write(b"nobody reads this\n") {
             Ok(_) => {}
-            Err(why) if why.kind() == ErrorKind::WouldBlock => break,
-            Err(why) => return Err(why.into()),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => break,
+            Err(error) => return Err(error.into()),
         }
     }
     rustix::io::ioctl_fionbio(&writer, false)?;
     Ok((reader, writer.into()))
 }
 
-fn main() -> Result<()> {
-    let options = Options::parse();
+pub fn run(options: Options) -> Result<()> {
     let full = OpenOptions::new().write(true).open("/dev/full")?;
     let (_, closed) = io::pipe()?;
     let (_unread, unread) = full_pipe()?;
     let bad_logs = Cluster::start("info", [full.into(), closed.into(), unread])?;
     let quiet = Cluster::start("off", [Stdio::null(), Stdio::null(), Stdio::null()])?;
     let (mut totals, mut ratios) = ([0, 0], Vec::new());
-    let (bad, begun) = (AtomicU64::new(0), Instant::now());
+    let (bad, start_time) = (AtomicU64::new(0), Instant::now());
     for _ in 0..options.seconds {
         let counts = [bad_logs.measure(SLICE, &bad)?, quiet.measure(SLICE, &bad)?];
         totals = [totals[0] + counts[0], totals[1] + counts[1]];
         ratios.push(counts[0] as f64 / counts[1] as f64);
     }
-    let (bad, took) = (bad.load(Ordering::Relaxed), begun.elapsed().as_secs_f64());
+    let (bad, elapsed) = (bad.load(Ordering::Relaxed), start_time.elapsed().as_secs_f64());
     let mut out = io::stdout();
     let seconds = options.seconds as f64;
     writeln!(
         out,
-        "two clusters of 3 nodes, {seconds} s each in turn; {:.0} bad connections a second",
-        bad as f64 / took
+        "two clusters of 3 nodes, {seconds} s each in turn; {:.0} invalid connections per second",
+        bad as f64 / elapsed
     )?;
-    let [loud, still] = totals.map(|total| total as f64 / seconds);
-    writeln!(out, "log on a full disk, a closed pipe, an unread pipe: {loud:>9.0} SET/s")?;
-    writeln!(out, "quiet log:                                         {still:>9.0} SET/s")?;
+    let [broken_rate, quiet_rate] = totals.map(|total| total as f64 / seconds);
+    writeln!(out, "log on a full disk, a closed pipe, an unread pipe: {broken_rate:>9.0} SET/s")?;
+    writeln!(out, "quiet log:                                         {quiet_rate:>9.0} SET/s")?;
     writeln!(
         out,
-        "ratio of all {:.3}, median of the seconds' ratios {:.3}",
-        loud / still,
+        "overall ratio {:.3}, median per-second ratio {:.3}",
+        broken_rate / quiet_rate,
         median(ratios)
     )?;
     for (name, port) in ["full", "closed", "unread"].iter().zip(bad_logs.clients) {
-        let (_, info) = Client::connect(port)?.ask(&["INFO", "stats"])?;
+        let (_, info) = Client::connect(port)?.request(&["INFO", "stats"])?;
         let lost = info.lines().find_map(|line| line.strip_prefix("log_lines_dropped:"));
         writeln!(
             out,
-            "lines lost by the node whose log is {name}: {}",
-            lost.unwrap_or("not told")
+            "log lines dropped by the node whose log is {name}: {}",
+            lost.unwrap_or("not reported")
         )?;
     }
-    bad_logs.end()?;
-    quiet.end()?;
-    writeln!(out, "no node ended, none hung, and all ended when they were asked to")?;
+    bad_logs.shut_down()?;
+    quiet.shut_down()?;
+    writeln!(out, "no node crashed or hung, and all shut down cleanly")?;
     Ok(())
 }

@@ -1,0 +1,7 @@
+//! Alias for `--example bench -- large-values`.
+
+mod forward;
+
+fn main() -> std::io::Result<()> {
+    forward::to("large-values")
+}

@@ -1,0 +1,7 @@
+//! Alias for `--example bench -- failover`.
+
+mod forward;
+
+fn main() -> std::io::Result<()> {
+    forward::to("failover")
+}

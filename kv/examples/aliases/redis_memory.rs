@@ -1,0 +1,7 @@
+//! Alias for `--example bench -- memory`.
+
+mod forward;
+
+fn main() -> std::io::Result<()> {
+    forward::to("memory")
+}

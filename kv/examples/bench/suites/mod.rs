@@ -1,0 +1,11 @@
+//! Benchmarks that start real server processes.
+
+pub mod disk;
+pub mod failover;
+pub mod hot_slot;
+pub mod large_values;
+pub mod log_storm;
+pub mod memory;
+pub mod rebalance;
+pub mod redis;
+pub mod throughput;

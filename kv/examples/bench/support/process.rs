@@ -1,0 +1,134 @@
+//! Process control: finding programs, starting servers, and reading their resource usage.
+
+use std::{
+    fs,
+    net::TcpListener,
+    path::PathBuf,
+    process::{Child, Command, Stdio},
+};
+
+use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process, setrlimit};
+
+use super::{Result, wait_until_serving};
+
+/// Returns the path of `orrery`: ORRERY_BIN if set, or else the binary in this program's target directory, which cargo
+/// first brings up to date.
+pub fn binary() -> Result<PathBuf> {
+    if let Some(path) = std::env::var_os("ORRERY_BIN") {
+        return Ok(path.into());
+    }
+    // The path is TARGET/PROFILE/examples/bench.
+    let example = std::env::current_exe()?;
+    let ancestor =
+        |levels| example.ancestors().nth(levels).ok_or("not in a target directory; set ORRERY_BIN");
+    let (profile, target) = (ancestor(2)?, ancestor(3)?);
+    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    let status = Command::new(cargo)
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .args(["build", "--quiet", "-p", "kv", "--bin", "orrery", "--target-dir"])
+        .arg(target)
+        .args(profile.ends_with("release").then_some("--release"))
+        .status()?;
+    match status.success() {
+        true => Ok(profile.join("orrery")),
+        false => Err("cargo build -p kv --bin orrery failed".into()),
+    }
+}
+
+/// Checks that a third-party program is installed. The error names its Debian package.
+pub fn require(program: &str, package: &str) -> Result<()> {
+    match Command::new(program).arg("--version").output() {
+        Ok(_) => Ok(()),
+        Err(error) => {
+            Err(format!("failed to run {program}: {error}; try `apt install {package}`").into())
+        }
+    }
+}
+
+/// Raises the open-file limit to its maximum, which must be at least `needed`. Servers inherit the limit.
+pub fn raise_file_limit(needed: u64) -> Result<()> {
+    let mut limit = getrlimit(Resource::Nofile);
+    if limit.maximum.is_some_and(|maximum| maximum < needed) {
+        return Err(format!("this benchmark needs {needed} open files; raise `ulimit -Hn`").into());
+    }
+    limit.current = limit.maximum;
+    Ok(setrlimit(Resource::Nofile, limit)?)
+}
+
+/// Returns distinct loopback ports that are currently free.
+pub fn free_ports<const COUNT: usize>() -> Result<[u16; COUNT]> {
+    let mut ports = [0; COUNT];
+    let mut listeners = Vec::new();
+    for port in &mut ports {
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        *port = listener.local_addr()?.port();
+        listeners.push(listener);
+    }
+    Ok(ports)
+}
+
+/// A child process that is killed on drop.
+pub struct Process(pub Child);
+
+impl Process {
+    /// Starts a process and discards its output.
+    pub fn start(name: &str, command: &mut Command) -> Result<Self> {
+        let quiet = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        Ok(Self(quiet.spawn().map_err(|error| format!("failed to start {name}: {error}"))?))
+    }
+
+    /// Starts `orrery` so that it logs only errors, to this program's stderr.
+    pub fn start_logging_errors(command: &mut Command) -> Result<Self> {
+        command.env("ORRERY_LOG", "error").stdin(Stdio::null()).stdout(Stdio::null());
+        Ok(Self(command.spawn()?))
+    }
+
+    pub fn signal(&self, signal: Signal) -> Result<()> {
+        Ok(kill_process(Pid::from_child(&self.0), signal)?)
+    }
+
+    /// Returns the CPU time used so far, in microseconds. The kernel counts in ticks of 10 ms.
+    pub fn cpu_us(&self) -> Result<f64> {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.0.id()))?;
+        let after_name = stat.rsplit(')').next().unwrap_or_default();
+        let mut ticks = 0;
+        for field in after_name.split_whitespace().skip(11).take(2) {
+            ticks += field.parse::<u64>()?;
+        }
+        Ok(ticks as f64 * 10_000.0)
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// A RESP server that is killed on drop.
+pub struct Server {
+    process: Process,
+    pub port: u16,
+}
+
+impl Server {
+    /// Starts a server, and waits until it serves reads.
+    pub fn start(name: &str, mut command: Command, port: u16) -> Result<Self> {
+        let server = Self { process: Process::start(name, &mut command)?, port };
+        wait_until_serving(name, port)?;
+        Ok(server)
+    }
+
+    /// Returns the CPU time used so far, in microseconds.
+    pub fn cpu_us(&self) -> Result<f64> {
+        self.process.cpu_us()
+    }
+
+    /// Returns the resident set size in bytes.
+    pub fn memory(&self) -> Result<u64> {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.process.0.id()))?;
+        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).ok_or("no VmRSS")?;
+        Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? * 1_024)
+    }
+}
