@@ -79,7 +79,7 @@ const DEVELOPMENT: &[Entry] = &[
     entry(
         "target/release/orrery dev --nodes 3",
         &["orrery dev --nodes 3 --port {port}"],
-        How::Stays("Ctrl-C ends all"),
+        How::Stays("Ctrl-C stops the cluster"),
         PORTS,
     ),
     entry("orrery dev --nodes 3", &[], How::Not, "same as the command above"),

@@ -21,13 +21,13 @@
 //!
 //! use kv::{
 //!     client::{Client, ClientConfig, ClientError},
-//!     server::{Running, Settings},
+//!     server::{EmbeddedServer, Settings},
 //! };
 //!
 //! # #[tokio::main]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! // The node keeps its data in memory, unless `Settings::data` names a directory.
-//! let mut node = Running::start(Settings::new("127.0.0.1:0", "127.0.0.1:17901"));
+//! let mut node = EmbeddedServer::start(Settings::new("127.0.0.1:0", "127.0.0.1:17901"));
 //! let address = node.ready().await?;
 //!
 //! let client = Client::connect(&[address], ClientConfig::default()).await?;

@@ -234,7 +234,7 @@ enum Command {
         #[arg(long, conflicts_with_all = ["hunts", "anew", "json"])]
         check: bool,
         /// Look again for what was found in this very tree before.
-        #[arg(long)]
+        #[arg(long = "no-cache", alias = "anew")]
         anew: bool,
         /// Print JSON.
         #[arg(long)]

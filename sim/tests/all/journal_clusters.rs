@@ -110,8 +110,8 @@ fn a_scenario_without_disks_is_one_whose_journals_are_lists() {
     assert!(text.contains("segment_pages: 3"), "{text}");
     let wrong = text.replace("segment_pages: 3", "segment_pages: 2");
     let why = Scenario::parse(&wrong).unwrap_err().to_string();
-    assert_eq!(why, "cluster.journal.segment_pages is 2, and must be from 3 to 1024");
+    assert_eq!(why, "cluster.journal.segment_pages is 2, but must be from 3 to 1024");
     let never = with_journals(1, JournalSpec { sync_fails_one_in: Some(0), ..SPEC }).text();
     let why = Scenario::parse(&never).unwrap_err().to_string();
-    assert!(why.contains("sync_fails_one_in is 0, and must be from 1 to"), "{why}");
+    assert!(why.contains("sync_fails_one_in is 0, but must be from 1 to"), "{why}");
 }

@@ -53,7 +53,7 @@ fn a_bad_text_is_rejected_with_line_and_column() {
     let cut = Scenario::parse(&good[..good.len() / 2]).unwrap_err().to_string();
     assert!(cut.starts_with("line "), "{cut}");
     let nodes = wrong("nodes: 4", "nodes: 0");
-    assert_eq!(nodes, "line 5, column 16: cluster.nodes is 0, and must be from 1 to 100");
+    assert_eq!(nodes, "line 5, column 16: cluster.nodes is 0, but must be from 1 to 100");
     assert!(wrong("probe_every", "probe_evry").contains("probe_evry"));
 }
 
@@ -70,25 +70,25 @@ fn numbers_of_no_sense_are_refused_by_name() {
         }
     };
     let text = refused(&|bad| bad.network.usual.loss = u32::MAX);
-    assert_eq!(text, "a link's loss is 4294967295, and must be from 0 to 1000");
+    assert_eq!(text, "a link's loss is 4294967295, but must be from 0 to 1000");
     let text = refused(&|bad| bad.cluster.config.max_in_flight = 0);
-    assert_eq!(text, "cluster.config.max_in_flight is 0, and must be from 1 to 1000000");
+    assert_eq!(text, "cluster.config.max_in_flight is 0, but must be from 1 to 1000000");
     let text = refused(&|bad| bad.cluster.config.limits.key = 0);
-    assert_eq!(text, "cluster.config.limits.key is 0, and must be from 1 to 512");
+    assert_eq!(text, "cluster.config.limits.key is 0, but must be from 1 to 512");
     let text = refused(&|bad| bad.cluster.config.pull_every = Micros(0));
-    assert_eq!(text, "cluster.config.pull_every is 0, and must be from 1000 to 3600000000");
+    assert_eq!(text, "cluster.config.pull_every is 0, but must be from 1000 to 3600000000");
     let text = refused(&|bad| bad.network.usual.latency_us = (2, 1));
-    assert_eq!(text, "a link's latency_us: (2, 1) is no range of microseconds up to 3600000000");
+    assert_eq!(text, "a link's latency_us: (2, 1) is not a range of microseconds up to 3600000000");
     let text = refused(&|bad| bad.operations[0].after_us = u64::MAX);
     assert!(text.starts_with("an operation's after_us is 18446744073709551615"), "{text}");
     assert!(refused(&|bad| bad.cluster.opened = u32::MAX).starts_with("cluster.opened is"));
     let text = refused(&|bad| bad.converge_within_ms = 0);
-    assert_eq!(text, "converge_within_ms is 0, and must be from 1000 to 3600000");
+    assert_eq!(text, "converge_within_ms is 0, but must be from 1000 to 3600000");
     // It took all memory.
     let text = refused(&|bad| {
         (bad.heal_at_ms, bad.cluster.config.probe_every) = (3_600_000, Micros(1_000));
     });
-    assert!(text.starts_with("until then timers of the nodes fire "), "{text}");
+    assert!(text.starts_with("timers would fire "), "{text}");
     let fault = |kind| Fault { at_ms: 0, for_ms: 1, kind };
     for (kind, names) in [
         (FaultKind::Flapping(vec![1], 0), "a flapping partition's period is 0"),
@@ -127,12 +127,12 @@ fn what_makes_a_verdict_worthless_is_refused_where_it_is() {
     let (_, why) = refused(&|bad| bad.changes.push(change(ChangeKind::Leave(9))));
     assert!(
         why.ends_with(
-            "a change names node 9; there are nodes 1 to 4, those beyond 3 only if they join"
+            "a change refers to node 9; valid nodes are 1 to 4, those beyond 3 only if they join"
         ),
         "{why}"
     );
     let (_, why) = refused(&|bad| bad.operations[2].node = 7);
-    assert!(why.ends_with("an operation names node 7; there are nodes 1 to 3"), "{why}");
+    assert!(why.ends_with("an operation refers to node 7; valid nodes are 1 to 3"), "{why}");
 }
 
 #[test]
@@ -150,14 +150,14 @@ fn a_script_that_cannot_fit_is_refused_or_told_as_such() {
         why.split_once(": ").expect("a place").1.to_string()
     };
     let wire = |to| Wire { from: 1, to, says: "write 9.9".into(), after: 0 };
-    assert!(refused(vec![Step::Ask(1_000_000)]).contains("asks operation 1000000"));
-    assert_eq!(refused(vec![Step::Ask(0), Step::Ask(0)]), "the script asks operation 0 twice");
+    assert!(refused(vec![Step::Ask(1_000_000)]).contains("invokes operation 1000000"));
+    assert_eq!(refused(vec![Step::Ask(0), Step::Ask(0)]), "the script invokes operation 0 twice");
     assert!(refused(vec![Step::Crash(0)]).contains("node 0"));
     assert!(refused(vec![Step::Deliver(wire(4))]).contains("node 4"));
     for step in [Step::Deliver(wire(2)), Step::Lose(wire(2)), Step::Fire(1, "Hedge".into())] {
         let violation = run(&scripted(vec![step]), false).violation.expect("it does not fit");
         assert_eq!(violation.property, "script");
-        assert!(violation.what.starts_with("step 0 does not fit"), "{violation}");
+        assert!(violation.what.starts_with("step 0 cannot be executed"), "{violation}");
     }
     let crashes = scripted(vec![Step::Crash(1), Step::Crash(1), Step::Crash(2)]);
     assert_eq!(run(&crashes, false).violation, None);
@@ -169,7 +169,7 @@ fn a_clock_that_is_further_off_than_allowed_is_no_mistake_of_the_store() {
     assert_eq!(generate::unfair(&scenario), None);
     let most = i64::try_from(scenario.cluster.config.max_clock_drift.0).unwrap();
     scenario.cluster.clocks[0].offset_us = 3 * most;
-    assert!(generate::unfair(&scenario).unwrap().starts_with("a clock is further off than"));
+    assert!(generate::unfair(&scenario).unwrap().starts_with("a clock's skew exceeds"));
 }
 
 /// A failure of whole servers seemed mended when its file was replayed with nodes.
@@ -185,7 +185,7 @@ fn a_file_says_what_it_runs_on_and_no_file_replaces_another_one() {
     let (file, log) = (path("full.ron"), path("a.log"));
     let (code, told, why) = sim(&["replay", "--seed", "1", "--world", "full", "--save", &file]);
     assert_eq!(code, Some(0), "{why}");
-    assert!(told.lines().next().unwrap().contains(" whole server"), "{told}");
+    assert!(told.lines().next().unwrap().contains(" full server"), "{told}");
     let (code, again, why) = sim(&["replay", &file, "--log", &log]);
     assert_eq!(code, Some(0), "{why}");
     assert_eq!(told, again);
@@ -294,7 +294,7 @@ fn a_replay_says_what_it_cannot_do_of_a_file() {
         (done.status.code(), String::from_utf8(done.stderr).unwrap())
     };
     for (action, why) in [
-        (Action::PutFor("a".into(), "x".into(), 0, Level::All), "lasts 0 ms"),
+        (Action::PutFor("a".into(), "x".into(), 0, Level::All), "TTL of operation 0 is 0 ms"),
         (Action::Get("k".repeat(51), Level::All), "has 51 characters"),
     ] {
         let (code, said) = replay("full", &|it| it.operations[0].action = action.clone());

@@ -117,7 +117,7 @@ fn crashed_node_stays_down_until_the_last_overlapping_fault_ends() {
     for other in [crash.clone(), FaultKind::CrashAll, FaultKind::FullDisk(2), FaultKind::Rot(2)] {
         let run = Run::of(&scenario(&[(100..2_000, crash.clone()), (200..500, other)], &[]));
         assert!(matches!(run.starts_ms(2)[..], [2_000..=2_001]), "{}", run.story);
-        assert_eq!(run.story.matches("may start again").count(), 1, "{}", run.story);
+        assert_eq!(run.story.matches("may restart").count(), 1, "{}", run.story);
     }
 }
 
@@ -153,7 +153,7 @@ fn node_stays_paused_until_the_last_overlapping_pause_ends() {
     let faults = [(100..200, FaultKind::Pause(2)), (150..500, FaultKind::Pause(2))];
     let run = Run::of(&scenario(&faults, &[300, 1_000]));
     run.assert_latencies(&[190..250, 0..50]);
-    assert_eq!(run.story.matches("n2 goes on").count(), 1, "{}", run.story);
+    assert_eq!(run.story.matches("n2 resumed").count(), 1, "{}", run.story);
     assert_eq!(run.story.matches("an overlapping fault continues").count(), 1, "{}", run.story);
 }
 

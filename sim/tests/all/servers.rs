@@ -50,7 +50,7 @@ fn twenty_seeds_of_whole_servers_give_the_same_log_in_one_process_and_in_another
 #[test]
 fn a_story_has_what_the_servers_wrote_into_their_logs() {
     let story = sim(&["replay", "--world", "full", "--seed", "3"]);
-    assert!(story.contains("serves clients at 10.0.0.1:7000"), "{story}");
+    assert!(story.contains("serving clients node=n1 address=10.0.0.1:7000"), "{story}");
 }
 
 #[test]

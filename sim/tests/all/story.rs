@@ -124,7 +124,7 @@ fn missed_write() -> (Scenario, Verdict) {
         (41_000, Happened::Ended(3)),
         (50_000, Happened::FaultEnded(storm)),
     ];
-    let what = "op 2 began after op 1 ended with 20.000@n1, and found 1.000@n2";
+    let what = "stale read: op 1 completed with 20.000@n1; op 2 started later and returned 1.000@n2";
     let violation = Violation { also: vec!["P4"], ..Violation::new("P3", what) };
     let verdict = Verdict {
         violation: Some(violation.shown_by("k", &[1, 2])),

@@ -60,8 +60,8 @@ fn a_node_that_listens_everywhere_tells_others_where_it_is_reached() {
         (["--client", &client, "--peer", "127.0.0.1:1"], "add --advertise-client HOST:PORT"),
         (["--client", "[::]:7001", "--peer", "127.0.0.1:1"], "add --advertise-client HOST:PORT"),
         (["--client", "127.0.0.1:0", "--peer", &peer], "add --advertise-peer HOST:PORT"),
-        (["--advertise-client", "0.0.0.0:1", "--peer", "127.0.0.1:1"], "not all of them"),
-        (["--advertise-peer", "[::]:1", "--peer", "127.0.0.1:1"], "not all of them"),
+        (["--advertise-client", "0.0.0.0:1", "--peer", "127.0.0.1:1"], "cannot advertise a wildcard address"),
+        (["--advertise-peer", "[::]:1", "--peer", "127.0.0.1:1"], "cannot advertise a wildcard address"),
         (["--advertise-client", "here", "--peer", "127.0.0.1:1"], "expected a host and a port"),
     ] {
         let (code, _, why) = orrery(&[&["serve"][..], &args].concat());
@@ -121,7 +121,7 @@ fn a_process_that_comes_back_under_another_name_of_its_address_takes_the_place_o
     let args = ["serve", "--client", &client, "--peer", &peer, "--advertise-peer", &own];
     let (code, _, why) = orrery(&[&args[..], &["--join", &through]].concat());
     assert_eq!(code, Some(1), "{why}");
-    assert!(why.contains("is the address of the member that it asked"), "{why}");
+    assert!(why.contains("is the address of the contacted member itself"), "{why}");
     has_members(&cluster, 0, &["n1", "n2", "n4"]);
 }
 
@@ -139,7 +139,7 @@ fn a_process_that_says_it_is_at_the_address_of_a_living_member_does_not_take_its
         let args = [&args[..], &["--join", &through]].concat();
         let mut process =
             Process::start("another", &args.into_iter().map(String::from).collect::<Vec<_>>());
-        process.logs("n2 is there");
+        process.logs("n2 is still running at that address");
         process.logs("--advertise-peer");
         let now = ring(0, &cluster).unwrap();
         assert_eq!((&now["epoch"], &now["joint"]), (&epoch, &false.into()), "{now}");
@@ -157,8 +157,8 @@ fn a_list_of_first_members_has_no_process_twice_nor_one_port_for_two_things() {
     let args = ["serve", "--client", &client, "--peer", &peer, "--initial-cluster", &list];
     let (code, _, why) = orrery(&args);
     assert_eq!(code, Some(1), "{why}");
-    assert!(why.contains("which are one address"), "{why}");
+    assert!(why.contains("which resolve to the same address"), "{why}");
     let (code, _, why) = orrery(&["serve", "--client", &client, "--peer", &client]);
     assert_eq!(code, Some(1), "{why}");
-    assert!(why.contains("need a port each"), "{why}");
+    assert!(why.contains("must use different ports"), "{why}");
 }

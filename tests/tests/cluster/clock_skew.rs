@@ -34,10 +34,10 @@ fn a_node_whose_clock_is_an_hour_off_says_so_everywhere() {
     let why = why.to_string();
     assert!(why.contains("off by 3600.") || why.contains("off by 3599."), "{why}");
     assert!(why.contains("ahead of its peers' (more than 0.5 s)"), "{why}");
-    off.logs("this node's clock is off by 3");
+    off.logs("local clock is skewed; rejecting writes until corrected node=n4 skew=3");
     for node in &cluster.nodes {
-        node.logs("the clock of n4 is off by 3");
-        assert!(!node.log().contains("this node's clock is off"), "{}", node.log());
+        node.logs("peer clock is skewed; it rejects writes until corrected node=n4 skew=3");
+        assert!(!node.log().contains("local clock is skewed"), "{}", node.log());
     }
     for node in [1, 3] {
         eventually("RING shows the skew", || {
@@ -86,7 +86,7 @@ fn clock_behind_its_journal_refuses_writes_and_its_peer_serves() {
         why.to_string().contains("behind its peers'").then_some(())
     });
     cluster.nodes[2].logs("wall clock is behind the journal");
-    cluster.nodes[0].logs("the clock of n3 is off");
+    cluster.nodes[0].logs("peer clock is skewed; it rejects writes until corrected node=n3");
 }
 
 #[test]

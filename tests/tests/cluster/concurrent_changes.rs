@@ -107,7 +107,7 @@ fn where_too_many_owners_of_some_keys_are_gone_an_operator_forces_the_ring() {
         assert_eq!(blocked["cause"], "owners_down");
         let shown = ask(&cluster, 0, &["ring"]);
         assert!(
-            shown.contains("blocked: most owners of some slots") && shown.contains(command),
+            shown.contains("blocked: most replicas of some slots") && shown.contains(command),
             "{shown}"
         );
     };
@@ -179,7 +179,7 @@ fn a_leave_is_done_only_when_who_leaves_said_so() {
     cluster.nodes[0].wait();
     let (code, out, why) = operator.join().unwrap();
     assert_eq!((code, out.as_str()), (Some(1), ""), "{why}");
-    assert!(why.contains("it is not known whether the others have all that it held"), "{why}");
+    assert!(why.contains("before it confirmed the handover of its data"), "{why}");
 
     cluster.nodes[4].signal(Signal::CONT);
     ask(&cluster, 1, &["evict", "n1"]);
@@ -198,10 +198,10 @@ fn who_leaves_by_its_own_word_says_so_before_it_ends() {
         members.iter().all(|member| member["client"].is_string()).then_some(())
     });
     let told = ask(&cluster, 1, &["leave"]);
-    assert!(told.contains("n2 is no member any more: epoch"), "{told}");
+    assert!(told.contains("n2 has left the ring: epoch"), "{told}");
     let other = cluster.address(0);
     assert!(
-        told.contains(&format!("has 3 members; from now on ask another one: --connect {other}")),
+        told.contains(&format!("has 3 members; from now on use --connect {other}")),
         "{told}"
     );
     assert!(cluster.nodes[1].wait().success());
@@ -216,7 +216,7 @@ fn somebody_has_to_stay_and_programs_are_told_why_too() {
     let (code, out, why) = orrery(&["evict", "n1", "n2", "n3", "--json", "--connect", &at]);
     assert_eq!((code, why.as_str()), (Some(1), ""));
     let told: serde_json::Value = serde_json::from_str(&out).unwrap();
-    assert!(told["error"].as_str().unwrap().contains("somebody has to stay"), "{out}");
+    assert!(told["error"].as_str().unwrap().contains("cannot evict every member"), "{out}");
     has_members(&cluster, 0, &["n1", "n2", "n3"]);
 }
 
@@ -242,11 +242,11 @@ fn who_waits_for_a_node_that_does_not_listen_yet_waits_until_it_has_everything()
     let (code, out, why) = orrery(&["ring", "--wait", "--timeout", "1", "--connect", &at]);
     assert_eq!((code, out.as_str()), (Some(1), ""), "{why}");
     assert!(why.contains("is not settled after 1 s (--timeout)"), "{why}");
-    assert!(why.contains("is a node there?"), "{why}");
+    assert!(why.contains("is the node running?"), "{why}");
     // Start waiting before the node starts.
     let args = ["ring", "--wait", "--json", "--connect", &at].map(String::from);
     let mut wait = Process::start("wait", &args);
-    wait.logs("is a node there?");
+    wait.logs("is the node running?");
     cluster.nodes[2] = cluster.process(2);
     assert_eq!(wait.wait().code(), Some(0), "{}", wait.log());
     eventually("the end of the output", || wait.printed("}"));

@@ -56,7 +56,7 @@ fn a_node_that_leaves_under_load_hands_over_everything_and_exits_with_0() {
         has_members(&cluster, 0, &["n1", "n2", "n3"]);
     });
     assert_eq!(cluster.nodes[3].wait().code(), Some(0));
-    assert!(cluster.nodes[3].log().contains("n4 has left"), "{}", cluster.nodes[3].log());
+    assert!(cluster.nodes[3].log().contains("left the cluster node=n4"), "{}", cluster.nodes[3].log());
     has_all(&mut cluster.connect(2), 3_000);
 }
 
@@ -93,8 +93,8 @@ fn a_node_that_is_killed_and_started_again_joins_anew_as_another_member() {
     cluster.nodes[2].kill();
     let mut again = cluster.process(2);
     assert_eq!(serves(&mut again), "n4");
-    again.logs("another process is known under its id");
-    again.logs("joins again, as a new member");
+    again.logs("the member id belongs to another process");
+    again.logs("rejoining as a new member");
     for node in 0..3 {
         has_members(&cluster, node, &["n1", "n2", "n4"]);
     }
@@ -112,9 +112,9 @@ fn a_live_node_that_is_evicted_joins_anew() {
     fill(&cluster, 0, 1_000);
     ask(&cluster, 0, &["evict", "n4", "--force", "--no-wait"]);
     has_members(&cluster, 0, &["n1", "n2", "n3", "n5"]);
-    cluster.nodes[3].logs("n4 was evicted");
+    cluster.nodes[3].logs("evicted; rejoining as a new member node=n4");
     eventually("the node serves again", || {
-        cluster.nodes[3].log().contains("n5 serves clients").then_some(())
+        cluster.nodes[3].log().contains("serving clients node=n5").then_some(())
     });
     has_all(&mut cluster.connect(3), 1_000);
 }
@@ -130,7 +130,7 @@ fn a_paused_node_that_was_evicted_learns_it_and_joins_anew() {
     has_all(&mut cluster.connect(1), 1_000);
     cluster.nodes[3].signal(Signal::CONT);
     has_members(&cluster, 3, &["n1", "n2", "n3", "n5"]);
-    cluster.nodes[3].logs("n5 serves clients");
+    cluster.nodes[3].logs("serving clients node=n5");
     has_all(&mut cluster.connect(3), 1_000);
 }
 
@@ -164,7 +164,7 @@ fn a_join_that_comes_to_no_end_is_given_up_at_an_operators_word() {
     let mut asks = stream(cluster.peer_address(0));
     asks.write_all(&bytes).unwrap();
     cluster.nodes[0].logs("may not join");
-    cluster.nodes[0].logs("must be an address at which the other members reach it");
+    cluster.nodes[0].logs("must be an address at which the other members can reach the joining node");
 }
 
 #[test]
@@ -178,16 +178,16 @@ fn what_makes_no_sense_is_refused_with_advice() {
         (code, out + &why)
     };
     for (words, reason) in [
-        (&["leave", "n9"][..], "n9 is no member of the ring"),
-        (&["evict", "n1"], "n1 is the last member: to end the cluster, stop its process"),
+        (&["leave", "n9"][..], "n9 is not a member of the ring"),
+        (&["evict", "n1"], "n1 is the last member; to shut down the cluster, stop its process"),
         (&["leave"], "n1 is the last member"),
-        (&["cancel"], "has no change under way"),
-        (&["evict", "n1", "--accept-loss"], "n1 is asked, so it is not gone"),
-        (&["evict", "n7", "--accept-loss"], "n7 is no member of the ring"),
+        (&["cancel"], "no membership change is in progress"),
+        (&["evict", "n1", "--accept-loss"], "n1 received this command, so it is not lost"),
+        (&["evict", "n7", "--accept-loss"], "n7 is not a member of the ring"),
         (&["join", "127.0.0.1:1"], "n1 holds 1 records"),
         (&["join", &at], "is n1 itself; give the peer address of another member"),
         (&["join", &peer_at], "is n1 itself"),
-        (&["join", ""], "is no address; one is written host:port"),
+        (&["join", ""], "is not an address; expected host:port"),
     ] {
         let (code, text) = run(words);
         assert_eq!(code, Some(1), "{words:?}: {text}");
@@ -203,7 +203,7 @@ fn what_makes_no_sense_is_refused_with_advice() {
     let serve = ["serve", "--client", &client, "--peer", &peer, "--join"];
     let (code, _, why) = orrery(&[&serve[..], &[at.as_str()]].concat());
     assert_eq!(code, Some(1), "{why}");
-    assert!(why.contains(&format!("{at} is no port for peers")), "{why}");
+    assert!(why.contains(&format!("{at} is not a peer port")), "{why}");
     assert_eq!(orrery(&[&serve[..], &[&at, "--replication", "3"]].concat()).0, Some(2));
     // Listen on the peer address of a live member.
     let taken = ["serve", "--client", &client, "--peer", &peer_at, "--join", &peer];
@@ -214,7 +214,7 @@ fn what_makes_no_sense_is_refused_with_advice() {
     let args: Vec<String> =
         [&serve[..], &[&nobody]].concat().iter().map(|a| a.to_string()).collect();
     let mut lonely = Process::start("lonely", &args);
-    lonely.logs(&format!("cannot join at {nobody}"));
+    lonely.logs(&format!("failed to join; retrying member={nobody}"));
     // A waiting joiner accepts and closes reachability probes, which would otherwise fill its listen backlog.
     let mut bytes = Vec::new();
     stream(local(free + 10_000)).read_to_end(&mut bytes).unwrap();
@@ -230,7 +230,7 @@ fn an_empty_node_joins_at_an_operators_word_and_stays_when_it_cannot() {
     let at = alone.address(0).to_string();
     let (code, _, why) = orrery(&["join", &cluster.address(0).to_string(), "--connect", &at]);
     assert_eq!(code, Some(1), "{why}");
-    assert!(why.contains("is no port for peers"), "{why}");
+    assert!(why.contains("is not a peer port"), "{why}");
     eventually("the node keeps serving", || ring(0, &alone));
     ask(&alone, 0, &["join", &cluster.peer_address(1).to_string()]);
     has_members(&cluster, 0, &["n1", "n2", "n3"]);
@@ -245,7 +245,7 @@ fn where_a_majority_is_gone_for_good_an_operator_forces_the_ring() {
     let mut cluster = Cluster::start(3, &[]);
     fill(&cluster, 0, 500);
     let refused = error(&mut cluster.connect(2), &["RING", "EVICT", "n1", "ACCEPT-LOSS"]);
-    assert!(refused.contains("no loss has to be accepted"), "{refused}");
+    assert!(refused.contains("--accept-loss is not needed"), "{refused}");
     let mut connection = cluster.connect(0);
     let () = redis::cmd("CONSISTENCY").arg(&["WRITE", "all"]).query(&mut connection).unwrap();
     let () = connection.set("everywhere", 1).unwrap();
@@ -298,7 +298,7 @@ fn a_node_that_is_killed_is_evicted_by_its_peers_and_all_that_was_ok_is_there() 
         has_all(&mut cluster.connect(node), 2_000);
     }
     // The eviction is logged by a remaining member, so that an operator can find the cause later.
-    let told = "is evicted: others take over what it held";
+    let told = "member evicted; reassigning its slots";
     eventually("the eviction is logged", || {
         cluster.nodes[..3].iter().any(|node| node.log().contains(told)).then_some(())
     });
@@ -310,7 +310,7 @@ fn a_leave_that_would_take_the_cluster_below_r_is_refused_with_what_to_do() {
     let at = cluster.address(0).to_string();
     let (code, _, why) = orrery(&["leave", "n3", "--connect", &at]);
     assert_eq!(code, Some(1));
-    let wanted = "only 2 members would stay, and each key is on 3: add a member first";
+    let wanted = "only 2 members would remain, but the replication factor is 3; add a member first";
     assert!(why.contains(wanted), "{why}");
     has_members(&cluster, 0, &["n1", "n2", "n3"]);
 }
@@ -326,14 +326,14 @@ fn of_two_members_the_one_that_stays_is_told_why_nothing_happens_and_how_to_go_o
     assert!(why.starts_with("error: TIMEOUT "), "{why}");
     let args = ["evict", "n2", "--connect", &at].map(String::from);
     let mut evict = Process::start("evict", &args);
-    evict.logs("1 of 2 members seem alive, and a majority has to decide");
+    evict.logs("only 1 of 2 members are reachable, and changes need a majority");
     evict.logs("run orrery evict n2 --accept-loss at one member");
     assert!(!evict.has_ended());
     let (_, shown, _) = orrery(&["ring", "--connect", &at]);
     assert!(shown.contains("orrery evict n2 --accept-loss"), "{shown}");
     let told = ask(&cluster, 0, &["evict", "n2", "--accept-loss"]);
     assert!(told.contains("its members: n1"), "{told}");
-    assert!(told.contains("What only n2 held is lost"), "{told}");
+    assert!(told.contains("Data that only n2 held is lost"), "{told}");
     assert!(told.contains("Never start n2 again"), "{told}");
     // The pending `evict` command completes too.
     assert_eq!(evict.wait().code(), Some(0));
@@ -355,7 +355,7 @@ fn a_leave_while_a_join_is_under_way_comes_after_it() {
     let at = cluster.address(1).to_string();
     let args = ["leave", "n1", "--connect", &at].map(String::from);
     let mut leave = Process::start("leave", &args);
-    leave.logs("another change is under way: n1 leaves after it");
+    leave.logs("another change is in progress; n1 will leave after it");
     cluster.nodes[3].signal(Signal::CONT);
     cluster.nodes[4].signal(Signal::CONT);
     assert_eq!(leave.wait().code(), Some(0));

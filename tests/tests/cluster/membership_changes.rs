@@ -24,7 +24,7 @@ fn a_join_that_is_given_up_as_soon_as_it_begins_does_not_happen_after_all() {
             joiner.has_ended().then_some(())
         });
         assert_eq!(joiner.wait().code(), Some(1));
-        joiner.logs("start it again to try anew");
+        joiner.logs("start it again to retry");
         assert!(heard > 0, "round {round}: the joiner exited without a cancel");
         has_members(&cluster, 0, &["n1", "n2", "n3"]);
     }
@@ -42,18 +42,18 @@ fn a_join_that_waits_for_its_turn_is_given_up_too() {
     cluster.nodes[1].signal(Signal::STOP);
     cluster.nodes[2].signal(Signal::STOP);
     let mut joiner = cluster.joiner(3, 0);
-    cluster.nodes[0].logs("asks to join");
+    cluster.nodes[0].logs("received a join request");
     let told = ask(&cluster, 0, &["cancel"]);
     assert!(
         told.contains(&format!("the join of the process at {}", cluster.peer_address(3))),
         "{told}"
     );
     assert_eq!(joiner.wait().code(), Some(1));
-    assert!(joiner.log().contains("its join was given up"), "{}", joiner.log());
+    assert!(joiner.log().contains("the join was cancelled"), "{}", joiner.log());
     let at = cluster.address(0).to_string();
     let (code, _, why) = orrery(&["cancel", "--connect", &at]);
     assert_eq!(code, Some(1));
-    assert!(why.contains("has no change under way that could be given up"), "{why}");
+    assert!(why.contains("nothing to cancel: no membership change is in progress"), "{why}");
     cluster.nodes[1].signal(Signal::CONT);
     cluster.nodes[2].signal(Signal::CONT);
     // Had the cancelled join been committed, it would precede this one.
@@ -71,13 +71,13 @@ fn who_had_its_join_given_up_may_start_again_in_the_same_folder() {
     let data = ["--data".to_string(), folder.path().display().to_string()];
     let args = [&cluster.joiner_args(3, 0)[..], &data].concat();
     let mut joiner = Process::start("joiner", &args);
-    joiner.logs("a member of the cluster");
+    joiner.logs("admitted to the cluster");
     joiner.signal(Signal::STOP);
     ask(&cluster, 0, &["cancel"]);
     has_members(&cluster, 0, &["n1", "n2", "n3"]);
     joiner.signal(Signal::CONT);
     assert_eq!(joiner.wait().code(), Some(1));
-    joiner.logs("start it again to try anew");
+    joiner.logs("start it again to retry");
     let mut joiner = Process::start("joiner", &args);
     let id = serves(&mut joiner);
     has_members(&cluster, 0, &["n1", "n2", "n3", &id]);
@@ -102,7 +102,7 @@ fn who_was_killed_while_it_joined_and_comes_back_later_joins_anew() {
     has_members(&cluster, 0, &["n1", "n2", "n3"]);
     // The node may briefly serve under its old id, until it learns of the newer ring. It must not exit then either.
     let joiner = Process::start("joiner", &args);
-    joiner.logs("n5 serves clients");
+    joiner.logs("serving clients node=n5");
     has_members(&cluster, 0, &["n1", "n2", "n3", "n5"]);
     has_all(&mut cluster.connect(3), 1_000);
 }
@@ -113,7 +113,7 @@ fn who_ends_before_its_join_is_decided_is_not_taken() {
     cluster.nodes[1].signal(Signal::STOP);
     cluster.nodes[2].signal(Signal::STOP);
     let mut joiner = cluster.joiner(3, 0);
-    cluster.nodes[0].logs("asks to join");
+    cluster.nodes[0].logs("received a join request");
     joiner.kill();
     eventually("no join is pending", || {
         let status = ask(&cluster, 0, &["status", "--json"]);
@@ -170,7 +170,7 @@ fn what_is_decided_alone_needs_force_too_where_somebody_seems_alive() {
     assert!(why.contains("n2 seems alive"), "{why}");
     cluster.nodes[1].kill();
     let told = ask(&cluster, 0, &["evict", "n2", "n3", "--accept-loss"]);
-    assert!(told.contains("its members: n1. What only n2, n3 held is lost"), "{told}");
+    assert!(told.contains("its members: n1. Data that only n2, n3 held is lost"), "{told}");
 }
 
 #[test]

@@ -83,8 +83,8 @@ fn what_lay_in_the_sockets_of_a_stopped_node_is_not_run_when_it_wakes() {
     let ring = ring(1, &cluster).expect("a ring");
     assert!(members(&ring).iter().all(|(_, state)| state == "Active"), "{ring}");
     assert!(taken.get::<_, String>("taken").is_err(), "this connection is closed too");
-    cluster.nodes[0].logs("was paused for");
-    cluster.nodes[0].logs("a majority says that its ring is the newest");
+    cluster.nodes[0].logs("process was paused");
+    cluster.nodes[0].logs("ring confirmed after the pause");
     assert!(info(&cluster, 0, "pauses") >= 1);
     assert!(info(&cluster, 0, "connections_closed_after_pauses") >= 2);
 }
@@ -151,7 +151,7 @@ fn who_connects_first_after_a_pause_that_was_noticed_is_served() {
         sleep(PAUSE);
         cluster.nodes[0].signal(Signal::CONT);
         eventually("the pause is detected", || {
-            (cluster.nodes[0].log().matches("was paused for").count() >= pauses).then_some(())
+            (cluster.nodes[0].log().matches("process was paused").count() >= pauses).then_some(())
         });
         let client = redis::Client::open(format!("redis://{}", cluster.address(0))).unwrap();
         client.get_connection().is_ok_and(|mut connection| connection.set("key", "value") == Ok(()))

@@ -116,7 +116,7 @@ fn the_only_first_member_of_a_cluster_that_grew_joins_anew_when_it_is_started_ag
     assert_eq!(ids, ["n4", "n5"], "the restarted node must not serve as n1");
     let log = again.log();
     assert!(log.contains("n1 is alone in its first ring"), "{log}");
-    assert!(!log.contains("n1 serves clients"), "{log}");
+    assert!(!log.contains("serving clients node=n1 "), "{log}");
     for node in 0..4 {
         has_members(&cluster, node, &["n2", "n3", "n4", "n5"]);
         has_all(&mut cluster.connect(node), 1_000);
@@ -158,9 +158,9 @@ fn a_process_that_a_member_cannot_reach_asks_on_until_somebody_refuses_it_for_go
         welcome(&link, &Welcome::Refused(refusal));
     };
     refuse(Refusal::Unreachable("not from here".into()));
-    process.logs("not from here; retrying");
+    process.logs("error=\"not from here\"");
     refuse(Refusal::Address("never".into()));
-    process.logs("refuses: never");
+    process.logs("rejected the join: never");
     assert_eq!(process.wait().code(), Some(1));
 }
 
@@ -232,7 +232,7 @@ fn one_who_is_no_member_and_could_not_be_reached_is_answered_when_it_speaks_agai
     };
     is_answered(&listener);
     drop(listener);
-    cluster.nodes[0].logs("is no member and cannot be reached: it is left alone");
+    cluster.nodes[0].logs("non-member is unreachable; not reconnecting");
     is_answered(&listen_again(&address));
 }
 

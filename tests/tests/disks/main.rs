@@ -81,10 +81,10 @@ fn has_all(cluster: &Cluster, count: u32) {
 fn outlives_a_full_disk(cluster: &mut Cluster, first: u32, make_room: impl FnOnce()) -> String {
     let count = write_until_it_ends(cluster, first);
     let log = cluster.nodes[0].log();
-    assert!(log.contains("the disk is full: there is no room for segment-"), "{log}");
+    assert!(log.contains("disk full: no space for segment-"), "{log}");
     let mut again = cluster.process(0);
     assert_eq!(again.wait().code(), Some(1));
-    assert!(again.log().contains("make room, and start the node again"), "{}", again.log());
+    assert!(again.log().contains("free some space and restart the node"), "{}", again.log());
     make_room();
     start_again(cluster);
     has_all(cluster, count);
@@ -127,7 +127,7 @@ fn a_full_disk_ends_the_node_and_loses_nothing() {
     machines[0].disk(|disk, _| disk.set_capacity(Some(disk.used_bytes())));
     let make_room = || machines[0].disk(|disk, _| disk.set_capacity(None));
     let log = outlives_a_full_disk(&mut cluster, 0, make_room);
-    assert!(log.contains("the disk is full: make room;"), "no early warning: {log}");
+    assert!(log.contains("no space for the next journal segment;"), "no early warning: {log}");
 }
 
 #[test]
@@ -142,11 +142,11 @@ fn a_start_on_a_full_disk_says_what_to_do_and_leaves_nothing() {
         refused(&["serve", "--client", &client, "--peer", &peer, "--data", &data])
     };
     let why = start(0);
-    let named = format!("the data folder {} cannot be used: ", data.display());
-    assert!(why.contains(&named) && why.contains("; make room there, or choose another"), "{why}");
+    let named = format!("cannot use data directory {}: ", data.display());
+    assert!(why.contains(&named) && why.contains("; free some space, or choose another"), "{why}");
     assert_eq!(std::fs::read_dir(data).expect("a directory").count(), 0);
     let why = start(1 << 20);
-    assert!(why.contains("the disk is full: there is no room for segment-00000001;"), "{why}");
+    assert!(why.contains("disk full: no space for segment-00000001;"), "{why}");
     let left = std::fs::read_dir(data).expect("a directory");
     let left: Vec<_> = left.map(|entry| entry.expect("an entry").file_name()).collect();
     assert_eq!(left, ["lock"]);
@@ -162,7 +162,7 @@ fn a_sync_that_fails_ends_the_node_and_loses_nothing() {
         count = write_until_it_ends(&mut cluster, count);
         let log = cluster.nodes[0].log();
         assert!(
-            log.contains("the journal cannot be written, and the process ends at once: "),
+            log.contains("failed to write the journal; exiting immediately error="),
             "{log}"
         );
         // After a failed fsync the kernel marks the pages clean, so they never reach the disk, even if a later fsync

@@ -24,10 +24,10 @@ struct Came {
 /// Extracts the rejected command or option from an error.
 fn refused(error: &str) -> String {
     let quoted = |before: &str| error.split_once(before)?.1.split('\'').next();
-    match (quoted("unknown command '"), quoted("has no option '")) {
+    match (quoted("unknown command '"), quoted("does not support option '")) {
         (Some(command), _) => command.to_uppercase(),
         (_, Some(option)) => format!("SET {option}"),
-        (None, None) if error.contains("there are no transactions") => "MULTI".into(),
+        (None, None) if error.contains("transactions are not supported") => "MULTI".into(),
         (None, None) => error.to_string(),
     }
 }

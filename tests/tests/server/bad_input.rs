@@ -123,13 +123,13 @@ fn garbage_from_a_peer_is_refused_with_a_reason_in_the_log() {
     bytes.extend_from_slice(b"GET / HTTP/1.1\r\n");
     let answer = answer_to(stream(cluster.peer_address(0)), &bytes);
     assert_eq!(welcome(&answer), Welcome::Refused(Refusal::NotOrrery));
-    cluster.nodes[0].logs("refused: it does not speak Orrery's peer protocol");
+    cluster.nodes[0].logs("refused: the remote end does not speak Orrery's peer protocol");
     // A truncated frame.
     let mut stream = stream(cluster.peer_address(0));
     stream.write_all(&bytes[..10]).unwrap();
     stream.shutdown(std::net::Shutdown::Write).unwrap();
     assert_eq!(read_all(&stream), b"");
-    cluster.nodes[0].logs("it ended in the middle of a frame");
+    cluster.nodes[0].logs("connection closed in the middle of a frame");
     witness.all_is_well();
 }
 
@@ -192,7 +192,7 @@ fn peers_that_say_nothing_are_closed() {
     for stream in silent {
         assert_eq!(read_all(&stream), b"");
     }
-    cluster.nodes[0].logs("no greeting came in time");
+    cluster.nodes[0].logs("handshake timed out");
     witness.all_is_well();
 }
 

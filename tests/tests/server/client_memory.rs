@@ -82,7 +82,7 @@ fn answers_that_nobody_takes_are_bounded_and_their_memory_is_given_back() {
     });
     let held = told(&cluster, "client_memory");
     assert!(held <= BOUND, "{held} bytes are held");
-    node.logs("(--max-client-memory)");
+    node.logs("client buffers exceed --max-client-memory");
     // Leave a margin for allocator overhead, and for replies in flight when the limit is reached.
     let peak = node.peak_memory();
     assert!(peak < before + 3 * BOUND, "memory went from {before} to {peak} bytes");

@@ -105,7 +105,7 @@ fn the_command_line_says_with_its_exit_code_how_it_went() {
     let nobody = local(ports_in_a_row(1)).to_string();
     let (code, _, why) = orrery(&["get", "a", "--connect", &nobody]);
     assert_eq!(code, Some(1));
-    assert!(why.contains("is a node there?"), "{why}");
+    assert!(why.contains("is the node running?"), "{why}");
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn a_peer_address_that_nobody_can_connect_to_is_refused() {
     }
     let (code, _, why) = orrery(&["serve", "--peer", "127.0.0.1:1", "--join", "127.0.0.1:1"]);
     assert_eq!(code, Some(1));
-    assert!(why.contains("--join names 127.0.0.1:1 alone, which is this process"), "{why}");
+    assert!(why.contains("--join lists only this node's own address 127.0.0.1:1"), "{why}");
 }
 
 /// Starts a three-node cluster with `dev`. Returns the process and its first port.
@@ -138,7 +138,7 @@ fn start_dev() -> (Process, u16) {
             return (dev, port);
         }
         // Another program took a port first, so retry.
-        assert!(dev.log().contains("is taken"), "dev exited");
+        assert!(dev.log().contains("is in use"), "dev exited");
     }
 }
 
@@ -159,10 +159,10 @@ fn dev_runs_a_cluster_and_ctrl_c_ends_all_of_it() {
     assert_eq!(connect(local(port + 2)).get::<_, String>("a").unwrap(), "b");
     let (code, _, why) = orrery(&["dev", "--port", &port.to_string()]);
     assert_eq!(code, Some(1));
-    assert!(why.contains(&format!("port {port} is taken")), "{why}");
+    assert!(why.contains(&format!("port {port} is in use")), "{why}");
     dev.signal(Signal::INT);
     assert_eq!(dev.wait().code(), Some(0));
-    let last = dev.line("all nodes have ended");
+    let last = dev.line("all nodes stopped");
     assert!(last.is_some(), "dev exited without its final message");
     nobody_listens(port);
 }
@@ -189,7 +189,7 @@ fn dev_goes_on_with_the_nodes_that_its_folder_has() {
     end(dev);
     let (code, _, why) = orrery(&["dev", "--nodes", "3", "--port", &port, "--data", &data]);
     assert_eq!(code, Some(1));
-    assert!(why.contains("has a cluster of 1, and --nodes is 3"), "{why}");
+    assert!(why.contains("holds a 1-node cluster, but --nodes is 3"), "{why}");
     let dev = start(&["--replication", "1"]);
     assert_eq!(client().get::<_, String>("a").unwrap(), "b");
     dev.logs("--replication 1 is ignored");
@@ -271,7 +271,7 @@ fn status_that_watches_ends_with_whoever_reads_it_and_goes_on_without_its_node()
     let nobody = local(ports_in_a_row(1)).to_string();
     let args = ["status", "--watch", "--connect", &nobody].map(String::from);
     let mut watch = Process::start("watch", &args);
-    watch.logs("is a node there?");
+    watch.logs("is the node running?");
     assert!(!watch.has_ended());
     watch.signal(Signal::INT);
     assert_eq!(watch.wait().code(), Some(0));
@@ -330,7 +330,7 @@ fn every_command_says_that_a_refusal_is_an_error() {
     let list = format!("{peer},{absent}");
     let args = ["serve", "--client", &client, "--peer", &peer, "--initial-cluster", &list];
     let node = Process::start("lonely", &args.map(String::from));
-    node.logs("1 of 2 members are there, 2 are needed");
+    node.logs("1 of 2 members are reachable, 2 are needed");
     for command in [&["get", "a"][..], &["put", "a", "b"], &["del", "a"], &["leave"]] {
         let (code, out, why) = orrery(&[command, &["--connect", &client]].concat());
         assert_eq!((code, out.as_str()), (Some(1), ""), "{command:?}: {why}");
@@ -385,14 +385,14 @@ fn addresses_that_are_none_are_refused_with_what_is_wanted() {
     }
     let (code, _, why) = orrery(&["ring", "plan", "--svg", "/nonexistent/x", "--nodes", "1..2"]);
     assert_eq!(code, Some(1));
-    assert!(why.contains("/nonexistent/x cannot be written"), "{why}");
+    assert!(why.contains("cannot write /nonexistent/x"), "{why}");
     // A port that listens, but for peers.
     let cluster = Cluster::start(1, &[]);
     let peer = cluster.peer_address(0).to_string();
     for command in ["status", "ring", "leave"] {
         let (code, _, why) = orrery(&[command, "--connect", &peer]);
         assert_eq!(code, Some(1));
-        assert!(why.contains("takes its address for clients, not that for peers"), "{why}");
+        assert!(why.contains("needs a node's client address, not its peer address"), "{why}");
     }
 }
 

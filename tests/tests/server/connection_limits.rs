@@ -105,7 +105,7 @@ fn short_of_files(files: u32) -> (Process, u16) {
 fn clients_beyond_the_limit_of_open_files_are_told_so_and_operators_and_peers_come_in() {
     let (node, port) = short_of_files(96);
     let address = local(port);
-    node.logs("96 files may be open");
+    node.logs("open_file_limit=96");
     // Of 200 clients, only some are admitted.
     let mut served = Vec::new();
     for number in 0..200 {
@@ -147,7 +147,7 @@ fn clients_beyond_the_limit_of_open_files_are_told_so_and_operators_and_peers_co
         client.read_exact(&mut rest).unwrap();
         assert_eq!(ask(&client, "GET k\r\n"), ["v"]);
     }
-    let refused = node.log().lines().filter(|line| line.contains("a client is refused")).count();
+    let refused = node.log().lines().filter(|line| line.contains("rejected a client")).count();
     assert!((1..200).contains(&refused), "{refused} lines");
 }
 
@@ -174,7 +174,7 @@ fn a_process_that_is_out_of_file_descriptors_says_so_and_recovers() {
         }
         assert!(served.len() < 200, "the limit had no effect");
     }
-    node.logs("a client connection cannot be taken: Too many open files");
+    node.logs("failed to accept a connection port=client error=Too many open files");
     assert_eq!(ask(&client, "GET a\r\n"), ["1"], "admitted clients are still served");
     prlimit(Some(node.id()), Resource::Nofile, limit(256)).unwrap();
     eventually("new clients are admitted again", || {
@@ -196,14 +196,14 @@ fn too_few_open_files_are_refused_with_a_reason() {
     let mut node = Process::start_with_files("without files", 32, &args);
     assert_eq!(node.wait().code(), Some(1));
     let log = node.log();
-    assert!(log.contains("at most 32 files may be open") && log.contains("at least 64"), "{log}");
+    assert!(log.contains("the open-file limit is 32") && log.contains("at least 64"), "{log}");
 }
 
 #[test]
 fn strangers_at_the_port_for_peers_do_not_take_the_places_of_clients() {
     let (node, port) = short_of_files(96);
     let silent: Vec<TcpStream> = (0..300).map(|_| stream(local(port + 10_000))).collect();
-    node.logs("others have not said who they are");
+    node.logs("too many pending handshakes");
     let mut client = tests::cluster::connect(local(port));
     let () = client.set("a", 1).unwrap();
     for stream in silent {

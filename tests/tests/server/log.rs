@@ -131,8 +131,8 @@ fn what_waited_for_a_reader_is_there_when_one_comes() {
     // The reader runs until the node exits.
     ends(node);
     let text = reading.join().unwrap();
-    assert!(text.contains("serves clients at"), "{text}");
-    assert!(text.contains("ending; "), "{text}");
+    assert!(text.contains("serving clients node="), "{text}");
+    assert!(text.contains("draining client connections"), "{text}");
 }
 
 #[test]
@@ -212,7 +212,7 @@ fn each_cause_is_logged_once_a_second_with_a_count() {
     let cluster = Cluster::start(1, &[]);
     let (started, port) = (Instant::now(), cluster.peer_address(0).port());
     storm_of_peers(port, 2_000);
-    let is_told = |line: &&str| line.contains("is closed: ");
+    let is_told = |line: &&str| line.contains("closed peer connection");
     let more = |line: &str| -> u64 {
         let count = line.split("… and ").nth(1).and_then(|rest| rest.split(' ').next());
         count.map_or(1, |count| count.parse().expect("a number"))

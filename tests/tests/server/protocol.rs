@@ -77,7 +77,7 @@ fn nothing_of_a_http_request_is_done_whatever_its_method_and_however_it_is_cut()
     // Not the epoch: publishing the client addresses raises it too.
     let ring = ["ring", "members"].map(|field| told(&info, field));
     assert_eq!(ring, [Some("final".into()), Some("3".into())], "an eviction began");
-    cluster.nodes[0].logs("an HTTP connection is closed");
+    cluster.nodes[0].logs("closed an HTTP connection");
     let keys = ["page-1", "page-2", "/page-3", "page-4", "page-5"];
     assert_eq!(connection.exists::<_, usize>(&keys).unwrap(), 0, "an HTTP request wrote a key");
 }
@@ -114,13 +114,13 @@ fn nothing_between_multi_and_exec_is_done_and_the_client_is_told_so() {
     let mut pipeline = redis::pipe();
     let error = pipeline.atomic().set("a", "1").set("b", "2").query::<()>(&mut connection);
     let error = error.unwrap_err().to_string();
-    assert!(error.contains("there are no transactions here"), "{error}");
+    assert!(error.contains("transactions are not supported"), "{error}");
     assert_eq!(connection.exists::<_, usize>(&["a", "b"]).unwrap(), 0, "a write was applied");
 
-    let refused = "-ERR there are no transactions here: this command is not done, and nothing is until \
+    let refused = "-ERR transactions are not supported: every command is rejected until \
                    EXEC or DISCARD; send it without MULTI\r\n";
     let aborted = "-EXECABORT Transaction discarded because of previous errors.\r\n";
-    let watched = "-ERR there are no transactions here: WATCH watches nothing\r\n";
+    let watched = "-ERR transactions are not supported: WATCH has no effect\r\n";
     for (sent, expected) in [
         (
             "MULTI|SET a 1|MSET a 1 b 2|DEL a|EXEC",
@@ -186,9 +186,9 @@ fn commands_of_many_arguments_are_done_and_those_of_too_many_leave_the_connectio
         command
     };
     for (command, why) in [
-        (many, "a command has at most 1048576 arguments, and this one has 1048577"),
+        (many, "command with 1048577 arguments exceeds the limit of 1048576"),
         (set(100_000), "the value has 100000 characters, the limit is 200"),
-        (set(2_000_000), "an argument has at most 1048576 bytes, and one of these has 2000000"),
+        (set(2_000_000), "argument of 2000000 bytes exceeds the limit of 1048576"),
     ] {
         let sent = [command.as_slice(), b"PING\r\n"].concat();
         let expected = format!("-ERR {why}; nothing was done\r\n+PONG\r\n");

@@ -71,8 +71,8 @@ fn large_values_of_any_bytes_survive_a_crash_a_join_and_a_backup() {
     // A cluster whose limits are too low for some records restores none.
     let lesser = Cluster::start(1, &["--max-value", "300"]);
     let why = refused(&["restore", &backup, "--connect", &lesser.address(0).to_string()]);
-    assert!(why.contains("records are too long for this cluster, where keys may have 50"), "{why}");
-    assert!(why.contains("formed with --max-key 512 --max-value 1048576"), "{why}");
+    assert!(why.contains("records exceed this cluster's limits (--max-key 50"), "{why}");
+    assert!(why.contains("created with --max-key 512 --max-value 1048576"), "{why}");
     assert_eq!(redis::cmd("DBSIZE").query::<usize>(&mut lesser.connect(0)).unwrap(), 0);
     let another = Cluster::start(1, &LARGE);
     let (code, _, why) =
@@ -146,7 +146,7 @@ fn a_cluster_keeps_the_limits_that_it_was_formed_with() {
     cluster.start_with(&["--max-value", "400"]);
     cluster.nodes[0] = cluster.process(0);
     assert!(cluster.nodes[0].line("ready ").is_some());
-    cluster.nodes[0].logs("--max-value 400 are ignored");
+    cluster.nodes[0].logs("max_value=400 cluster_max_key=");
     assert!(set(&cluster, 301).is_err());
     let joins = ["serve", "--join", "127.0.0.1:1", "--max-value", "400"];
     let (code, _, why) = orrery(&joins);

@@ -64,7 +64,7 @@ fn a_backup_is_restored_into_clusters_of_any_size_and_what_is_newer_stays() {
     let folder = tempfile::tempdir().unwrap();
     let shown = folder.path().join("new/folder").display().to_string();
     let text = done(&cluster, &["backup", &shown]);
-    assert!(text.ends_with("2203 records, 2200 of them with a value\n"), "{text}");
+    assert!(text.ends_with("2203 records (2200 values)\n"), "{text}");
     assert_eq!(parts(Path::new(&shown)).len(), 64);
     for nodes in [1, 5] {
         let other = Cluster::start(nodes, &[]);
@@ -93,21 +93,21 @@ fn a_backup_is_gone_on_with_and_one_that_is_whole_or_another_clusters_is_left_al
     let folder = tempfile::tempdir().unwrap();
     let shown = folder.path().display().to_string();
     let why = refused(&with_node(&cluster, &["restore", &shown]));
-    assert!(why.contains("has no backup in it"), "{why}");
+    assert!(why.contains("contains no backup"), "{why}");
     done(&cluster, &["backup", &shown]);
     let whole = parts(folder.path());
     let contents = |path: &PathBuf| fs::read(path).unwrap();
     let before: Vec<Vec<u8>> = whole.iter().map(contents).collect();
     let why = refused(&with_node(&cluster, &["backup", &shown]));
-    assert!(why.contains("has a whole backup already; give another folder"), "{why}");
+    assert!(why.contains("already holds a complete backup; choose another directory"), "{why}");
     fs::rename(&whole[9], whole[9].with_extension("unfinished")).unwrap();
     fs::remove_file(&whole[40]).unwrap();
     let why = refused(&with_node(&other, &["restore", &shown]));
-    assert!(why.contains("has 62 of the 64 parts of a backup: it was not finished"), "{why}");
+    assert!(why.contains("holds an incomplete backup (62 of 64 files)"), "{why}");
     let why = refused(&with_node(&other, &["backup", &shown]));
-    assert!(why.contains("has a part of a backup of the cluster"), "{why}");
+    assert!(why.contains("holds a backup of cluster"), "{why}");
     let text = done(&cluster, &["backup", &shown]);
-    assert!(text.contains("; 62 of the 64 parts were there before"), "{text}");
+    assert!(text.contains("; resumed with 62 of 64 files complete"), "{text}");
     assert_eq!(parts(folder.path()), whole);
     assert!(whole.iter().map(contents).eq(before.iter().cloned()));
     // A corrupt backup restores nothing, even if only its last part is corrupt.
@@ -116,10 +116,10 @@ fn a_backup_is_gone_on_with_and_one_that_is_whole_or_another_clusters_is_left_al
     bytes[middle] ^= 1;
     fs::write(&whole[63], bytes).unwrap();
     let why = refused(&with_node(&other, &["restore", &shown]));
-    assert!(why.contains("slots-16128-16383.jsonl is damaged"), "{why}");
+    assert!(why.contains("slots-16128-16383.jsonl is corrupt"), "{why}");
     fs::remove_file(&whole[3]).unwrap();
     let why = refused(&with_node(&cluster, &["backup", &shown]));
-    assert!(why.contains("remove that file, and the part is taken anew"), "{why}");
+    assert!(why.contains("delete that file and run the backup again"), "{why}");
     fs::write(&whole[3], &before[3]).unwrap();
     let count: usize = redis::cmd("DBSIZE").query(&mut other.connect(0)).unwrap();
     assert_eq!(count, 0);
@@ -137,11 +137,11 @@ fn a_backup_does_without_as_many_members_as_a_majority_can() {
     cluster.nodes[2].kill();
     let text = done(&cluster, &["backup", &shown("two")]);
     assert!(text.contains("1000 records"), "{text}");
-    assert!(text.contains("n3 did not answer, the others were enough"), "{text}");
+    assert!(text.contains("n3 unreachable, but a quorum was read"), "{text}");
     cluster.nodes[1].kill();
     let why = refused(&with_node(&cluster, &["backup", &shown("one"), "--timeout", "1"]));
     assert!(why.contains("2 of 3 members could not be read"), "{why}");
-    assert!(why.contains("and 1 may be silent"), "{why}");
+    assert!(why.contains("at most 1 may be unreachable"), "{why}");
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn who_is_at_the_address_of_a_member_that_is_gone_is_not_taken_for_it() {
     let shown = folder.path().display().to_string();
     let text = done(&cluster, &["backup", &shown]);
     assert!(text.contains("300 records"), "{text}");
-    assert!(text.contains("n3 did not answer, the others were enough"), "{text}");
+    assert!(text.contains("n3 unreachable, but a quorum was read"), "{text}");
 }
 
 #[test]
@@ -191,11 +191,11 @@ fn records_from_the_future_and_commands_that_make_no_sense_are_refused() {
     let ahead = u64::MAX.to_string();
     let why = ask(&["RESTORE", "k", &ahead, "n1", "v"]);
     assert!(why.contains("ahead of this node's clock"), "{why}");
-    assert!(ask(&["RESTORE", "k", "-1", "n1", "v"]).contains("is no number"));
+    assert!(ask(&["RESTORE", "k", "-1", "n1", "v"]).contains("is not a number"));
     assert!(ask(&["RESTORE", "k", "1", "n0", "v"]).contains("n0"));
-    assert!(ask(&["LIST", "0", "16384", "9"]).contains("is no number from 0 to 16383"));
-    assert!(ask(&["LIST", "9", "8", "9"]).contains("is no number from 9 to 16383"));
-    assert!(ask(&["LIST", "0", "1", "0"]).contains("is no number from 1 to 256"));
+    assert!(ask(&["LIST", "0", "16384", "9"]).contains("is not a number from 0 to 16383"));
+    assert!(ask(&["LIST", "9", "8", "9"]).contains("is not a number from 9 to 16383"));
+    assert!(ask(&["LIST", "0", "1", "0"]).contains("is not a number from 1 to 256"));
     assert!(ask(&["LIST", "0", "16383", "256"]).ends_with("int(1)])"));
     assert_eq!(ask(&["RESTORE", "k", "5", "n9", "v"]), "ok");
     assert_eq!(ask(&["RESTORE", "k", "4", "n9"]), "ok");
@@ -222,7 +222,7 @@ fn restore_counts_superseded_records_and_flags_bring_them_back() {
     connection.mset::<_, _, ()>(&[("k1", "newer"), ("k9", "newer")]).unwrap();
 
     let text = done(&cluster, &["restore", &shown]);
-    assert!(text.starts_with("0 records restored, "), "{text}");
+    assert!(text.starts_with("0 records restored ("), "{text}");
     assert!(text.contains("\n599 records NOT restored: their keys were deleted"), "{text}");
     assert!(text.contains("\n2 records NOT restored: their keys have newer values"), "{text}");
     let counts = |flag: &str| {

@@ -63,7 +63,7 @@ fn removed_lock_file_neither_admits_a_second_node_nor_prevents_a_restart() {
     let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
     let why =
         refused(&["serve", "--client", &client, "--peer", &peer, "--data", data.to_str().unwrap()]);
-    assert!(why.contains("another process has the data folder"), "{why}");
+    assert!(why.contains("another process is using the data directory"), "{why}");
     eventually("a new lock file", || data.join("lock").exists().then_some(()));
     cluster.nodes[0].kill();
     fs::remove_file(data.join("lock")).unwrap();

@@ -21,12 +21,12 @@ fn a_first_member_that_lost_its_folder_is_not_taken_for_itself_after_all_started
     fs::remove_dir_all(cluster.data(0)).unwrap();
     // Only n2 has the writes. The other two are a majority of the ring, but must not serve.
     let (mut emptied, mut away) = (cluster.process(0), cluster.process(2));
-    emptied.logs("this process joins again, as a new member");
+    emptied.logs("rejoining as a new member");
     // Kill the wiped node before it has joined: what it has written to disk so far belongs to no member.
     emptied.kill();
     emptied = cluster.process(0);
-    emptied.logs("this process joins again, as a new member");
-    away.logs("waiting for peers: 1 of 3 members are there, 2 are needed");
+    emptied.logs("rejoining as a new member");
+    away.logs("waiting for peers: 1 of 3 members are reachable, 2 are needed");
     assert!(emptied.printed("ready ").is_none() && away.printed("ready ").is_none());
     let mut back = cluster.process(1);
     assert_eq!((serves(&mut back), serves(&mut away)), ("n2".into(), "n3".into()));
@@ -48,7 +48,7 @@ fn the_last_one_of_a_cluster_serves_again_at_an_operators_word() {
     assert!(cluster.nodes[2].wait().success());
     cluster.nodes.iter_mut().for_each(Process::kill);
     let mut last = cluster.process(2);
-    last.logs("waiting for peers: 1 of 3 members are there, 2 are needed");
+    last.logs("waiting for peers: 1 of 3 members are reachable, 2 are needed");
     let at = cluster.address(2).to_string();
     let (code, _, why) = orrery(&["evict", "n1", "n2", "--connect", &at, "--no-wait"]);
     assert_eq!(code, Some(1));

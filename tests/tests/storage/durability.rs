@@ -36,7 +36,7 @@ fn what_was_acknowledged_outlives_the_end_of_every_process() {
     }
     // The members keep their ids, so no slot moved.
     has_members(&cluster, 0, &["n1", "n2", "n3"]);
-    assert!(cluster.nodes[0].log().contains("n1 restarts as the same member"));
+    assert!(cluster.nodes[0].log().contains("restarting as the same member node=n1"));
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn the_folder_of_an_earlier_cluster_at_the_same_addresses_is_refused_and_kept() 
     let mut earlier = cluster.process(0);
     assert_eq!(earlier.wait().code(), Some(1));
     let log = earlier.log();
-    assert!(log.contains("the others know another process as n1: this data folder is of"), "{log}");
+    assert!(log.contains("peers know another process as n1: this data directory belongs to"), "{log}");
     let (code, found, _) = orrery(&["check", &data.display().to_string(), "--json"]);
     let found: Value = serde_json::from_str(&found).unwrap();
     assert_eq!((code, &found["values"]), (Some(0), &300.into()), "{found}");
@@ -115,8 +115,8 @@ fn one_member_with_the_folder_of_before_does_not_end_those_that_serve_without_th
     thread::sleep(HEARS);
     let earlier = cluster.process(2);
     earlier.logs("restarted without the earlier data");
-    cluster.nodes[0].logs("n3 refuses this process");
-    cluster.nodes[1].logs("n3 refuses this process");
+    cluster.nodes[0].logs("peer rejected this process peer=n3");
+    cluster.nodes[1].logs("peer rejected this process peer=n3");
     (0..2).for_each(|node| has_all(&mut cluster.connect(node), 50));
     // A new member that restarts does not exit either.
     cluster.nodes[0].kill();
@@ -146,7 +146,7 @@ fn a_cluster_with_another_name_refuses_the_folder_of_before_from_the_first_momen
     cluster.nodes[..2].iter_mut().for_each(|node| drop(serves(node)));
     cluster.start_with(&["--cluster-name", "first"]);
     let earlier = cluster.process(2);
-    earlier.logs("it refuses us: they belong to different clusters");
+    earlier.logs("rejected by the peer: the nodes belong to different clusters");
     fill(&cluster, 0, 50);
     (0..2).for_each(|node| has_all(&mut cluster.connect(node), 50));
 }
@@ -204,7 +204,7 @@ fn who_is_refused_by_all_keeps_what_it_acknowledged() {
     }
     assert_eq!(cluster.nodes[0].wait().code(), Some(1));
     let log = cluster.nodes[0].log();
-    assert!(log.contains("what is in it stays there"), "{log}");
+    assert!(log.contains("Its records were kept"), "{log}");
     let folder = cluster.data(0).display().to_string();
     let held: Value = serde_json::from_str(&orrery(&["check", &folder, "--json"]).1).unwrap();
     assert_eq!(held["values"], 500);
@@ -258,16 +258,16 @@ fn a_folder_says_that_its_member_has_left() {
     let checked = |cluster: &Cluster| orrery(&["check", &cluster.data(1).display().to_string()]).1;
     // `check` rejects a running node's directory, where a write in progress would look corrupt.
     let why = refused(&["check", &cluster.data(1).display().to_string()]);
-    assert!(why.contains("a node runs with "), "{why}");
+    assert!(why.contains(" is in use by a running node"), "{why}");
     cluster.nodes[1].kill();
-    assert!(checked(&cluster).contains(", in ring "));
+    assert!(checked(&cluster).contains(", a member at epoch "));
     let mut again = cluster.process(1);
     serves(&mut again);
     cluster.nodes[1] = again;
     ask(&cluster, 0, &["leave", "n2"]);
     assert_eq!(cluster.nodes[1].wait().code(), Some(0));
     let text = checked(&cluster);
-    assert!(text.contains(", no member any more in ring "), "{text}");
+    assert!(text.contains(", removed at epoch "), "{text}");
 }
 
 #[test]
@@ -276,12 +276,12 @@ fn an_evicted_member_that_is_killed_hands_over_what_only_it_has_and_joins_anew()
     fill(&cluster, 0, 20_000);
     let evicted = ["evict", "n3", "--force", "--no-wait"];
     ask(&cluster, 0, &evicted);
-    cluster.nodes[2].logs("n3 is no member of ring");
+    cluster.nodes[2].logs("no longer a member node=n3");
     cluster.nodes[2].kill();
     let mut again = cluster.process(2);
     assert_eq!(serves(&mut again), "n4");
     let log = again.log();
-    assert!(log.contains("it hands over what others lack of its"), "{log}");
+    assert!(log.contains("restarting as a former member; handing over its records"), "{log}");
     has_members(&cluster, 0, &["n1", "n2", "n4"]);
     has_all(&mut cluster.connect(0), 20_000);
 }
@@ -308,7 +308,7 @@ fn a_node_alone_keeps_its_records_and_the_levels_of_durability_are_there() {
         assert!(info.contains(&format!("\r\ndurability:{level}\r\n")), "{info}");
         node.signal(Signal::TERM);
         assert!(node.wait().success());
-        assert!(node.log().contains("the journal is closed"));
+        assert!(node.log().contains("journal closed"));
     }
 }
 
@@ -333,7 +333,7 @@ fn a_node_that_was_started_alone_says_why_it_stays_so() {
     let found: Value = serde_json::from_str(&found).unwrap();
     assert_eq!((code, &found["values"]), (Some(0), &1.into()), "{found}{why}");
     let mut node = start(&["--initial-cluster", &format!("{peer},127.0.0.1:1")]);
-    node.logs("n1 is the only member of its cluster, and stays alone");
+    node.logs("staying a cluster of one node=n1");
     assert_eq!(serves(&mut node), "n1");
 }
 
@@ -348,20 +348,20 @@ fn folders_that_are_no_nodes_or_another_ones_are_refused_and_left_alone() {
         refused(&["serve", "--client", &client, "--peer", &peer, "--data", &data])
     };
     let why = start(&first);
-    assert!(why.contains("another process has the data folder"), "{why}");
+    assert!(why.contains("another process is using the data directory"), "{why}");
     let other = tempfile::tempdir().unwrap();
     let file = other.path().join("file");
     fs::write(&file, "mine").unwrap();
     // Not even root can create a directory in `/sys`.
     for bad in [&file, &file.join("below"), Path::new("/sys/orrery")] {
         let why = start(bad);
-        let named = format!("the data folder {} cannot be used: ", bad.display());
-        assert!(why.contains(&named) && why.contains("choose another folder with --data"), "{why}");
+        let named = format!("cannot use data directory {}: ", bad.display());
+        assert!(why.contains(&named) && why.contains("choose another directory with --data"), "{why}");
         assert_eq!(why.lines().count(), 1, "{why}");
     }
     assert_eq!(fs::read(&file).unwrap(), b"mine");
     let why = start(other.path());
-    assert!(why.contains("is not empty, and no node's: file is in it"), "{why}");
+    assert!(why.contains("is not empty, and is not a data directory: it contains file"), "{why}");
     assert_eq!(fs::read_dir(other.path()).unwrap().count(), 1, "nothing was changed");
     // Swap two nodes' directories: each journal identifies its member.
     for node in &mut cluster.nodes {
@@ -375,7 +375,7 @@ fn folders_that_are_no_nodes_or_another_ones_are_refused_and_left_alone() {
     let mut swapped = cluster.process(0);
     assert_eq!(swapped.wait().code(), Some(1));
     assert!(
-        swapped.log().contains("the journal is of n2, whose address for peers is"),
+        swapped.log().contains("the journal belongs to n2, whose peer address is"),
         "{}",
         swapped.log()
     );
@@ -390,7 +390,7 @@ fn folders_that_are_no_nodes_or_another_ones_are_refused_and_left_alone() {
     let head = kv::journal::format::SegmentHead { version: 9, folder: 1, segment: 1 };
     fs::write(folder.join("segment-00000001"), kv::journal::format::segment_head(head)).unwrap();
     let why = start(&newer);
-    assert!(why.contains("has version 9 of the format"), "{why}");
+    assert!(why.contains("has format version 9"), "{why}");
     cluster.nodes = (0..2).map(|node| cluster.process(node)).collect();
     cluster.nodes.iter_mut().for_each(|node| drop(serves(node)));
 }
@@ -407,13 +407,13 @@ fn a_folder_is_checked_offline_and_left_as_it_is() {
     let before = contents();
     let (code, text, why) = orrery(&["check", &shown]);
     assert_eq!(code, Some(0), "{text}{why}");
-    assert!(text.contains("  3000 records, 3000 of them with a value; "), "{text}");
-    assert!(text.ends_with("whole: all that was acknowledged is there\n"), "{text}");
+    assert!(text.contains("  3000 records (3000 values); "), "{text}");
+    assert!(text.ends_with("intact: all acknowledged writes are present\n"), "{text}");
     let mark = data.join("member-0001/mark");
     fs::rename(&mark, data.join("aside")).unwrap();
     let (code, text, _) = orrery(&["check", &shown]);
     assert!(
-        code == Some(0) && text.contains("whole, as far as can be seen: nothing says"),
+        code == Some(0) && text.contains("no corruption found, but a lost tail"),
         "{text}"
     );
     fs::rename(data.join("aside"), &mark).unwrap();
@@ -427,15 +427,15 @@ fn a_folder_is_checked_offline_and_left_as_it_is() {
     let before = contents();
     let (code, text, _) = orrery(&["check", &shown]);
     assert_eq!(code, Some(1));
-    assert!(text.contains("  damaged: segment-00000001: "), "{text}");
+    assert!(text.contains("  corrupt: segment-00000001: "), "{text}");
     assert_eq!(json()["is_whole"], false);
     assert!(before == contents());
     let empty = tempfile::tempdir().unwrap();
     let file = tempfile::NamedTempFile::new().unwrap();
     let why = refused(&["check", &file.path().display().to_string()]);
-    assert!(why.contains("is a file: give the folder"), "{why}");
+    assert!(why.contains("is a file; expected the directory"), "{why}");
     let why = refused(&["check", &empty.path().display().to_string()]);
-    assert!(why.contains("is no data folder of a node"), "{why}");
+    assert!(why.contains("is not a data directory"), "{why}");
 }
 
 #[test]
@@ -480,10 +480,10 @@ fn a_damaged_member_comes_back_as_another_one_and_serves_nothing_that_is_damaged
     assert_eq!(serves(&mut cluster.nodes[2]), "n4");
     let log = cluster.nodes[2].log();
     assert!(
-        log.contains("of what was acknowledged is damaged or missing: segment-00000001:"),
+        log.contains("acknowledged data is corrupt or missing in 1 place: segment-00000001:"),
         "{log}"
     );
-    assert!(log.contains("comes back as another member than n3"), "{log}");
+    assert!(log.contains("journal is corrupt; rejoining as a new member node=n3"), "{log}");
     has_members(&cluster, 0, &["n1", "n2", "n4"]);
     has_all(&mut cluster.connect(2), 3_000);
     // The new id persists across restarts.
@@ -505,8 +505,8 @@ fn damage_of_the_only_copy_waits_for_the_operator() {
     let mut again = cluster.process(0);
     assert_eq!(again.wait().code(), Some(1));
     let log = again.log();
-    assert!(log.contains("n1 is the only owner of 16384 of 16384 slots"), "{log}");
-    assert!(log.contains("start with --accept-loss to go on with the "), "{log}");
+    assert!(log.contains("n1 is the only replica of 16384 of 16384 slots"), "{log}");
+    assert!(log.contains("start with --accept-loss to continue with the "), "{log}");
     let after: Vec<Vec<u8>> = segments(&data).iter().map(|path| fs::read(path).unwrap()).collect();
     assert!(before == after, "nothing was changed");
     let (client, peer) = (cluster.address(0).to_string(), cluster.peer_address(0).to_string());
@@ -535,7 +535,7 @@ fn a_journal_without_its_last_segment_is_not_served() {
     let mut again = cluster.process(0);
     assert_eq!(again.wait().code(), Some(1));
     assert!(
-        again.log().contains("n1 is the only owner of 16384 of 16384 slots"),
+        again.log().contains("n1 is the only replica of 16384 of 16384 slots"),
         "{}",
         again.log()
     );
@@ -555,9 +555,9 @@ fn a_journal_that_was_cut_off_is_told_and_left_alone() {
     let mut again = cluster.process(0);
     assert_eq!(again.wait().code(), Some(1));
     let log = again.log();
-    assert!(log.contains(&format!("segment-00000001 was cut off at byte {middle}")), "{log}");
+    assert!(log.contains(&format!("segment-00000001 was truncated at byte {middle}")), "{log}");
     assert!(
-        log.contains("nothing was changed; put a copy of the folder back, or start with"),
+        log.contains("nothing was changed; restore a copy of the directory, or start with"),
         "{log}"
     );
     assert!(before == contents());
@@ -576,6 +576,6 @@ fn a_journal_of_a_later_member_that_lost_its_first_segment_is_left_alone() {
     let mut again = cluster.process(0);
     assert_eq!(again.wait().code(), Some(1));
     let log = again.log();
-    assert!(log.contains("start with an empty --data folder"), "{log}");
+    assert!(log.contains("Start with an empty data directory and --join"), "{log}");
     assert!(later.join("mark").exists());
 }

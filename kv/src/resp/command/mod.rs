@@ -547,7 +547,7 @@ mod tests {
         }
         assert_eq!(
             error(&["RING", "LEAVE", "x4"]),
-            r#"ERR "x4" is no node: ids are written n4 or 4"#
+            r#"ERR invalid node id "x4": ids are written n4 or 4"#
         );
         assert_eq!(
             error(&["RING", "JOIN", "host"]),
