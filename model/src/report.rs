@@ -1,4 +1,4 @@
-//! Explores models, and says what came of it.
+//! Model exploration and its results.
 
 use std::{
     collections::BTreeSet,
@@ -13,63 +13,63 @@ use crate::{
     world::{ClusterModel, Setup},
 };
 
-/// How often the progress is told.
+/// Maximum interval between progress reports.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// What exploring a model showed.
+/// The result of exploring a model.
 pub struct Explored {
-    /// What decides the model.
+    /// The model's parameters.
     pub setup: Setup,
     /// Distinct states.
     pub states: usize,
-    /// How deep the states lie, about: several threads do not keep to the order of depth.
+    /// Maximum depth reached. Approximate, because threads do not visit states in strict depth order.
     pub depth: usize,
-    /// How long it took.
+    /// Elapsed wall-clock time.
     pub seconds: f64,
-    /// Whether every state was seen.
+    /// Whether every state was visited.
     pub is_complete: bool,
-    /// Properties that are violated, each with the shortest path there.
+    /// Violated properties, each with its shortest counterexample.
     pub violated: Vec<ModelPath>,
-    /// What should be possible, and was seen, each with a path there.
+    /// Reachability properties that were satisfied, each with an example path.
     pub seen: Vec<ModelPath>,
-    /// What should be possible, and was not seen.
+    /// Reachability properties that were never satisfied.
     pub impossible: Vec<&'static str>,
 }
 
 impl Explored {
-    /// Whether all states were seen, as many as are known, every property held, and all that must be
-    /// possible was.
+    /// Returns whether exploration completed with the expected state count, no property was violated, and every
+    /// reachability property was satisfied.
     pub fn holds(&self) -> bool {
         let is_whole = self.is_complete && self.states == self.setup.states;
         is_whole && self.violated.is_empty() && self.impossible.is_empty()
     }
 }
 
-/// How a model is explored.
+/// Exploration options.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
-    /// Threads: one at least.
+    /// Number of threads, at least one.
     pub threads: usize,
-    /// End at the first violation.
+    /// Whether to stop at the first violation.
     pub stop_at_first: bool,
-    /// The paths to what must be possible are the shortest, too. That takes as long again.
+    /// Whether to find shortest paths for reachability examples too. This doubles the run time.
     pub shortest_examples: bool,
 }
 
-/// What is being done.
+/// The current phase of an exploration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// Looking at all states.
+    /// Visiting all states.
     Exploring,
-    /// Looking for the shortest paths to what was found.
+    /// Searching for the shortest paths to the discoveries.
     Shortening,
 }
 
-/// Explores a model: to its end, or until a property is violated. Meanwhile tells how many distinct states
-/// there are so far, and how deep they lie.
+/// Explores a model exhaustively, or up to the first violation if `options.stop_at_first` is set. Calls `progress` with
+/// the number of distinct states and the depth so far.
 ///
-/// The path to a violation is the shortest, and the same whatever the threads. Where several properties are
-/// violated and the first one ends it, they are those that the first such state violates.
+/// Each counterexample is a shortest one and does not depend on the thread count. When stopping early, the result lists
+/// the properties that the first violating state violates.
 pub fn explore(
     model: ClusterModel,
     options: &Options,
@@ -77,7 +77,7 @@ pub fn explore(
 ) -> Explored {
     let started = Instant::now();
     let (setup, properties) = (model.setup.clone(), model.properties());
-    // By default a search would end when each property has a discovery: here none ends it.
+    // By default the search stops once every property has a discovery. This condition is never met.
     let never = HasDiscoveries::AllOf(BTreeSet::from(["no property is called so"]));
     let until = if options.stop_at_first { HasDiscoveries::AnyFailures } else { never };
     let checker = model.checker().threads(options.threads).finish_when(until).spawn_bfs();
@@ -94,7 +94,7 @@ pub fn explore(
     let (violated, possible) = (of(Expectation::Always, true), of(Expectation::Sometimes, true));
     let is_cut_short = options.stop_at_first && !violated.is_empty();
     let (wanted, until) = match (is_cut_short, options.shortest_examples) {
-        // Which of them the threads met first is chance: the nearest one is wanted.
+        // The threads find violations in arbitrary order, so search for the shallowest one of any property.
         (true, _) => ([violated, of(Expectation::Always, false)].concat(), Until::Any),
         (false, true) => ([violated, possible.clone()].concat(), Until::All),
         (false, false) => (violated, Until::All),
@@ -104,7 +104,7 @@ pub fn explore(
         true => Vec::new(),
         false => shortest(checker.model(), &wanted, until, options.threads, &shorter),
     };
-    // Examples that are not wanted short are stateright's.
+    // Use stateright's paths for examples that need not be shortest.
     for name in &possible {
         if !wanted.contains(name)
             && let Some(path) = checker.discovery(name)
@@ -113,7 +113,7 @@ pub fn explore(
             paths.push(ModelPath { property: name, actions: path.into_actions(), last });
         }
     }
-    // In the order of the model's properties.
+    // Sort in the order of the model's properties.
     paths.sort_by_key(|path| properties.iter().position(|p| p.name == path.property));
     let (seen, violated) = paths.into_iter().partition(|path| possible.contains(&path.property));
     Explored {

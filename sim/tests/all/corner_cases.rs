@@ -1,4 +1,4 @@
-//! Situations that seeds seldom or never reach, each set up on purpose.
+//! Hand-built scenarios for situations that random seeds rarely or never reach.
 
 use harness::{
     fault::{Fault, FaultKind},
@@ -14,7 +14,7 @@ use sim::{
     system::{Store, Verdict},
 };
 
-/// So many nodes with R = 3 and the settings and clients of a seed, on a quick network. Nothing goes wrong.
+/// Builds a fault-free scenario with R = 3 on a fast network, with the seed's settings and clients.
 fn quiet(seed: u64, nodes: u32, operations: usize) -> Scenario {
     let (replication, operations) = (Some(3), Some(operations));
     let fixed = Fixed { nodes: Some(nodes), replication, operations, ..Fixed::default() };
@@ -41,7 +41,7 @@ fn happened(verdict: &Verdict, what: Sometimes) -> bool {
     verdict.tally.count(Topic::Event, what.into()) > 0
 }
 
-/// Lets a node crash at each point of each step that it takes under load, one run for each. How many points there are.
+/// Crashes a node at every point of every step under load, one run per point. Returns the number of points.
 fn crash_everywhere(base: &Scenario, node: u32, at_ms: u64) -> usize {
     let (mut steps, mut outputs) = (0, 0);
     let mut scenario = base.clone();
@@ -95,7 +95,7 @@ fn each_node_may_crash_at_each_point_of_a_put_a_delete_and_a_join() {
 fn a_cluster_grows_by_joins_until_each_member_has_more_than_twenty_peers() {
     for seed in 0..5 {
         let mut scenario = quiet(seed, 3, 200);
-        // Each member needs room for its tokens.
+        // The ring needs enough slots for every member's tokens.
         scenario.cluster.slots = 1_024;
         let every_ms = scenario.heal_at_ms / 20;
         let join = |turn| ChangeAsked { at_ms: turn * every_ms, kind: ChangeKind::Join };

@@ -15,7 +15,7 @@ fn log(seed: u64) -> String {
     run(&generate::scenario(seed, &Fixed::default()), true).text.unwrap()
 }
 
-/// Fails with the first event that differs.
+/// Asserts that two logs are equal, reporting the first event that differs.
 pub fn same(one: &str, other: &str, what: &str) {
     if let Some(difference) = first_difference(one, other) {
         panic!("{what}: {difference}");
@@ -48,7 +48,7 @@ fn logs_differ_where_seeds_differ_and_hashes_tell() {
     let (one, other) = (verdict(1), verdict(2));
     assert_ne!(one.text, other.text);
     assert_ne!(one.hash, other.hash);
-    // The hash is of the same events, whether the text is kept or not.
+    // The hash covers the same events whether or not the text is kept.
     let silent = run(&generate::scenario(1, &Fixed::default()), false);
     assert_eq!(silent.hash, one.hash);
     assert_eq!(silent.events, one.events);

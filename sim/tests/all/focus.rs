@@ -1,4 +1,4 @@
-//! Focused scenarios, and the hunts that begin with them.
+//! Focused scenarios, and the coverage-guided search that starts from them.
 
 use std::{collections::BTreeSet, sync::Mutex};
 
@@ -15,7 +15,7 @@ use sim::{
 };
 use strum::VariantArray as _;
 
-/// What shows that the mechanism of a focus had work.
+/// Returns the counters that show that a focus exercised its mechanism.
 fn signs(focus: Focus) -> [(Topic, &'static str); 2] {
     use Topic::{Event, Note};
     match focus {

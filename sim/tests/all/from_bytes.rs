@@ -1,4 +1,4 @@
-//! Scenarios from bytes: most inputs are one, and the store keeps its promises in them.
+//! Scenarios decoded from fuzzer input: most inputs decode, and the store's guarantees hold in them.
 
 use std::{cell::Cell, fs, path::Path};
 
@@ -9,7 +9,7 @@ use proptest::{
 };
 use sim::{commands::fuzz, generate::from_bytes, runner::nodes::run_caught};
 
-/// proptest makes the bytes of one that fails fewer. What is left ends as the file of a scenario, as any failure does.
+/// proptest shrinks a failing input, which is then saved as a scenario file like any other failure.
 #[test]
 fn whatever_the_bytes_say_the_store_keeps_its_promises() {
     let rng_seed = RngSeed::Fixed(15);
@@ -44,7 +44,7 @@ fn every_file_of_the_corpora_of_simulations_passes_its_target() {
     }
 }
 
-/// A fuzzer that begins with inputs in which nothing runs learns nothing of clusters.
+/// Corpus entries that run no operations give the fuzzer no cluster coverage.
 #[test]
 fn the_corpus_of_clusters_is_of_scenarios() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus/cluster");

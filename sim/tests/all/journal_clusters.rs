@@ -1,4 +1,4 @@
-//! Clusters whose nodes keep their journals with the store's own code, on simulated disks.
+//! Clusters that run the production journal code on simulated disks.
 
 use harness::{
     fault::{Fault, FaultKind},
@@ -10,7 +10,7 @@ use sim::{
     system::Verdict,
 };
 
-/// The smallest segments that there may be, on disks that do not fail.
+/// Minimum-size segments on fault-free disks.
 const SPEC: JournalSpec = JournalSpec {
     segment_pages: 3,
     sector_bytes: 512,
@@ -29,7 +29,7 @@ fn with_journals(seed: u64, spec: JournalSpec) -> Scenario {
     scenario
 }
 
-/// Found by the simulation: cleaning wrote something each time, which was cleaned in its turn, without end.
+/// Compaction writes entries of its own, which must not trigger further compaction forever.
 #[test]
 fn the_journals_of_a_cluster_that_nobody_uses_come_to_rest() {
     let mut scenario = with_journals(1, SPEC);
@@ -40,7 +40,7 @@ fn the_journals_of_a_cluster_that_nobody_uses_come_to_rest() {
     assert_eq!((&busy.violation, &idle.violation), (&None, &None));
     let more = |what| count(&idle, what) - count(&busy, what);
     let (written, cleaned) = (more(Sometimes::Written), more(Sometimes::Cleaned));
-    // Five nodes, for a minute: what they still write are floors of clocks.
+    // Five nodes idle for a minute and write only clock high-water marks.
     assert!(written < 5 * 60 * 10, "{written} writes");
     assert!(cleaned <= written, "{cleaned} cleanings of {written} writes");
 }
@@ -69,7 +69,7 @@ fn a_crash_of_all_nodes_in_every_second_loses_nothing_that_was_acknowledged() {
 
 #[test]
 fn a_node_whose_disk_is_full_ends_and_comes_back_when_there_is_room() {
-    // So early that the journals still grow: later they go round in the segments that they have.
+    // Start while the journals still grow; later they recycle their existing segments.
     let full = |node| Fault { at_ms: 100, for_ms: 3_000, kind: FaultKind::FullDisk(node) };
     let mut ended = 0;
     for seed in 0..10 {
@@ -77,7 +77,7 @@ fn a_node_whose_disk_is_full_ends_and_comes_back_when_there_is_room() {
         scenario.faults = vec![full(1), full(2)];
         let verdict = run(&scenario, false);
         assert_eq!(verdict.violation, None, "seed {seed}");
-        // Each process that ended was followed by another one, and the last of them goes on.
+        // Every process that exited was restarted, and the last one keeps running.
         assert!(count(&verdict, Sometimes::Started) >= count(&verdict, Sometimes::FullDisk));
         ended += count(&verdict, Sometimes::FullDisk);
     }
@@ -94,7 +94,7 @@ fn slow_disks_hold_back_what_waits_for_them_and_no_more() {
     let slow = run(&scenario, false);
     assert_eq!((&quick.violation, &slow.violation), (&None, &None));
     let syncs = |verdict| count(verdict, Sometimes::Synced);
-    // Two in a second of each disk at most.
+    // Each slow disk completes at most two fsyncs per second.
     assert!(syncs(&slow) < syncs(&quick), "{} and {}", syncs(&slow), syncs(&quick));
 }
 

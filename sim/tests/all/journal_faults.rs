@@ -1,5 +1,5 @@
-//! The journal on a disk that loses power at any moment, and on one that is broken: what was safe is read, and what is
-//! damaged is told.
+//! Journal fault injection: power loss at any moment, and faulty disks. Durable records are recovered, and corruption
+//! is reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,27 +21,27 @@ use sim::adapter::disk::SimDisk;
 
 const FOLDER: u64 = 0xf01d;
 const KEYS: u64 = 12;
-/// So many times the segments' length the journal is at most before it is cleaned.
+/// Journal size, in segments, above which compaction starts.
 const SEGMENTS: u64 = 4;
 
-/// What is run, and what must be found.
+/// A journal under test, with a model of the state that it must recover.
 struct Run {
     random: Random,
     disk: Disk,
     log: Option<Log<SimDisk>>,
     pending: Pending,
-    /// All records that were ever appended.
+    /// Every record ever appended.
     written: BTreeSet<(Key, Record)>,
-    /// The newest of each key that is safe.
+    /// The newest durable record of each key.
     safe: BTreeMap<Key, Record>,
-    /// The same before the last sync.
+    /// The durable records before the last fsync.
     safe_before: BTreeMap<Key, Record>,
-    /// The newest of each key that the process has: what cleaning appends once more.
+    /// The newest record of each key in memory. Compaction re-appends these.
     newest: BTreeMap<Key, Record>,
-    /// The incarnation that was appended last and is safe.
+    /// The last durable incarnation.
     opened: u32,
     opened_before: u32,
-    /// How often each thing happened.
+    /// Event counts.
     counts: BTreeMap<&'static str, u64>,
 }
 
@@ -66,7 +66,7 @@ impl Run {
         }
     }
 
-    /// A sync was ok: all that was appended is safe.
+    /// Records a successful fsync: everything appended is durable.
     fn is_safe(&mut self) {
         self.safe_before = std::mem::replace(&mut self.safe, self.newest.clone());
     }
@@ -75,7 +75,7 @@ impl Run {
         *self.counts.entry(what).or_default() += 1;
     }
 
-    /// Opens the journal, and looks at what it has: whether it can be used.
+    /// Opens the journal and checks its contents. Returns whether the journal is usable.
     fn open(&mut self, seed: u64) -> bool {
         let (mut found, mut incarnation) = (Vec::new(), 0);
         let opened =
@@ -95,9 +95,9 @@ impl Run {
                 self.log = Some(log);
                 false
             }
-            // A sector that was written to a wrong place may be the head of another segment.
+            // A misdirected write may look like the header of another segment.
             Err(Error::Damaged(_) | Error::Unreadable { .. } | Error::Foreign { .. }) => true,
-            // The process ends, and the next one finds the same.
+            // The process exits, and its successor finds the same state.
             Err(Error::Disk { .. } | Error::Full { .. }) => {
                 self.count("ended by the disk");
                 return false;
@@ -105,11 +105,11 @@ impl Run {
             Err(why) => panic!("{why}"),
         };
         if damaged {
-            assert!(!self.disk.damage().is_empty(), "a whole disk passes for damaged");
+            assert!(!self.disk.damage().is_empty(), "an intact disk is reported as corrupt");
             self.count("damage was told");
             return false;
         }
-        // As the store does: the greater version wins.
+        // As in the store, the greater version wins.
         let newest = |records: &[(Key, Record)]| {
             let mut newest: BTreeMap<Key, Record> = BTreeMap::new();
             for (key, record) in records {
@@ -121,7 +121,7 @@ impl Run {
             newest
         };
         let has = newest(&found);
-        // Damage of the very last batch passes for one that was torn, until a later one says that it was safe.
+        // Corruption of the last batch looks like a torn write until a later batch records that it was durable.
         let is_broken = !self.disk.damage().is_empty();
         let (must, opened) = match is_broken {
             true => (&self.safe_before, self.opened_before),
@@ -133,13 +133,13 @@ impl Run {
             assert!(held >= version, "{key:?}: {version:?} was safe, and {held:?} is read");
         }
         assert!(incarnation >= opened, "an incarnation would be given out again");
-        // What was read counts from here on, whether or not it was safe.
+        // Recovered records must survive from here on, even those that were not durable before.
         self.newest = has;
         self.is_safe();
         self.pending = Pending::default();
         self.pending.push(&Entry::Opened(Incarnation(incarnation + 1)));
         let log = self.log.as_mut().expect("it is open");
-        // The incarnation is safe before anything rests on it.
+        // The incarnation must be durable before anything depends on it.
         if log.write(&mut self.pending).is_ok() && log.sync().is_ok() {
             self.opened_before = self.opened;
             self.opened = incarnation + 1;
@@ -151,7 +151,7 @@ impl Run {
         false
     }
 
-    /// One step of a process. False: it ends.
+    /// Runs one step of a process. Returns `false` if the process exits.
     fn step(&mut self, time: u64) -> bool {
         let Some(log) = &mut self.log else { return false };
         match self.random.random_range(0..10_u32) {
@@ -179,7 +179,7 @@ impl Run {
         }
     }
 
-    /// Cleans a batch of the oldest segment, or what is left of it.
+    /// Compacts the next batch of the oldest segment.
     fn clean(&mut self) -> bool {
         let Some(log) = &mut self.log else { return false };
         if !log.is_cleaning() && log.used_bytes() <= SEGMENTS * log.segment_bytes() {
@@ -206,7 +206,7 @@ impl Run {
         true
     }
 
-    /// The process ends: it is killed, or the power fails.
+    /// Stops the process with a kill or a power loss.
     fn end(&mut self) {
         self.log = None;
         match self.random.random_bool(0.3) {
@@ -216,12 +216,12 @@ impl Run {
     }
 }
 
-/// Runs so many processes one after the other, with `fault` before each step.
+/// Runs `processes` processes in sequence, calling `fault` before each step.
 fn run(seed: u64, processes: u32, mut fault: impl FnMut(&mut Run)) -> Run {
     let mut run = Run::new(seed);
     let mut time = 0;
     for _ in 0..processes {
-        // A process may end while it opens, and the next one finds the same.
+        // A process may exit while opening the journal; its successor finds the same state.
         if !run.open(seed) {
             if !run.disk.damage().is_empty() {
                 return run;
@@ -282,7 +282,7 @@ fn a_disk_that_is_full_or_fails_a_sync_ends_the_process_and_loses_nothing() {
     assert!(!counts.contains_key("damage was told"), "{counts:?}");
 }
 
-/// Found by seed 3824: the mark got its room only when it was written first.
+/// Space for the mark must be allocated before its first write, when the disk may be full.
 #[test]
 fn the_end_of_a_journal_is_missed_though_its_disk_was_full_from_the_beginning() {
     let disk = Disk::default();
@@ -317,7 +317,7 @@ fn a_full_disk_takes_what_the_last_segment_has_room_for_and_loses_none_of_it() {
     disk.set_capacity(Some(disk.used_bytes()));
     assert!(!log.prepare().unwrap(), "there is nothing more to do");
     assert!(log.is_short_of_room());
-    // One of four pages is the segment's head.
+    // One of the four pages is the segment header.
     write(&mut log, 2).unwrap();
     write(&mut log, 3).unwrap();
     assert!(matches!(write(&mut log, 4), Err(Error::Full { .. })));
@@ -354,7 +354,7 @@ fn a_broken_disk_is_told_or_does_no_harm() {
     assert!(counts["damage was told"] > 100, "{counts:?}");
 }
 
-/// Found by the simulation: cleaning wrote something each time, which was cleaned in its turn, without end.
+/// Compaction writes entries of its own, which must not trigger further compaction forever.
 #[test]
 fn a_journal_of_which_little_counts_is_cleaned_once_and_then_left_alone() {
     for pages in [3, 4, 6, 12] {
@@ -376,7 +376,7 @@ fn a_journal_of_which_little_counts_is_cleaned_once_and_then_left_alone() {
             pending.push(&record(time));
             write(&mut log, &mut pending);
         }
-        // As the server's thread does while nobody writes.
+        // Mimic the server's journal thread while it is idle.
         for _ in 0..4 * WRITES {
             let newest = record(WRITES);
             let again = |entry| {
@@ -399,7 +399,7 @@ fn a_journal_of_which_little_counts_is_cleaned_once_and_then_left_alone() {
             "{pages} pages: without end"
         );
         let cleaned = log.counts().cleaned;
-        // Each cleaning frees all pages of a segment but its head, and takes one.
+        // Each compaction frees all pages of a segment except the header, and uses one.
         assert!(cleaned <= WRITES / (pages - 2) + 1, "{pages} pages: {cleaned} cleanings");
         assert!(log.used_bytes() <= 3 * log.segment_bytes(), "{pages} pages");
     }

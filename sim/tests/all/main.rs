@@ -1,4 +1,4 @@
-//! All tests of the simulation but those of its costs, in one program: each program of its own takes ten seconds to build.
+//! All simulation tests except the cost tests, in one binary because each extra binary takes ten seconds to build.
 
 use std::{fs, path::Path};
 

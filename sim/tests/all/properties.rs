@@ -1,4 +1,4 @@
-//! Each check finds what it is for, and lets pass what is allowed: small histories by hand.
+//! Property checkers, tested on small handwritten histories: each detects its violations and accepts legal behavior.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -60,13 +60,13 @@ fn done(action: Action, from: u64, upto: u64, outcome: Outcome) -> Done {
     }
 }
 
-/// A put of `v{time}`, which got the version `time`.
+/// Builds a put of `v{time}` that was assigned version `time`.
 fn put(level: Level, time: u64, from: u64, upto: u64) -> Done {
     let action = Action::Put("k".into(), format!("v{time}"), level);
     done(action, from, upto, Outcome::Ok(Answer::Written(version(time))))
 }
 
-/// A get that found what `put` wrote with the version `time`; 0: nothing.
+/// Builds a get that returned the put with version `time`, or nothing if `time` is 0.
 fn get(level: Level, time: u64, from: u64, upto: u64) -> Done {
     let value = Some(Value::trusted(&format!("v{time}")));
     let record = (time > 0).then(|| Record { version: version(time), value });
@@ -101,7 +101,10 @@ fn p3_is_violated_when_a_quorum_read_misses_a_quorum_write_that_was_over() {
     assert!(violated(&[put(Quorum, 2, 1, 2), get(Quorum, 1, 3, 4)]));
     assert!(violated(&[put(All, 2, 1, 2), get(Quorum, 0, 3, 4)]));
     assert!(!violated(&[put(Quorum, 2, 1, 5), get(Quorum, 1, 3, 4)]), "they overlap");
-    assert!(!violated(&[put(One, 2, 1, 2), get(Quorum, 1, 3, 4)]), "ONE promises nothing of it");
+    assert!(
+        !violated(&[put(One, 2, 1, 2), get(Quorum, 1, 3, 4)]),
+        "a write at ONE has no such guarantee"
+    );
     assert!(!violated(&[put(Quorum, 2, 1, 2), get(One, 1, 3, 4)]), "nor does a read at ONE");
     assert!(!violated(&[put(Quorum, 1, 1, 2), get(Quorum, 7, 3, 4)]), "newer is fine");
 }
@@ -171,7 +174,7 @@ fn p14_is_violated_when_a_coordinator_issues_an_older_version_than_it_answered_w
     let mut elsewhere = put(One, 1, 3, 4);
     elsewhere.node = 2;
     assert!(!violated(&[get(One, 2, 1, 2), elsewhere]), "another coordinator did not see it");
-    // Found by seed 16073: what was deleted elsewhere and forgotten while the read was under way.
+    // The key was deleted elsewhere and its tombstone purged while the read was in flight.
     let told = BTreeMap::from([(0, None)]);
     assert!(
         clock_causality::check(&vec![get(One, 2, 1, 2), put(One, 1, 3, 4)].into(), &told).is_ok()
@@ -189,11 +192,11 @@ fn p7_is_violated_by_a_session_read_older_than_what_its_client_saw() {
     assert!(!violated(&[put(One, 2, 1, 2), of(1, get(Session, 0, 3, 4))]), "another client's");
     assert!(!violated(&[put(One, 2, 1, 2), get(One, 0, 3, 4)]), "ONE promises nothing");
 
-    // Each question of the auditor is a session of its own.
+    // Each auditor request is a separate session.
     assert!(!violated(&[of(AUDITOR, put(One, 2, 1, 2)), of(AUDITOR, get(Session, 1, 3, 4))]));
 }
 
-/// Operations at LINEARIZABLE.
+/// Builds a put at LINEARIZABLE. `lget` and `ldelete` use that level too.
 fn lput(time: u64, from: u64, upto: u64) -> Done {
     put(Linearizable, time, from, upto)
 }
@@ -206,7 +209,7 @@ fn ldelete(from: u64, upto: u64, outcome: Outcome) -> Done {
     done(Action::Delete("k".into(), Linearizable), from, upto, outcome)
 }
 
-/// A get that found the tombstone of the version `time`.
+/// Builds a get that returned the tombstone with version `time`.
 fn found_tombstone(time: u64, from: u64, upto: u64) -> Done {
     let tombstone = Record { version: version(time), value: None };
     with(lget(time, from, upto), Outcome::Ok(Answer::Found(Some(tombstone))))
@@ -267,7 +270,7 @@ fn p13_takes_unknown_writes_to_have_happened_late_or_never_but_not_early() {
     assert!(!p13_violated(&[lput(1, 1, 2), write.clone(), lget(2, 5, 6)]));
     assert!(
         p13_violated(&[lput(3, 1, 2), write.clone(), lget(2, 5, 6)]),
-        "older than what was over"
+        "older than a completed write"
     );
     assert!(p13_violated(&[lput(3, 1, 2), write.clone(), lput(4, 1, 9), lget(2, 5, 6)]));
     let mut elsewhere = write;
@@ -361,7 +364,11 @@ fn p13_shows_what_was_over_what_began_and_the_writes_of_both() {
     let violation = p13_violation(&history).unwrap();
     assert_eq!(violation.operations, [0, 1, 2, 3]);
     assert_eq!(violation.key.as_deref(), Some("k"));
-    assert!(violation.what.contains("op 2 completed with ") && violation.what.contains("; op 3 started later"), "{violation}");
+    assert!(
+        violation.what.contains("op 2 completed with ")
+            && violation.what.contains("; op 3 started later"),
+        "{violation}"
+    );
 }
 
 #[test]
@@ -378,9 +385,9 @@ fn p13_counts_contention_and_unknown_writes_that_were_read() {
     assert_eq!(counted(&[unknown(lput(1, 1, 3)), lget(1, 4, 5)]), (0, 1));
 }
 
-/// Whether P16 is violated when these writes were asked for at these milliseconds of the run, and the last one took
-/// effect under a version of this one. A pause is longer than 100 ms, a request takes 150 at most, and clocks are off
-/// by no more than 50.
+/// Returns whether P16 is violated when the given writes are invoked at the given times (ms) and the last one takes
+/// effect with a version at `ms`. The pause threshold is 100 ms, the request timeout 150 ms, and the maximum clock skew
+/// 50 ms.
 fn is_late(asked: &[(Action, u64)], ms: u64) -> bool {
     let config = NodeConfig {
         pause_after: Micros::from_millis(100),
@@ -388,7 +395,7 @@ fn is_late(asked: &[(Action, u64)], ms: u64) -> bool {
         max_clock_drift: Micros::from_millis(50),
         ..NodeConfig::default()
     };
-    // Its client was told nothing.
+    // The client received no reply.
     let gave_up = |(action, ms): &(Action, u64)| {
         done(action.clone(), ms * 1_000, ms * 1_000 + 1, Outcome::Unknown("no answer"))
     };
@@ -418,8 +425,8 @@ fn p16_is_violated_by_a_write_that_takes_effect_long_after_it_was_asked_for() {
     assert!(!is_late(&[(put("v", Quorum), 1_000)], 10), "how early is for other checks to say");
 }
 
-/// A run of one node at R = 1, or of three at R = 3, whose clients did this, and whose nodes end with these
-/// versions of "k"; none is nothing.
+/// Builds the evidence for one node at R = 1, or three at R = 3. `ends` holds each node's final version of "k", or
+/// `None` if the key is absent.
 fn evidence(history: &[Done], ends: &[Option<u64>]) -> Evidence {
     let addresses: Vec<String> = (1..=ends.len()).map(|node| format!("node{node}:1")).collect();
     let ring = Arc::new(Ring::form(&addresses, ends.len(), 256).unwrap());
@@ -457,7 +464,7 @@ fn p1_is_violated_when_owners_differ_or_an_ok_write_is_gone() {
     assert!(violated(&evidence(&written, &[None, None, None])), "all is gone");
     let unknown_only = [unknown(put(Quorum, 2, 1, 2))];
     assert!(!violated(&evidence(&unknown_only, &[None, None, None])), "it may not have happened");
-    // Two of three disks that had it were lost.
+    // Two of the three disks that held the write were lost.
     let mut lost = evidence(&written, &[None, None, None]);
     let disk = BTreeMap::from([(Key::trusted("k"), version(2))]);
     lost.disks_lost = BTreeMap::from([(NodeId(8), disk.clone())]);
@@ -477,8 +484,8 @@ fn p5_is_violated_when_what_a_quorum_read_found_is_gone_in_the_end() {
     assert!(!violated(&evidence(&at_one, &[None])), "ONE promises nothing of it");
 }
 
-/// A put that was over when all nodes crashed, what each of three owners had after that, and what was on disks that
-/// are lost.
+/// Builds the evidence for a put that completed before all nodes crashed. `had` holds each owner's version after the
+/// crash, and `lost` the versions on lost disks.
 fn all_crashed(level: Level, had: &[Option<u64>], lost: &[u64]) -> Evidence {
     let disk = |time: u64| BTreeMap::from([(Key::trusted("k"), version(time))]);
     let kept = (1..).map(NodeId).zip(had);
@@ -509,13 +516,13 @@ fn p10_is_violated_when_fewer_have_an_ok_write_after_a_crash_of_all_than_acknowl
     assert!(had(All, &[Some(1), Some(1), None]));
     assert!(!violated(&all_crashed(Quorum, &[Some(1), None], &[1])), "it was on a lost disk");
     assert!(violated(&all_crashed(Quorum, &[Some(2), None], &[])));
-    // Found in review: who came back with it, and was lost later, counted twice.
+    // A node that recovers the write and later loses its disk must not count twice.
     let mut later = all_crashed(Quorum, &[Some(1), None], &[]);
     later.disks_lost.insert(NodeId(1), BTreeMap::from([(Key::trusted("k"), version(1))]));
     assert!(violated(&later));
     let mut late = all_crashed(Quorum, &[None, None, None], &[]);
     late.all_crashed[0].at_us = 2;
-    assert!(!violated(&late), "it was not over");
+    assert!(!violated(&late), "the put had not completed");
     let mut away = all_crashed(Quorum, &[Some(1), None], &[]);
     away.all_crashed[0].away.insert(NodeId(3));
     assert!(!violated(&away), "one that did not start again may have it");
@@ -524,7 +531,7 @@ fn p10_is_violated_when_fewer_have_an_ok_write_after_a_crash_of_all_than_acknowl
     assert!(!violated(&few), "there was one owner once");
 }
 
-/// Evidence that holds, and evidence that violates a property: whoever adds one is asked for both here.
+/// Returns passing and violating evidence for a property. The match is exhaustive, so a new property needs both.
 fn cases(property: Property) -> (Evidence, Evidence) {
     let both =
         |holds: &[Done], violates: &[Done]| (evidence(holds, &[None]), evidence(violates, &[None]));

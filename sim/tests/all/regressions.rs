@@ -1,4 +1,4 @@
-//! Every bug that an engine found is kept as a scenario, named after the mistake.
+//! Regression scenarios: one file in `sim/regressions` for each bug found, named after the bug.
 
 use std::{fs, path::Path};
 

@@ -1,4 +1,4 @@
-//! Scenarios as texts.
+//! Scenario files: parsing, validation and replay.
 
 use std::process::Command;
 
@@ -63,7 +63,7 @@ fn numbers_of_no_sense_are_refused_by_name() {
     let refused = |spoil: &dyn Fn(&mut Scenario)| {
         let mut bad = good.clone();
         spoil(&mut bad);
-        let why = Scenario::parse(&bad.text()).expect_err("it makes no sense").to_string();
+        let why = Scenario::parse(&bad.text()).expect_err("the scenario is invalid").to_string();
         match why.split_once(": ") {
             Some((place, why)) if place.starts_with("line ") => why.to_string(),
             _ => why,
@@ -84,7 +84,7 @@ fn numbers_of_no_sense_are_refused_by_name() {
     assert!(refused(&|bad| bad.cluster.opened = u32::MAX).starts_with("cluster.opened is"));
     let text = refused(&|bad| bad.converge_within_ms = 0);
     assert_eq!(text, "converge_within_ms is 0, but must be from 1000 to 3600000");
-    // It took all memory.
+    // Running this scenario would exhaust memory.
     let text = refused(&|bad| {
         (bad.heal_at_ms, bad.cluster.config.probe_every) = (3_600_000, Micros(1_000));
     });
@@ -112,7 +112,7 @@ fn what_makes_a_verdict_worthless_is_refused_where_it_is() {
         let mut bad = good.clone();
         spoil(&mut bad);
         let text = bad.text();
-        let why = Scenario::parse(&text).expect_err("it makes no sense").to_string();
+        let why = Scenario::parse(&text).expect_err("the scenario is invalid").to_string();
         let line: usize = why["line ".len()..why.find(',').unwrap()].parse().unwrap();
         (text.lines().nth(line - 1).unwrap().trim().to_string(), why)
     };
@@ -172,7 +172,7 @@ fn a_clock_that_is_further_off_than_allowed_is_no_mistake_of_the_store() {
     assert!(generate::unfair(&scenario).unwrap().starts_with("a clock's skew exceeds"));
 }
 
-/// A failure of whole servers seemed mended when its file was replayed with nodes.
+/// A full-server failure would seem fixed if its file were replayed in the node simulation.
 #[test]
 fn a_file_says_what_it_runs_on_and_no_file_replaces_another_one() {
     let sim = |args: &[&str]| {
@@ -219,7 +219,7 @@ fn the_command_refuses_bad_input_with_2() {
     assert_eq!(sim(&["--unknown"]).0, Some(2));
 }
 
-/// The same with these changes, and with nobody who is kept from them.
+/// Returns `base` with these membership changes, and with no stale or cut-off nodes.
 fn fitting(base: Scenario, changes: Vec<ChangeAsked>) -> Scenario {
     Scenario { changes, stale: None, cut_off: Vec::new(), ..base }
 }
@@ -244,16 +244,16 @@ fn odd_changes_of_the_ring_hold_too() {
     use ChangeKind::{Accuse, Cancel, Join, Leave};
     let everyone_leaves: Vec<ChangeKind> = (1..=3).map(Leave).collect();
     for (nodes, replication, kinds) in [
-        // One member, which many join at once; and which is left again.
+        // A single member: many concurrent joins, then a join followed by the member's leave.
         (1, 3, vec![Join; 8]),
         (1, 1, vec![Join, Leave(1)]),
         // As many replicas as members.
         (2, 2, vec![Leave(1), Join, Leave(2)]),
         (4, 4, vec![Join, Accuse(1), Leave(2)]),
         (3, 3, everyone_leaves),
-        // Operators that contradict each other.
+        // Conflicting operator requests.
         (5, 3, vec![Leave(5), Accuse(5), Cancel, Leave(5), Leave(4), Cancel]),
-        // Nobody has these ids.
+        // Nonexistent node ids.
         (3, 2, vec![Leave(4), Accuse(4)]),
         (100, 5, vec![Join, Leave(1), Leave(50), Accuse(100), Join]),
     ] {
@@ -277,7 +277,7 @@ fn odd_changes_of_the_ring_hold_too() {
     }
 }
 
-/// Found by a new user: refusals of the servers passed for violations, and faults were left out without a word.
+/// A request that the servers reject must not count as a violation, and dropped faults must be reported.
 #[test]
 fn a_replay_says_what_it_cannot_do_of_a_file() {
     let folder = tempfile::tempdir().unwrap();

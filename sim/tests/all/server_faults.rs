@@ -1,4 +1,4 @@
-//! Faults of whole servers do what the story of a run says, also when they overlap.
+//! Full-server faults: each has the effect that the trace reports, even when faults overlap.
 
 use std::ops::Range;
 
@@ -76,7 +76,7 @@ impl Run {
         self.times_ms(|event| matches!(event, Happened::Started(of) if *of == node))
     }
 
-    /// The latency of the operation at this place of the history, in milliseconds.
+    /// Returns the latency of the operation at this index of the history, in milliseconds.
     fn latency_ms(&self, place: usize) -> u64 {
         let done = &self.verdict.history[place];
         (done.returned_us.unwrap() - done.invoked_us) / 1_000

@@ -1,4 +1,4 @@
-//! Whole servers in the simulation: a seed gives one log here too, and its story has what the servers wrote into theirs.
+//! Full-server simulation: a seed determines the log, and the trace includes the servers' own log lines.
 
 use std::{fs, process::Command};
 
@@ -65,9 +65,9 @@ fn the_disks_of_whole_servers_keep_what_a_disk_keeps_and_lose_what_was_not_synce
         file.sync().unwrap();
         (0..3).for_each(|sector| write(sector, b'b'));
         write(1, b'c');
-        // Another machine's power.
+        // Power loss on another host must not affect this file.
         lose_power(kept.path(), || true).unwrap();
-        // It is asked of each sector once, from the last write on: of the first sector last.
+        // The callback runs once per sector, latest write first, so the first sector comes last.
         let mut fates = [true, true, false].into_iter();
         lose_power(lost.path(), || fates.next().unwrap()).unwrap();
         let mut found = [0; 1_536];

@@ -1,4 +1,4 @@
-//! What shrinking may take away: the store keeps its promises in any part of a scenario that is fair.
+//! Shrinking: the store's guarantees hold in any subset of a scenario that stays within the fault budget.
 
 use std::{sync::OnceLock, time::Duration};
 
@@ -19,7 +19,7 @@ use sim::{
 
 const PLENTY: Budget = Budget { time: Duration::from_secs(3_600), jobs: 1 };
 
-/// A part of a list, in its order.
+/// Keeps a random subsequence of `list`.
 fn part<T>(list: &mut Vec<T>, random: &mut Random) {
     let share = f64::from(random.random_range(0..=4)) / 4.0;
     list.retain(|_| random.random_bool(share));
@@ -43,7 +43,7 @@ fn a_part_of_a_scenario_that_is_fair_holds_too() {
         let mut scenario = generate::scenario(seed, &generate::Fixed::default());
         assert!(Store::is_fair(&scenario), "seed {seed} is not fair itself");
         part_of(&mut scenario, &mut random);
-        // As from a file: what makes no sense is not run.
+        // Skip scenarios that would fail validation if loaded from a file.
         if Store::is_fair(&scenario) && Scenario::parse(&scenario.text()).is_ok() {
             run += 1;
             let violation = run_caught(&scenario, false).violation;
@@ -53,7 +53,7 @@ fn a_part_of_a_scenario_that_is_fair_holds_too() {
     assert!(run > 75, "{run} of 150 are fair");
 }
 
-/// Found with planted bugs: the budget went into settings and the times of faults, and hundreds of operations stayed.
+/// The shrinker must not spend its budget on settings and fault times while hundreds of operations remain.
 #[test]
 fn operations_that_have_no_part_in_a_failure_go_within_the_first_runs() {
     let mut all = (0..).map(|seed| generate::scenario(seed, &generate::Fixed::default()));
@@ -91,7 +91,7 @@ fn keys_and_values_become_short_and_deadlines_go() {
     assert_eq!(actions, [Action::Put("a".into(), "culprit".into(), Level::Quorum)]);
 }
 
-/// Real runs, held to two things that the store does not promise. The snapshots change when its protocol does.
+/// Checks real runs against two properties that the store does not guarantee. The snapshots change with the protocol.
 #[test]
 fn the_story_of_a_shrunk_run_fits_a_screen() {
     for (name, event) in

@@ -1,4 +1,4 @@
-//! What a run that failed tells.
+//! Failure traces ("stories"), as text and as JSON.
 
 use std::collections::BTreeSet;
 
@@ -49,7 +49,7 @@ fn done(node: u32, action: Action, times: (u64, u64), outcome: Outcome) -> Done 
     }
 }
 
-/// A run by hand: n1 writes to itself and n2, what it sends to n3 is lost, and n3 alone is read.
+/// Builds a run in which n1 writes to itself and n2, its message to n3 is lost, and a read sees only n3.
 fn missed_write() -> (Scenario, Verdict) {
     let key = || Key::trusted("k");
     let (old, new) = (record(1_000, 2, "v0"), record(20_000, 1, "v1"));
@@ -124,7 +124,8 @@ fn missed_write() -> (Scenario, Verdict) {
         (41_000, Happened::Ended(3)),
         (50_000, Happened::FaultEnded(storm)),
     ];
-    let what = "stale read: op 1 completed with 20.000@n1; op 2 started later and returned 1.000@n2";
+    let what =
+        "stale read: op 1 completed with 20.000@n1; op 2 started later and returned 1.000@n2";
     let violation = Violation { also: vec!["P4"], ..Violation::new("P3", what) };
     let verdict = Verdict {
         violation: Some(violation.shown_by("k", &[1, 2])),
@@ -202,9 +203,9 @@ fn a_program_is_told_of_what_was_asked_and_answered_as_data() {
     assert!(ended.contains("ok") && ended.len() > 1, "{ended:?}");
 }
 
-/// The moments of a story, in its order.
+/// Returns the timestamps of a trace, in order of appearance.
 fn moments(text: &str) -> Vec<f64> {
-    // They end at the twelfth character, behind the mark.
+    // A timestamp follows the marker and ends at column 12.
     let moment = |line: &str| line.get(1..12).map(|start| start.trim_start().to_string());
     let is_whole = |start: &String| start.split_once('.').is_some_and(|(_, us)| us.len() == 3);
     text.lines()

@@ -1,5 +1,4 @@
-//! What takes long: sweeps, and the largest cluster. They are in one file because its tests share the cores, and
-//! one file's run after another's.
+//! Slow tests: seed sweeps and the largest cluster.
 
 use harness::sweep::{Sweep, sweep};
 use kv::core::{quorum::Level, time::Micros};
@@ -44,7 +43,7 @@ fn odd_sizes_hold_too() {
         for seed in 0..if nodes == 100 { 1 } else { 10 } {
             let mut scenario = generate::scenario(seed, &fixed);
             if replication == 100 {
-                // Each of the owners compares what it holds with each of the others, shard by shard.
+                // Every owner runs anti-entropy with every other owner, per shard.
                 let config = &mut scenario.cluster.config;
                 config.shards = 1;
                 scenario.cluster.shards.clear();

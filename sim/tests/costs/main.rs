@@ -1,7 +1,7 @@
-//! What the store's work costs, counted in runs that are the same each time. A change that makes nodes say things twice, or
-//! wait for longer than they have to, violates no property: here it shows.
+//! Cost regression tests: message and event counts in deterministic runs. Duplicate messages and needless waits violate
+//! no property, but they show up here.
 //!
-//! Where more or less is meant, `RENEW_COSTS=1 cargo verify --only simulation` writes the new counts.
+//! After an intended change, `RENEW_COSTS=1 cargo verify --only simulation` records the new counts.
 
 use std::{
     cell::RefCell, collections::BTreeMap, fmt::Write as _, fs, path::Path, rc::Rc, sync::Mutex,
@@ -21,11 +21,11 @@ use sim::{
     system::Verdict,
 };
 
-/// So many seeds are run under load and faults.
+/// Number of seeds run under load and faults.
 const SEEDS: u64 = 400;
-/// The members of an idle cluster.
+/// Size of the idle cluster.
 const IDLE: u32 = 10;
-/// The members of those in which one thing happens, when it happens, and the clients, each with so many keys.
+/// Single-event scenarios: cluster size, time of the event, number of clients, and keys per client.
 const MEMBERS: u32 = 5;
 const HAPPENS_MS: u64 = 12_000;
 const CLIENTS: u32 = 20;
@@ -33,7 +33,7 @@ const KEYS: u32 = 10;
 
 type Counts = BTreeMap<String, u64>;
 
-/// Runs a scenario, and counts the messages of each kind from some time on.
+/// Runs a scenario and counts the messages of each kind from `from_us` on.
 fn counted(scenario: &Scenario, from_us: u64) -> (Verdict, Counts) {
     let meter = Rc::new(RefCell::new(Meter::new(from_us)));
     let counting = meter.clone();
@@ -47,7 +47,8 @@ fn counted(scenario: &Scenario, from_us: u64) -> (Verdict, Counts) {
     (verdict, messages.collect())
 }
 
-/// Compares with what is committed. `may_differ`: by how much, where each event has consequences that are left to chance.
+/// Compares `counts` with the committed baseline. `tolerance` maps a baseline count to the deviation allowed for random
+/// effects.
 fn is_as_before(name: &str, counts: &Counts, may_differ: impl Fn(f64) -> f64) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/costs/{name}.txt"));
     if std::env::var_os("RENEW_COSTS").is_some() {
@@ -69,12 +70,12 @@ fn is_as_before(name: &str, counts: &Counts, may_differ: impl Fn(f64) -> f64) {
     }
     assert!(
         changed.is_empty(),
-        "the same runs cost something else than before; if that is meant: RENEW_COSTS=1\n{changed}"
+        "costs differ from the baseline; if intended, rerun with RENEW_COSTS=1\n{changed}"
     );
 }
 
-/// A small cluster in which clients write their keys, and later do something with each. Messages have room for little, so
-/// that what is much in a large cluster is much here.
+/// Builds a small cluster whose clients write their keys and later apply an action to each. Message bounds are low, so
+/// that the limits of a large cluster are reached here too.
 fn small(later: impl Fn(String) -> Action) -> Scenario {
     let mut scenario = Scenario { seed: 1, ..idle(MEMBERS) };
     scenario.cluster.replication = 3;
@@ -111,7 +112,7 @@ fn small(later: impl Fn(String) -> Action) -> Scenario {
     scenario
 }
 
-/// What happens in a small cluster, by itself: nothing in it is left to chance.
+/// Returns named scenarios that each isolate one event, with no randomness.
 fn happenings() -> Vec<(&'static str, Scenario)> {
     let writes = || small(|key| Action::Put(key, "second".into(), Level::Quorum));
     let reads = || small(|key| Action::Get(key, Level::Quorum));
@@ -171,7 +172,7 @@ fn clusters_under_load_and_faults_do_no_more_than_before() {
     for (what, count) in swept.tally.of(Topic::Note) {
         counts.insert(format!("times {what}"), count);
     }
-    // A fiftieth, and six standard deviations.
+    // 2% plus six standard deviations.
     is_as_before("busy", &counts, |was| was / 50.0 + 6.0 * was.sqrt());
 }
 

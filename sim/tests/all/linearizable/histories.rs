@@ -1,4 +1,4 @@
-//! Small random histories of one key: of a true register, and changes of them.
+//! Small random single-key histories of an atomic register, and mutations of them.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +14,12 @@ use sim::{
     system::{Answer, Done, Outcome, found_at, version},
 };
 
-/// How an operation of a plan ends for its client.
+/// The outcome of a planned operation, as its client sees it.
 #[derive(Clone, Copy, Debug)]
 pub enum End {
     Ok,
     Failed,
-    /// It happened, perhaps long after the client stopped waiting.
+    /// The operation took effect, possibly long after the client timed out.
     UnknownDone,
     UnknownNever,
 }
@@ -30,22 +30,22 @@ pub struct Plan {
     node: u32,
     end: End,
     begins: u64,
-    /// How long until it happens, and from then until it ends.
+    /// Time until the operation takes effect, and from then until it returns.
     lasts: (u64, u64),
 }
 
-/// What is changed about a history of a true register. Places are taken modulo what there is.
+/// A mutation of a valid history. Indices wrap around.
 #[derive(Clone, Debug)]
 pub enum Change {
-    /// A read finds what a write wrote, whatever became of that write; or nothing.
+    /// A read returns a given write's record, regardless of that write's outcome, or returns nothing.
     Reread(usize, Option<usize>),
-    /// Two versions change places, everywhere.
+    /// Two versions are swapped throughout the history.
     SwapVersions(usize, usize),
-    /// A read tells another version.
+    /// A read reports a different version.
     Retag(usize, u64),
-    /// The client is told something else of a write.
+    /// A write reports a different outcome.
     Retell(usize, End),
-    /// An operation is made later than it was.
+    /// An operation is shifted later in time.
     Delay(usize, u64),
 }
 
@@ -71,9 +71,9 @@ pub fn change() -> impl Strategy<Value = Change> {
     ]
 }
 
-/// Runs plans on a true register: each happens at one moment between its beginning and its end.
+/// Runs plans on an atomic register: each takes effect at a single instant after its invocation.
 pub fn true_history(plans: &[Plan]) -> Vec<Done> {
-    // No two moments are the same.
+    // All instants are distinct.
     let moment = |at: u64, part: u64, place: usize| at * 64 + part * 16 + place as u64;
     let mut order: Vec<(u64, usize)> = plans
         .iter()
@@ -105,7 +105,7 @@ pub fn true_history(plans: &[Plan]) -> Vec<Done> {
             (End::Failed, _) => Outcome::Failed("busy"),
             (End::UnknownDone | End::UnknownNever, _) => Outcome::Unknown("timeout"),
         };
-        // Who does not know stopped waiting, perhaps before it happened.
+        // A client with an unknown outcome timed out, possibly before the operation took effect.
         let ends = match outcome {
             Outcome::Unknown(_) => plan.begins + 1,
             _ => plan.begins + plan.lasts.0 + plan.lasts.1,
@@ -183,7 +183,7 @@ pub fn apply(history: &mut [Done], change: &Change) {
     }
 }
 
-/// The record that a write made, as far as anyone knows; else with a version that nobody has.
+/// Returns a write's record, with its observed version if any, or else an unused one.
 fn written_by(history: &[Done], write: usize) -> Record {
     let value = match &history[write].action {
         Action::Put(_, value, _) => Some(types::Value::trusted(value)),

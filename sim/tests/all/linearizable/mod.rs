@@ -1,5 +1,5 @@
-//! P13 beside stateright's search for a linearization, on small random histories: those of a true
-//! register, and the same with something changed.
+//! Differential test of P13 against stateright's linearizability checker, on small random histories of an atomic
+//! register and mutations of them.
 
 #![allow(clippy::print_stdout, reason = "the runner of the tests takes it")]
 
@@ -22,14 +22,14 @@ use sim::{
     system::{Answer, Done, Outcome},
 };
 
-/// Histories that are judged twice.
+/// Number of histories given to both checkers.
 const CASES: u32 = 20_000;
 
 fn p13_holds(history: &[Done]) -> bool {
     linearizability::check(&history.into(), &mut Tally::default()).is_ok()
 }
 
-/// Histories as P13 and stateright are to judge alike, and how they judge them.
+/// Asserts that both checkers agree on random histories of up to `operations` operations.
 fn judge_alike(
     operations: usize,
     p13: impl Fn(&[Done]) -> bool,
@@ -61,7 +61,7 @@ fn judge_alike(
     assert!(good.get() > CASES / 10 && bad.get() > CASES / 10, "one verdict is rare");
 }
 
-/// Whether some order of versions makes it hold.
+/// Returns whether some order of versions satisfies P13.
 fn some_versions_hold(history: &[Done]) -> bool {
     let writes = places(history, |done| done.action.is_write());
     orders(writes.len()).iter().any(|order| {
@@ -90,7 +90,7 @@ fn some_versions_hold(history: &[Done]) -> bool {
     })
 }
 
-/// All orders of so many things.
+/// Returns all permutations of `0..count`.
 fn orders(count: usize) -> Vec<Vec<usize>> {
     let Some(fewer) = count.checked_sub(1) else { return vec![Vec::new()] };
     let mut all = Vec::new();
@@ -104,7 +104,7 @@ fn orders(count: usize) -> Vec<Vec<usize>> {
     all
 }
 
-/// The same without deletes and without what read them.
+/// Returns the history without deletes and without reads of tombstones.
 fn without_deletes(history: &[Done]) -> Vec<Done> {
     let mut history: Vec<Done> = history.to_vec();
     history.retain(|done| !matches!(done.action, Action::Delete(..)));

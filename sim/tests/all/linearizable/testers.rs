@@ -1,4 +1,4 @@
-//! Stateright's search for a linearization, of two registers.
+//! Stateright's linearizability checker, applied to a versioned register and a plain one.
 
 use kv::core::{
     record::{Record, Version},
@@ -14,11 +14,11 @@ use stateright::semantics::{
     register::{Register, RegisterOp, RegisterRet},
 };
 
-/// A register whose writes answer with a version, larger than all before.
+/// A register whose writes return strictly increasing versions.
 #[derive(Clone, Debug, Default)]
 struct Versioned {
     value: Option<String>,
-    /// The version, or what it is larger than where nobody has read it.
+    /// The current version, or a lower bound if it has not been observed.
     version: Held,
 }
 
@@ -27,12 +27,12 @@ enum Held {
     #[default]
     Nothing,
     Known(Version),
-    /// Of an unknown write through this node.
+    /// The lower bound and the coordinator of an indeterminate write.
     Above(Option<Version>, NodeId),
 }
 
 impl Versioned {
-    /// No version that is to come may be at this one or below.
+    /// Returns the exclusive lower bound on future versions.
     fn floor(&self) -> Option<Version> {
         match self.version {
             Held::Nothing => None,
@@ -58,7 +58,7 @@ impl SequentialSpec for Versioned {
     type Op = (Action, NodeId);
     type Ret = Outcome;
 
-    /// What is in flight at the end: a write under a version that nobody knows.
+    /// Applies an operation that never returned: a write with an unknown version.
     fn invoke(&mut self, (action, node): &Self::Op) -> Outcome {
         self.version = Held::Above(self.floor(), *node);
         self.value = match action {
@@ -82,8 +82,8 @@ impl SequentialSpec for Versioned {
     }
 }
 
-/// The beginnings and ends of operations that may have happened, in order; what is unknown has no end,
-/// and unknown reads are left out.
+/// Returns the invocations and returns of operations that may have taken effect, in order. Indeterminate writes have no
+/// return, and indeterminate reads are omitted.
 fn moments(history: &[Done]) -> Vec<(usize, bool)> {
     let mut moments = Vec::new();
     for (place, done) in history.iter().enumerate() {
@@ -114,7 +114,7 @@ pub fn versions_hold(history: &[Done]) -> bool {
     tester.is_consistent()
 }
 
-/// The same of stateright's own register, which knows values only, and no deletes.
+/// Returns whether the history is linearizable for stateright's own register, which has no versions or deletes.
 pub fn values_hold(history: &[Done]) -> bool {
     let mut tester = LinearizabilityTester::new(Register(None));
     for (place, begins) in moments(history) {
