@@ -47,7 +47,6 @@ macro_rules! released_names {
         pub mod expiry { pub use crate::resp::ttl::*; }
         pub mod facet { pub use crate::resp::command::value_query::*; }
         pub mod frame { pub use crate::resp::codec::frame::*; }
-        pub mod glob { pub use crate::resp::command::glob::*; }
         pub mod http { pub use crate::resp::codec::http_guard::*; }
         pub mod inline { pub use crate::resp::codec::inline::*; }
         pub mod plain { pub use crate::resp::codec::fast_path::*; }

@@ -6,6 +6,7 @@
 pub mod codec;
 pub mod command;
 pub mod error;
+pub mod glob;
 pub mod table;
 pub mod ttl;
 

@@ -7,8 +7,8 @@
 #![cfg(loom)]
 #![allow(clippy::disallowed_types)]
 
+mod barrier;
 mod commit;
-mod gate;
 mod locks;
 mod pauses;
 mod queues;

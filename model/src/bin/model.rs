@@ -55,7 +55,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    world::react::quiet_panics();
+    world::transition::quiet_panics();
     match run(Cli::parse()) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(1),

@@ -5,10 +5,10 @@
 
 mod actions;
 mod envelope;
-pub mod react;
-mod reactions;
 mod setup;
 pub mod steps;
+pub mod transition;
+mod transition_cache;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -29,11 +29,11 @@ use stateright::{
     semantics::register::Register,
 };
 
-use self::reactions::{Happening, Reactions, Tester};
+use self::transition_cache::{Happening, Reactions, Tester};
 pub use self::{
     envelope::{Envelope, Hashed},
-    reactions::NodeState,
     setup::{Ask, Budget, KEY, Setup, delete, get, hands_over, put, put_until, ring_of},
+    transition_cache::NodeState,
 };
 use crate::actor::{Node, node_of};
 

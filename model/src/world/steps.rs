@@ -17,7 +17,7 @@ use stateright::semantics::register::{RegisterOp, RegisterRet};
 
 use super::{
     ClusterModel, Envelope, Hashed, KEY, ModelState, NodeState, Outcome, broken,
-    reactions::{Effect, Happening, Reaction, Told},
+    transition_cache::{Effect, Happening, Reaction, Told},
 };
 use crate::actor::State;
 

@@ -60,8 +60,14 @@ fn a_node_that_listens_everywhere_tells_others_where_it_is_reached() {
         (["--client", &client, "--peer", "127.0.0.1:1"], "add --advertise-client HOST:PORT"),
         (["--client", "[::]:7001", "--peer", "127.0.0.1:1"], "add --advertise-client HOST:PORT"),
         (["--client", "127.0.0.1:0", "--peer", &peer], "add --advertise-peer HOST:PORT"),
-        (["--advertise-client", "0.0.0.0:1", "--peer", "127.0.0.1:1"], "cannot advertise a wildcard address"),
-        (["--advertise-peer", "[::]:1", "--peer", "127.0.0.1:1"], "cannot advertise a wildcard address"),
+        (
+            ["--advertise-client", "0.0.0.0:1", "--peer", "127.0.0.1:1"],
+            "cannot advertise a wildcard address",
+        ),
+        (
+            ["--advertise-peer", "[::]:1", "--peer", "127.0.0.1:1"],
+            "cannot advertise a wildcard address",
+        ),
         (["--advertise-client", "here", "--peer", "127.0.0.1:1"], "expected a host and a port"),
     ] {
         let (code, _, why) = orrery(&[&["serve"][..], &args].concat());

@@ -200,10 +200,7 @@ fn who_leaves_by_its_own_word_says_so_before_it_ends() {
     let told = ask(&cluster, 1, &["leave"]);
     assert!(told.contains("n2 has left the ring: epoch"), "{told}");
     let other = cluster.address(0);
-    assert!(
-        told.contains(&format!("has 3 members; from now on use --connect {other}")),
-        "{told}"
-    );
+    assert!(told.contains(&format!("has 3 members; from now on use --connect {other}")), "{told}");
     assert!(cluster.nodes[1].wait().success());
     has_members(&cluster, 2, &["n1", "n3", "n4"]);
     has_all(&mut cluster.connect(2), 1_000);

@@ -56,7 +56,11 @@ fn a_node_that_leaves_under_load_hands_over_everything_and_exits_with_0() {
         has_members(&cluster, 0, &["n1", "n2", "n3"]);
     });
     assert_eq!(cluster.nodes[3].wait().code(), Some(0));
-    assert!(cluster.nodes[3].log().contains("left the cluster node=n4"), "{}", cluster.nodes[3].log());
+    assert!(
+        cluster.nodes[3].log().contains("left the cluster node=n4"),
+        "{}",
+        cluster.nodes[3].log()
+    );
     has_all(&mut cluster.connect(2), 3_000);
 }
 
@@ -164,7 +168,8 @@ fn a_join_that_comes_to_no_end_is_given_up_at_an_operators_word() {
     let mut asks = stream(cluster.peer_address(0));
     asks.write_all(&bytes).unwrap();
     cluster.nodes[0].logs("may not join");
-    cluster.nodes[0].logs("must be an address at which the other members can reach the joining node");
+    cluster.nodes[0]
+        .logs("must be an address at which the other members can reach the joining node");
 }
 
 #[test]

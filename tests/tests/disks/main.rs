@@ -161,10 +161,7 @@ fn a_sync_that_fails_ends_the_node_and_loses_nothing() {
         machines[0].disk(|disk, random| disk.fail_next_sync(random));
         count = write_until_it_ends(&mut cluster, count);
         let log = cluster.nodes[0].log();
-        assert!(
-            log.contains("failed to write the journal; exiting immediately error="),
-            "{log}"
-        );
+        assert!(log.contains("failed to write the journal; exiting immediately error="), "{log}");
         // After a failed fsync the kernel marks the pages clean, so they never reach the disk, even if a later fsync
         // succeeds.
         if round % 2 == 1 {

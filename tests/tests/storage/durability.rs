@@ -90,7 +90,10 @@ fn the_folder_of_an_earlier_cluster_at_the_same_addresses_is_refused_and_kept() 
     let mut earlier = cluster.process(0);
     assert_eq!(earlier.wait().code(), Some(1));
     let log = earlier.log();
-    assert!(log.contains("peers know another process as n1: this data directory belongs to"), "{log}");
+    assert!(
+        log.contains("peers know another process as n1: this data directory belongs to"),
+        "{log}"
+    );
     let (code, found, _) = orrery(&["check", &data.display().to_string(), "--json"]);
     let found: Value = serde_json::from_str(&found).unwrap();
     assert_eq!((code, &found["values"]), (Some(0), &300.into()), "{found}");
@@ -356,7 +359,10 @@ fn folders_that_are_no_nodes_or_another_ones_are_refused_and_left_alone() {
     for bad in [&file, &file.join("below"), Path::new("/sys/orrery")] {
         let why = start(bad);
         let named = format!("cannot use data directory {}: ", bad.display());
-        assert!(why.contains(&named) && why.contains("choose another directory with --data"), "{why}");
+        assert!(
+            why.contains(&named) && why.contains("choose another directory with --data"),
+            "{why}"
+        );
         assert_eq!(why.lines().count(), 1, "{why}");
     }
     assert_eq!(fs::read(&file).unwrap(), b"mine");
@@ -412,10 +418,7 @@ fn a_folder_is_checked_offline_and_left_as_it_is() {
     let mark = data.join("member-0001/mark");
     fs::rename(&mark, data.join("aside")).unwrap();
     let (code, text, _) = orrery(&["check", &shown]);
-    assert!(
-        code == Some(0) && text.contains("no corruption found, but a lost tail"),
-        "{text}"
-    );
+    assert!(code == Some(0) && text.contains("no corruption found, but a lost tail"), "{text}");
     fs::rename(data.join("aside"), &mark).unwrap();
     let json =
         || -> Value { serde_json::from_str(&orrery(&["check", "--json", &shown]).1).unwrap() };

@@ -2,7 +2,6 @@
 
 pub mod client;
 pub mod cluster;
-pub mod glob;
 pub mod scan;
 pub mod slowlog;
 pub mod value_query;

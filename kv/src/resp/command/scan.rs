@@ -1,6 +1,6 @@
 //! SCAN: its cursor and its options.
 
-use super::glob::{Pattern, PatternTooLong};
+use crate::resp::glob::{Pattern, PatternTooLong};
 use crate::{
     core::{ring::RING_SIZE, types::Slot},
     resp::{

@@ -9,8 +9,8 @@ use crate::resp::{
         args::Args,
         reply::{self, Dialect},
     },
-    command::glob::{MAX_PATTERN_BYTES, Pattern},
     error::CommandError,
+    glob::{MAX_PATTERN_BYTES, Pattern},
 };
 
 /// Encodes the reply to `COMMAND`, and to `COMMAND INFO` without names.

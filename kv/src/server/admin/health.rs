@@ -10,12 +10,11 @@ use crate::{
         ring::{Owners, Ring},
         types::{NodeId, Slot},
     },
-    server::{
-        session::admission::LOADING,
-        state::{Server, status::Condition},
-    },
+    server::state::{Server, status::Condition},
 };
 
+/// The error for commands that need a node while none serves.
+pub const LOADING: &str = "LOADING this node is starting, joining a cluster or shutting down; nothing was done; use another node, or retry";
 /// Interval between refreshes of the status that peers receive.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 

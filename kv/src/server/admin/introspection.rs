@@ -3,7 +3,8 @@
 use crate::{
     resp::{
         codec::reply::{self, Dialect},
-        command::{CommandsAbout, glob},
+        command::CommandsAbout,
+        glob,
         table::{COMMANDS, REDIS_LEVEL, introspection, spec::Entry},
     },
     server::{

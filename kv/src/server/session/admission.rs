@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use crate::resp::command::{Command, RingCommand, client::ClientCommand};
 
-/// The error for commands that need a node while none serves.
-pub const LOADING: &str = "LOADING this node is starting, joining a cluster or shutting down; nothing was done; use another node, or retry";
 /// Idle timeout of a connection that is admitted only for operator commands.
 const OPERATOR_IDLE: Duration = Duration::from_secs(2);
 

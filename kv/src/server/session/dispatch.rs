@@ -23,9 +23,9 @@ use crate::{
             Command, RingCommand,
             client::{ClientCommand, Replies},
             cluster::ClusterCommand,
-            glob::{MAX_PATTERN_BYTES, PatternTooLong},
             value_query::Facet,
         },
+        glob::{MAX_PATTERN_BYTES, PatternTooLong},
     },
     server::{
         admin::{

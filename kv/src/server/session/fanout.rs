@@ -17,7 +17,7 @@ use crate::{
         ring::RING_SIZE,
         types::{Key, Slot, Value},
     },
-    resp::command::{glob::Pattern, scan::Scan},
+    resp::{command::scan::Scan, glob::Pattern},
     server::state::Server,
 };
 

@@ -212,7 +212,7 @@ impl Session {
         match (admission::concern(&command), self.admission) {
             (Concern::Data | Concern::Connection, Admission::Operator) => self.turn_away(),
             (Concern::Data | Concern::Change, _) if self.desk.is_none() => {
-                self.refuse(&admission::LOADING);
+                self.refuse(&crate::server::admin::health::LOADING);
             }
             (Concern::Data | Concern::Change | Concern::Look | Concern::Connection, _) => {
                 match self.desk.as_ref().map(|desk| write_guard::check(&desk.server, &command)) {

@@ -375,7 +375,7 @@ mod tests {
     }
 
     fn all_keys() -> Shape {
-        Shape::Keys(Box::new(crate::resp::command::glob::Pattern::new(b"*").unwrap()))
+        Shape::Keys(Box::new(crate::resp::glob::Pattern::new(b"*").unwrap()))
     }
 
     fn written() -> Reply {

@@ -2,7 +2,10 @@
 
 use crate::{
     core::types::{Key, Slot},
-    resp::command::{glob::Pattern, scan::Scan, value_query::Facet},
+    resp::{
+        command::{scan::Scan, value_query::Facet},
+        glob::Pattern,
+    },
 };
 
 /// The kind of reply that a command needs.

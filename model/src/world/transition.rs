@@ -13,7 +13,7 @@ use stateright::actor::{Actor as _, Command, Id, Out};
 
 use super::{
     ClusterModel, Envelope, Hashed, KEY, NodeState,
-    reactions::{Effect, Happening, Reaction},
+    transition_cache::{Effect, Happening, Reaction},
 };
 use crate::actor::{CLIENTS, Node, RingInput, Said, actor_of, node_of};
 
