@@ -119,6 +119,10 @@ pub enum ClockDoubt {
     RecordAhead(Micros),
 }
 
+/// The start of the message of [`ClockError::RecordAhead`]. It is part of the client protocol: the error shares its code
+/// with other clock errors, so `orrery restore` of every release recognizes it by this prefix.
+pub(crate) const RECORD_AHEAD: &str = "the record is";
+
 impl fmt::Display for ClockDoubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -140,7 +144,7 @@ impl fmt::Display for ClockDoubt {
             ),
             ClockDoubt::RecordAhead(by) => write!(
                 f,
-                "the record is {} ahead of this node's clock, so it would supersede every write of its key until \
+                "{RECORD_AHEAD} {} ahead of this node's clock, so it would supersede every write of its key until \
                  then; correct the clock, or wait that long",
                 Seconds(by.0),
             ),

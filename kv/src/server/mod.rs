@@ -22,6 +22,7 @@ mod storage;
 pub use self::platform::{Folder, Written, lose_power, set_journal, written};
 pub use self::{
     config::{
+        fatal::FatalError,
         identity::secret_seed,
         options::Options,
         settings::{Durability, Ended, NO_PLACE_YET, Settings, Start, USUAL_REPLICATION},

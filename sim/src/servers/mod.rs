@@ -114,7 +114,7 @@ async fn whole(scenario: &Scenario, folder: &Path, keep_text: bool) -> Verdict {
     let patience = Duration::from_micros(scenario.cluster.config.request_timeout.0) * PATIENCE;
     let cluster = Cluster::new(scenario, network.clone(), notes.clone(), folder.into());
     let cluster = Arc::new(cluster);
-    let operator = Operator::new(cluster.clone(), notes.clone(), patience, scenario.cluster.nodes);
+    let operator = Operator::new(cluster.clone(), notes.clone(), patience, &scenario.cluster);
     let run = Run {
         scenario,
         started: Instant::now(),

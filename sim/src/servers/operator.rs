@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use kv::core::types::NodeId;
+use kv::core::{ring::ChangeError, types::NodeId};
 use madsim::time::sleep;
 use serde_json::Value;
 
@@ -18,7 +18,7 @@ use super::{
     coverage::Sometimes,
     recorder::Notes,
 };
-use crate::scenario::ChangeKind;
+use crate::scenario::{self, ChangeKind};
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
@@ -35,6 +35,7 @@ pub struct Operator {
     cluster: Arc<Cluster>,
     notes: Arc<Notes>,
     patience: Duration,
+    replication: usize,
     leavers: Mutex<Vec<Leaver>>,
     /// The node number of the next joiner.
     next: Mutex<u32>,
@@ -44,9 +45,23 @@ pub struct Operator {
 
 impl Operator {
     /// Creates an operator with no pending changes. Joiners are numbered after the `first` initial members.
-    pub fn new(cluster: Arc<Cluster>, notes: Arc<Notes>, patience: Duration, first: u32) -> Self {
-        let (leavers, next) = (Mutex::default(), Mutex::new(first + 1));
-        Self { cluster, notes, patience, leavers, next, cancels: AtomicBool::new(false) }
+    pub fn new(
+        cluster: Arc<Cluster>,
+        notes: Arc<Notes>,
+        patience: Duration,
+        setup: &scenario::Cluster,
+    ) -> Self {
+        let replication = setup.replication;
+        let (leavers, next) = (Mutex::default(), Mutex::new(setup.nodes + 1));
+        Self {
+            cluster,
+            notes,
+            patience,
+            replication,
+            leavers,
+            next,
+            cancels: AtomicBool::new(false),
+        }
     }
 
     fn with<T>(&self, change: impl FnOnce(&mut Vec<Leaver>) -> T) -> T {
@@ -143,8 +158,7 @@ impl Operator {
             if is_gone { &["RING", "EVICT", &id, "FORCE"] } else { &["RING", "LEAVE", &id] };
         let Some(answer) = self.ask(node, parts).await else { return false };
         self.notes.say(format!("n{node} replies {answer:?} to {}", parts.join(" ")));
-        let is_refused = |why: &str| why.contains("would stay") || why.contains("the last member");
-        if matches!(&answer, Reply::Error(why) if is_refused(why)) {
+        if matches!(&answer, Reply::Error(why) if self.leaves_too_few(why, member)) {
             self.notes.sometimes(Sometimes::Refused);
             self.with(|leavers| leavers.retain(|leaver| leaver.member != member));
             self.cluster.may_leave(member, false);
@@ -155,6 +169,14 @@ impl Operator {
             self.cluster.may_leave(member, true);
         }
         is_done
+    }
+
+    /// Returns whether an error reply rejects a member's removal because too few members would remain.
+    fn leaves_too_few(&self, reply: &str, member: u32) -> bool {
+        let replication = self.replication;
+        let too_few = (0..replication).map(|stay| ChangeError::TooFew { stay, replication });
+        let mut errors = too_few.chain([ChangeError::Last(NodeId(member))]);
+        errors.any(|error| reply.ends_with(&error.to_string()))
     }
 
     async fn ask(&self, node: u32, parts: &[&str]) -> Option<Reply> {

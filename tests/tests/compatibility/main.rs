@@ -9,6 +9,7 @@ mod golden;
 mod gossip;
 mod journal;
 mod messages;
+mod protocol_text;
 mod release;
 mod released_data;
 mod semver;

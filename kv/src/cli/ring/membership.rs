@@ -18,6 +18,7 @@ use crate::{
     },
     core::types::NodeId,
     resp::codec::reply_parser::Answer,
+    resp::error::TOO_MANY,
     server::NO_PLACE_YET,
 };
 
@@ -103,7 +104,7 @@ enum Look {
 /// Returns whether an error reply means that the node is not ready or is out of connections, so that a retry may
 /// succeed.
 fn is_for_now(why: &str) -> bool {
-    let reasons = ["LOADING ", "max number of clients", NO_PLACE_YET];
+    let reasons = ["LOADING ", TOO_MANY.trim_start_matches("ERR "), NO_PLACE_YET];
     reasons.iter().any(|reason| why.contains(reason))
 }
 

@@ -21,6 +21,7 @@ use crate::{
         types::{Epoch, NodeId},
     },
     server::{
+        config::fatal::FatalError,
         net::{
             dial,
             framing::{HANDSHAKE, read_frame},
@@ -355,6 +356,10 @@ pub async fn ask(join: &Join, member: &str) -> Result<Option<Arc<Ring>>, Failed>
             }
             Welcome::Refused(refusal @ Refusal::Protocol(_)) => {
                 return Err(Failed::Stranger(anyhow!("{member} rejected the join: {refusal}")));
+            }
+            Welcome::Refused(Refusal::GivenUp) => {
+                let error = anyhow!(FatalError::JoinCancelled);
+                return Err(Failed::Refused(error.context(format!("{member} rejected the join"))));
             }
             Welcome::Refused(refusal) if refusal.is_final() => {
                 return Err(Failed::Refused(anyhow!("{member} rejected the join: {refusal}")));

@@ -1,6 +1,7 @@
 //! Server settings and limits.
 
 pub mod connection_limits;
+pub(super) mod fatal;
 pub(super) mod identity;
 pub(super) mod options;
 pub(super) mod settings;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, anyhow, bail};
 use tracing::warn;
 
 use crate::{
@@ -12,6 +12,7 @@ use crate::{
     },
     journal::{self, corruption::Damage},
     node::durability::recovery::Recovered,
+    server::config::fatal::FatalError,
 };
 
 /// The remains of a corrupt journal.
@@ -51,11 +52,11 @@ impl Damaged {
                 self.recovered.counts().0
             );
         };
-        ensure!(
-            ring.members().contains_key(&me) || self.was_evicted || self.recovered.counts().0 > 0,
-            "{what}; the journal belongs to {me}, which has left its cluster and handed over its records. To join as a new \
-             member, use an empty directory (--data) and --join"
-        );
+        let may_rejoin =
+            ring.members().contains_key(&me) || self.was_evicted || self.recovered.counts().0 > 0;
+        if !may_rejoin {
+            return Err(anyhow!(FatalError::LeftCluster(me)).context(what.to_string()));
+        }
         let alone = only_owner(ring, me);
         if alone > 0 && !is_loss_accepted {
             bail!(

@@ -16,7 +16,9 @@ use std::{
 use harness::{violation::Violation, world::INVARIANT};
 use kv::{
     core::{quorum::Level, types::NodeId},
-    server::{Durability, Ended, Settings, Start, config::connection_limits::Places, serve},
+    server::{
+        Durability, Ended, FatalError, Settings, Start, config::connection_limits::Places, serve,
+    },
 };
 use madsim::{
     runtime::{Handle, NodeHandle},
@@ -177,6 +179,7 @@ impl Life {
         notes.narrate("node", format!("n{node} exits: {how}"));
         self.has_said.store(true, Ordering::Relaxed);
         let is_to_leave = self.is_to_leave.load(Ordering::Relaxed);
+        let fatal = ended.as_ref().err().and_then(|error| error.downcast_ref().copied());
         match ended {
             Ok(Ended::Drained) if *self.stop.borrow() => {}
             // The join was aborted. The process may be replacing a member that lost its disk, so it is restarted.
@@ -186,11 +189,11 @@ impl Life {
             // The process reported a disk fault, and restarts once there is space.
             Err(_) if pipes::disk().had_faults => notes.sometimes(Sometimes::EndedWithItsDisk),
             // The joiner was silent for too long, and its error advises a restart.
-            Err(why) if format!("{why:#}").contains("start it again to try anew") => {}
-            Err(why) if needs_an_empty_folder(&why, data) => {
+            Err(_) if fatal == Some(FatalError::JoinCancelled) => {}
+            Err(_) if needs_an_empty_folder(fatal, data) => {
                 take_an_empty_folder(&self.processes, node);
             }
-            Err(_) if !is_to_leave || !how.contains("has left its cluster") => {
+            Err(_) if !is_to_leave || !matches!(fatal, Some(FatalError::LeftCluster(_))) => {
                 let what = format!("unexpected exit: n{node} failed: {how}");
                 notes.violated(Violation::new(INVARIANT, what));
             }
@@ -443,7 +446,7 @@ impl Cluster {
 /// Returns whether a process exited because its peers know another process under its member id, and an operator must
 /// discard its data. That happens if it restarted without its disk and has written records since. Without records it
 /// must continue on its own.
-fn needs_an_empty_folder(why: &anyhow::Error, data: Option<&Path>) -> bool {
-    let says_so = format!("{why:#}").contains("or an empty one to join as a new");
-    says_so && data.is_some_and(|data| has_records(data).unwrap_or(true))
+fn needs_an_empty_folder(fatal: Option<FatalError>, data: Option<&Path>) -> bool {
+    matches!(fatal, Some(FatalError::IdTaken(_)))
+        && data.is_some_and(|data| has_records(data).unwrap_or(true))
 }

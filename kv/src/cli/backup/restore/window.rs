@@ -8,6 +8,7 @@ use crate::{
     cli::client::{Connection, reason},
     core::{
         record::Record,
+        time::RECORD_AHEAD,
         time::Timestamp,
         types::{Key, Value},
     },
@@ -20,7 +21,7 @@ const TRANSIENT: [&str; 6] = ["BUSY", "TIMEOUT", "UNAVAILABLE", "PAUSED", "CLOCK
 /// Returns whether an error reply rejects a record because its version is ahead of the clocks. Released nodes have no
 /// dedicated error code for that.
 pub fn is_from_the_future(error: &str) -> bool {
-    error.starts_with("CLOCK the record is")
+    error.strip_prefix("CLOCK ").is_some_and(|message| message.starts_with(RECORD_AHEAD))
 }
 
 /// The failure of an attempt.

@@ -23,6 +23,7 @@ use crate::{
     server::{
         admin::{health, info},
         cluster::{advertise, bootstrap, clock_skew, join, transport},
+        config::fatal::FatalError,
         config::{
             identity::{Identity, identity},
             options::Options,
@@ -294,12 +295,7 @@ fn spawn_tasks(server: &Arc<Server>, timers: Arc<Timers>, peer_listener: Arc<Tcp
 /// because they would be deleted. A process that was rejected, and killed before it rejoined, leaves a journal without
 /// records.
 fn check_may_join_anew(me: NodeId, records: usize) -> Result<()> {
-    ensure!(
-        records == 0,
-        "peers know another process as {me}: this data directory belongs to an earlier cluster at the same addresses, or \
-         {me} has since restarted without it. Its records were kept. Use the right directory (--data), or an empty one to \
-         join as a new member"
-    );
+    ensure!(records == 0, FatalError::IdTaken(me));
     warn!(node = %me, "peers rejected this id; rejoining as a new member");
     Ok(())
 }

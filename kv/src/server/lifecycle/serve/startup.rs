@@ -13,6 +13,7 @@ use crate::{
     node::durability::recovery::Recovered,
     server::{
         cluster::bootstrap,
+        config::fatal::FatalError,
         config::{
             identity::Identity,
             settings::{Settings, Start, USUAL_REPLICATION},
@@ -185,11 +186,7 @@ fn check_member(
 ) -> Result<()> {
     let Some(member) = ring.members().get(me) else {
         let (records, was_evicted) = (kept.recovered.counts().0, kept.was_evicted);
-        ensure!(
-            records > 0 || was_evicted,
-            "the journal belongs to {me}, which has left its cluster and handed over its records. To join as a new member, \
-             use an empty directory (--data) and --join"
-        );
+        ensure!(records > 0 || was_evicted, FatalError::LeftCluster(*me));
         let then = if was_evicted { "rejoin" } else { "exit" };
         info!(node = %me, records, then, "restarting as a former member; handing over its records");
         return Ok(());
