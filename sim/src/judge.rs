@@ -20,7 +20,17 @@ use kv::core::{
 
 use crate::{
     operator::StoreOperator,
-    properties::{Property, evidence::Evidence},
+    properties::{
+        Property, clock_causality,
+        consistency::{
+            linearizability, monotonic_reads, one_all_overlap, quorum_visibility,
+            session_guarantees, write_order,
+        },
+        convergence, durability,
+        evidence::Evidence,
+        indeterminate_writes, no_delayed_writes, no_resurrection, read_validity, scan_completeness,
+        unique_versions,
+    },
     scenario::Scenario,
     system::{Done, Store, inspect},
 };
@@ -29,38 +39,29 @@ impl Properties<Evidence> for Property {
     fn judge(self, evidence: &Evidence, tally: &mut Tally) -> Result<(), Violation> {
         let history = &evidence.history;
         match self {
-            Self::P0 => crate::properties::read_validity::check(history, tally),
-            Self::P1 => crate::properties::convergence::check(evidence, tally),
-            Self::P3 => crate::properties::consistency::quorum_visibility::check(history),
-            Self::P4 => crate::properties::consistency::monotonic_reads::check(history),
-            Self::P5 => crate::properties::indeterminate_writes::check(evidence),
-            Self::P6 => crate::properties::consistency::write_order::check(history),
-            Self::P7 => crate::properties::consistency::session_guarantees::check(history),
-            Self::P8 => crate::properties::consistency::one_all_overlap::check(
-                history,
-                evidence.ring_changes,
-            ),
-            Self::P9 => crate::properties::unique_versions::check(history, tally),
+            Self::P0 => read_validity::check(history, tally),
+            Self::P1 => convergence::check(evidence, tally),
+            Self::P3 => quorum_visibility::check(history),
+            Self::P4 => monotonic_reads::check(history),
+            Self::P5 => indeterminate_writes::check(evidence),
+            Self::P6 => write_order::check(history),
+            Self::P7 => session_guarantees::check(history),
+            Self::P8 => one_all_overlap::check(history, evidence.ring_changes),
+            Self::P9 => unique_versions::check(history, tally),
             Self::P10 => {
                 let (crashed, lost) = (&evidence.all_crashed, &evidence.disks_lost);
-                crate::properties::durability::check(
+                durability::check(
                     history,
                     crashed,
                     (lost, &evidence.collected),
                     evidence.least_owners,
                 )
             }
-            Self::P11 => crate::properties::no_resurrection::check(history),
-            Self::P13 => crate::properties::consistency::linearizability::check(history, tally),
-            Self::P14 => crate::properties::clock_causality::check(history, &evidence.told),
-            Self::P16 => crate::properties::no_delayed_writes::check(
-                history,
-                &evidence.written,
-                &evidence.config,
-            ),
-            Self::P18 => {
-                crate::properties::scan_completeness::check(history, &evidence.written, tally)
-            }
+            Self::P11 => no_resurrection::check(history),
+            Self::P13 => linearizability::check(history, tally),
+            Self::P14 => clock_causality::check(history, &evidence.told),
+            Self::P16 => no_delayed_writes::check(history, &evidence.written, &evidence.config),
+            Self::P18 => scan_completeness::check(history, &evidence.written, tally),
         }
     }
 }

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::{Parser, Subcommand};
 use comfy_table::{ContentArrangement, Table, presets::UTF8_BORDERS_ONLY};
 use harness::text;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::{HumanCount, ProgressBar, ProgressStyle};
 use model::{
     path::ModelPath,
     replay,
@@ -19,36 +19,39 @@ use model::{
 use serde_json::{Value, json};
 use stateright::Model as _;
 
-/// Explores every state of small clusters, around the code that serves.
+/// Explores every state of small clusters that run the store's own code.
 #[derive(Parser)]
 #[command(name = "cargo model", version, args_conflicts_with_subcommands = true)]
 struct Cli {
     #[command(subcommand)]
     command: Option<Command>,
-    /// Just these models.
+    /// Only these models.
     names: Vec<String>,
     /// Print JSON.
     #[arg(long)]
     json: bool,
-    /// End at the first violation, and explore the small models first.
+    /// Also describe each model, and print its depth and speed.
+    #[arg(long, short)]
+    verbose: bool,
+    /// Stop at the first violation, and explore the small models first.
     #[arg(long)]
     stop_at_first: bool,
-    /// Write the shortest path to each violation, and to all that must be possible, to this folder, as
-    /// scenarios for `cargo sim replay`. Paths to what is possible take as long again to find.
+    /// Write the shortest path to each violation and each required state to this directory, as scenarios for
+    /// `cargo sim replay`. This doubles the run time.
     #[arg(long, value_name = "DIR")]
     write: Option<PathBuf>,
-    /// Threads. By default as many as there are cores.
+    /// Number of threads [default: the number of cores].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=256))]
     threads: Option<u16>,
 }
 
 #[derive(Subcommand)]
 enum Command {
-    /// Serve a model to a browser, to walk through it by hand.
+    /// Serve a model to a browser, for interactive exploration.
     Explore {
         /// The model.
         name: String,
-        /// Where to listen.
+        /// The address to listen on.
         #[arg(long, default_value = "127.0.0.1:3000")]
         address: String,
     },
@@ -68,12 +71,12 @@ fn main() -> ExitCode {
 
 fn run(cli: Cli) -> Result<bool> {
     if let Some(Command::Explore { name, address }) = cli.command {
-        let model = chosen(&[name])?.pop().context("it was chosen")?;
-        // The server itself ends without a word where it cannot listen.
+        let model = chosen(&[name])?.pop().context("no model selected")?;
+        // stateright exits silently if it cannot listen, so check first.
         std::net::TcpListener::bind(&address).with_context(|| {
             format!("cannot listen at {address}; choose another with --address")
         })?;
-        text::tell(&format!("serving {} at http://{address}; Ctrl-C ends it", model.setup.name));
+        text::tell(&format!("serving {} at http://{address}; Ctrl-C stops it", model.setup.name));
         model.checker().serve(address);
         return Ok(true);
     }
@@ -81,22 +84,23 @@ fn run(cli: Cli) -> Result<bool> {
     let threads = cli.threads.map_or(cores, usize::from);
     let mut models = chosen(&cli.names)?;
     if cli.stop_at_first {
-        // The small ones first: a violation in one of them is not waited for.
+        // Small models first, so that their violations are reported early.
         models.sort_by_key(|model| model.setup.states);
     }
     let mut all = Vec::new();
     for model in models {
-        if !cli.json {
+        if cli.verbose && !cli.json {
             text::tell(&format!("{}: {} …", model.setup.name, model.setup.about));
         }
         let known = model.setup.states as u64;
         let bar = if cli.json { ProgressBar::hidden() } else { ProgressBar::new(known) };
-        let style = "{elapsed_precise} {wide_bar} {human_pos}/{human_len} states, {per_sec} {msg}";
+        let style = "{prefix} {wide_bar} {human_pos}/{human_len} states, {per_sec} {msg}";
         bar.set_style(ProgressStyle::with_template(style).context("the bar's template")?);
+        bar.set_prefix(model.setup.name);
         let options = Options {
             threads,
             stop_at_first: cli.stop_at_first,
-            // Whoever stops at the first violation wants the path to that.
+            // With `--stop-at-first`, only the path to the violation matters.
             shortest_examples: cli.write.is_some() && !cli.stop_at_first,
         };
         let explored = explore(model, &options, &|stage, states, depth| {
@@ -107,6 +111,9 @@ fn run(cli: Cli) -> Result<bool> {
             });
         });
         bar.finish_and_clear();
+        if !cli.json && !cli.verbose {
+            text::print(&as_line(&explored))?;
+        }
         if let Some(folder) = &cli.write {
             write(&explored, folder, cli.json)?;
         }
@@ -116,8 +123,17 @@ fn run(cli: Cli) -> Result<bool> {
             break;
         }
     }
+    report(&all, &cli)
+}
+
+/// Prints the result, and returns whether every model holds.
+fn report(all: &[Explored], cli: &Cli) -> Result<bool> {
     let holds = all.iter().all(Explored::holds);
-    let text = if cli.json { as_json(&all, holds) } else { as_table(&all, holds) };
+    let text = match (cli.json, cli.verbose) {
+        (true, _) => as_json(all, holds),
+        (false, true) => format!("{}\n{}", as_table(all), totals(all, holds)),
+        (false, false) => totals(all, holds),
+    };
     text::print(&text)?;
     Ok(holds)
 }
@@ -128,7 +144,7 @@ fn chosen(names: &[String]) -> Result<Vec<ClusterModel>> {
     for name in names {
         ensure!(
             known.contains(&name.as_str()),
-            "there is no model {name:?}; there are {}",
+            "unknown model {name:?}; choose from {}",
             known.join(", ")
         );
     }
@@ -137,17 +153,17 @@ fn chosen(names: &[String]) -> Result<Vec<ClusterModel>> {
     Ok(all.into_iter().filter(is_chosen).collect())
 }
 
-/// Writes all paths.
+/// Writes each path as a scenario file.
 fn write(explored: &Explored, folder: &Path, json: bool) -> Result<()> {
     std::fs::create_dir_all(folder)
-        .with_context(|| format!("{} cannot be made", folder.display()))?;
+        .with_context(|| format!("failed to create {}", folder.display()))?;
     for path in explored.violated.iter().chain(&explored.seen) {
         let Some(scenario) = replay::scenario(&explored.setup, &path.actions) else {
             continue;
         };
         let file = folder.join(file(explored, path));
         std::fs::write(&file, scenario.text())
-            .with_context(|| format!("{} cannot be written", file.display()))?;
+            .with_context(|| format!("failed to write {}", file.display()))?;
         if !json {
             text::tell(&format!("  {}: cargo sim replay {}", path.property, file.display()));
         }
@@ -155,7 +171,7 @@ fn write(explored: &Explored, folder: &Path, json: bool) -> Result<()> {
     Ok(())
 }
 
-/// The name of a path's file: the model, and what it shows, in few letters.
+/// Returns the file name for a path: the model and the property.
 fn file(explored: &Explored, path: &ModelPath) -> String {
     let short = path.property.split(':').next().unwrap_or(path.property);
     let words = short.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
@@ -166,11 +182,11 @@ fn file(explored: &Explored, path: &ModelPath) -> String {
 fn verdict(explored: &Explored) -> String {
     let violated: Vec<&str> = explored.violated.iter().map(|path| path.property).collect();
     if !violated.is_empty() {
-        format!("violated: {}", violated.join("; "))
+        format!("FAILED {}", violated.join("; "))
     } else if !explored.is_complete {
-        "not explored to its end".into()
+        "incomplete".into()
     } else if !explored.impossible.is_empty() {
-        format!("never seen: {}", explored.impossible.join("; "))
+        format!("not reached: {}", explored.impossible.join("; "))
     } else if explored.states != explored.setup.states {
         format!("holds, but has {} states, not {}", explored.states, explored.setup.states)
     } else {
@@ -178,12 +194,17 @@ fn verdict(explored: &Explored) -> String {
     }
 }
 
-fn as_table(all: &[Explored], holds: bool) -> String {
+fn as_line(explored: &Explored) -> String {
+    let (name, states) = (explored.setup.name, HumanCount(explored.states as u64).to_string());
+    format!("{name:<22} {states:>11} states {:>6.1} s  {}", explored.seconds, verdict(explored))
+}
+
+fn as_table(all: &[Explored]) -> String {
     let mut table = Table::new();
     table.load_style(UTF8_BORDERS_ONLY);
     table.set_content_arrangement(ContentArrangement::Dynamic);
     table.set_width(u16::try_from(harness::text::width()).unwrap_or(u16::MAX));
-    table.set_header(["model", "states", "depth", "s", "states/s", "seen", "verdict"]);
+    table.set_header(["model", "states", "depth", "s", "states/s", "reached", "verdict"]);
     for explored in all {
         let rate = explored.states as f64 / explored.seconds.max(1e-9);
         table.add_row([
@@ -200,14 +221,18 @@ fn as_table(all: &[Explored], holds: bool) -> String {
             verdict(explored),
         ]);
     }
+    table.to_string()
+}
+
+fn totals(all: &[Explored], holds: bool) -> String {
     let states: usize = all.iter().map(|explored| explored.states).sum();
     let seconds: f64 = all.iter().map(|explored| explored.seconds).sum();
     let verdict = if holds {
         "all models hold"
     } else {
-        "a property is violated, or a model is not as it was"
+        "a property is violated, or a model's coverage has changed"
     };
-    format!("{table}\n{states} states in {seconds:.1} s\nverdict: {verdict}")
+    format!("{} states in {seconds:.1} s\nverdict: {verdict}", HumanCount(states as u64))
 }
 
 fn as_json(all: &[Explored], holds: bool) -> String {

@@ -16,7 +16,7 @@ fn the_mistake_is_found_and_told_and_a_journal_mends_it() {
     assert_eq!(verdict.violation.as_ref().unwrap().property, "OneHolder");
     let told = story::<Lock<false>>(&scenario, &verdict, 100);
     assert!(told.contains(" crash") && told.contains("n1 stops"), "{told}");
-    assert!(told.contains("violated: OneHolder: op "), "{told}");
+    assert!(told.contains("FAILED OneHolder: op "), "{told}");
     let read = Scenario::parse(&scenario.text()).unwrap();
     assert_eq!(run::<Lock<false>>(&read, true).text, verdict.text);
     assert_eq!(run::<Lock<true>>(&scenario, false).violation, None);

@@ -55,7 +55,7 @@ fn the_mistake_is_found_told_and_replayed_byte_for_byte() {
     assert_eq!(verdict.violation.as_ref().unwrap().property, "NeverBack");
     let told = story::<Mistaken>(&scenario, &verdict, 100);
     assert!(told.starts_with(&format!("seed {seed}: 5 nodes; 100 operations")), "{told}");
-    assert!(told.contains("violated: NeverBack: op "), "{told}");
+    assert!(told.contains("FAILED NeverBack: op "), "{told}");
     assert!(told.lines().any(|line| line.starts_with('>')), "{told}");
     // The scenario also replays from its serialized form.
     let read = Scenario::parse(&scenario.text()).unwrap();

@@ -1,4 +1,4 @@
-//! `cargo sim`: sweeps seeded simulations of whole clusters, and replays those that failed.
+//! `cargo sim`: runs seeded cluster simulations, and replays and shrinks failing ones.
 
 use std::{
     collections::BTreeSet,
@@ -14,21 +14,22 @@ use harness::{
     panics, report,
     shrink::Budget,
     story,
-    sweep::{self, Failed},
+    sweep::{self, Failed, Swept},
     text,
 };
 use indicatif::{ProgressBar, ProgressStyle};
 use kv::core::quorum::Level;
 use sim::{
-    commands::{bench, failed_seeds, hunt, shrink, traffic},
+    commands::{failed_seeds, hunt, shrink, summary::summary, traffic},
     generate::{self, Fixed},
+    properties::catalog,
     runner::World,
     scenario::{Scenario, file},
     servers,
     system::Store,
 };
 
-/// Simulates clusters of Orrery under faults, each decided by a seed, and checks what the store promises.
+/// Simulates Orrery clusters under faults, one for each seed, and checks the store's guarantees.
 #[derive(Parser)]
 #[command(name = "cargo sim", version, args_conflicts_with_subcommands = true)]
 struct Cli {
@@ -40,35 +41,38 @@ struct Cli {
 
 #[derive(Args)]
 struct SweepArgs {
-    /// How many seeds to run.
+    /// Number of seeds to run.
     #[arg(long, default_value_t = 400, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
     /// The first seed.
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// Begin at a seed that is another one each day.
+    /// Start from a seed derived from today's date.
     #[arg(long, conflicts_with = "from")]
     fresh: bool,
-    /// How many seeds to run at a time. By default, as many as there are cores.
+    /// Number of seeds to run in parallel [default: the number of cores].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
     jobs: Option<u16>,
     /// Stop at the first seed that fails.
     #[arg(long)]
     stop_at_first: bool,
-    /// Write each seed's event log into this folder.
+    /// Write each seed's event log to this directory.
     #[arg(long)]
     logs: Option<PathBuf>,
     #[command(flatten)]
     world: WorldArgs,
     #[command(flatten)]
     fixed: FixedArgs,
+    /// Also print every counter: operations, faults, messages and protocol paths.
+    #[arg(long, short)]
+    verbose: bool,
     /// Print JSON.
     #[arg(long)]
     json: bool,
 }
 
 impl SweepArgs {
-    /// The first seed: of each day, a million that no other day has.
+    /// Returns the first seed. With `--fresh`, each day has its own million seeds.
     fn first(&self) -> u64 {
         match (self.fresh, SystemTime::now().duration_since(UNIX_EPOCH)) {
             (true, Ok(now)) => now.as_secs() / 86_400 * 1_000_000,
@@ -79,27 +83,26 @@ impl SweepArgs {
 
 #[derive(Args)]
 struct WorldArgs {
-    /// What runs in the simulation. By default nodes, or what a scenario file says.
+    /// The code under test [default: node, or the scenario file's choice].
     #[arg(long)]
     world: Option<World>,
 }
 
 #[derive(Args)]
 struct FixedArgs {
-    /// Nodes of every cluster. By default each seed chooses.
+    /// Number of nodes [default: chosen by the seed].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
     nodes: Option<u32>,
-    /// On how many nodes each key is: on all, where there are fewer. By default each seed chooses.
+    /// Replication factor, capped at the number of nodes [default: chosen by the seed].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=100))]
     replication: Option<u16>,
-    /// Operations of every run, as far as there is time for them. By default each seed chooses.
+    /// Maximum number of operations in a run [default: chosen by the seed].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     ops: Option<u32>,
-    /// The level of every operation of the clients: one, session, quorum, all or linearizable. By
-    /// default each seed mixes some.
+    /// Consistency level of all operations: one, session, quorum, all or linearizable [default: a mix].
     #[arg(long)]
     level: Option<Level>,
-    /// Small scenarios, each of which stresses one or two mechanisms of the store. Hunts begin with these.
+    /// Generate small scenarios that each stress one or two mechanisms. `hunt` starts from these.
     #[arg(long, conflicts_with_all = ["nodes", "replication", "ops", "level"])]
     focused: bool,
 }
@@ -115,7 +118,7 @@ impl FixedArgs {
         }
     }
 
-    /// The flags that make the same choice again.
+    /// Returns the flags that reproduce these settings.
     fn flags(&self) -> String {
         let flag = |name: &str, value: Option<String>| {
             value.map(|value| format!(" --{name} {value}")).unwrap_or_default()
@@ -128,7 +131,7 @@ impl FixedArgs {
     }
 }
 
-/// Which scenario.
+// The choice of a scenario.
 #[derive(Args)]
 #[command(group(ArgGroup::new("scenario").required(true).args(["seed", "file"])))]
 struct WhichArgs {
@@ -145,7 +148,7 @@ struct WhichArgs {
 }
 
 impl WhichArgs {
-    /// The scenario, and what it runs on.
+    /// Returns the scenario and its runtime environment.
     fn scenario(&self) -> Result<(World, Scenario)> {
         let scenario = match (self.seed, &self.file) {
             (Some(seed), _) => generate::scenario(seed, &self.fixed.fixed()),
@@ -155,7 +158,7 @@ impl WhichArgs {
         let world = self.world.world.unwrap_or(scenario.cluster.world);
         ensure!(
             world == World::Node || scenario.script.is_empty(),
-            "a script needs --world node: whole servers take no steps one by one"
+            "a script needs --world node: full servers cannot be stepped"
         );
         if world == World::Full {
             servers::check_commands(&scenario)?;
@@ -167,7 +170,7 @@ impl WhichArgs {
         if self.file.is_some() && parts(&fitted) < all {
             let count = all - parts(&fitted);
             text::tell(&format!(
-                "whole servers leave out {count} of the faults and changes of this file"
+                "full servers do not support {count} of this file's faults and changes; skipping them"
             ));
         }
         Ok((world, fitted))
@@ -176,77 +179,77 @@ impl WhichArgs {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run one seed, or one scenario file, and tell its story.
+    /// Run one seed or scenario file, and print its story (a readable trace).
     Replay {
         #[command(flatten)]
         which: WhichArgs,
         /// Write the event log to this file.
         #[arg(long)]
         log: Option<PathBuf>,
-        /// Write the scenario to this file, to edit it and to replay it.
+        /// Write the scenario to this file, for editing and replay.
         #[arg(long)]
         save: Option<PathBuf>,
         /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// Make a scenario that fails as small as it can be, while it violates the same property
+    /// Minimize a failing scenario, keeping the violated property.
     Shrink {
         #[command(flatten)]
         which: WhichArgs,
-        /// For how many seconds to try.
+        /// Time limit in seconds.
         #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
         budget: u64,
-        /// How many scenarios to run at a time. By default, as many as there are cores.
+        /// Number of scenarios to run in parallel [default: the number of cores].
         #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
         jobs: Option<u16>,
-        /// Write the smallest scenario to this file. By default, into the folder target/shrunk.
+        /// Write the minimized scenario to this file [default: in target/shrunk].
         #[arg(long)]
         save: Option<PathBuf>,
         /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// Search for scenarios that fail, and learn from what was seen on the way.
+    /// Run a coverage-guided search for failing scenarios.
     Hunt {
-        /// Decides the whole hunt.
+        /// Seed of the search.
         #[arg(long, default_value_t = 0)]
         seed: u64,
-        /// How many scenarios to run.
+        /// Number of scenarios to run.
         #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
         runs: u64,
-        /// How many to run at a time. By default, as many as there are cores.
+        /// Number of scenarios to run in parallel [default: the number of cores].
         #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
         jobs: Option<u16>,
         /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// Plant known bugs, one by one, and see how soon each is found.
+    /// Plant known bugs one at a time, and measure how soon each is found.
     Bugs {
-        /// Just these: their numbers or names, with commas between them.
+        /// Only these bugs: numbers or names, separated by commas.
         #[arg(long, value_delimiter = ',')]
         only: Vec<String>,
-        /// Instead, compare hunts with plain seeds on these bugs, this many times each.
+        /// Compare guided search with plain seeds instead, with this many trials of each.
         #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
         hunts: Option<u32>,
         /// Only check that the tree compiles with each bug.
         #[arg(long, conflicts_with_all = ["hunts", "anew", "json"])]
         check: bool,
-        /// Look again for what was found in this very tree before.
+        /// Ignore cached results for this source tree.
         #[arg(long = "no-cache", alias = "anew")]
         anew: bool,
         /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// Count what the members of a cluster that nobody uses say to each other, as the cluster grows.
+    /// Measure the traffic of an idle cluster, by cluster size.
     Cost {
         /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// Measure the simulation's speed beside that of the runtime alone.
+    /// Compare the simulation's speed with that of the bare runtime.
     Bench {
         /// Print JSON.
         #[arg(long)]
@@ -269,7 +272,9 @@ fn main() -> ExitCode {
             let budget = Budget { time: Duration::from_secs(budget), jobs: jobs_or_cores(jobs) };
             which.scenario().and_then(|(world, scenario)| {
                 if let Some(why) = generate::unfair(&scenario) {
-                    anyhow::bail!("the store promises nothing in this scenario: {why}");
+                    anyhow::bail!(
+                        "this scenario exceeds the fault budget, so no guarantee applies: {why}"
+                    );
                 }
                 shrink::command(world, &scenario, budget, save, json)
             })
@@ -283,7 +288,10 @@ fn main() -> ExitCode {
             planted::command(&only, hunts, anew, json)
         }
         Some(Command::Cost { json }) => traffic::command(json),
-        Some(Command::Bench { json }) => bench::command(json),
+        #[cfg(madsim)]
+        Some(Command::Bench { json }) => sim::commands::bench::command(json),
+        #[cfg(not(madsim))]
+        Some(Command::Bench { .. }) => Err(anyhow::anyhow!(servers::NEEDS_MADSIM)),
     };
     match done {
         Ok(true) => ExitCode::SUCCESS,
@@ -295,12 +303,12 @@ fn main() -> ExitCode {
     }
 }
 
-/// How often the clock beside a progress bar moves.
+/// The refresh interval of the progress bar.
 const TICK: Duration = Duration::from_millis(200);
 
-/// For how long the first scenario that fails is made smaller.
+/// The time limit for shrinking the first failing scenario.
 const SHRINK_FOR: Duration = Duration::from_secs(20);
-/// How many seeds at least a sweep needs, and of how many kinds, to be asked for every gate.
+/// The smallest sweep that must meet every coverage assertion.
 const SEEDS_FOR_GATES: u64 = 400;
 
 fn jobs_or_cores(jobs: Option<u16>) -> usize {
@@ -309,8 +317,7 @@ fn jobs_or_cores(jobs: Option<u16>) -> usize {
 
 fn sweep_seeds(args: &SweepArgs) -> Result<bool> {
     let last = args.first().checked_add(args.seeds - 1);
-    let last =
-        last.context("the last seed is 18446744073709551615: begin earlier, or run fewer")?;
+    let last = last.context("seeds end at 18446744073709551615; lower --from or --seeds")?;
     let what = sweep::Sweep {
         from: args.first(),
         seeds: args.seeds,
@@ -319,81 +326,101 @@ fn sweep_seeds(args: &SweepArgs) -> Result<bool> {
         logs: args.logs.clone(),
     };
     let (world, fixed) = (args.world.world.unwrap_or_default(), args.fixed.fixed());
+    #[cfg(not(madsim))]
+    ensure!(world == World::Node, servers::NEEDS_MADSIM);
     let bar = if args.json { ProgressBar::hidden() } else { ProgressBar::new(args.seeds) };
     if !args.json {
         text::tell(&format!("simulating seeds {} to {last}, {} at a time", what.from, what.jobs));
     }
     let style = "{elapsed_precise} {wide_bar} {pos}/{len} seeds, {per_sec}, {eta} left";
     bar.set_style(ProgressStyle::with_template(style).context("the progress bar's template")?);
-    // A seed may take seconds: the clock goes on meanwhile.
+    // A seed may take seconds, so the bar refreshes on a timer.
     bar.enable_steady_tick(TICK);
     let run_seed = |seed, keep_text| {
         let verdict = world.run(&world.fit(generate::scenario(seed, &fixed)), keep_text);
         if let Some(violation) = &verdict.violation {
-            // At once: whoever stops the sweep knows of it.
-            bar.suspend(|| text::tell(&format!("seed {seed} fails: {}", violation.property)));
+            // Report immediately, in case the user interrupts the sweep.
+            bar.suspend(|| {
+                text::tell(&format!("seed {seed} FAILED {}", catalog::label(violation.property)))
+            });
         }
         verdict
     };
     let swept =
         sweep::sweep(&what, run_seed, |done| bar.set_position(done)).with_context(|| {
             let folder = what.logs.as_deref().unwrap_or(Path::new("."));
-            format!("the logs cannot be written to {}", folder.display())
+            format!("failed to write the logs to {}", folder.display())
         })?;
     bar.finish_and_clear();
 
-    let missing = swept.tally.missing(&world.gates(fixed.level));
+    report_sweep(args, &swept)
+}
+
+/// Prints the result of a sweep, and returns whether it passed.
+fn report_sweep(args: &SweepArgs, swept: &Swept) -> Result<bool> {
+    let (world, fixed) = (args.world.world.unwrap_or_default(), args.fixed.fixed());
+    let (required, checks) = (world.gates(fixed.level), catalog::checks());
+    let missing = swept.tally.missing(&required);
     let asks_for_gates =
         args.seeds >= SEEDS_FOR_GATES && fixed.leaves_sizes() && !args.stop_at_first;
     let gates_hold = missing.is_empty() || !asks_for_gates;
     let green = swept.failed.is_empty() && gates_hold;
     let verdict = match (swept.failed.is_empty(), gates_hold) {
         (true, true) => "all properties held".to_string(),
-        (true, false) => format!("never happened, so not tested: {}", missing.join(", ")),
+        (true, false) => format!("not covered, so not tested: {}", missing.join(", ")),
         (false, _) => format!("{} of {} seeds failed", swept.failed.len(), swept.seeds),
     };
     if args.json {
-        let mut json = report::json(&swept, &missing, &verdict);
+        let mut json = report::json(swept, &missing, &verdict);
         json["has_no_gate"] = world.never().into_iter().collect();
+        json["checks"] =
+            (0..).zip(checks).map(|(number, count)| (format!("P{number}"), count)).collect();
         text::print(&format!("{json:#}"))?;
         return Ok(green);
     }
-    text::print(&report::table(&swept, &missing, text::width()))?;
+    if args.verbose {
+        text::print(&report::table(swept, &missing, text::width()))?;
+    }
+    text::print(&summary(swept, &checks, missing.len(), required.len()))?;
     tell_failed(args, &swept.failed)?;
     text::print(&format!("verdict: {verdict}"))?;
     Ok(green)
 }
 
-/// Shrinks the scenario of the first seed that failed, and says how to replay them.
+/// Shrinks the first failing seed, and prints the replay commands.
 fn tell_failed(args: &SweepArgs, all: &[Failed]) -> Result<()> {
     let world = args.world.world.unwrap_or_default();
     let flags = args.fixed.flags() + world.flag();
     if let Some(first) = all.first() {
         let list = failed_seeds::file("failed-seeds.tsv")?;
         failed_seeds::keep(&list, all, &flags, SystemTime::now())?;
-        text::tell(&format!("the seeds that failed were added to {}", list.display()));
+        text::tell(&format!("added the failing seeds to {}", list.display()));
         let budget = Budget { time: SHRINK_FOR, jobs: jobs_or_cores(args.jobs) };
         let scenario = world.fit(generate::scenario(first.seed, &args.fixed.fixed()));
         shrink::command(world, &scenario, budget, None, false)?;
     }
     for (place, Failed { seed, violation }) in all.iter().take(20).enumerate() {
-        // The story of the first one says what was violated.
+        // The first seed's story already ends with its violation.
         if place > 0 {
-            text::print(&violation.to_string())?;
+            text::print(&format!(
+                "FAILED {}: {}",
+                catalog::label(violation.property),
+                violation.what
+            ))?;
         }
         text::print(&format!("  {}", failed_seeds::replay(*seed, &flags)))?;
     }
     Ok(())
 }
 
-/// Whether each file is another one: what is written would replace what is read, or was written before.
+/// Checks that the paths are distinct, so that no output overwrites the input or another output.
 fn are_others(files: &[Option<&Path>]) -> Result<()> {
     let full = |path: &&Path| path.canonicalize().or_else(|_| std::path::absolute(path)).ok();
     let mut all = BTreeSet::new();
     for path in files.iter().flatten() {
         ensure!(
             full(path).is_none_or(|path| all.insert(path)),
-            "{} is to be two things: the scenario, --log and --save each need a file of their own",
+            "{} is given twice: the scenario, --log and --save each need their own file",
             path.display()
         );
     }
@@ -420,7 +447,9 @@ fn replay(
         text::print(&story::story::<Store>(scenario, &verdict, text::width()))?;
     }
     if let Some(why) = generate::unfair(scenario) {
-        text::tell(&format!("but the store promises nothing in this scenario: {why}"));
+        text::tell(&format!(
+            "note: this scenario exceeds the fault budget, so no guarantee applies: {why}"
+        ));
     }
     Ok(verdict.violation.is_none())
 }

@@ -1,8 +1,10 @@
 //! The subcommands of `cargo sim`.
 
+#[cfg(madsim)]
 pub mod bench;
 pub mod failed_seeds;
 pub mod fuzz;
 pub mod hunt;
 pub mod shrink;
+pub mod summary;
 pub mod traffic;

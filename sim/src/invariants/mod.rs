@@ -28,6 +28,7 @@ use self::{clock_floor::Floors, hints::Hints, quorum_durability::Answers, ring_h
 use crate::{
     coverage::Sometimes,
     properties::{
+        catalog::count_checks,
         durability::AllCrashed,
         expiry::Deadlines,
         no_resurrection::{COLLECTED, Collected, is_old_owner},
@@ -279,6 +280,7 @@ fn check_version(
     seen: Option<Version>,
     holds: Option<Version>,
 ) -> Result<(), Violation> {
+    count_checks(2, 1);
     if holds < seen {
         let what = format!("version regressed: {id} went from {} to {}", shown(seen), shown(holds));
         return Err(Violation::new("P2", what).about(key.as_str()));

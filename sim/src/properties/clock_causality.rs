@@ -10,6 +10,7 @@ use kv::core::record::Version;
 
 use super::{
     Property,
+    catalog::count_checks,
     observations::{Begun, Seen},
 };
 use crate::{
@@ -30,6 +31,7 @@ pub fn check(history: &History, told: &BTreeMap<usize, Option<Version>>) -> Resu
             by_node.entry(history[place].node).or_default().push(place);
         }
         for (node, places) in by_node {
+            count_checks(14, places.len());
             if let Some((write, (_, seen, before))) = older_write(history, told, &places) {
                 let (got, version) = (shown(version(&history[write])), shown(seen));
                 let what = format!(

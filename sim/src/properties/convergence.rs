@@ -14,7 +14,7 @@ use kv::core::{
     types::{Key, NodeId},
 };
 
-use super::{Property, durability::copies, evidence::Evidence};
+use super::{Property, catalog::count_checks, durability::copies, evidence::Evidence};
 use crate::{
     coverage::Sometimes,
     system::{history::History, journal_view::OnDisk, version, written_at},
@@ -30,6 +30,7 @@ pub fn check(evidence: &Evidence, tally: &mut Tally) -> Result<(), Violation> {
             let done = &evidence.history[place];
             let Some((_, version)) = written_at(done) else { continue };
             let last = held.get(key).copied();
+            count_checks(1, 1);
             if last < Some(version) {
                 let key = Key::trusted(key);
                 let had_it = |disk: &&OnDisk| disk.get(&key) >= Some(&version);
@@ -68,6 +69,7 @@ pub fn check_audit(history: &History, audit: usize) -> Result<(), Violation> {
                 continue;
             }
             let found = version(&history[*place]);
+            count_checks(1, 1);
             if found < Some(newest) {
                 let (newest, found) = (shown(Some(newest)), shown(found));
                 let what = format!(

@@ -13,7 +13,7 @@ use kv::core::{
     types::{Key, NodeId},
 };
 
-use super::Property;
+use super::{Property, catalog::count_checks};
 use crate::{
     system::{history::History, journal_view::OnDisk, written_at},
     text::versions::shown,
@@ -77,6 +77,7 @@ pub fn check(
                 let disks = crash.kept.values().chain(lost.map(|(_, disk)| disk));
                 let had = disks.filter(|disk| disk.get(&of_key) >= Some(&version)).count();
                 let wanted = copies(done.action.level(), owners);
+                count_checks(10, 1);
                 if had < wanted {
                     let version = shown(version);
                     let at_ms = crash.at_us / 1_000;

@@ -18,6 +18,7 @@ use kv::core::{
 use kv::node::Node;
 
 use crate::{
+    properties::catalog::count_checks,
     scenario::Action,
     system::{Answer, Done, Store, inspect},
     text::versions::{relative_ms, shown, true_time},
@@ -80,6 +81,7 @@ impl Deadlines {
         };
         let drift = scene.setup.config.max_clock_drift;
         let latest = wall(scene.at_us).max(Some(true_time(scene.at_us).plus(drift)));
+        count_checks(17, 1);
         let is_over = record.value.is_none();
         let what = match is_over {
             false if deadline.has_passed(begun) => "returned",

@@ -5,6 +5,7 @@ use harness::violation::Violation;
 
 use super::{
     Property,
+    catalog::count_checks,
     evidence::Evidence,
     observations::{is_quorum, reads},
 };
@@ -17,6 +18,7 @@ pub fn check(evidence: &Evidence) -> Result<(), Violation> {
         for read in reads(&evidence.history, places, is_quorum) {
             let found = version(&evidence.history[read]);
             let last = held.get(key).copied();
+            count_checks(5, 1);
             if last < found {
                 let (found, last) = (shown(found), shown(last));
                 let what = format!(

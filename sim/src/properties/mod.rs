@@ -1,5 +1,6 @@
 //! The store's properties and their checkers.
 
+pub mod catalog;
 pub mod clock_causality;
 pub mod consistency;
 pub mod convergence;

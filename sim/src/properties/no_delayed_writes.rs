@@ -21,7 +21,7 @@ use kv::{
 };
 use rustc_hash::FxHashMap;
 
-use super::Property;
+use super::{Property, catalog::count_checks};
 use crate::{
     system::Done,
     text::versions::{shown, true_time},
@@ -76,6 +76,7 @@ pub fn check(
         let name = Name::of(key.as_str(), value.as_ref().map(Value::as_str), version.node.0);
         let Some(&(place, upto)) = latest.get(&name) else { continue };
         let bound = true_time(upto);
+        count_checks(16, 1);
         if version.timestamp > bound {
             let late_us = version.timestamp.micros() - bound.micros();
             let what = format!(

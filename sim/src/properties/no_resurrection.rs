@@ -17,6 +17,7 @@ use kv::core::{
 
 use super::{
     Property,
+    catalog::count_checks,
     observations::{Begun, is_quorum, missed, reads, writes},
 };
 use crate::{
@@ -42,7 +43,9 @@ pub fn check(history: &History) -> Result<(), Violation> {
             Begun { at: done.invoked, version: version(done), place, is_write: false }
         });
         let deleted = writes(history, &deletes, is_quorum);
-        if let Some((read, seen)) = overtaken(deleted, begun.collect()) {
+        let begun: Vec<Begun> = begun.collect();
+        count_checks(11, begun.len());
+        if let Some((read, seen)) = overtaken(deleted, begun) {
             return Err(missed(Property::P11, key, read.place, &seen, history));
         }
     }

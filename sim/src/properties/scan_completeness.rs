@@ -14,7 +14,7 @@ use kv::core::{
     types::{Key, Value},
 };
 
-use super::{Property, observations::is_quorum};
+use super::{Property, catalog::count_checks, observations::is_quorum};
 use crate::{
     coverage::Sometimes,
     scenario::Action,
@@ -76,6 +76,7 @@ pub fn check(
         let journals = of_key.map(|((_, version), value)| Said::new(*version, value.as_ref()));
         let clients = places.iter().filter_map(|place| Said::by(&history[*place]));
         let said: Vec<Said> = journals.chain(clients).collect();
+        count_checks(18, lists.len());
         for list in lists {
             check_list(history, places, &said, list).map_err(|(what, shown)| {
                 Violation::new(Property::P18, what).shown_by(key, &shown)

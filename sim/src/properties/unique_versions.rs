@@ -13,6 +13,7 @@ use kv::core::{quorum::Level, record::Version};
 
 use super::{
     Property,
+    catalog::count_checks,
     observations::{reads, stale_read, writes},
 };
 use crate::{
@@ -28,6 +29,7 @@ pub fn check(history: &History, tally: &mut Tally) -> Result<(), Violation> {
         for place in places {
             let Some((version, value)) = version_and_value(&history[*place]) else { continue };
             let (known, first) = *values.entry(version).or_insert((value, *place));
+            count_checks(9, 1);
             if known != value {
                 let (version, known) = (shown(version), value_or_none(known));
                 let value = value_or_none(value);

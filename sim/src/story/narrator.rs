@@ -19,7 +19,7 @@ use strum::VariantArray as _;
 use super::version_names::Names;
 use crate::{
     judge::Held,
-    properties::Property,
+    properties::{Property, catalog},
     scenario::Action,
     system::{Answer, Done, Store, Verdict, version},
     text::{
@@ -32,6 +32,10 @@ impl Narrated for Store {
     type Narrator = StoreNarrator;
     const CHANGE: &str = "ring change";
     const BEHIND: &str = "receives no ring updates until the faults heal";
+
+    fn property_label(property: &str) -> String {
+        catalog::label(property)
+    }
 
     fn held_json(node: u32, held: &Held) -> Value {
         json!({

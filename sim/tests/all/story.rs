@@ -233,8 +233,8 @@ fn a_story_of_any_run_fits_is_in_order_and_has_no_notation_of_ours() {
         verdict.violation = Some(Violation::new("P3", what).shown_by(&key, &[place]));
         let text = story::<Store>(&scenario, &verdict, WIDTH);
         assert!(text.starts_with(&format!("seed {seed}: ")), "{text}");
-        let said = text.lines().rev().find(|line| line.starts_with("violated: ")).unwrap();
-        assert!(said.starts_with(&format!("violated: P3: op {place} is")), "{text}");
+        let said = text.lines().rev().find(|line| line.starts_with("FAILED ")).unwrap();
+        assert!(said.starts_with(&format!("FAILED P3 quorum-visibility: op {place} is")), "{text}");
         assert!(text.contains(&format!("op {place} ")), "{text}");
         assert!(text.lines().any(|line| line.starts_with('>')), "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= WIDTH), "{text}");

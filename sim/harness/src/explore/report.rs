@@ -1,4 +1,4 @@
-//! What people and programs are shown of a sweep.
+//! The report of a sweep, as a table or as JSON.
 
 use comfy_table::{Table, presets::UTF8_BORDERS_ONLY};
 use serde_json::{Value, json};
@@ -15,19 +15,19 @@ const NAMES: [&str; 11] = [
     "operations",
     "faults",
     "messages",
-    "branches",
+    "rare paths",
     "events",
     "after healing",
     "simulated time",
     "speed",
-    "never happened",
-    "still new",
+    "not covered",
+    "new coverage",
 ];
 
-/// What a table spends beside its texts: three lines, and a space on both sides of each text.
+/// The columns that borders and padding take.
 const FRAME: usize = 7;
 
-/// The table of a sweep, as wide as this or narrower. Rows are cut between names.
+/// Formats every counter of a sweep as a table of at most `width` columns. Rows wrap between names.
 pub fn table(swept: &Swept, missing: &[String], width: usize) -> String {
     let names = NAMES.iter().map(|name| name.len()).max().unwrap_or(0);
     let room = width.saturating_sub(names + FRAME);
@@ -44,18 +44,18 @@ pub fn table(swept: &Swept, missing: &[String], width: usize) -> String {
     texts.push(match swept.slowest {
         Some((seed, took)) => {
             let took_s = took as f64 / 1e6;
-            wrapped(&format!("at most {took_s:.1} s until all converged (seed {seed})"))
+            wrapped(&format!("converged within {took_s:.1} s (seed {seed})"))
         }
         None => "-".into(),
     });
     texts.push(format!("{:.0} s", simulated_s(swept)));
-    // Whole servers count no messages.
+    // The full-server simulation does not count messages.
     let messages = match swept.tally.count(Topic::Message, "delivered") {
         0 => String::new(),
         count => format!(" and {:.0} messages", count as f64 / cpu_s(swept)),
     };
     let speed = format!(
-        "{:.0} simulated seconds{messages} per CPU second ({:.1} s of CPU, {:.1} s of time)",
+        "{:.0} simulated seconds{messages} per CPU second ({:.1} s of CPU, {:.1} s elapsed)",
         simulated_s(swept) / cpu_s(swept),
         cpu_s(swept),
         swept.wall.as_secs_f64(),
@@ -71,17 +71,17 @@ pub fn table(swept: &Swept, missing: &[String], width: usize) -> String {
     table.to_string()
 }
 
-/// Of what was not counted. It has no row.
+/// The text of a topic without counts. Its row is omitted.
 const NOTHING: &str = "0";
 
-/// How much further seeds would show.
+/// Estimates the chance that one more seed adds coverage.
 fn still_new(swept: &Swept) -> String {
     let (runs, alone) = swept.novelty.alone();
     let share = 100.0 * alone as f64 / runs.max(1) as f64;
     let pairs = swept.novelty.pairs();
     format!(
-        "{share:.1} %: so likely the next seed shows two of these together that none showed before (so far \
-         {pairs} pairs, some of which only {alone} of the seeds have)"
+        "{share:.1} % chance that the next seed shows a new pair of these events ({pairs} pairs so far; {alone} \
+         seeds have a unique one)"
     )
 }
 
@@ -93,7 +93,7 @@ fn cpu_s(swept: &Swept) -> f64 {
     swept.cpu.as_secs_f64().max(1e-9)
 }
 
-/// How many in all, and of which name how many.
+/// Formats a topic's total, followed by each of its counters.
 fn listed(tally: &Tally, topic: Topic, room: usize) -> String {
     let each: Vec<String> = tally.of(topic).map(|(name, n)| format!("{name} {n}")).collect();
     match each.is_empty() {
@@ -102,7 +102,7 @@ fn listed(tally: &Tally, topic: Topic, room: usize) -> String {
     }
 }
 
-/// The same for programs.
+/// Formats a sweep as JSON.
 pub fn json(swept: &Swept, missing: &[String], verdict: &str) -> Value {
     let topic = |topic| -> Value {
         swept.tally.of(topic).map(|(name, count)| (name.to_string(), json!(count))).collect()
@@ -161,7 +161,7 @@ mod tests {
             let table = table(&swept, &names, width);
             let widest = table.lines().map(|line| line.chars().count()).max();
             assert!(widest.is_some_and(|widest| widest <= width), "{width}: {widest:?}\n{table}");
-            // One that is longer than a line is cut between its words.
+            // A name that is longer than a line wraps between its words.
             let (longest, counted) = (width - 14 - FRAME, " 12345,".len());
             let fits = |name: &&String| name.len() + counted <= longest;
             let short: Vec<&String> = names.iter().filter(fits).collect();

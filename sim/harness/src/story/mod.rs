@@ -13,7 +13,6 @@ use self::{
     narrator::{Narrated, Narrator as _},
 };
 use crate::{
-    check::violation::Violation,
     record::history::Outcome,
     run::{Verdict, clients::AUDITOR},
     scenario::Setup as _,
@@ -54,7 +53,12 @@ pub fn story<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>, width:
                 say(&format!("{:>12}  n{node}, {held}", "final state"), INDENT);
             }
             let what = narrator.named(key.unwrap_or_default(), &violation.what);
-            say(&format!("violated: {}", Violation { what, ..violation.clone() }), 2);
+            let key = key.map(|key| format!(" (key {key:?})")).unwrap_or_default();
+            say(&format!("FAILED {}: {what}{key}", S::property_label(violation.property)), 2);
+            if !violation.also.is_empty() {
+                let others = violation.also.iter().map(|other| S::property_label(other));
+                say(&format!("also failed: {}", others.collect::<Vec<_>>().join(", ")), 2);
+            }
         }
         None => say("all properties held", 0),
     }

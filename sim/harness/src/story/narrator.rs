@@ -15,6 +15,11 @@ pub trait Narrated: Judged {
     /// The phrase that follows the stale node's name in a story's header.
     const BEHIND: &str = "is kept stale until the faults are healed";
 
+    /// Returns the label of a property in a story, such as its number followed by a descriptive name.
+    fn property_label(property: &str) -> String {
+        property.to_string()
+    }
+
     /// Converts a node's final state to JSON.
     fn held_json(node: u32, held: &Self::Held) -> Value {
         let _ = held;

@@ -54,6 +54,7 @@ use crate::{
     coverage::Sometimes,
     properties::{
         Property,
+        catalog::count_checks,
         observations::{Begun, Seen, reads},
     },
     system::{Done, found_at, history::History, version, written_at},
@@ -67,6 +68,7 @@ type Writes = BTreeMap<Version, usize>;
 pub fn check(history: &History, tally: &mut Tally) -> Result<(), Violation> {
     for (key, places) in history.by_key() {
         if is_linearizable(history, places) {
+            count_checks(13, places.len());
             check_key(history, places, tally).map_err(|(what, shown)| {
                 Violation::new(Property::P13, what).shown_by(key, &shown)
             })?;

@@ -5,6 +5,7 @@ use harness::violation::Violation;
 use crate::{
     properties::{
         Property,
+        catalog::count_checks,
         observations::{Seen, is_quorum, missed, reads, stale_read},
     },
     system::{found_at, history::History},
@@ -14,6 +15,7 @@ use crate::{
 pub fn check(history: &History) -> Result<(), Violation> {
     for (key, places) in history.by_key() {
         let reads = reads(history, places, is_quorum);
+        count_checks(4, reads.len());
         let seen: Vec<Seen> = reads
             .iter()
             .filter_map(|place| {

@@ -7,6 +7,7 @@ use kv::core::quorum::Level;
 use crate::{
     properties::{
         Property,
+        catalog::count_checks,
         observations::{missed, reads, stale_read, writes},
     },
     system::history::History,
@@ -25,6 +26,7 @@ pub fn check(history: &History, ring_changes: bool) -> Result<(), Violation> {
         for [written, read] in ways {
             let seen = writes(history, places, written);
             let reads = reads(history, places, read);
+            count_checks(8, reads.len());
             if let Some((read, seen)) = stale_read(history, seen, &reads) {
                 return Err(missed(Property::P8, key, read, &seen, history));
             }

@@ -6,6 +6,7 @@ use harness::violation::Violation;
 use crate::{
     properties::{
         Property,
+        catalog::count_checks,
         observations::{is_quorum, missed, reads, stale_read, writes},
     },
     system::history::History,
@@ -16,6 +17,7 @@ pub fn check(history: &History) -> Result<(), Violation> {
     for (key, places) in history.by_key() {
         let seen = writes(history, places, is_quorum);
         let reads = reads(history, places, is_quorum);
+        count_checks(3, reads.len());
         if let Some((read, seen)) = stale_read(history, seen, &reads) {
             return Err(missed(Property::P3, key, read, &seen, history));
         }

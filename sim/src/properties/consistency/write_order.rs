@@ -10,6 +10,7 @@ use harness::{order::overtaken, violation::Violation};
 use crate::{
     properties::{
         Property,
+        catalog::count_checks,
         observations::{Begun, is_quorum, writes},
     },
     system::history::History,
@@ -20,6 +21,7 @@ use crate::{
 pub fn check(history: &History) -> Result<(), Violation> {
     for (key, places) in history.by_key() {
         let seen = writes(history, places, is_quorum);
+        count_checks(6, seen.len());
         let begun = seen.iter().map(|(_, version, place)| Begun {
             at: history[*place].invoked,
             version: Some(*version),

@@ -9,6 +9,7 @@ use harness::{history::Outcome, violation::Violation};
 use kv::core::{quorum::Level, record::Version};
 
 use crate::{
+    properties::catalog::count_checks,
     servers::client::P15,
     system::{Answer, Done},
 };
@@ -21,6 +22,7 @@ pub fn check(history: &[Done], connections: &[u32]) -> Result<(), Violation> {
             continue;
         }
         let key = done.action.key();
+        count_checks(15, usize::from(done.outcome.answer().is_some()));
         match &done.outcome {
             Outcome::Ok(Answer::Written(version)) => {
                 let before = written.insert((*connection, key), (place, *version));

@@ -22,6 +22,7 @@ use kv::{
 };
 
 use crate::{
+    properties::catalog::count_checks,
     scenario::Action,
     servers::recorder::ANSWERED,
     system::{Answer, Done},
@@ -121,6 +122,7 @@ impl Versions {
                 continue;
             };
             let over = self.over.get(&(key.to_string(), value.clone()));
+            count_checks(17, usize::from(over.is_some()));
             if let Some(over) = over.filter(|over| done.invoked_us > **over) {
                 let late = (done.invoked_us - over) / 1_000;
                 let what = format!(
