@@ -1,16 +1,11 @@
 //! Orrery's deterministic simulation: the store as a system of the [`harness`].
 //!
-//! A [`scenario::Scenario`] decides everything of a run: the cluster, the clients' operations, the faults
-//! and the network. [`swarm`] makes one from a seed, [`run`] runs it, [`check`] says which properties were
-//! violated. The nodes are those of `kv`, unchanged; only their world is simulated.
+//! A [`scenario::Scenario`] determines an entire run: the cluster, the clients' operations, the faults and the network.
+//! [`generate`] derives one from a seed, [`runner`] runs it on `kv`'s own nodes, and [`invariants`] and [`properties`]
+//! check it.
 //!
-//! Built with `--cfg madsim` only: use `cargo sim`.
-
-#[cfg(not(madsim))]
-compile_error!(
-    "the simulation is built with `--cfg madsim`: use `cargo sim` or `cargo verify` (a RUSTFLAGS \
-     variable in the environment overrides what they pass)"
-);
+//! `cargo sim` builds with `--cfg madsim`, which replaces the process's clocks and random numbers. Without that flag the
+//! node simulation works the same, but the full-server simulation ([`servers`]) is unavailable.
 
 #[macro_use]
 mod aliases;
@@ -25,12 +20,13 @@ pub mod operator;
 pub mod properties;
 pub mod runner;
 pub mod scenario;
+#[cfg_attr(not(madsim), path = "servers/unavailable.rs")]
 pub mod servers;
 mod story;
 pub mod system;
 pub mod text;
 
-/// Runs and models are made of small pieces of memory. (A fuzzer brings an allocator of its own.)
+/// Runs and models make many small allocations. A fuzzer supplies its own allocator.
 #[cfg(not(fuzzing))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

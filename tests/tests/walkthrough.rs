@@ -580,17 +580,17 @@ fn what_needs_no_cluster_works() {
 }
 
 #[test]
-fn what_is_said_of_the_harness_works() {
+fn engine_harness_commands_work() {
     Scene::new(1).play(HARNESS);
 }
 
 #[test]
-fn what_is_said_of_the_simulation_the_models_and_loom_works() {
+fn engine_simulation_model_and_loom_commands_work() {
     Scene::new(1).play(SIMULATIONS);
 }
 
 #[test]
-fn what_is_said_of_trials_works() {
+fn engine_benchmark_commands_work() {
     Scene::new(4).play(TRIALS);
 }
 

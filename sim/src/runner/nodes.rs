@@ -1,11 +1,8 @@
 //! The node simulation. Each run gets its own madsim runtime, which replaces the C library's clocks and randomness, so
 //! that nothing in a node can make a replay diverge.
 
-use std::time::Duration;
-
 use harness::{run::Run, sweep::caught};
 use kv::core::message::Message;
-use madsim::{runtime::Runtime, time::Instant};
 
 use crate::{
     scenario::Scenario,
@@ -39,7 +36,20 @@ pub fn run_metered(scenario: &Scenario, mut meter: impl FnMut(u64, &Message) + '
     drive(scenario, run)
 }
 
+#[cfg(not(madsim))]
+fn drive(_: &Scenario, mut run: Run<'_, Store>) -> Verdict {
+    while let Some(at) = run.next_at() {
+        run.advance(at);
+    }
+    run.close()
+}
+
+#[cfg(madsim)]
 fn drive(scenario: &Scenario, mut run: Run<'_, Store>) -> Verdict {
+    use std::time::Duration;
+
+    use madsim::{runtime::Runtime, time::Instant};
+
     let runtime = Runtime::with_seed_and_config(scenario.seed, madsim::Config::default());
     runtime.block_on(async move {
         let start = Instant::now();

@@ -12,7 +12,9 @@ mod linearizable;
 mod properties;
 mod regressions;
 mod scenario;
+#[cfg(madsim)]
 mod server_faults;
+#[cfg(madsim)]
 mod servers;
 mod shrink;
 mod story;

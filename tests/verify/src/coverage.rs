@@ -40,19 +40,7 @@ const ENGINES: [Engine; 5] = [
         name: "real processes",
         build: &["test", "--no-run", "-p", "tests"],
         // Skip the tests that build and run other programs, which add no coverage.
-        run: &[
-            "test",
-            "--no-fail-fast",
-            "-p",
-            "tests",
-            "--",
-            "--skip",
-            "what_is_said_of_the",
-            "--skip",
-            "what_is_said_of_trials",
-            "--skip",
-            "a_short_sweep",
-        ],
+        run: &["test", "--no-fail-fast", "-p", "tests", "--", "--skip", "engine_"],
         is_simulated: false,
     },
     Engine {
