@@ -305,5 +305,5 @@ fn a_replay_says_what_it_cannot_do_of_a_file() {
     assert!(code == Some(0) && said.contains("leave out 1 of the faults"), "{said}");
     let kill = |node| ChangeAsked { at_ms: 100, kind: ChangeKind::Kill(node) };
     let (_, said) = replay("node", &|it| it.changes = [1, 2, 3].map(kill).into());
-    assert!(said.contains("promises nothing"), "{said}");
+    assert!(said.contains("exceeds the fault budget"), "{said}");
 }
