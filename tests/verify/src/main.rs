@@ -1,4 +1,4 @@
-//! `cargo verify`: all checks, and a summary.
+//! `cargo verify`: runs all checks, and prints a summary.
 
 mod coverage;
 
@@ -7,21 +7,25 @@ use std::{
     io::{self, Read as _, Seek as _, Write as _},
     path::Path,
     process::{Command, ExitCode, Stdio},
+    sync::{
+        LazyLock, Mutex,
+        atomic::{AtomicUsize, Ordering},
+    },
     thread,
     time::{Duration, Instant},
 };
 
 use clap::Parser;
+use indicatif::ProgressBar;
 use serde_json::json;
 
 /// Variables that would override the flags of the steps.
 const OVERRIDES: [&str; 4] =
     ["RUSTFLAGS", "CARGO_ENCODED_RUSTFLAGS", "RUSTDOCFLAGS", "CARGO_ENCODED_RUSTDOCFLAGS"];
 
-/// Runs all checks of the project, and says how to run just those that failed.
+/// Runs all checks of the project, and prints how to rerun those that fail.
 ///
-/// Those of the simulation, of the models and of loom compute, and those of real processes mostly wait: they run beside
-/// each other.
+/// The simulation, the models and loom are CPU-bound, and tests of real processes mostly wait, so they run in parallel.
 #[derive(Parser)]
 #[command(name = "cargo verify", version)]
 struct Cli {
@@ -29,15 +33,18 @@ struct Cli {
     /// release from the git history and installs cargo-semver-checks, both under target/.
     #[arg(long)]
     long: bool,
-    /// Just this step, which may be one of --long.
+    /// Run only this step, which may be one of --long.
     #[arg(long)]
     only: Option<String>,
-    /// Print the steps with their commands, and do nothing.
+    /// Print the steps with their commands, without running them.
     #[arg(long)]
     list: bool,
-    /// Instead, count which lines of the store its tests and simulations run, and write docs/reports/coverage.md.
+    /// Measure the store's line coverage instead, and write docs/reports/coverage.md.
     #[arg(long, conflicts_with_all = ["long", "only", "list", "json"])]
     coverage: bool,
+    /// Also print each step's command when it starts, and in the summary.
+    #[arg(long, short)]
+    verbose: bool,
     /// Print the summary as JSON.
     #[arg(long)]
     json: bool,
@@ -49,38 +56,37 @@ struct Check {
     lane: Lane,
     env: Env,
     args: Vec<&'static str>,
-    /// What it prints if it did anything: a filter that takes no test passes, too.
-    says: &'static str,
+    /// Text that the output must contain, because a filter that matches no test also succeeds.
+    expected_output: &'static str,
 }
 
-/// The steps of a lane run in order, and the lanes beside each other. Each builds in folders of its own: cargo lets one
-/// build wait for another one in the same folder.
+/// A sequence of steps. Lanes run in parallel, and use separate target directories because cargo locks each one.
 #[derive(Clone, Copy, PartialEq)]
 enum Lane {
-    /// What people run: the store and its tests. They have deadlines.
+    /// The store and its unit tests, which have timeouts.
     Store,
-    /// The tests of real processes, which mostly wait. They begin when the store's lane is done, and all run at once.
+    /// The tests of real processes, which mostly wait. They all start when the store's lane is done.
     Processes,
-    /// The simulation and the models, which compute. They give way to the lanes above.
+    /// The simulation and the models, which are CPU-bound. They run at a lower priority than the lanes above.
     Harness,
-    /// loom has one thread, and no other step waits for it. It gives way to all, and so uses a core that would be idle.
+    /// loom, which has one thread and blocks no other step. It has the lowest priority, so it uses idle time.
     Loom,
-    /// The steps of `--long`. They run after all other lanes, because their builds would starve tests that have deadlines.
+    /// The steps of `--long`. They run after all other lanes, because their builds would starve tests that have timeouts.
     Long,
 }
 
-/// How a step went.
+/// The result of a step.
 struct Outcome {
     passed: bool,
-    /// What it says that it did not look at, because it cannot on this machine.
+    /// The checks that the step reported as skipped on this machine.
     skipped: Vec<String>,
-    took: Duration,
+    elapsed: Duration,
 }
 
 /// The workspace.
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
-/// The word with which a test says that it did nothing.
+/// The marker that a test prints when it is skipped.
 const SKIPPED: &str = "SKIPPED";
 
 const MADSIM: [&str; 4] =
@@ -96,8 +102,8 @@ const LOOM: [&str; 6] = [
 ];
 const INTERLEAVINGS: [&str; 5] = ["-p", "kv", "--no-default-features", "--test", "interleavings"];
 
-/// With an example, the crates that all rests on have the features of tests, and clippy has looked at them already.
-const DOCUMENTED: [&str; 4] = ["--lib", "--bins", "--example", "ring_speed"];
+/// The targets to document. Naming an example gives the dependencies their test features, so clippy's build is reused.
+const DOCUMENTED: [&str; 5] = ["--workspace", "--lib", "--bins", "--example", "ring_speed"];
 
 /// Clippy's lints fail the check, unless clippy is newer than the version in Cargo.toml: then they are only shown,
 /// because some may be new.
@@ -109,42 +115,51 @@ fn lints() -> &'static str {
     if minor > known { "-Wclippy::all" } else { "-Dwarnings" }
 }
 
-/// What is set for a step.
+/// An environment variable for a step.
 type Env = Option<(&'static str, &'static str)>;
 
 fn store(name: &'static str, env: Env, args: &[&[&'static str]]) -> Check {
-    Check { name, lane: Lane::Store, env, args: args.concat(), says: "" }
+    Check { name, lane: Lane::Store, env, args: args.concat(), expected_output: "" }
 }
 
 fn harness(name: &'static str, env: Env, args: &[&[&'static str]]) -> Check {
-    Check { name, lane: Lane::Harness, env, args: args.concat(), says: "" }
+    Check { name, lane: Lane::Harness, env, args: args.concat(), expected_output: "" }
 }
 
 fn loom(name: &'static str, args: &[&[&'static str]]) -> Check {
     Check { lane: Lane::Loom, ..harness(name, None, args) }
 }
 
-/// The programs of tests whose names match.
+/// Runs the integration test programs whose names match a glob. loom has a step of its own.
 fn processes(names: &'static str) -> Check {
-    let args = ["test", "--quiet", "--no-fail-fast", "--test", names];
+    let args =
+        ["test", "--quiet", "--no-fail-fast", "--test", names, "--", "--skip", "engine_loom"];
     Check { lane: Lane::Processes, ..store("processes", None, &[&args]) }
 }
 
 /// An ignored test of `tests/tests/compatibility`.
 fn long(name: &'static str, filter: &'static str) -> Check {
     let args = ["test", "--quiet", "--test", "compatibility", "--", "--ignored", "--nocapture"];
-    Check { lane: Lane::Long, says: "ok. 1 passed", ..store(name, None, &[&args, &[filter]]) }
+    Check {
+        lane: Lane::Long,
+        expected_output: "ok. 1 passed",
+        ..store(name, None, &[&args, &[filter]])
+    }
 }
 
-/// Where packages are built as people run them, no step names any: the workspace's default members are meant. What these
-/// rest on then has the same features for all steps, and is built once.
+/// Returns the steps. Test steps without compiler flags name no package, so they all build the default members with the
+/// same features, and share one build.
 fn steps() -> Vec<Check> {
     let lints = lints();
     let doc = Some(("RUSTDOCFLAGS", "-D warnings"));
     let doc_sim = Some(("RUSTDOCFLAGS", "-D warnings --cfg madsim"));
     vec![
         store("format", None, &[&["fmt", "--all", "--check"]]),
-        store("clippy", None, &[&["clippy", "--quiet", "--all-targets", "--", lints]]),
+        store(
+            "clippy",
+            None,
+            &[&["clippy", "--quiet", "--workspace", "--all-targets", "--", lints]],
+        ),
         store(
             "clippy-core",
             None,
@@ -175,7 +190,7 @@ fn steps() -> Vec<Check> {
         ),
         store("unit", None, &[&["test", "--quiet", "--no-fail-fast", "--lib", "--bins"]]),
         store("doctest", None, &[&["test", "--quiet", "--no-fail-fast", "--doc"]]),
-        Check { says: " interleavings in ", ..loom("loom", &[&["loom"]]) },
+        Check { expected_output: " interleavings in ", ..loom("loom", &[&["loom"]]) },
         harness(
             "simulation",
             None,
@@ -210,56 +225,71 @@ impl Check {
         format!("{env}cargo {}", args.join(" "))
     }
 
-    /// Runs the step. What it prints is shown when it failed.
+    /// Runs the step, and shows its output if it fails.
     fn run(&self) -> Outcome {
         let started = Instant::now();
-        let (passed, skipped) = self.try_run().unwrap_or_else(|why| {
-            say(&format!("cargo cannot be run: {why}"));
+        let (passed, skipped) = self.try_run().unwrap_or_else(|error| {
+            log(&format!("failed to run cargo: {error}"));
             (false, Vec::new())
         });
-        Outcome { passed, skipped, took: started.elapsed() }
+        Outcome { passed, skipped, elapsed: started.elapsed() }
     }
 
     fn try_run(&self) -> io::Result<(bool, Vec<String>)> {
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         // A file, not a pipe: a process that a test left behind could keep a pipe open.
-        let mut printed = tempfile::tempfile()?;
+        let mut output = tempfile::tempfile()?;
         let share = |file: &File| file.try_clone().map(Stdio::from);
         let mut command = Command::new(cargo);
-        // target/sim is a place in this folder.
+        // The target directories in the arguments are relative to the workspace.
         command.args(&self.args).current_dir(ROOT);
-        command.stdin(Stdio::null()).stdout(share(&printed)?).stderr(share(&printed)?);
+        command.stdin(Stdio::null()).stdout(share(&output)?).stderr(share(&output)?);
         for name in OVERRIDES {
             command.env_remove(name);
         }
         if let Some((name, value)) = self.env {
             command.env(name, value);
         }
-        let has_ended_well = command.status()?.success();
+        let succeeded = command.status()?.success();
         let mut bytes = Vec::new();
-        printed.rewind()?;
-        printed.read_to_end(&mut bytes)?;
+        output.rewind()?;
+        output.read_to_end(&mut bytes)?;
         let text = String::from_utf8_lossy(&bytes);
-        let passed = has_ended_well && text.contains(self.says);
+        let passed = succeeded && text.contains(self.expected_output);
         if !passed {
-            say(&text);
+            log(&text);
         }
-        if has_ended_well && !passed {
-            say(&format!("it did nothing: it should have printed {:?}", self.says));
+        if succeeded && !passed {
+            log(&format!(
+                "the step did nothing: it should have printed {:?}",
+                self.expected_output
+            ));
         }
         Ok((passed, skips(&text)))
     }
 }
 
-/// The lines that tell of something skipped. The runner's dots may stand before them.
+/// Returns the lines that report a skipped check. The test runner's dots may precede them.
 fn skips(text: &str) -> Vec<String> {
     let lines = text.lines().filter(|line| line.contains(SKIPPED));
     lines.map(|line| line.trim_start_matches('.').trim().to_string()).collect()
 }
 
-/// Prints a line of news. Whoever closed our output does not want to know.
-fn say(line: &str) {
-    let _ = writeln!(io::stderr(), "{line}");
+/// The status line, which names the running steps. It is hidden unless standard error is a terminal.
+static STATUS: LazyLock<ProgressBar> = LazyLock::new(ProgressBar::new_spinner);
+/// The names of the running steps.
+static RUNNING: Mutex<Vec<&str>> = Mutex::new(Vec::new());
+
+/// Updates the list of running steps, and the status line.
+fn update_status(change: impl FnOnce(&mut Vec<&str>)) {
+    let mut running = RUNNING.lock().expect("no step panics");
+    change(&mut running);
+    STATUS.set_message(format!("running {}", running.join(", ")));
+}
+
+/// Prints a line of progress. A closed output is not an error.
+fn log(line: &str) {
+    let _ = STATUS.suspend(|| writeln!(io::stderr(), "{line}"));
 }
 
 /// Prints a line of the result.
@@ -273,7 +303,7 @@ fn main() -> ExitCode {
         return match coverage::run(Path::new(ROOT)) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {
-                say(&format!("error: {error:#}"));
+                log(&format!("error: {error:#}"));
                 ExitCode::from(2)
             }
         };
@@ -285,7 +315,7 @@ fn main() -> ExitCode {
     if let Some(only) = &cli.only {
         steps.retain(|step| step.name == only);
         if steps.is_empty() {
-            say(&format!("error: there is no step {only:?}; --long --list names them"));
+            log(&format!("error: unknown step {only:?}; --long --list names them"));
             return ExitCode::from(2);
         }
     }
@@ -294,86 +324,106 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     for name in OVERRIDES.iter().filter(|name| std::env::var_os(name).is_some()) {
-        say(&format!("{name} is set; the steps run without it, for it would override their flags"));
+        log(&format!(
+            "{name} is set; the steps run without it, because it would override their flags"
+        ));
     }
     let started = Instant::now();
-    let results = run_all(&steps, started);
-    summary(&results, started.elapsed(), cli.json)
+    if steps.len() > 2 {
+        log(&format!(
+            "running {} steps; from a cold build this takes about half an hour",
+            steps.len()
+        ));
+    }
+    STATUS.enable_steady_tick(Duration::from_millis(200));
+    let results = run_all(&steps, cli.verbose);
+    STATUS.finish_and_clear();
+    summary(&results, started.elapsed(), &cli)
 }
 
-/// Runs the lanes beside each other. What came of the steps, in their order.
-fn run_all(steps: &[Check], started: Instant) -> Vec<(&Check, Outcome)> {
-    let of = |lane| (1..).zip(steps).filter(move |(_, step)| step.lane == lane);
-    let run = |(place, step): (usize, _)| (place, step, run_one(place, steps.len(), step, started));
+/// Runs the lanes in parallel, and returns the outcomes in step order.
+fn run_all(steps: &[Check], verbose: bool) -> Vec<(&Check, Outcome)> {
+    let steps_of = |lane| (1..).zip(steps).filter(move |(_, step)| step.lane == lane);
+    let finished = AtomicUsize::new(0);
+    let run =
+        |(index, step): (usize, _)| (index, step, run_one(step, &finished, steps.len(), verbose));
     let mut results = thread::scope(|scope| {
-        let giving_way = |(lane, niceness)| {
+        let spawn_lane = |(lane, niceness)| {
             scope.spawn(move || {
-                // Where a system has this for whole processes only, all lanes are as nice.
+                // Linux applies this to the thread. Elsewhere all lanes get the same priority.
                 let _ = rustix::process::nice(niceness);
-                of(lane).map(run).collect::<Vec<_>>()
+                steps_of(lane).map(run).collect::<Vec<_>>()
             })
         };
-        let mut lanes = Vec::from([(Lane::Harness, 10), (Lane::Loom, 19)].map(giving_way));
-        let mut results: Vec<_> = of(Lane::Store).map(run).collect();
-        lanes.extend(of(Lane::Processes).map(|step| scope.spawn(move || vec![run(step)])));
+        let mut lanes = Vec::from([(Lane::Harness, 10), (Lane::Loom, 19)].map(spawn_lane));
+        let mut results: Vec<_> = steps_of(Lane::Store).map(run).collect();
+        lanes.extend(steps_of(Lane::Processes).map(|step| scope.spawn(move || vec![run(step)])));
         results.extend(lanes.into_iter().flat_map(|lane| lane.join().expect("no step panics")));
         results
     });
-    results.extend(of(Lane::Long).map(run));
-    results.sort_by_key(|(place, ..)| *place);
+    results.extend(steps_of(Lane::Long).map(run));
+    results.sort_by_key(|(index, ..)| *index);
     results.into_iter().map(|(_, step, outcome)| (step, outcome)).collect()
 }
 
-fn run_one(place: usize, count: usize, step: &Check, started: Instant) -> Outcome {
-    let at = || format!("[{place}/{count}, {:.0} s]", started.elapsed().as_secs_f64());
-    say(&format!("{} {:<12} {}", at(), step.name, step.command()));
+fn run_one(step: &Check, finished: &AtomicUsize, total: usize, verbose: bool) -> Outcome {
+    if verbose {
+        log(&format!("starting {:<12} {}", step.name, step.command()));
+    }
+    update_status(|running| running.push(step.name));
     let outcome = step.run();
-    let (word, seconds) = (word(outcome.passed), outcome.took.as_secs_f64());
-    say(&format!("{} {:<12} {word} after {seconds:.1} s", at(), step.name));
+    update_status(|running| {
+        // Two steps may share a name.
+        let index = running.iter().position(|name| *name == step.name);
+        running.remove(index.expect("the step was added"));
+    });
+    let count = finished.fetch_add(1, Ordering::Relaxed) + 1;
+    let (status, seconds) = (status(outcome.passed), outcome.elapsed.as_secs_f64());
+    log(&format!("[{count:>2}/{total}] {status} {:<12} {seconds:>7.1} s", step.name));
     outcome
 }
 
-fn word(passed: bool) -> &'static str {
+fn status(passed: bool) -> &'static str {
     if passed { "PASS" } else { "FAIL" }
 }
 
-fn summary(results: &[(&Check, Outcome)], took: Duration, as_json: bool) -> ExitCode {
+fn summary(results: &[(&Check, Outcome)], elapsed: Duration, cli: &Cli) -> ExitCode {
     let failed = results.iter().filter(|(_, outcome)| !outcome.passed).count();
     let skipped: usize = results.iter().map(|(_, outcome)| outcome.skipped.len()).sum();
     let mut counts = format!("{} passed, {failed} failed", results.len() - failed);
     if skipped > 0 {
         counts += &format!(", {skipped} skipped");
     }
-    let seconds = took.as_secs_f64();
-    if as_json {
-        let steps: Vec<_> = results.iter().map(|(step, outcome)| told(step, outcome)).collect();
+    let seconds = elapsed.as_secs_f64();
+    if cli.json {
+        let steps: Vec<_> =
+            results.iter().map(|(step, outcome)| step_json(step, outcome)).collect();
         let all = json!({
             "steps": steps, "failed": failed, "skipped": skipped, "seconds": seconds,
         });
         print(&format!("{all:#}"));
-        say(&counts);
+        log(&counts);
     } else {
-        print("");
-        for (step, Outcome { passed, took, .. }) in results {
-            let (name, seconds) = (step.name, took.as_secs_f64());
-            print(&format!("{} {name:<12} {seconds:>7.1} s  {}", word(*passed), step.command()));
+        for (step, Outcome { passed, elapsed, .. }) in results.iter().filter(|_| cli.verbose) {
+            let (name, seconds) = (step.name, elapsed.as_secs_f64());
+            print(&format!("{} {name:<12} {seconds:>7.1} s  {}", status(*passed), step.command()));
         }
         for (step, outcome) in results {
             outcome.skipped.iter().for_each(|line| print(&format!("{}: {line}", step.name)));
         }
         for (step, _) in results.iter().filter(|(_, outcome)| !outcome.passed) {
-            print(&format!("{} failed; to run just that: {}", step.name, step.command()));
+            print(&format!("{} failed; to rerun it: {}", step.name, step.command()));
         }
-        print(&format!("{seconds:.1} s in all"));
+        print(&format!("{seconds:.1} s in total"));
         print(&counts);
     }
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::from(1) }
 }
 
-/// A step as JSON.
-fn told(step: &Check, Outcome { passed, skipped, took }: &Outcome) -> serde_json::Value {
+/// Formats a step's outcome as JSON.
+fn step_json(step: &Check, Outcome { passed, skipped, elapsed }: &Outcome) -> serde_json::Value {
     json!({
-        "step": step.name, "passed": passed, "skipped": skipped, "seconds": took.as_secs_f64(),
+        "step": step.name, "passed": passed, "skipped": skipped, "seconds": elapsed.as_secs_f64(),
         "command": step.command(),
     })
 }

@@ -50,7 +50,7 @@ fn a_step_that_fails_is_named_and_does_not_stop_the_others() {
     assert_eq!(code, Some(1));
     assert_eq!(last_line(&out), format!("{} passed, 1 failed", all - 1));
     assert!(news.contains("why \u{fffd}"), "the step's output is shown: {news}");
-    let how = "doctest failed; to run just that: cargo test --quiet --no-fail-fast --doc";
+    let how = "doctest failed; to rerun it: cargo test --quiet --no-fail-fast --doc";
     assert!(out.lines().any(|line| line == how), "{out}");
 }
 
@@ -70,7 +70,7 @@ fn a_step_that_does_nothing_fails() {
     assert_eq!(code, Some(0));
     let (code, _, news) = verify("true", &["--only", "loom"], &[("EXPLORES", "nothing")]);
     assert_eq!(code, Some(1));
-    assert!(news.contains("it did nothing"), "{news}");
+    assert!(news.contains("the step did nothing"), "{news}");
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn one_step_can_be_run_alone() {
     assert_eq!((code, last_line(&out)), (Some(0), "1 passed, 0 failed"));
     let (code, _, why) = verify("exit 0", &["--only", "nothing"], &[]);
     assert_eq!(code, Some(2));
-    assert!(why.contains("there is no step \"nothing\""), "{why}");
+    assert!(why.contains("unknown step \"nothing\""), "{why}");
 }
 
 #[test]
@@ -115,9 +115,9 @@ const LONG_STEPS_PASS: &str =
 fn long_adds_the_upgrade_and_semver_steps_at_the_end() {
     let (code, out, news) = verify(LONG_STEPS_PASS, &["--long"], &[]);
     assert_eq!((code, last_line(&out)), (Some(0), &*format!("{} passed, 0 failed", steps() + 2)));
-    let last: Vec<&str> = news.lines().rev().take(4).collect();
-    assert!(last[3].contains(" upgrade ") && last[1].contains(" semver "), "{news}");
-    let (_, short, _) = verify(LONG_STEPS_PASS, &[], &[]);
+    let last: Vec<&str> = news.lines().rev().take(2).collect();
+    assert!(last[1].contains(" upgrade ") && last[0].contains(" semver "), "{news}");
+    let (_, short, _) = verify(LONG_STEPS_PASS, &["--verbose"], &[]);
     assert!(!short.contains("--ignored"), "{short}");
 }
 
@@ -129,4 +129,17 @@ fn long_step_runs_alone_and_fails_if_no_test_ran() {
         let (code, _, news) = verify("echo 'test result: ok. 0 passed'", &["--only", step], &[]);
         assert_eq!(code, Some(1), "{news}");
     }
+}
+
+#[test]
+fn default_output_fits_one_screen_and_verbose_adds_commands() {
+    let (code, summary, progress) = verify("true", &[], &[]);
+    assert_eq!(code, Some(0));
+    let output = progress + &summary;
+    assert!(
+        output.lines().count() <= 30 && output.lines().all(|line| line.len() <= 80),
+        "{output}"
+    );
+    let (_, summary, _) = verify("true", &["--verbose"], &[]);
+    assert!(summary.contains("cargo fmt --all --check"), "{summary}");
 }
