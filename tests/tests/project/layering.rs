@@ -1,5 +1,5 @@
-//! The walls of the workspace: which file names which, read from `use` lines and paths, and how long files and
-//! functions are. Code that is there for tests only is not looked at.
+//! The structure of the source code: layering, import cycles, and the size of directories, files and functions. Imports
+//! are read from `use` declarations and paths. Test-only code is ignored.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,18 +15,44 @@ use syn::{
 };
 use walkdir::WalkDir;
 
-/// The rooms of kv, and which others each may name.
-const ROOMS: [(&str, &[&str]); 10] = [
+/// The top-level modules of `kv`, and which others each may import.
+const KV_MODULES: [(&str, &[&str]); 10] = [
     ("core", &[]),
     ("journal", &["core"]),
     ("node", &["core", "journal"]),
     ("wire", &["core"]),
     ("resp", &["core"]),
     ("log", &[]),
-    ("server", &["core", "journal", "node", "wire", "resp", "log"]),
+    ("simnet", &[]),
+    ("server", &["core", "journal", "node", "wire", "resp", "log", "simnet"]),
     ("client", &["core", "node", "resp"]),
     ("cli", &["core", "journal", "node", "resp", "log", "server"]),
-    ("aliases", &["core", "node"]),
+];
+/// The layers inside a directory, from the bottom up. An entry may import only from earlier layers, which `<` separates.
+const LAYERS: [(&str, &str, &str); 7] = [
+    (
+        "kv/src",
+        "core",
+        "canonical time < types < node_map record < ring < message quorum store < env < clock detector session topology < shard",
+    ),
+    (
+        "kv/src",
+        "core/shard",
+        "config < state < clock_probe lag rebalance repair replica < coordinator < step",
+    ),
+    ("kv/src", "node", "config sync < pause < io < durability < state < exec"),
+    ("kv/src", "resp", "codec error glob < table ttl < command"),
+    (
+        "kv/src",
+        "server",
+        "config platform < host net stats < storage < state < cluster < admin < session < lifecycle",
+    ),
+    ("kv/src", "cli", "args signals < client < backup node ring"),
+    (
+        "sim/src",
+        "",
+        "adapter coverage < scenario < text < system < generate properties < invariants operator servers < judge runner < commands story < bin",
+    ),
 ];
 /// The packages of the workspace.
 const PACKAGES: [&str; 9] = [
@@ -40,28 +66,31 @@ const PACKAGES: [&str; 9] = [
     "tests/src",
     "tests/verify/src",
 ];
-/// What the harness and the planted bugs' runner must not name: any of ours that they could test, and madsim.
-const STRANGERS: [&str; 4] = ["kv", "sim", "model", "madsim"];
-/// The most lines of a file before its tests, and of a function.
-const MOST_LINES: usize = 500;
-const MOST_FUNCTION_LINES: usize = 60;
-/// Functions that are longer: lists of cases, which are read better in one piece.
-const MOST_LONG_FUNCTIONS: usize = 5;
+/// Crates that the harness and the bug-planting tools must not import: those that they test, and madsim.
+const FORBIDDEN_CRATES: [&str; 4] = ["kv", "sim", "model", "madsim"];
+/// The maximum length of a file before its tests, and of a function.
+const MAX_FILE_LINES: usize = 500;
+const MAX_FUNCTION_LINES: usize = 60;
+/// How many functions may be longer. They are lists of cases, which read better in one piece.
+const MAX_LONG_FUNCTIONS: usize = 5;
+
+/// The maximum number of entries in a source directory, apart from its module root and tests.
+const MAX_ENTRIES: usize = 16;
 
 /// A module: `crate::a::b` is `["a", "b"]`.
 type Module = Vec<String>;
 
-/// What is looked at in a file.
+/// The imports and sizes of a file.
 #[derive(Default)]
-struct Found {
+struct SourceFile {
     module: Module,
-    /// What it names of its own package, as paths from the root.
-    named: BTreeSet<Module>,
-    /// What else its paths begin with: packages, mostly.
+    /// Its imports from its own crate, as absolute paths.
+    imported: BTreeSet<Module>,
+    /// The first segments of its other paths, which are mostly crates.
     others: BTreeSet<String>,
-    /// Modules that are there for tests only.
+    /// Its test-only modules.
     for_tests: Vec<Module>,
-    /// Where its tests begin.
+    /// The line where its tests begin.
     tests_at: Option<usize>,
     functions: Vec<(String, usize)>,
 }
@@ -83,14 +112,14 @@ fn is_for_tests(attributes: &[Attribute]) -> bool {
     })
 }
 
-impl Found {
-    /// A path that begins with `crate`, `self` or `super`, from the root.
+impl SourceFile {
+    /// Records a path, and makes it absolute if it starts with `crate`, `self` or `super`.
     fn name(&mut self, path: &[String]) {
         let mut from = match path.first().map(String::as_str) {
             Some("crate") => Vec::new(),
             Some("self" | "super") => self.module.clone(),
             Some(other) => {
-                // A name alone may be a variable's.
+                // A single segment may be a variable.
                 if path.len() > 1 {
                     self.others.insert(other.to_string());
                 }
@@ -105,29 +134,29 @@ impl Found {
                 _ => from.push(part.clone()),
             }
         }
-        self.named.insert(from);
+        self.imported.insert(from);
     }
 
-    fn name_all(&mut self, tree: &UseTree, before: &[String]) {
+    fn record_use(&mut self, tree: &UseTree, before: &[String]) {
         let with = |name: String| [before, &[name]].concat();
         match tree {
-            UseTree::Path(path) => self.name_all(&path.tree, &with(path.ident.to_string())),
+            UseTree::Path(path) => self.record_use(&path.tree, &with(path.ident.to_string())),
             UseTree::Name(name) => self.name(&with(name.ident.to_string())),
             UseTree::Rename(rename) => self.name(&with(rename.ident.to_string())),
             UseTree::Glob(_) => self.name(before),
             UseTree::Group(group) => {
-                group.items.iter().for_each(|tree| self.name_all(tree, before))
+                group.items.iter().for_each(|tree| self.record_use(tree, before))
             }
         }
     }
 
-    fn measure(&mut self, name: String, whole: impl Spanned) {
-        let span = whole.span();
+    fn measure(&mut self, name: String, body: impl Spanned) {
+        let span = body.span();
         self.functions.push((name, span.end().line - span.start().line + 1));
     }
 }
 
-impl Visit<'_> for Found {
+impl Visit<'_> for SourceFile {
     fn visit_item_mod(&mut self, module: &ItemMod) {
         if is_for_tests(&module.attrs) {
             self.tests_at.get_or_insert(module.span().start().line);
@@ -139,11 +168,11 @@ impl Visit<'_> for Found {
 
     fn visit_item_use(&mut self, item: &ItemUse) {
         if !is_for_tests(&item.attrs) {
-            self.name_all(&item.tree, &[]);
+            self.record_use(&item.tree, &[]);
         }
     }
 
-    /// `pub(super)` names nothing.
+    /// `pub(super)` is not an import.
     fn visit_visibility(&mut self, _: &Visibility) {}
 
     fn visit_path(&mut self, path: &syn::Path) {
@@ -173,34 +202,35 @@ impl Visit<'_> for Found {
     }
 }
 
-/// The files of a package, by their modules, without those that are there for tests only.
-fn package(folder: &str) -> BTreeMap<Module, (PathBuf, Found)> {
-    let folder = root().join(folder);
+/// Parses the files of a package, except test-only ones, and indexes them by module.
+fn package(dir: &str) -> BTreeMap<Module, (PathBuf, SourceFile)> {
+    let dir = root().join(dir);
     let mut files = BTreeMap::new();
-    for entry in WalkDir::new(&folder).sort_by_file_name() {
-        let path = entry.expect("a folder that can be read").into_path();
+    for entry in WalkDir::new(&dir).sort_by_file_name() {
+        let path = entry.expect("the directory is readable").into_path();
         if path.extension().is_none_or(|extension| extension != "rs") {
             continue;
         }
-        let relative = path.strip_prefix(&folder).expect("it is below").with_extension("");
+        let relative =
+            path.strip_prefix(&dir).expect("the path is inside the directory").with_extension("");
         let mut module: Module =
             relative.iter().map(|part| part.to_string_lossy().into_owned()).collect();
         module.pop_if(|last| ["mod", "lib"].contains(&last.as_str()));
-        let text = fs::read_to_string(&path).expect("a file that can be read");
-        let parsed = syn::parse_file(&text).unwrap_or_else(|why| panic!("{path:?}: {why}"));
-        let mut found = Found { module: module.clone(), ..Found::default() };
-        found.visit_file(&parsed);
-        found.tests_at.get_or_insert(text.lines().count());
-        files.insert(module, (path, found));
+        let text = fs::read_to_string(&path).expect("the file is readable");
+        let parsed = syn::parse_file(&text).unwrap_or_else(|error| panic!("{path:?}: {error}"));
+        let mut source_file = SourceFile { module: module.clone(), ..SourceFile::default() };
+        source_file.visit_file(&parsed);
+        source_file.tests_at.get_or_insert(text.lines().count());
+        files.insert(module, (path, source_file));
     }
-    assert!(!files.is_empty(), "{folder:?} has no files");
+    assert!(!files.is_empty(), "{dir:?} has no files");
     let for_tests: Vec<Module> = files.values().flat_map(|(_, f)| f.for_tests.clone()).collect();
     files.retain(|module, _| !for_tests.iter().any(|tests| module.starts_with(tests)));
     files
 }
 
-/// The file that a path is in: the longest beginning of it that is a module.
-fn file_of(files: &BTreeMap<Module, (PathBuf, Found)>, mut path: Module) -> Option<&Module> {
+/// Returns the file that defines a path: its longest prefix that is a module.
+fn file_of(files: &BTreeMap<Module, (PathBuf, SourceFile)>, mut path: Module) -> Option<&Module> {
     loop {
         if let Some((module, _)) = files.get_key_value(&path) {
             return Some(module).filter(|module| !module.is_empty());
@@ -209,96 +239,145 @@ fn file_of(files: &BTreeMap<Module, (PathBuf, Found)>, mut path: Module) -> Opti
     }
 }
 
-/// Which file names which.
-fn arrows(files: &BTreeMap<Module, (PathBuf, Found)>) -> Vec<(&Module, &Module)> {
-    let of = |(module, (_, found)): (_, &'_ (PathBuf, Found))| {
+/// Returns the imports between files.
+fn imports(files: &BTreeMap<Module, (PathBuf, SourceFile)>) -> Vec<(&Module, &Module)> {
+    let of = |(module, (_, source_file)): (_, &'_ (PathBuf, SourceFile))| {
         let module: &Module = module;
-        let named = found.named.clone().into_iter().filter_map(|path| file_of(files, path));
-        named.filter(move |other| *other != module).map(move |other| (module, other)).collect()
+        let imported =
+            source_file.imported.clone().into_iter().filter_map(|path| file_of(files, path));
+        imported.filter(move |other| *other != module).map(move |other| (module, other)).collect()
     };
     files.iter().flat_map(|file| -> Vec<(&Module, &Module)> { of(file) }).collect()
 }
 
 #[test]
-fn no_files_name_each_other_in_a_circle() {
-    for folder in PACKAGES {
-        let files = package(folder);
-        let arrows: DiGraphMap<&Module, ()> = arrows(&files).into_iter().collect();
-        let circles: Vec<Vec<String>> = tarjan_scc(&arrows)
+fn files_have_no_import_cycles() {
+    for dir in PACKAGES {
+        let files = package(dir);
+        let imports: DiGraphMap<&Module, ()> = imports(&files).into_iter().collect();
+        let cycles: Vec<Vec<String>> = tarjan_scc(&imports)
             .into_iter()
-            .filter(|circle| circle.len() > 1)
-            .map(|circle| circle.into_iter().map(|module| module.join("/")).collect())
+            .filter(|cycle| cycle.len() > 1)
+            .map(|cycle| cycle.into_iter().map(|module| module.join("/")).collect())
             .collect();
-        assert!(circles.is_empty(), "{folder}: {circles:?}");
+        assert!(cycles.is_empty(), "{dir}: {cycles:?}");
     }
 }
 
 #[test]
-fn each_room_of_kv_names_only_those_below_it() {
+fn kv_modules_import_only_allowed_modules() {
     let files = package("kv/src");
-    let rooms: BTreeMap<&str, &[&str]> = ROOMS.into_iter().collect();
-    // The root of the package, and its program, may name any.
-    let is_in_a_room = |from: &Module| !from.is_empty() && from[0] != "bin";
-    for (from, to) in arrows(&files).into_iter().filter(|(from, _)| is_in_a_room(from)) {
-        let may = rooms.get(from[0].as_str());
-        let may = may.unwrap_or_else(|| panic!("{} is in no room", from.join("/")));
-        let is_below = from[0] == to[0] || may.contains(&to[0].as_str());
-        assert!(is_below, "{} names {}", from.join("/"), to.join("/"));
+    let allowed_imports: BTreeMap<&str, &[&str]> = KV_MODULES.into_iter().collect();
+    // The crate root, its aliases and the binary may import anything.
+    let is_restricted =
+        |from: &Module| !from.is_empty() && from[0] != "bin" && from[0] != "aliases";
+    for (from, to) in imports(&files).into_iter().filter(|(from, _)| is_restricted(from)) {
+        let allowed = allowed_imports.get(from[0].as_str());
+        let allowed = allowed.unwrap_or_else(|| panic!("{} is not in KV_MODULES", from.join("/")));
+        let is_allowed = from[0] == to[0] || allowed.contains(&to[0].as_str());
+        assert!(is_allowed, "{} imports {}", from.join("/"), to.join("/"));
     }
 }
 
 #[test]
-fn the_harness_and_the_runner_of_planted_bugs_know_nothing_of_what_they_test() {
-    for folder in ["sim/harness", "sim/planted", "sim/mutants"] {
-        let manifest = fs::read_to_string(root().join(folder).join("Cargo.toml")).unwrap();
+fn harness_and_tools_do_not_import_what_they_test() {
+    for dir in ["sim/harness", "sim/planted", "sim/mutants"] {
+        let manifest = fs::read_to_string(root().join(dir).join("Cargo.toml")).unwrap();
         let depends =
             |name: &&str| manifest.lines().any(|line| line.starts_with(&format!("{name}.")));
-        let known: Vec<&str> = STRANGERS.into_iter().filter(|name| depends(name)).collect();
-        assert!(known.is_empty(), "{folder} depends on {known:?}");
-        for (path, found) in package(&format!("{folder}/src")).into_values() {
-            let named: Vec<&str> =
-                STRANGERS.into_iter().filter(|name| found.others.contains(*name)).collect();
-            assert!(named.is_empty(), "{path:?} names {named:?}");
+        let known: Vec<&str> = FORBIDDEN_CRATES.into_iter().filter(|name| depends(name)).collect();
+        assert!(known.is_empty(), "{dir} depends on {known:?}");
+        for (path, source_file) in package(&format!("{dir}/src")).into_values() {
+            let imported: Vec<&str> = FORBIDDEN_CRATES
+                .into_iter()
+                .filter(|name| source_file.others.contains(*name))
+                .collect();
+            assert!(imported.is_empty(), "{path:?} imports {imported:?}");
         }
     }
 }
 
-/// Unless told otherwise, proptest writes a folder of seeds beside the sources when a property fails.
 #[test]
-fn each_property_test_says_how_it_runs() {
-    let mut silent = Vec::new();
-    for folder in PACKAGES {
-        for file in WalkDir::new(root().join(folder)) {
-            let path = file.expect("it can be listed").into_path();
+fn directories_import_only_from_lower_layers() {
+    for (source, directory, layers) in LAYERS {
+        let prefix: Module = directory.split_terminator('/').map(String::from).collect();
+        let layer_of = |module: &Module| {
+            let entry = module.strip_prefix(&prefix[..])?.first()?;
+            let layer =
+                layers.split('<').position(|layer| layer.split(' ').any(|name| name == entry));
+            Some((
+                entry.clone(),
+                layer.unwrap_or_else(|| panic!("{source}/{directory}/{entry} is not in LAYERS")),
+            ))
+        };
+        let mut files = package(source);
+        files.remove(&vec!["aliases".to_string()]);
+        assert!(files.keys().filter_map(layer_of).count() > 0, "{source}/{directory} is empty");
+        for (from, to) in imports(&files) {
+            if let (Some(importer), Some(imported)) = (layer_of(from), layer_of(to)) {
+                let is_downward = importer.0 == imported.0 || imported.1 < importer.1;
+                assert!(is_downward, "{source}: {} imports {}", from.join("/"), to.join("/"));
+            }
+        }
+    }
+}
+
+#[test]
+fn source_directories_have_few_entries() {
+    let sources =
+        PACKAGES.into_iter().chain(["kv/examples", "kv/tests", "sim/tests", "tests/tests"]);
+    let entries = sources.flat_map(|source| WalkDir::new(root().join(source)).min_depth(1));
+    let mut counts: BTreeMap<PathBuf, usize> = BTreeMap::new();
+    for path in entries.map(|entry| entry.expect("the directory is readable").into_path()) {
+        let stem = path.file_stem().expect("an entry has a name");
+        if !["lib", "main", "mod", "aliases", "tests"].iter().any(|name| stem == *name) {
+            *counts.entry(path.parent().expect("an entry has a parent").into()).or_default() += 1;
+        }
+    }
+    counts.retain(|_, count| *count > MAX_ENTRIES);
+    assert!(counts.is_empty(), "more than {MAX_ENTRIES} entries: {counts:#?}");
+}
+
+/// By default, proptest writes a directory of seeds next to the sources when a property fails.
+#[test]
+fn every_property_test_has_a_config() {
+    let mut unconfigured = Vec::new();
+    for dir in PACKAGES {
+        for file in WalkDir::new(root().join(dir)) {
+            let path = file.expect("the directory is readable").into_path();
             let text = fs::read_to_string(&path).unwrap_or_default();
-            let says = |(_, behind): &(usize, &str)| {
-                behind["proptest! {".len()..].trim_start().starts_with("#![proptest_config(")
+            let has_config = |(_, rest): &(usize, &str)| {
+                rest["proptest! {".len()..].trim_start().starts_with("#![proptest_config(")
             };
             let tests = text.match_indices("proptest! {").map(|(at, _)| (at, &text[at..]));
-            silent.extend(tests.filter(|test| !says(test)).map(|_| path.clone()));
+            unconfigured.extend(tests.filter(|test| !has_config(test)).map(|_| path.clone()));
         }
     }
-    assert!(silent.is_empty(), "a property test of {silent:?} has no proptest_config");
+    assert!(unconfigured.is_empty(), "a property test of {unconfigured:?} has no proptest_config");
 }
 
 #[test]
-fn no_file_and_no_function_is_too_long() {
+fn files_and_functions_stay_within_length_limits() {
     let (mut files, mut functions) = (Vec::new(), Vec::new());
-    for folder in PACKAGES {
-        for (path, found) in package(folder).into_values() {
-            let name = path.strip_prefix(root()).expect("it is below").display().to_string();
-            let lines = found.tests_at.unwrap_or_default();
-            if lines > MOST_LINES {
+    for dir in PACKAGES {
+        for (path, source_file) in package(dir).into_values() {
+            let name = path
+                .strip_prefix(root())
+                .expect("the path is inside the directory")
+                .display()
+                .to_string();
+            let lines = source_file.tests_at.unwrap_or_default();
+            if lines > MAX_FILE_LINES {
                 files.push(format!("{name} ({lines})"));
             }
             let long =
-                found.functions.into_iter().filter(|(_, lines)| *lines > MOST_FUNCTION_LINES);
+                source_file.functions.into_iter().filter(|(_, lines)| *lines > MAX_FUNCTION_LINES);
             functions.extend(long.map(|(function, lines)| format!("{name} {function} ({lines})")));
         }
     }
-    assert!(files.is_empty(), "more than {MOST_LINES} lines before their tests: {files:?}");
+    assert!(files.is_empty(), "more than {MAX_FILE_LINES} lines before their tests: {files:?}");
     assert!(
-        functions.len() <= MOST_LONG_FUNCTIONS,
-        "more than {MOST_FUNCTION_LINES} lines: {functions:#?}"
+        functions.len() <= MAX_LONG_FUNCTIONS,
+        "more than {MAX_FUNCTION_LINES} lines: {functions:#?}"
     );
 }
