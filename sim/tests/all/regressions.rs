@@ -3,7 +3,10 @@
 use std::{fs, path::Path};
 
 use harness::story::story;
-use sim::{scenario::Scenario, system::Store};
+use sim::{
+    scenario::{Scenario, World},
+    system::Store,
+};
 
 #[test]
 fn scenarios_that_once_violated_a_property_hold_now() {
@@ -13,6 +16,10 @@ fn scenarios_that_once_violated_a_property_hold_now() {
         let path = entry.unwrap().path();
         let scenario = Scenario::parse(&fs::read_to_string(&path).unwrap())
             .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+        if cfg!(not(madsim)) && scenario.cluster.world == World::Full {
+            println!("SKIPPED: {} needs --cfg madsim", path.display());
+            continue;
+        }
         let verdict = scenario.cluster.world.run(&scenario, true);
         assert!(
             verdict.violation.is_none(),

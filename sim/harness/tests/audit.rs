@@ -1,0 +1,108 @@
+//! The audit after healing, when a node stops being a member between convergence and its turn.
+
+use harness::{
+    history::Outcome,
+    operator::{Operated, Operator},
+    property::{Judged, Property},
+    register::Action,
+    run::run,
+    scenario::Plain,
+    swarm,
+    system::{DoneOf, Input, Io, ScenarioOf, System},
+    tally::Tally,
+    violation::Violation,
+    watch::Watched,
+    world::World,
+};
+use strum::VariantArray;
+
+/// Two nodes, of which n2 never replies. `DEPARTED` is whether the operator knows that n2 has left.
+struct Pair<const DEPARTED: bool>;
+
+impl<const DEPARTED: bool> System for Pair<DEPARTED> {
+    type Setup = Plain;
+    type Birth = ();
+    type Node = u32;
+    type Message = ();
+    type Timer = ();
+    type Entry = ();
+    type Action = Action;
+    type Ask = ();
+    type Reply = ();
+    type Answer = ();
+    type Client = ();
+    type Wish = ();
+    type Change = ();
+
+    fn start(_: &Plain, id: u32, (): (), _: Vec<()>, _: Io<Self>) -> u32 {
+        id
+    }
+
+    fn step(id: &mut u32, input: Input<Self>, io: &Io<Self>) {
+        if let (1, Input::Ask(request, ())) = (*id, input) {
+            io.answer(request, ());
+        }
+    }
+
+    fn patience_us(_: &Plain) -> u64 {
+        100_000
+    }
+
+    fn client(_: &Plain) {}
+
+    fn ask(_: Option<&mut ()>, _: u64, _: &Action, _: &u32, _: &mut Tally) {}
+
+    fn outcome(_: Option<&()>, _: &DoneOf<Self>, (): (), _: Option<&u32>) -> Outcome<()> {
+        Outcome::Ok(())
+    }
+}
+
+impl<const DEPARTED: bool> Watched for Pair<DEPARTED> {
+    type Watch = ();
+}
+
+impl<const DEPARTED: bool> Operated for Pair<DEPARTED> {
+    type Operator = Self;
+}
+
+impl<const DEPARTED: bool> Operator<Self> for Pair<DEPARTED> {
+    fn new(_: &ScenarioOf<Self>) -> Self {
+        Self
+    }
+
+    fn birth(&self) {}
+
+    fn audit(&self, _: &World<Self>, _: &[DoneOf<Self>]) -> Vec<(u32, Action)> {
+        vec![(1, Action::Get), (2, Action::Get)]
+    }
+
+    fn may_be_audited(&self, node: u32) -> bool {
+        node == 1 || !DEPARTED
+    }
+}
+
+#[derive(Clone, Copy, VariantArray)]
+enum NoProperties {}
+
+impl Property<()> for NoProperties {
+    fn judge(self, (): &(), _: &mut Tally) -> Result<(), Violation> {
+        match self {}
+    }
+}
+
+impl<const DEPARTED: bool> Judged for Pair<DEPARTED> {
+    type Evidence = ();
+    type Property = NoProperties;
+    type Held = ();
+
+    fn evidence(_: &ScenarioOf<Self>, _: &World<Self>, _: &Self, _: &[DoneOf<Self>]) {}
+}
+
+#[test]
+fn audit_skips_a_departed_node_but_not_a_silent_member() {
+    let mut scenario = swarm::scenario(0, 2, 1, &[Action::Get]);
+    scenario.faults.clear();
+    assert_eq!(run::<Pair<true>>(&scenario, false).violation, None);
+    let violation = run::<Pair<false>>(&scenario, false).violation;
+    assert_eq!(violation.map(|violation| violation.property), Some("liveness"));
+}
