@@ -12,7 +12,7 @@ use clap::Parser;
 use kv::{
     client::{Client, ClientConfig, ClientError},
     core::quorum::Level,
-    server::{Running, Settings},
+    server::{EmbeddedServer, Settings},
 };
 
 #[derive(Parser)]
@@ -27,7 +27,7 @@ async fn main() -> Result<()> {
         return tour(&address).await;
     }
     let peer = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
-    let mut node = Running::start(Settings::new("127.0.0.1:0", peer.to_string()));
+    let mut node = EmbeddedServer::start(Settings::new("127.0.0.1:0", peer.to_string()));
     tour(&node.ready().await?.to_string()).await?;
     node.stop().await?;
     Ok(())
@@ -40,7 +40,7 @@ async fn tour(address: &str) -> Result<()> {
     show(&client, "example:planet").await?;
     println!("deleted: {}", client.delete("example:planet").await?);
 
-    client.put_for("example:comet", "Halley", Duration::from_millis(300)).await?;
+    client.put_with_ttl("example:comet", "Halley", Duration::from_millis(300)).await?;
     show(&client, "example:comet").await?;
     tokio::time::sleep(Duration::from_millis(400)).await;
     show(&client, "example:comet").await?;

@@ -9,7 +9,7 @@ use std::net::TcpListener;
 use anyhow::{Result, ensure};
 use kv::{
     client::{Client, ClientConfig},
-    server::{Running, Settings},
+    server::{EmbeddedServer, Settings},
 };
 
 // The node runs as tasks on this runtime, which must be multi-threaded.
@@ -22,7 +22,7 @@ async fn main() -> Result<()> {
     // Without a data directory, the node keeps its data in memory only.
     settings.data = Some(directory.path().join("data"));
 
-    let mut node = Running::start(settings.clone());
+    let mut node = EmbeddedServer::start(settings.clone());
     let address = node.ready().await?;
     println!("serving Redis clients at {address}");
     let client = Client::connect(&[address], ClientConfig::default()).await?;
@@ -30,7 +30,7 @@ async fn main() -> Result<()> {
     // Finishes the requests in flight, then shuts down.
     node.stop().await?;
 
-    let mut node = Running::start(settings);
+    let mut node = EmbeddedServer::start(settings);
     let client = Client::connect(&[node.ready().await?], ClientConfig::default()).await?;
     let value = client.get("planet").await?.unwrap_or_default();
     ensure!(value == b"Jupiter", "the write did not survive the restart");

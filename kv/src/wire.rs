@@ -26,7 +26,7 @@ pub const MAX_GREETING: usize = 1_024;
 /// The maximum length of a peer address, in bytes. Host names have at most 253.
 pub const MAX_ADDRESS: usize = 300;
 /// The size in bytes at which a frame is closed. The next message starts a new frame.
-const FULL_FRAME: usize = 64 * 1024;
+const TARGET_FRAME_LEN: usize = 64 * 1024;
 /// The first bytes of a connection.
 const MAGIC: [u8; 4] = *b"ORRY";
 
@@ -172,8 +172,8 @@ impl fmt::Display for Refusal {
                 "the member id belongs to another process, whose acknowledged writes may be lost; a process \
                  without its data must rejoin as a new member",
             ),
-            Refusal::Full(why) | Refusal::Address(why) | Refusal::Unreachable(why) => {
-                f.write_str(why)
+            Refusal::Full(reason) | Refusal::Address(reason) | Refusal::Unreachable(reason) => {
+                f.write_str(reason)
             }
             Refusal::GivenUp => ChangeError::GivenUp.fmt(f),
             Refusal::NotAMember => f.write_str(
@@ -207,28 +207,28 @@ pub enum WireError {
 
 /// Appends a frame that holds one value.
 pub fn encode<T: Serialize>(value: &T, out: &mut Vec<u8>) {
-    let start = begin(out);
+    let start = begin_frame(out);
     append(value, out);
-    end(start, out);
+    end_frame(start, out);
 }
 
 /// Appends the messages, in as many frames as they need.
 pub fn encode_messages<'a>(messages: impl IntoIterator<Item = &'a Message>, out: &mut Vec<u8>) {
     let mut messages = messages.into_iter().peekable();
     while messages.peek().is_some() {
-        let start = begin(out);
-        while out.len() - start < FULL_FRAME
+        let start = begin_frame(out);
+        while out.len() - start < TARGET_FRAME_LEN
             && let Some(message) = messages.next()
         {
             append(message, out);
         }
-        let sum = crc32c::crc32c(&out[start..]);
-        out.extend_from_slice(&sum.to_le_bytes());
-        end(start, out);
+        let checksum = crc32c::crc32c(&out[start..]);
+        out.extend_from_slice(&checksum.to_le_bytes());
+        end_frame(start, out);
     }
 }
 
-fn begin(out: &mut Vec<u8>) -> usize {
+fn begin_frame(out: &mut Vec<u8>) -> usize {
     out.extend_from_slice(&[0; 4]);
     out.len()
 }
@@ -237,7 +237,7 @@ fn append<T: Serialize>(value: &T, out: &mut Vec<u8>) {
     canonical::append(value, out).expect("encoding into a Vec cannot fail");
 }
 
-fn end(start: usize, out: &mut [u8]) {
+fn end_frame(start: usize, out: &mut [u8]) {
     let length = u32::try_from(out.len() - start).expect("a frame is shorter than 4 GiB");
     out[start - 4..start].copy_from_slice(&length.to_le_bytes());
 }
@@ -290,8 +290,8 @@ impl Purpose {
             Purpose::Form(_) => return Ok(()),
         };
         if address.len() > MAX_ADDRESS || client.len() > MAX_ADDRESS {
-            let why = format!("address exceeds the limit of {MAX_ADDRESS} bytes");
-            return Err(Refusal::Address(why));
+            let reason = format!("address exceeds the limit of {MAX_ADDRESS} bytes");
+            return Err(Refusal::Address(reason));
         }
         if !is_address(client) {
             return Err(Refusal::Address(format!(
@@ -304,8 +304,8 @@ impl Purpose {
 
 /// Verifies a frame's checksum and decodes its messages.
 pub fn decode_messages(frame: &[u8]) -> Result<Vec<Message>, WireError> {
-    let (content, sum) = frame.split_last_chunk::<4>().ok_or(WireError::Damaged)?;
-    match crc32c::crc32c(content) == u32::from_le_bytes(*sum) {
+    let (content, checksum) = frame.split_last_chunk::<4>().ok_or(WireError::Damaged)?;
+    match crc32c::crc32c(content) == u32::from_le_bytes(*checksum) {
         true => messages(content),
         false => Err(WireError::Damaged),
     }
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_survive_their_frames() {
+    fn messages_round_trip_through_frames() {
         let sent: Vec<Message> = (0..20_000).map(message).collect();
         let mut bytes = Vec::new();
         encode_messages(&sent, &mut bytes);
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn greetings_that_are_not_ours_are_refused() {
+    fn handshake_rejects_wrong_magic_version_or_address() {
         let address = "h1:1".to_string();
         let (from, to) = (NodeId(1), NodeId(2));
         let hello = Hello {
@@ -405,10 +405,10 @@ mod tests {
         content.to_vec()
     }
 
-    type IsTaken = fn(&[u8]) -> bool;
+    type IsAccepted = fn(&[u8]) -> bool;
 
     /// Returns a frame of each kind, with a function that checks whether it decodes.
-    fn frames() -> Vec<(&'static str, Vec<u8>, IsTaken)> {
+    fn frames() -> Vec<(&'static str, Vec<u8>, IsAccepted)> {
         let greeting = |frame: &[u8]| decode_greeting(frame).is_ok();
         let welcome = |frame: &[u8]| decode::<Welcome>(frame).is_ok();
         let messages = |frame: &[u8]| messages(frame).is_ok();
@@ -423,26 +423,26 @@ mod tests {
         });
         let join =
             Purpose::Join(Join { cluster: None, address, client: "c1:2".into(), instance: 300 });
-        let greeted = |purpose| content(|out| encode(&Greeting::new(purpose), out));
-        let answered = |answer: Welcome| content(|out| encode(&answer, out));
-        let said = |sent: &[Message]| {
+        let greeting_frame = |purpose| content(|out| encode(&Greeting::new(purpose), out));
+        let welcome_frame = |answer: Welcome| content(|out| encode(&answer, out));
+        let messages_frame = |sent: &[Message]| {
             let sealed = content(|out| encode_messages(sent, out));
             sealed[..sealed.len() - 4].to_vec()
         };
-        let told = |body| said(&[Message { epoch: Epoch(3), body }]);
+        let body_frame = |body| messages_frame(&[Message { epoch: Epoch(3), body }]);
         let ballot = Ballot { round: 1, node: NodeId(2) };
         vec![
-            ("a hello", greeted(hello), greeting),
-            ("a join request", greeted(join), greeting),
-            ("accepted", answered(Welcome::Accepted(300)), welcome),
-            ("refused", answered(Welcome::Refused(Refusal::Full("why".into()))), welcome),
-            ("a member's ring", answered(Welcome::Member(ring.clone())), welcome),
-            ("wait", answered(Welcome::Wait), welcome),
-            ("one message", said(&[message(300)]), messages),
-            ("some messages", said(&[message(1), message(300)]), messages),
-            ("a ring", told(TopologyBody::Ring(ring.clone()).into()), messages),
-            ("a proposal", told(Paxos::Accept { ballot, ring }.into()), messages),
-            ("gossip", told(Body::Gossip(vec![1, 2, 3])), messages),
+            ("a hello", greeting_frame(hello), greeting),
+            ("a join request", greeting_frame(join), greeting),
+            ("accepted", welcome_frame(Welcome::Accepted(300)), welcome),
+            ("refused", welcome_frame(Welcome::Refused(Refusal::Full("why".into()))), welcome),
+            ("a member's ring", welcome_frame(Welcome::Member(ring.clone())), welcome),
+            ("wait", welcome_frame(Welcome::Wait), welcome),
+            ("one message", messages_frame(&[message(300)]), messages),
+            ("some messages", messages_frame(&[message(1), message(300)]), messages),
+            ("a ring", body_frame(TopologyBody::Ring(ring.clone()).into()), messages),
+            ("a proposal", body_frame(Paxos::Accept { ballot, ring }.into()), messages),
+            ("gossip", body_frame(Body::Gossip(vec![1, 2, 3])), messages),
         ]
     }
 
@@ -452,25 +452,25 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_of_any_kind_is_taken_only_as_we_encode_it() {
-        for (name, bytes, is_taken) in frames() {
-            assert!(is_taken(&bytes), "{name}");
+    fn every_frame_kind_rejects_non_canonical_encodings() {
+        for (name, bytes, is_accepted) in frames() {
+            assert!(is_accepted(&bytes), "{name}");
             // Make a one-byte varint overlong. Inside a string, the same edit yields invalid UTF-8.
-            for place in 0..bytes.len() {
+            for offset in 0..bytes.len() {
                 let mut longer = bytes.clone();
-                longer[place] |= 0x80;
-                longer.insert(place + 1, 0);
-                assert!(!is_taken(&longer), "{name}: overlong varint at {place}");
+                longer[offset] |= 0x80;
+                longer.insert(offset + 1, 0);
+                assert!(!is_accepted(&longer), "{name}: overlong varint at {offset}");
             }
             for tail in 0..=u8::MAX {
                 let longer = [&bytes[..], &[tail]].concat();
-                assert!(!is_taken(&longer), "{name}: trailing byte {tail}");
+                assert!(!is_accepted(&longer), "{name}: trailing byte {tail}");
             }
         }
     }
 
     #[test]
-    fn a_ring_with_its_members_in_another_order_is_refused() {
+    fn ring_with_reordered_members_is_rejected() {
         let body = TopologyBody::Ring(ring()).into();
         let sealed = content(|out| encode_messages(&[Message { epoch: Epoch(3), body }], out));
         let bytes = &sealed[..sealed.len() - 4];
@@ -489,7 +489,7 @@ mod tests {
 
     /// A value corrupted in transit would be stored, and anti-entropy would not detect that.
     #[test]
-    fn messages_of_which_a_bit_changed_on_their_way_are_refused() {
+    fn checksum_detects_every_single_bit_flip() {
         let sent = content(|out| encode_messages(&[message(1), message(300)], out));
         for bit in 0..8 * sent.len() {
             let mut bytes = sent.clone();
@@ -499,10 +499,10 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::proptest_config::usual())]
+        #![proptest_config(crate::core::proptest_config::default_cases())]
 
         #[test]
-        fn any_bytes_are_messages_or_an_error(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+        fn decoding_arbitrary_bytes_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
             let _ = frame(&bytes);
             let _ = decode_messages(&bytes);
             let _ = decode_greeting(&bytes);

@@ -10,11 +10,11 @@ use std::{borrow::Cow, sync::Arc, time::Duration};
 use kv::{
     core::{
         env::{
-            Clients, Clock, Entry, Env, Journal, Network, Note, Progress, Publish, Reply, Request,
-            ShardTimer, Timers, TopologyEnv, TopologyTimer, Trace,
+            Clients, Clock, Counter, Entry, Env, Journal, Network, Progress, Publish, Reply,
+            Request, ShardTimer, Timers, TopologyEnv, TopologyTimer, Trace,
         },
         message::{Body, Message},
-        record::{Record, place_of},
+        record::{Record, scan_position},
         ring::{Change, Ring},
         shard::{Input, Shard},
         time::{Micros, Timestamp},
@@ -27,7 +27,7 @@ use stateright::actor::{Actor, Command, Id, Out};
 
 /// A message between actors.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Said {
+pub enum ActorMessage {
     /// A message from a peer.
     Peer(Message),
     /// A request from a client.
@@ -102,16 +102,16 @@ impl State {
         node: NodeId,
         config: &NodeConfig,
         first: &Arc<Ring>,
-        mut kept: Recovered,
+        mut recovered: Recovered,
         env: &mut (impl Env + TopologyEnv),
     ) -> Self {
-        let ring = kept.ring().unwrap_or(first).clone();
-        let mut shard = kept.shard(config.shard(node, 0), ring.clone());
-        let mut topology = kept.topology(config.topology(node), ring);
-        env.persist(Entry::Opened(kept.next_incarnation()));
+        let ring = recovered.ring().unwrap_or(first).clone();
+        let mut shard = recovered.shard(config.shard(node, 0), ring.clone());
+        let mut topology = recovered.topology(config.topology(node), ring);
+        env.persist(Entry::Opened(recovered.next_incarnation()));
         topology.start(env);
         shard.start(env);
-        Self { shard, topology, kept, safe: None }
+        Self { shard, topology, kept: recovered, safe: None }
     }
 
     fn slot_of(&self, key: &Key) -> Slot {
@@ -126,7 +126,7 @@ impl State {
                 self.shard.handle(Input::Request(id, slot, request), env);
             }
             Event::List(id, key) => {
-                let from = place_of(key.as_bytes());
+                let from = scan_position(key.as_bytes());
                 self.shard.handle(Input::List(id, self.slot_of(&key), from), env);
             }
             Event::Ring(RingInput::Change(change)) => {
@@ -230,7 +230,7 @@ impl Timers<TopologyTimer> for Step<'_> {
 
 impl Network for Step<'_> {
     fn send(&mut self, to: NodeId, message: Message) {
-        self.out.send(actor_of(to), Said::Peer(message));
+        self.out.send(actor_of(to), ActorMessage::Peer(message));
     }
 }
 
@@ -242,12 +242,12 @@ impl Journal for Step<'_> {
 
 impl Clients for Step<'_> {
     fn reply(&mut self, request: RequestId, reply: Reply) {
-        self.out.send(Id::from(CLIENTS), Said::Answer(request, reply));
+        self.out.send(Id::from(CLIENTS), ActorMessage::Answer(request, reply));
     }
 }
 
 impl Trace for Step<'_> {
-    fn note(&mut self, _note: Note) {}
+    fn note(&mut self, _note: Counter) {}
 }
 
 impl Progress for Step<'_> {
@@ -267,9 +267,11 @@ impl Publish for Step<'_> {
 }
 
 /// Returns whether a command may leave before records are durable. Timers and key requests to peers may.
-fn leaves_at_once(command: &Command<Said, Alarm, (), Recovered>) -> bool {
+fn leaves_at_once(command: &Command<ActorMessage, Alarm, (), Recovered>) -> bool {
     match command {
-        Command::Send(_, Said::Peer(message)) => matches!(message.body, Body::KeyRequest(_)),
+        Command::Send(_, ActorMessage::Peer(message)) => {
+            matches!(message.body, Body::KeyRequest(_))
+        }
         Command::Send(..) => false,
         _ => true,
     }
@@ -284,13 +286,13 @@ impl Node {
         out: &mut Out<Self>,
         act: &mut dyn FnMut(&mut State, &mut Step),
     ) {
-        let said = out.len();
+        let first_command = out.len();
         let mut step = Step::new(self, out);
         act(state, &mut step);
         let Step { entries, rings, synced, .. } = step;
         if self.keeps_journal {
             let is_record = |entry: &Entry| matches!(entry, Entry::Record(..));
-            if !entries.iter().all(is_record) || !out[said..].iter().all(leaves_at_once) {
+            if !entries.iter().all(is_record) || !out[first_command..].iter().all(leaves_at_once) {
                 state.safe = None;
             } else if !entries.is_empty() && state.safe.is_none() {
                 state.safe = Some(state.kept.clone());
@@ -316,7 +318,7 @@ impl Node {
 }
 
 impl Actor for Node {
-    type Msg = Said;
+    type Msg = ActorMessage;
     type Timer = Alarm;
     type State = State;
     type Storage = Recovered;
@@ -324,16 +326,16 @@ impl Actor for Node {
 
     fn on_start(&self, id: Id, storage: &Option<Recovered>, out: &mut Out<Self>) -> State {
         let mut step = Step::new(self, out);
-        let mut kept = storage.clone().unwrap_or_default();
+        let mut recovered = storage.clone().unwrap_or_default();
         let gc_grace = Micros(u64::from(self.collects));
         let mut config = NodeConfig { gc_grace, max_hints: self.max_hints, ..config() };
         if !self.held.is_empty() {
             config.page = 1;
         }
         for (key, record) in self.held.iter() {
-            kept.take(Entry::Record(key.clone(), record.clone()));
+            recovered.take(Entry::Record(key.clone(), record.clone()));
         }
-        let mut state = State::start(node_of(id), &config, &self.ring, kept, &mut step);
+        let mut state = State::start(node_of(id), &config, &self.ring, recovered, &mut step);
         let Step { mut entries, mut synced, .. } = step;
         self.run(&mut state, out, &mut |state, step| {
             step.entries.append(&mut entries);
@@ -349,14 +351,14 @@ impl Actor for Node {
         id: Id,
         state: &mut Cow<'_, State>,
         from: Id,
-        said: Said,
+        received: ActorMessage,
         out: &mut Out<Self>,
     ) {
-        let event = match said {
-            Said::Peer(message) => Event::Message(node_of(from), message),
-            Said::Ask(request, what) => Event::Request(request, what),
-            Said::Change(input) => Event::Ring(input),
-            Said::Answer(..) => unreachable!("{id:?} is not a client"),
+        let event = match received {
+            ActorMessage::Peer(message) => Event::Message(node_of(from), message),
+            ActorMessage::Ask(request, body) => Event::Request(request, body),
+            ActorMessage::Change(input) => Event::Ring(input),
+            ActorMessage::Answer(..) => unreachable!("{id:?} is not a client"),
         };
         self.step(state.to_mut(), event, out);
     }
@@ -365,3 +367,5 @@ impl Actor for Node {
         self.step(state.to_mut(), Event::Timer(*alarm), out);
     }
 }
+
+released_names!(actor);

@@ -5,7 +5,7 @@
 // Without `deprecated`, cargo-semver-checks reports a hidden path as removed.
 macro_rules! hidden {
     ($($item:item)*) => {
-        $(#[doc(hidden)] #[deprecated(note = "renamed; see src/aliases.rs")] $item)*
+        $(#[doc(hidden)] #[deprecated(note = "renamed; see src/aliases.rs")] #[allow(deprecated)] $item)*
     };
 }
 
@@ -24,4 +24,27 @@ macro_rules! released_names {
         pub mod session { pub use crate::models::session::*; }
         pub mod tombstones { pub use crate::models::tombstones::*; }
     } };
+    (actor) => { hidden! {
+        pub use self::ActorMessage as Said;
+    } };
+    (replay) => { hidden! {
+        pub use self::unsupported_reason as why_not;
+    } };
+    (trace) => { hidden! {
+        pub use self::MismatchReason as Why;
+    } };
+    (world) => { hidden! {
+        pub use self::PlannedRequest as Ask;
+        pub use self::is_handover_message as hands_over;
+        pub mod react { pub use crate::world::transition::*; }
+    } };
+}
+
+/// Methods, which forward to their current names.
+#[rustfmt::skip]
+mod methods {
+    impl crate::world::ClusterModel { hidden! {
+        pub fn buries(self) -> Self { self.forbids_resurrection() }
+        pub fn without_forgetting(self) -> Self { self.without_pruning() }
+    } }
 }

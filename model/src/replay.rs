@@ -22,7 +22,7 @@ use sim::{
 };
 use stateright::Model as _;
 
-use crate::world::{Action, Ask, ClusterModel, Envelope, Hashed, ModelState, Setup};
+use crate::world::{Action, ClusterModel, Envelope, Hashed, ModelState, PlannedRequest, Setup};
 
 /// The resolution of the simulated clocks. It is so coarse that they do not advance during the script, like a model's
 /// clocks.
@@ -38,11 +38,11 @@ const NO_DEADLINES: &str = "expiry times do not carry over: a model's clocks are
 const NO_POWER: &str = "scripts cannot express a power failure";
 
 /// Returns the reason why the simulator cannot replay a path, if it cannot.
-pub fn why_not<'a>(
+pub fn unsupported_reason<'a>(
     setup: &Setup,
     path: impl IntoIterator<Item = &'a Action>,
 ) -> Option<&'static str> {
-    let has_deadline = |ask: &Ask| {
+    let has_deadline = |ask: &PlannedRequest| {
         let Request::Put { value: Some(value), .. } = &ask.request else { return false };
         value.deadline().is_some()
     };
@@ -61,13 +61,13 @@ pub fn scenario<'a>(
     setup: &Setup,
     path: impl IntoIterator<Item = &'a Action> + Clone,
 ) -> Option<Scenario> {
-    if why_not(setup, path.clone()).is_some() {
+    if unsupported_reason(setup, path.clone()).is_some() {
         return None;
     }
-    let mut places = Vec::new();
+    let mut operation_indices = Vec::new();
     let mut operations = Vec::new();
     for (client, plan) in (0..).zip(&setup.plans) {
-        places.push(operations.len()..operations.len() + plan.len());
+        operation_indices.push(operations.len()..operations.len() + plan.len());
         operations.extend(plan.iter().map(|ask| Operation {
             client,
             after_us: 0,
@@ -75,17 +75,17 @@ pub fn scenario<'a>(
             action: action(&ask.request),
         }));
     }
-    let mut waiting = Waiting::of(setup);
+    let mut in_flight = InFlight::new(setup);
     let script = path.into_iter().map(|action| {
         let step = match action {
             Action::Ask(client) => ScriptStep::Ask(
-                places[*client].next().expect("the client's plan has another request"),
+                operation_indices[*client].next().expect("the client's plan has another request"),
             ),
-            Action::Deliver(envelope) => ScriptStep::Deliver(waiting.take(envelope)),
-            Action::Lose(envelope) => ScriptStep::Lose(waiting.take(envelope)),
+            Action::Deliver(envelope) => ScriptStep::Deliver(in_flight.take(envelope)),
+            Action::Lose(envelope) => ScriptStep::Lose(in_flight.take(envelope)),
             Action::Double(envelope) => {
-                let wire = waiting.take(envelope);
-                waiting.sent.push(envelope.clone());
+                let wire = in_flight.take(envelope);
+                in_flight.sent.push(envelope.clone());
                 ScriptStep::Double(wire)
             }
             Action::Fire(node, timer) => ScriptStep::Fire(node.0, timer.name()),
@@ -94,7 +94,7 @@ pub fn scenario<'a>(
                 unreachable!("unsupported paths are rejected above")
             }
         };
-        waiting.follow(action);
+        in_flight.apply(action);
         step
     });
     let script = script.collect();
@@ -145,15 +145,15 @@ fn nodes(setup: &Setup) -> scenario::Cluster {
 
 /// The messages in flight, in the order in which they were sent. A model state orders them by hash, but two responses
 /// to one request have the same name, and the simulator distinguishes them by age.
-struct Waiting {
+struct InFlight {
     model: ClusterModel,
     world: ModelState,
     sent: Vec<Hashed<Envelope>>,
 }
 
-impl Waiting {
-    fn of(setup: &Setup) -> Self {
-        let model = ClusterModel::new(setup.clone()).without_forgetting();
+impl InFlight {
+    fn new(setup: &Setup) -> Self {
+        let model = ClusterModel::new(setup.clone()).without_pruning();
         let world = model.init_states().swap_remove(0);
         let sent = world.network.clone();
         Self { model, world, sent }
@@ -176,7 +176,7 @@ impl Waiting {
     }
 
     /// Applies an action to the model, and appends the messages that it sent.
-    fn follow(&mut self, action: &Action) {
+    fn apply(&mut self, action: &Action) {
         let next = self.model.next_state(&self.world, action.clone());
         self.world = next.expect("every action of a path is enabled");
         let mut known = self.sent.clone();
@@ -200,3 +200,5 @@ fn action(request: &Request) -> scenario::Action {
         Request::Restore { .. } => unreachable!("no model restores a backup"),
     }
 }
+
+released_names!(replay);

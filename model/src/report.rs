@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Maximum interval between progress reports.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The result of exploring a model.
 pub struct Explored {
@@ -83,7 +83,7 @@ pub fn explore(
     let checker = model.checker().threads(options.threads).finish_when(until).spawn_bfs();
     while !checker.is_done() {
         progress(Stage::Exploring, checker.unique_state_count(), checker.max_depth());
-        std::thread::sleep(LOOK_EVERY.min(started.elapsed() / 8));
+        std::thread::sleep(PROGRESS_INTERVAL.min(started.elapsed() / 8));
     }
     let checker = checker.join();
     let of = |expectation: Expectation, is_found: bool| -> Vec<&'static str> {

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The number of states that each thread expands before the results are merged.
-const PART: usize = 512;
+const CHUNK_SIZE: usize = 512;
 
 /// The condition that ends a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,18 +31,18 @@ pub enum Until {
 /// How a visited state was reached: the index of its parent, and of the parent's action.
 struct Origin {
     from: usize,
-    turn: usize,
+    action_index: usize,
 }
 
 struct Search<'a> {
     model: &'a ClusterModel,
     threads: usize,
-    known: HashSet<u64>,
+    visited: HashSet<u64>,
     origins: Vec<Origin>,
 }
 
 /// A state with its index among the visited states.
-type Placed = (usize, ModelState);
+type IndexedState = (usize, ModelState);
 
 /// A successor state with its hash and origin.
 type Successor = (u64, Origin, ModelState);
@@ -59,22 +59,22 @@ pub fn shortest(
     let mut open: Vec<Property<ClusterModel>> = model.properties();
     open.retain(|property| names.contains(&property.name));
     let mut search =
-        Search { model, threads: threads.max(1), known: HashSet::new(), origins: Vec::new() };
+        Search { model, threads: threads.max(1), visited: HashSet::new(), origins: Vec::new() };
     let first = model.init_states().into_iter().map(|world| {
-        let origin = Origin { from: usize::MAX, turn: 0 };
+        let origin = Origin { from: usize::MAX, action_index: 0 };
         (fingerprint(&world), origin, world)
     });
     let mut level = search.add(first);
     let (mut found, mut depth) = (Vec::new(), 1);
     while !level.is_empty() {
-        for (place, world) in &level {
+        for (index, world) in &level {
             let before = open.len();
             open.retain(|property| {
-                let is_shown = shows(property, model, world);
-                if is_shown {
-                    found.push(search.path(property.name, *place));
+                let is_found = is_discovery(property, model, world);
+                if is_found {
+                    found.push(search.path(property.name, *index));
                 }
-                !is_shown
+                !is_found
             });
             if open.is_empty() || until == Until::Any && open.len() < before {
                 return found;
@@ -86,7 +86,11 @@ pub fn shortest(
     found
 }
 
-fn shows(property: &Property<ClusterModel>, model: &ClusterModel, world: &ModelState) -> bool {
+fn is_discovery(
+    property: &Property<ClusterModel>,
+    model: &ClusterModel,
+    world: &ModelState,
+) -> bool {
     let holds = (property.condition)(model, world);
     match property.expectation {
         Expectation::Always => !holds,
@@ -103,35 +107,35 @@ fn fingerprint(world: &ModelState) -> u64 {
 
 impl Search<'_> {
     /// Returns the unvisited successors of a level.
-    fn expand(&mut self, level: &[Placed], progress: impl Fn(usize)) -> Vec<Placed> {
+    fn expand(&mut self, level: &[IndexedState], progress: impl Fn(usize)) -> Vec<IndexedState> {
         let mut next = Vec::new();
-        for parts in level.chunks(self.threads * PART) {
+        for batch in level.chunks(self.threads * CHUNK_SIZE) {
             let successors: Vec<Vec<Successor>> = std::thread::scope(|scope| {
                 let search = &*self;
-                let spawned: Vec<_> = parts
-                    .chunks(PART)
-                    .map(|part| scope.spawn(move || search.successors(part)))
+                let spawned: Vec<_> = batch
+                    .chunks(CHUNK_SIZE)
+                    .map(|chunk| scope.spawn(move || search.successors(chunk)))
                     .collect();
                 spawned
                     .into_iter()
-                    .map(|part| part.join().expect("a search thread panicked"))
+                    .map(|chunk| chunk.join().expect("a search thread panicked"))
                     .collect()
             });
             next.extend(self.add(successors.into_iter().flatten()));
-            progress(self.known.len());
+            progress(self.visited.len());
         }
         next
     }
 
-    fn successors(&self, part: &[Placed]) -> Vec<Successor> {
+    fn successors(&self, chunk: &[IndexedState]) -> Vec<Successor> {
         let (mut all, mut actions) = (Vec::new(), Vec::new());
-        for (place, world) in part {
+        for (index, world) in chunk {
             self.model.actions(world, &mut actions);
-            for (turn, action) in actions.drain(..).enumerate() {
+            for (action_index, action) in actions.drain(..).enumerate() {
                 let Some(next) = self.model.next_state(world, action) else { continue };
                 let hash = fingerprint(&next);
-                if !self.known.contains(&hash) {
-                    all.push((hash, Origin { from: *place, turn }, next));
+                if !self.visited.contains(&hash) {
+                    all.push((hash, Origin { from: *index, action_index }, next));
                 }
             }
         }
@@ -139,10 +143,10 @@ impl Search<'_> {
     }
 
     /// Marks states as visited and returns the new ones. Of equal states, the first is kept.
-    fn add(&mut self, successors: impl Iterator<Item = Successor>) -> Vec<Placed> {
+    fn add(&mut self, successors: impl Iterator<Item = Successor>) -> Vec<IndexedState> {
         let mut added = Vec::new();
         for (hash, origin, world) in successors {
-            if self.known.insert(hash) {
+            if self.visited.insert(hash) {
                 added.push((self.origins.len(), world));
                 self.origins.push(origin);
             }
@@ -150,20 +154,20 @@ impl Search<'_> {
         added
     }
 
-    fn path(&self, property: &'static str, place: usize) -> ModelPath {
-        let mut turns = Vec::new();
-        let mut at = place;
-        while let Some(Origin { from, turn }) = self.origins.get(at)
+    fn path(&self, property: &'static str, index: usize) -> ModelPath {
+        let mut action_indices = Vec::new();
+        let mut at = index;
+        while let Some(Origin { from, action_index }) = self.origins.get(at)
             && *from != usize::MAX
         {
-            turns.push(*turn);
+            action_indices.push(*action_index);
             at = *from;
         }
         let mut last = self.model.init_states().swap_remove(at);
         let (mut actions, mut choice): (Vec<Action>, Vec<Action>) = (Vec::new(), Vec::new());
-        for turn in turns.into_iter().rev() {
+        for action_index in action_indices.into_iter().rev() {
             self.model.actions(&last, &mut choice);
-            let action = choice.swap_remove(turn);
+            let action = choice.swap_remove(action_index);
             choice.clear();
             last = self
                 .model

@@ -13,7 +13,7 @@ use std::{
 use kv::{
     core::{
         env::{
-            Clients, Clock, Entry, Journal, Network, Note, Progress, Publish, Reply, Request,
+            Clients, Clock, Counter, Entry, Journal, Network, Progress, Publish, Reply, Request,
             ShardTimer, Timers, TopologyTimer, Trace,
         },
         message::{Body, KeyRequest, Message},
@@ -23,7 +23,7 @@ use kv::{
     },
     node::{Alarm, config::NodeConfig, durability::recovery::Recovered},
 };
-use sim::system::trace::{Effects, Given, Moved};
+use sim::system::trace::{Effects, Given, TraceStep};
 
 use crate::actor::{Event, State};
 
@@ -34,12 +34,12 @@ pub struct Mismatch {
     /// The index of the step.
     pub at: usize,
     /// The reason for the mismatch.
-    pub why: Why,
+    pub why: MismatchReason,
 }
 
 /// The reason why the model does not allow a step.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
-pub enum Why {
+pub enum MismatchReason {
     /// An input was delivered to a node that is not running.
     #[error("the node is not running")]
     DoesNotRun,
@@ -88,7 +88,7 @@ pub enum Why {
 }
 
 /// Messages and replies held until the journal is durable.
-struct Gated {
+struct HeldOutputs {
     after: u64,
     messages: Vec<(NodeId, Message)>,
     replies: Vec<(RequestId, Reply)>,
@@ -102,10 +102,10 @@ struct Node {
     journal: Vec<Entry>,
     durable: u64,
     /// The position of the last journal entry. Outputs are held until it is durable.
-    highest: u64,
+    last_entry: u64,
     /// The position of the last entry that is not a record. Requests to peers wait only for this one.
-    no_record: u64,
-    gate: VecDeque<Gated>,
+    last_metadata: u64,
+    barrier: VecDeque<HeldOutputs>,
     armed: BTreeSet<Alarm>,
 }
 
@@ -157,7 +157,7 @@ impl Clients for Step {
 }
 
 impl Trace for Step {
-    fn note(&mut self, note: Note) {
+    fn note(&mut self, note: Counter) {
         self.effects.notes.push(note);
     }
 }
@@ -185,7 +185,7 @@ pub struct Follower {
     nodes: BTreeMap<NodeId, Node>,
     /// Every message ever sent, since the network may duplicate any of them.
     sent: Vec<(NodeId, NodeId, Message)>,
-    asked: BTreeSet<RequestId>,
+    submitted: BTreeSet<RequestId>,
     answered: BTreeSet<RequestId>,
 }
 
@@ -194,35 +194,40 @@ pub struct Follower {
 /// # Errors
 ///
 /// The first step that the model does not allow.
-pub fn follow(trace: &[Moved], config: &NodeConfig, ring: &Arc<Ring>) -> Result<usize, Mismatch> {
+pub fn follow(
+    trace: &[TraceStep],
+    config: &NodeConfig,
+    ring: &Arc<Ring>,
+) -> Result<usize, Mismatch> {
     let mut follower = Follower {
         config: config.clone(),
         ring: ring.clone(),
         nodes: BTreeMap::new(),
         sent: Vec::new(),
-        asked: BTreeSet::new(),
+        submitted: BTreeSet::new(),
         answered: BTreeSet::new(),
     };
-    for (at, moved) in trace.iter().enumerate() {
-        follower.step(moved).map_err(|why| Mismatch { at, why })?;
+    for (at, recorded) in trace.iter().enumerate() {
+        follower.step(recorded).map_err(|why| Mismatch { at, why })?;
     }
     Ok(trace.len())
 }
 
 impl Follower {
-    fn step(&mut self, moved: &Moved) -> Result<(), Why> {
-        self.check_input(moved)?;
-        let node = self.nodes.entry(moved.node).or_default();
-        let (now, uptime) = (moved.now, moved.uptime);
+    fn step(&mut self, recorded: &TraceStep) -> Result<(), MismatchReason> {
+        self.check_input(recorded)?;
+        let node = self.nodes.entry(recorded.node).or_default();
+        let (now, uptime) = (recorded.now, recorded.uptime);
         let mut step = Step { now, uptime, effects: Effects::default() };
-        let event = match moved.given.clone() {
+        let event = match recorded.given.clone() {
             Given::Crash => {
                 node.crash();
                 return Ok(());
             }
             Given::Start => {
-                let kept = Recovered::replay(node.journal.clone());
-                let state = State::start(moved.node, &self.config, &self.ring, kept, &mut step);
+                let recovered = Recovered::replay(node.journal.clone());
+                let state =
+                    State::start(recorded.node, &self.config, &self.ring, recovered, &mut step);
                 node.state = Some(state);
                 None
             }
@@ -236,56 +241,56 @@ impl Follower {
             Given::Timer(alarm) => Some(Event::Timer(alarm)),
         };
         if let Some(event) = event {
-            let state = node.state.as_mut().ok_or(Why::DoesNotRun)?;
+            let state = node.state.as_mut().ok_or(MismatchReason::DoesNotRun)?;
             state.handle(event, &mut step);
         }
         let mut effects = step.effects;
-        node.gate(&mut effects);
-        compare(&effects, &moved.effects)?;
+        node.barrier(&mut effects);
+        compare(&effects, &recorded.effects)?;
         for (to, message) in effects.messages {
-            self.sent.push((moved.node, to, message));
+            self.sent.push((recorded.node, to, message));
         }
         for (request, _) in effects.replies {
             if !self.answered.insert(request) {
-                return Err(Why::AnsweredTwice(request));
+                return Err(MismatchReason::AnsweredTwice(request));
             }
         }
         Ok(())
     }
 
     /// Checks that the model allows a step's input, and records it.
-    fn check_input(&mut self, moved: &Moved) -> Result<(), Why> {
-        match &moved.given {
+    fn check_input(&mut self, recorded: &TraceStep) -> Result<(), MismatchReason> {
+        match &recorded.given {
             Given::Start | Given::Crash => Ok(()),
-            Given::Request(id, _) | Given::List(id, _) => match self.asked.insert(*id) {
+            Given::Request(id, _) | Given::List(id, _) => match self.submitted.insert(*id) {
                 true => Ok(()),
-                false => Err(Why::AskedTwice(*id)),
+                false => Err(MismatchReason::AskedTwice(*id)),
             },
             Given::Message(from, message) => {
-                let is_it = |(sender, to, sent): &(NodeId, NodeId, Message)| {
-                    sender == from && *to == moved.node && sent == message
+                let is_match = |(sender, to, sent): &(NodeId, NodeId, Message)| {
+                    sender == from && *to == recorded.node && sent == message
                 };
-                match self.sent.iter().rev().any(is_it) {
+                match self.sent.iter().rev().any(is_match) {
                     true => Ok(()),
-                    false => Err(Why::NeverSent {
+                    false => Err(MismatchReason::NeverSent {
                         from: *from,
-                        to: moved.node,
+                        to: recorded.node,
                         message: Box::new(message.clone()),
                     }),
                 }
             }
             Given::Timer(alarm) => {
-                let node = self.nodes.entry(moved.node).or_default();
+                let node = self.nodes.entry(recorded.node).or_default();
                 match node.armed.remove(alarm) {
                     true => Ok(()),
-                    false => Err(Why::NotArmed { node: moved.node, alarm: *alarm }),
+                    false => Err(MismatchReason::NotArmed { node: recorded.node, alarm: *alarm }),
                 }
             }
             Given::Durable(upto) => {
-                let node = self.nodes.entry(moved.node).or_default();
+                let node = self.nodes.entry(recorded.node).or_default();
                 match (node.durable..=node.journal.len() as u64).contains(upto) {
                     true => Ok(()),
-                    false => Err(Why::NotDurable { node: moved.node, upto: *upto }),
+                    false => Err(MismatchReason::NotDurable { node: recorded.node, upto: *upto }),
                 }
             }
         }
@@ -304,26 +309,27 @@ impl Node {
     }
 
     /// Applies a step's journal entries and timers, and holds or releases its outputs as the durability barrier would.
-    fn gate(&mut self, effects: &mut Effects) {
+    fn barrier(&mut self, effects: &mut Effects) {
         for entry in &effects.entries {
             self.journal.push(entry.clone());
-            self.highest = self.journal.len() as u64;
+            self.last_entry = self.journal.len() as u64;
             if !matches!(entry, Entry::Record(..)) {
-                self.no_record = self.highest;
+                self.last_metadata = self.last_entry;
             }
         }
         self.armed.extend(effects.timers.iter().map(|(alarm, _)| *alarm));
         let (mut messages, replies) =
             (std::mem::take(&mut effects.messages), std::mem::take(&mut effects.replies));
-        if self.highest > self.durable && self.no_record <= self.durable {
-            let may_go = |(_, message): &mut (NodeId, Message)| message.body.rests_on_no_record();
-            effects.messages.extend(messages.extract_if(.., may_go));
+        if self.last_entry > self.durable && self.last_metadata <= self.durable {
+            let may_leave_early =
+                |(_, message): &mut (NodeId, Message)| message.body.is_independent_of_records();
+            effects.messages.extend(messages.extract_if(.., may_leave_early));
         }
         if !messages.is_empty() || !replies.is_empty() {
-            self.gate.push_back(Gated { after: self.highest, messages, replies });
+            self.barrier.push_back(HeldOutputs { after: self.last_entry, messages, replies });
         }
-        while self.gate.front().is_some_and(|gated| gated.after <= self.durable) {
-            if let Some(Gated { messages, replies, .. }) = self.gate.pop_front() {
+        while self.barrier.front().is_some_and(|held| held.after <= self.durable) {
+            if let Some(HeldOutputs { messages, replies, .. }) = self.barrier.pop_front() {
                 effects.messages.extend(messages);
                 effects.replies.extend(replies);
             }
@@ -331,7 +337,7 @@ impl Node {
     }
 }
 
-fn compare(model: &Effects, recorded: &Effects) -> Result<(), Why> {
+fn compare(model: &Effects, recorded: &Effects) -> Result<(), MismatchReason> {
     macro_rules! same {
         ($($field:ident),*) => {
             $(if model.$field != recorded.$field {
@@ -346,8 +352,8 @@ fn compare(model: &Effects, recorded: &Effects) -> Result<(), Why> {
 }
 
 /// Alters the last write message in a trace, to test that the check rejects it. Returns whether there was one.
-pub fn tamper_with_message(trace: &mut [Moved]) -> bool {
-    trace.iter_mut().rev().any(|moved| match &mut moved.given {
+pub fn tamper_with_message(trace: &mut [TraceStep]) -> bool {
+    trace.iter_mut().rev().any(|recorded| match &mut recorded.given {
         Given::Message(
             _,
             Message { body: Body::KeyRequest(KeyRequest::Write { record, .. }), .. },
@@ -360,12 +366,14 @@ pub fn tamper_with_message(trace: &mut [Moved]) -> bool {
 }
 
 /// Like [`tamper_with_message`], but alters the clock reading of a put.
-pub fn tamper_with_clock(trace: &mut [Moved]) -> bool {
-    trace.iter_mut().rev().any(|moved| match &moved.given {
-        Given::Request(_, Request::Put { .. }) if !moved.effects.entries.is_empty() => {
-            moved.now = moved.now.plus(Micros(10_000_000));
+pub fn tamper_with_clock(trace: &mut [TraceStep]) -> bool {
+    trace.iter_mut().rev().any(|recorded| match &recorded.given {
+        Given::Request(_, Request::Put { .. }) if !recorded.effects.entries.is_empty() => {
+            recorded.now = recorded.now.plus(Micros(10_000_000));
             true
         }
         _ => false,
     })
 }
+
+released_names!(trace);

@@ -53,10 +53,11 @@ fn is_same(modelled: &Outcome, simulated: &Done) -> bool {
 fn is_replayed(setup: &Setup, path: &ModelPath) -> bool {
     let name = format!("{}: {}", setup.name, path.property);
     let Some(written) = replay::scenario(setup, &path.actions) else {
-        assert!(replay::why_not(setup, &path.actions).is_some(), "{name}");
+        assert!(replay::unsupported_reason(setup, &path.actions).is_some(), "{name}");
         return false;
     };
-    let scenario = Scenario::parse(&written.text()).unwrap_or_else(|why| panic!("{name}: {why}"));
+    let scenario =
+        Scenario::parse(&written.text()).unwrap_or_else(|error| panic!("{name}: {error}"));
     let verdict = nodes::run(&scenario, true);
     assert_eq!(verdict.violation, None, "{name}");
     for (client, modelled) in (0..).zip(path.last.clients.iter()) {
@@ -83,7 +84,7 @@ fn is_old_answer(body: &Body) -> bool {
 /// n1 responds twice to one read, with different values, and the second response arrives first. Both messages have the
 /// same name, so the script must specify which one to deliver.
 #[test]
-fn of_two_answers_with_one_name_the_simulation_takes_the_one_that_the_path_takes() {
+fn replay_distinguishes_messages_with_same_name() {
     const LATER_FIRST: &str = "the later answer is read, and the earlier one waits";
     let setup = Setup {
         name: "two answers",
@@ -97,7 +98,7 @@ fn of_two_answers_with_one_name_the_simulation_takes_the_one_that_the_path_takes
         dead: vec![NodeId(3)],
         ..Setup::default()
     };
-    let model = ClusterModel::new(setup).without_forgetting().sometimes(LATER_FIRST, |_, world| {
+    let model = ClusterModel::new(setup).without_pruning().sometimes(LATER_FIRST, |_, world| {
         let is_old = |envelope: &Hashed<Envelope>| is_old_answer(&envelope.message.body);
         world.replies(0).nth(1).is_some_and(|reply| holds(reply, "b"))
             && world.network.iter().any(is_old)
@@ -113,7 +114,7 @@ fn of_two_answers_with_one_name_the_simulation_takes_the_one_that_the_path_takes
 
 /// A single test, so that each model in turn has all cores.
 #[test]
-fn every_model_holds_to_its_end_and_its_paths_are_taken_by_the_simulation_too() {
+fn every_model_holds_and_its_paths_replay() {
     let mut paths = 0;
     for explored in all() {
         let name = explored.setup.name;
@@ -148,7 +149,7 @@ fn paths(
     [1, 2, 3].into_iter().map(explored).collect()
 }
 
-fn are_the_same(paths: &[Vec<(&'static str, Vec<Action>)>], lengths: &[(&str, usize)]) {
+fn assert_same_paths(paths: &[Vec<(&'static str, Vec<Action>)>], lengths: &[(&str, usize)]) {
     for violated in paths {
         let found: Vec<_> = violated.iter().map(|(name, path)| (*name, path.len())).collect();
         assert_eq!(found, lengths);
@@ -157,19 +158,19 @@ fn are_the_same(paths: &[Vec<(&'static str, Vec<Action>)>], lengths: &[(&str, us
 }
 
 #[test]
-fn the_path_to_a_violation_is_the_shortest_one_whatever_the_threads() {
+fn counterexample_is_shortest_for_any_thread_count() {
     // Three steps: the client's request, a replica's receipt of it, and the response that completes the majority.
     let explored_to_its_end = paths(|| planted(put_get::model(Level::Quorum)), false);
-    are_the_same(&explored_to_its_end, &[(PLANTED, 3)]);
+    assert_same_paths(&explored_to_its_end, &[(PLANTED, 3)]);
     let stopped = paths(|| planted(register::model()), true);
-    are_the_same(&stopped, &[(PLANTED, 3)]);
+    assert_same_paths(&stopped, &[(PLANTED, 3)]);
     let at_one = paths(|| put_get::model(Level::One), false);
     // Two steps: the put completes with the coordinator's own acknowledgement, and the get reads another node.
-    are_the_same(&at_one, &[("P3: a read after an ok write finds it", 2)]);
+    assert_same_paths(&at_one, &[("P3: a read after an ok write finds it", 2)]);
 }
 
 #[test]
-fn every_state_is_gone_through_where_nothing_shows_the_property() {
+fn search_without_discovery_visits_every_state() {
     let model = put_get::model(Level::Quorum);
     let last = std::cell::Cell::new(0);
     let names = ["P3: a read after an ok write finds it"];
@@ -179,7 +180,7 @@ fn every_state_is_gone_through_where_nothing_shows_the_property() {
 }
 
 #[test]
-fn at_one_a_read_may_miss_an_ok_write_and_the_model_finds_that() {
+fn model_finds_stale_read_at_level_one() {
     let options = Options { threads: 1, ..Options::default() };
     let explored = explore(put_get::model(Level::One), &options, &|_, _, _| {});
     let violated: Vec<&str> = explored.violated.iter().map(|path| path.property).collect();

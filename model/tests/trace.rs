@@ -10,7 +10,7 @@ use sim::{
     operator::StoreOperator,
     runner::nodes,
     scenario::Scenario,
-    system::trace::{Given, Moved},
+    system::trace::{Given, TraceStep},
 };
 
 const SEEDS: u64 = 200;
@@ -37,7 +37,7 @@ fn ring(scenario: &Scenario) -> Arc<Ring> {
 }
 
 /// Records the steps of a run. Property violations are left to the simulation's own tests.
-fn recorded(seed: u64) -> (Scenario, Vec<Moved>) {
+fn recorded(seed: u64) -> (Scenario, Vec<TraceStep>) {
     let scenario = scenario(seed);
     let trace = nodes::run_recorded(&scenario);
     (scenario, trace)
@@ -65,8 +65,8 @@ fn each_step_of_a_simulated_run_is_one_of_the_model() {
 }
 
 #[test]
-fn a_message_that_was_altered_and_a_clock_that_moved_are_found() {
-    let tampers: [fn(&mut [Moved]) -> bool; 2] = [tamper_with_message, tamper_with_clock];
+fn trace_check_detects_altered_message_and_clock() {
+    let tampers: [fn(&mut [TraceStep]) -> bool; 2] = [tamper_with_message, tamper_with_clock];
     for tamper in tampers {
         let mut found = 0;
         for seed in 0..20 {

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use harness::tally::{Gate, Topic};
-use kv::core::{env::Note, quorum::Level};
+use kv::core::{env::Counter, quorum::Level};
 use strum::{IntoStaticStr, VariantArray};
 
 /// Events that should occur in some runs of a sweep.
@@ -205,80 +205,80 @@ impl Sometimes {
 }
 
 /// The exemption for reads that are retried because a tombstone may have been purged.
-const OUTLASTS: When = Never(
+const READ_SPANS_PURGE: When = Never(
     "needs a read in flight during a tombstone purge, or a replica that lacks a value older than the purge",
 );
 
 /// The exemption for dropping the leftover records of a regained slot.
-const GOT_BACK: When = Never(
+const SLOT_REGAINED: When = Never(
     "needs a node that loses a slot and regains it after its replicas have purged a tombstone",
 );
 
 /// Returns the condition under which a sweep must reach a counted path.
-fn when_noted(note: Note) -> When {
+fn when_noted(note: Counter) -> When {
     match note {
-        Note::VersionsTimedOut | Note::VersionsHedged => LINEARIZABLE,
-        Note::ReadRepaired | Note::RepairHedged | Note::RepairTimedOut => MAJORITY,
-        Note::ReadDoubted => OUTLASTS,
-        Note::WriteReissued => REISSUED,
-        Note::SessionBehind => SESSION,
-        Note::NotOwner => Never(
+        Counter::VersionsTimedOut | Counter::VersionsHedged => LINEARIZABLE,
+        Counter::ReadRepaired | Counter::RepairHedged | Counter::RepairTimedOut => MAJORITY,
+        Counter::ReadDoubted => READ_SPANS_PURGE,
+        Counter::WriteReissued => REISSUED,
+        Counter::SessionBehind => SESSION,
+        Counter::NotOwner => Never(
             "only an anti-entropy record that is delayed past a ring change bypasses the fence",
         ),
-        Note::SessionStale => Never(
+        Counter::SessionStale => Never(
             "some replica has the session's version, and even a coordinator on an old ring rarely misses it",
         ),
-        Note::LeftoversForgotten => GOT_BACK,
-        Note::GossipRefused => {
+        Counter::LeftoversForgotten => SLOT_REGAINED,
+        Counter::GossipRefused => {
             Never("needs a message that SWIM does not expect; some sweeps of 400 seeds have none")
         }
-        Note::Busy
-        | Note::ClockRefused
-        | Note::ClockJumped
-        | Note::RefusedAfterPause
-        | Note::RingConfirmed
-        | Note::WriteTimedOut
-        | Note::ReadTimedOut
-        | Note::WriteHedged
-        | Note::ReadHedged
-        | Note::Fenced
-        | Note::Behind
-        | Note::Restarted
-        | Note::LateAnswer
-        | Note::SlotDiffered
-        | Note::RecordSynced
-        | Note::SyncPaged
-        | Note::RingLearned
-        | Note::Proposed
-        | Note::BallotRefused
-        | Note::ProposalTakenOver
-        | Note::RingDecided
-        | Note::SlotsPulled
-        | Note::PullHedged
-        | Note::PullPaged
-        | Note::RecordHandedOver
-        | Note::OfferPaged
-        | Note::SlotDropped
-        | Note::TombstonesCollected
-        | Note::TombstoneLacked
-        | Note::Expired
-        | Note::TooLate
-        | Note::SeemsUp
-        | Note::SeemsDown
-        | Note::TakenForDead
-        | Note::OwnPauseNoticed
-        | Note::EvictionDue
-        | Note::HintKept
-        | Note::HintTaken
-        | Note::HintRerouted
-        | Note::HintRefused
-        | Note::HintExpired => ALWAYS,
+        Counter::Busy
+        | Counter::ClockRefused
+        | Counter::ClockJumped
+        | Counter::RefusedAfterPause
+        | Counter::RingConfirmed
+        | Counter::WriteTimedOut
+        | Counter::ReadTimedOut
+        | Counter::WriteHedged
+        | Counter::ReadHedged
+        | Counter::Fenced
+        | Counter::Behind
+        | Counter::Restarted
+        | Counter::LateAnswer
+        | Counter::SlotDiffered
+        | Counter::RecordSynced
+        | Counter::SyncPaged
+        | Counter::RingLearned
+        | Counter::Proposed
+        | Counter::BallotRefused
+        | Counter::ProposalTakenOver
+        | Counter::RingDecided
+        | Counter::SlotsPulled
+        | Counter::PullHedged
+        | Counter::PullPaged
+        | Counter::RecordHandedOver
+        | Counter::OfferPaged
+        | Counter::SlotDropped
+        | Counter::TombstonesCollected
+        | Counter::TombstoneLacked
+        | Counter::Expired
+        | Counter::TooLate
+        | Counter::SeemsUp
+        | Counter::SeemsDown
+        | Counter::TakenForDead
+        | Counter::OwnPauseNoticed
+        | Counter::EvictionDue
+        | Counter::HintKept
+        | Counter::HintTaken
+        | Counter::HintRerouted
+        | Counter::HintRefused
+        | Counter::HintExpired => ALWAYS,
     }
 }
 
 /// Returns the paths and events that are exempt from coverage assertions, with the reasons.
 pub fn never() -> Vec<(&'static str, &'static str)> {
-    let notes = Note::VARIANTS.iter().map(|note| (note.name(), when_noted(*note)));
+    let notes = Counter::VARIANTS.iter().map(|note| (note.name(), when_noted(*note)));
     let events = Sometimes::VARIANTS.iter().map(|event| (event.into(), event.when()));
     let reason = |(name, when)| match when {
         At(_) => None,
@@ -290,14 +290,14 @@ pub fn never() -> Vec<(&'static str, &'static str)> {
 /// Returns the coverage assertions of a sweep. If clients use only one level, omits those that need another.
 pub fn gates(only: Option<Level>) -> Vec<Gate> {
     let is_used = |level: &Level| only.is_none_or(|only| only == *level);
-    let is_asked = |when: When| match when {
+    let is_required = |when: When| match when {
         At(levels) => levels.iter().any(is_used),
         Never(_) => false,
     };
     let mut gates = Gate::usual();
     gates.extend(harness::journal::gates());
     for level in Level::EVERY.iter().filter(|level| is_used(level)) {
-        let name = |kind: &str, how: &str| format!("{kind} {level} {how}");
+        let name = |kind: &str, outcome_name: &str| format!("{kind} {level} {outcome_name}");
         for kind in ["put", "delete", "get"] {
             gates.push(Gate::new(Topic::Operation, name(kind, "ok")));
         }
@@ -312,9 +312,9 @@ pub fn gates(only: Option<Level>) -> Vec<Gate> {
     for outcome in ["busy", "clock", "paused", "node down", "node crashed", "no answer"] {
         gates.push(Gate::new(Topic::Operation, outcome));
     }
-    let notes = Note::VARIANTS.iter().filter(|note| is_asked(when_noted(**note)));
+    let notes = Counter::VARIANTS.iter().filter(|note| is_required(when_noted(**note)));
     gates.extend(notes.map(|note| Gate::new(Topic::Note, note.name())));
-    let events = Sometimes::VARIANTS.iter().filter(|event| is_asked(event.when()));
+    let events = Sometimes::VARIANTS.iter().filter(|event| is_required(event.when()));
     gates.extend(events.map(|event| Gate::new(Topic::Event, <&str>::from(event))));
     gates
 }
@@ -326,10 +326,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_branch_and_each_event_has_a_gate_or_a_reason_and_not_both() {
+    fn every_event_is_either_asserted_or_exempt() {
         let gated: BTreeSet<String> = gates(None).iter().map(Gate::name).collect();
         let never: BTreeSet<&str> = never().into_iter().map(|(name, _)| name).collect();
-        let notes = Note::VARIANTS.iter().map(|note| note.name());
+        let notes = Counter::VARIANTS.iter().map(|note| note.name());
         let events = Sometimes::VARIANTS.iter().map(<&str>::from);
         for name in notes.chain(events) {
             assert!(gated.contains(name) != never.contains(name), "{name}");

@@ -12,22 +12,22 @@ use std::{
 use redis::Connection;
 use tempfile::TempDir;
 
-use crate::process::{PATIENCE, Process, binary, eventually};
+use crate::process::{Process, TEST_TIMEOUT, binary, eventually};
 
 /// Number of attempts to start a cluster. Another program may take a free port before a node binds it.
 const ATTEMPTS: usize = 5;
 
 /// Returns the first of `count` consecutive free ports. The ports 10,000 above them are free too. All are below the
 /// ephemeral range, so dialing a node that is not listening yet cannot cause a TCP self-connect.
-pub fn ports_in_a_row(count: u16) -> u16 {
+pub fn consecutive_ports(count: u16) -> u16 {
     const FIRST: u32 = 10_000;
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
     eventually("free ports", || {
         // Concurrent test binaries start at different offsets.
-        let place = NEXT.fetch_add(u32::from(count), Ordering::Relaxed)
+        let offset = NEXT.fetch_add(u32::from(count), Ordering::Relaxed)
             + std::process::id().wrapping_mul(131) % 10_000;
-        let first = u16::try_from(FIRST + place % (FIRST - u32::from(count))).expect("a port");
+        let first = u16::try_from(FIRST + offset % (FIRST - u32::from(count))).expect("a port");
         (first..first + count).all(|port| free(port) && free(port + 10_000)).then_some(first)
     })
 }
@@ -40,38 +40,45 @@ pub struct Cluster {
     first_port: u16,
     /// The build that new processes run.
     program: PathBuf,
-    more: Vec<String>,
+    extra_args: Vec<String>,
     /// The parent of the nodes' data directories, or `None` if the nodes run in memory.
     data: Option<TempDir>,
 }
 
 /// Number of ports reserved for joining nodes.
-const SPARE: u16 = 8;
+const SPARE_PORTS: u16 = 8;
 
 impl Cluster {
     /// Starts `size` in-memory nodes with extra arguments, and waits until all are ready.
-    pub fn start(size: u16, more: &[&str]) -> Self {
-        let started = (0..ATTEMPTS).find_map(|_| Self::try_start(binary(), size, more, None));
+    pub fn start(size: u16, extra_args: &[&str]) -> Self {
+        let started = (0..ATTEMPTS).find_map(|_| Self::try_start(binary(), size, extra_args, None));
         started.expect("every attempt lost a port to another program")
     }
 
     /// Like [`Cluster::start`], but gives each node its own data directory.
-    pub fn start_with_data(size: u16, more: &[&str]) -> Self {
-        Self::start_with_data_in(size, more, || tempfile::tempdir().expect("a temporary directory"))
+    pub fn start_with_data(size: u16, extra_args: &[&str]) -> Self {
+        Self::start_with_data_in(size, extra_args, || {
+            tempfile::tempdir().expect("a temporary directory")
+        })
     }
 
     /// Like [`Cluster::start_with_data`], under the directory that `data` returns. The nodes use its subdirectories
     /// `n1`, `n2`, …, which may already exist. Calls `data` once per attempt.
-    pub fn start_with_data_in(size: u16, more: &[&str], mut data: impl FnMut() -> TempDir) -> Self {
+    pub fn start_with_data_in(
+        size: u16,
+        extra_args: &[&str],
+        mut data: impl FnMut() -> TempDir,
+    ) -> Self {
         let started =
-            (0..ATTEMPTS).find_map(|_| Self::try_start(binary(), size, more, Some(data())));
+            (0..ATTEMPTS).find_map(|_| Self::try_start(binary(), size, extra_args, Some(data())));
         started.expect("every attempt lost a port to another program")
     }
 
     /// Like [`Cluster::start_with_data`], with another build of `orrery`.
-    pub fn start_program(program: &Path, size: u16, more: &[&str]) -> Self {
+    pub fn start_program(program: &Path, size: u16, extra_args: &[&str]) -> Self {
         let data = || Some(tempfile::tempdir().expect("a temporary directory"));
-        let started = (0..ATTEMPTS).find_map(|_| Self::try_start(program, size, more, data()));
+        let started =
+            (0..ATTEMPTS).find_map(|_| Self::try_start(program, size, extra_args, data()));
         started.expect("every attempt lost a port to another program")
     }
 
@@ -87,27 +94,32 @@ impl Cluster {
     }
 
     /// Returns `None` if another program took one of the ports.
-    fn try_start(program: &Path, size: u16, more: &[&str], data: Option<TempDir>) -> Option<Self> {
-        let more = more.iter().map(ToString::to_string).collect();
-        let first_port = ports_in_a_row(size + SPARE);
+    fn try_start(
+        program: &Path,
+        size: u16,
+        extra_args: &[&str],
+        data: Option<TempDir>,
+    ) -> Option<Self> {
+        let extra_args = extra_args.iter().map(ToString::to_string).collect();
+        let first_port = consecutive_ports(size + SPARE_PORTS);
         let program = program.to_path_buf();
-        let mut cluster = Self { nodes: Vec::new(), size, first_port, program, more, data };
+        let mut cluster = Self { nodes: Vec::new(), size, first_port, program, extra_args, data };
         cluster.nodes = (0..cluster.size).map(|node| cluster.process(node)).collect();
-        let all_serve = eventually("all nodes are ready", || {
-            let ended = cluster.nodes.iter_mut().any(Process::has_ended);
+        let all_ready = eventually("all nodes are ready", || {
+            let exited = cluster.nodes.iter_mut().any(Process::has_ended);
             let all = cluster.nodes.iter_mut().all(|node| node.printed("ready ").is_some());
-            (ended || all).then_some(all && !ended)
+            (exited || all).then_some(all && !exited)
         });
-        if !all_serve {
+        if !all_ready {
             let lost_port = cluster.nodes.iter().any(|node| node.log().contains("cannot listen"));
             assert!(lost_port, "a node exited during startup");
         }
-        all_serve.then_some(cluster)
+        all_ready.then_some(cluster)
     }
 
     /// Replaces the extra arguments of processes that start from now on.
-    pub fn start_with(&mut self, more: &[&str]) {
-        self.more = more.iter().map(ToString::to_string).collect();
+    pub fn start_with(&mut self, extra_args: &[&str]) {
+        self.extra_args = extra_args.iter().map(ToString::to_string).collect();
     }
 
     /// Starts a new process with the addresses and data directory of `node`.
@@ -121,7 +133,7 @@ impl Cluster {
         let mut args = vec!["serve".into(), "--client".into(), self.address(node).to_string()];
         args.extend(["--peer".into(), self.peer_address(node).to_string()]);
         args.extend(["--initial-cluster".into(), peers.join(",")]);
-        args.extend(self.more.iter().cloned());
+        args.extend(self.extra_args.iter().cloned());
         if self.data.is_some() {
             args.extend(["--data".into(), self.data(node).display().to_string()]);
         }
@@ -182,21 +194,21 @@ pub fn connect(address: SocketAddr) -> Connection {
     let client = redis::Client::open(format!("redis://{address}")).expect("an address");
     // A node closes its connections after a pause, which can happen on a busy machine.
     let connection =
-        eventually("a connection", || match client.get_connection_with_timeout(PATIENCE) {
+        eventually("a connection", || match client.get_connection_with_timeout(TEST_TIMEOUT) {
             Ok(connection) => Some(connection),
-            Err(why) if why.is_connection_dropped() => None,
-            Err(why) => panic!("failed to connect: {why}"),
+            Err(error) if error.is_connection_dropped() => None,
+            Err(error) => panic!("failed to connect: {error}"),
         });
-    connection.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    connection.set_write_timeout(Some(PATIENCE)).expect("a timeout");
+    connection.set_read_timeout(Some(TEST_TIMEOUT)).expect("a timeout");
+    connection.set_write_timeout(Some(TEST_TIMEOUT)).expect("a timeout");
     connection
 }
 
 /// Opens a raw TCP connection.
 pub fn stream(address: SocketAddr) -> TcpStream {
-    let stream = TcpStream::connect_timeout(&address, PATIENCE).expect("the node is listening");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    stream.set_write_timeout(Some(PATIENCE)).expect("a timeout");
+    let stream = TcpStream::connect_timeout(&address, TEST_TIMEOUT).expect("the node is listening");
+    stream.set_read_timeout(Some(TEST_TIMEOUT)).expect("a timeout");
+    stream.set_write_timeout(Some(TEST_TIMEOUT)).expect("a timeout");
     stream
 }
 
@@ -204,7 +216,7 @@ pub fn stream(address: SocketAddr) -> TcpStream {
 pub fn ask(mut stream: &TcpStream, commands: &str) -> Vec<String> {
     stream.write_all(commands.as_bytes()).expect("the node accepts commands");
     let mut reader = BufReader::new(stream);
-    let answer = || {
+    let read_reply = || {
         let mut line = String::new();
         reader.read_line(&mut line).expect("the node replies");
         assert!(!line.is_empty(), "the node closed the connection");
@@ -215,7 +227,7 @@ pub fn ask(mut stream: &TcpStream, commands: &str) -> Vec<String> {
         }
         line.trim_end().to_string()
     };
-    std::iter::repeat_with(answer).take(commands.lines().count()).collect()
+    std::iter::repeat_with(read_reply).take(commands.lines().count()).collect()
 }
 
 /// Reads until the node closes the connection. Panics if the connection stays open.
@@ -226,23 +238,27 @@ pub fn read_all(mut stream: &TcpStream) -> Vec<u8> {
             Ok(0) => return bytes,
             Ok(size) => bytes.extend_from_slice(&chunk[..size]),
             // Closing a socket with unread input resets the connection.
-            Err(why) if why.kind() == ErrorKind::ConnectionReset => return bytes,
-            Err(why) => panic!("the node did not close the connection: {why}"),
+            Err(error) if error.kind() == ErrorKind::ConnectionReset => return bytes,
+            Err(error) => panic!("the node did not close the connection: {error}"),
         }
     }
 }
 
 /// Writes without reading replies until the node stops accepting input. Returns the number of bytes written.
 pub fn write_until_stuck(mut stream: &TcpStream, bytes: &[u8]) -> usize {
-    const STUCK: Duration = Duration::from_millis(500);
-    stream.set_write_timeout(Some(STUCK)).expect("a timeout");
+    const STALL_TIMEOUT: Duration = Duration::from_millis(500);
+    stream.set_write_timeout(Some(STALL_TIMEOUT)).expect("a timeout");
     let mut written = 0;
     while written < bytes.len() {
         match stream.write(&bytes[written..]) {
             Ok(size) => written += size,
-            Err(why) if matches!(why.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => break,
-            Err(why) => panic!("the node closed the connection: {why}"),
+            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
+                break;
+            }
+            Err(error) => panic!("the node closed the connection: {error}"),
         }
     }
     written
 }
+
+released_names!(cluster);

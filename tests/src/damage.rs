@@ -30,8 +30,8 @@ pub fn middle(data: &Path) -> (PathBuf, usize) {
     }
     let synced = found.iter().map(|(head, _)| head.synced).max().expect("a batch");
     // Skip the first batch: it identifies the member, and nothing can be salvaged without it.
-    let safe = found.into_iter().filter(|(head, _)| (2..=synced).contains(&head.number));
-    let (longest, segment) = safe.max_by_key(|(head, _)| head.length).expect("a durable batch");
+    let durable = found.into_iter().filter(|(head, _)| (2..=synced).contains(&head.number));
+    let (longest, segment) = durable.max_by_key(|(head, _)| head.length).expect("a durable batch");
     let entries = longest.page as usize * PAGE + BATCH_HEAD;
     (segment, entries + usize::try_from(longest.length).unwrap() / 2)
 }

@@ -53,12 +53,12 @@ pub fn prose(text: &str) -> String {
 /// Returns the commands in a page's indented blocks, fenced blocks and inline code spans.
 pub fn commands_of(text: &str) -> Vec<String> {
     let (blocks, _) = split(text);
-    let spans = code_spans(text).into_iter().map(|span| tidy(&span));
+    let spans = code_spans(text).into_iter().map(|span| normalize(&span));
     let spans = spans.map(|span| match span.starts_with(EXAMPLE) {
         true => format!("cargo run --release -p kv {span}"),
         false => span,
     });
-    blocks.iter().map(|line| tidy(line)).chain(spans).filter(|text| is_command(text)).collect()
+    blocks.iter().map(|line| normalize(line)).chain(spans).filter(|text| is_command(text)).collect()
 }
 
 fn is_command(text: &str) -> bool {
@@ -68,7 +68,7 @@ fn is_command(text: &str) -> bool {
 }
 
 /// Collapses white space, and strips the shell prompt and any comment.
-fn tidy(text: &str) -> String {
+fn normalize(text: &str) -> String {
     let text = text.strip_prefix("$ ").unwrap_or(text);
     let words = text.split_whitespace().take_while(|word| *word != "#");
     words.collect::<Vec<_>>().join(" ")
@@ -77,7 +77,7 @@ fn tidy(text: &str) -> String {
 /// Splits a page into code lines, with backslash continuations joined, and prose.
 fn split(text: &str) -> (Vec<String>, String) {
     let (mut blocks, mut prose, mut is_fenced) = (Vec::new(), String::new(), false);
-    let mut goes_on = false;
+    let mut is_continuation = false;
     for line in text.lines() {
         if line.trim_start().starts_with("```") {
             is_fenced = !is_fenced;
@@ -87,15 +87,15 @@ fn split(text: &str) -> (Vec<String>, String) {
         if !is_code {
             prose.push_str(line);
             prose.push('\n');
-            goes_on = false;
+            is_continuation = false;
             continue;
         }
         let code = line.strip_suffix('\\').unwrap_or(line);
-        match blocks.last_mut().filter(|_| goes_on) {
+        match blocks.last_mut().filter(|_| is_continuation) {
             Some(last) => *last = format!("{last} {code}"),
             None => blocks.push(code.to_string()),
         }
-        goes_on = line.ends_with('\\');
+        is_continuation = line.ends_with('\\');
     }
     (blocks, prose)
 }
@@ -109,12 +109,12 @@ mod tests {
         let text = "Run `cargo\nsim` or `--example x`, not `orrery` or `GET a`.\n\n    orrery serve \\\n        --peer a   # b\n\
                     \n    no command\n```sh\n$ cargo loom\n```\n";
         let found = commands_of(text);
-        let wanted = [
+        let expected = [
             "orrery serve --peer a",
             "cargo loom",
             "cargo sim",
             "cargo run --release -p kv --example x",
         ];
-        assert_eq!(found, wanted);
+        assert_eq!(found, expected);
     }
 }

@@ -6,7 +6,7 @@
 
 /// A read that violates a consistency guarantee.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Broken {
+pub enum Violation {
     /// The value is stale or was never written.
     #[error("read returned {found:?}, which contradicts {history:?}")]
     Read {
@@ -46,18 +46,20 @@ impl History {
     /// # Errors
     ///
     /// The value is stale or was never written.
-    pub fn read(&mut self, found: Option<u64>) -> Result<(), Broken> {
+    pub fn read(&mut self, found: Option<u64>) -> Result<(), Violation> {
         if found == self.known {
             return Ok(());
         }
-        let Some(place) = found.and_then(|v| self.unknown.iter().position(|u| *u == v)) else {
-            return Err(Broken::Read { found, history: self.clone() });
+        let Some(index) = found.and_then(|v| self.unknown.iter().position(|u| *u == v)) else {
+            return Err(Violation::Read { found, history: self.clone() });
         };
         self.known = found;
-        self.unknown.drain(..=place);
+        self.unknown.drain(..=index);
         Ok(())
     }
 }
+
+released_names!(history);
 
 #[cfg(test)]
 mod tests {
@@ -71,19 +73,19 @@ mod tests {
     }
 
     #[test]
-    fn a_read_finds_the_last_ok_write_or_an_unknown_one_after_it() {
-        for (found, is_good) in
+    fn read_returns_last_acknowledged_or_later_indeterminate_write() {
+        for (found, is_valid) in
             [(None, false), (Some(1), false), (Some(2), true), (Some(3), true), (Some(4), true)]
         {
             let mut history = history(Some(2), &[3, 4]);
-            assert_eq!(history.read(found).is_ok(), is_good, "{found:?}");
+            assert_eq!(history.read(found).is_ok(), is_valid, "{found:?}");
         }
         assert!(history(None, &[1]).read(None).is_ok());
         assert!(history(None, &[]).read(Some(1)).is_err(), "never written");
     }
 
     #[test]
-    fn what_a_read_found_stays() {
+    fn reads_are_monotonic() {
         let mut history = history(Some(1), &[2, 3, 4]);
         history.read(Some(3)).unwrap();
         assert!(history.clone().read(Some(1)).is_err());
@@ -93,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ok_write_settles_the_unknown_ones_before_it() {
+    fn acknowledged_write_supersedes_earlier_indeterminate_writes() {
         let mut history = history(Some(1), &[2]);
         history.written(3);
         assert!(history.clone().read(Some(2)).is_err());

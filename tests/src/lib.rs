@@ -7,6 +7,9 @@
     reason = "the test runner captures the output"
 )]
 
+#[macro_use]
+mod aliases;
+
 pub mod cluster;
 pub mod damage;
 pub mod documents;

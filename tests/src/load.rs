@@ -19,8 +19,8 @@ use redis::{Commands as _, Connection, RedisError, RedisResult};
 
 use crate::{
     cluster::Cluster,
-    history::{Broken, History},
-    process::{PATIENCE, eventually},
+    history::{History, Violation},
+    process::{TEST_TIMEOUT, eventually},
 };
 
 /// The consistency level of each client.
@@ -39,7 +39,7 @@ enum Level {
 }
 
 impl Level {
-    fn word(self) -> &'static str {
+    fn name(self) -> &'static str {
         match self {
             Level::One => "one",
             Level::Quorum => "quorum",
@@ -62,8 +62,8 @@ pub struct Load {
 
 /// The outcome of a failed request.
 enum Failure {
-    Nothing,
-    Perhaps,
+    NotApplied,
+    Indeterminate,
     /// Indeterminate, and the connection is closed.
     Closed,
 }
@@ -92,8 +92,8 @@ impl Load {
     }
 
     /// Waits until the clients have completed `count` more operations.
-    pub fn goes_on(&self, by: u64) {
-        let goal = self.done.load(Ordering::Relaxed) + by;
+    pub fn wait_for_operations(&self, count: u64) {
+        let goal = self.done.load(Ordering::Relaxed) + count;
         eventually("client operations complete", || {
             (self.done.load(Ordering::Relaxed) >= goal).then_some(())
         });
@@ -104,31 +104,31 @@ impl Load {
         nodes[number % nodes.len()]
     }
 
-    fn failed(&self, word: &str) {
-        *self.failed.lock().unwrap().entry(word.to_string()).or_default() += 1;
+    fn failed(&self, code: &str) {
+        *self.failed.lock().unwrap().entry(code.to_string()).or_default() += 1;
     }
 
     /// Handles a node refusing or closing a connection. Panics unless the node is leaving.
-    fn gone(&self, node: u16, why: &RedisError) {
-        let was_told = self.leaving.lock().unwrap().contains(&node);
-        assert!(was_told, "node index {node} disconnected but is not leaving: {why}");
+    fn on_disconnect(&self, node: u16, error: &RedisError) {
+        let is_leaving = self.leaving.lock().unwrap().contains(&node);
+        assert!(is_leaving, "node index {node} disconnected but is not leaving: {error}");
         self.failed("gone");
         self.nodes.lock().unwrap().retain(|other| *other != node);
     }
 
     /// Classifies a failed request. Panics if the error is not allowed at this level.
-    fn failure(&self, node: u16, level: Level, why: &RedisError) -> Failure {
-        let Some(word) = why.code() else {
-            assert!(why.is_io_error() || why.is_connection_dropped(), "{why}");
-            self.gone(node, why);
+    fn failure(&self, node: u16, level: Level, error: &RedisError) -> Failure {
+        let Some(code) = error.code() else {
+            assert!(error.is_io_error() || error.is_connection_dropped(), "{error}");
+            self.on_disconnect(node, error);
             return Failure::Closed;
         };
-        self.failed(word);
-        match word {
-            "BUSY" => Failure::Nothing,
-            "TIMEOUT" => Failure::Perhaps,
-            "UNAVAILABLE" if level == Level::Linearizable => Failure::Nothing,
-            _ => panic!("at {} via node index {node}: {why}", level.word()),
+        self.failed(code);
+        match code {
+            "BUSY" => Failure::NotApplied,
+            "TIMEOUT" => Failure::Indeterminate,
+            "UNAVAILABLE" if level == Level::Linearizable => Failure::NotApplied,
+            _ => panic!("at {} via node index {node}: {error}", level.name()),
         }
     }
 }
@@ -160,25 +160,29 @@ impl<'a> Client<'a> {
         self.histories
     }
 
-    fn connection(&self, at: usize, held: Option<(u16, Connection)>) -> Option<(u16, Connection)> {
+    fn connection(
+        &self,
+        at: usize,
+        current: Option<(u16, Connection)>,
+    ) -> Option<(u16, Connection)> {
         let wanted = self.load.node(self.number + at);
-        if let Some((node, connection)) = held
+        if let Some((node, connection)) = current
             && node == wanted
         {
             return Some((node, connection));
         }
         match open(self.load.addresses[usize::from(wanted)], self.level) {
             Ok(connection) => Some((wanted, connection)),
-            Err(why) => {
-                self.load.gone(wanted, &why);
+            Err(error) => {
+                self.load.on_disconnect(wanted, &error);
                 None
             }
         }
     }
 
     fn write(&mut self, value: u64) {
-        let held = self.writer.take();
-        self.writer = self.connection(0, held);
+        let current = self.writer.take();
+        self.writer = self.connection(0, current);
         let Some((node, connection)) = &mut self.writer else { return };
         let at = value as usize % KEYS;
         let (key, history) = (key(self.number, at), &mut self.histories[at]);
@@ -187,9 +191,9 @@ impl<'a> Client<'a> {
                 history.written(value);
                 self.load.done.fetch_add(1, Ordering::Relaxed);
             }
-            Err(why) => match self.load.failure(*node, self.level, &why) {
-                Failure::Nothing => {}
-                Failure::Perhaps => history.perhaps_written(value),
+            Err(error) => match self.load.failure(*node, self.level, &error) {
+                Failure::NotApplied => {}
+                Failure::Indeterminate => history.perhaps_written(value),
                 Failure::Closed => {
                     history.perhaps_written(value);
                     self.writer = None;
@@ -200,29 +204,29 @@ impl<'a> Client<'a> {
 
     /// Reads and checks the key to which `value` was just sent, whether or not that write succeeded.
     fn read(&mut self, value: u64) {
-        let held = self.reader.take();
-        self.reader = self.connection(1, held);
+        let current = self.reader.take();
+        self.reader = self.connection(1, current);
         let Some((node, connection)) = &mut self.reader else { return };
         let at = value as usize % KEYS;
         match connection.get::<_, Option<u64>>(key(self.number, at)) {
             Ok(found) => {
-                let judged = match self.level {
+                let verdict = match self.level {
                     // The value may be stale, but must have been written to this key.
                     Level::One => {
                         match found.is_none_or(|f| f <= value && f % KEYS as u64 == at as u64) {
                             true => Ok(()),
-                            false => Err(Broken::Early(found)),
+                            false => Err(Violation::Early(found)),
                         }
                     }
                     Level::Quorum | Level::Linearizable => self.histories[at].read(found),
                 };
-                judged.unwrap_or_else(|why| {
-                    panic!("{} via node index {node}: {why}", key(self.number, at));
+                verdict.unwrap_or_else(|error| {
+                    panic!("{} via node index {node}: {error}", key(self.number, at));
                 });
                 self.load.done.fetch_add(1, Ordering::Relaxed);
             }
-            Err(why) => {
-                if let Failure::Closed = self.load.failure(*node, self.level, &why) {
+            Err(error) => {
+                if let Failure::Closed = self.load.failure(*node, self.level, &error) {
                     self.reader = None;
                 }
             }
@@ -233,11 +237,11 @@ impl<'a> Client<'a> {
 /// Opens a connection at a consistency level. Returns errors, because the node may be leaving.
 fn open(address: SocketAddr, level: Level) -> RedisResult<Connection> {
     let client = redis::Client::open(format!("redis://{address}"))?;
-    let mut connection = client.get_connection_with_timeout(PATIENCE)?;
-    connection.set_read_timeout(Some(PATIENCE))?;
-    connection.set_write_timeout(Some(PATIENCE))?;
-    let words = ["READ", level.word(), "WRITE", level.word()];
-    let () = redis::cmd("CONSISTENCY").arg(&words).query(&mut connection)?;
+    let mut connection = client.get_connection_with_timeout(TEST_TIMEOUT)?;
+    connection.set_read_timeout(Some(TEST_TIMEOUT))?;
+    connection.set_write_timeout(Some(TEST_TIMEOUT))?;
+    let args = ["READ", level.name(), "WRITE", level.name()];
+    let () = redis::cmd("CONSISTENCY").arg(&args).query(&mut connection)?;
     Ok(connection)
 }
 
@@ -252,15 +256,15 @@ pub fn under_load(cluster: &Cluster, load: &Load, last: &[u16], act: impl FnOnce
             .map(|number| scope.spawn(move || Client::new(number, load).run()))
             .collect();
         // The scope waits for the clients, so they must stop after a panic too.
-        let acted = catch_unwind(AssertUnwindSafe(|| {
-            load.goes_on(200);
+        let outcome = catch_unwind(AssertUnwindSafe(|| {
+            load.wait_for_operations(200);
             act();
-            load.goes_on(200);
+            load.wait_for_operations(200);
         }));
         load.stop.store(true, Ordering::Relaxed);
         let histories: Vec<_> =
             clients.into_iter().map(|client| client.join().expect("no client panics")).collect();
-        acted.expect("the ring changed");
+        outcome.expect("the ring changed");
         histories
     });
     let (done, failed) = (load.done.load(Ordering::Relaxed), load.failed.lock().unwrap());
@@ -271,7 +275,7 @@ pub fn under_load(cluster: &Cluster, load: &Load, last: &[u16], act: impl FnOnce
         let mut connection = cluster.connect(*node);
         for (number, histories) in histories.iter_mut().enumerate() {
             for (at, history) in histories.iter_mut().enumerate() {
-                settles(&mut connection, number, at, history);
+                check_final_value(&mut connection, number, at, history);
             }
         }
     }
@@ -279,16 +283,16 @@ pub fn under_load(cluster: &Cluster, load: &Load, last: &[u16], act: impl FnOnce
 
 /// Checks that a key's final value agrees with its history. It must agree at once, except for writes at ONE, which may
 /// reach a majority only after anti-entropy.
-fn settles(connection: &mut Connection, number: usize, at: usize, history: &mut History) {
+fn check_final_value(connection: &mut Connection, number: usize, at: usize, history: &mut History) {
     let key = key(number, at);
-    let is_at_once = CLIENTS[number] != Level::One;
+    let is_immediate = CLIENTS[number] != Level::One;
     eventually(&format!("the last write of {key}"), || match connection.get(&key) {
         Ok(found) => match history.read(found) {
-            Err(why) if is_at_once => panic!("{key}: {why}"),
+            Err(error) if is_immediate => panic!("{key}: {error}"),
             read => read.ok(),
         },
-        Err(why) => {
-            assert_eq!(why.code(), Some("TIMEOUT"), "{key}: {why}");
+        Err(error) => {
+            assert_eq!(error.code(), Some("TIMEOUT"), "{key}: {error}");
             None
         }
     });

@@ -13,19 +13,19 @@ use std::{
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Timeout of every wait in a test. Generous, because test machines are shared.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-const PAUSE: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Polls until `poll` returns a value. Panics with `what` after [`TEST_TIMEOUT`].
-pub fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let until = Instant::now() + PATIENCE;
+pub fn eventually<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = poll() {
             return found;
         }
-        assert!(Instant::now() < until, "timed out after {PATIENCE:?} waiting for: {what}");
-        std::thread::sleep(PAUSE);
+        assert!(Instant::now() < deadline, "timed out after {TEST_TIMEOUT:?} waiting for: {what}");
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -70,28 +70,29 @@ fn build() -> PathBuf {
 
 /// Adds `--in-memory` to a `serve` command that has neither it nor `--data`. Tests of the default data directory use
 /// [`Process::run`].
-fn in_memory_unless_said(args: &[String]) -> Vec<String> {
-    let says = |arg: &String| ["--data", "--in-memory"].contains(&arg.as_str());
-    let is_said = args.first().is_none_or(|first| first != "serve") || args.iter().any(says);
-    let more = (!is_said).then(|| "--in-memory".to_string());
-    args.iter().cloned().chain(more).collect()
+fn default_to_in_memory(args: &[String]) -> Vec<String> {
+    let is_storage_flag = |arg: &String| ["--data", "--in-memory"].contains(&arg.as_str());
+    let needs_no_flag =
+        args.first().is_none_or(|first| first != "serve") || args.iter().any(is_storage_flag);
+    let extra_arg = (!needs_no_flag).then(|| "--in-memory".to_string());
+    args.iter().cloned().chain(extra_arg).collect()
 }
 
 /// Runs `orrery` to completion. Returns its exit code, standard output and standard error.
 pub fn orrery(args: &[&str]) -> (Option<i32>, String, String) {
     let args: Vec<String> = args.iter().map(ToString::to_string).collect();
-    let args = in_memory_unless_said(&args);
-    let done = Command::new(binary()).args(args).stdin(Stdio::null()).output();
-    let done = done.expect("orrery starts");
+    let args = default_to_in_memory(&args);
+    let output = Command::new(binary()).args(args).stdin(Stdio::null()).output();
+    let output = output.expect("orrery starts");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("the output is UTF-8");
-    (done.status.code(), text(done.stdout), text(done.stderr))
+    (output.status.code(), text(output.stdout), text(output.stderr))
 }
 
 /// Runs `orrery`, asserts that it exits with 1, and returns its standard error.
 pub fn refused(args: &[&str]) -> String {
-    let (code, _, why) = orrery(args);
-    assert_eq!(code, Some(1), "{why}");
-    why
+    let (code, _, stderr) = orrery(args);
+    assert_eq!(code, Some(1), "{stderr}");
+    stderr
 }
 
 /// A running `orrery` process. Dropping it kills the process, and prints its log if the test is failing.
@@ -112,7 +113,7 @@ impl Process {
     /// Starts another build of `orrery`, such as the previous release.
     pub fn start_program(name: &str, program: &Path, args: &[String]) -> Self {
         let mut command = Command::new(program);
-        command.args(in_memory_unless_said(args));
+        command.args(default_to_in_memory(args));
         Self::run(name, command)
     }
 
@@ -120,14 +121,14 @@ impl Process {
     pub fn start_with_files(name: &str, files: u32, args: &[String]) -> Self {
         let mut command = Command::new("sh");
         command.args(["-c", "ulimit -n \"$0\" && exec \"$@\"", &files.to_string()]);
-        command.arg(binary()).args(in_memory_unless_said(args));
+        command.arg(binary()).args(default_to_in_memory(args));
         Self::run(name, command)
     }
 
     /// Starts `orrery` with its standard error redirected to `errors`. [`Process::log`] stays empty.
     pub fn start_with_errors_to(name: &str, args: &[String], errors: Stdio) -> Self {
         let mut command = Command::new(binary());
-        command.args(in_memory_unless_said(args));
+        command.args(default_to_in_memory(args));
         Self::run_to(name, command, tempfile::tempfile().expect("a temporary file"), errors)
     }
 
@@ -173,18 +174,18 @@ impl Process {
     }
 
     /// Returns the first line of standard output so far that starts with `prefix`.
-    pub fn printed(&mut self, beginning: &str) -> Option<String> {
+    pub fn printed(&mut self, prefix: &str) -> Option<String> {
         self.printed.extend(self.lines.try_iter());
-        self.printed.iter().find(|line| line.starts_with(beginning)).cloned()
+        self.printed.iter().find(|line| line.starts_with(prefix)).cloned()
     }
 
     /// Waits for a line of standard output that starts with `prefix`. Returns `None` if the process exits without one.
-    pub fn line(&mut self, beginning: &str) -> Option<String> {
-        let what = format!("{} prints {beginning:?}", self.name);
+    pub fn line(&mut self, prefix: &str) -> Option<String> {
+        let what = format!("{} prints {prefix:?}", self.name);
         eventually(&what, || {
             // Check for exit first: a process that has exited prints nothing more.
             let has_ended = self.has_ended();
-            match self.printed(beginning) {
+            match self.printed(prefix) {
                 Some(line) => Some(Some(line)),
                 None => has_ended.then_some(None),
             }
@@ -275,3 +276,5 @@ impl Drop for Process {
         }
     }
 }
+
+released_names!(process);

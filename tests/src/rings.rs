@@ -25,7 +25,7 @@ pub fn members(ring: &Value) -> Vec<(String, String)> {
 }
 
 /// Waits until a node's ring is final and has these members.
-pub fn has_members(cluster: &Cluster, node: u16, ids: &[&str]) {
+pub fn wait_for_members(cluster: &Cluster, node: u16, ids: &[&str]) {
     eventually(&format!("a final ring of {ids:?}"), || {
         let ring = ring(node, cluster)?;
         let members = members(&ring);
@@ -35,15 +35,15 @@ pub fn has_members(cluster: &Cluster, node: u16, ids: &[&str]) {
 }
 
 /// Runs `orrery` against a node, asserts success, and returns its standard output.
-pub fn ask(cluster: &Cluster, node: u16, words: &[&str]) -> String {
-    let at = cluster.address(node).to_string();
-    let (code, out, why) = orrery(&[words, &["--connect", &at]].concat());
-    assert_eq!(code, Some(0), "{words:?}: {out}{why}");
+pub fn ask(cluster: &Cluster, node: u16, args: &[&str]) -> String {
+    let address = cluster.address(node).to_string();
+    let (code, out, stderr) = orrery(&[args, &["--connect", &address]].concat());
+    assert_eq!(code, Some(0), "{args:?}: {out}{stderr}");
     out
 }
 
 /// Waits for a process's `ready` line, and returns its node id.
-pub fn serves(process: &mut Process) -> String {
+pub fn wait_until_ready(process: &mut Process) -> String {
     let line = process.line("ready ").expect("the node becomes ready");
     line.rsplit_once("node=").expect("the ready line has a node id").1.to_string()
 }
@@ -57,12 +57,12 @@ pub fn fill(cluster: &Cluster, node: u16, count: usize) {
         // A busy machine may need retries, which are safe because the writes are idempotent.
         eventually("a write", || match connection.mset::<_, _, ()>(&pairs) {
             Ok(()) => Some(()),
-            Err(why) if why.is_io_error() => {
+            Err(error) if error.is_io_error() => {
                 connection = cluster.connect(node);
                 None
             }
-            Err(why) => {
-                assert_eq!(why.code(), Some("TIMEOUT"), "{why}");
+            Err(error) => {
+                assert_eq!(error.code(), Some("TIMEOUT"), "{error}");
                 None
             }
         });
@@ -70,7 +70,7 @@ pub fn fill(cluster: &Cluster, node: u16, count: usize) {
 }
 
 /// Asserts that the `count` keys written by [`fill`] are readable through this connection.
-pub fn has_all(connection: &mut Connection, count: usize) {
+pub fn assert_filled(connection: &mut Connection, count: usize) {
     for first in (0..count).step_by(500) {
         let numbers = first..count.min(first + 500);
         let keys: Vec<String> = numbers.clone().map(|n| format!("k{n}")).collect();
@@ -78,3 +78,5 @@ pub fn has_all(connection: &mut Connection, count: usize) {
         assert_eq!(found, numbers.map(Some).collect::<Vec<_>>());
     }
 }
+
+released_names!(rings);

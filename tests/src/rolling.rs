@@ -25,7 +25,7 @@ use crate::{
 /// Number of keys per writer. It overwrites them in turn with increasing numbers.
 const KEYS: u64 = 500;
 /// How long a writer waits for a node before it fails over to the next.
-const PATIENCE: Duration = Duration::from_secs(5);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The parameters of a rolling restart.
 #[derive(Clone, Copy, Debug)]
@@ -98,9 +98,9 @@ pub fn with_writers(
             .map(|writer| scope.spawn(move || writer.run()))
             .collect();
         // The scope waits for the writers, so they must stop after a panic too.
-        let acted = catch_unwind(AssertUnwindSafe(|| act(&progress)));
+        let outcome = catch_unwind(AssertUnwindSafe(|| act(&progress)));
         progress.stop.store(true, Ordering::Relaxed);
-        acted.unwrap_or_else(|panic| resume_unwind(panic));
+        outcome.unwrap_or_else(|panic| resume_unwind(panic));
         writers.into_iter().flat_map(|writer| writer.join().expect("no writer panics")).collect()
     });
     let refused = progress.refused.into_inner().expect("no writer panicked");
@@ -117,13 +117,13 @@ struct Writer<'a> {
 impl Writer<'_> {
     /// Writes until stopped. Returns the last acknowledged value of each key.
     fn run(&self) -> BTreeMap<String, u64> {
-        let (mut held, mut next) = (None, self.number);
+        let (mut current, mut next) = (None, self.number);
         let mut last = BTreeMap::new();
         for number in 0.. {
             if self.progress.stop.load(Ordering::Relaxed) {
                 break;
             }
-            let Some(mut connection) = held.take().or_else(|| self.open(&mut next)) else {
+            let Some(mut connection) = current.take().or_else(|| self.open(&mut next)) else {
                 // Leave the CPU to the nodes before retrying.
                 thread::yield_now();
                 continue;
@@ -133,12 +133,12 @@ impl Writer<'_> {
                 Ok(()) => {
                     last.insert(key, number);
                     self.progress.acknowledged.fetch_add(1, Ordering::Relaxed);
-                    held = Some(connection);
+                    current = Some(connection);
                 }
                 // The write is indeterminate. If it was applied, it only raised the key's value.
-                Err(why) if why.is_io_error() || why.is_connection_dropped() => {}
-                Err(why) => {
-                    let code = why.code().unwrap_or("other").to_string();
+                Err(error) if error.is_io_error() || error.is_connection_dropped() => {}
+                Err(error) => {
+                    let code = error.code().unwrap_or("other").to_string();
                     *self
                         .progress
                         .refused
@@ -146,7 +146,7 @@ impl Writer<'_> {
                         .expect("no writer panics")
                         .entry(code)
                         .or_default() += 1;
-                    held = Some(connection);
+                    current = Some(connection);
                 }
             }
         }
@@ -162,9 +162,9 @@ impl Writer<'_> {
 
 fn open(node: &str) -> redis::RedisResult<Connection> {
     let client = redis::Client::open(format!("redis://{node}"))?;
-    let connection = client.get_connection_with_timeout(PATIENCE)?;
-    connection.set_read_timeout(Some(PATIENCE))?;
-    connection.set_write_timeout(Some(PATIENCE))?;
+    let connection = client.get_connection_with_timeout(FAILOVER_TIMEOUT)?;
+    connection.set_read_timeout(Some(FAILOVER_TIMEOUT))?;
+    connection.set_write_timeout(Some(FAILOVER_TIMEOUT))?;
     Ok(connection)
 }
 
@@ -187,7 +187,7 @@ fn moved(before: &BTreeMap<String, u64>, after: &BTreeMap<String, u64>) -> u64 {
 pub fn restart_all(
     cluster: &mut Cluster,
     trial: Trial,
-    mut tell: impl FnMut(usize, Duration, Option<&str>),
+    mut on_round: impl FnMut(usize, Duration, Option<&str>),
 ) -> Outcome {
     let nodes: Vec<String> = (0..cluster.size()).map(|n| cluster.address(n).to_string()).collect();
     fill(cluster, 0, trial.records);
@@ -200,13 +200,13 @@ pub fn restart_all(
             process.signal(Signal::TERM);
             process.wait();
             cluster.nodes[usize::from(node)] = cluster.process(node);
-            let began = Instant::now();
+            let start = Instant::now();
             let timeout = trial.timeout_s.to_string();
-            let at = nodes[usize::from(node)].as_str();
-            let (code, _, why) =
-                orrery(&["ring", "--wait", "--timeout", &timeout, "--connect", at]);
+            let address = nodes[usize::from(node)].as_str();
+            let (code, _, stderr) =
+                orrery(&["ring", "--wait", "--timeout", &timeout, "--connect", address]);
             wedged += usize::from(code != Some(0));
-            tell(round, began.elapsed(), (code != Some(0)).then_some(why.as_str()));
+            on_round(round, start.elapsed(), (code != Some(0)).then_some(stderr.as_str()));
         }
     });
     let mut connection = cluster.connect(0);

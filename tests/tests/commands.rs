@@ -3,9 +3,9 @@
 use std::{fmt::Write as _, fs, path::Path};
 
 use kv::resp::table::{
-    COMMANDS, REDIS_LEVEL,
-    spec::{Argument, Entry},
-    unsupported::REFUSED,
+    COMMANDS, REDIS_VERSION,
+    spec::{Argument, CommandSpec},
+    unsupported::UNSUPPORTED,
 };
 
 /// Formats an argument in the syntax of the Redis documentation.
@@ -28,7 +28,7 @@ fn argument(argument: &Argument) -> String {
     }
 }
 
-fn line(entry: &Entry) -> String {
+fn line(entry: &CommandSpec) -> String {
     let name = entry.name.replace('|', " ").to_uppercase();
     let words: Vec<String> =
         [name].into_iter().chain(entry.arguments.iter().map(argument)).collect();
@@ -38,7 +38,7 @@ fn line(entry: &Entry) -> String {
 
 fn document() -> String {
     let mut text = format!(
-        "# Commands\n\nNames, options and replies are those of Redis {REDIS_LEVEL}, with [some differences](redis-differences.md).\n\
+        "# Commands\n\nNames, options and replies are those of Redis {REDIS_VERSION}, with [some differences](redis-differences.md).\n\
          This page is generated from the table in `kv/src/resp/table/commands.rs`, which COMMAND also uses.\n\n\
          | Command | Summary |\n| --- | --- |\n"
     );
@@ -51,14 +51,14 @@ fn document() -> String {
     }
     text += "\n## Unsupported commands\n\nThese have no effect, and the error gives the reason.\n\n| Redis commands | Reason |\n| --- | --- |\n";
     text += "| the options NX, XX, GET and KEEPTTL of SET | read-modify-write options are not supported |\n";
-    for refused in REFUSED {
+    for refused in UNSUPPORTED {
         writeln!(text, "| {} | {} |", refused.names.join(" "), refused.why).unwrap();
     }
     text
 }
 
 #[test]
-fn the_page_of_commands_is_what_the_table_says() {
+fn commands_page_matches_the_command_table() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/commands.md");
     let document = document();
     if std::env::var_os("RENEW_DOCS").is_some() {

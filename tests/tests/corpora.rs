@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use kv::{
     core::{
         message::{
-            Body, Compared, KeyAnswer, KeyRequest, Message, Offer, Paxos, Range, ShardBody,
+            Body, KeyAnswer, KeyRequest, Message, Offer, Paxos, Range, RangeDiff, ShardBody,
             SlotsAnswer, SlotsRequest, TopologyBody, Want,
         },
         record::{Listed, Record, Version},
@@ -19,14 +19,14 @@ use rand::{Rng as _, RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 #[test]
-fn every_file_of_every_corpus_passes_its_target() {
+fn every_corpus_file_passes_its_target() {
     let corpora = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus");
     for (name, body) in tests::fuzz::TARGETS {
-        let folder = corpora.join(name);
+        let directory = corpora.join(name);
         let mut files: Vec<_> =
-            fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+            fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path()).collect();
         files.sort();
-        assert!(!files.is_empty(), "{} is empty", folder.display());
+        assert!(!files.is_empty(), "{} is empty", directory.display());
         for file in files {
             println!("{}", file.display());
             body(&fs::read(&file).unwrap());
@@ -35,44 +35,44 @@ fn every_file_of_every_corpus_passes_its_target() {
 }
 
 /// Runs a target on `runs` random inputs from a fixed seed.
-fn try_some(target: fn(&[u8]), runs: u32) {
+fn run_random_inputs(target: fn(&[u8]), runs: u32) {
     let mut random = ChaCha8Rng::seed_from_u64(14);
     for _ in 0..runs {
         let mut data = vec![0; random.random_range(1..400)];
         random.fill_bytes(&mut data);
         // Print a failing input, so that it can be added to the corpus.
-        let shown = std::panic::catch_unwind(|| target(&data));
-        assert!(shown.is_ok(), "{data:?}");
+        let outcome = std::panic::catch_unwind(|| target(&data));
+        assert!(outcome.is_ok(), "{data:?}");
     }
 }
 
 #[test]
-fn journals_are_recovered_or_refused_however_they_are_damaged() {
-    try_some(tests::fuzz::journal, 6_000);
+fn corrupt_journals_are_recovered_or_rejected() {
+    run_random_inputs(tests::fuzz::journal, 6_000);
 }
 
 #[test]
-fn rings_follow_each_other_whatever_is_asked_for() {
-    try_some(tests::fuzz::ring, 2_000);
+fn random_changes_yield_valid_ring_transitions() {
+    run_random_inputs(tests::fuzz::ring, 2_000);
 }
 
 #[test]
-fn a_pipeline_is_answered_as_one_command_after_the_other() {
-    try_some(tests::fuzz::session, 300);
+fn pipeline_replies_match_sequential_execution() {
+    run_random_inputs(tests::fuzz::session, 300);
 }
 
 /// Returns the payload of the single frame that `encode` produces.
-fn content(encode: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+fn frame_payload(encode: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut bytes = Vec::new();
     encode(&mut bytes);
-    let (content, used) = wire::frame(&bytes).unwrap().expect("a frame");
+    let (frame_payload, used) = wire::frame(&bytes).unwrap().expect("a frame");
     assert_eq!(used, bytes.len());
-    content.to_vec()
+    frame_payload.to_vec()
 }
 
 /// Returns the frame payload of these messages, without the checksum.
-fn said(messages: &[Message]) -> Vec<u8> {
-    let sealed = content(|out| wire::encode_messages(messages, out));
+fn message_payload(messages: &[Message]) -> Vec<u8> {
+    let sealed = frame_payload(|out| wire::encode_messages(messages, out));
     sealed[..sealed.len() - 4].to_vec()
 }
 
@@ -89,7 +89,7 @@ fn messages() -> Vec<Message> {
     let ballot = Ballot { round: 1, node: NodeId(2) };
     let range =
         Range { slot: Slot(1), after: None, upto: Some(key()), versions: vec![(key(), version)] };
-    let compared = Compared {
+    let compared = RangeDiff {
         slot: Slot(1),
         after: None,
         upto: Some(key()),
@@ -160,35 +160,36 @@ fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     let address = "h1:7000".to_string();
     let (cluster, from, to) = (ring().cluster(), NodeId(1), NodeId(2));
     let hello = Hello { cluster, from, to, instance: 3, address, client: "c:1".into() };
-    let hello = content(|out| wire::encode(&Greeting::new(Purpose::Link(hello)), out));
-    let said = |body| said(&[Message { epoch: Epoch(1), body }]);
+    let hello = frame_payload(|out| wire::encode(&Greeting::new(Purpose::Link(hello)), out));
+    let message_payload = |body| message_payload(&[Message { epoch: Epoch(1), body }]);
     let (op, key) = (OpId { shard: 2, sequence: 1 }, Key::trusted("a"));
-    let read = said(KeyRequest::Read { op, key: key.clone() }.into());
+    let read = message_payload(KeyRequest::Read { op, key: key.clone() }.into());
     let latest = Version { timestamp: Timestamp(u64::MAX), node: NodeId(1) };
     let record = Record { version: latest, value: Some(Value::trusted("v")) };
-    let write =
-        said(KeyRequest::Write { op, again: false, key, record, sure_upto: Timestamp(0) }.into());
+    let write = message_payload(
+        KeyRequest::Write { op, again: false, key, record, sure_upto: Timestamp(0) }.into(),
+    );
     // Re-encodes a one-byte varint in two bytes. Used on the protocol version after the magic bytes, and on an epoch.
-    let longer =
+    let overlong =
         |bytes: &[u8], at: usize| [&bytes[..at], &[bytes[at] | 0x80, 0], &bytes[at + 1..]].concat();
     vec![
-        ("hello-longer-than-need-be", longer(&hello, 4)),
+        ("hello-longer-than-need-be", overlong(&hello, 4)),
         ("hello-with-a-tail", [&hello[..], &[0]].concat()),
         ("hello", hello),
-        ("read-longer-than-need-be", longer(&read, 0)),
+        ("read-longer-than-need-be", overlong(&read, 0)),
         ("read", read),
         ("write-latest", write),
-        ("ring", content(|out| wire::encode(&ring(), out))),
-        ("all-messages", self::said(&messages())),
+        ("ring", frame_payload(|out| wire::encode(&ring(), out))),
+        ("all-messages", self::message_payload(&messages())),
     ]
 }
 
 /// After a protocol change, run with `RENEW_SEEDS=1` to regenerate the files.
 #[test]
-fn a_fuzzer_of_the_peers_protocol_starts_from_what_is_said_today() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus/wire");
+fn wire_seed_corpus_matches_the_current_protocol() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus/wire");
     for (name, bytes) in seeds() {
-        let file = folder.join(name);
+        let file = directory.join(name);
         if std::env::var_os("RENEW_SEEDS").is_some() {
             fs::write(&file, &bytes).unwrap();
         }
@@ -197,7 +198,7 @@ fn a_fuzzer_of_the_peers_protocol_starts_from_what_is_said_today() {
 }
 
 #[test]
-fn what_peers_say_is_decoded_or_refused_whatever_byte_is_wrong() {
+fn wire_decoder_survives_any_truncation_or_byte_mutation() {
     let address = "node1:17001".to_string();
     let (cluster, from, to) = (ring().cluster(), NodeId(1), NodeId(2));
     let hello =
@@ -211,21 +212,21 @@ fn what_peers_say_is_decoded_or_refused_whatever_byte_is_wrong() {
     }));
     let messages = messages();
     let encodings = [
-        content(|out| wire::encode(&hello, out)),
-        content(|out| wire::encode(&ring(), out)),
-        said(&messages),
-        content(|out| wire::encode(&join, out)),
+        frame_payload(|out| wire::encode(&hello, out)),
+        frame_payload(|out| wire::encode(&ring(), out)),
+        message_payload(&messages),
+        frame_payload(|out| wire::encode(&join, out)),
     ];
     assert_eq!(wire::decode_greeting(&encodings[0]).unwrap(), hello);
     assert_eq!(wire::decode_greeting(&encodings[3]).unwrap(), join);
     assert_eq!(wire::decode::<Ring>(&encodings[1]).unwrap(), ring());
     assert_eq!(wire::messages(&encodings[2]).unwrap(), messages);
     for bytes in encodings {
-        for place in 0..bytes.len() {
-            tests::fuzz::wire(&bytes[..place]);
+        for offset in 0..bytes.len() {
+            tests::fuzz::wire(&bytes[..offset]);
             let mut changed = bytes.clone();
             for byte in 0..=u8::MAX {
-                changed[place] = byte;
+                changed[offset] = byte;
                 tests::fuzz::wire(&changed);
             }
         }
@@ -233,16 +234,16 @@ fn what_peers_say_is_decoded_or_refused_whatever_byte_is_wrong() {
 }
 
 #[test]
-fn what_clients_say_is_a_command_or_an_error_whatever_byte_is_wrong() {
+fn resp_parser_survives_any_truncation_or_byte_mutation() {
     let mut bytes = vec![7];
     kv::resp::codec::reply::command(&mut bytes, &["SET", "key", "value"]);
     kv::resp::codec::reply::command(&mut bytes, &["CONSISTENCY", "READ", "one"]);
     bytes.extend_from_slice(b"get key\r\n");
-    for place in 0..bytes.len() {
-        tests::fuzz::resp(&bytes[..place]);
+    for offset in 0..bytes.len() {
+        tests::fuzz::resp(&bytes[..offset]);
         let mut changed = bytes.clone();
         for byte in 0..=u8::MAX {
-            changed[place] = byte;
+            changed[offset] = byte;
             tests::fuzz::resp(&changed);
         }
     }

@@ -11,10 +11,10 @@ const NODES: usize = 3;
 
 /// Runs `ip`, and returns any error as text.
 fn ip(args: &[&str]) -> Result<(), String> {
-    let done = Command::new("ip").args(args).output().map_err(|why| format!("ip: {why}"))?;
-    match done.status.success() {
+    let output = Command::new("ip").args(args).output().map_err(|error| format!("ip: {error}"))?;
+    match output.status.success() {
         true => Ok(()),
-        false => Err(format!("ip {}: {}", args.join(" "), String::from_utf8_lossy(&done.stderr))),
+        false => Err(format!("ip {}: {}", args.join(" "), String::from_utf8_lossy(&output.stderr))),
     }
 }
 
@@ -30,14 +30,14 @@ impl Drop for Net {
             let _ = node.kill();
             let _ = node.wait();
         }
-        for place in (0..NODES).map(|n| self.of(n)).chain([self.hub()]) {
-            let _ = ip(&["netns", "del", &place]);
+        for namespace in (0..NODES).map(|n| self.namespace_of(n)).chain([self.hub()]) {
+            let _ = ip(&["netns", "del", &namespace]);
         }
     }
 }
 
 impl Net {
-    fn of(&self, node: usize) -> String {
+    fn namespace_of(&self, node: usize) -> String {
         format!("{}-{}", self.name, node + 1)
     }
 
@@ -57,22 +57,22 @@ impl Net {
         ip(&["-n", &hub, "link", "add", "switch", "type", "bridge"])?;
         ip(&["-n", &hub, "link", "set", "switch", "up"])?;
         for node in 0..NODES {
-            let (place, port) = (net.of(node), format!("port{node}"));
-            ip(&["netns", "add", &place])?;
-            let pair = ["type", "veth", "peer", "name", "net0", "netns", &place];
+            let (namespace, port) = (net.namespace_of(node), format!("port{node}"));
+            ip(&["netns", "add", &namespace])?;
+            let pair = ["type", "veth", "peer", "name", "net0", "netns", &namespace];
             ip(&[&["-n", &hub, "link", "add", &port][..], &pair].concat())?;
             ip(&["-n", &hub, "link", "set", &port, "master", "switch", "up"])?;
             let address = format!("10.77.0.{}/24", node + 1);
-            ip(&["-n", &place, "addr", "add", &address, "dev", "net0"])?;
-            ip(&["-n", &place, "link", "set", "net0", "up"])?;
-            ip(&["-n", &place, "link", "set", "lo", "up"])?;
+            ip(&["-n", &namespace, "addr", "add", &address, "dev", "net0"])?;
+            ip(&["-n", &namespace, "link", "set", "net0", "up"])?;
+            ip(&["-n", &namespace, "link", "set", "lo", "up"])?;
         }
         Ok(net)
     }
 
     fn orrery(&self, node: usize, args: &[&str]) -> Command {
         let mut command = Command::new("ip");
-        command.args(["netns", "exec", &self.of(node)]).arg(binary()).args(args);
+        command.args(["netns", "exec", &self.namespace_of(node)]).arg(binary()).args(args);
         command.stdin(Stdio::null());
         command
     }
@@ -89,7 +89,7 @@ impl Net {
     }
 
     /// Sets a node's link up or down.
-    fn plug(&self, node: usize, on: bool) {
+    fn set_link(&self, node: usize, on: bool) {
         let (port, state) = (format!("port{node}"), if on { "up" } else { "down" });
         ip(&["-n", &self.hub(), "link", "set", &port, state]).expect("the link state can be set");
     }
@@ -99,38 +99,39 @@ impl Net {
     }
 
     fn get(&self, node: usize, level: &str) -> Result<String, String> {
-        let done = self.run(node, &["get", "a", "--level", level]);
+        let output = self.run(node, &["get", "a", "--level", level]);
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_string();
-        match done.status.success() {
-            true => Ok(text(&done.stdout)),
-            false => Err(text(&done.stderr)),
+        match output.status.success() {
+            true => Ok(text(&output.stdout)),
+            false => Err(text(&output.stderr)),
         }
     }
 
     /// Returns whether a node considers its link to `peer_field` to be up.
-    fn is_linked(&self, node: usize, far: &str) -> bool {
-        let told = self.run(node, &["status", "--json"]).stdout;
-        let status: serde_json::Value = serde_json::from_slice(&told).expect("the status is JSON");
-        status[far].as_str().expect("a member").contains("link=up")
+    fn is_linked(&self, node: usize, peer_field: &str) -> bool {
+        let text = self.run(node, &["status", "--json"]).stdout;
+        let status: serde_json::Value = serde_json::from_slice(&text).expect("the status is JSON");
+        status[peer_field].as_str().expect("a member").contains("link=up")
     }
 
     fn put(&self, node: usize, value: &str) -> Result<(), String> {
-        let done = self.run(node, &["put", "a", value]);
-        match done.status.success() {
+        let output = self.run(node, &["put", "a", value]);
+        match output.status.success() {
             true => Ok(()),
-            false => Err(String::from_utf8_lossy(&done.stderr).into_owned()),
+            false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
         }
     }
 }
 
 #[test]
-fn a_majority_goes_on_without_the_one_that_is_cut_off_and_that_one_catches_up() {
+fn majority_serves_during_a_partition_and_the_minority_catches_up() {
     let mut net = match Net::make() {
         Ok(net) => net,
-        Err(why) => {
+        Err(error) => {
             // Write to stderr directly, because the test runner captures the output of passing tests.
-            let told = format!("SKIPPED: no network namespaces here, so no real partition: {why}");
-            writeln!(std::io::stderr(), "{told}").expect("an output");
+            let text =
+                format!("SKIPPED: no network namespaces here, so no real partition: {error}");
+            writeln!(std::io::stderr(), "{text}").expect("an output");
             return;
         }
     };
@@ -138,7 +139,7 @@ fn a_majority_goes_on_without_the_one_that_is_cut_off_and_that_one_catches_up() 
     eventually("all nodes serve", || {
         (0..NODES).all(|node| net.put(node, "before").is_ok()).then_some(())
     });
-    net.plug(2, false);
+    net.set_link(2, false);
     net.put(0, "during").expect("two of three are a majority");
     assert_eq!(net.get(1, "quorum"), Ok("during".into()));
     let alone = net.get(2, "quorum").unwrap_err();
@@ -146,14 +147,16 @@ fn a_majority_goes_on_without_the_one_that_is_cut_off_and_that_one_catches_up() 
     assert_eq!(net.get(2, "one"), Ok("before".into()), "ONE may be stale");
     let unknown = net.put(2, "alone").unwrap_err();
     assert!(
-        ["error: TIMEOUT ", "error: CLOCK "].iter().any(|why| unknown.starts_with(why)),
+        ["error: TIMEOUT ", "error: CLOCK "].iter().any(|error| unknown.starts_with(error)),
         "{unknown}"
     );
     // A link not detected as broken would stay in use, in TCP retransmission backoff, long after the network heals.
-    for (node, far) in [(0, "peer_n3"), (1, "peer_n3"), (2, "peer_n1"), (2, "peer_n2")] {
-        eventually("the broken links are detected", || (!net.is_linked(node, far)).then_some(()));
+    for (node, peer_field) in [(0, "peer_n3"), (1, "peer_n3"), (2, "peer_n1"), (2, "peer_n2")] {
+        eventually("the broken links are detected", || {
+            (!net.is_linked(node, peer_field)).then_some(())
+        });
     }
-    net.plug(2, true);
+    net.set_link(2, true);
     // The write that timed out is the newest if it was applied, so the nodes may converge on either value.
     let settled = eventually("all nodes agree", || {
         let found: Vec<_> = (0..NODES).map(|node| net.get(node, "one")).collect();

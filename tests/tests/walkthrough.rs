@@ -24,9 +24,9 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 use tests::{
-    cluster::{local, ports_in_a_row},
+    cluster::{consecutive_ports, local},
     documents::commands,
-    process::{PATIENCE, Process, binary},
+    process::{Process, TEST_TIMEOUT, binary},
 };
 
 /// A documented command, and the commands that run in its place. Braces mark placeholders for addresses, ports and
@@ -34,16 +34,16 @@ use tests::{
 struct Entry {
     documented: &'static str,
     runs: &'static [&'static str],
-    how: How,
+    expect: Expect,
     /// How this run differs from the documented command, and why.
     changed: &'static str,
 }
 
 /// The expected behavior of a command.
 #[derive(Clone, Copy)]
-enum How {
+enum Expect {
     /// Exits with this code.
-    Ends(i32),
+    Exits(i32),
     /// Succeeds with exactly this output.
     Outputs(&'static str),
     /// Runs a node, which serves until it is killed or the scene ends.
@@ -51,18 +51,18 @@ enum How {
     /// Keeps running and prints this text, and is then interrupted.
     Prints(&'static str),
     /// Prints this text, and keeps running in the background until the scene ends.
-    Stays(&'static str),
+    Background(&'static str),
     /// Is not run. `changed` gives the reason.
-    Not,
+    Skip,
 }
 
 const fn entry(
     documented: &'static str,
     runs: &'static [&'static str],
-    how: How,
+    expect: Expect,
     changed: &'static str,
 ) -> Entry {
-    Entry { documented, runs, how, changed }
+    Entry { documented, runs, expect, changed }
 }
 
 const PORTS: &str = "other ports";
@@ -73,45 +73,45 @@ const DEVELOPMENT: &[Entry] = &[
     entry(
         "cargo build --release -p kv",
         &["cargo check -p kv"],
-        How::Ends(0),
+        Expect::Exits(0),
         "only checks that it compiles alone: a release build takes minutes",
     ),
     entry(
         "target/release/orrery dev --nodes 3",
         &["orrery dev --nodes 3 --port {port}"],
-        How::Stays("Ctrl-C stops the cluster"),
+        Expect::Background("Ctrl-C stops the cluster"),
         PORTS,
     ),
-    entry("orrery dev --nodes 3", &[], How::Not, "same as the command above"),
+    entry("orrery dev --nodes 3", &[], Expect::Skip, "same as the command above"),
     entry(
         "target/release/orrery put greeting hello",
         &["orrery put greeting hello --connect {n1}"],
-        How::Outputs("OK"),
+        Expect::Outputs("OK"),
         PORTS,
     ),
     entry(
         "orrery put greeting hello",
         &["orrery put greeting hello --connect {n1}"],
-        How::Ends(0),
+        Expect::Exits(0),
         PORTS,
     ),
     entry(
         "orrery get greeting --connect 127.0.0.1:7002 --level all",
         &["orrery get greeting --connect {n2} --level all"],
-        How::Ends(0),
+        Expect::Exits(0),
         PORTS,
     ),
-    entry("orrery status", &["orrery status --connect {n3}"], How::Ends(0), PORTS),
+    entry("orrery status", &["orrery status --connect {n3}"], Expect::Exits(0), PORTS),
     entry(
         "redis-cli -p 7002 GET greeting",
         &["redis-cli -p {port} GET greeting"],
-        How::Outputs("hello"),
+        Expect::Outputs("hello"),
         PORTS,
     ),
     entry(
         "cargo run -p kv --example client -- 127.0.0.1:7001",
         &["example client {n1}"],
-        How::Ends(0),
+        Expect::Exits(0),
         "another port, and reuses the test build",
     ),
 ];
@@ -126,7 +126,7 @@ const MEMBERS: &[Entry] = &[
             "orrery serve --client {n2} --peer {p2} --initial-cluster {p1},{p2},{p3} --replication 3",
             "orrery serve --client {n3} --peer {p3} --initial-cluster {p1},{p2},{p3} --replication 3",
         ],
-        How::Serves,
+        Expect::Serves,
         "local addresses, and no data directory",
     ),
     entry(
@@ -135,42 +135,47 @@ const MEMBERS: &[Entry] = &[
             "orrery serve --join {p1},{p2} --client {n4} --peer {p4}",
             "orrery serve --join {p1},{p2} --client {n5} --peer {p5}",
         ],
-        How::Serves,
+        Expect::Serves,
         "local addresses",
     ),
-    entry("orrery ring", &["orrery ring --connect {n1}"], How::Ends(0), PORTS),
+    entry("orrery ring", &["orrery ring --connect {n1}"], Expect::Exits(0), PORTS),
     entry(
         "orrery ring --connect 10.0.0.1:7001",
         &["orrery ring --connect {n2}"],
-        How::Ends(0),
+        Expect::Exits(0),
         PORTS,
     ),
-    entry("orrery ring --json", &["orrery ring --json --connect {n3}"], How::Ends(0), PORTS),
-    entry("orrery ring --wait", &["orrery ring --wait --connect {n4}"], How::Ends(0), PORTS),
+    entry("orrery ring --json", &["orrery ring --json --connect {n3}"], Expect::Exits(0), PORTS),
+    entry("orrery ring --wait", &["orrery ring --wait --connect {n4}"], Expect::Exits(0), PORTS),
     entry(
         "orrery ring --wait --connect 10.0.0.1:7001",
         &["orrery ring --wait --connect {n5}"],
-        How::Ends(0),
+        Expect::Exits(0),
         "a local address",
     ),
     entry(
         "orrery status --watch",
         &["orrery status --watch --connect {n1}"],
-        How::Prints("state"),
+        Expect::Prints("state"),
         PORTS,
     ),
     entry(
         "orrery cancel",
         &["orrery cancel --connect {n1}"],
-        How::Ends(1),
+        Expect::Exits(1),
         "no change is in progress, so it exits with 1",
     ),
-    entry("orrery evict n2", &["kill n2", "orrery evict n2 --connect {n1}"], How::Ends(0), PORTS),
-    entry("orrery leave n3", &["orrery leave n3 --connect {n1}"], How::Ends(0), PORTS),
+    entry(
+        "orrery evict n2",
+        &["kill n2", "orrery evict n2 --connect {n1}"],
+        Expect::Exits(0),
+        PORTS,
+    ),
+    entry("orrery leave n3", &["orrery leave n3 --connect {n1}"], Expect::Exits(0), PORTS),
     entry(
         "orrery evict n2 n3 --accept-loss",
         &["kill n5", "kill n4", "orrery evict n4 n5 --accept-loss --connect {n1}"],
-        How::Ends(0),
+        Expect::Exits(0),
         "other members: n2 and n3 are gone here",
     ),
 ];
@@ -180,51 +185,56 @@ const STRAY: &[Entry] = &[
     entry(
         "orrery serve",
         &["orrery serve --client {n1} --peer {p1}", "orrery serve --client {n2} --peer {p2}"],
-        How::Serves,
+        Expect::Serves,
         "two nodes, on other ports",
     ),
-    entry("orrery join 10.0.0.1:17001", &["orrery join {p1} --connect {n2}"], How::Ends(0), PORTS),
+    entry(
+        "orrery join 10.0.0.1:17001",
+        &["orrery join {p1} --connect {n2}"],
+        Expect::Exits(0),
+        PORTS,
+    ),
 ];
 
-const ALONE: &[Entry] = &[
-    entry("cargo verify --list", &["cargo verify --list"], How::Ends(0), ""),
+const STANDALONE: &[Entry] = &[
+    entry("cargo verify --list", &["cargo verify --list"], Expect::Exits(0), ""),
     entry(
         "cargo verify --long",
         &["cargo verify --long --list"],
-        How::Ends(0),
+        Expect::Exits(0),
         "only lists the steps",
     ),
-    entry("cargo verify --only unit", &[], How::Not, "it is a step of cargo verify"),
-    entry("cargo verify --only processes", &[], How::Not, "this test is part of it"),
+    entry("cargo verify --only unit", &[], Expect::Skip, "it is a step of cargo verify"),
+    entry("cargo verify --only processes", &[], Expect::Skip, "this test is part of it"),
     entry(
         "orrery ring plan --nodes 1..100 --replication 3 --svg plan.svg",
         &["orrery ring plan --nodes 1..20 --replication 3 --svg {dir}/plan.svg"],
-        How::Ends(0),
+        Expect::Exits(0),
         "20 nodes, and a temporary directory",
     ),
     entry(
         "cargo verify",
         &["cargo verify --list"],
-        How::Ends(0),
+        Expect::Exits(0),
         "only lists the steps: these tests are one of its steps, and the others would take an hour",
     ),
     entry(
         "cargo verify --only simulation",
         &["cargo verify --only format"],
-        How::Ends(0),
+        Expect::Exits(0),
         "the shortest step: that one is run by cargo verify itself",
     ),
     entry(
         "cargo verify --only model",
         &["cargo verify --only format"],
-        How::Ends(0),
+        Expect::Exits(0),
         "the shortest step: that one is run by cargo verify itself",
     ),
-    entry("cargo fuzz list", &[], How::Not, "it needs cargo-fuzz"),
+    entry("cargo fuzz list", &[], Expect::Skip, "it needs cargo-fuzz"),
     entry(
         "cargo fuzz run --sanitizer none resp",
         &[],
-        How::Not,
+        Expect::Skip,
         "it needs cargo-fuzz, and never exits; the corpus tests run its body",
     ),
 ];
@@ -234,31 +244,31 @@ const DATA: &[Entry] = &[
     entry(
         "orrery serve --data /var/lib/orrery --durability always",
         &["orrery serve --client {n1} --peer {p1} --data {dir}/orrery --durability always"],
-        How::Serves,
+        Expect::Serves,
         "a temporary directory, and other ports",
     ),
     entry(
         "orrery check /var/lib/orrery",
         &["kill n1", "orrery check {dir}/orrery", "start n1"],
-        How::Ends(0),
+        Expect::Exits(0),
         "a temporary directory, with its node stopped",
     ),
     entry(
         "orrery backup /backups/monday",
         &["orrery backup {dir}/monday --connect {n1}"],
-        How::Ends(0),
+        Expect::Exits(0),
         "another port, and a temporary directory",
     ),
     entry(
         "orrery restore /backups/monday",
         &["orrery restore {dir}/monday --connect {n1}"],
-        How::Ends(0),
+        Expect::Exits(0),
         "another port, and a temporary directory",
     ),
     entry(
         "orrery restore /backups/monday --undelete",
         &["orrery restore {dir}/monday --undelete --connect {n1}"],
-        How::Ends(0),
+        Expect::Exits(0),
         "another port, and a temporary directory",
     ),
 ];
@@ -267,191 +277,211 @@ const HARNESS: &[Entry] = &[
     entry(
         "cargo test -p harness",
         &["cargo check -p harness --tests --examples"],
-        How::Ends(0),
+        Expect::Exits(0),
         "only checks that it compiles alone: its tests are in a step of cargo verify",
     ),
     entry(
         "cargo doc -p harness",
         &["cargo check -p harness --tests --examples"],
-        How::Ends(0),
+        Expect::Exits(0),
         "only checks that it compiles alone: its docs are built in a step of cargo verify",
     ),
     entry(
         "cargo run -p harness --example register",
         &["cargo run --example register"],
-        How::Ends(0),
+        Expect::Exits(0),
         "reuses the test build",
     ),
 ];
 
 const SIMULATIONS: &[Entry] = &[
-    entry("cargo sim", &["cargo sim --seeds 20"], How::Ends(0), FEWER),
+    entry("cargo sim", &["cargo sim --seeds 20"], Expect::Exits(0), FEWER),
     entry(
         "cargo sim --seeds 5000 --nodes 5 --replication 3",
         &["cargo sim --seeds 20 --nodes 5 --replication 3"],
-        How::Ends(0),
+        Expect::Exits(0),
         FEWER,
     ),
     entry(
         "cargo sim --seeds 400 --nodes 3 --replication 3",
         &["cargo sim --seeds 20 --nodes 3 --replication 3"],
-        How::Ends(0),
+        Expect::Exits(0),
         FEWER,
     ),
     entry(
         "cargo sim --seeds 20 --nodes 100 --replication 5",
         &["cargo sim --seeds 1 --nodes 100 --replication 5 --ops 100"],
-        How::Ends(0),
+        Expect::Exits(0),
         FEWER,
     ),
     entry(
         "cargo sim --seeds 2000 --level linearizable",
         &["cargo sim --seeds 20 --level linearizable"],
-        How::Ends(0),
+        Expect::Exits(0),
         FEWER,
     ),
-    entry("cargo sim --world full", &["cargo sim --world full --seeds 20"], How::Ends(0), FEWER),
+    entry(
+        "cargo sim --world full",
+        &["cargo sim --world full --seeds 20"],
+        Expect::Exits(0),
+        FEWER,
+    ),
     entry(
         "cargo sim --seeds 5000 --focused",
         &["cargo sim --seeds 20 --focused"],
-        How::Ends(0),
+        Expect::Exits(0),
         FEWER,
     ),
     entry(
         "cargo sim bugs --check",
         &["cargo sim bugs --check --help"],
-        How::Ends(0),
+        Expect::Exits(0),
         "help only: it is a step of cargo verify",
     ),
-    entry("cargo sim --seeds 5000 --fresh", &["cargo sim --seeds 20 --fresh"], How::Ends(0), FEWER),
+    entry(
+        "cargo sim --seeds 5000 --fresh",
+        &["cargo sim --seeds 20 --fresh"],
+        Expect::Exits(0),
+        FEWER,
+    ),
     entry(
         "cargo sim --world full --seeds 2000",
         &["cargo sim --world full --seeds 20"],
-        How::Ends(0),
+        Expect::Exits(0),
         FEWER,
     ),
     entry(
         "cargo sim replay --seed 7 --log a.log --save seven.ron",
         &["cargo sim replay --seed 7 --log {dir}/a.log --save {dir}/seven.ron"],
-        How::Ends(0),
+        Expect::Exits(0),
         "a temporary directory",
     ),
     entry(
         "cargo sim replay seven.ron",
         &["cargo sim replay {dir}/seven.ron"],
-        How::Ends(0),
+        Expect::Exits(0),
         "a temporary directory",
     ),
-    entry("cargo sim hunt --runs 5000", &["cargo sim hunt --runs 40"], How::Ends(0), "fewer runs"),
-    entry("cargo sim shrink --seed 7", &["cargo sim shrink --seed 7"], How::Ends(0), ""),
+    entry(
+        "cargo sim hunt --runs 5000",
+        &["cargo sim hunt --runs 40"],
+        Expect::Exits(0),
+        "fewer runs",
+    ),
+    entry("cargo sim shrink --seed 7", &["cargo sim shrink --seed 7"], Expect::Exits(0), ""),
     entry(
         "cargo sim bugs",
         &["cargo sim bugs --help"],
-        How::Ends(0),
+        Expect::Exits(0),
         "help only: it rebuilds the store for each bug, which takes an hour",
     ),
     entry(
         "cargo sim bugs --hunts 5 --only 06,15,27,30,62,91,96",
         &["cargo sim bugs --help"],
-        How::Ends(0),
+        Expect::Exits(0),
         "help only: it rebuilds the store for each bug",
     ),
     entry(
         "cargo run --release -p mutants",
         &["program mutants --help"],
-        How::Ends(0),
+        Expect::Exits(0),
         "help only: each mutant takes seconds, and there are a thousand",
     ),
     entry(
         "cargo verify --coverage",
         &["cargo verify --help"],
-        How::Ends(0),
+        Expect::Exits(0),
         "help only: it rebuilds and reruns all tests",
     ),
-    entry("cargo sim bench", &["cargo sim bench"], How::Ends(0), ""),
+    entry("cargo sim bench", &["cargo sim bench"], Expect::Exits(0), ""),
     entry(
         "cargo sim cost",
         &["cargo sim cost --help"],
-        How::Ends(0),
+        Expect::Exits(0),
         "help only: clusters of up to 100 nodes take minutes",
     ),
-    entry("cargo model", &["cargo model session"], How::Ends(0), "the smallest of the models"),
+    entry("cargo model", &["cargo model session"], Expect::Exits(0), "the smallest of the models"),
     entry(
         "cargo model quorum --write paths",
         &["cargo model session --write {dir}/paths"],
-        How::Ends(0),
+        Expect::Exits(0),
         "a smaller model, and a temporary directory",
     ),
     entry(
         "cargo model explore quorum",
         &["cargo model explore quorum --address {free}"],
-        How::Prints("serving quorum at"),
+        Expect::Prints("serving quorum at"),
         "another port",
     ),
     entry(
         "cargo loom",
         &["cargo loom --list"],
-        How::Ends(0),
+        Expect::Exits(0),
         "list only: exploring all interleavings takes minutes, and is a step of cargo verify",
     ),
 ];
 
 const DEBUG: &str = "scaled down, and reuses the test build";
 
-const TRIALS: &[Entry] = &[
-    entry("cargo run --release -p tests --bin kills", &["kills --rounds 2"], How::Ends(0), DEBUG),
+const BENCHMARKS: &[Entry] = &[
+    entry(
+        "cargo run --release -p tests --bin kills",
+        &["kills --rounds 2"],
+        Expect::Exits(0),
+        DEBUG,
+    ),
     entry(
         "cargo run --release -p tests --bin rolling -- --data --nodes 5",
         &["rolling --data --nodes 5 --rounds 2 --records 1000"],
-        How::Ends(0),
+        Expect::Exits(0),
         DEBUG,
     ),
     entry(
         "cargo run --release -p tests --bin clocks",
         &["clocks --ahead 2000 --keys 100 --writes 200"],
-        How::Ends(0),
+        Expect::Exits(0),
         DEBUG,
     ),
     entry(
         "cargo run --release -p kv --example bench",
         &["example bench --quick --out {dir}"],
-        How::Ends(0),
+        Expect::Exits(0),
         DEBUG,
     ),
     entry(
         "cargo run --release -p kv --example bench -- redis",
         &["example bench redis --quick"],
-        How::Ends(0),
+        Expect::Exits(0),
         DEBUG,
     ),
     entry(
         "cargo run --release -p kv --example bench -- memory",
         &["example bench memory --records 2000 --wait 0 --connections 50"],
-        How::Ends(0),
+        Expect::Exits(0),
         DEBUG,
     ),
     entry(
         "cargo run --release -p kv --example bench -- disk recovery",
         &["example bench disk recovery --quick"],
-        How::Ends(0),
+        Expect::Exits(0),
         DEBUG,
     ),
     entry(
         "cargo run --release -p kv --example bench -- disk quorum",
         &["example bench disk quorum --quick --pipeline 2"],
-        How::Ends(0),
+        Expect::Exits(0),
         DEBUG,
     ),
     entry(
         "cargo run --release -p kv --example bench -- disk space",
         &["example bench disk space --quick"],
-        How::Ends(0),
+        Expect::Exits(0),
         DEBUG,
     ),
     entry(
         "cargo run --release -p kv --example bench -- fsync",
         &["example bench fsync --rounds 1 --writes 10"],
-        How::Ends(0),
+        Expect::Exits(0),
         DEBUG,
     ),
     entry(
@@ -459,87 +489,84 @@ const TRIALS: &[Entry] = &[
         &[
             "example bench rebalance --trials 1 --keys 2000 --operations 2000 --runs 1 --port {port}",
         ],
-        How::Ends(0),
+        Expect::Exits(0),
         DEBUG,
     ),
     entry(
         "cargo run --release -p kv --example bench -- shard-steps",
         &["example bench shard-steps --records 2000 --turns 2"],
-        How::Ends(0),
+        Expect::Exits(0),
         DEBUG,
     ),
     entry(
         "cargo run --release -p kv --example bench -- failover",
         &["example bench failover --seconds 1"],
-        How::Ends(0),
+        Expect::Exits(0),
         DEBUG,
     ),
     entry(
         "cargo run --release -p kv --example bench -- large-values",
         &["example bench large-values --values 8 --size 100000 --seconds 1"],
-        How::Ends(0),
+        Expect::Exits(0),
         DEBUG,
     ),
     entry(
         "cargo run --release -p kv --example bench -- log-storm",
         &["example bench log-storm --seconds 1"],
-        How::Ends(0),
+        Expect::Exits(0),
         DEBUG,
     ),
     entry(
         "cargo run --release -p kv --example bench -- hot-slot",
         &["example bench hot-slot --keys 2000 --lacking 2000 --binary {orrery}"],
-        How::Ends(0),
+        Expect::Exits(0),
         DEBUG,
     ),
     entry(
         "cargo run --release -p kv --example bench -- ring",
         &["example bench ring --rounds 1"],
-        How::Ends(0),
+        Expect::Exits(0),
         DEBUG,
     ),
     entry(
         "cargo run --release -p kv --example bench -- --help",
         &["example bench --help"],
-        How::Ends(0),
+        Expect::Exits(0),
         "reuses the test build",
     ),
     entry(
         "cargo run --release -p kv --example ring_speed",
         &["example ring_speed --rounds 1"],
-        How::Ends(0),
+        Expect::Exits(0),
         DEBUG,
     ),
     entry(
         "cargo run -p kv --example client",
         &["example client"],
-        How::Ends(0),
+        Expect::Exits(0),
         "reuses the test build",
     ),
     entry(
         "cargo run -p kv --example embedded",
         &["example embedded"],
-        How::Ends(0),
+        Expect::Exits(0),
         "reuses the test build",
     ),
 ];
 
-const PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Benchmarks that need redis-server and redis-benchmark.
 const NEED_REDIS: [&str; 4] = ["-- redis", "-- memory", "-- rebalance", "-- disk recovery"];
 
 #[test]
-fn each_command_of_the_documents_has_an_entry_here_and_each_entry_is_in_the_documents() {
+fn entries_match_the_documented_commands() {
     let entries: BTreeSet<String> = all().map(|entry| entry.documented.to_string()).collect();
     let shown = commands();
     let missing: Vec<_> = shown.difference(&entries).collect();
-    let too_many: Vec<_> = entries.difference(&shown).collect();
+    let stale: Vec<_> = entries.difference(&shown).collect();
     assert!(missing.is_empty(), "documented commands without an entry: {missing:#?}");
-    assert!(
-        too_many.is_empty(),
-        "entries for commands that are no longer documented: {too_many:#?}"
-    );
+    assert!(stale.is_empty(), "entries for commands that are no longer documented: {stale:#?}");
     for entry in all() {
         let is_same = entry.runs == [entry.documented];
         assert!(
@@ -551,16 +578,18 @@ fn each_command_of_the_documents_has_an_entry_here_and_each_entry_is_in_the_docu
 }
 
 fn all() -> impl Iterator<Item = &'static Entry> {
-    [DEVELOPMENT, MEMBERS, STRAY, ALONE, DATA, HARNESS, SIMULATIONS, TRIALS].into_iter().flatten()
+    [DEVELOPMENT, MEMBERS, STRAY, STANDALONE, DATA, HARNESS, SIMULATIONS, BENCHMARKS]
+        .into_iter()
+        .flatten()
 }
 
 #[test]
-fn what_is_said_of_a_cluster_for_development_works() {
+fn documented_dev_commands_work() {
     Scene::new(3).play(DEVELOPMENT);
 }
 
 #[test]
-fn what_is_said_of_members_that_come_and_go_works() {
+fn documented_membership_commands_work() {
     Scene::new(5).play(MEMBERS);
 }
 
@@ -570,13 +599,13 @@ fn documented_join_moves_a_lone_node_into_a_cluster() {
 }
 
 #[test]
-fn what_is_said_of_data_on_disk_works() {
+fn documented_storage_commands_work() {
     Scene::new(1).play(DATA);
 }
 
 #[test]
-fn what_needs_no_cluster_works() {
-    Scene::new(1).play(ALONE);
+fn documented_standalone_commands_work() {
+    Scene::new(1).play(STANDALONE);
 }
 
 #[test]
@@ -591,17 +620,17 @@ fn engine_simulation_model_and_loom_commands_work() {
 
 #[test]
 fn engine_benchmark_commands_work() {
-    Scene::new(4).play(TRIALS);
+    Scene::new(4).play(BENCHMARKS);
 }
 
 /// The environment of a sequence of commands: a directory, ports and background processes.
 struct Scene {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     first_port: u16,
     nodes: Vec<Process>,
     /// The command line of each node.
     started: Vec<Vec<String>>,
-    beside: Vec<Running>,
+    background: Vec<Running>,
 }
 
 /// A background command. Dropping it sends SIGINT.
@@ -612,9 +641,9 @@ impl Drop for Running {
         let _ = kill_process(Pid::from_child(&self.0), Signal::INT);
         // Fall back to SIGKILL: a shell that runs these tests in the background makes them and their children ignore
         // SIGINT.
-        let until = Instant::now() + PATIENCE;
-        while matches!(self.0.try_wait(), Ok(None)) && Instant::now() < until {
-            thread::sleep(PAUSE);
+        let deadline = Instant::now() + TEST_TIMEOUT;
+        while matches!(self.0.try_wait(), Ok(None)) && Instant::now() < deadline {
+            thread::sleep(POLL_INTERVAL);
         }
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -623,31 +652,38 @@ impl Drop for Running {
 
 impl Scene {
     fn new(nodes: u16) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let first_port = ports_in_a_row(nodes);
-        Self { folder, first_port, nodes: Vec::new(), started: Vec::new(), beside: Vec::new() }
+        let directory = tempfile::tempdir().unwrap();
+        let first_port = consecutive_ports(nodes);
+        Self {
+            directory,
+            first_port,
+            nodes: Vec::new(),
+            started: Vec::new(),
+            background: Vec::new(),
+        }
     }
 
     fn play(mut self, entries: &[Entry]) {
-        for Entry { documented, runs, how, changed } in entries {
+        for Entry { documented, runs, expect, changed } in entries {
             let changed = if changed.is_empty() { "" } else { &format!("  ({changed})") };
-            if let How::Not = how {
+            if let Expect::Skip = expect {
                 println!("not run: {documented}{changed}");
                 continue;
             }
             if let Some(program) = missing_program(documented) {
                 // Write to stderr directly, because the test runner captures the output of passing tests.
-                let told = format!("SKIPPED: {documented}, because {program} is not installed\n");
-                std::io::Write::write_all(&mut std::io::stderr(), told.as_bytes()).unwrap();
+                let message =
+                    format!("SKIPPED: {documented}, because {program} is not installed\n");
+                std::io::Write::write_all(&mut std::io::stderr(), message.as_bytes()).unwrap();
                 continue;
             }
             for text in *runs {
                 let words = self.words(text);
                 println!("{documented}\n    as {}{changed}", words.join(" "));
-                self.run(&words, *how);
+                self.run(&words, *expect);
             }
             // Wait only after starting all nodes of an entry, because they wait for each other.
-            for node in self.nodes.iter_mut().filter(|_| matches!(how, How::Serves)) {
+            for node in self.nodes.iter_mut().filter(|_| matches!(expect, Expect::Serves)) {
                 assert!(node.line("ready ").is_some(), "{documented}: the node exited");
             }
         }
@@ -657,7 +693,7 @@ impl Scene {
     fn words(&self, text: &str) -> Vec<String> {
         let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let mut text = text
-            .replace("{dir}", self.folder.path().to_str().expect("a UTF-8 path"))
+            .replace("{dir}", self.directory.path().to_str().expect("a UTF-8 path"))
             .replace("{orrery}", binary().to_str().expect("a UTF-8 path"))
             .replace("{port}", &self.first_port.to_string())
             .replace("{free}", &free.to_string());
@@ -669,8 +705,8 @@ impl Scene {
         text.split(' ').map(String::from).collect()
     }
 
-    fn run(&mut self, words: &[String], how: How) {
-        let shown = words.join(" ");
+    fn run(&mut self, words: &[String], expect: Expect) {
+        let command_line = words.join(" ");
         if words[0] == "kill" {
             let number: usize = words[1].trim_start_matches('n').parse().expect("a number");
             return self.nodes[number - 1].kill();
@@ -679,38 +715,42 @@ impl Scene {
             let number: usize = words[1].trim_start_matches('n').parse().expect("a number");
             let words = self.started[number - 1].clone();
             let mut node = Process::start(&words.join(" "), &words[1..]);
-            assert!(node.line("ready ").is_some(), "{shown}: the node exited");
+            assert!(node.line("ready ").is_some(), "{command_line}: the node exited");
             self.nodes[number - 1] = node;
             return;
         }
-        match how {
-            How::Ends(code) => {
+        match expect {
+            Expect::Exits(code) => {
                 let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-                let until = Instant::now() + PATIENCE;
-                let (done, out, why) = loop {
-                    let done = command(words).output().unwrap();
-                    let (out, why) = (text(&done.stdout), text(&done.stderr));
+                let deadline = Instant::now() + TEST_TIMEOUT;
+                let (output, out, stderr) = loop {
+                    let output = command(words).output().unwrap();
+                    let (out, stderr) = (text(&output.stdout), text(&output.stderr));
                     // The failure detector takes a moment to notice a killed node, so retry, as the error advises.
-                    if !why.contains("seems alive") || Instant::now() > until {
-                        break (done, out, why);
+                    if !stderr.contains("seems alive") || Instant::now() > deadline {
+                        break (output, out, stderr);
                     }
-                    thread::sleep(PAUSE);
+                    thread::sleep(POLL_INTERVAL);
                 };
-                assert_eq!(done.status.code(), Some(code), "{shown}\n{out}\n{why}");
-                assert!(!(out.is_empty() && why.is_empty()), "{shown} printed nothing");
+                assert_eq!(output.status.code(), Some(code), "{command_line}\n{out}\n{stderr}");
+                assert!(!(out.is_empty() && stderr.is_empty()), "{command_line} printed nothing");
             }
-            How::Outputs(expected) => {
-                let done = command(words).output().unwrap();
-                assert!(done.status.success(), "{shown}: {done:?}");
-                assert_eq!(String::from_utf8_lossy(&done.stdout).trim_end(), expected, "{shown}");
+            Expect::Outputs(expected) => {
+                let output = command(words).output().unwrap();
+                assert!(output.status.success(), "{command_line}: {output:?}");
+                assert_eq!(
+                    String::from_utf8_lossy(&output.stdout).trim_end(),
+                    expected,
+                    "{command_line}"
+                );
             }
-            How::Serves => {
-                self.nodes.push(Process::start(&shown, &words[1..]));
+            Expect::Serves => {
+                self.nodes.push(Process::start(&command_line, &words[1..]));
                 self.started.push(words.to_vec());
             }
-            How::Prints(text) => drop(start(words, text)),
-            How::Stays(text) => self.beside.push(start(words, text)),
-            How::Not => unreachable!("skipped entries are not run"),
+            Expect::Prints(text) => drop(start(words, text)),
+            Expect::Background(text) => self.background.push(start(words, text)),
+            Expect::Skip => unreachable!("skipped entries are not run"),
         }
     }
 }
@@ -797,7 +837,7 @@ fn start(words: &[String], text: &'static str) -> Running {
     while !is_printed.load(Ordering::Acquire) {
         let ended = running.0.try_wait().unwrap();
         assert!(ended.is_none(), "{} exited without printing {text:?}", words.join(" "));
-        thread::sleep(PAUSE);
+        thread::sleep(POLL_INTERVAL);
     }
     running
 }

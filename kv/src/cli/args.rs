@@ -41,17 +41,17 @@ pub struct ChangeArgs {
 }
 
 /// Prints a usage error in clap's format and exits with 2.
-pub fn wrong_usage(why: impl std::fmt::Display) -> ! {
-    clap::Error::raw(clap::error::ErrorKind::ValueValidation, format!("{why}\n")).exit()
+pub fn exit_with_usage_error(message: impl std::fmt::Display) -> ! {
+    clap::Error::raw(clap::error::ErrorKind::ValueValidation, format!("{message}\n")).exit()
 }
 
 /// An invalid address argument.
 #[derive(Debug, thiserror::Error)]
 pub enum AddressError {
     #[error("expected a host and a port, such as 127.0.0.1:7001")]
-    OfClients,
+    InvalidClient,
     #[error("expected a host and a port, such as 10.0.0.1:17001; peers cannot use port 0")]
-    OfPeers,
+    InvalidPeer,
     #[error("cannot advertise a wildcard address; use a specific address of this machine")]
     Wildcard,
 }
@@ -60,6 +60,6 @@ pub enum AddressError {
 pub fn client_address(text: &str) -> Result<String, AddressError> {
     match is_address(text) {
         true => Ok(text.to_string()),
-        false => Err(AddressError::OfClients),
+        false => Err(AddressError::InvalidClient),
     }
 }

@@ -135,10 +135,10 @@ impl Command {
 
 /// Runs the command line. Exits with 0 on success, 1 on failure or a missing key, and 2 on invalid usage.
 pub fn main() -> ExitCode {
-    let matches = taking_negative_numbers(Cli::command()).get_matches();
+    let matches = allow_negative_numbers(Cli::command()).get_matches();
     let command = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command;
     let wants_json = command.wants_json();
-    let done = match command {
+    let result = match command {
         Command::Serve(args) => node::serve::run(args),
         Command::Dev(args) => node::dev::run(&args),
         Command::Get { key, raw, client } => client::get(&client, key.as_bytes(), raw),
@@ -159,16 +159,16 @@ pub fn main() -> ExitCode {
         Command::Cancel { change } => ring::membership::cancel(&change),
         Command::Join { member, change } => ring::membership::join(&member, &change),
     };
-    let code = match done {
+    let code = match result {
         Err(error) if wants_json => {
             // The exit code reports the failure even if the output cannot be written.
-            let _ = client::say(&serde_json::json!({ "error": format!("{error:#}") }));
+            let _ = client::print_line(&serde_json::json!({ "error": format!("{error:#}") }));
             ExitCode::from(1)
         }
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(1),
         Err(error) => {
-            client::tell(&format_args!("error: {error:#}"));
+            client::print_diagnostic(&format_args!("error: {error:#}"));
             ExitCode::from(1)
         }
     };
@@ -177,12 +177,12 @@ pub fn main() -> ExitCode {
 }
 
 /// Makes clap parse a negative number as a value, so that the error names the valid range instead of an unknown option.
-fn taking_negative_numbers(command: clap::Command) -> clap::Command {
-    let take = |arg: clap::Arg| match arg.get_action().takes_values() {
+fn allow_negative_numbers(command: clap::Command) -> clap::Command {
+    let allow = |arg: clap::Arg| match arg.get_action().takes_values() {
         true => arg.allow_negative_numbers(true),
         false => arg,
     };
-    command.mut_args(take).mut_subcommands(taking_negative_numbers)
+    command.mut_args(allow).mut_subcommands(allow_negative_numbers)
 }
 
 released_names!(cli);

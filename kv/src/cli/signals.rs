@@ -4,11 +4,11 @@ use anyhow::Result;
 
 /// Runs `handler` on its own thread at the first SIGINT, SIGTERM or SIGHUP (unless SIGHUP is ignored). Once this
 /// function returns, those signals no longer kill the process.
-pub fn on_signal(act: impl FnOnce() + Send + 'static) -> Result<()> {
+pub fn on_signal(handler: impl FnOnce() + Send + 'static) -> Result<()> {
     use tokio::signal::unix::{SignalKind, signal};
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (mut interrupt, mut terminate, mut hangup) = {
-        let _inside = runtime.enter();
+        let _guard = runtime.enter();
         let hangup = (!ignores_hangup()).then(|| signal(SignalKind::hangup())).transpose()?;
         (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?, hangup)
     };
@@ -21,7 +21,7 @@ pub fn on_signal(act: impl FnOnce() + Send + 'static) -> Result<()> {
                 Some(_) = async { hangup.as_mut()?.recv().await } => {}
             }
         });
-        act();
+        handler();
     });
     Ok(())
 }

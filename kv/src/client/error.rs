@@ -1,6 +1,6 @@
 //! The client's error type.
 
-use crate::resp::codec::reply_parser::Answer;
+use crate::resp::codec::reply_parser::RespValue;
 
 /// The failure of an operation, classified by whether it may have taken effect. Each variant holds a message for
 /// people, whose wording may change.
@@ -22,7 +22,7 @@ pub enum ClientError {
 
 impl ClientError {
     /// Returns the error for a reply that no Orrery node would send.
-    pub(super) fn strange(answer: &Answer) -> Self {
+    pub(super) fn unexpected_reply(answer: &RespValue) -> Self {
         Self::Refused(format!("unexpected reply {answer:?}; the server is not an Orrery node"))
     }
 }

@@ -76,9 +76,9 @@ use tokio::time::{sleep, timeout};
 
 pub use self::error::ClientError;
 use self::{
-    connection::{Greeting, Link, Lost},
-    outcome::{Kind, Verdict},
-    routing::Nodes,
+    connection::{Handshake, Link, RequestError},
+    outcome::{RequestKind, Verdict},
+    routing::SlotMap,
 };
 use crate::{
     core::{
@@ -87,17 +87,17 @@ use crate::{
         types::Slot,
     },
     node::sync::locks::Mutex,
-    resp::codec::{reply, reply_parser::Answer},
+    resp::codec::{reply, reply_parser::RespValue},
 };
 
 /// Timeout of a read's first attempt. It doubles with each further attempt, up to 16 times this value.
-const FIRST_PATIENCE: Duration = Duration::from_millis(500);
+const FIRST_READ_TIMEOUT: Duration = Duration::from_millis(500);
 /// The initial and the maximum backoff between attempts.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(200));
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(200));
 /// The time for which a node is avoided after it failed to reply.
-const AVOIDED: Duration = Duration::from_secs(2);
+const AVOID_DURATION: Duration = Duration::from_secs(2);
 /// The age at which the slot map is refreshed.
-const KNOWN_FOR: Duration = Duration::from_secs(5);
+const SLOT_MAP_MAX_AGE: Duration = Duration::from_secs(5);
 
 /// The configuration of a [`Client`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -133,7 +133,7 @@ struct Inner {
     config: ClientConfig,
     /// The addresses given to `connect`.
     seeds: Vec<String>,
-    nodes: Mutex<Arc<Nodes>>,
+    nodes: Mutex<Arc<SlotMap>>,
     /// The id of the first cluster found. The client never talks to another one.
     cluster: OnceLock<String>,
     links: Mutex<BTreeMap<String, Link>>,
@@ -157,8 +157,8 @@ impl Client {
         config: ClientConfig,
     ) -> Result<Self, ClientError> {
         if [config.read, config.write].contains(&Some(Level::Session)) {
-            let why = "SESSION is not supported: it covers one connection, and this client has one per node; use QUORUM";
-            return Err(ClientError::Refused(why.into()));
+            let reason = "SESSION is not supported: it covers one connection, and this client has one per node; use QUORUM";
+            return Err(ClientError::Refused(reason.into()));
         }
         let client = Self(Arc::new(Inner {
             config,
@@ -168,8 +168,8 @@ impl Client {
             links: Mutex::default(),
             avoided: Mutex::default(),
         }));
-        let slots = client.ask(None, &[b"CLUSTER", b"SLOTS"], Kind::Read).await?;
-        client.learn(&slots);
+        let slots = client.request(None, &[b"CLUSTER", b"SLOTS"], RequestKind::Read).await?;
+        client.update_slot_map(&slots);
         Ok(client)
     }
 
@@ -182,10 +182,10 @@ impl Client {
     ///
     /// A read never returns [`ClientError::Unknown`].
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, ClientError> {
-        match self.on(key.as_ref(), &[b"GET", key.as_ref()], Kind::Read).await? {
-            Answer::Bytes(value) => Ok(Some(value)),
-            Answer::Nothing => Ok(None),
-            other => Err(ClientError::strange(&other)),
+        match self.request_key(key.as_ref(), &[b"GET", key.as_ref()], RequestKind::Read).await? {
+            RespValue::Bytes(value) => Ok(Some(value)),
+            RespValue::Nothing => Ok(None),
+            other => Err(ClientError::unexpected_reply(&other)),
         }
     }
 
@@ -203,7 +203,7 @@ impl Client {
         value: impl AsRef<[u8]>,
     ) -> Result<(), ClientError> {
         let (key, value) = (key.as_ref(), value.as_ref());
-        self.on(key, &[b"SET", key, value], Kind::Write).await.map(|_| ())
+        self.request_key(key, &[b"SET", key, value], RequestKind::Write).await.map(|_| ())
     }
 
     /// Sets `key` to a `value` that expires after `ttl`, rounded down to whole milliseconds.
@@ -211,15 +211,15 @@ impl Client {
     /// # Errors
     ///
     /// As for [`Client::put`]. A `ttl` below one millisecond is [`ClientError::Refused`].
-    pub async fn put_for(
+    pub async fn put_with_ttl(
         &self,
         key: impl AsRef<[u8]>,
         value: impl AsRef<[u8]>,
-        time: Duration,
+        ttl: Duration,
     ) -> Result<(), ClientError> {
-        let (key, value, time) = (key.as_ref(), value.as_ref(), time.as_millis().to_string());
-        let words = [b"SET", key, value, b"PX", time.as_bytes()];
-        self.on(key, &words, Kind::Write).await.map(|_| ())
+        let (key, value, ttl) = (key.as_ref(), value.as_ref(), ttl.as_millis().to_string());
+        let args = [b"SET", key, value, b"PX", ttl.as_bytes()];
+        self.request_key(key, &args, RequestKind::Write).await.map(|_| ())
     }
 
     /// Deletes `key`, and returns whether it had a value.
@@ -231,103 +231,108 @@ impl Client {
     ///
     /// As for [`Client::put`]. The key may have been deleted only after [`ClientError::Unknown`].
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool, ClientError> {
-        match self.on(key.as_ref(), &[b"DEL", key.as_ref()], Kind::Write).await? {
-            Answer::Number(count) => Ok(count > 0),
-            other => Err(ClientError::strange(&other)),
+        match self.request_key(key.as_ref(), &[b"DEL", key.as_ref()], RequestKind::Write).await? {
+            RespValue::Number(count) => Ok(count > 0),
+            other => Err(ClientError::unexpected_reply(&other)),
         }
     }
 
     /// Sends a command to a replica of `key`, and starts a refresh of the slot map if it is stale.
-    async fn on(&self, key: &[u8], words: &[&[u8]], kind: Kind) -> Result<Answer, ClientError> {
-        let is_old = self.0.nodes.lock().is_older_than(KNOWN_FOR);
-        if is_old {
-            self.look_again();
+    async fn request_key(
+        &self,
+        key: &[u8],
+        args: &[&[u8]],
+        kind: RequestKind,
+    ) -> Result<RespValue, ClientError> {
+        let is_stale = self.0.nodes.lock().is_older_than(SLOT_MAP_MAX_AGE);
+        if is_stale {
+            self.refresh_slot_map();
         }
-        self.ask(Some(slot_of(key, RING_SIZE)), words, kind).await
+        self.request(Some(slot_of(key, RING_SIZE)), args, kind).await
     }
 
     /// Sends a command to one node after another, for as long as retrying is safe and the deadline allows.
-    async fn ask(
+    async fn request(
         &self,
         slot: Option<Slot>,
-        words: &[&[u8]],
-        kind: Kind,
-    ) -> Result<Answer, ClientError> {
+        args: &[&[u8]],
+        kind: RequestKind,
+    ) -> Result<RespValue, ClientError> {
         let mut bytes = Vec::new();
-        reply::command(&mut bytes, words);
+        reply::command(&mut bytes, args);
         let deadline = self.0.config.deadline;
-        let (began, mut pause) = (Instant::now(), PAUSE.0);
+        let (start, mut backoff) = (Instant::now(), BACKOFF.0);
         for attempt in 0.. {
-            let left = deadline.saturating_sub(began.elapsed());
-            let patience = match kind {
-                Kind::Read => left.min(FIRST_PATIENCE * 2_u32.pow(attempt.min(4))),
+            let remaining = deadline.saturating_sub(start.elapsed());
+            let limit = match kind {
+                RequestKind::Read => remaining.min(FIRST_READ_TIMEOUT * 2_u32.pow(attempt.min(4))),
                 // A write that times out is never resent, so it gets all of the remaining time.
-                Kind::Write => left,
+                RequestKind::Write => remaining,
             };
-            let address = self.choose(slot, attempt as usize);
+            let address = self.pick_node(slot, attempt as usize);
             let link = self.link(&address);
-            let mut write = (kind == Kind::Write).then(|| link.begin_write());
-            let answer = timeout(patience, link.ask(bytes.clone())).await;
-            if let (Ok(_), Some(write)) = (&answer, &mut write) {
+            let mut write = (kind == RequestKind::Write).then(|| link.begin_write());
+            let result = timeout(limit, link.request(bytes.clone())).await;
+            if let (Ok(_), Some(write)) = (&result, &mut write) {
                 write.answered();
             }
             drop(write);
-            let answer = answer.unwrap_or_else(|_| {
+            let result = result.unwrap_or_else(|_| {
                 // The connection may be dead, which the OS notices late. Stop using it for new requests; those already
                 // waiting on it continue.
                 if link.is_silent() {
                     self.0.links.lock().retain(|_, other| !other.is_same(&link));
                 }
-                Err(Lost::Unanswered(format!("no reply within {} ms", patience.as_millis())))
+                Err(RequestError::Unanswered(format!("no reply within {} ms", limit.as_millis())))
             });
-            if answer.is_err() {
+            if result.is_err() {
                 self.0.avoided.lock().insert(address.clone(), Instant::now());
-                self.look_again();
+                self.refresh_slot_map();
             }
-            match kind.judge(answer) {
-                Verdict::Done(answer) => return Ok(answer),
-                Verdict::Over(error) => return Err(error),
-                Verdict::Again(why) if began.elapsed() + pause >= deadline => {
-                    return Err(ClientError::NotDone(format!("{address}: {why}")));
+            match kind.classify(result) {
+                Verdict::Done(result) => return Ok(result),
+                Verdict::Fail(error) => return Err(error),
+                Verdict::Retry(reason) if start.elapsed() + backoff >= deadline => {
+                    return Err(ClientError::NotDone(format!("{address}: {reason}")));
                 }
-                Verdict::Again(_) => sleep(pause).await,
+                Verdict::Retry(_) => sleep(backoff).await,
             }
-            pause = (2 * pause).min(PAUSE.1);
+            backoff = (2 * backoff).min(BACKOFF.1);
         }
         unreachable!("the loop ends at the deadline")
     }
 
     /// Picks the node for an attempt: first the slot's node, unless it failed recently, and then the others in turn.
-    fn choose(&self, slot: Option<Slot>, attempt: usize) -> String {
+    fn pick_node(&self, slot: Option<Slot>, attempt: usize) -> String {
         let nodes = self.0.nodes.lock().clone();
-        let holder = slot.and_then(|slot| nodes.of(slot));
+        let owner = slot.and_then(|slot| nodes.node_for(slot));
         let mut avoided = self.0.avoided.lock();
-        avoided.retain(|_, since| since.elapsed() < AVOIDED);
-        let may_answer = |address: &&String| !avoided.contains_key(*address);
-        if let Some(holder) = holder.filter(|holder| attempt == 0 && may_answer(holder)) {
-            return holder.clone();
+        avoided.retain(|_, since| since.elapsed() < AVOID_DURATION);
+        let is_usable = |address: &&String| !avoided.contains_key(*address);
+        if let Some(owner) = owner.filter(|owner| attempt == 0 && is_usable(owner)) {
+            return owner.clone();
         }
-        let told = nodes.all();
-        let others = self.0.seeds.iter().filter(|seed| !told.contains(seed));
+        let known = nodes.all();
+        let others = self.0.seeds.iter().filter(|seed| !known.contains(seed));
         // Every node may have changed its address, and a seed's hostname may resolve to a new one.
         if attempt >= 2 && attempt.is_multiple_of(2) {
-            let seeds: Vec<&String> = others.clone().filter(may_answer).collect();
+            let seeds: Vec<&String> = others.clone().filter(is_usable).collect();
             if let Some(seed) = seeds.get((attempt / 2 - 1) % seeds.len().max(1)) {
                 return (*seed).clone();
             }
         }
-        let mut from: Vec<&String> = told.iter().filter(may_answer).collect();
-        if attempt >= from.len() {
+        let mut candidates: Vec<&String> = known.iter().filter(is_usable).collect();
+        if attempt >= candidates.len() {
             // A new cluster may not list all of its nodes yet, so add the seeds, although some may be long gone.
-            let all: Vec<&String> = told.iter().chain(others).collect();
-            from = all.iter().copied().filter(may_answer).collect();
-            if from.is_empty() {
-                from = all;
+            let all: Vec<&String> = known.iter().chain(others).collect();
+            candidates = all.iter().copied().filter(is_usable).collect();
+            if candidates.is_empty() {
+                candidates = all;
             }
         }
         let first = slot.map_or(0, |slot| usize::from(slot.0));
-        let place = (first + attempt) % from.len().max(1);
-        from.get(place).map(|address| (*address).clone()).unwrap_or_default()
+        let index = (first + attempt) % candidates.len().max(1);
+        candidates.get(index).map(|address| (*address).clone()).unwrap_or_default()
     }
 
     /// Returns the open connection to a node, or opens a new one.
@@ -338,53 +343,55 @@ impl Client {
         }
         links.retain(|_, link| link.is_open());
         let cluster = self.0.cluster.get().cloned();
-        let greeting = Greeting { levels: levels(&self.0.config), cluster };
-        let link = Link::open(address.to_string(), greeting);
+        let handshake = Handshake { levels: levels(&self.0.config), cluster };
+        let link = Link::open(address.to_string(), handshake);
         links.insert(address.to_string(), link.clone());
         link
     }
 
     /// Refreshes the slot map in the background, unless a refresh is running. The old map stays in use meanwhile.
-    fn look_again(&self) {
-        if !self.0.nodes.lock().begin_to_look() {
+    fn refresh_slot_map(&self) {
+        if !self.0.nodes.lock().begin_refresh() {
             return;
         }
-        let looking = Looking(self.clone());
+        let guard = RefreshGuard(self.clone());
         tokio::spawn(async move {
-            let client = &looking.0;
-            if let Ok(slots) = client.ask(None, &[b"CLUSTER", b"SLOTS"], Kind::Read).await {
-                client.learn(&slots);
+            let client = &guard.0;
+            if let Ok(slots) =
+                client.request(None, &[b"CLUSTER", b"SLOTS"], RequestKind::Read).await
+            {
+                client.update_slot_map(&slots);
             }
         });
     }
 
-    fn learn(&self, slots: &Answer) {
-        if let Some(told) = Nodes::told(slots)
-            && *self.0.cluster.get_or_init(|| told.cluster.clone()) == told.cluster
+    fn update_slot_map(&self, slots: &RespValue) {
+        if let Some(known) = SlotMap::parse(slots)
+            && *self.0.cluster.get_or_init(|| known.cluster.clone()) == known.cluster
         {
-            *self.0.nodes.lock() = Arc::new(told);
+            *self.0.nodes.lock() = Arc::new(known);
         }
     }
 }
 
 /// Marks a refresh of the slot map as running. It is dropped even if the runtime shuts down, which allows another
 /// refresh.
-struct Looking(Client);
+struct RefreshGuard(Client);
 
-impl Drop for Looking {
+impl Drop for RefreshGuard {
     fn drop(&mut self) {
-        self.0.0.nodes.lock().has_looked();
+        self.0.0.nodes.lock().end_refresh();
     }
 }
 
 /// Encodes the command that sets a connection's levels. Returns `None` if the nodes' defaults apply.
 fn levels(config: &ClientConfig) -> Option<Vec<u8>> {
     let levels = [("READ", config.read), ("WRITE", config.write)];
-    let mut words = vec!["CONSISTENCY".to_string()];
-    for (what, level) in levels {
-        words.extend(level.iter().flat_map(|level| [what.to_string(), level.to_string()]));
+    let mut args = vec!["CONSISTENCY".to_string()];
+    for (keyword, level) in levels {
+        args.extend(level.iter().flat_map(|level| [keyword.to_string(), level.to_string()]));
     }
     let mut bytes = Vec::new();
-    reply::command(&mut bytes, &words);
-    (words.len() > 1).then_some(bytes)
+    reply::command(&mut bytes, &args);
+    (args.len() > 1).then_some(bytes)
 }

@@ -1,11 +1,11 @@
 //! Retry policy: decides from a reply, or from its absence, whether a request may be sent again.
 
-use super::{connection::Lost, error::ClientError};
-use crate::resp::{codec::reply_parser::Answer, error::TOO_MANY};
+use super::{connection::RequestError, error::ClientError};
+use crate::resp::{codec::reply_parser::RespValue, error::MAX_CLIENTS_REACHED};
 
 /// The kind of a request, which determines whether it is safe to retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum RequestKind {
     /// Writes nothing, so it is always safe to retry.
     Read,
     /// May be applied twice if it is sent twice.
@@ -16,43 +16,43 @@ pub enum Kind {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// The request succeeded.
-    Done(Answer),
+    Done(RespValue),
     /// Retrying is safe, and another node may succeed.
-    Again(String),
+    Retry(String),
     /// The request failed, and must not be retried.
-    Over(ClientError),
+    Fail(ClientError),
 }
 
 /// Codes of transient errors: nothing was applied, and a retry or another node may succeed.
-const FOR_NOW: [&str; 7] =
+const TRANSIENT_CODES: [&str; 7] =
     ["BUSY", "CLOCK", "LOADING", "PAUSED", "STALE", "TRYAGAIN", "UNAVAILABLE"];
 /// Codes of errors after which a write may or may not take effect.
-const OPEN: [&str; 2] = ["TIMEOUT", "TOOLATE"];
+const INDETERMINATE_CODES: [&str; 2] = ["TIMEOUT", "TOOLATE"];
 
-impl Kind {
+impl RequestKind {
     /// Classifies a reply, or the failure to get one.
-    pub fn judge(self, answer: Result<Answer, Lost>) -> Verdict {
-        let why = match answer {
-            Ok(Answer::Error(why)) => why,
-            Ok(answer) => return Verdict::Done(answer),
-            Err(Lost::Unsent(why)) => return Verdict::Again(why),
-            Err(Lost::Unanswered(why)) => return self.open(why),
+    pub fn classify(self, result: Result<RespValue, RequestError>) -> Verdict {
+        let reason = match result {
+            Ok(RespValue::Error(reason)) => reason,
+            Ok(result) => return Verdict::Done(result),
+            Err(RequestError::Unsent(reason)) => return Verdict::Retry(reason),
+            Err(RequestError::Unanswered(reason)) => return self.indeterminate(reason),
         };
-        let word = why.split(' ').next().unwrap_or_default();
-        if FOR_NOW.contains(&word) || why == TOO_MANY {
-            Verdict::Again(why)
-        } else if OPEN.contains(&word) {
-            self.open(why)
+        let code = reason.split(' ').next().unwrap_or_default();
+        if TRANSIENT_CODES.contains(&code) || reason == MAX_CLIENTS_REACHED {
+            Verdict::Retry(reason)
+        } else if INDETERMINATE_CODES.contains(&code) {
+            self.indeterminate(reason)
         } else {
-            Verdict::Over(ClientError::Refused(why))
+            Verdict::Fail(ClientError::Refused(reason))
         }
     }
 
     /// Handles an unknown outcome: a read is retried, and a write fails.
-    fn open(self, why: String) -> Verdict {
+    fn indeterminate(self, reason: String) -> Verdict {
         match self {
-            Self::Read => Verdict::Again(why),
-            Self::Write => Verdict::Over(ClientError::Unknown(why)),
+            Self::Read => Verdict::Retry(reason),
+            Self::Write => Verdict::Fail(ClientError::Unknown(reason)),
         }
     }
 }
@@ -60,30 +60,30 @@ impl Kind {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::{env::Failure, time::ClockDoubt};
+    use crate::core::{env::Failure, time::ClockError};
 
     #[test]
-    fn a_write_is_sent_again_only_where_nothing_was_done() {
+    fn write_is_retried_only_after_definite_failure() {
         let failures = [
             Failure::Busy,
             Failure::Timeout,
             Failure::Unavailable,
             Failure::Stale,
-            Failure::Clock(ClockDoubt::NotCompared),
+            Failure::Clock(ClockError::NotCompared),
             Failure::TooLate,
             Failure::Paused,
         ];
         for failure in failures {
-            let answer = || Ok(Answer::Error(failure.to_string()));
-            assert!(matches!(Kind::Read.judge(answer()), Verdict::Again(_)), "{failure}");
-            let again = matches!(Kind::Write.judge(answer()), Verdict::Again(_));
-            assert_eq!(again, failure.is_definite(), "{failure}");
+            let result = || Ok(RespValue::Error(failure.to_string()));
+            assert!(matches!(RequestKind::Read.classify(result()), Verdict::Retry(_)), "{failure}");
+            let is_retried = matches!(RequestKind::Write.classify(result()), Verdict::Retry(_));
+            assert_eq!(is_retried, failure.is_definite(), "{failure}");
         }
-        let lost = [Lost::Unsent("l".into()), Lost::Unanswered("l".into())];
-        let [unsent, unanswered] = lost.map(|lost| Kind::Write.judge(Err(lost)));
-        assert_eq!(unsent, Verdict::Again("l".into()));
-        assert_eq!(unanswered, Verdict::Over(ClientError::Unknown("l".into())));
-        let refused = Kind::Read.judge(Ok(Answer::Error("ERR syntax error".into())));
-        assert_eq!(refused, Verdict::Over(ClientError::Refused("ERR syntax error".into())));
+        let lost = [RequestError::Unsent("l".into()), RequestError::Unanswered("l".into())];
+        let [unsent, unanswered] = lost.map(|lost| RequestKind::Write.classify(Err(lost)));
+        assert_eq!(unsent, Verdict::Retry("l".into()));
+        assert_eq!(unanswered, Verdict::Fail(ClientError::Unknown("l".into())));
+        let refused = RequestKind::Read.classify(Ok(RespValue::Error("ERR syntax error".into())));
+        assert_eq!(refused, Verdict::Fail(ClientError::Refused("ERR syntax error".into())));
     }
 }

@@ -30,7 +30,7 @@ pub fn take_shortest<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<(T
 
 /// Checks that `encoded` is the canonical encoding of `value`.
 pub fn check<T: Serialize>(value: &T, encoded: &[u8]) -> Result<()> {
-    postcard::serialize_with_flavor(value, Against { left: encoded })
+    postcard::serialize_with_flavor(value, Comparer { remaining: encoded })
 }
 
 /// Decodes a value that occupies all of `bytes`.
@@ -43,17 +43,17 @@ pub fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T> {
 
 /// Appends the encoding of a value to `bytes`.
 pub fn append<T: Serialize>(value: &T, bytes: &mut Vec<u8>) -> Result<()> {
-    postcard::serialize_with_flavor(value, Behind(bytes))
+    postcard::serialize_with_flavor(value, Appender(bytes))
 }
 
 /// Most of an encoding arrives as varints of at most this many bytes, for which a loop is faster than a call to the C
 /// library.
-const FEW: usize = 3;
+const MAX_BYTEWISE_LEN: usize = 3;
 
 /// A postcard flavor that appends to a buffer.
-struct Behind<'a>(&'a mut Vec<u8>);
+struct Appender<'a>(&'a mut Vec<u8>);
 
-impl Flavor for Behind<'_> {
+impl Flavor for Appender<'_> {
     type Output = ();
 
     #[inline]
@@ -64,7 +64,7 @@ impl Flavor for Behind<'_> {
 
     #[inline]
     fn try_extend(&mut self, bytes: &[u8]) -> Result<()> {
-        match bytes.len() <= FEW {
+        match bytes.len() <= MAX_BYTEWISE_LEN {
             true => bytes.iter().for_each(|byte| self.0.push(*byte)),
             false => self.0.extend_from_slice(bytes),
         }
@@ -77,30 +77,31 @@ impl Flavor for Behind<'_> {
 }
 
 /// A postcard flavor that compares its output with the remaining expected bytes.
-struct Against<'a> {
-    left: &'a [u8],
+struct Comparer<'a> {
+    remaining: &'a [u8],
 }
 
-impl Flavor for Against<'_> {
+impl Flavor for Comparer<'_> {
     type Output = ();
 
     #[inline]
     fn try_push(&mut self, byte: u8) -> Result<()> {
-        self.left = self.left.strip_prefix(&[byte]).ok_or(Error::DeserializeBadEncoding)?;
+        self.remaining =
+            self.remaining.strip_prefix(&[byte]).ok_or(Error::DeserializeBadEncoding)?;
         Ok(())
     }
 
     #[inline]
     fn try_extend(&mut self, bytes: &[u8]) -> Result<()> {
-        if bytes.len() <= FEW {
+        if bytes.len() <= MAX_BYTEWISE_LEN {
             return bytes.iter().try_for_each(|byte| self.try_push(*byte));
         }
-        self.left = self.left.strip_prefix(bytes).ok_or(Error::DeserializeBadEncoding)?;
+        self.remaining = self.remaining.strip_prefix(bytes).ok_or(Error::DeserializeBadEncoding)?;
         Ok(())
     }
 
     fn finalize(self) -> Result<()> {
-        match self.left {
+        match self.remaining {
             [] => Ok(()),
             [..] => Err(Error::DeserializeBadEncoding),
         }
@@ -114,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_has_one_encoding() {
+    fn non_canonical_encodings_are_rejected() {
         assert_eq!(decode::<u32>(&[0x05]), Ok(5));
         decode::<u32>(&[0x85, 0x00]).expect_err("overlong varint");
         decode::<u32>(&[0x05, 0x00]).expect_err("trailing byte");

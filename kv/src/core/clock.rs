@@ -6,7 +6,7 @@
 use crate::core::{
     env::{Entry, Env},
     node_map::NodeMap,
-    time::{ClockDoubt, Micros, Timestamp},
+    time::{ClockError, Micros, Timestamp},
     types::NodeId,
 };
 
@@ -20,7 +20,7 @@ pub struct HybridClock {
     /// The timestamp at which the clock started.
     start: Timestamp,
     /// The monotonic time at which the node started.
-    began: Micros,
+    started_at: Micros,
 }
 
 impl HybridClock {
@@ -28,16 +28,16 @@ impl HybridClock {
     /// load.
     pub const FLOOR_STEP: Micros = Micros(100_000);
     /// The longest that a node rejects writes because its clock started ahead.
-    const SETTLES_IN: Micros = Micros(1_000_000);
+    const MAX_STARTUP_WAIT: Micros = Micros(1_000_000);
 
     /// Creates a clock that starts at the journal's high-water mark, which is zero for a new journal.
     pub fn recovered(floor: Timestamp) -> Self {
-        Self { last: floor, floor, start: floor, began: Micros(0) }
+        Self { last: floor, floor, start: floor, started_at: Micros(0) }
     }
 
     /// Records the monotonic time at which the node starts.
     pub fn begin(&mut self, uptime: Micros) {
-        self.began = uptime;
+        self.started_at = uptime;
     }
 
     /// Issues a timestamp above all earlier ones, and not behind the wall clock.
@@ -65,8 +65,10 @@ impl HybridClock {
     /// A lead above `MAX_STARTUP_WAIT` existed before the restart, and the peers' clocks share it. They still
     /// coordinate writes, so this node waits no longer than that.
     pub fn started_ahead_by(&self, env: &impl Env) -> Micros {
-        let left = Self::SETTLES_IN.0.saturating_sub(env.uptime().0.saturating_sub(self.began.0));
-        Micros(self.start.micros().saturating_sub(env.now().micros()).min(left))
+        let remaining = Self::MAX_STARTUP_WAIT
+            .0
+            .saturating_sub(env.uptime().0.saturating_sub(self.started_at.0));
+        Micros(self.start.micros().saturating_sub(env.now().micros()).min(remaining))
     }
 
     /// Returns how far this clock is ahead of the wall clock time `now`.
@@ -154,7 +156,7 @@ impl ClockGuard {
     /// Discards all measurements if the wall clock has jumped since they were taken. Returns whether the caller must
     /// measure again.
     pub fn check_for_jump(&mut self, env: &impl Env) -> bool {
-        let jumped = self.base.is_none_or(|was| self.has_jumped(was, env));
+        let jumped = self.base.is_none_or(|base| self.has_jumped(base, env));
         if self.is_on() && jumped {
             self.base = Some(Self::base_now(env));
             self.offsets.clear();
@@ -165,7 +167,7 @@ impl ClockGuard {
     }
 
     /// Records a peer's response to a clock probe. `sent` is the monotonic time at which the probe was sent.
-    pub fn measured(&mut self, peer: NodeId, sent: Micros, its: Timestamp, env: &impl Env) {
+    pub fn measured(&mut self, peer: NodeId, sent: Micros, peer_time: Timestamp, env: &impl Env) {
         let round_trip = env.uptime().0.saturating_sub(sent.0);
         if !self.is_on() || round_trip > self.max_drift.0 / 4 {
             return;
@@ -173,7 +175,7 @@ impl ClockGuard {
         // Discard measurements from before a jump now, so that this one survives.
         self.check_for_jump(env);
         let ours = signed(env.now().micros()) - signed(round_trip / 2);
-        self.offsets.insert(peer, signed(its.micros()) - ours);
+        self.offsets.insert(peer, signed(peer_time.micros()) - ours);
         self.measured.insert(peer, env.uptime());
     }
 
@@ -198,7 +200,7 @@ impl ClockGuard {
             self.regressed_by = self.regressed_by.max(Some(Micros(lag.unsigned_abs())));
         }
         let has_regressed = |(peer, offset): &(NodeId, i64)| {
-            let is_still_behind = *offset < -signed(self.most().0);
+            let is_still_behind = *offset < -signed(self.max_offset().0);
             lag.saturating_sub(*offset) > tolerance
                 || is_still_behind && self.regressed_peers.get(*peer).is_some()
         };
@@ -215,14 +217,14 @@ impl ClockGuard {
     /// Returns whether a majority of the measured clocks, including this node's, is near the clock with this offset.
     fn has_majority_near(&self, offset: i64) -> bool {
         let clocks = self.offsets.values().chain([0]);
-        let near = clocks.filter(|other| other.abs_diff(offset) <= self.most().0);
+        let near = clocks.filter(|other| other.abs_diff(offset) <= self.max_offset().0);
         2 * near.count() > self.offsets.len() + 1
     }
 
     /// Drops old measurements of peers that no longer respond, as long as enough others remain. Clocks drift apart, and
     /// a stale measurement could make this node's clock look correct.
-    pub fn forget_old(&mut self, peers: usize, uptime: Micros) {
-        let is_old = |at: &Micros| uptime.0.saturating_sub(at.0) > Self::OLD.0;
+    pub fn drop_stale_measurements(&mut self, peers: usize, uptime: Micros) {
+        let is_old = |at: &Micros| uptime.0.saturating_sub(at.0) > Self::MAX_MEASUREMENT_AGE.0;
         if !is_old(&self.oldest) {
             return;
         }
@@ -238,52 +240,52 @@ impl ClockGuard {
     }
 
     /// The age at which a measurement is stale. In a large ring, each clock is probed every 17 seconds.
-    const OLD: Micros = Micros::from_millis(60_000);
+    const MAX_MEASUREMENT_AGE: Micros = Micros::from_millis(60_000);
 
     /// Checks whether this node may coordinate writes, given the number of other members and its hybrid clock.
-    pub fn judge(
+    pub fn check_write(
         &self,
         peers: usize,
         clock: &HybridClock,
         env: &impl Env,
-    ) -> Result<(), ClockDoubt> {
+    ) -> Result<(), ClockError> {
         if !self.is_on() {
             return Ok(());
         }
         let ahead = clock.started_ahead_by(env);
         if ahead.0 > self.max_drift.0 / 8 {
-            return Err(ClockDoubt::StartedAhead(ahead));
+            return Err(ClockError::StartedAhead(ahead));
         }
         if peers == 0 {
             return Ok(());
         }
         if !self.has_measured(peers) {
-            return Err(ClockDoubt::NotCompared);
+            return Err(ClockError::NotCompared);
         }
-        let most = self.most();
+        let max_offset = self.max_offset();
         // If all clocks are near, so is their median, which then need not be computed for each write.
-        if self.offsets.values().all(|offset| offset.unsigned_abs() <= most.0) {
+        if self.offsets.values().all(|offset| offset.unsigned_abs() <= max_offset.0) {
             return Ok(());
         }
         let ahead_us = self.ahead_us();
-        match ahead_us.unsigned_abs() <= most.0 {
+        match ahead_us.unsigned_abs() <= max_offset.0 {
             true => Ok(()),
-            false => Err(ClockDoubt::Off { ahead_us, most }),
+            false => Err(ClockError::Off { ahead_us, most: max_offset }),
         }
     }
 
     /// Checks whether a record that was issued elsewhere may be stored. Fails if its timestamp is ahead of the wall
     /// clock by more than the allowed offset.
-    pub fn judge_record(&self, issued: Timestamp, env: &impl Env) -> Result<(), ClockDoubt> {
+    pub fn check_record(&self, issued: Timestamp, env: &impl Env) -> Result<(), ClockError> {
         let ahead = Micros(issued.micros().saturating_sub(env.now().micros()));
-        match self.is_on() && ahead > self.most() {
-            true => Err(ClockDoubt::RecordAhead(ahead)),
+        match self.is_on() && ahead > self.max_offset() {
+            true => Err(ClockError::RecordAhead(ahead)),
             false => Ok(()),
         }
     }
 
     /// Returns the maximum offset from the median at which a node may coordinate writes.
-    pub fn most(&self) -> Micros {
+    pub fn max_offset(&self) -> Micros {
         Micros(4 * self.eighth().unsigned_abs())
     }
 
@@ -310,12 +312,13 @@ impl ClockGuard {
     /// Returns whether enough clocks have been measured, given the number of other members. With more than half of a
     /// small ring's clocks, including this node's, the median belongs to the correct majority.
     pub fn has_measured(&self, peers: usize) -> bool {
-        let enough = if peers == 0 { 1 } else { (peers.div_ceil(2) + 1).min(Self::ENOUGH) };
-        !self.is_on() || self.offsets.len() + 1 >= enough
+        let needed =
+            if peers == 0 { 1 } else { (peers.div_ceil(2) + 1).min(Self::MAX_CLOCKS_NEEDED) };
+        !self.is_on() || self.offsets.len() + 1 >= needed
     }
 
     /// The number of clocks that suffices in a large ring, including this node's.
-    const ENOUGH: usize = 7;
+    const MAX_CLOCKS_NEEDED: usize = 7;
 
     /// Drops the measurements of nodes that are no longer members.
     pub fn retain(&mut self, is_member: impl Fn(NodeId) -> bool) {
@@ -341,7 +344,7 @@ mod tests {
 
     use super::*;
     use crate::core::env::{
-        Clients, Clock, Journal, Network, Note, Progress, Reply, ShardTimer, Timers, Trace,
+        Clients, Clock, Counter, Journal, Network, Progress, Reply, ShardTimer, Timers, Trace,
     };
     use crate::core::{
         message::Message,
@@ -350,20 +353,20 @@ mod tests {
 
     /// A fake environment: a wall clock, a monotonic clock and the journaled high-water marks.
     #[derive(Default)]
-    struct Watch {
+    struct FakeEnv {
         wall: u64,
         uptime: u64,
         floors: Vec<Timestamp>,
     }
 
-    impl Watch {
-        fn pass(&mut self, micros: u64) {
+    impl FakeEnv {
+        fn advance(&mut self, micros: u64) {
             self.wall += micros;
             self.uptime += micros;
         }
     }
 
-    impl Clock for Watch {
+    impl Clock for FakeEnv {
         fn now(&self) -> Timestamp {
             Timestamp::from_micros(self.wall)
         }
@@ -373,15 +376,15 @@ mod tests {
         }
     }
 
-    impl Timers<ShardTimer> for Watch {
+    impl Timers<ShardTimer> for FakeEnv {
         fn set_timer(&mut self, _timer: ShardTimer, _after: Micros) {}
     }
 
-    impl Network for Watch {
+    impl Network for FakeEnv {
         fn send(&mut self, _to: NodeId, _message: Message) {}
     }
 
-    impl Journal for Watch {
+    impl Journal for FakeEnv {
         fn persist(&mut self, entry: Entry) {
             if let Entry::ClockFloor(floor) = entry {
                 self.floors.push(floor);
@@ -389,102 +392,102 @@ mod tests {
         }
     }
 
-    impl Clients for Watch {
+    impl Clients for FakeEnv {
         fn reply(&mut self, _request: RequestId, _reply: Reply) {}
     }
 
-    impl Trace for Watch {
-        fn note(&mut self, _note: Note) {}
+    impl Trace for FakeEnv {
+        fn note(&mut self, _note: Counter) {}
     }
 
-    impl Progress for Watch {
+    impl Progress for FakeEnv {
         fn synced(&mut self, _epoch: Epoch) {}
     }
 
     #[test]
-    fn timestamps_grow_when_the_wall_clock_stands_still_or_runs_back() {
-        let mut watch = Watch { wall: 1_000, ..Watch::default() };
+    fn timestamps_increase_when_wall_clock_stalls_or_regresses() {
+        let mut env = FakeEnv { wall: 1_000, ..FakeEnv::default() };
         let mut clock = HybridClock::recovered(Timestamp(0));
-        let first = clock.issue(&mut watch);
-        let second = clock.issue(&mut watch);
-        watch.wall = 10;
-        let third = clock.issue(&mut watch);
+        let first = clock.issue(&mut env);
+        let second = clock.issue(&mut env);
+        env.wall = 10;
+        let third = clock.issue(&mut env);
         assert!(first < second && second < third);
-        clock.observe(Timestamp::from_micros(5_000), &mut watch);
-        assert!(clock.issue(&mut watch) > Timestamp::from_micros(5_000));
+        clock.observe(Timestamp::from_micros(5_000), &mut env);
+        assert!(clock.issue(&mut env) > Timestamp::from_micros(5_000));
     }
 
     #[test]
-    fn every_timestamp_is_below_a_persisted_floor_and_a_restart_begins_above_all() {
-        let mut watch = Watch { wall: 1_000, ..Watch::default() };
+    fn high_water_mark_covers_all_timestamps_across_restart() {
+        let mut env = FakeEnv { wall: 1_000, ..FakeEnv::default() };
         let mut clock = HybridClock::recovered(Timestamp(0));
         for _ in 0..1_000 {
-            watch.pass(7_919);
-            let issued = clock.issue(&mut watch);
-            assert!(issued < *watch.floors.last().unwrap());
+            env.advance(7_919);
+            let issued = clock.issue(&mut env);
+            assert!(issued < *env.floors.last().unwrap());
         }
-        assert!(watch.floors.len() < 100, "{} floors", watch.floors.len());
-        let last = clock.issue(&mut watch);
-        let mut again = HybridClock::recovered(*watch.floors.last().unwrap());
-        watch.wall = 0;
-        assert!(again.issue(&mut watch) > last);
+        assert!(env.floors.len() < 100, "{} floors", env.floors.len());
+        let last = clock.issue(&mut env);
+        let mut restarted = HybridClock::recovered(*env.floors.last().unwrap());
+        env.wall = 0;
+        assert!(restarted.issue(&mut env) > last);
     }
 
     #[test]
-    fn a_timestamp_at_the_floor_moves_the_floor() {
-        let mut watch = Watch { wall: 1_000, ..Watch::default() };
+    fn observing_the_high_water_mark_advances_it() {
+        let mut env = FakeEnv { wall: 1_000, ..FakeEnv::default() };
         let mut clock = HybridClock::recovered(Timestamp(0));
-        clock.issue(&mut watch);
-        let floor = watch.floors[0];
-        clock.observe(floor, &mut watch);
-        assert!(*watch.floors.last().unwrap() > floor);
+        clock.issue(&mut env);
+        let floor = env.floors[0];
+        clock.observe(floor, &mut env);
+        assert!(*env.floors.last().unwrap() > floor);
     }
 
     #[test]
-    fn a_logical_part_that_is_full_carries_into_the_next_microsecond() {
-        let mut watch = Watch { wall: 1_000, ..Watch::default() };
+    fn logical_counter_overflow_carries_into_next_microsecond() {
+        let mut env = FakeEnv { wall: 1_000, ..FakeEnv::default() };
         let mut clock = HybridClock::recovered(Timestamp(0));
-        clock.observe(Timestamp(Timestamp::from_micros(1_000).0 + 1_022), &mut watch);
-        let mut issued = vec![clock.issue(&mut watch), clock.issue(&mut watch)];
+        clock.observe(Timestamp(Timestamp::from_micros(1_000).0 + 1_022), &mut env);
+        let mut issued = vec![clock.issue(&mut env), clock.issue(&mut env)];
         // The wall clock reaches the microsecond that is already in use.
-        watch.pass(1);
-        issued.push(clock.issue(&mut watch));
+        env.advance(1);
+        issued.push(clock.issue(&mut env));
         let shown: Vec<String> = issued.iter().map(Timestamp::to_string).collect();
         assert_eq!(shown, ["1000.1023", "1001.0", "1001.1"]);
     }
 
     #[test]
-    fn a_logical_part_that_carries_up_to_the_floor_moves_the_floor() {
-        let mut watch = Watch { wall: 1_000, ..Watch::default() };
+    fn logical_carry_up_to_high_water_mark_advances_it() {
+        let mut env = FakeEnv { wall: 1_000, ..FakeEnv::default() };
         let mut clock = HybridClock::recovered(Timestamp(0));
-        clock.issue(&mut watch);
-        let floor = watch.floors[0];
-        clock.observe(Timestamp(floor.0 - 1), &mut watch);
-        assert_eq!(watch.floors, [floor]);
-        assert_eq!(clock.issue_next(&mut watch), floor);
-        assert_eq!(watch.floors, [floor, floor.plus(HybridClock::FLOOR_STEP)]);
+        clock.issue(&mut env);
+        let floor = env.floors[0];
+        clock.observe(Timestamp(floor.0 - 1), &mut env);
+        assert_eq!(env.floors, [floor]);
+        assert_eq!(clock.issue_next(&mut env), floor);
+        assert_eq!(env.floors, [floor, floor.plus(HybridClock::FLOOR_STEP)]);
     }
 
     const DRIFT: Micros = Micros(800_000);
 
     /// Returns a guard that has measured these offsets, in microseconds ahead of its own clock.
-    fn guard(watch: &Watch, clocks: &[i64]) -> ClockGuard {
+    fn guard(env: &FakeEnv, clocks: &[i64]) -> ClockGuard {
         let mut guard = ClockGuard::new(DRIFT);
-        guard.check_for_jump(watch);
+        guard.check_for_jump(env);
         for (peer, ahead) in (1..).zip(clocks) {
-            let theirs = watch.wall.checked_add_signed(*ahead).unwrap();
-            let sent = watch.uptime();
-            guard.measured(NodeId(peer), sent, Timestamp::from_micros(theirs), watch);
+            let theirs = env.wall.checked_add_signed(*ahead).unwrap();
+            let sent = env.uptime();
+            guard.measured(NodeId(peer), sent, Timestamp::from_micros(theirs), env);
         }
         guard
     }
 
     #[test]
-    fn a_clock_that_most_others_contradict_may_not_coordinate_writes() {
-        let watch = Watch { wall: 10_000_000, ..Watch::default() };
+    fn guard_rejects_writes_when_majority_contradicts_clock() {
+        let env = FakeEnv { wall: 10_000_000, ..FakeEnv::default() };
         let clock = HybridClock::recovered(Timestamp(0));
         let allows =
-            |clocks: &[i64], peers| guard(&watch, clocks).judge(peers, &clock, &watch).is_ok();
+            |clocks: &[i64], peers| guard(&env, clocks).check_write(peers, &clock, &env).is_ok();
         assert!(allows(&[0, 0], 2));
         assert!(allows(&[5_000_000, 0], 2), "one other clock is wrong");
         assert!(!allows(&[-5_000_000, -5_000_000], 2), "this clock is ahead");
@@ -501,27 +504,27 @@ mod tests {
 
     /// A node of three that restarted a while ago. All times are relative to its wall clock.
     struct Restarted {
-        watch: Watch,
+        env: FakeEnv,
         clock: HybridClock,
         guard: ClockGuard,
     }
 
     impl Restarted {
         fn new(journal: i64) -> Self {
-            let watch = Watch { wall: NOW, uptime: 2_000_000, ..Watch::default() };
+            let env = FakeEnv { wall: NOW, uptime: 2_000_000, ..FakeEnv::default() };
             let floor = Timestamp::from_micros(NOW.checked_add_signed(journal).unwrap());
-            Self { watch, clock: HybridClock::recovered(floor), guard: ClockGuard::new(DRIFT) }
+            Self { env, clock: HybridClock::recovered(floor), guard: ClockGuard::new(DRIFT) }
         }
 
         /// Measures the peers' clocks, and returns whether the node accepts writes.
         fn accepts(&mut self, clocks: &[i64]) -> bool {
-            let Self { watch, clock, guard } = self;
+            let Self { env, clock, guard } = self;
             for (peer, ahead) in (1..).zip(clocks) {
-                let theirs = Timestamp::from_micros(watch.wall.checked_add_signed(*ahead).unwrap());
-                guard.measured(NodeId(peer), watch.uptime(), theirs, watch);
-                guard.find_regressions(2, clock, watch);
+                let theirs = Timestamp::from_micros(env.wall.checked_add_signed(*ahead).unwrap());
+                guard.measured(NodeId(peer), env.uptime(), theirs, env);
+                guard.find_regressions(2, clock, env);
             }
-            guard.judge(2, clock, watch).is_ok()
+            guard.check_write(2, clock, env).is_ok()
         }
     }
 
@@ -555,10 +558,10 @@ mod tests {
         let (mut behind, mut correct) = (Restarted::new(10_000_000), Restarted::new(0));
         for _ in 0..2 {
             assert!(!behind.accepts(&[10_000_000]) && correct.accepts(&[-10_000_000]));
-            behind.watch.pass(60_000_000);
-            correct.watch.pass(60_000_000);
+            behind.env.advance(60_000_000);
+            correct.env.advance(60_000_000);
         }
-        behind.watch.wall += 10_000_000;
+        behind.env.wall += 10_000_000;
         assert!(behind.accepts(&[0]) && correct.accepts(&[0]));
         assert!(!correct.accepts(&[-1_000_000]), "the verdict on the peer is lifted");
     }
@@ -567,122 +570,122 @@ mod tests {
     fn clock_that_falls_back_at_runtime_loses_the_tie() {
         let (mut behind, mut correct) = (Restarted::new(-2 * HOUR), Restarted::new(-2 * HOUR));
         assert!(behind.accepts(&[0]) && correct.accepts(&[0]));
-        behind.watch.wall -= HOUR.unsigned_abs();
+        behind.env.wall -= HOUR.unsigned_abs();
         assert!(!behind.accepts(&[HOUR]) && correct.accepts(&[-HOUR]));
     }
 
     #[test]
-    fn who_is_refused_is_told_how_far_the_clock_is_off() {
-        let watch = Watch { wall: 10_000_000_000, ..Watch::default() };
+    fn skew_error_reports_offset_and_direction() {
+        let env = FakeEnv { wall: 10_000_000_000, ..FakeEnv::default() };
         let clock = HybridClock::recovered(Timestamp(0));
-        let why = |clocks: &[i64]| {
-            guard(&watch, clocks).judge(2, &clock, &watch).unwrap_err().to_string()
+        let error = |clocks: &[i64]| {
+            guard(&env, clocks).check_write(2, &clock, &env).unwrap_err().to_string()
         };
-        let ahead = why(&[-3_600_000_000, -3_600_000_000]);
+        let ahead = error(&[-3_600_000_000, -3_600_000_000]);
         assert!(
             ahead.contains("off by 3600.0 s, ahead of its peers' (more than 0.4 s)"),
             "{ahead}"
         );
-        let behind = why(&[5_012_345, 5_012_345]);
+        let behind = error(&[5_012_345, 5_012_345]);
         assert!(behind.contains("off by 5.012 s, behind its peers'"), "{behind}");
-        assert!(why(&[]).contains("not yet been compared"), "{}", why(&[]));
+        assert!(error(&[]).contains("not yet been compared"), "{}", error(&[]));
     }
 
     #[test]
-    fn a_jump_of_the_wall_clock_voids_what_was_measured_and_a_pause_does_not() {
-        let mut watch = Watch { wall: 10_000_000, ..Watch::default() };
+    fn wall_clock_jump_invalidates_measurements_but_pause_does_not() {
+        let mut env = FakeEnv { wall: 10_000_000, ..FakeEnv::default() };
         let clock = HybridClock::recovered(Timestamp(0));
-        let mut guard = guard(&watch, &[0, 0]);
-        watch.pass(60_000_000);
-        assert!(!guard.check_for_jump(&watch));
-        watch.wall += 5_000_000;
-        assert!(guard.check_for_jump(&watch));
-        assert_eq!(guard.judge(2, &clock, &watch), Err(ClockDoubt::NotCompared));
+        let mut guard = guard(&env, &[0, 0]);
+        env.advance(60_000_000);
+        assert!(!guard.check_for_jump(&env));
+        env.wall += 5_000_000;
+        assert!(guard.check_for_jump(&env));
+        assert_eq!(guard.check_write(2, &clock, &env), Err(ClockError::NotCompared));
     }
 
     #[test]
-    fn a_measurement_that_took_too_long_says_nothing() {
-        let mut watch = Watch { wall: 10_000_000, ..Watch::default() };
-        let mut guard = guard(&watch, &[]);
-        let sent = watch.uptime();
-        watch.pass(DRIFT.0 / 4 + 1);
-        guard.measured(NodeId(1), sent, watch.now(), &watch);
+    fn probe_with_slow_round_trip_is_ignored() {
+        let mut env = FakeEnv { wall: 10_000_000, ..FakeEnv::default() };
+        let mut guard = guard(&env, &[]);
+        let sent = env.uptime();
+        env.advance(DRIFT.0 / 4 + 1);
+        guard.measured(NodeId(1), sent, env.now(), &env);
         assert!(!guard.has_measured(1));
     }
 
     proptest! {
-        #![proptest_config(crate::core::proptest_config::usual())]
+        #![proptest_config(crate::core::proptest_config::default_cases())]
 
         #[test]
-        fn an_offset_is_wrong_by_half_of_the_round_trip_at_most(
-            there in 0..DRIFT.0 / 8, back in 0..DRIFT.0 / 8, ahead in -5_000_000..5_000_000_i64,
+        fn offset_error_is_at_most_half_the_round_trip(
+            outbound in 0..DRIFT.0 / 8, inbound in 0..DRIFT.0 / 8, ahead in -5_000_000..5_000_000_i64,
         ) {
-            let mut watch = Watch { wall: 10_000_000, ..Watch::default() };
-            let mut guard = guard(&watch, &[]);
-            let sent = watch.uptime();
-            watch.pass(there);
-            let theirs = watch.wall.checked_add_signed(ahead).unwrap();
-            watch.pass(back);
-            guard.measured(NodeId(1), sent, Timestamp::from_micros(theirs), &watch);
-            let wrong = guard.offsets().get(NodeId(1)).unwrap().abs_diff(ahead);
-            prop_assert!(wrong <= (there + back).div_ceil(2), "wrong by {wrong} us");
+            let mut env = FakeEnv { wall: 10_000_000, ..FakeEnv::default() };
+            let mut guard = guard(&env, &[]);
+            let sent = env.uptime();
+            env.advance(outbound);
+            let theirs = env.wall.checked_add_signed(ahead).unwrap();
+            env.advance(inbound);
+            guard.measured(NodeId(1), sent, Timestamp::from_micros(theirs), &env);
+            let error = guard.offsets().get(NodeId(1)).unwrap().abs_diff(ahead);
+            prop_assert!(error <= (outbound + inbound).div_ceil(2), "wrong by {error} us");
         }
     }
 
     #[test]
-    fn a_clock_that_starts_far_ahead_waits() {
-        let mut watch = Watch { wall: 10_000_000, ..Watch::default() };
+    fn guard_rejects_writes_while_restarted_clock_is_ahead() {
+        let mut env = FakeEnv { wall: 10_000_000, ..FakeEnv::default() };
         let clock = HybridClock::recovered(Timestamp::from_micros(10_500_000));
         let guard = ClockGuard::new(DRIFT);
-        let ahead = ClockDoubt::StartedAhead(Micros(500_000));
-        assert_eq!(guard.judge(0, &clock, &watch), Err(ahead));
-        watch.pass(400_000);
-        assert_eq!(guard.judge(0, &clock, &watch), Ok(()));
+        let ahead = ClockError::StartedAhead(Micros(500_000));
+        assert_eq!(guard.check_write(0, &clock, &env), Err(ahead));
+        env.advance(400_000);
+        assert_eq!(guard.check_write(0, &clock, &env), Ok(()));
     }
 
     /// If all clocks were an hour ahead, a restarted node must not reject writes for an hour while its peers accept
     /// them.
     #[test]
-    fn a_clock_that_started_an_hour_ahead_is_trusted_after_one_second() {
-        let mut watch = Watch { wall: 10_000_000, uptime: 7_000_000, ..Watch::default() };
+    fn startup_wait_is_capped_at_one_second() {
+        let mut env = FakeEnv { wall: 10_000_000, uptime: 7_000_000, ..FakeEnv::default() };
         let mut clock = HybridClock::recovered(Timestamp::from_micros(3_610_000_000));
-        clock.begin(watch.uptime());
+        clock.begin(env.uptime());
         let guard = ClockGuard::new(DRIFT);
-        let ahead = ClockDoubt::StartedAhead(HybridClock::SETTLES_IN);
-        assert_eq!(guard.judge(0, &clock, &watch), Err(ahead));
-        watch.pass(HybridClock::SETTLES_IN.0);
-        assert_eq!(guard.judge(0, &clock, &watch), Ok(()));
+        let ahead = ClockError::StartedAhead(HybridClock::MAX_STARTUP_WAIT);
+        assert_eq!(guard.check_write(0, &clock, &env), Err(ahead));
+        env.advance(HybridClock::MAX_STARTUP_WAIT.0);
+        assert_eq!(guard.check_write(0, &clock, &env), Ok(()));
     }
 
     /// A stale measurement of a member that has long been down must not make a drifting clock look correct.
     #[test]
-    fn what_was_measured_long_ago_does_not_count_where_there_is_something_newer() {
+    fn stale_measurement_is_dropped_if_enough_others_remain() {
         let mut guard = ClockGuard::new(Micros(80_000));
-        let mut watch = Watch { wall: 1_000_000, uptime: 1_000_000, floors: Vec::new() };
+        let mut env = FakeEnv { wall: 1_000_000, uptime: 1_000_000, floors: Vec::new() };
         for peer in [2, 3] {
-            guard.measured(NodeId(peer), Micros(1_000_000), watch.now(), &watch);
+            guard.measured(NodeId(peer), Micros(1_000_000), env.now(), &env);
         }
-        watch.pass(98_000_000);
-        let behind = Timestamp::from_micros(watch.wall - 70_000);
-        guard.measured(NodeId(2), Micros(watch.uptime), behind, &watch);
+        env.advance(98_000_000);
+        let behind = Timestamp::from_micros(env.wall - 70_000);
+        guard.measured(NodeId(2), Micros(env.uptime), behind, &env);
         assert_eq!(guard.ahead_us(), 0);
-        guard.forget_old(2, Micros(watch.uptime));
+        guard.drop_stale_measurements(2, Micros(env.uptime));
         assert_eq!(guard.ahead_us(), 70_000);
-        watch.pass(98_000_000);
-        guard.forget_old(2, Micros(watch.uptime));
+        env.advance(98_000_000);
+        guard.drop_stale_measurements(2, Micros(env.uptime));
         assert!(guard.has_measured(2), "a stale measurement is kept if too few others remain");
     }
 
     #[test]
-    fn measurements_are_forgotten_one_after_the_other_as_they_get_old() {
+    fn measurements_are_dropped_one_by_one_as_they_age() {
         let mut guard = ClockGuard::new(Micros(80_000));
-        let mut watch = Watch { wall: 1_000_000, uptime: 1_000_000, floors: Vec::new() };
+        let mut env = FakeEnv { wall: 1_000_000, uptime: 1_000_000, floors: Vec::new() };
         for peer in 2..10 {
-            guard.measured(NodeId(peer), Micros(watch.uptime), watch.now(), &watch);
-            guard.forget_old(2, Micros(watch.uptime));
-            let young = (2..=peer).filter(|other| peer - other <= 2).map(NodeId);
-            assert!(guard.offsets().keys().eq(young), "{:?}", guard.offsets());
-            watch.pass(ClockGuard::OLD.0 / 2);
+            guard.measured(NodeId(peer), Micros(env.uptime), env.now(), &env);
+            guard.drop_stale_measurements(2, Micros(env.uptime));
+            let recent = (2..=peer).filter(|other| peer - other <= 2).map(NodeId);
+            assert!(guard.offsets().keys().eq(recent), "{:?}", guard.offsets());
+            env.advance(ClockGuard::MAX_MEASUREMENT_AGE.0 / 2);
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::core::{
     quorum::Level,
     record::{Hint, Record, RecordRef, Version},
     ring::{Acceptor, Ring},
-    time::{ClockDoubt, Micros, Timestamp},
+    time::{ClockError, Micros, Timestamp},
     types::{Epoch, Incarnation, Key, NodeId, RequestId, Slot, Value, value_or_none},
 };
 
@@ -225,7 +225,7 @@ pub enum Failure {
     /// The clock guard rejected the write, for example because this node's clock is skewed or not yet measured. Nothing
     /// was applied.
     #[error("CLOCK {0}; nothing was written")]
-    Clock(ClockDoubt),
+    Clock(ClockError),
     /// A restored record predates purged tombstones, so its key may have been deleted since. Some replicas may have
     /// accepted it.
     #[error(
@@ -277,7 +277,7 @@ pub trait Clients {
     IntoStaticStr,
     VariantArray,
 )]
-pub enum Note {
+pub enum Counter {
     /// A request was rejected because too many were in flight.
     Busy,
     /// A write was rejected because the clock is not trusted.
@@ -386,7 +386,7 @@ pub enum Note {
     HintExpired,
 }
 
-impl Note {
+impl Counter {
     /// Returns the counter's name, as it appears in tallies.
     pub fn name(self) -> &'static str {
         self.into()
@@ -396,7 +396,7 @@ impl Note {
 /// The sink for event counters.
 pub trait Trace {
     /// Increments a counter.
-    fn note(&mut self, note: Note);
+    fn note(&mut self, note: Counter);
 }
 
 /// The channel from a shard to its node's topology.
@@ -427,3 +427,5 @@ pub trait Publish {
 pub trait TopologyEnv: Clock + Timers<TopologyTimer> + Network + Journal + Trace + Publish {}
 
 impl<T: Clock + Timers<TopologyTimer> + Network + Journal + Trace + Publish> TopologyEnv for T {}
+
+released_names!(core::env);

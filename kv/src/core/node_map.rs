@@ -3,7 +3,7 @@
 use crate::core::types::NodeId;
 
 /// The number of entries that a lookup probes before it falls back to binary search.
-const NEAR: usize = 4;
+const LINEAR_PROBES: usize = 4;
 
 /// A map from node ids to values, sorted by id.
 ///
@@ -21,22 +21,22 @@ impl<T> Default for NodeMap<T> {
 impl<T> NodeMap<T> {
     /// Returns the index of a node's entry, or else the index at which to insert it.
     #[inline]
-    fn place_of(&self, node: NodeId) -> Result<usize, usize> {
+    fn search(&self, node: NodeId) -> Result<usize, usize> {
         let end = self.0.len().min((node.0 as usize).saturating_add(1));
-        let near = (0..end).rev().take(NEAR).find(|at| self.0[*at].0 == node);
+        let near = (0..end).rev().take(LINEAR_PROBES).find(|at| self.0[*at].0 == node);
         near.map_or_else(|| self.0.binary_search_by_key(&node, |(node, _)| *node), Ok)
     }
 
     /// Returns a mutable reference to a node's value.
     #[inline]
     pub fn get_mut(&mut self, node: NodeId) -> Option<&mut T> {
-        self.place_of(node).ok().map(|at| &mut self.0[at].1)
+        self.search(node).ok().map(|at| &mut self.0[at].1)
     }
 
     /// Sets a node's value.
     #[inline]
     pub fn insert(&mut self, node: NodeId, value: T) {
-        match self.place_of(node) {
+        match self.search(node) {
             Ok(at) => self.0[at].1 = value,
             Err(at) => self.0.insert(at, (node, value)),
         }
@@ -44,7 +44,7 @@ impl<T> NodeMap<T> {
 
     /// Removes and returns a node's value.
     pub fn remove(&mut self, node: NodeId) -> Option<T> {
-        self.place_of(node).ok().map(|at| self.0.remove(at).1)
+        self.search(node).ok().map(|at| self.0.remove(at).1)
     }
 
     /// Removes all entries.
@@ -72,12 +72,12 @@ impl<T: Copy> NodeMap<T> {
     /// Returns a node's value.
     #[inline]
     pub fn get(&self, node: NodeId) -> Option<T> {
-        self.place_of(node).ok().map(|at| self.0[at].1)
+        self.search(node).ok().map(|at| self.0[at].1)
     }
 
     /// Retains the entries for which `keep` returns true.
-    pub fn retain(&mut self, mut stays: impl FnMut(NodeId, T) -> bool) {
-        self.0.retain(|(node, value)| stays(*node, *value));
+    pub fn retain(&mut self, mut keep: impl FnMut(NodeId, T) -> bool) {
+        self.0.retain(|(node, value)| keep(*node, *value));
     }
 
     /// Returns the entries in ascending order of id.
@@ -128,10 +128,10 @@ mod tests {
     use super::*;
 
     proptest! {
-        #![proptest_config(crate::core::proptest_config::usual())]
+        #![proptest_config(crate::core::proptest_config::default_cases())]
 
         #[test]
-        fn it_does_what_an_ordered_map_does(
+        fn node_map_behaves_like_btree_map(
             steps in prop::collection::vec((0..4, prop_oneof![0..24_u32, Just(u32::MAX)]), 0..80),
         ) {
             let (mut map, mut tree) = (NodeMap::default(), BTreeMap::new());

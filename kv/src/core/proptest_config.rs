@@ -3,14 +3,14 @@
 use proptest::prelude::ProptestConfig;
 
 /// The maximum number of shrink steps for a failure. Proptest's default is four times the number of cases.
-const SHRINKS: u32 = 100_000;
+const MAX_SHRINK_ITERS: u32 = 100_000;
 
 /// Returns a configuration that runs `cases` cases, unless `PROPTEST_CASES` overrides it.
 ///
 /// A failure prints the minimal failing input, which should become a named test. No seed file is written: a seed yields
 /// a different input as soon as a strategy changes, and a generated directory goes unnoticed.
 pub fn cases(cases: u32) -> ProptestConfig {
-    let max_shrink_iters = SHRINKS;
+    let max_shrink_iters = MAX_SHRINK_ITERS;
     ProptestConfig {
         failure_persistence: None,
         max_shrink_iters,
@@ -19,7 +19,7 @@ pub fn cases(cases: u32) -> ProptestConfig {
 }
 
 /// Returns a configuration that runs the default number of cases.
-pub fn usual() -> ProptestConfig {
+pub fn default_cases() -> ProptestConfig {
     cases(ProptestConfig::default().cases)
 }
 
@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_of_few_cases_is_shrunk_to_its_end_and_leaves_no_file() {
+    fn failure_shrinks_fully_and_writes_no_seed_file() {
         // `proptest!` sets the source file, next to which seeds would be written.
         let config = ProptestConfig { source_file: Some(file!()), ..cases(24) };
         let numbers = prop::collection::vec(100_000u32..1_000_000, 40..60);
@@ -43,9 +43,9 @@ mod tests {
             prop_assert!(numbers.iter().sum::<u32>() < 4_000_000);
             Ok(())
         });
-        let Err(TestError::Fail(_, least)) = failed else { panic!("{failed:?}") };
-        assert_eq!(least.len(), 40, "{least:?}");
-        assert!(least.iter().all(|number| *number == 100_000), "{least:?}");
+        let Err(TestError::Fail(_, minimal)) = failed else { panic!("{failed:?}") };
+        assert_eq!(minimal.len(), 40, "{minimal:?}");
+        assert!(minimal.iter().all(|number| *number == 100_000), "{minimal:?}");
         let package = Path::new(env!("CARGO_MANIFEST_DIR"));
         assert!(!package.join("proptest-regressions").exists());
     }

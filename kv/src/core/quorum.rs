@@ -87,13 +87,13 @@ impl FromStr for Level {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Tally {
     owners: Arc<Owners>,
-    done: NodeSet,
+    counted: NodeSet,
 }
 
 impl Tally {
     /// Creates an empty tally.
     pub fn new(owners: Arc<Owners>) -> Self {
-        Self { owners, done: NodeSet::default() }
+        Self { owners, counted: NodeSet::default() }
     }
 
     /// Returns the replicas that can be counted.
@@ -104,25 +104,25 @@ impl Tally {
     /// Counts a member. Returns false if it was already counted or is not a replica.
     pub fn count(&mut self, node: NodeId) -> bool {
         match self.owners.position(node) {
-            Some(at) => self.done.insert(at),
+            Some(at) => self.counted.insert(at),
             None => false,
         }
     }
 
     /// Returns whether a member has been counted.
     pub fn has(&self, node: NodeId) -> bool {
-        self.owners.position(node).is_some_and(|at| self.done.contains(at))
+        self.owners.position(node).is_some_and(|at| self.counted.contains(at))
     }
 
     /// Returns the replicas that have not been counted.
     pub fn missing(&self) -> impl Iterator<Item = NodeId> + '_ {
         let all = self.owners.all().iter().enumerate();
-        all.filter(|(at, _)| !self.done.contains(*at)).map(|(_, node)| *node)
+        all.filter(|(at, _)| !self.counted.contains(*at)).map(|(_, node)| *node)
     }
 
     /// Returns whether all replicas have been counted.
     pub fn is_complete(&self) -> bool {
-        self.done.len() == self.owners.all().len()
+        self.counted.len() == self.owners.all().len()
     }
 
     /// Returns whether the level is met in both the old and the new replica set.
@@ -149,47 +149,59 @@ impl Tally {
     pub fn next_old(&self, first: usize) -> Option<NodeId> {
         let old = self.owners.old();
         let all = self.owners.all();
-        let turned = (0..all.len()).map(|turn| (first + turn) % all.len());
-        turned.filter(|at| old.contains(*at) && !self.done.contains(*at)).map(|at| all[at]).next()
+        let rotated = (0..all.len()).map(|offset| (first + offset) % all.len());
+        rotated
+            .filter(|at| old.contains(*at) && !self.counted.contains(*at))
+            .map(|at| all[at])
+            .next()
     }
 
     fn meets_in(&self, level: Level, set: NodeSet) -> bool {
-        self.done.and(set).len() >= level.count_of(set.len())
+        self.counted.and(set).len() >= level.count_of(set.len())
     }
 
     /// Selects the fewest additional replicas that can meet a read at this level, starting at index `first` and
     /// wrapping around. On a joint ring, replicas in both sets come first: one response counts twice, and they need no
     /// read repair for data still to be pulled. Silent replicas come last.
-    pub fn to_ask(&self, level: Level, first: usize, silent: &BTreeSet<NodeId>) -> Vec<NodeId> {
+    pub fn select_replicas(
+        &self,
+        level: Level,
+        first: usize,
+        silent: &BTreeSet<NodeId>,
+    ) -> Vec<NodeId> {
         let mut missing: Vec<NodeId> = self.missing().collect();
-        let turn = first % missing.len().max(1);
-        missing.rotate_left(turn);
-        let mut wanted = self.clone();
-        let mut ask = Vec::new();
-        let stays = |node: &NodeId| self.owners.is_old(*node) && self.owners.is_new(*node);
-        for (is_silent, may_go) in [(false, false), (false, true), (true, false), (true, true)] {
-            let is_next =
-                |node: &&NodeId| silent.contains(node) == is_silent && (may_go || stays(node));
+        let offset = first % missing.len().max(1);
+        missing.rotate_left(offset);
+        let mut projected = self.clone();
+        let mut selected = Vec::new();
+        let is_in_both_sets =
+            |node: &NodeId| self.owners.is_old(*node) && self.owners.is_new(*node);
+        for (is_silent, allow_single_set) in
+            [(false, false), (false, true), (true, false), (true, true)]
+        {
+            let is_next = |node: &&NodeId| {
+                silent.contains(node) == is_silent && (allow_single_set || is_in_both_sets(node))
+            };
             for node in missing.iter().filter(is_next) {
-                if wanted.meets_for_read(level) {
-                    return ask;
+                if projected.meets_for_read(level) {
+                    return selected;
                 }
-                if wanted.helps(*node, level) && wanted.count(*node) {
-                    ask.push(*node);
+                if projected.helps(*node, level) && projected.count(*node) {
+                    selected.push(*node);
                 }
             }
         }
-        ask
+        selected
     }
 
     /// Returns whether the member is in a replica set that has not yet met the level.
     fn helps(&self, node: NodeId, level: Level) -> bool {
-        let lacks = |set: NodeSet| {
+        let is_unmet = |set: NodeSet| {
             let member = self.owners.position(node).is_some_and(|at| set.contains(at));
             member && !self.meets_in(level, set)
         };
         let new_counts = level.is_majority();
-        lacks(self.owners.old()) || (new_counts && lacks(self.owners.new_set()))
+        is_unmet(self.owners.old()) || (new_counts && is_unmet(self.owners.new_set()))
     }
 }
 
@@ -212,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn the_weaker_of_two_levels_waits_for_fewer() {
+    fn weaker_level_waits_for_fewer_replicas() {
         let all = [Level::One, Level::Session, Level::Quorum, Level::All, Level::Linearizable];
         for (a, b) in all.into_iter().flat_map(|a| all.map(|b| (a, b))) {
             let fewer = a.count_of(3).min(b.count_of(3));
@@ -222,14 +234,14 @@ mod tests {
     }
 
     #[test]
-    fn where_all_answered_nobody_is_asked() {
+    fn complete_tally_selects_no_replicas() {
         let mut tally = Tally::new(joint());
         (1..=4).for_each(|node| assert!(tally.count(NodeId(node))));
-        assert_eq!(tally.to_ask(Level::All, 1, &BTreeSet::new()), Vec::<NodeId>::new());
+        assert_eq!(tally.select_replicas(Level::All, 1, &BTreeSet::new()), Vec::<NodeId>::new());
     }
 
     #[test]
-    fn a_member_counts_once_however_often_it_answers() {
+    fn tally_counts_duplicate_responses_once() {
         let mut tally = Tally::new(joint());
         assert!(tally.count(NodeId(1)));
         assert!(!tally.count(NodeId(1)));
@@ -240,14 +252,14 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_never_counts() {
+    fn tally_ignores_non_replicas() {
         let mut tally = Tally::new(joint());
         assert!(!tally.count(NodeId(9)));
         assert!(!tally.meets(Level::One));
     }
 
     #[test]
-    fn a_joint_ring_needs_its_majority_in_both_sets() {
+    fn joint_quorum_needs_majority_in_both_sets() {
         let mut tally = Tally::new(joint());
         tally.count(NodeId(1));
         tally.count(NodeId(3));
@@ -257,53 +269,53 @@ mod tests {
     }
 
     #[test]
-    fn a_read_at_one_is_answered_by_an_old_owner_only() {
+    fn read_at_one_counts_only_old_replicas() {
         let mut tally = Tally::new(joint());
         tally.count(NodeId(4));
         assert!(!tally.meets_for_read(Level::One));
         tally.count(NodeId(3));
         assert!(tally.meets_for_read(Level::One));
-        assert_eq!(Tally::new(joint()).to_ask(Level::One, 3, &BTreeSet::new()).len(), 1);
+        assert_eq!(Tally::new(joint()).select_replicas(Level::One, 3, &BTreeSet::new()).len(), 1);
     }
 
     #[test]
-    fn as_few_owners_are_asked_as_can_meet_the_level() {
+    fn selection_picks_fewest_replicas_that_meet_level() {
         let mut tally = Tally::new(joint());
         tally.count(NodeId(1));
-        for node in tally.to_ask(Level::Quorum, 0, &BTreeSet::new()) {
+        for node in tally.select_replicas(Level::Quorum, 0, &BTreeSet::new()) {
             tally.count(node);
         }
         assert!(tally.meets(Level::Quorum));
-        assert_eq!(Tally::new(joint()).to_ask(Level::All, 1, &BTreeSet::new()).len(), 4);
+        assert_eq!(Tally::new(joint()).select_replicas(Level::All, 1, &BTreeSet::new()).len(), 4);
         for first in 0..4 {
             let mut tally = Tally::new(joint());
             tally.count(NodeId(1));
             assert_eq!(
-                tally.to_ask(Level::Quorum, first, &BTreeSet::new()),
+                tally.select_replicas(Level::Quorum, first, &BTreeSet::new()),
                 [NodeId(2)],
                 "n2 counts in both sets"
             );
             let mut tally = Tally::new(joint());
             tally.count(NodeId(4));
-            let mut ask = tally.to_ask(Level::Quorum, first, &BTreeSet::new());
-            ask.sort_unstable();
-            assert_eq!(ask, [NodeId(1), NodeId(2)], "replicas in both sets are preferred");
+            let mut selected = tally.select_replicas(Level::Quorum, first, &BTreeSet::new());
+            selected.sort_unstable();
+            assert_eq!(selected, [NodeId(1), NodeId(2)], "replicas in both sets are preferred");
         }
     }
 
     #[test]
-    fn who_is_silent_is_asked_only_where_the_others_are_too_few() {
+    fn selection_uses_silent_replicas_only_as_last_resort() {
         let silent = BTreeSet::from([NodeId(2)]);
         for first in 0..4 {
             let mut tally = Tally::new(joint());
             tally.count(NodeId(1));
-            let mut ask = tally.to_ask(Level::Quorum, first, &silent);
-            ask.sort_unstable();
-            assert_eq!(ask, [NodeId(3), NodeId(4)], "one of each set");
-            assert_eq!(tally.to_ask(Level::All, first, &silent).len(), 3);
+            let mut selected = tally.select_replicas(Level::Quorum, first, &silent);
+            selected.sort_unstable();
+            assert_eq!(selected, [NodeId(3), NodeId(4)], "one of each set");
+            assert_eq!(tally.select_replicas(Level::All, first, &silent).len(), 3);
             let all = [2, 3, 4].map(NodeId).into();
             assert_eq!(
-                tally.to_ask(Level::Quorum, first, &all),
+                tally.select_replicas(Level::Quorum, first, &all),
                 [NodeId(2)],
                 "n2 counts in both sets"
             );
@@ -311,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_are_read_in_any_case_and_unknown_ones_are_named() {
+    fn level_parsing_ignores_case_and_names_unknown_level() {
         assert_eq!("QuoRum".parse::<Level>(), Ok(Level::Quorum));
         assert_eq!(
             "1".parse::<Level>().unwrap_err().to_string(),

@@ -163,9 +163,11 @@ pub struct Listed {
 }
 
 /// Returns a key's position in scan order. That is the order of key hashes, which no ring change affects.
-pub fn place_of(key: &[u8]) -> u32 {
+pub fn scan_position(key: &[u8]) -> u32 {
     (xxh3_64(key) >> 32) as u32
 }
+
+released_names!(core::record);
 
 #[cfg(test)]
 mod tests {
@@ -182,36 +184,36 @@ mod tests {
         })
     }
 
-    fn until(ms: u64) -> Record {
+    fn expiring_at(ms: u64) -> Record {
         let version = Version { timestamp: Timestamp(7), node: NodeId(1) };
         let value = Value::trusted("v").until(Some(ms.try_into().unwrap()));
         Record { version, value: Some(value) }
     }
 
     #[test]
-    fn a_value_is_there_until_the_end_of_its_last_millisecond() {
-        let at = |micros| until(5).at(Timestamp::from_micros(micros));
-        assert_eq!(at(5_999), until(5));
-        assert_eq!(at(6_000), Record { value: None, ..until(5) });
+    fn value_lives_through_its_expiry_millisecond() {
+        let at = |micros| expiring_at(5).at(Timestamp::from_micros(micros));
+        assert_eq!(at(5_999), expiring_at(5));
+        assert_eq!(at(6_000), Record { value: None, ..expiring_at(5) });
     }
 
     #[test]
-    fn what_stays_is_encoded_as_before_there_were_deadlines() {
+    fn value_without_ttl_keeps_its_released_encoding() {
         let encoded = |record: &Record| postcard::to_stdvec(record).unwrap();
         for value in [None, Some("v")] {
-            let record = Record { value: value.map(Value::trusted), ..until(5) };
+            let record = Record { value: value.map(Value::trusted), ..expiring_at(5) };
             assert_eq!(encoded(&record), postcard::to_stdvec(&(record.version, value)).unwrap());
         }
-        for record in [until(1), until(300), until((1 << 56) - 1)] {
+        for record in [expiring_at(1), expiring_at(300), expiring_at((1 << 56) - 1)] {
             assert_eq!(postcard::from_bytes(&encoded(&record)), Ok(record));
         }
         // Zero is not a valid expiry time.
-        let none = [&encoded(&until(1))[..2], &[2, 0, 1, b'v']].concat();
-        postcard::from_bytes::<Record>(&none).unwrap_err();
+        let zero_expiry = [&encoded(&expiring_at(1))[..2], &[2, 0, 1, b'v']].concat();
+        postcard::from_bytes::<Record>(&zero_expiry).unwrap_err();
     }
 
     proptest! {
-        #![proptest_config(crate::core::proptest_config::usual())]
+        #![proptest_config(crate::core::proptest_config::default_cases())]
 
         #[test]
         fn merge_is_commutative(a in record(), b in record()) {

@@ -15,29 +15,29 @@ use super::{
 
 /// The newest version that a connection has seen of each key, for a bounded number of keys.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Seen {
-    bound: usize,
+pub struct SeenVersions {
+    max_keys: usize,
     versions: BTreeMap<Key, Version>,
     /// The oldest epoch at which a key went untracked because the map was full.
-    forgotten_at: Option<Epoch>,
+    overflow_epoch: Option<Epoch>,
 }
 
-impl Seen {
+impl SeenVersions {
     /// Creates an empty session that tracks at most `max_keys` keys.
-    pub fn new(bound: usize) -> Self {
-        Self { bound, versions: BTreeMap::new(), forgotten_at: None }
+    pub fn new(max_keys: usize) -> Self {
+        Self { max_keys, versions: BTreeMap::new(), overflow_epoch: None }
     }
 
     /// Records the version that a successful write or read returned. `epoch` is the coordinator's epoch when it
     /// received the request.
     pub fn saw(&mut self, key: &Key, version: Version, epoch: Epoch) {
-        let has_room = self.versions.len() < self.bound;
+        let has_capacity = self.versions.len() < self.max_keys;
         if let Some(newest) = self.versions.get_mut(key) {
             *newest = version.max(*newest);
-        } else if has_room {
+        } else if has_capacity {
             self.versions.insert(key.clone(), version);
         } else {
-            self.forgotten_at = Some(self.forgotten_at.map_or(epoch, |at| at.min(epoch)));
+            self.overflow_epoch = Some(self.overflow_epoch.map_or(epoch, |at| at.min(epoch)));
         }
     }
 
@@ -54,12 +54,12 @@ impl Seen {
     /// the coordinator's epoch after the reply. If the ring has changed, an untracked version may exist only on former
     /// replicas.
     pub fn covers(&self, key: &Key, epoch: Epoch) -> bool {
-        self.versions.contains_key(key) || self.forgotten_at.is_none_or(|at| at == epoch)
+        self.versions.contains_key(key) || self.overflow_epoch.is_none_or(|at| at == epoch)
     }
 
     /// Returns whether any key went untracked because the map was full.
     pub fn has_overflowed(&self) -> bool {
-        self.forgotten_at.is_some()
+        self.overflow_epoch.is_some()
     }
 }
 
@@ -72,7 +72,7 @@ mod tests {
         Version { timestamp: Timestamp(time), node: NodeId(1) }
     }
 
-    fn read(seen: &Seen, key: &str) -> (Level, Option<Version>) {
+    fn read(seen: &SeenVersions, key: &str) -> (Level, Option<Version>) {
         match seen.read(Key::trusted(key)) {
             Request::Get { level, at_least, .. } => (level, at_least),
             Request::Put { .. } | Request::Restore { .. } => unreachable!("expected a get"),
@@ -80,8 +80,8 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_version_of_a_key_is_remembered() {
-        let mut seen = Seen::new(2);
+    fn session_tracks_newest_version_of_each_key() {
+        let mut seen = SeenVersions::new(2);
         seen.saw(&Key::trusted("a"), version(2), Epoch(1));
         seen.saw(&Key::trusted("a"), version(1), Epoch(1));
         assert_eq!(read(&seen, "a"), (Level::Session, Some(version(2))));
@@ -89,8 +89,8 @@ mod tests {
     }
 
     #[test]
-    fn beyond_the_bound_unknown_keys_are_read_at_all_and_known_ones_as_before() {
-        let mut seen = Seen::new(1);
+    fn overflowed_session_reads_only_untracked_keys_at_all() {
+        let mut seen = SeenVersions::new(1);
         seen.saw(&Key::trusted("a"), version(1), Epoch(1));
         assert!(!seen.has_overflowed());
         seen.saw(&Key::trusted("b"), version(2), Epoch(1));
@@ -102,9 +102,9 @@ mod tests {
     }
 
     #[test]
-    fn what_was_forgotten_is_covered_on_the_same_ring_only() {
+    fn untracked_keys_are_covered_only_at_overflow_epoch() {
         let (a, b) = (Key::trusted("a"), Key::trusted("b"));
-        let mut seen = Seen::new(1);
+        let mut seen = SeenVersions::new(1);
         assert!(seen.covers(&b, Epoch(7)), "no overflow yet");
         seen.saw(&a, version(1), Epoch(1));
         seen.saw(&b, version(2), Epoch(3));

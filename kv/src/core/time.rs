@@ -25,8 +25,8 @@ impl Timestamp {
     }
 
     /// Adds a duration, saturating at the maximum.
-    pub const fn plus(self, length: Micros) -> Self {
-        Self(self.0.saturating_add(length.0 << LOGICAL_BITS))
+    pub const fn plus(self, duration: Micros) -> Self {
+        Self(self.0.saturating_add(duration.0 << LOGICAL_BITS))
     }
 
     /// Returns the next timestamp.
@@ -67,12 +67,12 @@ pub struct Deadline(NonZeroU64);
 
 /// The error for an expiry time that is out of range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("expiry time {0} ms is out of range: it must be from 1 to {max} ms", max = Deadline::MOST_MS)]
-pub struct NoDeadline(pub u64);
+#[error("expiry time {0} ms is out of range: it must be from 1 to {max} ms", max = Deadline::MAX_MS)]
+pub struct InvalidDeadline(pub u64);
 
 impl Deadline {
     /// The latest expiry time: about two million years after the Unix epoch.
-    pub const MOST_MS: u64 = (1 << 56) - 1;
+    pub const MAX_MS: u64 = (1 << 56) - 1;
 
     /// Returns the milliseconds since the Unix epoch.
     pub fn as_millis(self) -> u64 {
@@ -87,11 +87,11 @@ impl Deadline {
 }
 
 impl TryFrom<u64> for Deadline {
-    type Error = NoDeadline;
+    type Error = InvalidDeadline;
 
-    fn try_from(ms: u64) -> Result<Self, NoDeadline> {
-        let is_one = ms <= Self::MOST_MS;
-        NonZeroU64::new(ms).filter(|_| is_one).map(Self).ok_or(NoDeadline(ms))
+    fn try_from(ms: u64) -> Result<Self, InvalidDeadline> {
+        let is_in_range = ms <= Self::MAX_MS;
+        NonZeroU64::new(ms).filter(|_| is_in_range).map(Self).ok_or(InvalidDeadline(ms))
     }
 }
 
@@ -103,7 +103,7 @@ impl From<Deadline> for u64 {
 
 /// The reason that the clock guard rejects a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum ClockDoubt {
+pub enum ClockError {
     /// The wall clock is too far from the median of the measured clocks, which include its own.
     Off {
         /// The offset from the median in microseconds: positive if ahead, negative if behind.
@@ -123,26 +123,26 @@ pub enum ClockDoubt {
 /// with other clock errors, so `orrery restore` of every release recognizes it by this prefix.
 pub(crate) const RECORD_AHEAD: &str = "the record is";
 
-impl fmt::Display for ClockDoubt {
+impl fmt::Display for ClockError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ClockDoubt::Off { ahead_us, most } => write!(
+            ClockError::Off { ahead_us, most } => write!(
                 f,
                 "this node's clock is off by {}, {} its peers' (more than {}); correct the clock, or use another node",
                 Seconds(ahead_us.unsigned_abs()),
                 if *ahead_us > 0 { "ahead of" } else { "behind" },
                 Seconds(most.0),
             ),
-            ClockDoubt::NotCompared => f.write_str(
+            ClockError::NotCompared => f.write_str(
                 "this node's clock has not yet been compared with enough peers; retry shortly, or use another node",
             ),
-            ClockDoubt::StartedAhead(by) => write!(
+            ClockError::StartedAhead(by) => write!(
                 f,
                 "this node just restarted, and its last timestamps are ahead of its clock; retry in {}, or use \
                  another node",
                 Seconds(by.0),
             ),
-            ClockDoubt::RecordAhead(by) => write!(
+            ClockError::RecordAhead(by) => write!(
                 f,
                 "{RECORD_AHEAD} {} ahead of this node's clock, so it would supersede every write of its key until \
                  then; correct the clock, or wait that long",
@@ -165,3 +165,5 @@ impl fmt::Display for Seconds {
         }
     }
 }
+
+released_names!(core::time);

@@ -48,7 +48,7 @@ impl FromStr for NodeId {
 /// Returns whether `text` is a connectable address: a host and a nonzero port.
 pub fn is_address(text: &str) -> bool {
     text.rsplit_once(':').is_some_and(|(host, port)| {
-        let is_invalid = |letter: char| letter.is_whitespace() || letter.is_control();
+        let is_invalid = |character: char| character.is_whitespace() || character.is_control();
         let is_host = !host.is_empty() && !host.contains(is_invalid);
         is_host && port.parse::<u16>().is_ok_and(|port| port > 0)
     })
@@ -143,7 +143,7 @@ pub struct Limits {
 
 impl Limits {
     /// The highest limits that a cluster can have.
-    pub const MOST: Self = Self { key: MAX_KEY_BYTES, value: MAX_VALUE_BYTES };
+    pub const MAX: Self = Self { key: MAX_KEY_BYTES, value: MAX_VALUE_BYTES };
 }
 
 impl Default for Limits {
@@ -167,10 +167,10 @@ pub struct LimitError {
 
 /// Returns the length as [`Limits`] count it: in characters for valid UTF-8, otherwise in bytes.
 pub fn length(bytes: &[u8]) -> usize {
-    measured(bytes).0
+    length_and_unit(bytes).0
 }
 
-fn measured(bytes: &[u8]) -> (usize, &'static str) {
+fn length_and_unit(bytes: &[u8]) -> (usize, &'static str) {
     match std::str::from_utf8(bytes) {
         Ok(text) => (text.chars().count(), "characters"),
         Err(_) => (bytes.len(), "bytes"),
@@ -178,14 +178,19 @@ fn measured(bytes: &[u8]) -> (usize, &'static str) {
 }
 
 /// Checks the length against the configured `limit`, and the size against the hard limit `max_bytes`.
-fn check(what: &'static str, bytes: &[u8], limit: usize, most: usize) -> Result<(), LimitError> {
+fn check(
+    what: &'static str,
+    bytes: &[u8],
+    limit: usize,
+    max_bytes: usize,
+) -> Result<(), LimitError> {
     // A character takes at least one byte, so short input needs no counting.
     if bytes.len() <= limit {
         return Ok(());
     }
-    let (length, unit) = measured(bytes);
+    let (length, unit) = length_and_unit(bytes);
     match length <= limit {
-        true => check_bytes(what, bytes, most),
+        true => check_bytes(what, bytes, max_bytes),
         false => Err(LimitError { what, length, unit, limit }),
     }
 }
@@ -203,9 +208,9 @@ fn check_bytes(what: &'static str, bytes: &[u8], limit: usize) -> Result<(), Lim
 type Bytes = HipByt<'static>;
 
 /// Formats bytes for people: UTF-8 as text, anything else with escapes.
-struct Shown<'a>(&'a [u8]);
+struct Escaped<'a>(&'a [u8]);
 
-impl fmt::Debug for Shown<'_> {
+impl fmt::Debug for Escaped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match std::str::from_utf8(self.0) {
             Ok(text) => write!(f, "{text:?}"),
@@ -373,7 +378,7 @@ impl fmt::Debug for Key {
 
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", Shown(&self.0))
+        write!(f, "{:?}", Escaped(&self.0))
     }
 }
 
@@ -385,7 +390,7 @@ impl fmt::Debug for Value {
 
 impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", Shown(&self.0))?;
+        write!(f, "{:?}", Escaped(&self.0))?;
         self.1.map_or(Ok(()), |deadline| write!(f, " until {}", deadline.as_millis()))
     }
 }
@@ -396,41 +401,41 @@ mod tests {
 
     use super::*;
 
-    fn hash_of(it: &(impl Hash + ?Sized)) -> u64 {
+    fn hash_of(value: &(impl Hash + ?Sized)) -> u64 {
         let mut hasher = DefaultHasher::new();
-        it.hash(&mut hasher);
+        value.hash(&mut hasher);
         hasher.finish()
     }
 
     #[test]
-    fn keys_and_values_are_hashed_as_text_is() {
+    fn keys_and_values_hash_like_strings() {
         assert_eq!(hash_of(&Key::trusted("some")), hash_of("some"));
         assert_eq!(hash_of(&Value::trusted("some")), hash_of("some"));
     }
 
     #[test]
-    fn limits_count_characters_of_text_and_else_bytes() {
+    fn limits_count_utf8_in_characters_and_binary_in_bytes() {
         let limits = Limits::default();
         let key = "é".repeat(50);
         assert_eq!(Key::new(key.as_bytes(), &limits).unwrap().as_bytes(), key.as_bytes());
-        for (bytes, why) in [
+        for (bytes, error) in [
             ("é".repeat(51).into_bytes(), "the key has 51 characters, the limit is 50"),
             (vec![0xff; 51], "the key has 51 bytes, the limit is 50"),
         ] {
-            assert_eq!(Key::new(&bytes, &limits).unwrap_err().to_string(), why);
+            assert_eq!(Key::new(&bytes, &limits).unwrap_err().to_string(), error);
         }
         assert_eq!((length("é".as_bytes()), length(&[0xff; 2])), (1, 2));
         assert!(Key::new(&[0xff; 50], &limits).is_ok());
         assert!(Value::new("v".repeat(200).as_bytes(), &limits).is_ok());
         assert!(Value::new("v".repeat(201).as_bytes(), &limits).is_err());
         let wide = Limits { key: 512, value: 1 << 20 };
-        let why = Key::new("é".repeat(300).as_bytes(), &wide).unwrap_err().to_string();
-        assert_eq!(why, "the key has 600 bytes, the limit is 512");
+        let error = Key::new("é".repeat(300).as_bytes(), &wide).unwrap_err().to_string();
+        assert_eq!(error, "the key has 600 bytes, the limit is 512");
     }
 
     #[test]
-    fn an_address_has_a_host_and_a_port() {
-        for (text, is_one) in [
+    fn address_requires_host_and_nonzero_port() {
+        for (text, is_valid) in [
             ("host:7", true),
             ("host:1", true),
             ("[::1]:7", true),
@@ -443,12 +448,12 @@ mod tests {
             ("host", false),
             ("", false),
         ] {
-            assert_eq!(is_address(text), is_one, "{text:?}");
+            assert_eq!(is_address(text), is_valid, "{text:?}");
         }
     }
 
     #[test]
-    fn a_node_is_named_by_a_number_from_1_on() {
+    fn node_id_parses_positive_number_with_optional_prefix() {
         for (text, id) in [("n1", Some(1)), ("N7", Some(7)), ("7", Some(7))] {
             assert_eq!(text.parse().ok(), id.map(NodeId), "{text:?}");
         }
@@ -458,21 +463,21 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_a_key_and_a_value() {
+    fn empty_key_and_value_are_valid() {
         let limits = Limits::default();
         assert_eq!(Key::new(b"", &limits).unwrap().as_bytes(), b"");
         assert_eq!(Value::new(b"", &limits).unwrap().as_bytes(), b"");
     }
 
     #[test]
-    fn text_is_shown_as_it_is_and_other_bytes_by_their_numbers() {
+    fn display_prints_utf8_and_escapes_binary() {
         assert_eq!(Key::trusted("é\"").to_string(), r#""é\"""#);
         assert_eq!(format!("{:?}", Value::trusted(b"a\xff\"")), r#"Value("a\xff\"")"#);
     }
 
     /// Older journals and peers encode keys and values as strings, which must decode unchanged.
     #[test]
-    fn bytes_are_encoded_as_texts_are() {
+    fn keys_are_encoded_like_strings() {
         let text = "é".to_string();
         assert_eq!(postcard::to_stdvec(&Key::trusted(&text)), postcard::to_stdvec(&text));
         let long = postcard::to_stdvec(&"k".repeat(MAX_KEY_BYTES + 1)).unwrap();
@@ -480,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_of_two_incarnations_never_share_a_number() {
+    fn op_ids_of_different_incarnations_do_not_overlap() {
         let first = OpId::first_of(0, Incarnation(1));
         let second = OpId::first_of(0, Incarnation(2));
         assert!(first.next() < second);
@@ -489,7 +494,7 @@ mod tests {
 
     /// A shard times out its operations in id order, so a counter that wrapped would leave some waiting forever.
     #[test]
-    fn operations_beyond_those_of_an_incarnation_go_on_with_the_numbers_of_the_next() {
+    fn op_id_overflow_continues_into_next_incarnation() {
         let first = OpId::first_of(7, Incarnation(1));
         let last = OpId { sequence: first.sequence + ((1 << 44) - 1), ..first };
         assert_eq!(last.next(), OpId::first_of(7, Incarnation(2)));
@@ -498,7 +503,7 @@ mod tests {
 
     /// No response stays in flight for a million restarts.
     #[test]
-    fn numbers_of_operations_come_again_only_after_a_million_incarnations() {
+    fn op_ids_repeat_only_after_a_million_incarnations() {
         let first = |incarnation| OpId::first_of(0, Incarnation(incarnation)).sequence;
         let around = [(1 << 20) - 1, 1 << 20, (1 << 20) + 1];
         assert_eq!(around.map(first), [u64::MAX << 44, 0, 1 << 44]);

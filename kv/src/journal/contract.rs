@@ -9,11 +9,11 @@ use super::disk::{Disk, DiskFile};
 /// # Panics
 ///
 /// The disk violates the contract of [`Disk`].
-pub fn keeps(disk: &impl Disk) {
+pub fn check(disk: &impl Disk) {
     assert_eq!(names(disk), [""; 0], "the directory must start empty");
-    files_have_names(disk);
-    bytes_are_where_they_were_written(disk);
-    open_files_outlive_their_names(disk);
+    check_names(disk);
+    check_reads_and_writes(disk);
+    check_open_files_outlive_names(disk);
     assert_eq!(names(disk), [""; 0], "the directory must end empty");
 }
 
@@ -36,9 +36,9 @@ fn content(file: &impl DiskFile) -> Vec<u8> {
     bytes
 }
 
-fn files_have_names(disk: &impl Disk) {
+fn check_names(disk: &impl Disk) {
     let missing =
-        |done: std::io::Result<()>| assert_eq!(done.unwrap_err().kind(), ErrorKind::NotFound);
+        |result: std::io::Result<()>| assert_eq!(result.unwrap_err().kind(), ErrorKind::NotFound);
     missing(disk.open("b").map(drop));
     missing(disk.remove("b"));
     missing(disk.rename("b", "a"));
@@ -60,7 +60,7 @@ fn files_have_names(disk: &impl Disk) {
     missing(disk.open("a").map(drop));
 }
 
-fn bytes_are_where_they_were_written(disk: &impl Disk) {
+fn check_reads_and_writes(disk: &impl Disk) {
     let file = disk.create("bytes").expect("create");
     assert_eq!(content(&file), b"");
     file.sync().expect("an empty file can be synced");
@@ -73,25 +73,25 @@ fn bytes_are_where_they_were_written(disk: &impl Disk) {
     assert_eq!(file.length().expect("length"), 7);
     file.sync().expect("sync");
     let mut two = [0; 2];
-    for (at, wanted) in [(2, &b"cd"[..]), (6, b"G"), (7, b""), (900, b"")] {
+    for (at, expected) in [(2, &b"cd"[..]), (6, b"G"), (7, b""), (900, b"")] {
         let count = file.read_at(at, &mut two).expect("read");
-        assert_eq!(&two[..count], wanted, "at {at}");
+        assert_eq!(&two[..count], expected, "at {at}");
     }
     // Larger than a sector, a page of the cache, and what one system call may transfer.
     let large: Vec<u8> =
         (0..100_003_u32).map(|n| n.to_le_bytes()[0] ^ n.to_le_bytes()[1]).collect();
     file.write_at(4_093, &large).expect("a large write");
     let other = disk.open("bytes").expect("open again");
-    let whole = content(&other);
-    assert_eq!(whole.len(), 4_093 + large.len());
-    assert!(whole[7..4_093].iter().all(|byte| *byte == 0), "a hole reads as zeros");
-    assert!(whole[4_093..] == large, "a large write reads back intact");
+    let read_back = content(&other);
+    assert_eq!(read_back.len(), 4_093 + large.len());
+    assert!(read_back[7..4_093].iter().all(|byte| *byte == 0), "a hole reads as zeros");
+    assert!(read_back[4_093..] == large, "a large write reads back intact");
     file.write_at(0, b"A").expect("write");
     assert_eq!(content(&other)[..2], *b"Ab", "two handles share one file");
     disk.remove("bytes").expect("remove");
 }
 
-fn open_files_outlive_their_names(disk: &impl Disk) {
+fn check_open_files_outlive_names(disk: &impl Disk) {
     let file = disk.create("old").expect("create");
     file.write_at(0, b"one").expect("write");
     disk.rename("old", "new").expect("rename");
@@ -105,3 +105,5 @@ fn open_files_outlive_their_names(disk: &impl Disk) {
     assert_eq!(content(&next), b"", "the name refers to a new file");
     disk.remove("new").expect("remove");
 }
+
+released_names!(journal::contract);

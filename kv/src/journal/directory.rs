@@ -36,31 +36,31 @@ pub(crate) fn is_at(file: &File, path: &Path) -> bool {
     use std::os::unix::fs::MetadataExt as _;
     match (file.metadata(), std::fs::metadata(path)) {
         (Ok(open), Ok(named)) => (open.dev(), open.ino()) == (named.dev(), named.ino()),
-        (Err(why), _) | (_, Err(why)) => {
-            !matches!(why.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+        (Err(error), _) | (_, Err(error)) => {
+            !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
         }
     }
 }
 
 /// A directory of real files. Subdirectories belong to others, and are not listed.
 #[derive(Debug)]
-pub struct Folder {
+pub struct Directory {
     path: PathBuf,
     /// The directory itself, kept open for fsync.
-    this: File,
-    is_only_read: bool,
+    handle: File,
+    is_read_only: bool,
 }
 
-impl Folder {
+impl Directory {
     /// Opens an existing directory.
     ///
     /// # Errors
     ///
     /// The path does not exist, is not a directory, or is not readable.
     pub fn open(path: &Path) -> io::Result<Self> {
-        let this = File::open(path)?;
-        match this.metadata()?.is_dir() {
-            true => Ok(Self { path: path.to_path_buf(), this, is_only_read: false }),
+        let handle = File::open(path)?;
+        match handle.metadata()?.is_dir() {
+            true => Ok(Self { path: path.to_path_buf(), handle, is_read_only: false }),
             false => Err(io::ErrorKind::NotADirectory.into()),
         }
     }
@@ -71,7 +71,7 @@ impl Folder {
     ///
     /// The path does not exist, is not a directory, or is not readable.
     pub fn open_to_read(path: &Path) -> io::Result<Self> {
-        Ok(Self { is_only_read: true, ..Self::open(path)? })
+        Ok(Self { is_read_only: true, ..Self::open(path)? })
     }
 
     /// Returns the path of the directory.
@@ -80,7 +80,7 @@ impl Folder {
     }
 }
 
-impl Disk for Folder {
+impl Disk for Directory {
     type File = File;
 
     fn names(&self) -> io::Result<Vec<String>> {
@@ -106,7 +106,7 @@ impl Disk for Folder {
 
     fn open(&self, name: &str) -> io::Result<File> {
         let mut options = OpenOptions::new();
-        options.read(true).write(!self.is_only_read).open(self.path.join(name))
+        options.read(true).write(!self.is_read_only).open(self.path.join(name))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -118,7 +118,7 @@ impl Disk for Folder {
     }
 
     fn sync_names(&self) -> io::Result<()> {
-        self.this.sync_all()
+        self.handle.sync_all()
     }
 }
 
@@ -155,26 +155,26 @@ mod tests {
     use crate::journal::contract;
 
     #[test]
-    fn a_folder_of_real_files_is_a_disk() {
+    fn real_directory_satisfies_disk_contract() {
         let temporary = tempfile::tempdir().unwrap();
-        contract::keeps(&Folder::open(temporary.path()).unwrap());
+        contract::check(&Directory::open(temporary.path()).unwrap());
     }
 
     #[test]
-    fn what_is_no_folder_is_refused() {
+    fn open_rejects_missing_path_and_regular_file() {
         let temporary = tempfile::tempdir().unwrap();
-        let missing = Folder::open(&temporary.path().join("missing")).unwrap_err();
+        let missing = Directory::open(&temporary.path().join("missing")).unwrap_err();
         assert_eq!(missing.kind(), io::ErrorKind::NotFound);
         let file = temporary.path().join("file");
         std::fs::write(&file, "").unwrap();
-        assert_eq!(Folder::open(&file).unwrap_err().kind(), io::ErrorKind::NotADirectory);
+        assert_eq!(Directory::open(&file).unwrap_err().kind(), io::ErrorKind::NotADirectory);
     }
 
     #[test]
-    fn folders_within_are_not_the_journals() {
+    fn subdirectories_are_not_listed() {
         let temporary = tempfile::tempdir().unwrap();
         std::fs::create_dir(temporary.path().join("lost+found")).unwrap();
-        let folder = Folder::open(temporary.path()).unwrap();
-        assert_eq!(folder.names().unwrap(), [""; 0]);
+        let directory = Directory::open(temporary.path()).unwrap();
+        assert_eq!(directory.names().unwrap(), [""; 0]);
     }
 }

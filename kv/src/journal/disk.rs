@@ -89,7 +89,7 @@ pub trait DiskFile {
 }
 
 /// Returns whether an error indicates an unreadable sector.
-pub(super) fn is_damage(why: &std::io::Error) -> bool {
+pub(super) fn is_bad_sector(error: &std::io::Error) -> bool {
     const EIO: i32 = 5;
-    why.raw_os_error() == Some(EIO)
+    error.raw_os_error() == Some(EIO)
 }

@@ -75,7 +75,7 @@ pub enum Error {
         segment: u32,
     },
     /// Data that was once durable is corrupt or missing.
-    #[error("acknowledged data is corrupt or missing in {}: {}", many(.0.len()), list(.0))]
+    #[error("acknowledged data is corrupt or missing in {}: {}", count_places(.0.len()), list(.0))]
     Damaged(Vec<Damage>),
     /// Segments changed during the scan.
     #[error("the journal changed while it was being read; another process is using it")]
@@ -109,9 +109,9 @@ impl std::fmt::Display for Place {
 }
 
 /// Maximum number of corruptions listed in a message.
-const LISTED: usize = 5;
+const MAX_LISTED: usize = 5;
 
-fn many(count: usize) -> String {
+fn count_places(count: usize) -> String {
     match count {
         1 => "1 place".into(),
         count => format!("{count} places"),
@@ -119,20 +119,20 @@ fn many(count: usize) -> String {
 }
 
 fn list(damage: &[Damage]) -> String {
-    let mut texts: Vec<String> = damage.iter().take(LISTED).map(Damage::to_string).collect();
-    if damage.len() > LISTED {
-        texts.push(format!("and {} more", damage.len() - LISTED));
+    let mut texts: Vec<String> = damage.iter().take(MAX_LISTED).map(Damage::to_string).collect();
+    if damage.len() > MAX_LISTED {
+        texts.push(format!("and {} more", damage.len() - MAX_LISTED));
     }
     texts.join("; ")
 }
 
 /// Conversion of I/O errors to journal errors.
-pub(super) trait At<T> {
+pub(super) trait AtPlace<T> {
     /// Attributes an I/O error to `place`.
     fn at(self, place: Place) -> Result<T, Error>;
 }
 
-impl<T> At<T> for io::Result<T> {
+impl<T> AtPlace<T> for io::Result<T> {
     fn at(self, place: Place) -> Result<T, Error> {
         self.map_err(|why| match why.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Error::Full { place },

@@ -36,7 +36,7 @@ const HEAD: usize = 16 + 4 + 4 + 8 + 4;
 /// Size of a batch header in bytes.
 pub const BATCH_HEAD: usize = 4 + 4 + 8 + 4 + 4 + 5 * 8 + 4;
 /// Upper bound on batch numbers, openings and lengths. No journal reaches it, and additions below it cannot overflow.
-pub(super) const MOST_COUNT: u64 = 1 << 62;
+pub(super) const MAX_COUNT: u64 = 1 << 62;
 /// The first byte of an encoded `Entry::Record`.
 const RECORD: u8 = 3;
 /// Size of an entry header in bytes: the length and the checksum.
@@ -55,7 +55,7 @@ pub struct SegmentHead {
 
 /// The result of parsing the first page of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HeadSays {
+pub enum ParsedHead {
     /// A valid header.
     Segment(SegmentHead),
     /// All zeros: the page was never written.
@@ -114,7 +114,7 @@ impl Pending {
         canonical::append(entry, &mut self.bytes).expect("encoding an entry cannot fail");
         let length = self.bytes.len() - before;
         self.lengths.push(u32::try_from(length).expect("entry length fits in u32"));
-        if is_state(entry) {
+        if is_metadata(entry) {
             self.states.push(entry.clone());
             self.state_sizes.push(length + ENTRY_HEAD);
         }
@@ -157,8 +157,8 @@ impl Pending {
     pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
         let mut rest = &self.bytes[..];
         self.lengths.iter().map(move |length| {
-            let (entry, behind) = rest.split_at(*length as usize);
-            rest = behind;
+            let (entry, tail) = rest.split_at(*length as usize);
+            rest = tail;
             entry
         })
     }
@@ -166,7 +166,7 @@ impl Pending {
 
 /// Returns whether an entry is metadata, of which only the latest of each kind is live. Entries about records and hints
 /// are not.
-pub fn is_state(entry: &Entry) -> bool {
+pub fn is_metadata(entry: &Entry) -> bool {
     match entry {
         Entry::Opened(_)
         | Entry::Member(_)
@@ -205,21 +205,22 @@ pub fn segment_head(head: SegmentHead) -> Vec<u8> {
 }
 
 /// Parses the first page of a segment, which may be truncated.
-pub fn read_segment_head(page: &[u8]) -> HeadSays {
+pub fn read_segment_head(page: &[u8]) -> ParsedHead {
     if page.iter().all(|byte| *byte == 0) {
-        return HeadSays::Nothing;
+        return ParsedHead::Nothing;
     }
     let Some((head, checksum)) = page.get(..HEAD + 4).map(|head| head.split_at(HEAD)) else {
-        return HeadSays::Nonsense;
+        return ParsedHead::Nonsense;
     };
     let mut fields = Fields(head);
     let magic: [u8; 16] = fields.bytes();
     let (version, page_bytes) = (fields.u32(), fields.u32());
     let head = SegmentHead { version, folder: fields.u64(), segment: fields.u32() };
-    let is_whole = crc32c(&page[..HEAD]).to_le_bytes() == checksum;
-    match magic == SEGMENT_MAGIC && is_whole && (page_bytes as usize == PAGE || version > VERSION) {
-        true => HeadSays::Segment(head),
-        false => HeadSays::Nonsense,
+    let is_intact = crc32c(&page[..HEAD]).to_le_bytes() == checksum;
+    match magic == SEGMENT_MAGIC && is_intact && (page_bytes as usize == PAGE || version > VERSION)
+    {
+        true => ParsedHead::Segment(head),
+        false => ParsedHead::Nonsense,
     }
 }
 
@@ -243,10 +244,10 @@ pub fn write_batch<'a>(
     head.length = (out.len() - at - BATCH_HEAD) as u64;
     let fields = head.encoded();
     let checksum = crc32c(&fields);
-    let place = &mut out[at..at + BATCH_HEAD];
-    place[..4].copy_from_slice(&BATCH_MAGIC.to_le_bytes());
-    place[4..8].copy_from_slice(&checksum.to_le_bytes());
-    place[8..].copy_from_slice(&fields);
+    let header_bytes = &mut out[at..at + BATCH_HEAD];
+    header_bytes[..4].copy_from_slice(&BATCH_MAGIC.to_le_bytes());
+    header_bytes[4..8].copy_from_slice(&checksum.to_le_bytes());
+    header_bytes[8..].copy_from_slice(&fields);
     out.resize((out.len() - at).next_multiple_of(PAGE) + at, 0);
 }
 
@@ -255,8 +256,9 @@ pub fn read_batch_head(page: &[u8]) -> Option<BatchHead> {
     let head = page.get(..BATCH_HEAD)?;
     let (magic, rest) = head.split_first_chunk::<4>()?;
     let (checksum, fields) = rest.split_first_chunk::<4>()?;
-    let is_whole = *magic == BATCH_MAGIC.to_le_bytes() && *checksum == crc32c(fields).to_le_bytes();
-    is_whole.then(|| BatchHead::decoded(Fields(fields))).filter(BatchHead::makes_sense)
+    let is_intact =
+        *magic == BATCH_MAGIC.to_le_bytes() && *checksum == crc32c(fields).to_le_bytes();
+    is_intact.then(|| BatchHead::decoded(Fields(fields))).filter(BatchHead::is_plausible)
 }
 
 /// Decodes the entries of a batch from the bytes after its header. Yields an error for each corrupt entry, and
@@ -277,19 +279,19 @@ pub(super) fn read_records(
     are_held: &mut impl FnMut(&[(&[u8], Version)]) -> Vec<bool>,
 ) -> Result<Vec<Entry>, DamagedEntry> {
     let (mut records, mut others) = (Vec::new(), Vec::new());
-    let mut of_records = Vec::new();
+    let mut encoded_records = Vec::new();
     for entry in read_encoded(head, bytes) {
         let entry = entry?;
         match encoded_record(entry) {
             Some(record) => {
                 records.push(record);
-                of_records.push(entry);
+                encoded_records.push(entry);
             }
-            None if is_state_encoded(entry) => {}
+            None if is_encoded_metadata(entry) => {}
             None => others.push(entry),
         }
     }
-    let held = of_records.into_iter().zip(are_held(&records));
+    let held = encoded_records.into_iter().zip(are_held(&records));
     let held = held.filter_map(|(entry, is_held)| is_held.then_some(entry));
     let damaged = DamagedEntry { number: head.number };
     held.chain(others).map(|entry| decode(entry).ok_or(damaged)).collect()
@@ -316,7 +318,7 @@ fn encoded_record(entry: &[u8]) -> Option<(&[u8], Version)> {
 }
 
 /// Like [`is_metadata`], for an encoded entry. Its first byte is the variant index.
-fn is_state_encoded(entry: &[u8]) -> bool {
+fn is_encoded_metadata(entry: &[u8]) -> bool {
     const DROPPED: u8 = 4;
     const COLLECTED: u8 = 7;
     const HINT: u8 = 8;
@@ -334,24 +336,24 @@ fn read_encoded<'a>(
     std::iter::from_fn(move || {
         if left == 0 {
             // Bytes after the last entry mean corruption.
-            let behind = rest.replace(&[]);
-            return behind.is_none_or(|behind| !behind.is_empty()).then_some(Err(damaged));
+            let tail = rest.replace(&[]);
+            return tail.is_none_or(|tail| !tail.is_empty()).then_some(Err(damaged));
         }
         left -= 1;
         let next = rest.and_then(|rest| {
-            let (length, behind) = rest.split_first_chunk::<4>()?;
-            let (checksum, behind) = behind.split_first_chunk::<4>()?;
+            let (length, tail) = rest.split_first_chunk::<4>()?;
+            let (checksum, tail) = tail.split_first_chunk::<4>()?;
             let length = usize::try_from(u32::from_le_bytes(*length)).ok()?;
-            Some((checksum, behind.split_at_checked(length)?))
+            Some((checksum, tail.split_at_checked(length)?))
         });
-        let Some((sum, (entry, behind))) = next else {
+        let Some((sum, (entry, tail))) = next else {
             // The start of the next entry is unknown.
             (left, rest) = (0, Some(&[][..]));
             return Some(Err(damaged));
         };
-        rest = Some(behind);
-        let is_whole = *sum == checksum(head, entry).to_le_bytes();
-        Some(if is_whole { Ok(entry) } else { Err(damaged) })
+        rest = Some(tail);
+        let is_intact = *sum == checksum(head, entry).to_le_bytes();
+        Some(if is_intact { Ok(entry) } else { Err(damaged) })
     })
 }
 
@@ -378,9 +380,9 @@ impl BatchHead {
     }
 
     /// Returns whether a journal could have produced these numbers. A valid checksum does not prove that it did.
-    fn makes_sense(&self) -> bool {
+    fn is_plausible(&self) -> bool {
         let counts = [self.number, self.opening, self.length];
-        counts.iter().all(|count| *count <= MOST_COUNT)
+        counts.iter().all(|count| *count <= MAX_COUNT)
             && self.number > self.synced
             && self.number >= self.floor
     }
@@ -419,6 +421,8 @@ impl Fields<'_> {
     }
 }
 
+released_names!(journal::format);
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -432,7 +436,7 @@ mod tests {
     };
 
     #[test]
-    fn rings_of_older_journals_have_the_usual_limits() {
+    fn rings_of_older_formats_decode_with_default_limits() {
         let ring = Arc::new(Ring::form(&["a:1".to_string()], 1, 16).unwrap());
         let ballot = Ballot { round: 1, node: NodeId(1) };
         let acceptor = Acceptor { promised: None, accepted: Some((ballot, ring.clone())) };
@@ -447,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn an_encoded_entry_is_known_for_a_state_by_its_kind() {
+    fn first_byte_identifies_metadata_and_records() {
         let version = Version { timestamp: Timestamp(1), node: NodeId(1) };
         let key = Key::trusted("k");
         let ring = Arc::new(Ring::form(&["a:1".to_string()], 1, 16).unwrap());
@@ -467,7 +471,7 @@ mod tests {
             let mut pending = Pending::default();
             pending.push(&entry);
             let encoded = pending.iter().next().unwrap();
-            assert_eq!(is_state_encoded(encoded), is_state(&entry), "{entry:?}");
+            assert_eq!(is_encoded_metadata(encoded), is_metadata(&entry), "{entry:?}");
             let record = matches!(entry, Entry::Record(..)).then_some((&b"k"[..], version));
             assert_eq!(encoded_record(encoded), record, "{entry:?}");
         }

@@ -5,19 +5,19 @@ use std::collections::VecDeque;
 use super::{
     corruption::number_of,
     disk::{Disk, DiskFile},
-    error::{At as _, Error, Place},
+    error::{AtPlace as _, Error, Place},
     format::{BatchHead, PAGE, Pending, VERSION, pages, size_of, write_batch},
     mark::{self, Mark},
-    metadata::States,
+    metadata::Metadata,
     scan::{Scan, Segment, scan},
 };
 use crate::core::env::Entry;
 
 /// The file name of a segment that is still being preallocated.
-pub(super) const UNREADY: &str = "unready-segment";
+pub(super) const PARTIAL_SEGMENT: &str = "unready-segment";
 /// Maximum size of a batch with more than one entry. It also bounds the space wasted at the end of a segment when the
 /// next such batch does not fit.
-pub(super) const MOST_BATCH_BYTES: usize = 1 << 18;
+pub(super) const MAX_BATCH_BYTES: usize = 1 << 18;
 
 /// Journal settings.
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +48,7 @@ pub struct Counts {
 
 /// A segment that holds live batches.
 #[derive(Debug)]
-pub(super) struct Used<F> {
+pub(super) struct UsedSegment<F> {
     pub(super) segment: Segment<F>,
     /// The numbers of its first and last batch.
     pub(super) batches: (u64, u64),
@@ -56,7 +56,7 @@ pub(super) struct Used<F> {
 
 /// A segment that is being preallocated.
 #[derive(Debug)]
-pub(super) struct Unready<F> {
+pub(super) struct PartialSegment<F> {
     pub(super) file: F,
     pub(super) filled: u64,
     pub(super) length: u64,
@@ -67,14 +67,14 @@ pub(super) struct Unready<F> {
 pub struct Log<D: Disk> {
     pub(super) disk: D,
     pub(super) settings: Settings,
-    pub(super) folder: u64,
+    pub(super) directory_id: u64,
     opening: u64,
     /// In batch order. The last one is being written.
-    pub(super) used: VecDeque<Used<D::File>>,
+    pub(super) used: VecDeque<UsedSegment<D::File>>,
     pub(super) free: Vec<Segment<D::File>>,
-    pub(super) unready: Option<Unready<D::File>>,
+    pub(super) partial: Option<PartialSegment<D::File>>,
     /// Set when preallocation finds the disk full. For this many more segments, they are allocated only on demand.
-    pub(super) short_for: u32,
+    pub(super) low_space_countdown: u32,
     /// The number of the next segment to allocate.
     pub(super) next_segment: u32,
     /// The size of the next segment to allocate, based on the last one that was needed.
@@ -94,12 +94,12 @@ pub struct Log<D: Disk> {
     pub(super) next_floor: u64,
     /// Segments written since the last fsync.
     unsynced: Vec<u32>,
-    pub(super) states: States,
+    pub(super) metadata: Metadata,
     /// The next batch to compact, and its page. The page is 1 between segments.
-    pub(super) cleaning: Option<(u64, u64)>,
+    pub(super) compaction_cursor: Option<(u64, u64)>,
     /// Segments started since the last fsync. `peak_started` is its decaying maximum: that many free segments are kept.
-    pub(super) begun: usize,
-    pub(super) usually_begun: usize,
+    pub(super) started: usize,
+    pub(super) peak_started: usize,
     pub(super) counts: Counts,
     has_failed: bool,
     buffer: Vec<u8>,
@@ -118,38 +118,38 @@ impl<D: Disk> Log<D> {
     pub fn open(
         disk: D,
         settings: Settings,
-        folder: u64,
+        directory_id: u64,
         mut take: impl FnMut(Entry),
     ) -> Result<Self, Error> {
         let mut scan = scan(&disk)?;
-        scan.look_for_cuts(settings.segment_bytes);
+        scan.detect_truncation(settings.segment_bytes);
         if let (None, Some(segment)) = (scan.folder, scan.segments.keys().next()) {
             return Err(Error::Unreadable { segment: *segment });
         }
-        let mut states = States::default();
+        let mut metadata = Metadata::default();
         let last = scan.batches.last().map_or(0, |head| head.number);
         scan.entries(|entry| {
             // Batch 0 is a safe lower bound: the next compaction appends the entry again.
-            states.note(&entry, 0);
+            metadata.track(&entry, 0);
             take(entry);
         })?;
         if !scan.damage.is_empty() {
             return Err(Error::Damaged(scan.damage));
         }
-        if disk.names().at(Place::Folder)?.iter().any(|name| name == UNREADY) {
-            disk.remove(UNREADY).at(Place::Folder)?;
+        if disk.names().at(Place::Folder)?.iter().any(|name| name == PARTIAL_SEGMENT) {
+            disk.remove(PARTIAL_SEGMENT).at(Place::Folder)?;
         }
-        let folder = scan.folder.unwrap_or(folder);
-        let mark = Mark::open(&disk, folder).at(Place::Mark)?;
+        let directory_id = scan.folder.unwrap_or(directory_id);
+        let mark = Mark::open(&disk, directory_id).at(Place::Mark)?;
         let mut log = Self {
             disk,
             settings,
-            folder,
+            directory_id,
             opening: scan.opening + 1,
             used: VecDeque::new(),
             free: Vec::new(),
-            unready: None,
-            short_for: 0,
+            partial: None,
+            low_space_countdown: 0,
             next_segment: scan.segments.keys().last().map_or(1, |last| last + 1),
             next_length: settings.segment_bytes,
             page: 1,
@@ -161,20 +161,20 @@ impl<D: Disk> Log<D> {
             floor: scan.floor,
             next_floor: scan.floor,
             unsynced: Vec::new(),
-            states,
-            cleaning: None,
-            begun: 0,
-            usually_begun: 0,
+            metadata,
+            compaction_cursor: None,
+            started: 0,
+            peak_started: 0,
             counts: Counts { cut_pages: scan.cut, ..Counts::default() },
             has_failed: false,
             buffer: Vec::new(),
         };
-        log.sort(scan)?;
+        log.recover(scan)?;
         Ok(log)
     }
 
     /// Makes the recovered batches durable, and separates used segments from free ones.
-    fn sort(&mut self, scan: Scan<D::File>) -> Result<(), Error> {
+    fn recover(&mut self, scan: Scan<D::File>) -> Result<(), Error> {
         let mut segments = scan.segments;
         for head in &scan.batches {
             match self.used.back_mut().filter(|used| used.segment.number == head.segment) {
@@ -182,7 +182,7 @@ impl<D: Disk> Log<D> {
                 None => {
                     let segment = segments.remove(&head.segment).ok_or(Error::Changed)?;
                     let batches = (head.number, head.number);
-                    self.used.push_back(Used { segment, batches });
+                    self.used.push_back(UsedSegment { segment, batches });
                 }
             }
             self.page = u64::from(head.page) + pages(head.length);
@@ -224,8 +224,8 @@ impl<D: Disk> Log<D> {
     }
 
     /// Returns the id that is unique to this journal's directory.
-    pub fn folder(&self) -> u64 {
-        self.folder
+    pub fn directory_id(&self) -> u64 {
+        self.directory_id
     }
 
     /// Returns whether the mark was readable when the journal was opened. If not, a lost tail cannot be detected.
@@ -244,7 +244,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Returns whether the oldest batch in use is later than `batch`.
-    pub fn begins_behind(&self, batch: u64) -> bool {
+    pub fn starts_after(&self, batch: u64) -> bool {
         self.used.front().is_some_and(|used| used.batches.0 > batch)
     }
 
@@ -256,8 +256,8 @@ impl<D: Disk> Log<D> {
     /// Returns the size of all segments in bytes, including free ones.
     pub fn bytes(&self) -> u64 {
         let used = self.used.iter().map(|used| used.segment.length);
-        let unready = self.unready.iter().map(|unready| unready.filled);
-        used.chain(self.free.iter().map(|free| free.length)).chain(unready).sum()
+        let partial = self.partial.iter().map(|partial| partial.filled);
+        used.chain(self.free.iter().map(|free| free.length)).chain(partial).sum()
     }
 
     /// Returns the size of the segments in use, in bytes.
@@ -289,14 +289,14 @@ impl<D: Disk> Log<D> {
 
     pub(super) fn unless_failed<T>(
         &mut self,
-        act: impl FnOnce(&mut Self) -> Result<T, Error>,
+        operation: impl FnOnce(&mut Self) -> Result<T, Error>,
     ) -> Result<T, Error> {
         if self.has_failed {
             return Err(Error::Failed);
         }
-        let done = act(self);
-        self.has_failed = done.is_err();
-        done
+        let result = operation(self);
+        self.has_failed = result.is_err();
+        result
     }
 
     fn write_all(&mut self, pending: &Pending) -> Result<(), Error> {
@@ -306,25 +306,25 @@ impl<D: Disk> Log<D> {
         }
         let first = self.next;
         let mut buffer = std::mem::take(&mut self.buffer);
-        let mut done: Result<(), Error> = Ok(());
+        let mut result: Result<(), Error> = Ok(());
         loop {
             let (mut batch, mut size) = (Vec::new(), 0);
             while let Some(entry) = entries
-                .next_if(|entry| batch.is_empty() || size + size_of(entry) <= MOST_BATCH_BYTES)
+                .next_if(|entry| batch.is_empty() || size + size_of(entry) <= MAX_BATCH_BYTES)
             {
                 size += size_of(entry);
                 batch.push(entry);
             }
             let is_last = entries.peek().is_none();
-            done = done.and_then(|()| self.write_one(&batch, size, is_last, &mut buffer));
-            if is_last || done.is_err() {
+            result = result.and_then(|()| self.write_one(&batch, size, is_last, &mut buffer));
+            if is_last || result.is_err() {
                 break;
             }
         }
         self.buffer = buffer;
         // The exact batch of each entry is not tracked; the first is a lower bound.
-        self.states.note_all(pending, first);
-        done
+        self.metadata.track_all(pending, first);
+        result
     }
 
     fn write_one(
@@ -335,14 +335,14 @@ impl<D: Disk> Log<D> {
         buffer: &mut Vec<u8>,
     ) -> Result<(), Error> {
         let needed = pages(size as u64);
-        self.make_room(needed)?;
+        self.reserve_pages(needed)?;
         // Only the last batch may raise the floor: all entries that compaction appended again must precede it or be in
         // it.
         let floor = if is_last { self.next_floor } else { self.floor };
         let used = self.used.back_mut().expect("a segment was reserved");
         let number = used.segment.number;
         let mut head = BatchHead {
-            folder: self.folder,
+            folder: self.directory_id,
             segment: number,
             page: u32::try_from(self.page).expect("page number fits in u32"),
             number: self.next,
@@ -409,9 +409,11 @@ impl<D: Disk> Log<D> {
 /// # Errors
 ///
 /// The directory cannot be read.
-pub fn is_there(disk: &impl Disk) -> Result<bool, Error> {
+pub fn exists(disk: &impl Disk) -> Result<bool, Error> {
     let names = disk.names().at(Place::Folder)?;
     // A mark without segments is a journal that has lost all of them.
     Ok(names.iter().any(|name| number_of(name).is_some())
         || mark::read(disk).at(Place::Mark)?.is_some())
 }
+
+released_names!(journal::log);

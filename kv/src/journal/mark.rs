@@ -10,8 +10,8 @@ use std::io::{self, ErrorKind};
 use crc32c::crc32c;
 
 use super::{
-    disk::{Disk, DiskFile, is_damage},
-    format::{MOST_COUNT, PAGE},
+    disk::{Disk, DiskFile, is_bad_sector},
+    format::{MAX_COUNT, PAGE},
 };
 
 /// The file name of the mark.
@@ -33,7 +33,7 @@ pub struct Marked {
 #[derive(Debug)]
 pub struct Mark<F> {
     file: Option<F>,
-    says: Marked,
+    value: Marked,
     /// The page that holds the current value: 0 or 1.
     page: u64,
 }
@@ -52,15 +52,15 @@ type Found<F> = (F, Option<(Marked, u64)>);
 fn find<D: Disk>(disk: &D) -> io::Result<Option<Found<D::File>>> {
     let file = match disk.open(MARK) {
         Ok(file) => file,
-        Err(why) if why.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(why) => return Err(why),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(error),
     };
     let (mut latest, mut unreadable): (Option<(Marked, u64)>, _) = (None, 0);
     for page in 0..2 {
         let mut bytes = [0; FIELDS + 4];
         let count = match file.read_at(page * PAGE as u64, &mut bytes) {
             // One unreadable page is ignored. Two mean that the disk is failing.
-            Err(why) if is_damage(&why) && unreadable == 0 => {
+            Err(error) if is_bad_sector(&error) && unreadable == 0 => {
                 unreadable += 1;
                 continue;
             }
@@ -82,17 +82,17 @@ impl<F: DiskFile> Mark<F> {
     /// # Errors
     ///
     /// The disk fails.
-    pub fn open<D: Disk<File = F>>(disk: &D, folder: u64) -> io::Result<Self> {
+    pub fn open<D: Disk<File = F>>(disk: &D, directory_id: u64) -> io::Result<Self> {
         let (file, found) = find(disk)?.map_or((None, None), |(file, found)| (Some(file), found));
-        let (says, page) = found.unwrap_or((Marked { folder, upto: 0 }, 1));
-        let mut mark = Self { file, says, page };
+        let (value, page) = found.unwrap_or((Marked { folder: directory_id, upto: 0 }, 1));
+        let mut mark = Self { file, value, page };
         if found.is_none() {
-            unless_full(mark.make_room(disk))?;
+            ignore_disk_full(mark.preallocate(disk))?;
         }
         Ok(mark)
     }
 
-    fn make_room<D: Disk<File = F>>(&mut self, disk: &D) -> io::Result<()> {
+    fn preallocate<D: Disk<File = F>>(&mut self, disk: &D) -> io::Result<()> {
         let file = match &self.file {
             Some(file) => file,
             None => self.file.insert(disk.create(MARK)?),
@@ -104,7 +104,7 @@ impl<F: DiskFile> Mark<F> {
 
     /// Returns the highest batch recorded as durable.
     pub fn upto(&self) -> u64 {
-        self.says.upto
+        self.value.upto
     }
 
     /// Durably records that all batches up to `upto` are durable. The caller must have fsynced them.
@@ -115,28 +115,28 @@ impl<F: DiskFile> Mark<F> {
     ///
     /// The disk fails.
     pub fn set<D: Disk<File = F>>(&mut self, disk: &D, upto: u64) -> io::Result<()> {
-        unless_full(self.write(disk, upto))
+        ignore_disk_full(self.write(disk, upto))
     }
 
     fn write<D: Disk<File = F>>(&mut self, disk: &D, upto: u64) -> io::Result<()> {
         if self.file.is_none() {
-            self.make_room(disk)?;
+            self.preallocate(disk)?;
         }
         let Some(file) = &self.file else { return Ok(()) };
-        let (says, page) = (Marked { upto, ..self.says }, 1 - self.page);
-        file.write_at(page * PAGE as u64, &encoded(says))?;
+        let (value, page) = (Marked { upto, ..self.value }, 1 - self.page);
+        file.write_at(page * PAGE as u64, &encoded(value))?;
         file.sync()?;
-        (self.says, self.page) = (says, page);
+        (self.value, self.page) = (value, page);
         Ok(())
     }
 }
 
-fn unless_full(done: io::Result<()>) -> io::Result<()> {
-    match done {
-        Err(why) if matches!(why.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
+fn ignore_disk_full(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
             Ok(())
         }
-        done => done,
+        result => result,
     }
 }
 
@@ -155,5 +155,5 @@ fn decoded(page: &[u8]) -> Option<Marked> {
     let (folder, upto) = numbers.split_at_checked(8)?;
     let number = |bytes: &[u8]| bytes.try_into().ok().map(u64::from_le_bytes);
     let marked = Marked { folder: number(folder)?, upto: number(upto)? };
-    (checksum == crc32c(fields).to_le_bytes() && marked.upto <= MOST_COUNT).then_some(marked)
+    (checksum == crc32c(fields).to_le_bytes() && marked.upto <= MAX_COUNT).then_some(marked)
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, mem::discriminant, sync::Arc};
 
-use super::format::{Pending, is_state};
+use super::format::{Pending, is_metadata};
 use crate::core::{
     env::Entry,
     ring::Ring,
@@ -12,14 +12,14 @@ use crate::core::{
 /// The latest metadata entry of each kind. For a former member, also the last ring that contains it: the two rings
 /// together show how it was removed.
 #[derive(Clone, Debug, Default)]
-pub struct States {
-    latest: Vec<State>,
+pub struct Metadata {
+    latest: Vec<MetadataEntry>,
     /// The live rings. All rings are kept until the journal's member is known.
-    rings: BTreeMap<Epoch, State>,
+    rings: BTreeMap<Epoch, MetadataEntry>,
 }
 
 #[derive(Clone, Debug)]
-struct State {
+struct MetadataEntry {
     entry: Entry,
     /// A lower bound on the batch that holds the entry.
     batch: u64,
@@ -28,7 +28,7 @@ struct State {
 }
 
 /// Returns whether `other` makes `ring` obsolete.
-fn is_over(ring: &Ring, other: &Ring, me: Option<NodeId>) -> bool {
+fn is_superseded(ring: &Ring, other: &Ring, me: Option<NodeId>) -> bool {
     let has_me = |ring: &Ring| me.is_some_and(|me| ring.members().contains_key(&me));
     other.epoch() > ring.epoch() && (has_me(other) || !has_me(ring))
 }
@@ -40,7 +40,7 @@ fn ring(entry: &Entry) -> Option<&Arc<Ring>> {
     }
 }
 
-impl States {
+impl Metadata {
     /// Returns the member that owns the journal.
     fn me(&self) -> Option<NodeId> {
         self.latest.iter().find_map(|state| match state.entry {
@@ -50,37 +50,39 @@ impl States {
     }
 
     /// Tracks an entry that was written in `batch` or later. Ignores entries that are not metadata.
-    pub fn note(&mut self, entry: &Entry, batch: u64) {
-        if is_state(entry) {
+    pub fn track(&mut self, entry: &Entry, batch: u64) {
+        if is_metadata(entry) {
             let mut pending = Pending::default();
             pending.push(entry);
-            self.note_all(&pending, batch);
+            self.track_all(&pending, batch);
         }
     }
 
     /// Tracks the metadata entries of `pending`.
-    pub fn note_all(&mut self, pending: &Pending, batch: u64) {
+    pub fn track_all(&mut self, pending: &Pending, batch: u64) {
         for (entry, bytes) in pending.sized_states() {
-            self.note_state(State { entry: entry.clone(), batch, bytes: bytes as u64 });
+            self.track_entry(MetadataEntry { entry: entry.clone(), batch, bytes: bytes as u64 });
         }
     }
 
-    fn note_state(&mut self, state: State) {
+    fn track_entry(&mut self, state: MetadataEntry) {
         match ring(&state.entry).map(|ring| ring.epoch()) {
             Some(epoch) => drop(self.rings.insert(epoch, state)),
-            None => self.note_latest(state),
+            None => self.track_latest(state),
         }
         if let Some(me) = self.me().filter(|_| self.rings.len() > 1) {
             let rings: Vec<Arc<Ring>> =
                 self.rings.values().filter_map(|state| ring(&state.entry).cloned()).collect();
-            let is_over = |old: &Ring| rings.iter().any(|other| is_over(old, other, Some(me)));
-            self.rings.retain(|_, state| ring(&state.entry).is_some_and(|ring| !is_over(ring)));
+            let is_superseded =
+                |old: &Ring| rings.iter().any(|other| is_superseded(old, other, Some(me)));
+            self.rings
+                .retain(|_, state| ring(&state.entry).is_some_and(|ring| !is_superseded(ring)));
         }
     }
 
-    fn note_latest(&mut self, state: State) {
+    fn track_latest(&mut self, state: MetadataEntry) {
         let is_of_kind =
-            |known: &&mut State| discriminant(&known.entry) == discriminant(&state.entry);
+            |known: &&mut MetadataEntry| discriminant(&known.entry) == discriminant(&state.entry);
         let Some(latest) = self.latest.iter_mut().find(is_of_kind) else {
             self.latest.push(state);
             return;
@@ -94,7 +96,7 @@ impl States {
         }
     }
 
-    fn all(&self) -> impl Iterator<Item = &State> {
+    fn all(&self) -> impl Iterator<Item = &MetadataEntry> {
         self.rings.values().chain(&self.latest)
     }
 
@@ -112,7 +114,7 @@ impl States {
             Entry::Ring(old) => !waiting
                 .iter()
                 .filter_map(ring)
-                .any(|other| other == old || is_over(old, other, me)),
+                .any(|other| other == old || is_superseded(old, other, me)),
             Entry::Opened(_)
             | Entry::Member(_)
             | Entry::Acceptor(..)
@@ -138,7 +140,7 @@ mod tests {
 
     /// Without that ring, an evicted member would exit after a compaction as if it had left.
     #[test]
-    fn the_last_ring_with_the_member_is_kept() {
+    fn last_ring_containing_the_member_stays_live() {
         let nothing = BTreeSet::new();
         let first = Ring::form(&["h1:1", "h2:1", "h3:1"].map(String::from), 1, 32).unwrap();
         let joint = first.after(&BTreeSet::from([Change::Evict(NodeId(2))]), false).unwrap();
@@ -146,22 +148,22 @@ mod tests {
         let later = without.after(&BTreeSet::from([Change::Leave(NodeId(3))]), false).unwrap();
         let [first, joint, without, later] =
             [first, joint, without, later].map(|ring| Entry::Ring(Arc::new(ring)));
-        let mut states = States::default();
+        let mut metadata = Metadata::default();
         let rings = [&first, &Entry::Member(NodeId(2)), &joint, &without, &later];
         for (batch, entry) in (1..).zip(rings) {
-            states.note(entry, batch);
+            metadata.track(entry, batch);
         }
-        let rings = |states: &States, waiting: &[Entry]| -> Vec<Entry> {
-            let all = states.up_to(9, waiting).into_iter();
+        let rings = |metadata: &Metadata, waiting: &[Entry]| -> Vec<Entry> {
+            let all = metadata.up_to(9, waiting).into_iter();
             all.filter(|entry| matches!(entry, Entry::Ring(_))).collect()
         };
-        assert_eq!(rings(&states, &[]), [joint.clone(), later.clone()]);
-        assert!(rings(&states, slice::from_ref(&later)) == [joint.clone()]);
+        assert_eq!(rings(&metadata, &[]), [joint.clone(), later.clone()]);
+        assert!(rings(&metadata, slice::from_ref(&later)) == [joint.clone()]);
         // Replay after compaction: older rings may follow newer ones, and the member id may come last.
-        states = States::default();
+        metadata = Metadata::default();
         for (batch, entry) in (1..).zip([&later, &joint, &Entry::Member(NodeId(2))]) {
-            states.note(entry, batch);
+            metadata.track(entry, batch);
         }
-        assert_eq!(rings(&states, &[]), [joint, later]);
+        assert_eq!(rings(&metadata, &[]), [joint, later]);
     }
 }

@@ -15,7 +15,7 @@ pub mod scan;
 mod segments;
 
 pub use self::{
-    compaction::{CLEANED_BYTES, Tidied},
+    compaction::{COMPACTION_STEP_BYTES, MaintenanceStep},
     error::{Error, Place},
 };
 

@@ -11,10 +11,10 @@ use std::collections::BTreeMap;
 
 use super::{
     corruption::{Damage, name_of, number_of},
-    disk::{Disk, DiskFile, is_damage},
-    error::{At as _, Error, Place},
+    disk::{Disk, DiskFile, is_bad_sector},
+    error::{AtPlace as _, Error, Place},
     format::{
-        self, BATCH_HEAD, BatchHead, HeadSays, PAGE, SegmentHead, VERSION, read_batch_head,
+        self, BATCH_HEAD, BatchHead, PAGE, ParsedHead, SegmentHead, VERSION, read_batch_head,
         read_entries, read_segment_head,
     },
     mark::{self, Marked},
@@ -22,7 +22,7 @@ use super::{
 use crate::core::env::Entry;
 
 /// The highest valid segment number. No journal reaches it, and it leaves headroom for new segments.
-const MOST_SEGMENTS: u32 = u32::MAX - (1 << 24);
+const MAX_SEGMENT_NUMBER: u32 = u32::MAX - (1 << 24);
 
 /// An open segment file.
 #[derive(Debug)]
@@ -80,7 +80,7 @@ pub fn scan<D: Disk>(disk: &D) -> Result<Scan<D::File>, Error> {
     };
     let mut found = Vec::new();
     for number in names.iter().filter_map(|name| number_of(name)) {
-        if number > MOST_SEGMENTS {
+        if number > MAX_SEGMENT_NUMBER {
             return Err(Error::NotOurs { segment: number });
         }
         scan.segment(disk, number, &mut found)?;
@@ -92,7 +92,7 @@ pub fn scan<D: Disk>(disk: &D) -> Result<Scan<D::File>, Error> {
         }
         (scan.synced, scan.has_mark) = (upto, true);
     }
-    scan.judge(found)?;
+    scan.select_batches(found)?;
     Ok(scan)
 }
 
@@ -110,19 +110,19 @@ impl<F: DiskFile> Scan<F> {
         let mut page = [0; PAGE];
         let count = read_or_zeros(&file, 0, &mut page).at(place)?;
         let head = read_segment_head(&page[..count]);
-        if let HeadSays::Segment(SegmentHead { version, folder, segment }) = head {
+        if let ParsedHead::Segment(SegmentHead { version, folder, segment }) = head {
             if version > VERSION {
                 return Err(Error::Newer { segment: number, version });
             }
-            self.belongs(number, folder, segment)?;
+            self.check_identity(number, folder, segment)?;
         }
         let version = match head {
-            HeadSays::Segment(head) => Some(head.version),
-            HeadSays::Nothing | HeadSays::Nonsense => None,
+            ParsedHead::Segment(head) => Some(head.version),
+            ParsedHead::Nothing | ParsedHead::Nonsense => None,
         };
         let mut at = PAGE as u64;
         let mut start = [0; BATCH_HEAD];
-        let mut before: Option<BatchHead> = None;
+        let mut previous: Option<BatchHead> = None;
         while at < length {
             let count = read_or_zeros(&file, at, &mut start).at(place)?;
             let head = read_batch_head(&start[..count]);
@@ -130,33 +130,33 @@ impl<F: DiskFile> Scan<F> {
             let is_here = |head: &BatchHead| {
                 head.segment == number && u64::from(head.page) * PAGE as u64 == at
             };
-            let mut taken = 1;
+            let mut step_pages = 1;
             // A client's value can imitate a batch header, so a foreign directory id is skipped here and is not an
             // error.
             let is_ours = |head: &BatchHead| self.folder.is_none_or(|ours| head.folder == ours);
             if let Some(head) = head.filter(is_here).filter(is_ours) {
-                self.belongs(number, head.folder, head.segment)?;
+                self.check_identity(number, head.folder, head.segment)?;
                 let end = at + format::pages(head.length) * PAGE as u64;
                 // A batch that extends past the end of the file is incomplete.
                 if end <= length {
                     // Skip a batch's pages only if it continues the sequence: a stale header from an earlier use of the
                     // segment may overlap valid batches.
-                    let follows = before.is_some_and(|before| {
-                        head.number == before.number + 1 && head.opening >= before.opening
+                    let follows = previous.is_some_and(|previous| {
+                        head.number == previous.number + 1 && head.opening >= previous.opening
                     });
-                    taken = if follows { format::pages(head.length) } else { 1 };
-                    before = Some(head);
+                    step_pages = if follows { format::pages(head.length) } else { 1 };
+                    previous = Some(head);
                     found.push(head);
                 }
             }
-            at += taken * PAGE as u64;
+            at += step_pages * PAGE as u64;
         }
         self.segments.insert(number, Segment { number, file, length, version });
         Ok(())
     }
 
     /// Checks that a segment or batch header matches this directory and this file.
-    fn belongs(&mut self, number: u32, folder: u64, segment: u32) -> Result<(), Error> {
+    fn check_identity(&mut self, number: u32, folder: u64, segment: u32) -> Result<(), Error> {
         let ours = *self.folder.get_or_insert(folder);
         match ours == folder && segment == number {
             true => Ok(()),
@@ -166,7 +166,7 @@ impl<F: DiskFile> Scan<F> {
 
     /// Records segments shorter than `segment_bytes` as corrupt. A power failure cannot leave one, because a segment
     /// gets its name only once it is fully allocated and durable.
-    pub fn look_for_cuts(&mut self, segment_bytes: u64) {
+    pub fn detect_truncation(&mut self, segment_bytes: u64) {
         let short = self.segments.values().filter(|segment| segment.length < segment_bytes);
         let cut = |segment: &Segment<F>| Damage::CutOff {
             segment: segment.number,
@@ -176,7 +176,7 @@ impl<F: DiskFile> Scan<F> {
     }
 
     /// Selects the valid batches, and records the missing ones.
-    fn judge(&mut self, found: Vec<BatchHead>) -> Result<(), Error> {
+    fn select_batches(&mut self, found: Vec<BatchHead>) -> Result<(), Error> {
         self.opening = found.iter().map(|head| head.opening).max().unwrap_or(0);
         self.synced = found.iter().map(|head| head.synced).fold(self.synced, u64::max);
         // For each number, the batch from the latest opening.
@@ -217,9 +217,9 @@ impl<F: DiskFile> Scan<F> {
         let mut last = self.synced;
         let mut opening = latest.get(&last).map_or(0, |head| head.opening);
         while let Some(head) = latest.get(&(last + 1)).filter(|head| head.opening >= opening) {
-            let mut is_whole = true;
-            self.read(head, &mut |entry| is_whole &= entry.is_ok())?;
-            if !is_whole {
+            let mut is_intact = true;
+            self.read(head, &mut |entry| is_intact &= entry.is_ok())?;
+            if !is_intact {
                 break;
             }
             (last, opening) = (head.number, head.opening);
@@ -277,22 +277,22 @@ pub(super) fn read_batch(file: &impl DiskFile, head: &BatchHead) -> std::io::Res
 /// The journal's checksums then detect it like any other corruption.
 fn read_or_zeros(file: &impl DiskFile, at: u64, bytes: &mut [u8]) -> std::io::Result<usize> {
     match file.read_at(at, bytes) {
-        Err(why) if is_damage(&why) => {}
+        Err(error) if is_bad_sector(&error) => {}
         done => return done,
     }
     // Retry page by page. No sector is larger than a page.
     let (mut done, length) = (0, bytes.len());
     while done < length {
-        let place = at + done as u64;
-        let end = length.min(done + PAGE - (place % PAGE as u64) as usize);
-        match file.read_at(place, &mut bytes[done..end]) {
+        let offset = at + done as u64;
+        let end = length.min(done + PAGE - (offset % PAGE as u64) as usize);
+        match file.read_at(offset, &mut bytes[done..end]) {
             Ok(0) => break,
             Ok(count) => done += count,
-            Err(why) if is_damage(&why) => {
+            Err(error) if is_bad_sector(&error) => {
                 bytes[done..end].fill(0);
                 done = end;
             }
-            Err(why) => return Err(why),
+            Err(error) => return Err(error),
         }
     }
     Ok(done)

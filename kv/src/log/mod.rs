@@ -20,23 +20,24 @@ use tracing_subscriber::{
 };
 
 pub(crate) use self::escape::Escaped;
-pub use self::writer::{Lines, Lost};
-use self::{filter::Filter, rate_limit::Seldom};
+pub use self::writer::{DroppedLines, NonBlockingWriter};
+use self::{filter::Filter, rate_limit::RateLimiter};
 
 /// Maximum time that an exiting process waits for queued lines to be written.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The writer for standard error. `None` if its thread could not be spawned.
-static STANDARD_ERROR: OnceLock<Option<Lines>> = OnceLock::new();
+static STANDARD_ERROR: OnceLock<Option<NonBlockingWriter>> = OnceLock::new();
 
-impl Lines {
+impl NonBlockingWriter {
     /// Spawns a writer for standard output.
     ///
     /// # Errors
     ///
     /// The thread cannot be spawned.
     pub fn to_standard_output() -> Result<Self> {
-        Lines::to("output", io::stdout(), || {}).context("failed to spawn the output thread")
+        NonBlockingWriter::spawn("output", io::stdout(), || {})
+            .context("failed to spawn the output thread")
     }
 }
 
@@ -45,17 +46,17 @@ impl Lines {
 /// # Errors
 ///
 /// `ORRERY_LOG` is malformed, or the writer thread cannot be spawned.
-pub fn start() -> Result<Lines> {
+pub fn start() -> Result<NonBlockingWriter> {
     let Filter { filter, ignored } = Filter::from_env()?;
-    let seldom = Seldom::default();
-    let rest = seldom.clone();
-    let lines = Lines::to("log", io::stderr(), move || rest.tell());
+    let limiter = RateLimiter::default();
+    let ticker = limiter.clone();
+    let lines = NonBlockingWriter::spawn("log", io::stderr(), move || ticker.log_summaries());
     let lines = lines.context("failed to spawn the output thread")?;
-    let to_people = tracing_subscriber::fmt::layer()
-        .with_writer(ToLines(lines.clone()))
+    let fmt_layer = tracing_subscriber::fmt::layer()
+        .with_writer(LogWriter(lines.clone()))
         .fmt_fields(format::debug_fn(rate_limit::write_field))
         .with_ansi(io::stderr().is_terminal() && allows_color());
-    let _ = tracing_subscriber::registry().with(to_people).with(seldom).with(filter).try_init();
+    let _ = tracing_subscriber::registry().with(fmt_layer).with(limiter).with(filter).try_init();
     let _ = STANDARD_ERROR.set(Some(lines.clone()));
     for directive in ignored {
         tracing::warn!(
@@ -71,8 +72,9 @@ fn allows_color() -> bool {
 }
 
 /// Queues a line for standard error. Never blocks.
-pub fn tell(line: &str) {
-    let lines = STANDARD_ERROR.get_or_init(|| Lines::to("errors", io::stderr(), || {}).ok());
+pub fn print_stderr(line: &str) {
+    let lines =
+        STANDARD_ERROR.get_or_init(|| NonBlockingWriter::spawn("errors", io::stderr(), || {}).ok());
     if let Some(lines) = lines {
         lines.line(line.as_bytes());
     }
@@ -81,7 +83,7 @@ pub fn tell(line: &str) {
 /// Waits up to a second for queued lines to reach standard error, so that a blocked reader cannot prevent an exit.
 pub fn flush() {
     if let Some(Some(lines)) = STANDARD_ERROR.get() {
-        lines.flush(LAST_WORDS);
+        lines.flush(FLUSH_TIMEOUT);
     }
 }
 
@@ -90,13 +92,13 @@ pub fn flush() {
 pub fn abort_on_panic() {
     std::panic::set_hook(Box::new(|info| {
         // Line by line, because the writer truncates long lines.
-        last_words(info).lines().for_each(tell);
+        panic_report(info).lines().for_each(print_stderr);
         flush();
         std::process::abort();
     }));
 }
 
-fn last_words(info: &PanicHookInfo<'_>) -> String {
+fn panic_report(info: &PanicHookInfo<'_>) -> String {
     use std::backtrace::{Backtrace, BacktraceStatus};
     let trace = Backtrace::capture();
     let trace = match trace.status() {
@@ -107,17 +109,17 @@ fn last_words(info: &PanicHookInfo<'_>) -> String {
 }
 
 /// Adapts a [`NonBlockingWriter`] to `tracing_subscriber`.
-struct ToLines(Lines);
+struct LogWriter(NonBlockingWriter);
 
-impl<'a> MakeWriter<'a> for ToLines {
-    type Writer = ToLines;
+impl<'a> MakeWriter<'a> for LogWriter {
+    type Writer = LogWriter;
 
-    fn make_writer(&'a self) -> ToLines {
-        ToLines(self.0.clone())
+    fn make_writer(&'a self) -> LogWriter {
+        LogWriter(self.0.clone())
     }
 }
 
-impl io::Write for ToLines {
+impl io::Write for LogWriter {
     /// Queues one line. `tracing_subscriber` writes each event with a single call.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.0.line(line);
@@ -128,3 +130,5 @@ impl io::Write for ToLines {
         Ok(())
     }
 }
+
+released_names!(log);

@@ -23,32 +23,32 @@ use super::escape::Escaped;
 /// Minimum interval between two lines with the same cause.
 const WINDOW: Duration = Duration::from_secs(1);
 /// Maximum number of tracked causes. Beyond it, all new causes of one call site count as one.
-const MOST_CAUSES: usize = 256;
+const MAX_CAUSES: usize = 256;
 
 /// A layer that passes an event unless its cause was logged within the last second, and counts those it suppresses.
 #[derive(Clone, Debug, Default)]
-pub struct Seldom(Arc<Mutex<BTreeMap<Cause, Told>>>);
+pub struct RateLimiter(Arc<Mutex<BTreeMap<Cause, CauseState>>>);
 
 /// The call site and the text of the cause. `None` stands for all causes beyond [`MAX_CAUSES`].
 type Cause = (String, Option<String>);
 
 #[derive(Debug)]
-struct Told {
-    at: Instant,
+struct CauseState {
+    logged_at: Instant,
     /// The number of events suppressed since `logged_at`.
-    more: u64,
-    last: String,
+    suppressed: u64,
+    last_message: String,
     level: Level,
 }
 
 /// The formatted message and fields of an event, and its explicit cause.
 #[derive(Default)]
-struct Texts {
+struct EventText {
     message: String,
     cause: Option<String>,
 }
 
-impl Visit for Texts {
+impl Visit for EventText {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
         match field.name() {
             "message" => self.message.insert_str(0, &format!("{value:?}")),
@@ -73,57 +73,70 @@ pub fn write_field(
     }
 }
 
-impl Seldom {
+impl RateLimiter {
     /// Locks the table. Poisoning is ignored, because the counts are still usable after a panic.
-    fn causes(&self) -> MutexGuard<'_, BTreeMap<Cause, Told>> {
+    fn causes(&self) -> MutexGuard<'_, BTreeMap<Cause, CauseState>> {
         self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 
     /// Returns whether to log an event, and counts it if not.
-    fn passes(&self, place: &str, texts: Texts, level: Level, now: Instant) -> bool {
+    fn passes(&self, call_site: &str, text: EventText, level: Level, now: Instant) -> bool {
         let mut causes = self.causes();
-        let Texts { message, cause } = texts;
-        let mut key = (place.to_string(), Some(cause.unwrap_or_else(|| message.clone())));
-        if causes.len() >= MOST_CAUSES && !causes.contains_key(&key) {
+        let EventText { message, cause } = text;
+        let mut key = (call_site.to_string(), Some(cause.unwrap_or_else(|| message.clone())));
+        if causes.len() >= MAX_CAUSES && !causes.contains_key(&key) {
             key.1 = None;
         }
         match causes.get_mut(&key) {
             None => {
-                causes.insert(key, Told { at: now, more: 0, last: String::new(), level });
+                causes.insert(
+                    key,
+                    CauseState {
+                        logged_at: now,
+                        suppressed: 0,
+                        last_message: String::new(),
+                        level,
+                    },
+                );
                 true
             }
-            Some(told) if now.saturating_duration_since(told.at) >= WINDOW && told.more == 0 => {
-                told.at = now;
+            Some(state)
+                if now.saturating_duration_since(state.logged_at) >= WINDOW
+                    && state.suppressed == 0 =>
+            {
+                state.logged_at = now;
                 true
             }
-            Some(told) => {
-                (told.more, told.last) = (told.more + 1, message);
+            Some(state) => {
+                (state.suppressed, state.last_message) = (state.suppressed + 1, message);
                 false
             }
         }
     }
 
     /// Returns the level and text of each summary that is due, and drops idle causes.
-    fn due(&self, now: Instant) -> Vec<(Level, String)> {
-        let mut due = Vec::new();
-        self.causes().retain(|_, told| {
-            if now.saturating_duration_since(told.at) < WINDOW {
+    fn summaries(&self, now: Instant) -> Vec<(Level, String)> {
+        let mut summaries = Vec::new();
+        self.causes().retain(|_, state| {
+            if now.saturating_duration_since(state.logged_at) < WINDOW {
                 return true;
             }
-            if told.more == 0 {
+            if state.suppressed == 0 {
                 return false;
             }
-            let (more, last) = (std::mem::take(&mut told.more), std::mem::take(&mut told.last));
-            due.push((told.level, format!("… and {more} more like this: {last}")));
-            told.at = now;
+            let (suppressed, last_message) =
+                (std::mem::take(&mut state.suppressed), std::mem::take(&mut state.last_message));
+            summaries
+                .push((state.level, format!("… and {suppressed} more like this: {last_message}")));
+            state.logged_at = now;
             true
         });
-        due
+        summaries
     }
 
     /// Logs the summaries of suppressed events. Call it periodically.
-    pub fn tell(&self) {
-        for (level, text) in self.due(Instant::now()) {
+    pub fn log_summaries(&self) {
+        for (level, text) in self.summaries(Instant::now()) {
             match level {
                 Level::ERROR => error!("{text}"),
                 Level::WARN => warn!("{text}"),
@@ -135,16 +148,16 @@ impl Seldom {
     }
 }
 
-impl<S: Subscriber> Layer<S> for Seldom {
+impl<S: Subscriber> Layer<S> for RateLimiter {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
-        let data = event.metadata();
+        let metadata = event.metadata();
         // Debug and trace events were requested explicitly. This module's summaries are already rate-limited.
-        if *data.level() > Level::INFO || data.target() == module_path!() {
+        if *metadata.level() > Level::INFO || metadata.target() == module_path!() {
             return true;
         }
-        let mut texts = Texts::default();
-        event.record(&mut texts);
-        self.passes(data.name(), texts, *data.level(), Instant::now())
+        let mut text = EventText::default();
+        event.record(&mut text);
+        self.passes(metadata.name(), text, *metadata.level(), Instant::now())
     }
 }
 
@@ -152,49 +165,50 @@ impl<S: Subscriber> Layer<S> for Seldom {
 mod tests {
     use super::*;
 
-    fn passes(seldom: &Seldom, message: &str, cause: Option<&str>, now: Instant) -> bool {
-        let texts = Texts { message: message.into(), cause: cause.map(String::from) };
-        seldom.passes("here", texts, Level::WARN, now)
+    fn passes(limiter: &RateLimiter, message: &str, cause: Option<&str>, now: Instant) -> bool {
+        let text = EventText { message: message.into(), cause: cause.map(String::from) };
+        limiter.passes("here", text, Level::WARN, now)
     }
 
     #[test]
-    fn a_cause_is_told_once_a_second_with_a_count() {
-        let (seldom, start) = (Seldom::default(), Instant::now());
+    fn cause_is_logged_once_a_second_with_a_count() {
+        let (limiter, start) = (RateLimiter::default(), Instant::now());
         let at = |ms| start + Duration::from_millis(ms);
-        assert!(passes(&seldom, "bad 1", Some("bad"), at(0)));
+        assert!(passes(&limiter, "bad 1", Some("bad"), at(0)));
         for (number, ms) in (2..).zip([1, 2, 998, 999]) {
-            assert!(!passes(&seldom, &format!("bad {number}"), Some("bad"), at(ms)));
+            assert!(!passes(&limiter, &format!("bad {number}"), Some("bad"), at(ms)));
         }
-        assert!(passes(&seldom, "bad 6", None, at(500)), "another cause");
-        assert_eq!(seldom.due(at(999)), []);
-        let told = (Level::WARN, "… and 4 more like this: bad 5".to_string());
-        assert_eq!(seldom.due(at(1_000)), [told]);
+        assert!(passes(&limiter, "bad 6", None, at(500)), "another cause");
+        assert_eq!(limiter.summaries(at(999)), []);
+        let summary = (Level::WARN, "… and 4 more like this: bad 5".to_string());
+        assert_eq!(limiter.summaries(at(1_000)), [summary]);
         // The summary counts as a line of this cause.
-        assert!(!passes(&seldom, "bad 7", Some("bad"), at(1_999)));
-        let told = (Level::WARN, "… and 1 more like this: bad 7".to_string());
-        assert_eq!(seldom.due(at(2_500)), [told]);
-        assert_eq!(seldom.due(at(3_500)), []);
-        assert!(passes(&seldom, "bad 8", Some("bad"), at(3_500)));
-        assert_eq!(seldom.causes().len(), 1, "idle causes are dropped");
+        assert!(!passes(&limiter, "bad 7", Some("bad"), at(1_999)));
+        let summary = (Level::WARN, "… and 1 more like this: bad 7".to_string());
+        assert_eq!(limiter.summaries(at(2_500)), [summary]);
+        assert_eq!(limiter.summaries(at(3_500)), []);
+        assert!(passes(&limiter, "bad 8", Some("bad"), at(3_500)));
+        assert_eq!(limiter.causes().len(), 1, "idle causes are dropped");
     }
 
     #[test]
-    fn however_many_causes_there_are_few_lines_pass_and_little_is_kept() {
-        let (seldom, now) = (Seldom::default(), Instant::now());
-        let count = (0..10_000).filter(|n| passes(&seldom, &format!("bad {n}"), None, now)).count();
-        assert_eq!(count, MOST_CAUSES + 1);
-        assert_eq!(seldom.causes().len(), MOST_CAUSES + 1);
-        let due = seldom.due(now + WINDOW);
-        assert_eq!(due.len(), 1);
-        let more = 10_000 - count;
-        assert_eq!(due[0].1, format!("… and {more} more like this: bad 9999"));
+    fn output_and_memory_are_bounded_with_many_causes() {
+        let (limiter, now) = (RateLimiter::default(), Instant::now());
+        let count =
+            (0..10_000).filter(|n| passes(&limiter, &format!("bad {n}"), None, now)).count();
+        assert_eq!(count, MAX_CAUSES + 1);
+        assert_eq!(limiter.causes().len(), MAX_CAUSES + 1);
+        let summaries = limiter.summaries(now + WINDOW);
+        assert_eq!(summaries.len(), 1);
+        let suppressed = 10_000 - count;
+        assert_eq!(summaries[0].1, format!("… and {suppressed} more like this: bad 9999"));
     }
 
     #[test]
     fn rate_limit_keeps_events_with_different_fields_apart() {
         use tracing_subscriber::layer::SubscriberExt as _;
-        let seldom = Seldom::default();
-        let subscriber = tracing_subscriber::registry().with(seldom.clone());
+        let limiter = RateLimiter::default();
+        let subscriber = tracing_subscriber::registry().with(limiter.clone());
         tracing::subscriber::with_default(subscriber, || {
             for node in [4, 5, 5] {
                 // Events of this module bypass the limit.
@@ -202,6 +216,6 @@ mod tests {
             }
         });
         let summary = (Level::WARN, "… and 1 more like this: member joining node=5".to_string());
-        assert_eq!(seldom.due(Instant::now() + WINDOW), [summary]);
+        assert_eq!(limiter.summaries(Instant::now() + WINDOW), [summary]);
     }
 }

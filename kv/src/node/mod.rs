@@ -17,8 +17,8 @@ mod tests;
 
 pub use self::{
     exec::{
-        export::{Page, RingMoves},
-        fast_path::{MOST_LOCAL, Ran},
+        export::{Page, RingChanging},
+        fast_path::{FastPathOutcome, MAX_LOCAL_REQUESTS},
     },
     io::{
         outbox::{Batch, Outbox},

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    durability::barrier::Gate,
+    durability::barrier::DurabilityBarrier,
     io::ports::{Ports, Position},
     pause::era::Pauses,
     sync::locks::{
@@ -14,7 +14,7 @@ use super::{
 use crate::core::{
     detector::{Detector, Health},
     ring::Ring,
-    shard::{Behind, Shard},
+    shard::{Lag, Shard},
     topology::Topology,
     types::{Epoch, Key, NodeId, Slot},
 };
@@ -22,23 +22,23 @@ use crate::core::{
 /// A state machine and its journal positions, kept under one lock.
 pub(crate) struct Guarded<T> {
     pub(super) machine: T,
-    pub(super) wrote: Wrote,
+    pub(super) positions: JournalPositions,
 }
 
 /// The journal positions of a state machine's latest entries.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wrote {
+pub(crate) struct JournalPositions {
     /// Position of the last entry. The machine's outputs wait for it to be durable.
-    pub(super) highest: Position,
+    pub(super) last_entry: Position,
     /// Position of the last entry that is not a record. Requests to peers wait only for this to be durable, which
     /// prevents reuse of versions and request ids after a crash. A record that the crash loses is then an
     /// unacknowledged write that other replicas may have.
-    pub(super) no_record: Position,
+    pub(super) last_metadata: Position,
 }
 
-impl Wrote {
+impl JournalPositions {
     pub(super) fn upto(at: Position) -> Self {
-        Self { highest: at, no_record: at }
+        Self { last_entry: at, last_metadata: at }
     }
 }
 
@@ -54,14 +54,14 @@ pub struct Node<P: Ports> {
     /// The newest ring that is durable in the journal.
     pub(super) ring: P::Lock<Arc<Ring>>,
     pub(super) detector: P::Lock<Guarded<Detector>>,
-    pub(super) gate: Gate,
+    pub(super) barrier: DurabilityBarrier,
     pub(super) pauses: Pauses,
 }
 
 /// Approximate bytes that a record takes in the journal beyond its size in memory.
-pub(super) const MORE_ON_DISK: usize = 12;
+pub(super) const RECORD_OVERHEAD_BYTES: usize = 12;
 /// Approximate bytes of a hint in the journal, excluding its record.
-pub(super) const HINT_ON_DISK: usize = 64;
+pub(super) const HINT_OVERHEAD_BYTES: usize = 64;
 
 impl<P: Ports> Node<P> {
     /// Returns this node's id.
@@ -85,7 +85,7 @@ impl<P: Ports> Node<P> {
     }
 
     /// Returns whether this node is no longer a member, and a majority of the members knows that.
-    pub fn is_let_go(&self) -> bool {
+    pub fn is_removal_confirmed(&self) -> bool {
         self.topology.lock().machine.is_released()
     }
 
@@ -97,15 +97,15 @@ impl<P: Ports> Node<P> {
             topology.machine.is_released().then(|| topology.machine.ring().epoch())
         };
         let Some(epoch) = epoch else { return false };
-        let is_through = |shard: &Shard| shard.epoch() == epoch && shard.has_handed_over();
-        (0..self.shards()).all(|shard| self.inspect(shard, is_through))
+        let is_done = |shard: &Shard| shard.epoch() == epoch && shard.has_handed_over();
+        (0..self.shards()).all(|shard| self.inspect(shard, is_done))
     }
 
     /// Returns this node's replication lag: the records and anti-entropy sessions that are outstanding.
-    pub fn behind(&self) -> Behind {
+    pub fn lag(&self) -> Lag {
         let uptime = self.ports.uptime();
-        let of = |shard| self.inspect(shard, |shard| shard.behind(uptime));
-        (0..self.shards()).map(of).fold(Behind::default(), Behind::and)
+        let shard_lag = |shard| self.inspect(shard, |shard| shard.lag(uptime));
+        (0..self.shards()).map(shard_lag).fold(Lag::default(), Lag::combine)
     }
 
     /// Returns the number of records, with and without tombstones.
@@ -129,22 +129,22 @@ impl<P: Ports> Node<P> {
     }
 
     /// Estimates the live bytes of the journal, excluding metadata entries.
-    pub fn live(&self) -> u64 {
+    pub fn live_bytes(&self) -> u64 {
         let (records, hints) = self.sum(|shard| {
-            let records = shard.record_bytes() + MORE_ON_DISK * shard.counts().0;
-            (records, shard.hint_bytes() + HINT_ON_DISK * shard.hints().0)
+            let records = shard.record_bytes() + RECORD_OVERHEAD_BYTES * shard.counts().0;
+            (records, shard.hint_bytes() + HINT_OVERHEAD_BYTES * shard.hints().0)
         });
         (records + hints) as u64
     }
 
     /// Returns the numbers of slots that this node still has to pull and to hand over.
     pub fn moving(&self) -> (usize, usize) {
-        self.sum(Shard::moving)
+        self.sum(Shard::pending_transfers)
     }
 
     /// Sums a pair of counts over the shards.
-    fn sum(&self, look: impl Fn(&Shard) -> (usize, usize)) -> (usize, usize) {
-        let all = (0..self.shards()).map(|shard| self.inspect(shard, &look));
+    fn sum(&self, read: impl Fn(&Shard) -> (usize, usize)) -> (usize, usize) {
+        let all = (0..self.shards()).map(|shard| self.inspect(shard, &read));
         all.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
     }
 
@@ -165,13 +165,13 @@ impl<P: Ports> Node<P> {
     }
 
     /// Calls `read` on a shard, under its lock.
-    pub fn inspect<T>(&self, shard: usize, look: impl FnOnce(&Shard) -> T) -> T {
-        look(&self.shards[shard].lock().machine)
+    pub fn inspect<T>(&self, shard: usize, read: impl FnOnce(&Shard) -> T) -> T {
+        read(&self.shards[shard].lock().machine)
     }
 
     /// Calls `read` on the shard of a key, under its lock.
-    pub fn inspect_key<T>(&self, key: &Key, look: impl FnOnce(&Shard) -> T) -> T {
-        self.inspect(self.locate(key).1, look)
+    pub fn inspect_key<T>(&self, key: &Key, read: impl FnOnce(&Shard) -> T) -> T {
+        self.inspect(self.locate(key).1, read)
     }
 
     /// Returns the slot of a key and the index of its shard.

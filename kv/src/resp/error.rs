@@ -6,7 +6,7 @@ use crate::core::{
 };
 
 /// The error for a connection beyond the client limit. Clients match on this text, which is Redis's.
-pub const TOO_MANY: &str = "ERR max number of clients reached";
+pub const MAX_CLIENTS_REACHED: &str = "ERR max number of clients reached";
 
 /// The reason why arguments are not a valid command. The command had no effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -123,28 +123,33 @@ pub enum CommandError {
 }
 
 /// Returns the first 64 bytes of an argument as text, to quote in an error.
-pub fn shown(bytes: &[u8]) -> String {
+pub fn excerpt(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&bytes[..bytes.len().min(64)]).into_owned()
 }
 
 /// Formats the start of a command's arguments as in Redis's "unknown command" error.
-pub fn beginning<'a>(args: impl Iterator<Item = &'a [u8]>) -> String {
-    const MOST: usize = 128;
-    let mut told = String::new();
+pub fn args_excerpt<'a>(args: impl Iterator<Item = &'a [u8]>) -> String {
+    const MAX_BYTES: usize = 128;
+    let mut text = String::new();
     for arg in args {
-        let Some(room) = MOST.checked_sub(told.len()).filter(|room| *room > 0) else { break };
+        let Some(remaining) = MAX_BYTES.checked_sub(text.len()).filter(|remaining| *remaining > 0)
+        else {
+            break;
+        };
         // Redis stops at a NUL byte.
         let arg = arg.split(|byte| *byte == 0).next().unwrap_or_default();
-        let arg = String::from_utf8_lossy(&arg[..arg.len().min(room)]);
-        told += &format!("'{arg}' ");
+        let arg = String::from_utf8_lossy(&arg[..arg.len().min(remaining)]);
+        text += &format!("'{arg}' ");
     }
-    told
+    text
 }
 
 /// Parses a signed integer as strictly as Redis does.
 pub fn integer(bytes: &[u8]) -> Result<i64, CommandError> {
     let number = std::str::from_utf8(bytes).ok().and_then(|text| text.parse().ok());
     // Redis accepts neither a plus sign nor leading zeros.
-    let is_plain = |number: &i64| number.to_string().as_bytes() == bytes;
-    number.filter(is_plain).ok_or(CommandError::Integer)
+    let is_canonical = |number: &i64| number.to_string().as_bytes() == bytes;
+    number.filter(is_canonical).ok_or(CommandError::Integer)
 }
+
+released_names!(resp::error);

@@ -49,10 +49,10 @@ impl Pattern {
             stars.resize(word + 1, 0);
             enters.resize(word + 1, [0; 256]);
             let bytes = if b"?[\\".contains(first) { 0..=u8::MAX } else { *first..=*first };
-            for byte in bytes.filter(|byte| one(pattern, *byte).0) {
+            for byte in bytes.filter(|byte| match_element(pattern, *byte).0) {
                 enters[word][usize::from(byte)] |= bit;
             }
-            pattern = &pattern[one(pattern, 0).1..];
+            pattern = &pattern[match_element(pattern, 0).1..];
         }
         Ok(Self { elements, stars, enters })
     }
@@ -86,54 +86,58 @@ impl Pattern {
 /// Returns whether `text` matches a pattern, by backtracking. The cost is up to the product of their lengths, so use
 /// [`Pattern`] for keys.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    let (mut at, mut place) = (0, 0);
+    let (mut at, mut text_at) = (0, 0);
     // The pattern offset after the last star, and the text offset up to which that star has matched. On a mismatch the
     // star takes one more byte; earlier stars never need to be revisited.
     let mut star: Option<(usize, usize)> = None;
     loop {
         if pattern.get(at) == Some(&b'*') {
             at += 1;
-            star = Some((at, place));
+            star = Some((at, text_at));
             continue;
         }
-        let Some(byte) = text.get(place) else { return at == pattern.len() };
-        match pattern.get(at..).filter(|rest| !rest.is_empty()).map(|rest| one(rest, *byte)) {
-            Some((true, length)) => (at, place) = (at + length, place + 1),
+        let Some(byte) = text.get(text_at) else { return at == pattern.len() };
+        match pattern
+            .get(at..)
+            .filter(|rest| !rest.is_empty())
+            .map(|rest| match_element(rest, *byte))
+        {
+            Some((true, length)) => (at, text_at) = (at + length, text_at + 1),
             Some((false, _)) | None => {
-                let Some((behind, covered)) = star else { return false };
-                (at, place) = (behind, covered + 1);
-                star = Some((behind, place));
+                let Some((after, covered)) = star else { return false };
+                (at, text_at) = (after, covered + 1);
+                star = Some((after, text_at));
             }
         }
     }
 }
 
 /// Returns whether `byte` matches the pattern's first element, and that element's length.
-fn one(pattern: &[u8], byte: u8) -> (bool, usize) {
+fn match_element(pattern: &[u8], byte: u8) -> (bool, usize) {
     match pattern {
         [b'?', ..] => (true, 1),
-        [b'\\', meant, ..] => (*meant == byte, 2),
+        [b'\\', literal, ..] => (*literal == byte, 2),
         [b'[', rest @ ..] => {
             let (is_in, length) = class(rest, byte);
             (is_in, 1 + length)
         }
-        [meant, ..] => (*meant == byte, 1),
+        [literal, ..] => (*literal == byte, 1),
         [] => (false, 0),
     }
 }
 
 /// Returns whether `byte` matches a class, and the class's length including `]`. `pattern` starts after the `[`.
 fn class(pattern: &[u8], byte: u8) -> (bool, usize) {
-    let is_other = pattern.first() == Some(&b'^');
-    let (mut at, mut is_in) = (usize::from(is_other), false);
+    let is_negated = pattern.first() == Some(&b'^');
+    let (mut at, mut is_in) = (usize::from(is_negated), false);
     loop {
         let (range, length) = match &pattern[at..] {
             // An unclosed class ends with the pattern.
-            [] => return (is_in != is_other, at),
-            [b']', ..] => return (is_in != is_other, at + 1),
-            [b'\\', meant, ..] => (*meant..=*meant, 2),
+            [] => return (is_in != is_negated, at),
+            [b']', ..] => return (is_in != is_negated, at + 1),
+            [b'\\', literal, ..] => (*literal..=*literal, 2),
             [from, b'-', to, ..] => (*from.min(to)..=*from.max(to), 3),
-            [meant, ..] => (*meant..=*meant, 1),
+            [literal, ..] => (*literal..=*literal, 1),
         };
         is_in |= range.contains(&byte);
         at += length;
@@ -148,7 +152,7 @@ mod tests {
 
     /// The expected results are those of `SCAN 0 MATCH` in redis-server 7.0.15.
     #[test]
-    fn patterns_match_what_they_match_in_redis() {
+    fn patterns_match_as_in_redis() {
         for (pattern, yes, no) in [
             ("h?llo", &["hello", "hallo"][..], &["hllo", "heello"][..]),
             ("h*llo", &["hllo", "heeeello"], &["hll", "ahllo"]),
@@ -188,19 +192,21 @@ mod tests {
     }
 
     /// Reference matcher that tries every length for each star.
-    fn slowly(pattern: &[u8], text: &[u8]) -> bool {
+    fn naive_matches(pattern: &[u8], text: &[u8]) -> bool {
         match pattern {
             [] => text.is_empty(),
-            [b'*', rest @ ..] => (0..=text.len()).any(|covered| slowly(rest, &text[covered..])),
-            _ => text.split_first().is_some_and(|(byte, behind)| {
-                let (is_it, length) = one(pattern, *byte);
-                is_it && slowly(&pattern[length..], behind)
+            [b'*', rest @ ..] => {
+                (0..=text.len()).any(|covered| naive_matches(rest, &text[covered..]))
+            }
+            _ => text.split_first().is_some_and(|(byte, after)| {
+                let (is_match, length) = match_element(pattern, *byte);
+                is_match && naive_matches(&pattern[length..], after)
             }),
         }
     }
 
     proptest! {
-        #![proptest_config(crate::core::proptest_config::usual())]
+        #![proptest_config(crate::core::proptest_config::default_cases())]
 
         /// The prefix moves the rest of the pattern across the boundary between two words of states.
         #[test]
@@ -215,13 +221,13 @@ mod tests {
         }
 
         #[test]
-        fn no_star_covers_too_much_or_too_little(
+        fn both_matchers_agree_with_the_naive_one(
             pattern in "[ab*?]{0,8}",
             text in "[ab]{0,8}",
         ) {
             let (pattern, text) = (pattern.as_bytes(), text.as_bytes());
-            prop_assert_eq!(matches(pattern, text), slowly(pattern, text));
-            prop_assert_eq!(Pattern::new(pattern).unwrap().matches(text), slowly(pattern, text));
+            prop_assert_eq!(matches(pattern, text), naive_matches(pattern, text));
+            prop_assert_eq!(Pattern::new(pattern).unwrap().matches(text), naive_matches(pattern, text));
         }
     }
 }

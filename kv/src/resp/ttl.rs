@@ -19,7 +19,7 @@ pub enum Unit {
 
 /// The expiry of a value, as a command specifies it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Until {
+pub enum Expiry {
     /// A TTL, in milliseconds from now.
     For(u64),
     /// An absolute expiry time.
@@ -53,7 +53,7 @@ impl Unit {
     }
 }
 
-impl Until {
+impl Expiry {
     /// Parses a TTL argument. `command` names the command in the error.
     pub fn after(unit: Unit, time: &[u8], command: &'static str) -> Result<Self, CommandError> {
         unit.parse(time, MAX_TTL_MS, command).map(Self::For)
@@ -67,11 +67,11 @@ impl Until {
             ("EXAT", Unit::Seconds, true),
             ("PXAT", Unit::Milliseconds, true),
         ];
-        let (_, unit, is_time) =
+        let (_, unit, is_absolute) =
             all.into_iter().find(|(name, ..)| word.eq_ignore_ascii_case(name.as_bytes()))?;
-        let max_ms = if is_time { MAX_TIME_MS } else { MAX_TTL_MS };
+        let max_ms = if is_absolute { MAX_TIME_MS } else { MAX_TTL_MS };
         let ms = time.ok_or(CommandError::Syntax).and_then(|time| unit.parse(time, max_ms, "set"));
-        Some(ms.map(|ms| if is_time { Self::At(capped(ms)) } else { Self::For(ms) }))
+        Some(ms.map(|ms| if is_absolute { Self::At(capped(ms)) } else { Self::For(ms) }))
     }
 
     /// Returns the absolute expiry time, given the current time.
@@ -85,39 +85,39 @@ impl Until {
 
 /// Caps an expiry time at the latest that a record can hold: about two million years from now.
 fn capped(ms: u64) -> Deadline {
-    Deadline::try_from(ms.min(Deadline::MOST_MS)).expect("the expiry time is positive")
+    Deadline::try_from(ms.min(Deadline::MAX_MS)).expect("the expiry time is positive")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn option(word: &str, time: &str) -> Result<Until, String> {
-        let said = Until::option(word.as_bytes(), Some(time.as_bytes())).unwrap();
-        said.map_err(|error| error.to_string())
+    fn option(word: &str, time: &str) -> Result<Expiry, String> {
+        let parsed = Expiry::option(word.as_bytes(), Some(time.as_bytes())).unwrap();
+        parsed.map_err(|error| error.to_string())
     }
 
     #[test]
-    fn a_deadline_is_a_time_or_so_long_from_now_on() {
+    fn expiry_is_absolute_or_relative_to_now() {
         let now = Timestamp::from_micros(10_999);
         let at = |word, time| option(word, time).unwrap().deadline(now).as_millis();
         assert_eq!(at("ex", "2"), 2_010);
         assert_eq!(at("PX", "2"), 12);
         assert_eq!(at("ExAt", "2"), 2_000);
         assert_eq!(at("PXAT", "2"), 2);
-        assert_eq!(Until::option(b"NX", None), None);
-        assert_eq!(Until::option(b"EX", None), Some(Err(CommandError::Syntax)));
+        assert_eq!(Expiry::option(b"NX", None), None);
+        assert_eq!(Expiry::option(b"EX", None), Some(Err(CommandError::Syntax)));
     }
 
     #[test]
-    fn times_that_make_no_sense_are_refused_in_the_words_of_redis() {
+    fn invalid_times_get_redis_errors() {
         for time in ["0", "-1", "9223372036854775807", "9223372036854775"] {
-            let why = "ERR invalid expire time in 'set' command";
-            assert_eq!(option("EX", time), Err(why.into()), "{time}");
+            let expected = "ERR invalid expire time in 'set' command";
+            assert_eq!(option("EX", time), Err(expected.into()), "{time}");
         }
         for time in ["", "1.5", "9223372036854775808", "x"] {
-            let why = "ERR value is not an integer or out of range";
-            assert_eq!(option("EX", time), Err(why.into()), "{time}");
+            let expected = "ERR value is not an integer or out of range";
+            assert_eq!(option("EX", time), Err(expected.into()), "{time}");
         }
     }
 
@@ -130,7 +130,7 @@ mod tests {
         ];
         for (word, time) in accepted {
             let deadline = option(word, time).unwrap().deadline(Timestamp::from_micros(10_999));
-            assert_eq!(deadline.as_millis(), Deadline::MOST_MS, "{word}");
+            assert_eq!(deadline.as_millis(), Deadline::MAX_MS, "{word}");
         }
         assert!(option("EXAT", "9223372036854776").is_err());
     }

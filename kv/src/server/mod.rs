@@ -19,23 +19,23 @@ mod stats;
 mod storage;
 
 #[cfg(madsim)]
-pub use self::platform::{Folder, Written, lose_power, set_journal, written};
+pub use self::platform::{Directory, Written, lose_power, set_journal, written};
 pub use self::{
     config::{
         fatal::FatalError,
         identity::secret_seed,
         options::Options,
-        settings::{Durability, Ended, NO_PLACE_YET, Settings, Start, USUAL_REPLICATION},
+        settings::{DEFAULT_REPLICATION, Durability, Ended, NOT_A_MEMBER_YET, Settings, Start},
     },
     lifecycle::{
-        embedded::Running,
+        embedded::EmbeddedServer,
         serve::{serve, serve_with},
-        socketless::Alone,
+        socketless::SocketlessNode,
     },
     state::duplicates::DuplicateMember,
     storage::{
-        data_dir::{files_in, is_in_use, members_in},
-        salvage::only_owner,
+        data_dir::{count_journal_files, is_in_use, member_dirs},
+        salvage::sole_replica_slots,
     },
 };
 

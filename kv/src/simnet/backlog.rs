@@ -19,7 +19,7 @@ pub struct Backlog {
 struct Inner {
     /// Each connection with its peer's address.
     waiting: VecDeque<(TcpStream, SocketAddr)>,
-    taker: Option<Waker>,
+    acceptor: Option<Waker>,
 }
 
 impl Backlog {
@@ -29,12 +29,12 @@ impl Backlog {
 
     /// Queues a new connection, and wakes the acceptor.
     pub fn push(&self, stream: TcpStream, from: SocketAddr) {
-        let taker = {
+        let acceptor = {
             let mut inner = self.inner();
             inner.waiting.push_back((stream, from));
-            inner.taker.take()
+            inner.acceptor.take()
         };
-        taker.into_iter().for_each(Waker::wake);
+        acceptor.into_iter().for_each(Waker::wake);
     }
 
     /// Closes all queued connections.
@@ -50,7 +50,7 @@ impl Backlog {
         match inner.waiting.pop_front() {
             Some(taken) => Poll::Ready(taken),
             None => {
-                inner.taker = Some(cx.waker().clone());
+                inner.acceptor = Some(cx.waker().clone());
                 Poll::Pending
             }
         }

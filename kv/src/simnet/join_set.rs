@@ -35,10 +35,10 @@ impl<T: Send + 'static> JoinSet<T> {
     /// Waits for the next task to finish. Returns `None` if the set is empty.
     pub async fn join_next(&mut self) -> Option<Result<T, JoinError>> {
         poll_fn(|cx| {
-            for place in 0..self.0.len() {
-                if let Poll::Ready(done) = Pin::new(&mut self.0[place]).poll(cx) {
-                    drop(self.0.remove(place));
-                    return Poll::Ready(Some(done));
+            for index in 0..self.0.len() {
+                if let Poll::Ready(result) = Pin::new(&mut self.0[index]).poll(cx) {
+                    drop(self.0.remove(index));
+                    return Poll::Ready(Some(result));
                 }
             }
             if self.0.is_empty() { Poll::Ready(None) } else { Poll::Pending }

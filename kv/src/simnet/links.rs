@@ -78,7 +78,7 @@ pub struct Links {
 struct Inner {
     usual: Link,
     /// The links that differ from the default.
-    changed: BTreeMap<(Machine, Machine), Link>,
+    overrides: BTreeMap<(Machine, Machine), Link>,
     /// A hash of all writes, with their times and endpoints.
     digest: DefaultHasher,
 }
@@ -96,21 +96,21 @@ impl Links {
     /// Returns the link from `from` to `to`.
     pub fn of(&self, from: Machine, to: Machine) -> Link {
         let inner = self.inner();
-        inner.changed.get(&(from, to)).copied().unwrap_or(inner.usual)
+        inner.overrides.get(&(from, to)).copied().unwrap_or(inner.usual)
     }
 
     /// Changes a link in one direction, and returns its new state.
     pub fn change(&self, from: Machine, to: Machine, change: impl FnOnce(&mut Link)) -> Link {
         let mut inner = self.inner();
         let usual = inner.usual;
-        let link = inner.changed.entry((from, to)).or_insert(usual);
+        let link = inner.overrides.entry((from, to)).or_insert(usual);
         change(link);
         *link
     }
 
     /// Resets all links to the default.
     pub fn heal(&self) {
-        self.inner().changed.clear();
+        self.inner().overrides.clear();
     }
 
     /// Adds a write to the digest.

@@ -30,7 +30,7 @@ use super::{
 pub const OUTSIDE: Machine = IpAddr::V4(Ipv4Addr::new(10, 255, 0, 1));
 
 /// The time after which connections over a cut link are reset, as with `TCP_USER_TIMEOUT`.
-const UNCONFIRMED: Duration = Duration::from_secs(5);
+const USER_TIMEOUT: Duration = Duration::from_secs(5);
 
 thread_local! {
     static CURRENT: RefCell<Option<Arc<Network>>> = const { RefCell::new(None) };
@@ -133,9 +133,9 @@ impl Network {
             inner.changes += 1;
             inner.changes
         };
-        self.look_again();
+        self.wake_all();
         if link.is_cut {
-            madsim::task::spawn(Self::current().give_up(from, to, number));
+            madsim::task::spawn(Self::current().reset_after_timeout(from, to, number));
         }
     }
 
@@ -147,12 +147,12 @@ impl Network {
         inner.clocks.clear();
         inner.changes += 1;
         drop(inner);
-        self.look_again();
+        self.wake_all();
     }
 
     /// Resets the streams over a link that stays cut for too long.
-    async fn give_up(self: Arc<Self>, from: Machine, to: Machine, number: u64) {
-        sleep(UNCONFIRMED).await;
+    async fn reset_after_timeout(self: Arc<Self>, from: Machine, to: Machine, number: u64) {
+        sleep(USER_TIMEOUT).await;
         if self.inner().changes == number || self.links.of(from, to).is_cut {
             self.break_streams(from, to);
         }
@@ -179,10 +179,10 @@ impl Network {
         inner.pipes.iter().filter_map(Weak::upgrade).collect()
     }
 
-    fn look_again(&self) {
+    fn wake_all(&self) {
         let waiting = std::mem::take(&mut self.inner().waiting);
         waiting.into_iter().for_each(Waker::wake);
-        self.pipes().iter().for_each(|pipe| pipe.look_again());
+        self.pipes().iter().for_each(|pipe| pipe.wake_reader());
     }
 
     /// Returns a hash of all writes, with their times and endpoints. Identical runs have equal digests.

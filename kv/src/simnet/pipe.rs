@@ -31,7 +31,7 @@ pub struct Pipe {
 struct State {
     /// The unread segments: arrival time, bytes, and the number of bytes already read.
     segments: VecDeque<(Instant, Vec<u8>, usize)>,
-    held: usize,
+    buffered: usize,
     /// The arrival time of the last segment, which later segments cannot overtake.
     last: Option<Instant>,
     /// Whether the writer has closed the pipe. The reader sees end-of-file after all written data.
@@ -55,11 +55,11 @@ impl Pipe {
     pub fn poll_write(&self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let link = self.links.of(self.from, self.to);
         let mut state = self.state();
-        if let Some(why) = state.broken {
-            return Poll::Ready(Err(why.into()));
+        if let Some(kind) = state.broken {
+            return Poll::Ready(Err(kind.into()));
         }
-        let room = WINDOW.saturating_sub(state.held);
-        if room == 0 && !bytes.is_empty() {
+        let available = WINDOW.saturating_sub(state.buffered);
+        if available == 0 && !bytes.is_empty() {
             state.writer = Some(cx.waker().clone());
             return Poll::Pending;
         }
@@ -68,13 +68,13 @@ impl Pipe {
             self.break_down(ErrorKind::TimedOut);
             return Poll::Ready(Err(ErrorKind::TimedOut.into()));
         };
-        let size = link.cut(bytes.len().min(room));
+        let size = link.cut(bytes.len().min(available));
         self.links.wrote(self.from, self.to, &bytes[..size]);
         let arrives = state.last.max(Some(Instant::now() + transit_time));
         state.last = arrives;
         if let (Some(at), true) = (arrives, size > 0) {
             state.segments.push_back((at, bytes[..size].to_vec(), 0));
-            state.held += size;
+            state.buffered += size;
         }
         let reader = state.reader.take();
         drop(state);
@@ -92,8 +92,8 @@ impl Pipe {
         loop {
             let link = self.links.of(self.from, self.to);
             let mut state = self.state();
-            if let Some(why) = state.broken {
-                return Poll::Ready(Err(why.into()));
+            if let Some(kind) = state.broken {
+                return Poll::Ready(Err(kind.into()));
             }
             state.reader = Some(cx.waker().clone());
             if link.is_cut {
@@ -142,11 +142,11 @@ impl Pipe {
     }
 
     /// Breaks the pipe: discards its data, and makes both ends fail with this error.
-    pub fn break_down(&self, why: ErrorKind) {
+    pub fn break_down(&self, kind: ErrorKind) {
         let mut state = self.state();
-        state.broken.get_or_insert(why);
+        state.broken.get_or_insert(kind);
         state.segments.clear();
-        state.held = 0;
+        state.buffered = 0;
         let wakers = [state.reader.take(), state.writer.take()];
         drop(state);
         wakers.into_iter().flatten().for_each(Waker::wake);
@@ -162,7 +162,7 @@ impl Pipe {
     }
 
     /// Wakes the reader after a link change.
-    pub fn look_again(&self) {
+    pub fn wake_reader(&self) {
         let waker = self.state().reader.take();
         waker.into_iter().for_each(Waker::wake);
     }
@@ -179,7 +179,7 @@ impl State {
         if *read == segment.len() {
             self.segments.pop_front();
         }
-        self.held -= size;
+        self.buffered -= size;
         size > 0
     }
 }

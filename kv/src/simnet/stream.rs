@@ -46,7 +46,7 @@ impl TcpStream {
     ///
     /// [`io::ErrorKind::WouldBlock`] if the window is full. Also fails if the stream is broken.
     pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
-        at_once(self.writes.poll_write(&mut Context::from_waker(Waker::noop()), bytes))
+        nonblocking(self.writes.poll_write(&mut Context::from_waker(Waker::noop()), bytes))
     }
 
     /// Reads the data that has arrived, without waiting.
@@ -57,14 +57,14 @@ impl TcpStream {
     pub fn try_read(&self, into: &mut [u8]) -> io::Result<usize> {
         let mut into = ReadBuf::new(into);
         let mut cx = Context::from_waker(Waker::noop());
-        at_once(self.reads.poll_read(&mut cx, &mut None, &mut into))?;
+        nonblocking(self.reads.poll_read(&mut cx, &mut None, &mut into))?;
         Ok(into.filled().len())
     }
 }
 
-fn at_once<T>(polled: Poll<io::Result<T>>) -> io::Result<T> {
+fn nonblocking<T>(polled: Poll<io::Result<T>>) -> io::Result<T> {
     match polled {
-        Poll::Ready(done) => done,
+        Poll::Ready(result) => result,
         Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),
     }
 }

@@ -174,9 +174,9 @@ impl<T> Receiver<T> {
     /// Fails if the sender is dropped first.
     pub async fn wait_for(
         &mut self,
-        mut is_good: impl FnMut(&T) -> bool,
+        mut predicate: impl FnMut(&T) -> bool,
     ) -> Result<RwLockReadGuard<'_, T>, RecvError> {
-        while !is_good(&self.borrow_and_update()) {
+        while !predicate(&self.borrow_and_update()) {
             self.changed().await?;
         }
         Ok(self.shared.borrow())

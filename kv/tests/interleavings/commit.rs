@@ -53,7 +53,7 @@ fn append(commit: &Commit, disk: &Disk, number: u64) -> Position {
 }
 
 #[test]
-fn loom_what_is_appended_is_safe_before_it_is_told_and_the_writer_always_wakes() {
+fn loom_commit_reports_durable_after_fsync_and_wakes_writer() {
     explore("commit, two machines and the writer", || {
         let (commit, disk) = (Arc::new(Commit::default()), Arc::new(Disk::default()));
         let shared = (commit.clone(), disk.clone());
@@ -73,7 +73,7 @@ fn loom_what_is_appended_is_safe_before_it_is_told_and_the_writer_always_wakes()
 }
 
 #[test]
-fn loom_a_sync_that_fails_lets_nobody_through() {
+fn loom_failed_fsync_releases_nothing() {
     explore("commit, failed fsync", || {
         let (commit, disk) = (Arc::new(Commit::default()), Arc::new(Disk::default()));
         let shared = (commit.clone(), disk.clone());
@@ -99,7 +99,7 @@ fn gather(commit: &Arc<Commit>) -> thread::JoinHandle<()> {
 }
 
 /// Waits until entries are due, takes them, and returns the last position.
-fn taken(commit: &Commit) -> Position {
+fn take_due(commit: &Commit) -> Position {
     let mut pending = Pending::default();
     match commit.take(&mut pending, Wait::ForEver) {
         Taken::Upto(upto) => upto,
@@ -108,13 +108,13 @@ fn taken(commit: &Commit) -> Position {
 }
 
 #[test]
-fn loom_each_entry_is_gathered_though_none_follows_it() {
+fn loom_gatherer_makes_a_lone_entry_due() {
     explore("commit, consecutive entries and the gatherer", || {
         let commit = Arc::new(Commit::default());
         let gatherer = gather(&commit);
         for number in 1..=2 {
             let position = commit.append(&entry(number));
-            assert_eq!(taken(&commit), position);
+            assert_eq!(take_due(&commit), position);
         }
         commit.close();
         gatherer.join().unwrap();
@@ -122,12 +122,12 @@ fn loom_each_entry_is_gathered_though_none_follows_it() {
 }
 
 #[test]
-fn loom_a_writer_that_waits_is_woken_by_who_gathers() {
+fn loom_gatherer_wakes_a_waiting_writer() {
     explore("commit, an entry, the writer, and the gatherer", || {
         let commit = Arc::new(Commit::default());
         let gatherer = gather(&commit);
         let writing = commit.clone();
-        let writer = thread::spawn(move || taken(&writing));
+        let writer = thread::spawn(move || take_due(&writing));
         let position = commit.append(&entry(1));
         assert_eq!(writer.join().unwrap(), position);
         commit.close();

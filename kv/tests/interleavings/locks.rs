@@ -12,37 +12,40 @@ use kv::core::{
 };
 
 #[test]
-fn loom_two_shards_serve_two_threads_while_a_message_is_for_both() {
+fn loom_two_shards_serve_concurrent_writes_and_a_shared_message() {
     let setup = Setup::new(2, 2);
     explore("locks, two shards", move || {
         let node = setup.node();
         let writers = [0, 1].map(|shard| {
             let (node, request) = (node.clone(), put(&setup.key(shard), Level::One));
-            thread::spawn(move || node.ask(u64::from(shard), request))
+            thread::spawn(move || node.submit_request(u64::from(shard), request))
         });
         let request = SlotsRequest::Compare { shards: 1, pass: 1 };
-        node.hear(1, ShardBody::SlotsRequest { shard: 0, request });
+        node.receive(1, ShardBody::SlotsRequest { shard: 0, request });
         writers.into_iter().for_each(|writer| writer.join().unwrap());
         assert_eq!(node.answered(), [0, 1]);
         let held = [0, 1].map(|shard| node.inspect(shard, |shard| shard.counts().0));
         let is_write = |body: &Body| matches!(body, Body::KeyRequest(KeyRequest::Write { .. }));
         let sent = node.log(|log| {
-            log.messages.iter().filter(|(to, said)| *to == PEER && is_write(&said.body)).count()
+            log.messages
+                .iter()
+                .filter(|(to, message)| *to == PEER && is_write(&message.body))
+                .count()
         });
         assert_eq!((held, sent), ([1, 1], 2));
     });
 }
 
 #[test]
-fn loom_two_writes_and_a_read_of_one_key_have_an_order() {
+fn loom_concurrent_writes_and_read_of_one_key_are_ordered() {
     let setup = Setup::new(1, 1);
     explore("locks, one key", move || {
         let (node, key) = (setup.node(), setup.key(0));
         let writers = [0, 1].map(|id| {
             let (node, request) = (node.clone(), put(&key, Level::One));
-            thread::spawn(move || node.ask(id, request))
+            thread::spawn(move || node.submit_request(id, request))
         });
-        node.ask(2, get(&key, Level::One));
+        node.submit_request(2, get(&key, Level::One));
         writers.into_iter().for_each(|writer| writer.join().unwrap());
         let (mut written, mut found) = (Vec::new(), None);
         node.log(|log| {
@@ -51,7 +54,7 @@ fn loom_two_writes_and_a_read_of_one_key_have_an_order() {
                     Reply::Written(version) => written.push(*version),
                     Reply::Found(record) => found = record.as_ref().map(|record| record.version),
                     Reply::Listed(..) => panic!("unexpected scan reply"),
-                    Reply::Failed(why) => panic!("{why}"),
+                    Reply::Failed(failure) => panic!("{failure}"),
                 }
             }
         });
@@ -69,15 +72,15 @@ fn loom_the_shards_and_the_topology_never_wait_for_each_other() {
     let setup = Setup::new(2, 1);
     explore("locks, a shard and the topology", move || {
         let node = setup.node();
-        let (asker, request) = (node.clone(), put(&setup.key(0), Level::One));
-        let asker = thread::spawn(move || asker.ask(1, request));
+        let (client, request) = (node.clone(), put(&setup.key(0), Level::One));
+        let client = thread::spawn(move || client.submit_request(1, request));
         let (installer, ring) = (node.clone(), setup.next_ring());
         let installer = thread::spawn(move || installer.install(ring));
         // Concurrently, a peer requests the ring, and this thread reads the epochs of the shard and the node.
-        node.hear(1, TopologyBody::RingRequest);
+        node.receive(1, TopologyBody::RingRequest);
         let seen = node.inspect(0, Shard::epoch);
         assert!(seen <= node.ring().epoch());
-        asker.join().unwrap();
+        client.join().unwrap();
         installer.join().unwrap();
         assert_eq!((node.answered(), node.oldest_epoch()), (vec![1], Epoch(2)));
     });

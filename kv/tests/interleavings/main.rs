@@ -30,17 +30,17 @@ use loom::future::block_on;
 
 use kv::{
     core::{
-        env::{Entry, Note, Reply, Request},
+        env::{Counter, Entry, Reply, Request},
         message::{Body, KeyAnswer, KeyRequest, Message, ShardBody},
         quorum::Level,
         record::{Record, Version},
         ring::Ring,
-        shard::{Done, Local},
+        shard::{LocalOutcome, LocalRequest},
         time::{Micros, Timestamp},
         types::{Epoch, Incarnation, Key, NodeId, OpId, RequestId, Value},
     },
     node::{
-        Alarm, Node, Outbox, Ports, Position, Ran,
+        Alarm, FastPathOutcome, Node, Outbox, Ports, Position,
         config::NodeConfig,
         durability::recovery::Recovered,
         io::delivery::{Answers, Delivery, SessionRequest, Sessions},
@@ -80,7 +80,7 @@ struct Journal {
 }
 
 /// The test node's environment.
-struct World {
+struct TestPorts {
     /// `None` if every entry is durable immediately.
     journal: Option<Journal>,
     /// `None` if outputs are only checked and logged. The queues have their own tests.
@@ -98,17 +98,17 @@ struct Log {
     records: BTreeMap<Version, u64>,
     floors: Vec<(Timestamp, u64)>,
     rings: BTreeMap<Epoch, u64>,
-    notes: Vec<Note>,
+    notes: Vec<Counter>,
     messages: Vec<(NodeId, Message)>,
     replies: Vec<(RequestId, Reply)>,
 }
 
-struct TestNode(Node<World>);
+struct TestNode(Node<TestPorts>);
 
 impl Deref for TestNode {
-    type Target = Node<World>;
+    type Target = Node<TestPorts>;
 
-    fn deref(&self) -> &Node<World> {
+    fn deref(&self) -> &Node<TestPorts> {
         &self.0
     }
 }
@@ -147,15 +147,16 @@ impl Setup {
     fn slow_node(&self) -> Arc<TestNode> {
         let node =
             self.start(Some(Journal { entries: AtomicU64::new(0), durable: AtomicU64::new(0) }));
-        node.journal_reaches_all();
+        node.make_all_durable();
         node
     }
 
     fn start(&self, journal: Option<Journal>) -> Arc<TestNode> {
         let delivery = self.serves.then(|| Delivery::new(ME, 8));
-        let world = World { journal, delivery, clock: AtomicU64::new(1), log: StdMutex::default() };
+        let ports =
+            TestPorts { journal, delivery, clock: AtomicU64::new(1), log: StdMutex::default() };
         let (ring, recovered) = (self.ring.clone(), Recovered::default());
-        Arc::new(TestNode(Node::start(ME, &self.config, ring, recovered, world)))
+        Arc::new(TestNode(Node::start(ME, &self.config, ring, recovered, ports)))
     }
 
     /// Returns a key that belongs to this shard.
@@ -194,67 +195,71 @@ impl TestNode {
         &self.ports().delivery.as_ref().expect("a node that serves").sessions
     }
 
-    fn ask(&self, id: u64, request: Request) {
+    fn submit_request(&self, id: u64, request: Request) {
         let mut batch = self.batch();
         self.request(&mut batch, RequestId(id), request);
         self.run_and_flush(&mut batch);
     }
 
     /// Runs a put of `value`, or a get, as a session does: on the fast path if possible, and otherwise in a batch.
-    fn ask_local(&self, id: u64, key: &Key, value: Option<&[u8]>) {
+    fn submit_local(&self, id: u64, key: &Key, value: Option<&[u8]>) {
         let (slot, level) = (self.locate(key).0, Level::One);
-        let request = Local { slot, key: key.as_bytes(), value, level };
-        let (mut outbox, mut is_run, mut told) = (Outbox::default(), false, None);
+        let request = LocalRequest { slot, key: key.as_bytes(), value, level };
+        let (mut outbox, mut is_run, mut immediate_reply) = (Outbox::default(), false, None);
         self.run_local(
             (self.era(), &[request]),
             |_| RequestId(id),
             &mut outbox,
-            |_, ran| {
+            |_, outcome| {
                 is_run = true;
-                told = match ran {
-                    Ran::Held => None,
-                    Ran::Done(Done::Written(version)) => Some(Reply::Written(version)),
-                    Ran::Done(Done::Found(found)) => Some(Reply::Found(found.map(|value| {
-                        // Each test writes only one value.
-                        let version = self.log(|log| log.records.keys().next().copied());
-                        let value = Some(Value::trusted(value));
-                        Record { version: version.expect("it was written"), value }
-                    }))),
+                immediate_reply = match outcome {
+                    FastPathOutcome::Held => None,
+                    FastPathOutcome::Done(LocalOutcome::Written(version)) => {
+                        Some(Reply::Written(version))
+                    }
+                    FastPathOutcome::Done(LocalOutcome::Found(found)) => {
+                        Some(Reply::Found(found.map(|value| {
+                            // Each test writes only one value.
+                            let version = self.log(|log| log.records.keys().next().copied());
+                            let value = Some(Value::trusted(value));
+                            Record { version: version.expect("it was written"), value }
+                        })))
+                    }
                 };
                 true
             },
         );
         // Send the immediate reply through the outbox, so that it is checked like any other output.
-        outbox.replies.extend(told.map(|reply| (RequestId(id), reply)));
+        outbox.replies.extend(immediate_reply.map(|reply| (RequestId(id), reply)));
         self.flush(&mut outbox);
         if !is_run {
-            self.ask(id, value.map_or(get(key, level), |_| put(key, level)));
+            self.submit_request(id, value.map_or(get(key, level), |_| put(key, level)));
         }
     }
 
-    fn hear(&self, epoch: u64, body: impl Into<Body>) {
+    fn receive(&self, epoch: u64, body: impl Into<Body>) {
         let mut batch = self.batch();
         self.message(&mut batch, PEER, Message { epoch: Epoch(epoch), body: body.into() });
         self.run_and_flush(&mut batch);
     }
 
     /// Makes the entries up to `upto` durable.
-    fn journal_reaches(&self, upto: u64) {
+    fn advance_durable(&self, upto: u64) {
         self.journal().durable.fetch_max(upto, AcqRel);
         self.durable();
     }
 
     /// Makes all entries appended so far durable.
-    fn journal_reaches_all(&self) {
-        self.journal_reaches(self.journal().entries.load(Acquire));
+    fn make_all_durable(&self) {
+        self.advance_durable(self.journal().entries.load(Acquire));
     }
 
     fn journal(&self) -> &Journal {
         self.ports().journal.as_ref().expect("a slow node")
     }
 
-    fn log<T>(&self, look: impl FnOnce(&Log) -> T) -> T {
-        look(&self.ports().log.lock().unwrap())
+    fn log<T>(&self, read: impl FnOnce(&Log) -> T) -> T {
+        read(&self.ports().log.lock().unwrap())
     }
 
     /// Returns the ids of the requests that got a reply, in ascending order.
@@ -316,7 +321,7 @@ impl Log {
     }
 }
 
-impl Ports for World {
+impl Ports for TestPorts {
     type Lock<T> = kv::node::sync::locks::Mutex<T>;
 
     fn now(&self) -> Timestamp {
@@ -354,7 +359,7 @@ impl Ports for World {
         self.journal.as_ref().map_or(all, |journal| Position(journal.durable.load(Acquire)))
     }
 
-    fn note(&self, note: Note) {
+    fn note(&self, note: Counter) {
         self.log.lock().unwrap().notes.push(note);
     }
 
@@ -386,35 +391,35 @@ impl Ports for World {
 struct Session {
     number: u32,
     answers: Arc<Answers>,
-    got: Vec<(u32, Reply)>,
-    ends: bool,
+    received: Vec<(u32, Reply)>,
+    is_closing: bool,
 }
 
 impl Session {
     fn open(node: &TestNode) -> Self {
         let (number, answers) = node.sessions().open(8);
-        Self { number, answers, got: Vec::new(), ends: false }
+        Self { number, answers, received: Vec::new(), is_closing: false }
     }
 
-    fn ask(&self, node: &TestNode, sequence: u32, request: Request) {
-        node.ask(SessionRequest { session: self.number, sequence }.id().0, request);
+    fn submit_request(&self, node: &TestNode, sequence: u32, request: Request) {
+        node.submit_request(SessionRequest { session: self.number, sequence }.id().0, request);
     }
 
     /// Waits for replies or for the signal to finish.
     fn wait(&mut self) {
         let mut taken = Vec::new();
         let open = block_on(poll_fn(|cx| self.answers.poll_take(cx, &mut taken)));
-        assert!(open || !self.ends, "close reported twice");
-        self.ends |= !open;
-        self.got.append(&mut taken);
+        assert!(open || !self.is_closing, "close reported twice");
+        self.is_closing |= !open;
+        self.received.append(&mut taken);
     }
 
     /// Runs until the session is signaled to finish and has received `answers` replies.
     fn serve(mut self, node: &TestNode, answers: usize) -> Vec<u32> {
-        while !self.ends || self.got.len() < answers {
+        while !self.is_closing || self.received.len() < answers {
             self.wait();
         }
         node.sessions().close(self.number);
-        self.got.iter().map(|(sequence, _)| *sequence).collect()
+        self.received.iter().map(|(sequence, _)| *sequence).collect()
     }
 }

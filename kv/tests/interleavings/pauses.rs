@@ -24,18 +24,18 @@ fn loom_a_request_of_before_a_pause_never_beats_what_came_after_it() {
     explore("pause, a stale request and a later write", move || {
         let node = setup.node();
         let key = setup.key(0);
-        let (asker, request, era) = (node.clone(), put(&key, Level::One), node.era());
-        let asker = thread::spawn(move || {
-            let mut batch = asker.batch();
+        let (client, request, era) = (node.clone(), put(&key, Level::One), node.era());
+        let client = thread::spawn(move || {
+            let mut batch = client.batch();
             batch.set_era(era);
-            asker.request(&mut batch, RequestId(1), request);
-            asker.run_and_flush(&mut batch);
+            client.request(&mut batch, RequestId(1), request);
+            client.run_and_flush(&mut batch);
         });
         // The pause ends, and a write that other nodes acknowledged during it arrives.
         node.ports().clock.fetch_add(PAUSE_US, AcqRel);
         let version = Version { timestamp: Timestamp::from_micros(PAUSE_US), node: PEER };
         let record = Record { version, value: Some(Value::trusted("during the pause")) };
-        node.hear(
+        node.receive(
             1,
             KeyRequest::Write {
                 op: setup.first_op(0),
@@ -45,7 +45,7 @@ fn loom_a_request_of_before_a_pause_never_beats_what_came_after_it() {
                 sure_upto: Timestamp(0),
             },
         );
-        asker.join().unwrap();
+        client.join().unwrap();
         assert!(node.era() > era, "the pause was detected");
         let answers = node.log(|log| log.replies.clone());
         match answers.as_slice() {

@@ -41,7 +41,7 @@ fn loom_a_taker_gets_all_that_is_pushed_in_its_order() {
 }
 
 #[test]
-fn loom_what_two_threads_push_is_taken_once() {
+fn loom_queue_delivers_items_of_two_producers_once() {
     explore("queue, two producers", || {
         let queue = Arc::new(Queue::new(8));
         let pushers = [[1, 2], [11, 12]].map(|items| {
@@ -75,7 +75,7 @@ fn loom_a_full_queue_counts_what_it_drops_and_still_wakes() {
 }
 
 #[test]
-fn loom_what_is_pushed_after_a_queue_was_cleared_arrives() {
+fn loom_queue_delivers_items_pushed_after_clear() {
     explore("queue, cleared", || {
         let queue = Arc::new(Queue::new(8));
         let pusher = queue.clone();
@@ -97,22 +97,22 @@ fn loom_what_is_pushed_after_a_queue_was_cleared_arrives() {
 }
 
 #[test]
-fn loom_a_taker_is_told_once_to_end_and_takes_what_comes_later() {
+fn loom_queue_reports_close_once_and_stays_usable() {
     explore("queue, closed", || {
         let queue = Arc::new(Queue::new(8));
         let (pusher, closer) = (queue.clone(), queue.clone());
         let pusher = thread::spawn(move || pusher.push_all([1, 2]));
         let closer = thread::spawn(move || closer.close());
-        let (mut taken, mut told) = (Vec::new(), 0);
-        while taken.len() < 2 || told == 0 {
-            told += usize::from(!take(&queue, &mut taken));
+        let (mut taken, mut close_reports) = (Vec::new(), 0);
+        while taken.len() < 2 || close_reports == 0 {
+            close_reports += usize::from(!take(&queue, &mut taken));
         }
         pusher.join().unwrap();
         closer.join().unwrap();
         queue.close();
         queue.push_all([3]);
         assert!(take(&queue, &mut taken));
-        assert_eq!((taken, told), (vec![1, 2, 3], 1));
+        assert_eq!((taken, close_reports), (vec![1, 2, 3], 1));
     });
 }
 
@@ -123,7 +123,7 @@ fn answer(session: u32, sequence: u32) -> (RequestId, Reply) {
 }
 
 #[test]
-fn loom_answers_of_two_threads_reach_their_sessions_once() {
+fn loom_concurrent_replies_reach_their_sessions_once() {
     explore("sessions, two replying threads", || {
         let sessions = Arc::new(Sessions::default());
         let (first, of_first) = sessions.open(8);
@@ -147,7 +147,7 @@ fn loom_answers_of_two_threads_reach_their_sessions_once() {
 }
 
 #[test]
-fn loom_a_late_answer_of_a_closed_session_reaches_no_other() {
+fn loom_late_reply_to_closed_session_reaches_no_other() {
     explore("sessions, closed and opened", || {
         let sessions = Arc::new(Sessions::default());
         let (first, _) = sessions.open(8);
@@ -175,9 +175,9 @@ fn loom_a_session_that_opens_while_all_are_asked_to_end_is_asked_too() {
         let drainer = sessions.clone();
         let drainer = thread::spawn(move || drainer.drain());
         let (number, answers) = sessions.open(8);
-        let mut session = Session { number, answers, got: Vec::new(), ends: false };
+        let mut session = Session { number, answers, received: Vec::new(), is_closing: false };
         sessions.answer(vec![answer(number, 1)]);
-        while !session.ends || session.got.is_empty() {
+        while !session.is_closing || session.received.is_empty() {
             session.wait();
         }
         drainer.join().unwrap();
@@ -185,20 +185,20 @@ fn loom_a_session_that_opens_while_all_are_asked_to_end_is_asked_too() {
 }
 
 #[test]
-fn loom_a_new_peer_is_given_to_the_one_who_sends_to_it() {
+fn loom_directory_yields_each_new_peer() {
     explore("peers, a member and a non-member", || {
         let addresses = ["h1:1", "h2:1"].map(String::from);
         let ring = Ring::form(&addresses, 1, 4).unwrap();
         let directory = Arc::new(Directory::new(NodeId(1), 8));
-        let (adopter, meeter) = (directory.clone(), directory.clone());
+        let (adopter, contact) = (directory.clone(), directory.clone());
         let adopter = thread::spawn(move || adopter.adopt(&ring));
-        let meeter = thread::spawn(move || assert!(meeter.meet(NodeId(3), "h3:1")));
+        let contact = thread::spawn(move || assert!(contact.add_contact(NodeId(3), "h3:1")));
         let mut given = Vec::new();
         while given.len() < 2 {
             given.extend(block_on(poll_fn(|cx| directory.poll_new(cx))));
         }
         adopter.join().unwrap();
-        meeter.join().unwrap();
+        contact.join().unwrap();
         let mut ids: Vec<u32> = given.iter().map(|(id, _)| id.0).collect();
         ids.sort_unstable();
         assert_eq!(ids, [2, 3]);
@@ -206,12 +206,12 @@ fn loom_a_new_peer_is_given_to_the_one_who_sends_to_it() {
 }
 
 #[test]
-fn loom_a_peer_that_joins_while_it_is_forgotten_is_sent_to() {
+fn loom_peer_adopted_while_being_forgotten_keeps_a_sender() {
     explore("peers, forgotten and adopted", || {
         let addresses = ["h1:1", "h2:1"].map(String::from);
         let ring = Ring::form(&addresses, 1, 4).unwrap();
         let directory = Arc::new(Directory::new(NodeId(1), 8));
-        assert!(directory.meet(NodeId(2), "h2:1"));
+        assert!(directory.add_contact(NodeId(2), "h2:1"));
         let given = block_on(poll_fn(|cx| directory.poll_new(cx)));
         let adopter = directory.clone();
         let adopter = thread::spawn(move || adopter.adopt(&ring));

@@ -4,7 +4,7 @@ use loom::thread;
 
 use super::{Setup, TestNode, explore, next, put};
 use kv::core::{
-    env::Note,
+    env::Counter,
     message::{Body, KeyAnswer, KeyRequest, ShardBody},
     quorum::Level,
     shard::Shard,
@@ -12,12 +12,12 @@ use kv::core::{
 };
 
 /// Returns the epochs of the matching messages, in the order sent.
-fn epochs(node: &TestNode, is_it: impl Fn(&Body) -> bool) -> Vec<u64> {
+fn epochs(node: &TestNode, filter: impl Fn(&Body) -> bool) -> Vec<u64> {
     let sent = |log: &super::Log| -> Vec<u64> {
         log.messages
             .iter()
-            .filter(|(_, said)| is_it(&said.body))
-            .map(|(_, said)| said.epoch.0)
+            .filter(|(_, message)| filter(&message.body))
+            .map(|(_, message)| message.epoch.0)
             .collect()
     };
     node.log(sent)
@@ -28,19 +28,19 @@ fn is_write(body: &Body) -> bool {
 }
 
 #[test]
-fn loom_an_answer_of_the_old_epoch_is_never_counted_on_the_new_ring() {
+fn loom_old_epoch_ack_never_counts_on_new_ring() {
     let setup = Setup::new(2, 1);
     explore("ring, a request and an old answer", move || {
         let (node, op) = (setup.node(), setup.first_op(0));
-        let (asker, request) = (node.clone(), put(&setup.key(0), Level::All));
-        let asker = thread::spawn(move || asker.ask(1, request));
+        let (client, request) = (node.clone(), put(&setup.key(0), Level::All));
+        let client = thread::spawn(move || client.submit_request(1, request));
         let (installer, ring) = (node.clone(), setup.next_ring());
         let installer = thread::spawn(move || installer.install(ring));
-        node.hear(1, KeyAnswer::Written { op, again: false, newer: None });
-        asker.join().unwrap();
+        node.receive(1, KeyAnswer::Written { op, again: false, newer: None });
+        client.join().unwrap();
         installer.join().unwrap();
         let rounds = epochs(&node, is_write);
-        let restarted = node.log(|log| log.notes.contains(&Note::Restarted));
+        let restarted = node.log(|log| log.notes.contains(&Counter::Restarted));
         match node.answered().as_slice() {
             [1] => assert!(rounds == [1] && !restarted, "answered on {rounds:?}"),
             [] => finish(&node, op, &rounds, restarted),
@@ -55,7 +55,7 @@ fn finish(node: &TestNode, op: OpId, rounds: &[u64], restarted: bool) {
     // Two threads flushed, so the messages may be sent in any order. Each carries its shard's epoch.
     rounds.sort_unstable();
     assert_eq!(rounds, if restarted { vec![1, 2] } else { vec![2] });
-    node.hear(2, KeyAnswer::Written { op, again: false, newer: None });
+    node.receive(2, KeyAnswer::Written { op, again: false, newer: None });
     assert_eq!(node.answered(), [1]);
 }
 
@@ -79,25 +79,25 @@ fn loom_epochs_never_go_backwards() {
 }
 
 #[test]
-fn loom_a_message_of_the_next_epoch_is_taken_at_that_epoch_or_not_at_all() {
+fn loom_next_epoch_message_is_handled_only_at_that_epoch() {
     let (from, to) = (Setup::new(2, 1), Setup::new(2, 1));
     explore("ring, a message ahead of it", move || {
         let node = to.node();
         let peer = from.node();
         peer.install(from.next_ring());
-        peer.ask(1, put(&from.key(0), Level::One));
+        peer.submit_request(1, put(&from.key(0), Level::One));
         let write = peer.log(|log| log.messages[0].1.body.clone());
         let deliverer = node.clone();
-        let deliverer = thread::spawn(move || deliverer.hear(2, write));
+        let deliverer = thread::spawn(move || deliverer.receive(2, write));
         let (installer, ring) = (node.clone(), to.next_ring());
         let installer = thread::spawn(move || installer.install(ring));
-        node.ask(2, put(&to.key(0), Level::All));
+        node.submit_request(2, put(&to.key(0), Level::All));
         deliverer.join().unwrap();
         installer.join().unwrap();
         let acknowledged = epochs(&node, |body| {
             matches!(body, Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Written { .. })))
         });
-        let behind = node.log(|log| log.notes.contains(&Note::Behind));
+        let behind = node.log(|log| log.notes.contains(&Counter::Behind));
         assert_eq!(acknowledged, if behind { vec![] } else { vec![2] });
         assert_eq!(node.oldest_epoch(), Epoch(2));
     });

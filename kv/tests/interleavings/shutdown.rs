@@ -13,16 +13,16 @@ fn drain(node: &Arc<TestNode>) -> thread::JoinHandle<()> {
 }
 
 #[test]
-fn loom_a_request_that_meets_the_end_is_answered() {
+fn loom_request_racing_with_shutdown_gets_its_reply() {
     let setup = Setup::new(1, 1).serving();
     explore("shutdown, a request", move || {
         let node = setup.slow_node();
         let drainer = drain(&node);
-        let mover = node.clone();
-        let mover = thread::spawn(move || mover.journal_reaches(EVERYTHING));
+        let syncer = node.clone();
+        let syncer = thread::spawn(move || syncer.advance_durable(EVERYTHING));
         let session = Session::open(&node);
-        session.ask(&node, 1, put(&setup.key(0), Level::One));
-        mover.join().unwrap();
+        session.submit_request(&node, 1, put(&setup.key(0), Level::One));
+        syncer.join().unwrap();
         assert_eq!(session.serve(&node, 1), [1]);
         drainer.join().unwrap();
         assert_eq!(node.sessions().counts(), (0, 1));
@@ -30,28 +30,28 @@ fn loom_a_request_that_meets_the_end_is_answered() {
 }
 
 #[test]
-fn loom_a_delivery_that_meets_the_end_answers_its_session() {
+fn loom_ack_racing_with_shutdown_reaches_its_session() {
     let setup = Setup::new(2, 1).serving();
     explore("shutdown, a delivery", move || {
         let (node, op) = (setup.node(), setup.first_op(0));
         let session = Session::open(&node);
-        session.ask(&node, 1, put(&setup.key(0), Level::All));
+        session.submit_request(&node, 1, put(&setup.key(0), Level::All));
         let drainer = drain(&node);
         let deliverer = node.clone();
         let deliverer = thread::spawn(move || {
-            deliverer.hear(1, KeyAnswer::Written { op, again: false, newer: None })
+            deliverer.receive(1, KeyAnswer::Written { op, again: false, newer: None })
         });
         assert_eq!(session.serve(&node, 1), [1]);
         drainer.join().unwrap();
         deliverer.join().unwrap();
         // A late acknowledgement finds no session.
-        node.hear(1, KeyAnswer::Written { op, again: false, newer: None });
+        node.receive(1, KeyAnswer::Written { op, again: false, newer: None });
         assert_eq!(node.sessions().counts(), (0, 1));
     });
 }
 
 #[test]
-fn loom_a_ring_change_that_meets_the_end_answers_what_waited_for_a_member_that_left() {
+fn loom_ring_change_during_shutdown_completes_waiting_request() {
     let setup = Setup::new(2, 1).serving();
     let alone: BTreeMap<_, _> =
         setup.ring.members().clone().into_iter().filter(|(id, _)| *id == ME).collect();
@@ -59,7 +59,7 @@ fn loom_a_ring_change_that_meets_the_end_answers_what_waited_for_a_member_that_l
     explore("shutdown, a ring change", move || {
         let node = setup.node();
         let session = Session::open(&node);
-        session.ask(&node, 1, put(&setup.key(0), Level::All));
+        session.submit_request(&node, 1, put(&setup.key(0), Level::All));
         let drainer = drain(&node);
         let (installer, ring) = (node.clone(), alone.clone());
         let installer = thread::spawn(move || installer.install(ring));

@@ -71,7 +71,7 @@ fn main() -> ExitCode {
 
 fn run(cli: Cli) -> Result<bool> {
     if let Some(Command::Explore { name, address }) = cli.command {
-        let model = chosen(&[name])?.pop().context("no model selected")?;
+        let model = select(&[name])?.pop().context("no model selected")?;
         // stateright exits silently if it cannot listen, so check first.
         std::net::TcpListener::bind(&address).with_context(|| {
             format!("cannot listen at {address}; choose another with --address")
@@ -82,7 +82,7 @@ fn run(cli: Cli) -> Result<bool> {
     }
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let threads = cli.threads.map_or(cores, usize::from);
-    let mut models = chosen(&cli.names)?;
+    let mut models = select(&cli.names)?;
     if cli.stop_at_first {
         // Small models first, so that their violations are reported early.
         models.sort_by_key(|model| model.setup.states);
@@ -114,8 +114,8 @@ fn run(cli: Cli) -> Result<bool> {
         if !cli.json && !cli.verbose {
             text::print(&as_line(&explored))?;
         }
-        if let Some(folder) = &cli.write {
-            write(&explored, folder, cli.json)?;
+        if let Some(dir) = &cli.write {
+            write(&explored, dir, cli.json)?;
         }
         let violated = !explored.violated.is_empty();
         all.push(explored);
@@ -138,7 +138,7 @@ fn report(all: &[Explored], cli: &Cli) -> Result<bool> {
     Ok(holds)
 }
 
-fn chosen(names: &[String]) -> Result<Vec<ClusterModel>> {
+fn select(names: &[String]) -> Result<Vec<ClusterModel>> {
     let all = model::all();
     let known: Vec<&str> = all.iter().map(|model| model.setup.name).collect();
     for name in names {
@@ -154,14 +154,13 @@ fn chosen(names: &[String]) -> Result<Vec<ClusterModel>> {
 }
 
 /// Writes each path as a scenario file.
-fn write(explored: &Explored, folder: &Path, json: bool) -> Result<()> {
-    std::fs::create_dir_all(folder)
-        .with_context(|| format!("failed to create {}", folder.display()))?;
+fn write(explored: &Explored, dir: &Path, json: bool) -> Result<()> {
+    std::fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
     for path in explored.violated.iter().chain(&explored.seen) {
         let Some(scenario) = replay::scenario(&explored.setup, &path.actions) else {
             continue;
         };
-        let file = folder.join(file(explored, path));
+        let file = dir.join(file(explored, path));
         std::fs::write(&file, scenario.text())
             .with_context(|| format!("failed to write {}", file.display()))?;
         if !json {
@@ -242,10 +241,10 @@ fn as_json(all: &[Explored], holds: bool) -> String {
 
 fn model_json(explored: &Explored) -> Value {
     let steps = |path: &ModelPath| {
-        let why = replay::why_not(&explored.setup, &path.actions);
-        let file = why.is_none().then(|| file(explored, path));
+        let reason = replay::unsupported_reason(&explored.setup, &path.actions);
+        let file = reason.is_none().then(|| file(explored, path));
         let steps = path.actions.len();
-        json!({ "property": path.property, "steps": steps, "file": file, "no_file": why })
+        json!({ "property": path.property, "steps": steps, "file": file, "no_file": reason })
     };
     let names = |paths: &[ModelPath]| paths.iter().map(|path| path.property).collect::<Vec<_>>();
     json!({

@@ -9,7 +9,7 @@ use crate::world::{Budget, ClusterModel, KEY, ModelState, Setup, get, put, put_u
 const READER: usize = 1;
 
 /// The expiry time, in milliseconds.
-const ENDS_MS: u64 = 1;
+const EXPIRES_AT_MS: u64 = 1;
 
 /// Returns the key's three replicas in order. The first drives tombstone GC.
 fn owners() -> (u32, u32, u32) {
@@ -28,7 +28,10 @@ fn setup(late_us: u64) -> Setup {
     Setup {
         clocks: (1..=3).map(clock).collect(),
         plans: vec![
-            vec![put(other, "a", Level::Quorum), put_until(other, "b", ENDS_MS, Level::Quorum)],
+            vec![
+                put(other, "a", Level::Quorum),
+                put_until(other, "b", EXPIRES_AT_MS, Level::Quorum),
+            ],
             vec![get(last, Level::Quorum)],
         ],
         budget: Budget { collects: 1, ..Budget::default() },
@@ -45,7 +48,7 @@ pub fn over() -> ClusterModel {
         ..setup(4_000)
     };
     ClusterModel::new(setup)
-        .buries()
+        .forbids_resurrection()
         .sometimes("it is collected everywhere", |_, world| {
             world.has_collected() && world.held().all(|record| record.is_none())
         })

@@ -37,6 +37,6 @@ pub fn model() -> ClusterModel {
 
 /// Returns the number of hints, plus the puts that may still become hints.
 fn waiting(world: &ModelState) -> usize {
-    let of = |(hints, puts): (usize, usize)| hints + puts;
-    world.nodes.iter().map(|node| of(node.shard.hints())).sum()
+    let total = |(hints, puts): (usize, usize)| hints + puts;
+    world.nodes.iter().map(|node| total(node.shard.hints())).sum()
 }

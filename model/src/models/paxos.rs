@@ -38,8 +38,8 @@ fn base(setup: Setup) -> ClusterModel {
 }
 
 /// Returns whether a ring that satisfies the predicate was decided.
-fn decided(world: &ModelState, is_it: impl Fn(&Ring) -> bool) -> bool {
-    world.nodes.iter().any(|node| is_it(node.topology.ring()))
+fn decided(world: &ModelState, predicate: impl Fn(&Ring) -> bool) -> bool {
+    world.nodes.iter().any(|node| predicate(node.topology.ring()))
 }
 
 fn has(ring: &Ring, address: &str) -> bool {

@@ -9,9 +9,9 @@ use crate::world::{Budget, ClusterModel, ModelState, Setup, get, put};
 const WRITER: usize = 0;
 const READER: usize = 1;
 
-fn has_read(world: &ModelState, client: usize, something: bool) -> bool {
+fn has_read(world: &ModelState, client: usize, expects_value: bool) -> bool {
     let wanted =
-        |reply: &Reply| matches!(reply, Reply::Found(found) if found.is_some() == something);
+        |reply: &Reply| matches!(reply, Reply::Found(found) if found.is_some() == expects_value);
     world.replies(client).any(wanted)
 }
 

@@ -45,8 +45,8 @@ fn base(setup: Setup) -> ClusterModel {
     ClusterModel::new(setup).sometimes("a write is issued again", |_, world| world.has_reissued())
 }
 
-fn finds(world: &ModelState, something: bool) -> bool {
+fn finds(world: &ModelState, expects_value: bool) -> bool {
     let wanted =
-        |reply: &Reply| matches!(reply, Reply::Found(found) if found.is_some() == something);
+        |reply: &Reply| matches!(reply, Reply::Found(found) if found.is_some() == expects_value);
     (0..world.clients.len()).any(|client| world.replies(client).any(wanted))
 }

@@ -6,14 +6,14 @@ use kv::core::{
 };
 use sim::text::as_text::AsText as _;
 
-use crate::world::{Ask, Budget, ClusterModel, ModelState, Setup, get, put};
+use crate::world::{Budget, ClusterModel, ModelState, PlannedRequest, Setup, get, put};
 
 const LEVEL: Level = Level::Linearizable;
 
 fn base(setup: Setup) -> ClusterModel {
     ClusterModel::new(setup)
         .always("P13: histories are linearizable", |_, world: &ModelState| {
-            world.history.as_ref().is_none_or(|(_, agrees)| *agrees)
+            world.history.as_ref().is_none_or(|(_, is_linearizable)| *is_linearizable)
         })
         .sometimes("a read finds the one value", |_, world| reads(world, "a"))
         .sometimes("a read finds nothing", |_, world| {
@@ -31,7 +31,7 @@ fn reads(world: &ModelState, value: &str) -> bool {
 
 /// Returns the `register` model: two writers and a reader, with unbounded message delays.
 pub fn model() -> ClusterModel {
-    let plans: Vec<Vec<Ask>> = vec![
+    let plans: Vec<Vec<PlannedRequest>> = vec![
         vec![put(1, "a", LEVEL)],
         vec![put(2, "b", LEVEL)],
         vec![get(1, LEVEL), get(3, LEVEL)],

@@ -16,7 +16,8 @@ use kv::core::{
 };
 
 use crate::world::{
-    Ask, Budget, ClusterModel, KEY, ModelState, Setup, delete, get, hands_over, put, ring_of,
+    Budget, ClusterModel, KEY, ModelState, PlannedRequest, Setup, delete, get, is_handover_message,
+    put, ring_of,
 };
 
 /// A small ring: the key's slot, and a few that stay empty.
@@ -59,12 +60,12 @@ fn speaks(body: &Body) -> bool {
     match body {
         Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Fenced { .. })) => false,
         Body::KeyRequest(_) | Body::Shard(ShardBody::KeyAnswer(_)) => true,
-        body => pulls(body),
+        body => is_pull_message(body),
     }
 }
 
 /// Returns whether a message is part of a pull.
-fn pulls(body: &Body) -> bool {
+fn is_pull_message(body: &Body) -> bool {
     matches!(
         body,
         Body::Shard(
@@ -75,11 +76,11 @@ fn pulls(body: &Body) -> bool {
 }
 
 fn base(setup: Setup) -> ClusterModel {
-    seen(ClusterModel::new(Setup { speaks, ..setup }))
+    with_reachability(ClusterModel::new(Setup { speaks, ..setup }))
 }
 
 /// Adds the reachability properties for models in which the first client writes and the second reads.
-fn seen(cluster: ClusterModel) -> ClusterModel {
+fn with_reachability(cluster: ClusterModel) -> ClusterModel {
     cluster
         .sometimes("a write ends on a joint ring", |cluster, world| {
             written(world).any(|(_, epoch)| is_joint(cluster, epoch))
@@ -88,10 +89,10 @@ fn seen(cluster: ClusterModel) -> ClusterModel {
             written(world).any(|(_, epoch)| epoch == last(cluster))
         })
         .sometimes("a read finds the value on the last ring", |cluster, world| {
-            let is_it = |(reply, epoch): (&Reply, Epoch)| {
+            let is_match = |(reply, epoch): (&Reply, Epoch)| {
                 epoch == last(cluster) && matches!(reply, Reply::Found(Some(_)))
             };
-            world.answers(1).any(is_it)
+            world.answers(1).any(is_match)
         })
 }
 
@@ -111,13 +112,13 @@ fn written(world: &ModelState) -> impl Iterator<Item = (Version, Epoch)> + '_ {
     })
 }
 
-fn plans(writer: u32, readers: [u32; 2]) -> Vec<Vec<Ask>> {
+fn plans(writer: u32, readers: [u32; 2]) -> Vec<Vec<PlannedRequest>> {
     let level = Level::Quorum;
     vec![vec![put(writer, "a", level)], readers.map(|node| get(node, level)).to_vec()]
 }
 
 /// ABC -> ABD: D joins and pulls, and C is evicted although it is alive.
-fn abd(name: &'static str, about: &'static str, plans: Vec<Vec<Ask>>) -> Setup {
+fn abd(name: &'static str, about: &'static str, plans: Vec<Vec<PlannedRequest>>) -> Setup {
     let (clocks, rings) = (vec![1, 1, 1, 1], rings(&[&[join("node4:1"), evict(3)], DONE]));
     Setup { name, about, clocks, plans, rings, ..Setup::default() }
 }
@@ -187,10 +188,10 @@ pub fn cancelled() -> ClusterModel {
         clocks: vec![1, 1, 1, 1],
         plans: plans(4, [1, 1]),
         rings: rings(&[&[join("node4:1"), evict(3)], &[Change::Cancel(Epoch(2))]]),
-        speaks: |body| speaks(body) && !pulls(body),
+        speaks: |body| speaks(body) && !is_pull_message(body),
         ..Setup::default()
     };
-    seen(ClusterModel::new(setup))
+    with_reachability(ClusterModel::new(setup))
 }
 
 /// ABC -> ACD: B leaves, and hands over a write that may exist nowhere else, because it was made at ONE. D pulls from A
@@ -204,21 +205,21 @@ pub fn left() -> ClusterModel {
         clocks: vec![1, 1, 1, 1],
         plans: vec![vec![put(2, "a", Level::One)], vec![get(4, level), get(1, level)]],
         rings: rings(&[&[join("node4:1"), leave(2)], DONE]),
-        speaks: |body| speaks(body) || hands_over(body),
+        speaks: |body| speaks(body) || is_handover_message(body),
         // B offers the missing records again, and then everything again on the final ring.
         budget: Budget { pulls: 2, ..Budget::default() },
         patient: Some(NodeId(2)),
         ..Setup::default()
     };
-    seen(ClusterModel::new(setup))
+    with_reachability(ClusterModel::new(setup))
         .always("an ok write at any level is on an owner of the newest ring", |cluster, world| {
             let newest = cluster.owned(world).max().flatten();
             written(world).all(|(version, _)| newest >= Some(version))
         })
         .sometimes("who left has dropped the record", |cluster, world| {
-            let (who_left, last) = (&world.nodes[1].shard, last(cluster));
+            let (leaver, last) = (&world.nodes[1].shard, last(cluster));
             let had_it = written(world).any(|(_, epoch)| epoch != last);
-            had_it && who_left.epoch() == last && who_left.version(KEY).is_none()
+            had_it && leaver.epoch() == last && leaver.version(KEY).is_none()
         })
 }
 
@@ -260,7 +261,7 @@ pub fn deleted() -> ClusterModel {
         plans: vec![vec![put(goes, "a", level), delete(goes, level)], vec![get(3, level)]],
         rings: rings_from(2, &[&[join("node3:1"), evict(goes)], DONE]),
         budget: Budget { collects: 1, doubles: 1, ..Budget::default() },
-        speaks: |body| speaks(body) || collects(body),
+        speaks: |body| speaks(body) || is_gc_message(body),
         ..Setup::default()
     };
     ClusterModel::new(setup)
@@ -269,7 +270,8 @@ pub fn deleted() -> ClusterModel {
         })
         .sometimes("the tombstone is collected after the change", |cluster, world| {
             // The delete completed on the final ring.
-            is_collected(world) && written(world).nth(1).is_some_and(|it| it.1 == last(cluster))
+            is_collected(world)
+                && written(world).nth(1).is_some_and(|write| write.1 == last(cluster))
         })
         .sometimes("a read finds nothing once it is collected", |_, world| {
             is_collected(world) && world.replies(1).any(|reply| *reply == Reply::Found(None))
@@ -281,7 +283,7 @@ fn is_collected(world: &ModelState) -> bool {
 }
 
 /// Returns whether a message is part of tombstone GC.
-fn collects(body: &Body) -> bool {
+fn is_gc_message(body: &Body) -> bool {
     matches!(
         body,
         Body::Shard(

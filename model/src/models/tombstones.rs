@@ -35,7 +35,7 @@ pub fn model() -> ClusterModel {
         ..Setup::default()
     };
     ClusterModel::new(setup)
-        .buries()
+        .forbids_resurrection()
         .sometimes("the tombstone is collected everywhere", |_, world| {
             world.has_collected() && world.held().all(|record| record.is_none())
         })

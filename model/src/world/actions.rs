@@ -9,7 +9,7 @@ use kv::{
 };
 use stateright::actor::Id;
 
-use super::{Action, ClusterModel, Envelope, Hashed, ModelState, hands_over};
+use super::{Action, ClusterModel, Envelope, Hashed, ModelState, is_handover_message};
 use crate::actor::node_of;
 
 impl ClusterModel {
@@ -20,27 +20,30 @@ impl ClusterModel {
     }
 
     /// Returns whether a node may run another round of pulls and handover offers.
-    fn may_move_on(&self, world: &ModelState, node: NodeId) -> bool {
-        let is_over = || world.network.iter().all(|envelope| !hands_over(&envelope.message.body));
-        self.setup.patient.is_none_or(|patient| patient == node && is_over())
+    fn may_run_transfer_round(&self, world: &ModelState, node: NodeId) -> bool {
+        let is_handover_idle =
+            || world.network.iter().all(|envelope| !is_handover_message(&envelope.message.body));
+        self.setup.patient.is_none_or(|patient| patient == node && is_handover_idle())
     }
 
     /// Adds the timers that may fire: at any time while the budget lasts, and some whenever the network is empty.
     pub(super) fn timer_actions(&self, world: &ModelState, actions: &mut Vec<Action>) {
-        let is_still = world.network.is_empty();
+        let is_network_empty = world.network.is_empty();
         let is_served = self.is_served(world);
         for (at, timers) in world.timers.iter().enumerate() {
             let node = node_of(Id::from(at));
             for timer in timers {
-                let may = match timer {
+                let is_enabled = match timer {
                     Alarm::Shard(_, timer) => match timer {
                         ShardTimer::Hedge => world.budget.hedges > 0,
-                        ShardTimer::Timeout => world.budget.timeouts > 0 || is_still,
+                        ShardTimer::Timeout => world.budget.timeouts > 0 || is_network_empty,
                         ShardTimer::Sync => world.budget.syncs > 0 && !is_served,
-                        ShardTimer::Pull => world.budget.pulls > 0 && self.may_move_on(world, node),
+                        ShardTimer::Pull => {
+                            world.budget.pulls > 0 && self.may_run_transfer_round(world, node)
+                        }
                         ShardTimer::Collect => world.budget.collects > 0,
                         ShardTimer::Probe => false,
-                        ShardTimer::Hint => is_still,
+                        ShardTimer::Hint => is_network_empty,
                         ShardTimer::Expire => true,
                     },
                     Alarm::Topology(timer) => match timer {
@@ -51,16 +54,16 @@ impl ClusterModel {
                     },
                     Alarm::Detector => false,
                 };
-                let is_of_request =
+                let is_request_timer =
                     matches!(timer, Alarm::Shard(_, ShardTimer::Hedge | ShardTimer::Timeout));
                 let shard = &world.nodes[at].shard;
-                let is_idle = is_of_request && shard.in_flight() == 0 && shard.hints().1 == 0;
-                if may && !is_idle {
+                let is_idle = is_request_timer && shard.in_flight() == 0 && shard.hints().1 == 0;
+                if is_enabled && !is_idle {
                     actions.push(Action::Fire(node, *timer));
                 }
             }
         }
-        if is_still && is_served && world.rounds < self.rounds() {
+        if is_network_empty && is_served && world.rounds < self.rounds() {
             let peers = self.setup.clocks.len() - 1;
             let node = node_of(Id::from(world.rounds / peers));
             actions.push(Action::Fire(node, Alarm::Shard(0, ShardTimer::Sync)));
@@ -105,7 +108,7 @@ impl ClusterModel {
     }
 
     pub(super) fn spend(&self, world: &mut ModelState, action: &Action) {
-        let is_still = world.network.is_empty();
+        let is_network_empty = world.network.is_empty();
         let is_served = self.is_served(world);
         let budget = &mut world.budget;
         match action {
@@ -119,7 +122,7 @@ impl ClusterModel {
             Action::Crash(_) | Action::LosePower(_) => budget.crashes -= 1,
             Action::Fire(_, Alarm::Shard(_, timer)) => match timer {
                 ShardTimer::Hedge => budget.hedges -= 1,
-                ShardTimer::Timeout if !is_still => budget.timeouts -= 1,
+                ShardTimer::Timeout if !is_network_empty => budget.timeouts -= 1,
                 ShardTimer::Sync if is_served => world.rounds += 1,
                 ShardTimer::Sync => budget.syncs -= 1,
                 ShardTimer::Pull => budget.pulls -= 1,

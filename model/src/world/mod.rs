@@ -29,10 +29,13 @@ use stateright::{
     semantics::register::Register,
 };
 
-use self::transition_cache::{Happening, Reactions, Tester};
+use self::transition_cache::{ReactionCache, Stimulus, Tester};
 pub use self::{
     envelope::{Envelope, Hashed},
-    setup::{Ask, Budget, KEY, Setup, delete, get, hands_over, put, put_until, ring_of},
+    setup::{
+        Budget, KEY, PlannedRequest, Setup, delete, get, is_handover_message, put, put_until,
+        ring_of,
+    },
     transition_cache::NodeState,
 };
 use crate::actor::{Node, node_of};
@@ -119,10 +122,10 @@ pub struct ClusterModel {
     held: Vec<Arc<[(Key, Record)]>>,
     properties: Vec<Property<ClusterModel>>,
     /// Whether messages that can never have an effect are pruned.
-    forgets: bool,
+    prunes: bool,
     /// For each ring that completes a change, the nodes that must report before it is decided.
     reporters: Vec<BTreeSet<NodeId>>,
-    reactions: Reactions,
+    reactions: ReactionCache,
 }
 
 /// The names of the safety properties that a step can violate.
@@ -171,7 +174,7 @@ impl ClusterModel {
             always(broken::DROPPED, |_, world| world.broken != Some(broken::DROPPED)),
         ];
         let nodes = (0..setup.clocks.len()).map(|at| node_of(Id::from(at)));
-        let held = nodes.map(|node| setup.held(&rings[0], node)).collect();
+        let held = nodes.map(|node| setup.initial_records(&rings[0], node)).collect();
         let ends = |[last, next]: &[Arc<Ring>; 2]| {
             last.after(&BTreeSet::new(), true).is_some_and(|ring| ring == **next)
         };
@@ -179,13 +182,13 @@ impl ClusterModel {
             .array_windows()
             .map(|two| if ends(two) { two[0].reporters() } else { BTreeSet::new() });
         let reporters = reporters.collect();
-        let reactions = Reactions::new();
-        Self { setup, rings, held, properties, forgets: true, reporters, reactions }
+        let reactions = ReactionCache::new();
+        Self { setup, rings, held, properties, prunes: true, reporters, reactions }
     }
 
     /// Disables pruning, so that every message stays in flight until it is delivered or lost, as in the simulation.
-    pub fn without_forgetting(self) -> Self {
-        Self { forgets: false, ..self }
+    pub fn without_pruning(self) -> Self {
+        Self { prunes: false, ..self }
     }
 
     /// Returns the model's rings, in order.
@@ -206,7 +209,7 @@ impl ClusterModel {
     }
 
     /// Adds P11: no node holds a value that a purged tombstone deleted.
-    pub fn buries(self) -> Self {
+    pub fn forbids_resurrection(self) -> Self {
         self.always(broken::P11, |_, world| {
             let collected = world.collected();
             !world.held().flatten().any(|record| record.version.timestamp < collected)
@@ -215,7 +218,7 @@ impl ClusterModel {
 
     /// Adds P1, which is checked in quiescent states.
     pub fn converges(self) -> Self {
-        self.always(broken::P1, Self::is_equal).sometimes("all is quiet", Self::is_quiescent)
+        self.always(broken::P1, Self::has_converged).sometimes("all is quiet", Self::is_quiescent)
     }
 
     /// Returns the key's version on each old and new replica of the latest decided ring.
@@ -225,7 +228,7 @@ impl ClusterModel {
         owners.map(|owner| world.nodes[owner.0 as usize - 1].version())
     }
 
-    fn is_equal(&self, world: &ModelState) -> bool {
+    fn has_converged(&self, world: &ModelState) -> bool {
         if !self.is_quiescent(world) {
             return true;
         }
@@ -248,9 +251,9 @@ impl ClusterModel {
     }
 
     /// Returns the request that a client can submit next.
-    fn next_ask(&self, world: &ModelState, client: usize) -> Option<&Ask> {
+    fn next_request(&self, world: &ModelState, client: usize) -> Option<&PlannedRequest> {
         let Client { outcomes, waiting } = &world.clients[client];
-        let is_next = |ask: &&Ask| !self.setup.dead.contains(&ask.node);
+        let is_next = |ask: &&PlannedRequest| !self.setup.dead.contains(&ask.node);
         match waiting {
             Some(_) => None,
             None => self.setup.plans[client].get(outcomes.len()).filter(is_next),
@@ -297,14 +300,14 @@ impl ModelState {
     fn has_two_values_of_one_version(&self) -> bool {
         let held = || self.nodes.iter().filter_map(|node| node.record.as_ref());
         // A value with a TTL may have expired on only one of the nodes.
-        let in_the_end = |record: &Record| record.clone().at(Timestamp(u64::MAX));
+        let once_expired = |record: &Record| record.clone().at(Timestamp(u64::MAX));
         let differ =
-            |one: &Record, other: &Record| one != other && in_the_end(one) != in_the_end(other);
+            |one: &Record, other: &Record| one != other && once_expired(one) != once_expired(other);
         held().any(|one| held().any(|other| one.version == other.version && differ(one, other)))
     }
 
     /// Returns the newest version that a completed request at QUORUM or above wrote or returned.
-    fn newest_ended(&self, cluster: &ClusterModel) -> Option<Version> {
+    fn newest_completed(&self, cluster: &ClusterModel) -> Option<Version> {
         let all = self.clients.iter().zip(&cluster.setup.plans);
         let ended = all.flat_map(|(client, plan)| client.outcomes.iter().zip(plan));
         let majority = ended.filter(|(_, ask)| ask.request.level().is_majority());
@@ -332,9 +335,9 @@ impl ModelState {
 
     /// Returns whether a reissued write is in flight.
     pub fn has_reissued(&self) -> bool {
-        let is_it =
+        let is_reissue =
             |body: &Body| matches!(body, Body::KeyRequest(KeyRequest::Write { again: true, .. }));
-        self.network.iter().any(|envelope| is_it(&envelope.message.body))
+        self.network.iter().any(|envelope| is_reissue(&envelope.message.body))
     }
 
     /// Returns the highest GC horizon of the key's slot on any node, or zero if nothing was purged.
@@ -391,7 +394,7 @@ impl Model for ClusterModel {
             let state = self.node(at).on_start(Id::from(at), &None, &mut out);
             world.nodes.push(Hashed::new(NodeState::new(state)));
             let (effects, _) = self.effects(at, out);
-            self.take(&mut world, at, &effects);
+            self.apply_effects(&mut world, at, &effects);
         }
         vec![world]
     }
@@ -403,7 +406,7 @@ impl Model for ClusterModel {
         // Faults stop before the final anti-entropy passes.
         let is_faulty = world.rounds == 0;
         let clients = 0..world.clients.len();
-        actions.extend(clients.filter(|c| self.next_ask(world, *c).is_some()).map(Action::Ask));
+        actions.extend(clients.filter(|c| self.next_request(world, *c).is_some()).map(Action::Ask));
         for (at, envelope) in world.network.iter().enumerate() {
             if at > 0 && world.network[at - 1] == *envelope || !self.can_arrive(world, envelope) {
                 continue;
@@ -435,23 +438,23 @@ impl Model for ClusterModel {
         match action {
             Action::Ask(client) => self.ask(&mut next, client),
             Action::Fire(node, timer) => self.fire(&mut next, node, timer),
-            Action::Crash(node) => self.crash(&mut next, node, &Happening::Crashes),
-            Action::LosePower(node) => self.crash(&mut next, node, &Happening::LosesPower),
+            Action::Crash(node) => self.crash(&mut next, node, &Stimulus::Crashes),
+            Action::LosePower(node) => self.crash(&mut next, node, &Stimulus::LosesPower),
             Action::Lose(envelope) => next.remove(&envelope),
             Action::Deliver(envelope) => {
                 next.remove(&envelope);
-                self.step(&mut next, envelope.to, &Happening::Arrives(&envelope));
+                self.step(&mut next, envelope.to, &Stimulus::Arrives(&envelope));
             }
             Action::Double(envelope) => {
-                self.step(&mut next, envelope.to, &Happening::Arrives(&envelope));
+                self.step(&mut next, envelope.to, &Stimulus::Arrives(&envelope));
             }
             Action::Decide => next.decided += 1,
             Action::Learn(node, ring) => {
-                self.step(&mut next, node, &Happening::Learns(ring));
+                self.step(&mut next, node, &Stimulus::Learns(ring));
             }
             Action::Change(at) => {
                 next.changes[at] = true;
-                self.step(&mut next, self.setup.changes[at].0, &Happening::Changes(at));
+                self.step(&mut next, self.setup.changes[at].0, &Stimulus::Changes(at));
             }
         }
         Some(next)
@@ -461,3 +464,5 @@ impl Model for ClusterModel {
         self.properties.clone()
     }
 }
+
+released_names!(world);

@@ -17,7 +17,7 @@ pub const KEY: &str = "k";
 
 /// A request in a client's plan.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Ask {
+pub struct PlannedRequest {
     /// The coordinator.
     pub node: NodeId,
     /// The request.
@@ -25,31 +25,31 @@ pub struct Ask {
 }
 
 /// Plans a put through a node.
-pub fn put(node: u32, value: &str, level: Level) -> Ask {
+pub fn put(node: u32, value: &str, level: Level) -> PlannedRequest {
     let (key, value) = (Key::trusted(KEY), Some(Value::trusted(value)));
-    Ask { node: NodeId(node), request: Request::Put { key, value, level } }
+    PlannedRequest { node: NodeId(node), request: Request::Put { key, value, level } }
 }
 
 /// Plans a put of a value that expires at `ms` milliseconds on the nodes' clocks.
-pub fn put_until(node: u32, value: &str, ms: u64, level: Level) -> Ask {
+pub fn put_until(node: u32, value: &str, ms: u64, level: Level) -> PlannedRequest {
     let (key, value) = (Key::trusted(KEY), Value::trusted(value).until(ms.try_into().ok()));
-    Ask { node: NodeId(node), request: Request::Put { key, value: Some(value), level } }
+    PlannedRequest { node: NodeId(node), request: Request::Put { key, value: Some(value), level } }
 }
 
 /// Plans a delete through a node.
-pub fn delete(node: u32, level: Level) -> Ask {
+pub fn delete(node: u32, level: Level) -> PlannedRequest {
     let key = Key::trusted(KEY);
-    Ask { node: NodeId(node), request: Request::Put { key, value: None, level } }
+    PlannedRequest { node: NodeId(node), request: Request::Put { key, value: None, level } }
 }
 
 /// Plans a get through a node.
-pub fn get(node: u32, level: Level) -> Ask {
+pub fn get(node: u32, level: Level) -> PlannedRequest {
     let (key, at_least) = (Key::trusted(KEY), None);
-    Ask { node: NodeId(node), request: Request::Get { key, level, at_least } }
+    PlannedRequest { node: NodeId(node), request: Request::Get { key, level, at_least } }
 }
 
 /// Returns whether a message is part of a slot handover.
-pub fn hands_over(body: &Body) -> bool {
+pub fn is_handover_message(body: &Body) -> bool {
     matches!(
         body,
         Body::Shard(
@@ -95,7 +95,7 @@ pub struct Setup {
     /// The constant wall clock of each node, in microseconds. The length is the number of nodes.
     pub clocks: Vec<u64>,
     /// The requests of each client, in order.
-    pub plans: Vec<Vec<Ask>>,
+    pub plans: Vec<Vec<PlannedRequest>>,
     /// The fault budget.
     pub budget: Budget,
     /// Whether every pair of nodes runs anti-entropy once the cluster is idle.
@@ -153,7 +153,7 @@ impl Setup {
     }
 
     /// Returns a node's initial records, which lie on both sides of the key in key order.
-    pub(super) fn held(&self, ring: &Ring, node: NodeId) -> Arc<[(Key, Record)]> {
+    pub(super) fn initial_records(&self, ring: &Ring, node: NodeId) -> Arc<[(Key, Record)]> {
         let slot = ring.slot_of(KEY);
         if ring.owners(slot).position(node).is_none() {
             return Arc::default();
@@ -161,10 +161,10 @@ impl Setup {
         let keys = ('a'..='z').map(|letter| letter.to_string());
         let others = keys.filter(|key| key != KEY && ring.slot_of(key) == slot);
         let (before, after): (Vec<_>, Vec<_>) = others.partition(|key| key.as_str() < KEY);
-        let turns = before.into_iter().zip(after).flat_map(<[String; 2]>::from);
+        let alternating = before.into_iter().zip(after).flat_map(<[String; 2]>::from);
         let version = Version { timestamp: Timestamp::default(), node: NodeId(1) };
         let record = Record { version, value: Some(Value::trusted("o")) };
-        turns.take(self.others).map(|key| (Key::trusted(&key), record.clone())).collect()
+        alternating.take(self.others).map(|key| (Key::trusted(&key), record.clone())).collect()
     }
 }
 

@@ -17,7 +17,7 @@ use stateright::semantics::register::{RegisterOp, RegisterRet};
 
 use super::{
     ClusterModel, Envelope, Hashed, KEY, ModelState, NodeState, Outcome, broken,
-    transition_cache::{Effect, Happening, Reaction, Told},
+    transition_cache::{Effect, HistoryEvent, Reaction, Stimulus},
 };
 use crate::actor::State;
 
@@ -54,22 +54,22 @@ fn may_matter(receiver: &State, body: &Body) -> bool {
 
 impl ClusterModel {
     /// Applies a stimulus to a node.
-    pub(super) fn step(&self, world: &mut ModelState, node: NodeId, happens: &Happening<'_>) {
+    pub(super) fn step(&self, world: &mut ModelState, node: NodeId, stimulus: &Stimulus<'_>) {
         let at = node.0 as usize - 1;
         let before = world.nodes[at].clone();
-        let reaction = self.reaction(at, &before, happens);
+        let reaction = self.reaction(at, &before, stimulus);
         let Some(after) = &reaction.after else {
             world.broken = Some(broken::INVARIANT);
             return;
         };
         world.nodes[at] = after.clone();
-        if reaction.goes_back {
-            world.broken = self.is_broken_by_going_back(world, node, before.version());
+        if reaction.has_regressed {
+            world.broken = self.regression_violation(world, node, before.version());
         }
-        self.take(world, at, &reaction.effects);
-        if self.forgets {
-            self.forget_dead_messages(world);
-            self.forget_fenced_messages(world);
+        self.apply_effects(world, at, &reaction.effects);
+        if self.prunes {
+            self.prune_dead_messages(world);
+            self.prune_fenced_messages(world);
         }
         if world.has_two_values_of_one_version() {
             world.broken = Some(broken::P9);
@@ -78,7 +78,7 @@ impl ClusterModel {
 
     /// Returns the property, if any, that a node violates by losing this version of the key. A replica on the node's
     /// own ring must never lose it. Any other node may drop it once every replica of the latest ring has it.
-    fn is_broken_by_going_back(
+    fn regression_violation(
         &self,
         world: &ModelState,
         node: NodeId,
@@ -96,7 +96,7 @@ impl ClusterModel {
     /// Prunes responses that no operation awaits, and outdated proposals, since they can never have an effect. Messages
     /// to a node that may still crash are kept: the model must not assume that it remembers its promises and operation
     /// ids.
-    fn forget_dead_messages(&self, world: &mut ModelState) {
+    fn prune_dead_messages(&self, world: &mut ModelState) {
         let mut network = std::mem::take(&mut world.network);
         network.retain(|envelope| {
             let receiver = &world.nodes[envelope.to.0 as usize - 1];
@@ -108,7 +108,7 @@ impl ClusterModel {
     /// Prunes messages from an epoch older than their receiver's, after checking that they have no effect. Epochs only
     /// grow, so they never will. Messages to a node that may still crash are kept: the model must not assume that it
     /// remembers its epoch.
-    pub(super) fn forget_fenced_messages(&self, world: &mut ModelState) {
+    pub(super) fn prune_fenced_messages(&self, world: &mut ModelState) {
         let mut network = std::mem::take(&mut world.network);
         network.retain(|envelope| {
             let node = &world.nodes[envelope.to.0 as usize - 1];
@@ -128,15 +128,15 @@ impl ClusterModel {
         envelope: &Hashed<Envelope>,
     ) -> Arc<Reaction> {
         let at = envelope.to.0 as usize - 1;
-        self.reaction(at, &world.nodes[at], &Happening::Arrives(envelope))
+        self.reaction(at, &world.nodes[at], &Stimulus::Arrives(envelope))
     }
 
-    pub(super) fn take(&self, world: &mut ModelState, at: usize, effects: &[Effect]) {
+    pub(super) fn apply_effects(&self, world: &mut ModelState, at: usize, effects: &[Effect]) {
         for effect in effects {
             match effect {
                 Effect::Sends(envelope) => world.insert(envelope.clone()),
                 Effect::Answers(request, reply) => {
-                    self.answered(world, at, *request, reply.clone());
+                    self.on_reply(world, at, *request, reply.clone());
                 }
                 Effect::Arms(timer) => {
                     if !world.timers[at].contains(timer) {
@@ -148,11 +148,11 @@ impl ClusterModel {
     }
 
     pub(super) fn ask(&self, world: &mut ModelState, client: usize) {
-        let Some(mut ask) = self.next_ask(world, client).cloned() else { return };
+        let Some(mut ask) = self.next_request(world, client).cloned() else { return };
         let number = world.clients[client].outcomes.len();
-        let needs = match &mut ask.request {
+        let required_version = match &mut ask.request {
             Request::Get { level, .. } | Request::Put { level, .. } if level.is_majority() => {
-                world.newest_ended(self)
+                world.newest_completed(self)
             }
             // Track the session's version as a connection does, with unlimited capacity.
             Request::Get { level: Level::Session, at_least, .. } => {
@@ -162,37 +162,41 @@ impl ClusterModel {
             }
             Request::Get { .. } | Request::Put { .. } | Request::Restore { .. } => None,
         };
-        world.clients_mut()[client].waiting = Some(needs);
+        world.clients_mut()[client].waiting = Some(required_version);
         if let Some((tester, _)) = &mut world.history {
             let op = match &ask.request {
                 Request::Put { value, .. } => RegisterOp::Write(value.clone()),
                 Request::Get { .. } => RegisterOp::Read,
                 Request::Restore { .. } => unreachable!("no model restores a backup"),
             };
-            (*tester, _) = self.reactions.tell(tester, (client, number), &Told::Invoked(op));
+            (*tester, _) =
+                self.reactions.extend_history(tester, (client, number), &HistoryEvent::Invoked(op));
         }
         let request = RequestId((client as u64) << 8 | number as u64);
-        self.step(world, ask.node, &Happening::Asked(request, &ask.request));
+        self.step(world, ask.node, &Stimulus::Request(request, &ask.request));
     }
 
-    fn answered(&self, world: &mut ModelState, at: usize, request: RequestId, reply: Reply) {
+    fn on_reply(&self, world: &mut ModelState, at: usize, request: RequestId, reply: Reply) {
         let client = usize::try_from(request.0 >> 8).expect("few clients");
         let number = usize::try_from(request.0 & 0xff).expect("few requests");
         // Ignore a reply to a request that its client abandoned when the node crashed.
         let is_awaited = world.clients[client].outcomes.len() == number;
-        let Some(needs) = world.clients_mut()[client].waiting.take_if(|_| is_awaited) else {
+        let Some(required_version) = world.clients_mut()[client].waiting.take_if(|_| is_awaited)
+        else {
             return;
         };
         if let Reply::Written(version) = &reply
-            && Some(*version) <= needs
+            && Some(*version) <= required_version
         {
             world.broken = Some(broken::P6);
         }
         if let Reply::Found(record) = &reply {
             // An empty result may stand for a purged tombstone.
-            let is_collected =
-                record.is_none() && needs.is_some_and(|needs| needs.timestamp <= world.collected());
-            if !is_collected && record.as_ref().map(|record| record.version) < needs {
+            let is_collected = record.is_none()
+                && required_version.is_some_and(|required_version| {
+                    required_version.timestamp <= world.collected()
+                });
+            if !is_collected && record.as_ref().map(|record| record.version) < required_version {
                 let level = self.setup.plans[client][number].request.level();
                 let is_session = level == Level::Session;
                 world.broken = Some(if is_session { broken::P7 } else { broken::P3_P4 });
@@ -201,7 +205,7 @@ impl ClusterModel {
                 world.broken = Some(broken::P0);
             }
         }
-        if let Some((tester, agrees)) = &mut world.history {
+        if let Some((tester, is_linearizable)) = &mut world.history {
             let answer = match &reply {
                 Reply::Written(_) => Some(RegisterRet::WriteOk),
                 Reply::Found(found) => Some(RegisterRet::ReadOk(
@@ -211,9 +215,12 @@ impl ClusterModel {
                 Reply::Listed(..) | Reply::Failed(_) => None,
             };
             if let Some(answer) = answer {
-                let (told, is_consistent) =
-                    self.reactions.tell(tester, (client, number), &Told::Returned(answer));
-                (*tester, *agrees) = (told, *agrees && is_consistent);
+                let (extended, is_consistent) = self.reactions.extend_history(
+                    tester,
+                    (client, number),
+                    &HistoryEvent::Returned(answer),
+                );
+                (*tester, *is_linearizable) = (extended, *is_linearizable && is_consistent);
             }
         }
         // A step installs at most one ring, and its replies come after that.
@@ -234,24 +241,25 @@ impl ClusterModel {
                     Outcome::Answered { .. } | Outcome::Unknown => false,
                 };
                 // A value with a TTL may be returned as a tombstone.
-                let is_it = matches!(&ask.request, Request::Put { value, .. } if *value == record.value
+                let is_source = matches!(&ask.request, Request::Put { value, .. } if *value == record.value
                     || record.value.is_none()
                         && value.as_ref().is_some_and(|value| value.deadline().is_some()));
-                is_it && !client.outcomes.get(number).is_some_and(failed)
+                is_source && !client.outcomes.get(number).is_some_and(failed)
             })
         })
     }
 
-    pub(super) fn crash(&self, world: &mut ModelState, node: NodeId, happens: &Happening<'_>) {
+    pub(super) fn crash(&self, world: &mut ModelState, node: NodeId, stimulus: &Stimulus<'_>) {
         let at = node.0 as usize - 1;
         world.timers_mut(at).clear();
         for (client, plan) in world.clients_mut().iter_mut().zip(&self.setup.plans) {
-            let asked = plan.get(client.outcomes.len()).is_some_and(|ask| ask.node == node);
-            if asked && client.waiting.take().is_some() {
+            let is_coordinator =
+                plan.get(client.outcomes.len()).is_some_and(|ask| ask.node == node);
+            if is_coordinator && client.waiting.take().is_some() {
                 client.outcomes.push(Outcome::Unknown);
             }
         }
-        self.step(world, node, happens);
+        self.step(world, node, stimulus);
     }
 
     pub(super) fn fire(&self, world: &mut ModelState, node: NodeId, timer: Alarm) {
@@ -268,7 +276,7 @@ impl ClusterModel {
                 break;
             }
             world.timers_mut(node.0 as usize - 1).remove(&timer);
-            self.step(world, node, &Happening::Fires(timer));
+            self.step(world, node, &Stimulus::Fires(timer));
         }
     }
 }

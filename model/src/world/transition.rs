@@ -13,9 +13,9 @@ use stateright::actor::{Actor as _, Command, Id, Out};
 
 use super::{
     ClusterModel, Envelope, Hashed, KEY, NodeState,
-    transition_cache::{Effect, Happening, Reaction},
+    transition_cache::{Effect, Reaction, Stimulus},
 };
-use crate::actor::{CLIENTS, Node, RingInput, Said, actor_of, node_of};
+use crate::actor::{ActorMessage, CLIENTS, Node, RingInput, actor_of, node_of};
 
 thread_local! {
     /// Set during a step, in which a panic is reported as a violated property.
@@ -24,19 +24,19 @@ thread_local! {
 
 /// Silences panics of the core during a step. They are reported as violations of the invariant property instead.
 pub fn quiet_panics() {
-    let usual = std::panic::take_hook();
+    let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         if !IS_STEP.get() {
-            usual(panic);
+            previous_hook(panic);
         }
     }));
 }
 
 fn quietly(act: impl FnOnce()) -> std::thread::Result<()> {
     IS_STEP.set(true);
-    let acted = catch_unwind(AssertUnwindSafe(act));
+    let result = catch_unwind(AssertUnwindSafe(act));
     IS_STEP.set(false);
-    acted
+    result
 }
 
 impl ClusterModel {
@@ -45,48 +45,49 @@ impl ClusterModel {
         &self,
         at: usize,
         before: &Hashed<NodeState>,
-        happens: &Happening<'_>,
+        stimulus: &Stimulus<'_>,
     ) -> Arc<Reaction> {
         let mut hasher = DefaultHasher::new();
-        (at, happens).hash(&mut hasher);
-        let (state, what) = (before.fingerprint(), hasher.finish());
-        let known = self.reactions.part(state).reactions.get(&(state, what)).cloned();
-        known.unwrap_or_else(|| {
-            let new = Arc::new(self.react(at, before, happens));
-            self.reactions.part(state).reactions.insert((state, what), new.clone());
+        (at, stimulus).hash(&mut hasher);
+        let (state, stimulus_hash) = (before.fingerprint(), hasher.finish());
+        let cached =
+            self.reactions.partition(state).reactions.get(&(state, stimulus_hash)).cloned();
+        cached.unwrap_or_else(|| {
+            let new = Arc::new(self.react(at, before, stimulus));
+            self.reactions.partition(state).reactions.insert((state, stimulus_hash), new.clone());
             new
         })
     }
 
     /// Runs the node's state machines on a stimulus.
-    fn react(&self, at: usize, before: &NodeState, happens: &Happening<'_>) -> Reaction {
+    fn react(&self, at: usize, before: &NodeState, stimulus: &Stimulus<'_>) -> Reaction {
         let (node, id) = (self.node(at), Id::from(at));
         let (mut out, mut state) = (Out::new(), Cow::Borrowed(&before.state));
-        let change = |input| (Id::from(CLIENTS), Said::Change(input));
-        let loses_power = matches!(happens, Happening::LosesPower);
-        let acted = quietly(|| {
-            let (from, said) = match happens {
-                Happening::Fires(timer) => {
+        let change = |input| (Id::from(CLIENTS), ActorMessage::Change(input));
+        let loses_power = matches!(stimulus, Stimulus::LosesPower);
+        let result = quietly(|| {
+            let (from, message_in) = match stimulus {
+                Stimulus::Fires(timer) => {
                     return node.on_timeout(id, &mut state, timer, &mut out);
                 }
-                Happening::Crashes | Happening::LosesPower => {
-                    let safe = state.safe.clone().filter(|_| loses_power);
-                    let kept = Some(safe.unwrap_or_else(|| state.kept.clone()));
-                    state = Cow::Owned(node.on_start(id, &kept, &mut out));
+                Stimulus::Crashes | Stimulus::LosesPower => {
+                    let durable = state.safe.clone().filter(|_| loses_power);
+                    let journal = Some(durable.unwrap_or_else(|| state.kept.clone()));
+                    state = Cow::Owned(node.on_start(id, &journal, &mut out));
                     return;
                 }
-                Happening::Asked(request, what) => {
-                    (Id::from(CLIENTS), Said::Ask(*request, (*what).clone()))
+                Stimulus::Request(request, body) => {
+                    (Id::from(CLIENTS), ActorMessage::Ask(*request, (*body).clone()))
                 }
-                Happening::Arrives(envelope) => {
-                    (actor_of(envelope.from), Said::Peer(envelope.message.clone()))
+                Stimulus::Arrives(envelope) => {
+                    (actor_of(envelope.from), ActorMessage::Peer(envelope.message.clone()))
                 }
-                Happening::Learns(ring) => change(RingInput::Install(self.rings[*ring].clone())),
-                Happening::Changes(wanted) => {
+                Stimulus::Learns(ring) => change(RingInput::Install(self.rings[*ring].clone())),
+                Stimulus::Changes(wanted) => {
                     change(RingInput::Change(self.setup.changes[*wanted].1.clone()))
                 }
             };
-            node.on_msg(id, &mut state, from, said, &mut out);
+            node.on_msg(id, &mut state, from, message_in, &mut out);
         });
         let (effects, is_silent) = self.effects(at, out);
         let mut reaction = Reaction {
@@ -95,18 +96,18 @@ impl ClusterModel {
             is_silent,
             is_same: false,
             is_same_shard: false,
-            goes_back: false,
+            has_regressed: false,
         };
-        if acted.is_ok() {
+        if result.is_ok() {
             let after = NodeState::new(state.into_owned());
             let horizon = after.shard.horizon(after.topology.ring().slot_of(KEY));
             let (had, has) = (before.version(), after.version());
             let is_collected = had.is_some_and(|had| had.timestamp <= horizon);
             // A power failure may lose unsynced records, which were never acknowledged.
-            reaction.goes_back = has < had && !(has.is_none() && is_collected) && !loses_power;
+            reaction.has_regressed = has < had && !(has.is_none() && is_collected) && !loses_power;
             reaction.is_same = after == *before;
             reaction.is_same_shard = after.shard == before.shard;
-            reaction.after = Some(self.reactions.share(Hashed::new(after)));
+            reaction.after = Some(self.reactions.intern(Hashed::new(after)));
         }
         reaction
     }
@@ -116,18 +117,18 @@ impl ClusterModel {
         let (mut effects, mut is_silent) = (Vec::new(), true);
         for command in out {
             match command {
-                Command::Send(to, Said::Peer(message)) => {
+                Command::Send(to, ActorMessage::Peer(message)) => {
                     if !(self.setup.speaks)(&message.body) {
                         continue;
                     }
                     is_silent = false;
-                    let is_there = usize::from(to) < self.setup.clocks.len();
-                    if is_there && !self.setup.dead.contains(&node_of(to)) {
+                    let exists = usize::from(to) < self.setup.clocks.len();
+                    if exists && !self.setup.dead.contains(&node_of(to)) {
                         let (from, to) = (node_of(Id::from(at)), node_of(to));
                         effects.push(Effect::Sends(Hashed::new(Envelope { from, to, message })));
                     }
                 }
-                Command::Send(_, Said::Answer(request, reply)) => {
+                Command::Send(_, ActorMessage::Answer(request, reply)) => {
                     is_silent = false;
                     effects.push(Effect::Answers(request, reply));
                 }
@@ -136,7 +137,7 @@ impl ClusterModel {
                     is_silent &= timer == Alarm::Topology(TopologyTimer::Fetch);
                     effects.push(Effect::Arms(timer));
                 }
-                Command::Send(_, Said::Ask(..) | Said::Change(_))
+                Command::Send(_, ActorMessage::Ask(..) | ActorMessage::Change(_))
                 | Command::CancelTimer(_)
                 | Command::ChooseRandom(..)
                 | Command::Save(_) => {

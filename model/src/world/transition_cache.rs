@@ -28,7 +28,7 @@ use super::{
 use crate::actor::State;
 
 /// The number of cache partitions, each with its own lock.
-const PARTS: usize = 64;
+const PARTITIONS: usize = 64;
 
 /// The state of a node, with its record of the key cached.
 #[derive(Clone, Debug)]
@@ -72,9 +72,9 @@ impl Hash for NodeState {
 
 /// A stimulus: an event to which a node reacts.
 #[derive(Debug, Hash)]
-pub(super) enum Happening<'a> {
+pub(super) enum Stimulus<'a> {
     /// A client submits a request.
-    Asked(RequestId, &'a Request),
+    Request(RequestId, &'a Request),
     /// A message arrives.
     Arrives(&'a Hashed<Envelope>),
     /// A timer fires.
@@ -101,7 +101,7 @@ pub(super) struct Reaction {
     pub(super) is_same: bool,
     pub(super) is_same_shard: bool,
     /// Whether the key's version decreased, or its record vanished without a purge.
-    pub(super) goes_back: bool,
+    pub(super) has_regressed: bool,
 }
 
 /// An externally visible effect of a step.
@@ -119,7 +119,7 @@ pub(super) type Tester = LinearizabilityTester<(usize, usize), Register<Option<V
 
 /// An event in a client history.
 #[derive(Hash)]
-pub(super) enum Told {
+pub(super) enum HistoryEvent {
     /// An operation begins.
     Invoked(RegisterOp<Option<Value>>),
     /// An operation completes.
@@ -128,11 +128,11 @@ pub(super) enum Told {
 
 /// The cache, partitioned by hash.
 #[derive(Default)]
-pub(super) struct Reactions(Vec<Mutex<Part>>);
+pub(super) struct ReactionCache(Vec<Mutex<Partition>>);
 
 /// One partition of the cache.
 #[derive(Default)]
-pub(super) struct Part {
+pub(super) struct Partition {
     /// Reactions, keyed by the hashes of the state and the stimulus.
     pub(super) reactions: FxHashMap<(u64, u64), Arc<Reaction>>,
     /// Interned states, keyed by hash.
@@ -141,44 +141,45 @@ pub(super) struct Part {
     histories: FxHashMap<(u64, u64), (Hashed<Tester>, bool)>,
 }
 
-impl Reactions {
+impl ReactionCache {
     pub(super) fn new() -> Self {
-        Self((0..PARTS).map(|_| Mutex::default()).collect())
+        Self((0..PARTITIONS).map(|_| Mutex::default()).collect())
     }
 
     /// Locks the partition for a hash.
-    pub(super) fn part(&self, hash: u64) -> MutexGuard<'_, Part> {
-        let place = usize::try_from(hash % PARTS as u64).expect("a partition index fits in usize");
-        self.0[place].lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn partition(&self, hash: u64) -> MutexGuard<'_, Partition> {
+        let index =
+            usize::try_from(hash % PARTITIONS as u64).expect("a partition index fits in usize");
+        self.0[index].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns a history extended by an event, and whether it is linearizable. The result is cached, since there are
     /// far fewer histories than states.
-    pub(super) fn tell(
+    pub(super) fn extend_history(
         &self,
         before: &Hashed<Tester>,
         op: (usize, usize),
-        told: &Told,
+        event: &HistoryEvent,
     ) -> (Hashed<Tester>, bool) {
         let mut hasher = DefaultHasher::new();
-        (op, told).hash(&mut hasher);
+        (op, event).hash(&mut hasher);
         let key = (before.fingerprint(), hasher.finish());
-        let judge = || {
+        let check = || {
             let mut tester = (**before).clone();
-            match told {
-                Told::Invoked(what) => tester.on_invoke(op, what.clone()),
-                Told::Returned(answer) => tester.on_return(op, answer.clone()),
+            match event {
+                HistoryEvent::Invoked(invocation) => tester.on_invoke(op, invocation.clone()),
+                HistoryEvent::Returned(answer) => tester.on_return(op, answer.clone()),
             }
             .expect("each operation is invoked once and returns at most once");
             let is_consistent = tester.is_consistent();
             (Hashed::new(tester), is_consistent)
         };
-        self.part(key.0).histories.entry(key).or_insert_with(judge).clone()
+        self.partition(key.0).histories.entry(key).or_insert_with(check).clone()
     }
 
     /// Interns a state, so that equal states share one allocation.
-    pub(super) fn share(&self, state: Hashed<NodeState>) -> Hashed<NodeState> {
+    pub(super) fn intern(&self, state: Hashed<NodeState>) -> Hashed<NodeState> {
         let hash = state.fingerprint();
-        self.part(hash).states.entry(hash).or_insert(state).clone()
+        self.partition(hash).states.entry(hash).or_insert(state).clone()
     }
 }

@@ -77,11 +77,17 @@ pub(crate) struct Lock<const MENDED: bool>;
 
 impl<const MENDED: bool> Node<MENDED> {
     /// Changes the holder and sends `response`, which waits for the journal if there is one.
-    fn hold(&mut self, holder: Option<u64>, to: u32, say: Message, io: &Io<Lock<MENDED>>) {
+    fn set_holder(
+        &mut self,
+        holder: Option<u64>,
+        to: u32,
+        response: Message,
+        io: &Io<Lock<MENDED>>,
+    ) {
         self.holder = holder;
         match MENDED {
-            true => self.held_back.push((io.append(holder), to, say)),
-            false => io.send(to, say),
+            true => self.held_back.push((io.append(holder), to, response)),
+            false => io.send(to, response),
         }
     }
 }
@@ -102,33 +108,35 @@ impl<const MENDED: bool> System for Lock<MENDED> {
     type Wish = ();
     type Change = ();
 
-    fn start(_: &Plain, me: u32, (): (), kept: Vec<Option<u64>>, _: Io<Self>) -> Node<MENDED> {
-        Node { me, holder: kept.last().copied().flatten(), held_back: Vec::new() }
+    fn start(_: &Plain, me: u32, (): (), recovered: Vec<Option<u64>>, _: Io<Self>) -> Node<MENDED> {
+        Node { me, holder: recovered.last().copied().flatten(), held_back: Vec::new() }
     }
 
     fn step(node: &mut Node<MENDED>, input: Input<Self>, io: &Io<Self>) {
         match input {
             Input::Ask(ticket, Ask::Acquire) => io.send(1, Message::Acquire(ticket)),
-            Input::Ask(ticket, Ask::Release(of)) => io.send(1, Message::Release(ticket, of)),
+            Input::Ask(ticket, Ask::Release(acquired)) => {
+                io.send(1, Message::Release(ticket, acquired))
+            }
             Input::Message(from, Message::Acquire(ticket)) => {
                 assert_eq!(node.me, 1);
                 if node.holder.is_some_and(|holder| holder != ticket) {
                     io.send(from, Message::Say(ticket, Reply::Busy));
                 } else {
-                    node.hold(Some(ticket), from, Message::Say(ticket, Reply::Granted), io);
+                    node.set_holder(Some(ticket), from, Message::Say(ticket, Reply::Granted), io);
                 }
             }
-            Input::Message(from, Message::Release(ticket, of)) => {
-                let say = Message::Say(ticket, Reply::Released);
-                match node.holder == Some(of) {
-                    true => node.hold(None, from, say, io),
-                    false => io.send(from, say),
+            Input::Message(from, Message::Release(ticket, acquired)) => {
+                let response = Message::Say(ticket, Reply::Released);
+                match node.holder == Some(acquired) {
+                    true => node.set_holder(None, from, response, io),
+                    false => io.send(from, response),
                 }
             }
             Input::Message(_, Message::Say(ticket, reply)) => io.answer(ticket, reply),
             Input::Durable(upto) => {
                 let durable = node.held_back.extract_if(.., |(after, _, _)| *after <= upto);
-                durable.for_each(|(_, to, say)| io.send(to, say));
+                durable.for_each(|(_, to, response)| io.send(to, response));
             }
             Input::Timer(()) | Input::Change(()) => {}
         }
@@ -168,8 +176,8 @@ impl<const MENDED: bool> System for Lock<MENDED> {
         }
     }
 
-    fn ended(client: &mut Option<u64>, ticket: u64, done: &DoneOf<Self>) {
-        if done.outcome.answer() == Some(&Reply::Granted) {
+    fn ended(client: &mut Option<u64>, ticket: u64, op: &DoneOf<Self>) {
+        if op.outcome.answer() == Some(&Reply::Granted) {
             *client = Some(ticket);
         }
     }
@@ -208,26 +216,28 @@ impl<const MENDED: bool> Judged for Lock<MENDED> {
 impl Property<Vec<Done<Action, Reply>>> for Promise {
     fn judge(self, history: &Vec<Done<Action, Reply>>, _: &mut Tally) -> Result<(), Violation> {
         // A client holds the lock from the return of its acquire to the invocation of its next release.
-        let mut moments: BTreeMap<u64, (u32, usize, bool)> = BTreeMap::new();
-        for (place, done) in history.iter().enumerate() {
-            match done.action {
+        let mut events: BTreeMap<u64, (u32, usize, bool)> = BTreeMap::new();
+        for (index, op) in history.iter().enumerate() {
+            match op.action {
                 Action::Acquire => {
-                    let granted = done.outcome.answer().and(done.returned);
-                    granted.map(|at| moments.insert(at, (done.client, place, true)));
+                    let granted = op.outcome.answer().and(op.returned);
+                    granted.map(|at| events.insert(at, (op.client, index, true)));
                 }
                 Action::Release => {
-                    moments.insert(done.invoked, (done.client, place, false));
+                    events.insert(op.invoked, (op.client, index, false));
                 }
             }
         }
         let mut holder: Option<(u32, usize)> = None;
-        for (client, place, acquired) in moments.into_values() {
+        for (client, index, acquired) in events.into_values() {
             match (acquired, holder) {
                 (true, Some((other, before))) if other != client => {
-                    let what = format!("op {place} was granted the lock that op {before} holds");
-                    return Err(Violation::new(self, what).shown_by("the lock", &[before, place]));
+                    let message = format!("op {index} was granted the lock that op {before} holds");
+                    return Err(
+                        Violation::new(self, message).shown_by("the lock", &[before, index])
+                    );
                 }
-                (true, _) => holder = Some((client, place)),
+                (true, _) => holder = Some((client, index)),
                 (false, Some((other, _))) if other == client => holder = None,
                 (false, _) => {}
             }

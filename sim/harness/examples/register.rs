@@ -20,26 +20,26 @@ pub(crate) enum Message {
 pub(crate) struct Node<const MENDED: bool> {
     me: u32,
     nodes: u32,
-    held: Value,
+    stored: Value,
     /// The responses so far, by sender, for each operation's read phase (false) or write phase (true).
-    asked: BTreeMap<(u64, bool), BTreeMap<u32, Value>>,
+    responses: BTreeMap<(u64, bool), BTreeMap<u32, Value>>,
     /// Messages that wait for a journal position to be durable: the position, the receiver, and the message.
     held_back: Vec<(u64, u32, Message)>,
 }
 
 impl<const MENDED: bool> Node<MENDED> {
-    fn ask_all(&mut self, ticket: u64, message: Message, io: &Io<Register<Self>>) {
+    fn broadcast(&mut self, ticket: u64, message: Message, io: &Io<Register<Self>>) {
         let is_write = matches!(message, Message::Write(..));
-        self.asked.insert((ticket, is_write), BTreeMap::new());
+        self.responses.insert((ticket, is_write), BTreeMap::new());
         (1..=self.nodes).for_each(|node| io.send(node, message.clone()));
     }
 
     /// Records a response. Returns the newest value once a majority has responded.
-    fn count(&mut self, of: (u64, bool), from: u32, value: Value) -> Option<Value> {
-        let answers = self.asked.get_mut(&of)?;
+    fn count(&mut self, phase: (u64, bool), from: u32, value: Value) -> Option<Value> {
+        let answers = self.responses.get_mut(&phase)?;
         answers.insert(from, value);
         let is_majority = answers.len() > self.nodes as usize / 2;
-        is_majority.then(|| self.asked.remove(&of)?.into_values().max()).flatten()
+        is_majority.then(|| self.responses.remove(&phase)?.into_values().max()).flatten()
     }
 }
 
@@ -47,33 +47,33 @@ impl<const MENDED: bool> Protocol for Node<MENDED> {
     type Message = Message;
     type Value = Value;
 
-    fn start(me: u32, nodes: u32, kept: Vec<Value>) -> Self {
-        let held = kept.into_iter().max().unwrap_or_default();
-        Self { me, nodes, held, asked: BTreeMap::new(), held_back: Vec::new() }
+    fn start(me: u32, nodes: u32, recovered: Vec<Value>) -> Self {
+        let stored = recovered.into_iter().max().unwrap_or_default();
+        Self { me, nodes, stored, responses: BTreeMap::new(), held_back: Vec::new() }
     }
 
     fn ask(&mut self, ticket: u64, action: Action, io: &Io<Register<Self>>) {
         let put = Message::Write(ticket, (io.now_us(), self.me));
         match action {
-            Action::Put => self.ask_all(ticket, put, io),
-            Action::Get => self.ask_all(ticket, Message::Read(ticket), io),
+            Action::Put => self.broadcast(ticket, put, io),
+            Action::Get => self.broadcast(ticket, Message::Read(ticket), io),
         }
     }
 
     fn message(&mut self, from: u32, message: Message, io: &Io<Register<Self>>) {
         match message {
             Message::Write(ticket, value) => {
-                self.held = self.held.max(value);
+                self.stored = self.stored.max(value);
                 self.held_back.push((io.append(value), from, Message::Written(ticket, value)));
             }
-            Message::Read(ticket) => io.send(from, Message::Found(ticket, self.held)),
+            Message::Read(ticket) => io.send(from, Message::Found(ticket, self.stored)),
             Message::Written(ticket, value) => {
                 let written = self.count((ticket, true), from, value);
                 written.into_iter().for_each(|value| io.answer(ticket, value));
             }
             Message::Found(ticket, value) => match self.count((ticket, false), from, value) {
                 Some(newest) if MENDED => {
-                    self.ask_all(ticket, Message::Write(ticket, newest), io);
+                    self.broadcast(ticket, Message::Write(ticket, newest), io);
                 }
                 newest => newest.into_iter().for_each(|newest| io.answer(ticket, newest)),
             },

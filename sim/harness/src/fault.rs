@@ -148,14 +148,14 @@ impl FaultKind {
 
     /// Checks that the fault's parameters are in range.
     pub(crate) fn check(&self) -> Sense {
-        let most = i64::try_from(MAX_US).expect("one hour fits in i64");
+        let max_us = i64::try_from(MAX_US).expect("one hour fits in i64");
         match self {
             FaultKind::Flapping(_, period_ms) => {
                 within("a flapping partition's period", *period_ms, 1..=MAX_MS)
             }
             FaultKind::Slow(_, by_us) => within("a slow node's delay", *by_us, 0..=MAX_US),
             FaultKind::SlowDisk(_, by_us) => within("a slow disk's delay", *by_us, 0..=MAX_US),
-            FaultKind::ClockJump(_, by_us) => within("a clock's jump", *by_us, -most..=most),
+            FaultKind::ClockJump(_, by_us) => within("a clock's jump", *by_us, -max_us..=max_us),
             FaultKind::Storm { loss, duplicate, reorder } => {
                 thousandths("a storm's", *loss, *duplicate, *reorder)
             }
@@ -175,7 +175,9 @@ impl FaultKind {
     /// Describes the start of the fault, for a story.
     pub fn beginning(&self) -> String {
         match self {
-            FaultKind::Crash(of) => format!("crash of {}, losing unsynced data", nodes(of)),
+            FaultKind::Crash(crashed) => {
+                format!("crash of {}, losing unsynced data", nodes(crashed))
+            }
             FaultKind::CrashAll => "crash of all nodes, losing unsynced data".into(),
             FaultKind::CrashPoint { node, steps, outputs } => {
                 let (steps, outputs) = (count(*steps, "more step"), count(*outputs, "output"));
@@ -216,8 +218,8 @@ impl FaultKind {
                 format!("lossy network: an extra {}", shares(fates))
             }
             FaultKind::ClockJump(node, by_us) => {
-                let way = if *by_us < 0 { "back" } else { "forward" };
-                format!("n{node}'s clock jumps {way} by {}", length(by_us.unsigned_abs()))
+                let direction = if *by_us < 0 { "back" } else { "forward" };
+                format!("n{node}'s clock jumps {direction} by {}", length(by_us.unsigned_abs()))
             }
         }
     }
@@ -225,7 +227,7 @@ impl FaultKind {
     /// Describes the end of the fault, for a story.
     pub fn ending(&self) -> String {
         match self {
-            FaultKind::Crash(of) => format!("{} may restart", nodes(of)),
+            FaultKind::Crash(crashed) => format!("{} may restart", nodes(crashed)),
             FaultKind::CrashAll => "all nodes may restart".into(),
             FaultKind::CrashPoint { node, .. } => format!("n{node}'s crash point is disarmed"),
             FaultKind::LongTail => "long-tailed latency ends".into(),
@@ -248,9 +250,10 @@ impl FaultKind {
 }
 
 /// Formats the nonzero rates, given in thousandths, as labelled percentages.
-fn shares(of: [(u32, &str); 3]) -> String {
-    let some = of.into_iter().filter(|(per_mille, _)| *per_mille > 0);
-    let shares = some.map(|(share, fate)| format!("{}.{}{TIED}% {fate}", share / 10, share % 10));
+fn shares(rates: [(u32, &str); 3]) -> String {
+    let nonzero = rates.into_iter().filter(|(per_mille, _)| *per_mille > 0);
+    let shares =
+        nonzero.map(|(share, fate)| format!("{}.{}{TIED}% {fate}", share / 10, share % 10));
     let shares: Vec<String> = shares.collect();
     if shares.is_empty() { "0 %".into() } else { shares.join(", ") }
 }

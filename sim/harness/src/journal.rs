@@ -139,6 +139,6 @@ pub enum Sometimes {
 /// must cover it.
 pub fn gates() -> Vec<Gate> {
     let name = |name: &Sometimes| Gate::new(Topic::Event, <&str>::from(name));
-    let often = Sometimes::VARIANTS.iter().filter(|what| **what != Sometimes::TailCut);
-    often.map(name).collect()
+    let asserted = Sometimes::VARIANTS.iter().filter(|event| **event != Sometimes::TailCut);
+    asserted.map(name).collect()
 }

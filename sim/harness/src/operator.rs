@@ -29,7 +29,7 @@ pub trait Operator<S: Watched>: Sized {
         None
     }
 
-    /// Polls the cluster and performs the operations that are due. `is_parted` is true during a partition. Returns the
+    /// Polls the cluster and performs the operations that are due. `is_partitioned` is true during a partition. Returns the
     /// nodes that fail permanently now. Call [`World::wake_operator`] to schedule the next poll.
     fn look(&mut self, world: &mut World<S>, is_parted: bool) -> Vec<u32> {
         let _ = (world, is_parted);

@@ -155,23 +155,23 @@ impl<P: Protocol> Judged for Register<P> {
 
 impl<V: Clone + Debug + Ord> Property<Vec<Done<Action, V>>> for Promise {
     fn judge(self, history: &Vec<Done<Action, V>>, _: &mut Tally) -> Result<(), Violation> {
-        let ok = |done: &Done<Action, V>| Some((done.returned?, done.outcome.answer()?.clone()));
+        let ok = |op: &Done<Action, V>| Some((op.returned?, op.outcome.answer()?.clone()));
         let ended = history.iter().enumerate();
-        let seen = ended.filter_map(|(place, done)| ok(done).map(|(at, value)| (at, value, place)));
-        let begun = history.iter().enumerate().filter_map(|(place, done)| {
-            let is_write = done.action == Action::Put;
-            let version = done.outcome.answer()?.clone();
-            Some(Begun { at: done.invoked, version: Some(version), place, is_write })
+        let seen = ended.filter_map(|(place, op)| ok(op).map(|(at, value)| (at, value, place)));
+        let begun = history.iter().enumerate().filter_map(|(place, op)| {
+            let is_write = op.action == Action::Put;
+            let version = op.outcome.answer()?.clone();
+            Some(Begun { at: op.invoked, version: Some(version), place, is_write })
         });
         let Some((begun, (_, newer, before))) = overtaken(seen.collect(), begun.collect()) else {
             return Ok(());
         };
         let (place, found) = (begun.place, begun.version);
-        let what = format!(
+        let message = format!(
             "op {before} completed with {newer:?}; op {place} started later and returned {}",
             found.map_or("nothing".into(), |found| format!("{found:?}"))
         );
-        Err(Violation::new(self, what).shown_by("the register", &[before, place]))
+        Err(Violation::new(self, message).shown_by("the register", &[before, place]))
     }
 }
 
@@ -179,8 +179,8 @@ impl<P: Protocol> Simpler for Register<P> {
     fn simpler_clusters(setup: &Plain, named: u32) -> Vec<Plain> {
         let (nodes, clocks) = (setup.nodes - 1, Vec::new());
         let fewer = (nodes >= named.max(1)).then(|| Plain { nodes, clocks, ..setup.clone() });
-        let quick = Plain { sync_us: (0, 0), ..setup.clone() };
-        fewer.into_iter().chain([quick]).collect()
+        let instant_sync = Plain { sync_us: (0, 0), ..setup.clone() };
+        fewer.into_iter().chain([instant_sync]).collect()
     }
 }
 

@@ -21,52 +21,51 @@ use harness::{
     tally::{Gate, Topic},
 };
 
-type Mistaken = Register<Node<false>>;
-type Mended = Register<Node<true>>;
+type Buggy = Register<Node<false>>;
+type Fixed = Register<Node<true>>;
 
 fn swept(seeds: u64, stop_at_first: bool) -> Swept {
-    swept_by(2, 0, seeds, stop_at_first)
+    sweep_with_jobs(2, 0, seeds, stop_at_first)
 }
 
-fn swept_by(jobs: usize, from: u64, seeds: u64, stop_at_first: bool) -> Swept {
-    let what = Sweep { from, seeds, jobs, stop_at_first, logs: None };
-    sweep(&what, |seed, _| run::<Mended>(&register::scenario(seed, 5), false), |_| {}).unwrap()
+fn sweep_with_jobs(jobs: usize, from: u64, seeds: u64, stop_at_first: bool) -> Swept {
+    let config = Sweep { from, seeds, jobs, stop_at_first, logs: None };
+    sweep(&config, |seed, _| run::<Fixed>(&register::scenario(seed, 5), false), |_| {}).unwrap()
 }
 
 #[test]
-fn the_same_seeds_have_the_same_hash_however_many_run_at_a_time() {
-    let hash = |jobs, from| swept_by(jobs, from, 30, false).hash;
+fn sweep_hash_is_independent_of_job_count() {
+    let hash = |jobs, from| sweep_with_jobs(jobs, from, 30, false).hash;
     assert_eq!(hash(1, 0), hash(4, 0));
     assert_ne!(hash(1, 0), hash(1, 1));
 }
 
 #[test]
-fn the_example_is_as_short_as_the_documents_say() {
+fn example_has_fewer_than_100_lines() {
     assert!(include_str!("../examples/register.rs").lines().count() < 100);
 }
 
 #[test]
-fn the_mistake_is_found_told_and_replayed_byte_for_byte() {
-    let fails =
-        |seed: &u64| run::<Mistaken>(&register::scenario(*seed, 5), false).violation.is_some();
+fn register_bug_is_found_reported_and_replayed_exactly() {
+    let fails = |seed: &u64| run::<Buggy>(&register::scenario(*seed, 5), false).violation.is_some();
     let seed = (0..1_000).find(fails).expect("a thousand seeds are enough");
     let scenario = register::scenario(seed, 5);
-    let verdict = run::<Mistaken>(&scenario, true);
+    let verdict = run::<Buggy>(&scenario, true);
     assert_eq!(verdict.violation.as_ref().unwrap().property, "NeverBack");
-    let told = story::<Mistaken>(&scenario, &verdict, 100);
-    assert!(told.starts_with(&format!("seed {seed}: 5 nodes; 100 operations")), "{told}");
-    assert!(told.contains("FAILED NeverBack: op "), "{told}");
-    assert!(told.lines().any(|line| line.starts_with('>')), "{told}");
+    let trace = story::<Buggy>(&scenario, &verdict, 100);
+    assert!(trace.starts_with(&format!("seed {seed}: 5 nodes; 100 operations")), "{trace}");
+    assert!(trace.contains("FAILED NeverBack: op "), "{trace}");
+    assert!(trace.lines().any(|line| line.starts_with('>')), "{trace}");
     // The scenario also replays from its serialized form.
-    let read = Scenario::parse(&scenario.text()).unwrap();
-    let again = run::<Mistaken>(&read, true);
+    let parsed = Scenario::parse(&scenario.text()).unwrap();
+    let again = run::<Buggy>(&parsed, true);
     assert_eq!((again.text, again.hash), (verdict.text, verdict.hash));
     // The write-back fixes this scenario.
-    assert_eq!(run::<Mended>(&scenario, false).violation, None);
+    assert_eq!(run::<Fixed>(&scenario, false).violation, None);
 }
 
 #[test]
-fn with_the_write_back_many_seeds_hold_and_all_that_may_happen_does() {
+fn fixed_register_passes_sweep_and_coverage_assertions() {
     let swept = swept(2_000, false);
     assert!(swept.failed.is_empty(), "{:?}", swept.failed);
     let mut gates = Gate::usual();
@@ -90,7 +89,7 @@ fn with_the_write_back_many_seeds_hold_and_all_that_may_happen_does() {
 
 /// Scripts a put through n1 that reaches only n1 and n2, then a get through n3 that reads n3 and n1.
 #[test]
-fn a_script_leaves_nothing_to_chance() {
+fn script_controls_every_delivery() {
     let mut scenario = register::scenario(0, 3);
     scenario.faults.clear();
     scenario.operations.truncate(2);
@@ -120,13 +119,13 @@ fn a_script_leaves_nothing_to_chance() {
         Deliver(wire(3, 1, "Read(1)".into())),
         Deliver(found(1, value)),
     ];
-    let verdict = run::<Mistaken>(&scenario, true);
+    let verdict = run::<Buggy>(&scenario, true);
     assert_eq!(verdict.violation, None, "{}", verdict.text.unwrap());
     let answers: Vec<_> = verdict.history.iter().map(|done| done.outcome.answer()).collect();
     assert_eq!(answers, [Some(&(1_700_000_000_000_001, 1)); 2]);
     // A step that cannot be executed is reported.
     scenario.script.push(Deliver(write(3)));
-    let violation = run::<Mistaken>(&scenario, false).violation.unwrap();
+    let violation = run::<Buggy>(&scenario, false).violation.unwrap();
     assert_eq!(violation.property, "script");
     assert!(
         violation.what.starts_with("step 11 cannot be executed: no such message is pending"),
@@ -135,18 +134,18 @@ fn a_script_leaves_nothing_to_chance() {
 }
 
 #[test]
-fn what_fails_is_made_small_and_the_same_however_many_attempts_run_at_a_time() {
+fn shrinking_is_minimal_and_independent_of_job_count() {
     let mut all = (0..1_000).map(|seed| {
         let mut scenario = register::scenario(seed, 5);
         // A crash point counts steps, so shrinking could not remove the operations before it.
         scenario.faults.retain(|fault| !matches!(fault.kind, FaultKind::CrashPoint { .. }));
         scenario
     });
-    let scenario = all.find(|it| run::<Mistaken>(it, false).violation.is_some());
+    let scenario = all.find(|candidate| run::<Buggy>(candidate, false).violation.is_some());
     let scenario = scenario.expect("a thousand seeds are enough");
     let shrink = |jobs| {
         let budget = Budget { time: Duration::from_secs(600), jobs };
-        shrink::<Mistaken>(&scenario, budget, run, |_| {}).expect("the scenario fails")
+        shrink::<Buggy>(&scenario, budget, run, |_| {}).expect("the scenario fails")
     };
     let (one, several) = (shrink(1), shrink(3));
     assert!(one.is_done && several.is_done);
@@ -155,10 +154,10 @@ fn what_fails_is_made_small_and_the_same_however_many_attempts_run_at_a_time() {
     let Scenario { operations, faults, network, .. } = &one.scenario;
     assert!(operations.len() <= 3 && faults.is_empty(), "{}", one.scenario.text());
     assert!(network.schedule.as_ref().is_some_and(|few| few.len() <= 5), "{network:?}");
-    let read = Scenario::parse(&one.scenario.text()).unwrap();
-    let violation = run::<Mistaken>(&read, false).violation.unwrap();
+    let parsed = Scenario::parse(&one.scenario.text()).unwrap();
+    let violation = run::<Buggy>(&parsed, false).violation.unwrap();
     assert_eq!(violation.property, "NeverBack");
     // The fixed nodes pass, so there is nothing to shrink.
     let budget = Budget { time: Duration::from_secs(600), jobs: 1 };
-    assert!(harness::shrink::shrink::<Mended>(&scenario, budget, run, |_| {}).is_none());
+    assert!(harness::shrink::shrink::<Fixed>(&scenario, budget, run, |_| {}).is_none());
 }

@@ -9,35 +9,36 @@ use std::{
 use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::{checkers::Word, mutants::Mutant};
+use crate::{checkers::Verdict, mutants::Mutant};
 
 /// The verdicts of earlier runs.
-pub struct Kept {
+pub struct VerdictCache {
     path: PathBuf,
     /// The digest of the current workspace.
     tree: u64,
-    notes: Notes,
+    entries: Entries,
 }
 
 /// The cache entries, by [`Mutant::key`].
-type Notes = BTreeMap<String, Note>;
+type Entries = BTreeMap<String, CacheEntry>;
 
 /// The engines' verdicts on one mutant.
 #[derive(Serialize, Deserialize)]
-struct Note {
+struct CacheEntry {
     /// The hash of the mutated file at that time.
     file: u64,
     /// The digest of the workspace at that time.
     tree: u64,
-    words: Vec<(String, Word)>,
+    words: Vec<(String, Verdict)>,
 }
 
-impl Kept {
+impl VerdictCache {
     /// Loads the cache, or starts empty if `no_cache` is set.
-    pub fn read(path: &Path, tree: u64, anew: bool) -> Self {
-        let read = fs::read(path).ok().filter(|_| !anew);
-        let notes = read.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
-        Self { path: path.to_path_buf(), tree, notes }
+    pub fn read(path: &Path, tree: u64, no_cache: bool) -> Self {
+        let read = fs::read(path).ok().filter(|_| !no_cache);
+        let entries =
+            read.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
+        Self { path: path.to_path_buf(), tree, entries }
     }
 
     /// Returns the cached verdicts of these engines, if the mutated file is unchanged. A survivor is retested after any
@@ -45,18 +46,18 @@ impl Kept {
     pub fn words(
         &self,
         mutant: &Mutant,
-        judges: &[&'static str],
+        engines: &[&'static str],
         has_reason: bool,
-    ) -> Vec<(&'static str, Word)> {
-        let note = self.notes.get(&mutant.key()).filter(|note| note.file == mutant.text);
-        let holds = |note: &&Note| {
-            let is_caught = note.words.iter().any(|(_, word)| word.failed.is_some());
+    ) -> Vec<(&'static str, Verdict)> {
+        let note = self.entries.get(&mutant.key()).filter(|note| note.file == mutant.file_hash);
+        let is_valid = |note: &&CacheEntry| {
+            let is_caught = note.words.iter().any(|(_, verdict)| verdict.failed.is_some());
             is_caught || has_reason || note.tree == self.tree
         };
-        let words = note.filter(holds).into_iter().flat_map(|note| &note.words);
-        let known = words.filter_map(|(name, word)| {
-            let judge = judges.iter().find(|judge| *judge == name)?;
-            Some((*judge, word.clone()))
+        let words = note.filter(is_valid).into_iter().flat_map(|note| &note.words);
+        let known = words.filter_map(|(name, verdict)| {
+            let engine = engines.iter().find(|engine| *engine == name)?;
+            Some((*engine, verdict.clone()))
         });
         known.collect()
     }
@@ -66,13 +67,13 @@ impl Kept {
     /// # Errors
     ///
     /// The cache cannot be written.
-    pub fn note(&mut self, mutant: &Mutant, words: &[(&'static str, Word)]) -> Result<()> {
-        let words = words.iter().map(|(judge, word)| ((*judge).to_string(), word.clone()));
-        let note = Note { file: mutant.text, tree: self.tree, words: words.collect() };
-        self.notes.insert(mutant.key(), note);
+    pub fn note(&mut self, mutant: &Mutant, words: &[(&'static str, Verdict)]) -> Result<()> {
+        let words = words.iter().map(|(engine, verdict)| ((*engine).to_string(), verdict.clone()));
+        let note = CacheEntry { file: mutant.file_hash, tree: self.tree, words: words.collect() };
+        self.entries.insert(mutant.key(), note);
         // Write and rename, so that an interruption leaves the old cache intact.
         let new = self.path.with_extension("new");
-        fs::write(&new, serde_json::to_vec(&self.notes)?)?;
+        fs::write(&new, serde_json::to_vec(&self.entries)?)?;
         fs::rename(&new, &self.path).with_context(|| self.path.display().to_string())
     }
 }
@@ -85,44 +86,44 @@ mod tests {
     use crate::sites;
 
     #[test]
-    fn what_was_noticed_counts_for_the_same_file_and_what_was_not_for_the_same_tests() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("kept.json");
+    fn cache_expires_detections_by_file_and_survivors_by_workspace() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("kept.json");
         let found = sites::find("fn f(a: u32, b: u32) -> bool {\n    a < b && b < a\n}").unwrap();
         let of = |at: usize, text| Mutant {
             number: 1,
             file: "f.rs".into(),
             line: String::new(),
             site: found[at].clone(),
-            text,
+            file_hash: text,
         };
-        let word = |failed: Option<&str>| Word {
+        let verdict = |failed: Option<&str>| Verdict {
             failed: failed.map(str::to_string),
             seeds: None,
             took: Duration::from_millis(5),
             is_same: false,
         };
-        let mut kept = Kept::read(&path, 1, false);
-        assert_eq!(kept.words(&of(0, 1), &["unit"], false), []);
-        kept.note(&of(0, 1), &[("unit", word(Some("a test")))]).unwrap();
-        kept.note(&of(1, 1), &[("unit", word(None))]).unwrap();
-        for (tree, text, anew, knows) in [
+        let mut cache = VerdictCache::read(&path, 1, false);
+        assert_eq!(cache.words(&of(0, 1), &["unit"], false), []);
+        cache.note(&of(0, 1), &[("unit", verdict(Some("a test")))]).unwrap();
+        cache.note(&of(1, 1), &[("unit", verdict(None))]).unwrap();
+        for (tree, text, no_cache, is_cached) in [
             (1, 1, false, [true, true]),
             (2, 1, false, [true, false]),
             (1, 2, false, [false, false]),
             (1, 1, true, [false, false]),
         ] {
-            let kept = Kept::read(&path, tree, anew);
-            let words = [0, 1].map(|at| !kept.words(&of(at, text), &["unit"], false).is_empty());
-            assert_eq!(words, knows, "{tree} {text} {anew}");
+            let cache = VerdictCache::read(&path, tree, no_cache);
+            let words = [0, 1].map(|at| !cache.words(&of(at, text), &["unit"], false).is_empty());
+            assert_eq!(words, is_cached, "{tree} {text} {no_cache}");
         }
-        let later = Kept::read(&path, 2, false);
+        let later = VerdictCache::read(&path, 2, false);
         assert_eq!(
             later.words(&of(1, 1), &["unit"], true).len(),
             1,
             "explained survivors stay cached"
         );
         // Verdicts of an engine that no longer exists are ignored.
-        assert_eq!(Kept::read(&path, 1, false).words(&of(0, 1), &["model"], false), []);
+        assert_eq!(VerdictCache::read(&path, 1, false).words(&of(0, 1), &["model"], false), []);
     }
 }

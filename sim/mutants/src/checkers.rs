@@ -41,28 +41,28 @@ const CHECKED: [&str; 4] = [
 ];
 
 /// Address space limit in KiB, because some mutants allocate without bound.
-const MOST_MEMORY: u32 = 4_000_000;
+const MAX_MEMORY_KIB: u32 = 4_000_000;
 
 /// An engine's CPU time limit: a multiple of its time without a mutant, plus a constant.
-const PATIENCE: (u32, Duration) = (5, Duration::from_secs(2));
+const CPU_LIMIT: (u32, Duration) = (5, Duration::from_secs(2));
 /// A process that uses no CPU for this long is considered hung. Total elapsed time would be unreliable on a busy
 /// machine.
-const IDLE: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time budget of an engine's first batch of tests, and the factor by which each later batch grows. Usually one of
 /// the fast tests fails.
-const TOGETHER: (Duration, u32) = (Duration::from_millis(100), 8);
+const BATCH_BUDGET: (Duration, u32) = (Duration::from_millis(100), 8);
 
 /// A program that tests mutants.
-pub struct Judge {
+pub struct Engine {
     /// The name in the report.
     pub name: &'static str,
     /// Whether the engine is slow, and so runs only on mutants that survived the others.
-    pub is_last: bool,
+    pub is_slow: bool,
     /// The engine tests only mutants whose path contains this string.
-    only: &'static str,
+    path_filter: &'static str,
     program: PathBuf,
     arguments: Vec<String>,
-    folder: PathBuf,
+    dir: PathBuf,
     /// Its tests or models, fastest first.
     parts: Vec<Part>,
 }
@@ -82,7 +82,7 @@ struct Part {
 
 /// An engine's verdict on a mutant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Word {
+pub struct Verdict {
     /// The failure, or `None` if the mutant survived.
     pub failed: Option<String>,
     /// The number of seeds needed, if the engine uses seeds.
@@ -94,8 +94,8 @@ pub struct Word {
 }
 
 /// The result of one process: its verdict, and the hash of its event logs if it has any.
-struct Said {
-    word: Word,
+struct RunResult {
+    verdict: Verdict,
     logs: Option<String>,
 }
 
@@ -104,8 +104,8 @@ struct Said {
 /// # Errors
 ///
 /// A build fails, or an engine fails without a mutant.
-pub fn all(tree: &Path, doing: impl Fn(String)) -> Result<Vec<Judge>> {
-    doing("compiling".into());
+pub fn all(tree: &Path, progress: impl Fn(String)) -> Result<Vec<Engine>> {
+    progress("compiling".into());
     let (mut command, built) = cargo(tree, "build", MADSIM, "target");
     command.args(FAST).args(["-p", "sim", "-p", "model", "--bin", "sim", "--bin", "model"]);
     succeeds(command.output().context("cannot run cargo")?)?;
@@ -127,7 +127,7 @@ pub fn all(tree: &Path, doing: impl Fn(String)) -> Result<Vec<Judge>> {
     let (sim, models) = (own("sim")?, own("model")?);
     let (of_unit, of_trace) = (listed(&unit, "")?, listed(&trace, "each_step")?);
     let of_costs = listed(&costs, "")?;
-    let judges = [
+    let engines = [
         ("unit", false, "", unit, tests.clone(), of_unit),
         ("simulation", false, "", sim, sweep, Vec::new()),
         ("model", false, "", models.clone(), explore.clone(), words(&MODELS)),
@@ -137,18 +137,18 @@ pub fn all(tree: &Path, doing: impl Fn(String)) -> Result<Vec<Judge>> {
         ("model of restarts", true, "/shard/", models, explore, words(&["restart"])),
     ];
     let mut all = Vec::new();
-    for (name, is_last, only, program, arguments, parts) in judges {
-        doing(format!("{name}: without a mutant"));
-        let folder = tree.to_path_buf();
-        let mut judge =
-            Judge { name, is_last, only, program, arguments, folder, parts: Vec::new() };
+    for (name, is_slow, path_filter, program, arguments, parts) in engines {
+        progress(format!("{name}: without a mutant"));
+        let dir = tree.to_path_buf();
+        let mut engine =
+            Engine { name, is_slow, path_filter, program, arguments, dir, parts: Vec::new() };
         let parts = parts.into_iter().map(Some);
         let parts = if parts.len() == 0 { vec![None] } else { parts.collect() };
         for part in parts {
-            judge.parts.push(judge.watch(part)?);
+            engine.parts.push(engine.profile(part)?);
         }
-        judge.parts.sort_by_key(|part| part.took);
-        all.push(judge);
+        engine.parts.sort_by_key(|part| part.took);
+        all.push(engine);
     }
     Ok(all)
 }
@@ -157,8 +157,8 @@ pub fn all(tree: &Path, doing: impl Fn(String)) -> Result<Vec<Judge>> {
 fn listed(program: &Path, filter: &str) -> Result<Vec<String>> {
     let listed = Command::new(program).args(["--list", "--format=terse", filter]).output();
     let listed = succeeds(listed.context("cannot run the program")?)?;
-    let said = String::from_utf8_lossy(&listed.stdout);
-    let tests = said.lines().filter_map(|line| line.strip_suffix(": test"));
+    let output = String::from_utf8_lossy(&listed.stdout);
+    let tests = output.lines().filter_map(|line| line.strip_suffix(": test"));
     Ok(tests.map(str::to_string).collect())
 }
 
@@ -167,19 +167,19 @@ fn test(tree: &Path, of: &[&str]) -> Result<PathBuf> {
     let (mut command, _) = cargo(tree, "test", MADSIM, "target");
     command.args(FAST).args(of).args(["--no-run", "--message-format=json"]);
     let built = succeeds(command.output().context("cannot run cargo")?)?;
-    let said = String::from_utf8_lossy(&built.stdout);
-    let mut programs = said.lines().filter_map(|line| {
-        let said: Value = serde_json::from_str(line).ok()?;
-        said["profile"]["test"].as_bool().filter(|is_test| *is_test)?;
-        said["executable"].as_str().map(PathBuf::from)
+    let output = String::from_utf8_lossy(&built.stdout);
+    let mut programs = output.lines().filter_map(|line| {
+        let output: Value = serde_json::from_str(line).ok()?;
+        output["profile"]["test"].as_bool().filter(|is_test| *is_test)?;
+        output["executable"].as_str().map(PathBuf::from)
     });
     programs.next().with_context(|| format!("no test binary for {of:?}"))
 }
 
-impl Judge {
+impl Engine {
     /// Returns whether this engine should test the mutant, given whether another one has already detected it.
-    pub fn looks_at(&self, mutant: &Mutant, is_noticed: bool) -> bool {
-        mutant.file.contains(self.only) && !(self.is_last && is_noticed)
+    pub fn applies_to(&self, mutant: &Mutant, is_detected: bool) -> bool {
+        mutant.file.contains(self.path_filter) && !(self.is_slow && is_detected)
     }
 
     /// Tests a mutant with every part that executes its code, fastest first.
@@ -187,104 +187,109 @@ impl Judge {
     /// # Errors
     ///
     /// The program cannot be run.
-    pub fn look(&self, mutant: &Mutant) -> Result<Word> {
-        let mut all = Word { failed: None, seeds: None, took: Duration::ZERO, is_same: false };
+    pub fn test_mutant(&self, mutant: &Mutant) -> Result<Verdict> {
+        let mut all = Verdict { failed: None, seeds: None, took: Duration::ZERO, is_same: false };
         let mut left =
             self.parts.iter().filter(|part| part.reaches.contains(&mutant.number)).peekable();
-        let (mut most, further) = TOGETHER;
+        let (mut budget, growth) = BATCH_BUDGET;
         while left.peek().is_some() && all.failed.is_none() {
             let (mut names, mut took, mut logs) = (Vec::new(), Duration::ZERO, None);
-            while let Some(part) = left.next_if(|part| names.is_empty() || took + part.took <= most)
+            while let Some(part) =
+                left.next_if(|part| names.is_empty() || took + part.took <= budget)
             {
                 names.extend(&part.name);
                 took += part.took;
                 logs = logs.or(part.logs.as_ref());
             }
             let variable = (VARIABLE, mutant.number.to_string());
-            let said = self.ask(&names, variable, took * PATIENCE.0 + PATIENCE.1)?;
-            let is_same = said.logs.is_some() && said.logs.as_ref() == logs;
-            all = Word { took: all.took + said.word.took, is_same, ..said.word };
-            most *= further;
+            let output = self.run(&names, variable, took * CPU_LIMIT.0 + CPU_LIMIT.1)?;
+            let is_same = output.logs.is_some() && output.logs.as_ref() == logs;
+            all = Verdict { took: all.took + output.verdict.took, is_same, ..output.verdict };
+            budget *= growth;
         }
         Ok(all)
     }
 
     /// Runs a part without a mutant, and records which mutation sites it reaches.
-    fn watch(&self, name: Option<String>) -> Result<Part> {
-        let told = self.folder.join("reached");
-        let _ = fs::remove_file(&told);
+    fn profile(&self, name: Option<String>) -> Result<Part> {
+        let coverage_file = self.dir.join("reached");
+        let _ = fs::remove_file(&coverage_file);
         let names: Vec<&String> = name.iter().collect();
-        let variable = (WATCH, told.display().to_string());
-        let Said { word, logs } = self.ask(&names, variable, Duration::from_secs(600))?;
-        let failed = word.failed;
+        let variable = (WATCH, coverage_file.display().to_string());
+        let RunResult { verdict, logs } = self.run(&names, variable, Duration::from_secs(600))?;
+        let failed = verdict.failed;
         ensure!(failed.is_none(), "{} {name:?} fails without a mutant: {failed:?}", self.name);
-        let reached = fs::read_to_string(&told).unwrap_or_default();
+        let reached = fs::read_to_string(&coverage_file).unwrap_or_default();
         let reaches = reached.lines().map(str::parse).collect::<Result<_, _>>();
-        Ok(Part { name, reaches: reaches.context("invalid coverage file")?, took: word.took, logs })
+        Ok(Part {
+            name,
+            reaches: reaches.context("invalid coverage file")?,
+            took: verdict.took,
+            logs,
+        })
     }
 
     /// Runs these parts in one process, with a CPU time limit.
-    fn ask(
+    fn run(
         &self,
         parts: &[&String],
         (variable, value): (&str, String),
         limit: Duration,
-    ) -> Result<Said> {
+    ) -> Result<RunResult> {
         let mut command = Command::new("sh");
-        let bounded = format!("ulimit -v {MOST_MEMORY}; exec \"$0\" \"$@\"");
+        let bounded = format!("ulimit -v {MAX_MEMORY_KIB}; exec \"$0\" \"$@\"");
         command.arg("-c").arg(bounded).arg(&self.program).args(&self.arguments).args(parts);
-        command.current_dir(&self.folder).env(variable, value);
+        command.current_dir(&self.dir).env(variable, value);
         command.env("RUST_BACKTRACE", "0").stdin(Stdio::null()).stderr(Stdio::null());
-        let mut running =
-            command.stdout(Stdio::piped()).spawn().context("cannot run the program")?;
-        let out = running.stdout.take().context("stdout is not piped")?;
+        let mut child = command.stdout(Stdio::piped()).spawn().context("cannot run the program")?;
+        let out = child.stdout.take().context("stdout is not piped")?;
         // Read on another thread, because a full pipe would block the child.
         let has_failed = Arc::new(AtomicBool::new(false));
         let reader = std::thread::spawn({
             let has_failed = Arc::clone(&has_failed);
             move || read_all(out, &has_failed)
         });
-        let (mut took, mut moved) = (Duration::ZERO, Instant::now());
-        let ended = loop {
-            let so_far = cpu_time(running.id()).unwrap_or(took);
+        let (mut took, mut last_progress) = (Duration::ZERO, Instant::now());
+        let exit_status = loop {
+            let so_far = cpu_time(child.id()).unwrap_or(took);
             if so_far > took {
-                (took, moved) = (so_far, Instant::now());
+                (took, last_progress) = (so_far, Instant::now());
             }
-            let is_over = took > limit || moved.elapsed() > IDLE;
-            match running.try_wait().context("cannot wait for the process")? {
+            let is_over = took > limit || last_progress.elapsed() > IDLE_TIMEOUT;
+            match child.try_wait().context("cannot wait for the process")? {
                 Some(status) => break Some(status),
                 // One failed test is enough.
                 None if is_over || has_failed.load(Relaxed) => {
-                    running.kill().context("cannot kill the process")?;
-                    let status = running.wait().context("cannot wait for the process")?;
+                    child.kill().context("cannot kill the process")?;
+                    let status = child.wait().context("cannot wait for the process")?;
                     break Some(status).filter(|_| !is_over);
                 }
                 None => std::thread::sleep(Duration::from_millis(5)),
             }
         };
-        let said = reader.join().unwrap_or_default();
-        let (failed, seeds) = match ended {
+        let output = reader.join().unwrap_or_default();
+        let (failed, seeds) = match exit_status {
             None => (Some("timeout".to_string()), None),
             Some(status) if status.success() => (None, None),
-            Some(_) => what_failed(&said),
+            Some(_) => parse_failure(&output),
         };
-        let json = serde_json::from_str::<Value>(&said).unwrap_or_default();
+        let json = serde_json::from_str::<Value>(&output).unwrap_or_default();
         let logs = json["log_hash"].as_str().filter(|_| failed.is_none()).map(str::to_string);
-        Ok(Said { word: Word { failed, seeds, took, is_same: false }, logs })
+        Ok(RunResult { verdict: Verdict { failed, seeds, took, is_same: false }, logs })
     }
 }
 
 /// Reads a program's output to the end, and sets `has_failed` as soon as a test fails.
 fn read_all(out: impl Read, has_failed: &AtomicBool) -> String {
-    let (mut out, mut said) = (BufReader::new(out), Vec::new());
+    let (mut out, mut output) = (BufReader::new(out), Vec::new());
     let mut line = 0;
-    while out.read_until(b'\n', &mut said).is_ok_and(|read| read > 0) {
-        if failed_test(&String::from_utf8_lossy(&said[line..])).is_some() {
+    while out.read_until(b'\n', &mut output).is_ok_and(|read| read > 0) {
+        if failed_test(&String::from_utf8_lossy(&output[line..])).is_some() {
             has_failed.store(true, Relaxed);
         }
-        line = said.len();
+        line = output.len();
     }
-    String::from_utf8_lossy(&said).into_owned()
+    String::from_utf8_lossy(&output).into_owned()
 }
 
 /// Returns the name of the test if this line of the runner's output reports a failure.
@@ -303,9 +308,9 @@ fn cpu_time(process: u32) -> Option<Duration> {
 }
 
 /// Extracts the failed property or the first failed test, and the number of seeds needed.
-fn what_failed(said: &str) -> (Option<String>, Option<u64>) {
+fn parse_failure(output: &str) -> (Option<String>, Option<u64>) {
     let crashed = || (Some("crash".to_string()), None);
-    match serde_json::from_str::<Value>(said) {
+    match serde_json::from_str::<Value>(output) {
         Ok(json) => {
             let seed = json["failed"][0]["seed"].as_u64().map(|seed| seed + 1);
             let models = json["models"].as_array().into_iter().flatten();
@@ -314,7 +319,7 @@ fn what_failed(said: &str) -> (Option<String>, Option<u64>) {
             what.map_or_else(crashed, |what| (Some(what.to_string()), seed))
         }
         Err(_) => {
-            let failed = said.lines().find_map(failed_test);
+            let failed = output.lines().find_map(failed_test);
             failed.map_or_else(crashed, |test| (Some(test), None))
         }
     }
@@ -325,7 +330,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_of_a_process_is_read() {
+    fn cpu_time_is_read_from_proc() {
         let started = Instant::now();
         while started.elapsed() < Duration::from_millis(60) {}
         assert!(cpu_time(std::process::id()).is_some_and(|took| took < Duration::from_secs(600)));
@@ -333,21 +338,21 @@ mod tests {
     }
 
     #[test]
-    fn a_test_that_fails_is_noticed_while_others_still_run() {
-        for (said, fails) in [
+    fn failed_test_is_detected_in_streamed_output() {
+        for (output, fails) in [
             ("test a::b ... ok\ntest a::c ... FAILED\n", true),
             ("test a::b ... ok\n\nfailures:\n", false),
             ("{\"failed\": []}", false),
         ] {
             let has_failed = AtomicBool::new(false);
-            assert_eq!(read_all(said.as_bytes(), &has_failed), said);
-            assert_eq!(has_failed.load(Relaxed), fails, "{said}");
+            assert_eq!(read_all(output.as_bytes(), &has_failed), output);
+            assert_eq!(has_failed.load(Relaxed), fails, "{output}");
         }
     }
 
     #[test]
-    fn what_failed_is_told_by_its_name() {
-        let of = |said: &str| what_failed(said);
+    fn failure_name_is_parsed_from_each_output_format() {
+        let of = |output: &str| parse_failure(output);
         let sweep = r#"{"failed": [{"seed": 4, "property": "P3"}]}"#;
         assert_eq!(of(sweep), (Some("P3".into()), Some(5)));
         let models = r#"{"models": [{"violated": []}, {"violated": ["P4"]}]}"#;

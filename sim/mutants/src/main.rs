@@ -30,9 +30,9 @@ use indicatif::{ProgressBar, ProgressStyle};
 use planted::tree::{digest, root};
 
 use self::{
-    cache::Kept,
-    checkers::Judge,
-    report::{Fate, LEAST_CAUGHT, Matrix},
+    cache::VerdictCache,
+    checkers::Engine,
+    report::{MIN_SCORE_PERCENT, Matrix, MutantResult},
 };
 
 /// Run mutation tests on the core, and report which engines detect each mutant.
@@ -75,65 +75,66 @@ fn run(cli: &Cli) -> Result<bool> {
     let tree = root.join("target/bugs/mutants");
     let drawn = usize::try_from(cli.draw)?;
     let draw = mutants::draw(&root, drawn, cli.seed)?;
-    let there = draw.there;
-    let kept = root.join("target/bugs/mutants.json");
-    let kept = Kept::read(&kept, digest(&root)?, cli.anew);
+    let candidates = draw.candidates;
+    let cache = root.join("target/bugs/mutants.json");
+    let cache = VerdictCache::read(&cache, digest(&root)?, cli.anew);
     let bar = if cli.json { ProgressBar::hidden() } else { ProgressBar::new(0) };
     let style = "{elapsed_precise} {spinner} {pos}/{len} {wide_bar} {msg}";
     bar.set_style(ProgressStyle::with_template(style).context("invalid progress bar template")?);
     bar.enable_steady_tick(Duration::from_millis(200));
-    let mutants = mutants::plant(&root, &tree, draw, |doing| bar.set_message(doing))?;
-    let judges = checkers::all(&tree, |doing| bar.set_message(doing))?;
+    let mutants = mutants::plant(&root, &tree, draw, |stage| bar.set_message(stage))?;
+    let engines = checkers::all(&tree, |stage| bar.set_message(stage))?;
     bar.set_length(mutants.len() as u64);
     let reasons = root.join("sim/mutants/survivors.txt");
     let reasons = fs::read_to_string(&reasons).with_context(|| reasons.display().to_string())?;
     let reasons = report::reasons(&reasons);
-    let until = cli.minutes.map(|minutes| Instant::now() + Duration::from_secs(60 * minutes));
+    let deadline = cli.minutes.map(|minutes| Instant::now() + Duration::from_secs(60 * minutes));
     let cores = || thread::available_parallelism().map_or(1, usize::from);
     let jobs = cli.jobs.map_or_else(cores, usize::from);
-    let names: Vec<&'static str> = judges.iter().map(|judge| judge.name).collect();
-    let known = mutants::mixed(mutants, cli.seed).into_iter().map(|mutant| {
-        let words = kept.words(&mutant, &names, reasons.contains_key(&mutant.place()));
-        Fate { mutant, words }
+    let names: Vec<&'static str> = engines.iter().map(|engine| engine.name).collect();
+    let known = mutants::shuffled(mutants, cli.seed).into_iter().map(|mutant| {
+        let verdicts = cache.words(&mutant, &names, reasons.contains_key(&mutant.place()));
+        MutantResult { mutant, verdicts }
     });
-    let (mut fates, left): (Vec<_>, Vec<_>) =
-        known.partition(|fate| next_judge(fate, &judges).is_none());
-    bar.inc(fates.len() as u64);
-    fates.extend(test_mutants(&left, &judges, &Mutex::new(kept), (until, jobs), &bar)?);
-    fates.sort_by_key(|fate| fate.mutant.number);
+    let (mut results, remaining): (Vec<_>, Vec<_>) =
+        known.partition(|result| next_engine(result, &engines).is_none());
+    bar.inc(results.len() as u64);
+    results.extend(test_mutants(&remaining, &engines, &Mutex::new(cache), (deadline, jobs), &bar)?);
+    results.sort_by_key(|result| result.mutant.number);
     bar.finish_and_clear();
-    let matrix = Matrix { fates, there, drawn: drawn.min(there), reasons };
+    let matrix = Matrix { results, candidates, drawn: drawn.min(candidates), reasons };
     let page = root.join("docs/reports/mutants.md");
     fs::write(&page, matrix.page()).with_context(|| page.display().to_string())?;
     match cli.json {
         true => text::print(&format!("{:#}", matrix.json()))?,
         false => text::print(&matrix.page())?,
     }
-    Ok(matrix.score() >= LEAST_CAUGHT)
+    Ok(matrix.score() >= MIN_SCORE_PERCENT)
 }
 
 /// Runs the remaining engines on each mutant, on `jobs` threads, until the deadline.
 fn test_mutants(
-    known: &[Fate],
-    judges: &[Judge],
-    kept: &Mutex<Kept>,
-    (until, jobs): (Option<Instant>, usize),
+    known: &[MutantResult],
+    engines: &[Engine],
+    cache: &Mutex<VerdictCache>,
+    (deadline, jobs): (Option<Instant>, usize),
     bar: &ProgressBar,
-) -> Result<Vec<Fate>> {
-    let (next, fates) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
+) -> Result<Vec<MutantResult>> {
+    let (next, results) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     let work = || -> Result<()> {
-        let is_over = || until.is_some_and(|until| Instant::now() >= until);
+        let is_over = || deadline.is_some_and(|deadline| Instant::now() >= deadline);
         while let Some(known) = known.get(next.fetch_add(1, Relaxed)).filter(|_| !is_over()) {
-            let mut fate = known.clone();
-            while let Some(judge) = next_judge(&fate, judges) {
-                let word = judge.look(&fate.mutant).with_context(|| fate.mutant.name())?;
-                fate.words.push((judge.name, word));
+            let mut result = known.clone();
+            while let Some(engine) = next_engine(&result, engines) {
+                let verdict =
+                    engine.test_mutant(&result.mutant).with_context(|| result.mutant.name())?;
+                result.verdicts.push((engine.name, verdict));
             }
-            if !fate.is_caught() {
-                bar.suspend(|| text::tell(&format!("survived: {}", fate.mutant.name())));
+            if !result.is_caught() {
+                bar.suspend(|| text::tell(&format!("survived: {}", result.mutant.name())));
             }
-            lock(kept).note(&fate.mutant, &fate.words)?;
-            lock(&fates).push(fate);
+            lock(cache).note(&result.mutant, &result.verdicts)?;
+            lock(&results).push(result);
             bar.inc(1);
         }
         Ok(())
@@ -143,14 +144,14 @@ fn test_mutants(
         let mut ended = workers.into_iter().map(|worker| worker.join());
         ended.try_for_each(|ended| ended.map_err(|_| anyhow!("a thread panicked"))?)
     })?;
-    Ok(fates.into_inner().unwrap_or_else(PoisonError::into_inner))
+    Ok(results.into_inner().unwrap_or_else(PoisonError::into_inner))
 }
 
 /// Returns the next engine that still has to test a mutant.
-fn next_judge<'a>(fate: &Fate, judges: &'a [Judge]) -> Option<&'a Judge> {
-    let has_spoken = |judge: &Judge| fate.words.iter().any(|(name, _)| *name == judge.name);
-    let mut left = judges.iter().filter(|judge| !has_spoken(judge));
-    left.find(|judge| judge.looks_at(&fate.mutant, fate.is_caught()))
+fn next_engine<'a>(result: &MutantResult, engines: &'a [Engine]) -> Option<&'a Engine> {
+    let has_run = |engine: &Engine| result.verdicts.iter().any(|(name, _)| *name == engine.name);
+    let mut remaining = engines.iter().filter(|engine| !has_run(engine));
+    remaining.find(|engine| engine.applies_to(&result.mutant, result.is_caught()))
 }
 
 /// Locks a mutex, ignoring poisoning: no thread panics while it holds one.

@@ -30,7 +30,7 @@ pub struct Mutant {
     /// The text of its first line.
     pub line: String,
     /// The hash of the unmutated file, excluding its tests.
-    pub text: u64,
+    pub file_hash: u64,
 }
 
 impl Mutant {
@@ -53,11 +53,11 @@ impl Mutant {
 }
 
 /// A sample of mutants, with the sources that it was drawn from.
-pub struct Draw {
+pub struct Sample {
     /// The mutants.
     pub mutants: Vec<Mutant>,
     /// The number of possible mutants.
-    pub there: usize,
+    pub candidates: usize,
     /// The contents of the core's files, by path.
     texts: BTreeMap<String, String>,
 }
@@ -73,7 +73,7 @@ fn number(text: &str) -> u64 {
 /// # Errors
 ///
 /// A file cannot be read.
-pub fn draw(root: &Path, count: usize, seed: u64) -> Result<Draw> {
+pub fn draw(root: &Path, count: usize, seed: u64) -> Result<Sample> {
     let (mut all, mut texts) = (Vec::new(), BTreeMap::new());
     for file in files(root, CORE)? {
         let text = fs::read_to_string(root.join(&file)).with_context(|| file.clone())?;
@@ -85,34 +85,34 @@ pub fn draw(root: &Path, count: usize, seed: u64) -> Result<Draw> {
             file: file.clone(),
             line: lines[site.lines.start() - 1].trim().to_string(),
             site,
-            text: number,
+            file_hash: number,
         }));
         texts.insert(file, text);
     }
-    let there = all.len();
-    all = mixed(all, seed);
+    let candidates = all.len();
+    all = shuffled(all, seed);
     all.truncate(count);
     all.sort_by(|a, b| (&a.file, a.site.lines.start()).cmp(&(&b.file, b.site.lines.start())));
     (1..).zip(&mut all).for_each(|(number, mutant)| mutant.number = number);
-    Ok(Draw { mutants: all, there, texts })
+    Ok(Sample { mutants: all, candidates, texts })
 }
 
 /// Shuffles mutants by seed. Each one's rank is independent of the others, so most of a sample stays the same when the
 /// core changes.
-pub fn mixed(mut mutants: Vec<Mutant>, seed: u64) -> Vec<Mutant> {
-    let lot = |mutant: &Mutant| Random::new(seed, &mutant.place()).random_range(0..u64::MAX);
-    mutants.sort_by_cached_key(lot);
+pub fn shuffled(mut mutants: Vec<Mutant>, seed: u64) -> Vec<Mutant> {
+    let rank = |mutant: &Mutant| Random::new(seed, &mutant.place()).random_range(0..u64::MAX);
+    mutants.sort_by_cached_key(rank);
     mutants
 }
 
 /// Lists the files of a directory recursively, excluding tests.
-fn files(root: &Path, folder: &str) -> Result<Vec<String>> {
+fn files(root: &Path, dir: &str) -> Result<Vec<String>> {
     let mut found = Vec::new();
-    let entries = fs::read_dir(root.join(folder)).with_context(|| folder.to_string())?;
+    let entries = fs::read_dir(root.join(dir)).with_context(|| dir.to_string())?;
     let names: Result<BTreeSet<String>, _> =
         entries.map(|entry| entry.map(|e| e.file_name().to_string_lossy().into_owned())).collect();
     for name in names? {
-        let path = format!("{folder}/{name}");
+        let path = format!("{dir}/{name}");
         if ["tests", "tests.rs", "properties.rs"].contains(&name.as_str()) {
             continue;
         }
@@ -129,38 +129,43 @@ fn files(root: &Path, folder: &str) -> Result<Vec<String>> {
 /// # Errors
 ///
 /// The build fails for a reason other than a mutant.
-pub fn plant(root: &Path, tree: &Path, draw: Draw, doing: impl Fn(String)) -> Result<Vec<Mutant>> {
-    let Draw { mut mutants, texts, .. } = draw;
+pub fn plant(
+    root: &Path,
+    tree: &Path,
+    draw: Sample,
+    progress: impl Fn(String),
+) -> Result<Vec<Mutant>> {
+    let Sample { mut mutants, texts, .. } = draw;
     loop {
         lay(root, tree, &changed(&texts, &mutants))?;
-        doing(format!("{} mutants: dropping those that do not compile", mutants.len()));
+        progress(format!("{} mutants: dropping those that do not compile", mutants.len()));
         let (mut command, _) = cargo(tree, "check", MADSIM, "target");
         command.args(["-p", "kv", "--no-default-features", "--lib", "--message-format=json"]);
         let checked = command.output().context("cannot run cargo")?;
         if checked.status.success() {
             return Ok(mutants);
         }
-        let wrong = wrong_lines(&checked);
+        let error_lines = compile_error_lines(&checked);
         let before = mutants.len();
         // The compiler may report the error on a nearby line.
         for reach in [0, 1, 3, 10, 30] {
             if mutants.len() == before {
-                mutants.retain(|mutant| !is_near(&wrong, mutant, reach));
+                mutants.retain(|mutant| !is_near(&error_lines, mutant, reach));
             }
         }
-        let said = String::from_utf8_lossy(&checked.stderr);
-        ensure!(mutants.len() < before, "the core does not build:\n{said}");
+        let output = String::from_utf8_lossy(&checked.stderr);
+        ensure!(mutants.len() < before, "the core does not build:\n{output}");
         if mutants.is_empty() {
-            bail!("no mutant builds:\n{said}");
+            bail!("no mutant builds:\n{output}");
         }
     }
 }
 
 /// Returns whether a compile error is within `reach` lines of a mutant.
-fn is_near(wrong: &BTreeMap<String, BTreeSet<usize>>, mutant: &Mutant, reach: usize) -> bool {
+fn is_near(error_lines: &BTreeMap<String, BTreeSet<usize>>, mutant: &Mutant, reach: usize) -> bool {
     let (first, last) = (mutant.site.lines.start(), mutant.site.lines.end());
     let near = first.saturating_sub(reach)..=last + reach;
-    wrong.get(&mutant.file).is_some_and(|lines| lines.range(near).next().is_some())
+    error_lines.get(&mutant.file).is_some_and(|lines| lines.range(near).next().is_some())
 }
 
 /// Returns all files of the core, with these mutants applied.
@@ -176,11 +181,11 @@ fn changed(texts: &BTreeMap<String, String>, mutants: &[Mutant]) -> Vec<(String,
 }
 
 /// Returns the lines that have compile errors, by file.
-fn wrong_lines(checked: &Output) -> BTreeMap<String, BTreeSet<usize>> {
-    let mut wrong: BTreeMap<String, BTreeSet<usize>> = BTreeMap::new();
-    let said = String::from_utf8_lossy(&checked.stdout);
-    for said in said.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
-        let message = &said["message"];
+fn compile_error_lines(checked: &Output) -> BTreeMap<String, BTreeSet<usize>> {
+    let mut error_lines: BTreeMap<String, BTreeSet<usize>> = BTreeMap::new();
+    let output = String::from_utf8_lossy(&checked.stdout);
+    for output in output.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
+        let message = &output["message"];
         if message["level"] != "error" {
             continue;
         }
@@ -190,9 +195,9 @@ fn wrong_lines(checked: &Output) -> BTreeMap<String, BTreeSet<usize>> {
                 (span["file_name"].as_str(), line("line_start"), line("line_end"))
                 && span["is_primary"] == true
             {
-                wrong.entry(file.to_string()).or_default().extend(from..=to);
+                error_lines.entry(file.to_string()).or_default().extend(from..=to);
             }
         }
     }
-    wrong
+    error_lines
 }

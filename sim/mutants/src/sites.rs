@@ -103,21 +103,27 @@ impl Finder<'_> {
     }
 
     /// Adds a site that replaces an operator with a call to a switch function.
-    fn by_function(&mut self, of: &ExprBinary, name: &str, (left, right): (&str, &str), is: &str) {
-        let mut edits = Self::around(of, &format!("{SWITCH}{name}(#, {left}("), "))");
-        let range = of.op.span().byte_range();
+    fn swap_operator(
+        &mut self,
+        expr: &ExprBinary,
+        name: &str,
+        (left, right): (&str, &str),
+        is: &str,
+    ) {
+        let mut edits = Self::around(expr, &format!("{SWITCH}{name}(#, {left}("), "))");
+        let range = expr.op.span().byte_range();
         edits.push(Edit { range, text: format!("), {right}("), rank: (false, 0) });
-        self.site(of, is, edits);
+        self.site(expr, is, edits);
     }
 
     /// Adds a site that swaps `&&` and `||` by De Morgan's laws, so that the original operator serves for both.
-    fn by_opposites(&mut self, of: &ExprBinary, is: &str) {
+    fn swap_logical(&mut self, expr: &ExprBinary, is: &str) {
         let on = format!("{SWITCH}is(#)");
-        let mut edits = Self::around(of, &format!("({on} ^ (({on} ^ ("), "))))");
-        let range = of.op.span().byte_range();
+        let mut edits = Self::around(expr, &format!("({on} ^ (({on} ^ ("), "))))");
+        let range = expr.op.span().byte_range();
         let operator = &self.text[range.clone()];
         edits.push(Edit { range, text: format!(")) {operator} ({on} ^ ("), rank: (false, 0) });
-        self.site(of, is, edits);
+        self.site(expr, is, edits);
     }
 
     /// Adds a site that negates a condition without an operator of its own.
@@ -133,7 +139,7 @@ impl Finder<'_> {
         if block.stmts.is_empty() {
             return;
         }
-        let answers: &[&str] = match &signature.output {
+        let return_values: &[&str] = match &signature.output {
             ReturnType::Default => &[""],
             ReturnType::Type(_, kind) => match &**kind {
                 Type::Path(path) => {
@@ -148,11 +154,11 @@ impl Finder<'_> {
                 _ => &[],
             },
         };
-        for answer in answers {
+        for return_value in return_values {
             let at = block.brace_token.span.open().byte_range().end;
-            let text = format!(" if {SWITCH}is(#) {{ return {answer}; }}");
+            let text = format!(" if {SWITCH}is(#) {{ return {return_value}; }}");
             let edits = vec![Edit { range: at..at, text, rank: (true, 0) }];
-            let becomes = if answer.is_empty() { "nothing is done" } else { answer };
+            let becomes = if return_value.is_empty() { "nothing is done" } else { return_value };
             self.site(&signature.ident, becomes, edits);
         }
     }
@@ -178,10 +184,10 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     fn visit_item_impl(&mut self, item: &'ast ItemImpl) {
         let name = item.trait_.as_ref().and_then(|(path, _)| path.segments.last());
         // Formatting affects no behavior, and a weaker hash still maps equal values to equal hashes.
-        let is_free = |name: &syn::PathSegment| {
+        let is_exempt = |name: &syn::PathSegment| {
             ["Display", "Debug", "Hash"].iter().any(|free| name.ident == free)
         };
-        if !name.is_some_and(is_free) && !is_for_tests(&item.attrs) {
+        if !name.is_some_and(is_exempt) && !is_for_tests(&item.attrs) {
             visit::visit_item_impl(self, item);
         }
     }
@@ -215,66 +221,66 @@ impl<'ast> Visit<'ast> for Finder<'_> {
         }
     }
 
-    fn visit_expr_repeat(&mut self, of: &'ast ExprRepeat) {
-        self.visit_expr(&of.expr);
+    fn visit_expr_repeat(&mut self, expr: &'ast ExprRepeat) {
+        self.visit_expr(&expr.expr);
     }
 
-    fn visit_expr_if(&mut self, of: &'ast ExprIf) {
+    fn visit_expr_if(&mut self, expr: &'ast ExprIf) {
         // The condition only guards counters.
-        if of.else_branch.is_none() && of.then_branch.stmts.iter().all(is_counted) {
+        if expr.else_branch.is_none() && expr.then_branch.stmts.iter().all(is_counter) {
             return;
         }
-        self.condition(&of.cond);
-        visit::visit_expr_if(self, of);
+        self.condition(&expr.cond);
+        visit::visit_expr_if(self, expr);
     }
 
-    fn visit_expr_while(&mut self, of: &'ast ExprWhile) {
-        self.condition(&of.cond);
-        visit::visit_expr_while(self, of);
+    fn visit_expr_while(&mut self, expr: &'ast ExprWhile) {
+        self.condition(&expr.cond);
+        visit::visit_expr_while(self, expr);
     }
 
-    fn visit_expr_unary(&mut self, of: &'ast ExprUnary) {
-        if matches!(of.op, UnOp::Not(_)) {
-            self.negate(of);
+    fn visit_expr_unary(&mut self, expr: &'ast ExprUnary) {
+        if matches!(expr.op, UnOp::Not(_)) {
+            self.negate(expr);
         }
-        visit::visit_expr_unary(self, of);
+        visit::visit_expr_unary(self, expr);
     }
 
-    fn visit_expr_lit(&mut self, of: &'ast ExprLit) {
-        match &of.lit {
+    fn visit_expr_lit(&mut self, expr: &'ast ExprLit) {
+        match &expr.lit {
             Lit::Int(number) => {
                 let next = number.base10_parse::<u64>().map_or(0, |number| number + 1);
-                let edits = Self::around(of, &format!("{SWITCH}number(#, "), ")");
-                self.site(of, next.to_string(), edits);
+                let edits = Self::around(expr, &format!("{SWITCH}number(#, "), ")");
+                self.site(expr, next.to_string(), edits);
             }
-            Lit::Bool(_) => self.negate(of),
+            Lit::Bool(_) => self.negate(expr),
             _ => {}
         }
     }
 
-    fn visit_expr_binary(&mut self, of: &'ast ExprBinary) {
+    fn visit_expr_binary(&mut self, expr: &'ast ExprBinary) {
         let (refs, values, first) = (("&", "&"), ("", ""), ("&mut ", ""));
-        match of.op {
-            BinOp::Lt(_) => self.by_function(of, "lt", refs, "<="),
-            BinOp::Le(_) => self.by_function(of, "le", refs, "<"),
-            BinOp::Gt(_) => self.by_function(of, "gt", refs, ">="),
-            BinOp::Ge(_) => self.by_function(of, "ge", refs, ">"),
-            BinOp::Add(_) => self.by_function(of, "add", values, "-"),
-            BinOp::Sub(_) => self.by_function(of, "sub", values, "+"),
-            BinOp::Mul(_) => self.by_function(of, "mul", values, "+"),
-            BinOp::Div(_) => self.by_function(of, "div", values, "*"),
-            BinOp::AddAssign(_) => self.by_function(of, "add_to", first, "-="),
-            BinOp::SubAssign(_) => self.by_function(of, "sub_from", first, "+="),
-            BinOp::Eq(_) | BinOp::Ne(_) => self.negate(of),
-            BinOp::And(_) if !has_let(of) => self.by_opposites(of, "||"),
-            BinOp::Or(_) => self.by_opposites(of, "&&"),
+        match expr.op {
+            BinOp::Lt(_) => self.swap_operator(expr, "lt", refs, "<="),
+            BinOp::Le(_) => self.swap_operator(expr, "le", refs, "<"),
+            BinOp::Gt(_) => self.swap_operator(expr, "gt", refs, ">="),
+            BinOp::Ge(_) => self.swap_operator(expr, "ge", refs, ">"),
+            BinOp::Add(_) => self.swap_operator(expr, "add", values, "-"),
+            BinOp::Sub(_) => self.swap_operator(expr, "sub", values, "+"),
+            BinOp::Mul(_) => self.swap_operator(expr, "mul", values, "+"),
+            BinOp::Div(_) => self.swap_operator(expr, "div", values, "*"),
+            BinOp::AddAssign(_) => self.swap_operator(expr, "add_to", first, "-="),
+            BinOp::SubAssign(_) => self.swap_operator(expr, "sub_from", first, "+="),
+            BinOp::Eq(_) | BinOp::Ne(_) => self.negate(expr),
+            BinOp::And(_) if !has_let(expr) => self.swap_logical(expr, "||"),
+            BinOp::Or(_) => self.swap_logical(expr, "&&"),
             _ => {}
         }
-        visit::visit_expr_binary(self, of);
+        visit::visit_expr_binary(self, expr);
     }
 
     fn visit_stmt(&mut self, statement: &'ast Stmt) {
-        if is_counted(statement) {
+        if is_counter(statement) {
             return;
         }
         if let Stmt::Expr(Expr::Call(_) | Expr::MethodCall(_) | Expr::Assign(_), Some(_)) =
@@ -288,18 +294,18 @@ impl<'ast> Visit<'ast> for Finder<'_> {
 }
 
 /// Returns whether a statement only increments a counter.
-fn is_counted(statement: &Stmt) -> bool {
+fn is_counter(statement: &Stmt) -> bool {
     matches!(statement, Stmt::Expr(Expr::MethodCall(call), _) if call.method == "note")
 }
 
 /// Returns whether this is a `let` chain, which cannot be used as a value.
-fn has_let(of: &ExprBinary) -> bool {
+fn has_let(expr: &ExprBinary) -> bool {
     let binds = |side: &Expr| match side {
         Expr::Let(_) => true,
-        Expr::Binary(of) if matches!(of.op, BinOp::And(_)) => has_let(of),
+        Expr::Binary(expr) if matches!(expr.op, BinOp::And(_)) => has_let(expr),
         _ => false,
     };
-    binds(&of.left) || binds(&of.right)
+    binds(&expr.left) || binds(&expr.right)
 }
 
 fn is_for_tests(attributes: &[Attribute]) -> bool {
@@ -311,8 +317,8 @@ fn is_for_tests(attributes: &[Attribute]) -> bool {
 }
 
 fn shortened(text: &str) -> String {
-    const MOST: usize = 60;
-    match text.char_indices().nth(MOST) {
+    const MAX_CHARS: usize = 60;
+    match text.char_indices().nth(MAX_CHARS) {
         Some((at, _)) => format!("{}…", &text[..at]),
         None => text.to_string(),
     }
@@ -329,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operator_becomes_another_one() {
+    fn operator_is_replaced_through_the_switch() {
         let lines = all("fn f(a: u8) -> char { if a < b { 'x' } else { 'y' } }");
         assert_eq!(lines[1], "fn f(a: u8) -> char { if lt(7, &(a ), &( b)) { 'x' } else { 'y' } }");
         let both = all("fn f() -> char { a && b }");
@@ -337,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_within_each_other_are_written_within_each_other() {
+    fn nested_mutations_are_wrapped_in_order() {
         let text = "fn f() -> [u8; 1] { x + y < 3 }";
         let sites = find(text).unwrap();
         let numbered: Vec<(u32, &Site)> = (1..).zip(&sites).collect();
@@ -348,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_run_is_left_alone() {
+    fn constants_tests_and_counters_are_not_mutated() {
         let text = "const A: u8 = 1 + 2; #[cfg(test)] mod tests { fn f() { a(); } } \
                     const fn f() { a(); } impl Display for T { fn f() { a(); } }";
         assert_eq!(find(text).unwrap(), []);

@@ -15,7 +15,7 @@ pub const VARIABLE: &str = "MUTANT";
 pub const WATCH: &str = "MUTANTS_REACHED";
 
 /// An upper bound on the mutant numbers.
-const MOST: usize = 1 << 16;
+const MAX_MUTANTS: usize = 1 << 16;
 
 /// The environment has not been read yet.
 const UNREAD: u32 = u32::MAX;
@@ -23,29 +23,29 @@ const UNREAD: u32 = u32::MAX;
 const WATCHING: u32 = u32::MAX - 1;
 
 static ON: AtomicU32 = AtomicU32::new(UNREAD);
-static REACHED: [AtomicBool; MOST] = [const { AtomicBool::new(false) }; MOST];
+static REACHED: [AtomicBool; MAX_MUTANTS] = [const { AtomicBool::new(false) }; MAX_MUTANTS];
 
 /// Returns whether this mutant is enabled.
 #[inline(always)]
 pub fn is(number: u32) -> bool {
     let on = ON.load(Relaxed);
-    on == number || (on >= WATCHING && rarely(number))
+    on == number || (on >= WATCHING && slow_path(number))
 }
 
 #[cold]
 #[inline(never)]
-fn rarely(number: u32) -> bool {
+fn slow_path(number: u32) -> bool {
     if ON.load(Relaxed) == UNREAD {
         let on = std::env::var(VARIABLE).ok().and_then(|on| on.parse().ok()).unwrap_or(0);
         ON.store(if std::env::var_os(WATCH).is_some() { WATCHING } else { on }, Relaxed);
     }
     if ON.load(Relaxed) == WATCHING && !REACHED[number as usize].swap(true, Relaxed) {
-        tell(number);
+        record_reached(number);
     }
     ON.load(Relaxed) == number
 }
 
-fn tell(number: u32) {
+fn record_reached(number: u32) {
     let path = std::env::var_os(WATCH).expect("the coverage variable is set");
     let file = std::fs::OpenOptions::new().create(true).append(true).open(path);
     file.and_then(|mut file| file.write_all(format!("{number}\n").as_bytes()))

@@ -34,12 +34,12 @@ fn for_some_seeds<F: Future<Output = ()>>(link: Link, run: impl Fn(Arc<Network>)
 async fn connection() -> (TcpStream, TcpStream) {
     let listener = TcpListener::bind(PORT).await.unwrap();
     let connecting = spawn(TcpStream::connect(PORT));
-    let (taken, _) = listener.accept().await.unwrap();
-    (connecting.await.unwrap().unwrap(), taken)
+    let (accepted, _) = listener.accept().await.unwrap();
+    (connecting.await.unwrap().unwrap(), accepted)
 }
 
 #[test]
-fn what_is_written_arrives_whole_and_in_order_however_it_is_cut() {
+fn short_reads_and_writes_preserve_bytes_and_order() {
     let link = Link { cuts: 50, ..Link::default() };
     for_some_seeds(link, |_| async {
         let (mut one, mut other) = connection().await;
@@ -55,7 +55,7 @@ fn what_is_written_arrives_whole_and_in_order_however_it_is_cut() {
 }
 
 #[test]
-fn a_link_that_is_cut_holds_back_what_is_sent_and_breaks_in_the_end() {
+fn cut_link_delays_data_and_eventually_resets_the_stream() {
     for_some_seeds(Link::default(), |network| async move {
         let (mut one, mut other) = connection().await;
         let mut found = [0; 5];
@@ -75,12 +75,12 @@ fn a_link_that_is_cut_holds_back_what_is_sent_and_breaks_in_the_end() {
 }
 
 #[test]
-fn whoever_follows_a_killed_process_finds_its_ports_free_and_its_streams_ended() {
+fn killing_a_process_frees_its_ports_and_closes_its_streams() {
     for_some_seeds(Link::default(), |network| async move {
         let serve = || async {
             let listener = TcpListener::bind(PORT).await.expect("the port is free");
-            let (mut taken, _) = listener.accept().await.unwrap();
-            taken.write_all(b"ready").await.unwrap();
+            let (mut accepted, _) = listener.accept().await.unwrap();
+            accepted.write_all(b"ready").await.unwrap();
             sleep(Duration::from_secs(3_600)).await;
         };
         let mut last = network.start(SERVER);

@@ -13,14 +13,14 @@ use crate::{
 };
 
 /// Prepares the source tree for each bug. Most bugs share one combined tree, and so one build.
-pub struct Nursery<'a> {
+pub struct BugTrees<'a> {
     root: &'a Path,
     tree: &'a Path,
     /// The bugs in the shared tree.
     pub combined: Combined,
 }
 
-impl<'a> Nursery<'a> {
+impl<'a> BugTrees<'a> {
     /// Writes and builds the shared tree for these bugs.
     ///
     /// # Errors
@@ -30,19 +30,19 @@ impl<'a> Nursery<'a> {
         root: &'a Path,
         tree: &'a Path,
         bugs: &[Bug],
-        doing: impl Fn(String),
+        progress: impl Fn(String),
     ) -> Result<Self> {
-        let nursery = Self { root, tree, combined: Combined::of(root, bugs)? };
-        let planted = nursery.plant_none()?;
-        let told = |stage: &str| doing(format!("all bugs in one tree: {stage}"));
-        match engine::build(planted, &["sim", "model"], &told) {
-            Ok(_) => Ok(nursery),
-            Err(why) => {
+        let trees = Self { root, tree, combined: Combined::of(root, bugs)? };
+        let planted = trees.plant_none()?;
+        let report_stage = |stage: &str| progress(format!("all bugs in one tree: {stage}"));
+        match engine::build(planted, &["sim", "model"], &report_stage) {
+            Ok(_) => Ok(trees),
+            Err(error) => {
                 // Fall back to one build per bug, which is only slower.
                 text::tell(&format!(
-                    "the shared tree does not build; planting the bugs one at a time: {why:#}"
+                    "the shared tree does not build; planting the bugs one at a time: {error:#}"
                 ));
-                Ok(Self { combined: Combined::default(), ..nursery })
+                Ok(Self { combined: Combined::default(), ..trees })
             }
         }
     }

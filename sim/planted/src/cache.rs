@@ -18,13 +18,13 @@ use crate::{
 };
 
 /// The results of earlier runs.
-pub struct Kept {
+pub struct ResultCache {
     path: PathBuf,
-    notes: Notes,
+    contents: CacheFile,
 }
 
 #[derive(Default, Serialize, Deserialize)]
-struct Notes {
+struct CacheFile {
     /// The digest of the source tree that the results belong to.
     tree: u64,
     /// The control runs that passed.
@@ -58,23 +58,23 @@ impl Search {
     }
 }
 
-impl Kept {
+impl ResultCache {
     /// Loads the cache. It starts empty if `no_cache` is set or the source tree has changed.
     ///
     /// # Errors
     ///
     /// The source tree cannot be read.
-    pub fn read(root: &Path, path: PathBuf, anew: bool) -> Result<Self> {
+    pub fn read(root: &Path, path: PathBuf, no_cache: bool) -> Result<Self> {
         let tree = tree::digest(root)?;
         let read = fs::read(&path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        let notes = read.filter(|notes: &Notes| notes.tree == tree && !anew);
-        let notes = notes.unwrap_or_else(|| Notes { tree, ..Notes::default() });
-        Ok(Self { path, notes })
+        let contents = read.filter(|contents: &CacheFile| contents.tree == tree && !no_cache);
+        let contents = contents.unwrap_or_else(|| CacheFile { tree, ..CacheFile::default() });
+        Ok(Self { path, contents })
     }
 
     /// Returns whether a control run that covers this search has passed.
     pub fn is_clean(&self, search: &Search) -> bool {
-        self.notes.control.iter().any(|made| made.covers(search))
+        self.contents.control.iter().any(|made| made.covers(search))
     }
 
     /// Records a control run that passed.
@@ -82,14 +82,14 @@ impl Kept {
     /// # Errors
     ///
     /// The cache cannot be written.
-    pub fn clean(&mut self, search: Search) -> Result<()> {
-        self.notes.control.push(search);
+    pub fn record_clean(&mut self, search: Search) -> Result<()> {
+        self.contents.control.push(search);
         self.write()
     }
 
     /// Returns the cached results for a bug, if any.
     pub fn found(&self, bug: &Bug) -> Option<Vec<(Engine, Option<Found>)>> {
-        self.notes.found.get(&name(bug)).cloned()
+        self.contents.found.get(&cache_key(bug)).cloned()
     }
 
     /// Records the results for a bug.
@@ -97,24 +97,24 @@ impl Kept {
     /// # Errors
     ///
     /// The cache cannot be written.
-    pub fn find(&mut self, bug: &Bug, found: &[(Engine, Option<Found>)]) -> Result<()> {
-        self.notes.found.insert(name(bug), found.to_vec());
+    pub fn record_results(&mut self, bug: &Bug, found: &[(Engine, Option<Found>)]) -> Result<()> {
+        self.contents.found.insert(cache_key(bug), found.to_vec());
         self.write()
     }
 
     fn write(&self) -> Result<()> {
-        if let Some(folder) = self.path.parent() {
-            fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
+        if let Some(dir) = self.path.parent() {
+            fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
         }
         // Write and rename, so that an interruption leaves the old cache intact.
         let new = self.path.with_extension("new");
-        fs::write(&new, serde_json::to_vec(&self.notes)?)?;
+        fs::write(&new, serde_json::to_vec(&self.contents)?)?;
         fs::rename(&new, &self.path).with_context(|| self.path.display().to_string())
     }
 }
 
 /// Returns a bug's cache key, which changes with its patch, engines, expected failures and models.
-fn name(bug: &Bug) -> String {
+fn cache_key(bug: &Bug) -> String {
     let mut hasher = DefaultHasher::new();
     format!("{:?} {:?} {:?}", bug.kind, bug.may_fail, bug.models).hash(&mut hasher);
     format!("{} {:016x}", bug.id, hasher.finish())
@@ -126,9 +126,9 @@ mod tests {
     use crate::{patch::Kind, tree::PATCHES};
 
     #[test]
-    fn what_was_found_counts_for_the_same_tree_and_patch() {
-        let folder = tempfile::tempdir().unwrap();
-        let (root, path) = (folder.path().join("root"), folder.path().join("bugs/kept.json"));
+    fn cache_is_valid_only_for_same_tree_and_patch() {
+        let dir = tempfile::tempdir().unwrap();
+        let (root, path) = (dir.path().join("root"), dir.path().join("bugs/kept.json"));
         fs::create_dir_all(root.join("kv")).unwrap();
         fs::create_dir_all(root.join(PATCHES)).unwrap();
         fs::write(root.join("kv/lib.rs"), "one").unwrap();
@@ -141,20 +141,20 @@ mod tests {
             models: Vec::new(),
             no_replay: None,
         };
-        let read = |anew| Kept::read(&root, path.clone(), anew).unwrap();
-        let mut kept = read(false);
+        let read = |no_cache| ResultCache::read(&root, path.clone(), no_cache).unwrap();
+        let mut cache = read(false);
         let search = |engine, names: &[&str]| {
             let names: BTreeSet<String> = names.iter().map(ToString::to_string).collect();
             Search { engine, may_fail: names.clone(), models: names }
         };
         let (tests, model) = (search(Engine::Unit, &["t1", "t2"]), search(Engine::Model, &["m1"]));
-        assert!(!kept.is_clean(&tests) && kept.found(&bug("a")).is_none());
-        kept.clean(tests).unwrap();
-        kept.clean(model).unwrap();
-        kept.find(&bug("a"), &[(Engine::Unit, None)]).unwrap();
+        assert!(!cache.is_clean(&tests) && cache.found(&bug("a")).is_none());
+        cache.record_clean(tests).unwrap();
+        cache.record_clean(model).unwrap();
+        cache.record_results(&bug("a"), &[(Engine::Unit, None)]).unwrap();
 
         fs::write(root.join(PATCHES).join("02.patch"), "another bug").unwrap();
-        let kept = read(false);
+        let cache = read(false);
         for (engine, names, is_clean) in [
             (Engine::Unit, &["t2"][..], true),
             (Engine::Unit, &["t3"], false),
@@ -163,14 +163,16 @@ mod tests {
             // Empty means all models.
             (Engine::Model, &[], false),
         ] {
-            assert_eq!(kept.is_clean(&search(engine, names)), is_clean, "{engine:?} {names:?}");
+            assert_eq!(cache.is_clean(&search(engine, names)), is_clean, "{engine:?} {names:?}");
         }
-        assert!(kept.found(&bug("a")).is_some_and(|found| found[0].0 == Engine::Unit));
-        assert!(kept.found(&bug("b")).is_none());
+        assert!(cache.found(&bug("a")).is_some_and(|found| found[0].0 == Engine::Unit));
+        assert!(cache.found(&bug("b")).is_none());
         assert!(read(true).found(&bug("a")).is_none());
 
         fs::write(root.join("kv/lib.rs"), "two").unwrap();
-        let kept = read(false);
-        assert!(!kept.is_clean(&search(Engine::Unit, &["t2"])) && kept.found(&bug("a")).is_none());
+        let cache = read(false);
+        assert!(
+            !cache.is_clean(&search(Engine::Unit, &["t2"])) && cache.found(&bug("a")).is_none()
+        );
     }
 }

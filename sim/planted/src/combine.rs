@@ -32,7 +32,7 @@ struct Function {
     /// The byte range of its body, including the braces.
     body: Range<usize>,
     /// Whether its body can be selected at run time.
-    can_choose: bool,
+    is_switchable: bool,
 }
 
 /// The patched bodies, each with its bug's number, by the function's index in the file.
@@ -52,7 +52,7 @@ impl Combined {
             let mut bodies = Vec::new();
             for (name, after) in patch::patched(root, patch)? {
                 let before = fs::read_to_string(root.join(&name)).with_context(|| name.clone())?;
-                let of_file = different(&before, &after).with_context(|| name.clone())?;
+                let of_file = changed_bodies(&before, &after).with_context(|| name.clone())?;
                 bodies.push(of_file.map(|of_file| (name, before, of_file)));
             }
             let Some(bodies) = bodies.into_iter().collect::<Option<Vec<_>>>() else { continue };
@@ -73,26 +73,26 @@ impl Combined {
 }
 
 /// Returns the index and new body of each changed function, or `None` if the change cannot be selected at run time.
-fn different(before: &str, after: &str) -> Result<Option<Vec<(usize, String)>>> {
+fn changed_bodies(before: &str, after: &str) -> Result<Option<Vec<(usize, String)>>> {
     let (old, new) = (functions(before)?, functions(after)?);
-    if old.len() != new.len() || around(before, &old) != around(after, &new) {
+    if old.len() != new.len() || outside_bodies(before, &old) != outside_bodies(after, &new) {
         return Ok(None);
     }
     let mut all = Vec::new();
-    for (place, (old, new)) in old.iter().zip(&new).enumerate() {
+    for (index, (old, new)) in old.iter().zip(&new).enumerate() {
         let body = &after[new.body.clone()];
         if before[old.body.clone()] != *body {
-            if !old.can_choose {
+            if !old.is_switchable {
                 return Ok(None);
             }
-            all.push((place, body.to_string()));
+            all.push((index, body.to_string()));
         }
     }
     Ok(Some(all))
 }
 
 /// Returns the text outside all function bodies.
-fn around<'a>(text: &'a str, functions: &[Function]) -> Vec<&'a str> {
+fn outside_bodies<'a>(text: &'a str, functions: &[Function]) -> Vec<&'a str> {
     let ends = functions.iter().map(|function| function.body.end);
     let starts = functions.iter().map(|function| function.body.start).chain([text.len()]);
     [0].into_iter().chain(ends).zip(starts).map(|(from, to)| &text[from..to]).collect()
@@ -100,16 +100,16 @@ fn around<'a>(text: &'a str, functions: &[Function]) -> Vec<&'a str> {
 
 /// Rewrites a file so that its patched functions select their body at run time.
 fn combined(text: &str, bodies: &Bodies) -> Result<String> {
-    let chosen = format!(
+    let selector = format!(
         "{{ static ON: ::std::sync::LazyLock<u32> = ::std::sync::LazyLock::new(|| \
          ::std::env::var(\"{VARIABLE}\").ok().and_then(|on| on.parse().ok()).unwrap_or(0)); *ON }}"
     );
     let functions = functions(text)?;
     let (mut out, mut done) = (String::new(), 0);
-    for (place, others) in bodies {
-        let body = &functions[*place].body;
+    for (index, others) in bodies {
+        let body = &functions[*index].body;
         out += &text[done..body.start];
-        out += &format!("{{ match {chosen} {{ ");
+        out += &format!("{{ match {selector} {{ ");
         for (number, other) in others {
             out += &format!("{number} => {other} ");
         }
@@ -134,21 +134,22 @@ impl Finder {
         let braces = &block.brace_token.span;
         let body = braces.open().byte_range().start..braces.close().byte_range().end;
         // A `const fn` may run at compile time, and two bodies that return `impl Trait` have different types.
-        let has_name = !matches!(&signature.output, ReturnType::Type(_, kind) if is_hidden(kind));
-        self.0.push(Function { body, can_choose: signature.constness.is_none() && has_name });
+        let is_concrete =
+            !matches!(&signature.output, ReturnType::Type(_, kind) if has_impl_trait(kind));
+        self.0.push(Function { body, is_switchable: signature.constness.is_none() && is_concrete });
     }
 }
 
-fn is_hidden(kind: &Type) -> bool {
-    struct Hidden(bool);
-    impl<'ast> Visit<'ast> for Hidden {
+fn has_impl_trait(kind: &Type) -> bool {
+    struct ImplTraitFinder(bool);
+    impl<'ast> Visit<'ast> for ImplTraitFinder {
         fn visit_type_impl_trait(&mut self, _: &'ast syn::TypeImplTrait) {
             self.0 = true;
         }
     }
-    let mut hidden = Hidden(false);
-    hidden.visit_type(kind);
-    hidden.0
+    let mut finder = ImplTraitFinder(false);
+    finder.visit_type(kind);
+    finder.0
 }
 
 impl<'ast> Visit<'ast> for Finder {
@@ -176,13 +177,13 @@ mod tests {
                         const fn g() -> u8 { 2 }\nfn h() -> impl Fn() { || () }\n";
 
     #[test]
-    fn a_patch_that_changes_what_functions_do_shares_a_tree() {
+    fn patch_of_function_bodies_shares_the_tree() {
         let found =
-            different(TEXT, &TEXT.replace("        1\n", "        let x = 3;\n        x\n"));
+            changed_bodies(TEXT, &TEXT.replace("        1\n", "        let x = 3;\n        x\n"));
         let found = found.unwrap().unwrap();
         assert_eq!(found.len(), 1);
-        let (place, body) = found[0].clone();
-        let bodies = Bodies::from([(place, vec![(7, body)])]);
+        let (index, body) = found[0].clone();
+        let bodies = Bodies::from([(index, vec![(7, body)])]);
         let text = combined(TEXT, &bodies).unwrap();
         assert!(text.contains(
             "7 => {\n        let x = 3;\n        x\n    } _ => {\n        1\n    } } }\n}"
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_patch_that_changes_more_has_a_tree_of_its_own() {
+    fn patch_beyond_function_bodies_gets_its_own_tree() {
         for (from, to) in [
             ("use a::b;", "use a::c;"),
             ("-> u8 {\n", "-> u16 {\n"),
@@ -200,8 +201,8 @@ mod tests {
             ("|| ()", "|| (())"),
             ("const fn g() -> u8 { 2 }", ""),
         ] {
-            assert_eq!(different(TEXT, &TEXT.replacen(from, to, 1)).unwrap(), None, "{from}");
+            assert_eq!(changed_bodies(TEXT, &TEXT.replacen(from, to, 1)).unwrap(), None, "{from}");
         }
-        assert_eq!(different(TEXT, TEXT).unwrap(), Some(Vec::new()));
+        assert_eq!(changed_bodies(TEXT, TEXT).unwrap(), Some(Vec::new()));
     }
 }

@@ -15,14 +15,14 @@ use serde_json::Value;
 use super::tree::{LOOM, MADSIM, Planted, succeeds};
 
 /// The simulation's seed budget per bug. Some bugs need a restart or a membership change at exactly the wrong moment.
-pub const MOST_SEEDS: u64 = 4_000;
+pub const MAX_SEEDS: u64 = 4_000;
 /// The seed budget of the full-server simulation, which is slower.
-const MOST_SEEDS_OF_SERVERS: u64 = 1_000;
+const MAX_SERVER_SEEDS: u64 = 1_000;
 /// Time budget for shrinking a failing scenario, in seconds.
-const SHRINK_FOR_S: u64 = 60;
+const SHRINK_BUDGET_SECS: u64 = 60;
 
 /// A callback that receives the current stage.
-pub type Doing<'a> = &'a dyn Fn(&str);
+pub type Progress<'a> = &'a dyn Fn(&str);
 
 /// A way to search for bugs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -84,7 +84,7 @@ pub enum Replay {
 
 impl Engine {
     /// All engines.
-    pub const EVERY: [Self; 6] =
+    pub const ALL: [Self; 6] =
         [Self::Simulation, Self::Servers, Self::Model, Self::Loom, Self::Trace, Self::Unit];
 
     /// Returns the name used in patch headers.
@@ -101,12 +101,12 @@ impl Engine {
 
     /// Returns all names, for error messages.
     pub fn names() -> String {
-        Self::EVERY.map(Self::name).join(", ")
+        Self::ALL.map(Self::name).join(", ")
     }
 
     /// Looks up an engine by name.
-    pub fn of_name(name: &str) -> Option<Self> {
-        Self::EVERY.into_iter().find(|engine| engine.name() == name)
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|engine| engine.name() == name)
     }
 
     /// Searches a tree for a failure. `may_fail` lists the expected properties and tests, and `models` restricts the
@@ -116,22 +116,22 @@ impl Engine {
         planted: Planted<'_>,
         may_fail: &[String],
         models: &[String],
-        doing: Doing<'_>,
+        progress: Progress<'_>,
     ) -> Result<Option<Found>> {
         match self {
-            Self::Simulation => simulation(planted, "node", MOST_SEEDS, doing),
-            Self::Servers => simulation(planted, "full", MOST_SEEDS_OF_SERVERS, doing),
-            Self::Model => model(planted, models, doing),
-            Self::Loom => loom(planted, may_fail, doing),
-            Self::Trace => trace(planted, doing),
-            Self::Unit => unit(planted, may_fail, doing),
+            Self::Simulation => simulation(planted, "node", MAX_SEEDS, progress),
+            Self::Servers => simulation(planted, "full", MAX_SERVER_SEEDS, progress),
+            Self::Model => model(planted, models, progress),
+            Self::Loom => loom(planted, may_fail, progress),
+            Self::Trace => trace(planted, progress),
+            Self::Unit => unit(planted, may_fail, progress),
         }
     }
 }
 
 impl Found {
     /// Describes what failed, and in which model.
-    pub fn what(&self) -> String {
+    pub fn describe(&self) -> String {
         match &self.model {
             Some(model) => format!("{} in {model}", self.failed),
             None => self.failed.clone(),
@@ -151,59 +151,59 @@ impl Found {
     /// Returns whether the model's counterexample, if any, also fails in the simulation. Any property in `may_fail`
     /// counts, because the simulation reports only the first violation. If no scenario could be generated, the patch
     /// must declare that with `no replay`.
-    pub fn replays(&self, may_fail: &[String], is_known_not_to: bool) -> bool {
+    pub fn replays(&self, may_fail: &[String], has_no_replay_header: bool) -> bool {
         match &self.replay {
             Replay::None => true,
             Replay::As(property) => {
                 self.properties().any(|of| of == property) || may_fail.contains(property)
             }
-            Replay::Impossible(_) => is_known_not_to,
+            Replay::Impossible(_) => has_no_replay_header,
         }
     }
 }
 
 /// Builds binaries of the `sim` and `model` packages, and returns their directory. Both packages are always named,
 /// because separately each would build the core with different features.
-pub fn build(planted: Planted<'_>, programs: &[&str], doing: Doing<'_>) -> Result<PathBuf> {
-    doing("compiling");
+pub fn build(planted: Planted<'_>, programs: &[&str], progress: Progress<'_>) -> Result<PathBuf> {
+    progress("compiling");
     let (mut command, built) = planted.cargo("build", MADSIM, "target");
     command.args(["-p", "sim", "-p", "model"]);
     for program in programs {
         command.args(["--bin", program]);
     }
-    let again = || {
+    let clean_build = || {
         // An interrupted build may leave inconsistent artifacts.
-        doing("rebuilding from scratch");
+        progress("rebuilding from scratch");
         fs::remove_dir_all(&built).with_context(|| built.display().to_string())
     };
-    let done = command.output().context("cannot run cargo")?;
-    if String::from_utf8_lossy(&done.stderr).contains("linking with") {
-        again()?;
+    let output = command.output().context("cannot run cargo")?;
+    if String::from_utf8_lossy(&output.stderr).contains("linking with") {
+        clean_build()?;
         succeeds(command.output().context("cannot run cargo")?)?;
     } else {
-        succeeds(done)?;
+        succeeds(output)?;
     }
     Ok(built)
 }
 
 pub fn json(command: &mut Command) -> Result<Value> {
-    let done = command.stdin(Stdio::null()).output().context("cannot run the program")?;
-    serde_json::from_slice(&done.stdout).with_context(|| {
-        format!("invalid JSON output; stderr: {:?}", String::from_utf8_lossy(&done.stderr))
+    let output = command.stdin(Stdio::null()).output().context("cannot run the program")?;
+    serde_json::from_slice(&output.stdout).with_context(|| {
+        format!("invalid JSON output; stderr: {:?}", String::from_utf8_lossy(&output.stderr))
     })
 }
 
 fn simulation(
     planted: Planted<'_>,
     world: &str,
-    most: u64,
-    doing: Doing<'_>,
+    max_seeds: u64,
+    progress: Progress<'_>,
 ) -> Result<Option<Found>> {
-    let sim = &build(planted, &["sim"], doing)?.join("sim");
-    doing("running");
-    let (most, world) = (most.to_string(), ["--world", world]);
+    let sim = &build(planted, &["sim"], progress)?.join("sim");
+    progress("running");
+    let (max_seeds, world) = (max_seeds.to_string(), ["--world", world]);
     let mut sweep = planted.program(sim);
-    sweep.args(["--stop-at-first", "--json", "--seeds", &most]).args(world);
+    sweep.args(["--stop-at-first", "--json", "--seeds", &max_seeds]).args(world);
     let swept = json(&mut sweep)?;
     let Some(first) = swept["failed"].get(0) else { return Ok(None) };
     let seeds = first["seed"].as_u64().context("missing seed in the output")? + 1;
@@ -213,7 +213,7 @@ fn simulation(
     let failed = all.collect::<Vec<_>>().join(", ");
     let seconds = swept["cpu_seconds"].as_f64().unwrap_or(0.0);
     let effort = count(seeds, "seed");
-    doing("shrinking");
+    progress("shrinking");
     let file = planted.tree.join("../shrunk.ron");
     let shrunk = Some(shrink(planted.program(sim), seeds - 1, world, &file)?);
     let (model, seeds, replay) = (None, Some(seeds), Replay::None);
@@ -223,7 +223,7 @@ fn simulation(
 /// Shrinks the scenario of a failing seed.
 fn shrink(mut command: Command, seed: u64, world: [&str; 2], file: &Path) -> Result<Shrunk> {
     let started = Instant::now();
-    let (seed, budget) = (seed.to_string(), SHRINK_FOR_S.to_string());
+    let (seed, budget) = (seed.to_string(), SHRINK_BUDGET_SECS.to_string());
     command.args(["shrink", "--json", "--seed", &seed, "--budget", &budget]);
     command.args(world).arg("--save").arg(file);
     let small = json(&mut command)?;
@@ -232,9 +232,9 @@ fn shrink(mut command: Command, seed: u64, world: [&str; 2], file: &Path) -> Res
     Ok(Shrunk { operations, faults, seconds: started.elapsed().as_secs_f64() })
 }
 
-fn model(planted: Planted<'_>, names: &[String], doing: Doing<'_>) -> Result<Option<Found>> {
-    let built = build(planted, &["sim", "model"], doing)?;
-    doing("running");
+fn model(planted: Planted<'_>, names: &[String], progress: Progress<'_>) -> Result<Option<Found>> {
+    let built = build(planted, &["sim", "model"], progress)?;
+    progress("running");
     let program = built.join("model");
     let started = Instant::now();
     let explored = explore(planted, &program, names, None)?;
@@ -242,7 +242,7 @@ fn model(planted: Planted<'_>, names: &[String], doing: Doing<'_>) -> Result<Opt
     let seconds = started.elapsed().as_secs_f64();
     let property = failing["violated"][0].as_str().unwrap_or("?");
     let name = failing["model"].as_str().context("missing model name")?.to_string();
-    doing("looking for the shortest path");
+    progress("looking for the shortest path");
     let paths = planted.tree.join("../paths");
     if paths.exists() {
         fs::remove_dir_all(&paths).with_context(|| paths.display().to_string())?;
@@ -277,8 +277,8 @@ fn explore(
 ) -> Result<Value> {
     let mut command = planted.program(program);
     command.current_dir(planted.tree).args(["--stop-at-first", "--json"]);
-    if let Some(folder) = write {
-        command.arg("--write").arg(folder);
+    if let Some(dir) = write {
+        command.arg("--write").arg(dir);
     }
     json(command.args(names))
 }
@@ -296,43 +296,52 @@ fn short(property: &str) -> &str {
 
 /// Replays a model's counterexample in the simulation, and returns the violated property.
 fn replay(mut sim: Command, path: &Path) -> Result<String> {
-    let told = json(sim.args(["replay", "--json"]).arg(path))?;
-    let property = told["violation"]["property"].as_str();
+    let report = json(sim.args(["replay", "--json"]).arg(path))?;
+    let property = report["violation"]["property"].as_str();
     Ok(property.unwrap_or("nothing violated").to_string())
 }
 
 /// Runs only the loom tests that the patch names, because some of the others take minutes.
-fn loom(planted: Planted<'_>, may_fail: &[String], doing: Doing<'_>) -> Result<Option<Found>> {
+fn loom(
+    planted: Planted<'_>,
+    may_fail: &[String],
+    progress: Progress<'_>,
+) -> Result<Option<Found>> {
     let package = ["-p", "kv", "--no-default-features", "--test", "interleavings"];
-    tests(planted, LOOM, "target-loom", &package, may_fail, doing)
+    tests(planted, LOOM, "target-loom", &package, may_fail, progress)
 }
 
-fn trace(planted: Planted<'_>, doing: Doing<'_>) -> Result<Option<Found>> {
+fn trace(planted: Planted<'_>, progress: Progress<'_>) -> Result<Option<Found>> {
     let package = ["-p", "model", "--test", "trace"];
-    Ok(test(planted, MADSIM, "target", &package, &["each_step"], doing)?.found)
+    Ok(test(planted, MADSIM, "target", &package, &["each_step"], progress)?.found)
 }
 
-fn unit(planted: Planted<'_>, may_fail: &[String], doing: Doing<'_>) -> Result<Option<Found>> {
+fn unit(
+    planted: Planted<'_>,
+    may_fail: &[String],
+    progress: Progress<'_>,
+) -> Result<Option<Found>> {
     let package = ["-p", "kv", "--no-default-features", "--lib"];
-    tests(planted, MADSIM, "target", &package, may_fail, doing)
+    tests(planted, MADSIM, "target", &package, may_fail, progress)
 }
 
 /// Runs the tests named in `may_fail`.
 fn tests(
     planted: Planted<'_>,
     flags: &str,
-    folder: &str,
+    dir: &str,
     package: &[&str],
     may_fail: &[String],
-    doing: Doing<'_>,
+    progress: Progress<'_>,
 ) -> Result<Option<Found>> {
     let names: Vec<&str> = named_tests(may_fail).collect();
     ensure!(!names.is_empty(), "the patch names no test");
-    let tested = test(planted, flags, folder, package, &names, doing)?;
+    let tested = test(planted, flags, dir, package, &names, progress)?;
     for name in names {
         // Otherwise a renamed or deleted test would go unnoticed.
-        let is_there = tested.begun.iter().any(|begun| begun == name) || tested.found.is_some();
-        ensure!(is_there, "unknown test {name}");
+        let exists = tested.started_tests.iter().any(|started_tests| started_tests == name)
+            || tested.found.is_some();
+        ensure!(exists, "unknown test {name}");
     }
     Ok(tested.found)
 }
@@ -343,9 +352,9 @@ fn named_tests(may_fail: &[String]) -> impl Iterator<Item = &str> {
 }
 
 /// The result of a test run.
-struct Tested {
+struct TestRun {
     /// The tests that started, without their module paths.
-    begun: Vec<String>,
+    started_tests: Vec<String>,
     /// The first failure.
     found: Option<Found>,
 }
@@ -354,50 +363,50 @@ struct Tested {
 fn test(
     planted: Planted<'_>,
     flags: &str,
-    folder: &str,
+    dir: &str,
     args: &[&str],
     names: &[&str],
-    doing: Doing<'_>,
-) -> Result<Tested> {
-    doing("compiling");
+    progress: Progress<'_>,
+) -> Result<TestRun> {
+    progress("compiling");
     let command = || {
-        let (mut command, _) = planted.cargo("test", flags, folder);
+        let (mut command, _) = planted.cargo("test", flags, dir);
         command.args(args);
         command
     };
     succeeds(command().arg("--no-run").output().context("cannot run cargo")?)?;
-    doing("running");
+    progress("running");
     let started = Instant::now();
     // With these options each name is printed before its test runs, which also identifies a test that aborts the
     // process.
     let listed = ["--", "--test-threads=1", "--format=pretty", "--nocapture"];
-    let done = command().args(listed).args(names).output().context("cannot run cargo")?;
-    let begun = begun(&String::from_utf8_lossy(&done.stdout));
-    if done.status.success() {
-        return Ok(Tested { begun, found: None });
+    let output = command().args(listed).args(names).output().context("cannot run cargo")?;
+    let started_tests = started_tests(&String::from_utf8_lossy(&output.stdout));
+    if output.status.success() {
+        return Ok(TestRun { started_tests, found: None });
     }
-    let Some(failed) = begun.last().cloned() else {
-        bail!(String::from_utf8_lossy(&done.stderr).into_owned());
+    let Some(failed) = started_tests.last().cloned() else {
+        bail!(String::from_utf8_lossy(&output.stderr).into_owned());
     };
-    let effort = format!("{} tests before it passed", begun.len() - 1);
+    let effort = format!("{} tests before it passed", started_tests.len() - 1);
     let seconds = started.elapsed().as_secs_f64();
     let (model, seeds, shrunk, replay) = (None, None, None, Replay::None);
     let found = Found { failed, model, effort, seeds, seconds, shrunk, replay };
-    Ok(Tested { begun, found: Some(found) })
+    Ok(TestRun { started_tests, found: Some(found) })
 }
 
 /// Returns the tests that started, up to the first that failed or aborted the process.
-fn begun(said: &str) -> Vec<String> {
-    let mut begun: Vec<&str> = Vec::new();
-    for line in said.lines() {
+fn started_tests(stdout: &str) -> Vec<String> {
+    let mut started_tests: Vec<&str> = Vec::new();
+    for line in stdout.lines() {
         let name = line.strip_prefix("test ").and_then(|rest| rest.split_once(" ... "));
-        begun.extend(name.map(|(name, _)| name));
+        started_tests.extend(name.map(|(name, _)| name));
         // A test's own output comes between its name and its result.
         if line == "FAILED" || line.ends_with(" ... FAILED") {
             break;
         }
     }
-    begun.iter().filter_map(|name| name.rsplit("::").next()).map(str::to_string).collect()
+    started_tests.iter().filter_map(|name| name.rsplit("::").next()).map(str::to_string).collect()
 }
 
 #[cfg(test)]
@@ -405,23 +414,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_test_that_failed_is_told() {
-        let said = "running 3 tests\ntest a::one ... queue: 3\nok\ntest a::two ... FAILED\n\
+    fn test_output_is_parsed_up_to_first_failure() {
+        let stdout = "running 3 tests\ntest a::one ... queue: 3\nok\ntest a::two ... FAILED\n\
                     test a::three ... FAILED\n\nfailures:\n\ntest result: FAILED. 1 passed\n";
-        assert_eq!(begun(said), ["one", "two"]);
-        assert_eq!(begun("test a::one ... \nFAILED\ntest a::two ... "), ["one"]);
-        assert_eq!(begun("test a::one ... ok\ntest a::two ... "), ["one", "two"]);
-        assert!(begun("").is_empty());
+        assert_eq!(started_tests(stdout), ["one", "two"]);
+        assert_eq!(started_tests("test a::one ... \nFAILED\ntest a::two ... "), ["one"]);
+        assert_eq!(started_tests("test a::one ... ok\ntest a::two ... "), ["one", "two"]);
+        assert!(started_tests("").is_empty());
     }
 
     #[test]
-    fn only_what_may_fail_is_found() {
+    fn only_expected_failures_count_as_found() {
         let failed = "P3, P4".to_string();
         let (model, effort) = (Some("quorum".to_string()), String::new());
         let replay = Replay::As("P4".into());
         let (seeds, seconds, shrunk) = (None, 0.0, None);
         let found = Found { failed, model, effort, seeds, seconds, shrunk, replay };
-        assert_eq!(found.what(), "P3, P4 in quorum");
+        assert_eq!(found.describe(), "P3, P4 in quorum");
         let may_fail = |names: &[&str]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
         assert!(found.is_among(&may_fail(&["P0", "P4"])));
         assert!(!found.is_among(&may_fail(&["P0", "P", "quorum", "a_test"])));

@@ -8,17 +8,17 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::{
-    bug_trees::Nursery,
-    engine::{self, Engine, MOST_SEEDS},
+    bug_trees::BugTrees,
+    engine::{self, Engine, MAX_SEEDS},
     patch::{Bug, Kind},
 };
 
 /// The distance between the first seeds of consecutive trials, so that their ranges do not overlap.
-const APART: u64 = 1_000_000;
+const SEED_STRIDE: u64 = 1_000_000;
 
 /// The run budget for focused scenarios. They are several times shorter, so this takes about as long as the plain
 /// seeds.
-const MOST_FOCUSED: u64 = 6 * MOST_SEEDS;
+const MAX_FOCUSED_RUNS: u64 = 6 * MAX_SEEDS;
 
 /// The trials of one search strategy on one bug.
 #[derive(Default, Serialize)]
@@ -32,12 +32,13 @@ struct Searches {
 impl Searches {
     /// Runs one more trial. Fails if it finds a violation that is not in `may_fail`.
     fn add(&mut self, mut sim: Command, args: &[&str], may_fail: &[String]) -> Result<()> {
-        let said = engine::json(sim.args(args).arg("--json"))?;
-        let failed = said["failed"].get(0).unwrap_or(&said["failed"]);
+        let report = engine::json(sim.args(args).arg("--json"))?;
+        let failed = report["failed"].get(0).unwrap_or(&report["failed"]);
         if let Some(property) = failed["property"].as_str() {
             // A run may violate several properties.
             let also = || failed["also"].as_array().into_iter().flatten();
-            let may = may_fail.iter().any(|may| may == property || also().any(|it| it == may));
+            let may =
+                may_fail.iter().any(|may| may == property || also().any(|other| other == may));
             ensure!(
                 may,
                 "{property} fails with {}, which the patch does not expect",
@@ -45,11 +46,11 @@ impl Searches {
             );
             self.found += 1;
         }
-        self.seconds.push(said["cpu_seconds"].as_f64().context("missing cpu_seconds")?);
+        self.seconds.push(report["cpu_seconds"].as_f64().context("missing cpu_seconds")?);
         Ok(())
     }
 
-    fn words(&self) -> String {
+    fn describe(&self) -> String {
         match self.seconds.len() - self.found {
             0 => format!("{:.2} s", median(&self.seconds)),
             missed => format!("{:.2} s ({missed} missed)", median(&self.seconds)),
@@ -59,7 +60,7 @@ impl Searches {
 
 /// The cost of finding one bug with each strategy.
 #[derive(Default, Serialize)]
-struct Needed {
+struct BugCost {
     id: String,
     plain: Searches,
     /// Sweeps of the scenarios that hunts start from. Any further gain of hunts is due to mutation.
@@ -67,7 +68,7 @@ struct Needed {
     hunt: Searches,
 }
 
-impl Needed {
+impl BugCost {
     /// Returns the speedup of hunts over plain seeds, by median CPU time. Zero if most hunts missed the bug.
     fn ratio(&self) -> f64 {
         if 2 * self.hunt.found < self.hunt.seconds.len() {
@@ -77,7 +78,8 @@ impl Needed {
     }
 
     fn line(&self) -> String {
-        let [plain, focused, hunt] = [&self.plain, &self.focused, &self.hunt].map(Searches::words);
+        let [plain, focused, hunt] =
+            [&self.plain, &self.focused, &self.hunt].map(Searches::describe);
         let (id, ratio) = (&self.id, self.ratio());
         format!(
             "{id}: plain seeds {plain}, focused seeds {focused}, hunts {hunt}: {ratio:.2} times faster"
@@ -94,11 +96,11 @@ fn median(all: &[f64]) -> f64 {
 
 /// Runs `times` trials of each strategy on each bug. A trial that misses the bug counts with its full time.
 pub fn compare(
-    nursery: &Nursery<'_>,
+    trees: &BugTrees<'_>,
     bugs: &[Bug],
     times: u32,
     as_json: bool,
-    doing: impl Fn(String),
+    progress: impl Fn(String),
 ) -> Result<()> {
     let mut all = Vec::new();
     for bug in bugs {
@@ -106,21 +108,21 @@ pub fn compare(
         if !engines.contains(&Engine::Simulation) {
             continue;
         }
-        let planted = nursery.plant(&bug.id, patch)?;
-        let told = |stage: &str| doing(format!("{}: {stage}", bug.id));
-        let sim = engine::build(planted, &["sim"], &told)?.join("sim");
-        let mut needed = Needed { id: bug.id.clone(), ..Needed::default() };
+        let planted = trees.plant(&bug.id, patch)?;
+        let report_stage = |stage: &str| progress(format!("{}: {stage}", bug.id));
+        let sim = engine::build(planted, &["sim"], &report_stage)?.join("sim");
+        let mut cost = BugCost { id: bug.id.clone(), ..BugCost::default() };
         for time in 0..u64::from(times) {
-            told(&format!("{} of {times}", time + 1));
-            let from = ((time + 1) * APART).to_string();
-            let (seeds, runs) = (MOST_SEEDS.to_string(), MOST_FOCUSED.to_string());
+            report_stage(&format!("{} of {times}", time + 1));
+            let from = ((time + 1) * SEED_STRIDE).to_string();
+            let (seeds, runs) = (MAX_SEEDS.to_string(), MAX_FOCUSED_RUNS.to_string());
             let plain = ["--stop-at-first", "--seeds", &seeds, "--from", &from];
             let focused = ["--focused", "--stop-at-first", "--seeds", &runs, "--from", &from];
             let hunt = ["hunt", "--runs", &runs, "--seed", &from];
             for (searches, args) in [
-                (&mut needed.plain, &plain[..]),
-                (&mut needed.focused, &focused),
-                (&mut needed.hunt, &hunt),
+                (&mut cost.plain, &plain[..]),
+                (&mut cost.focused, &focused),
+                (&mut cost.hunt, &hunt),
             ] {
                 searches
                     .add(planted.program(&sim), args, &bug.may_fail)
@@ -128,22 +130,22 @@ pub fn compare(
             }
         }
         if !as_json {
-            text::tell(&needed.line());
+            text::tell(&cost.line());
         }
-        all.push(needed);
+        all.push(cost);
     }
     ensure!(!all.is_empty(), "none of these bugs uses the simulation engine");
-    let middle = median(&all.iter().map(Needed::ratio).collect::<Vec<_>>());
+    let median_ratio = median(&all.iter().map(BugCost::ratio).collect::<Vec<_>>());
     if as_json {
-        let each = all.iter().map(|needed| {
-            let mut of_bug = json!(needed);
-            of_bug["ratio"] = json!(needed.ratio());
+        let each = all.iter().map(|cost| {
+            let mut of_bug = json!(cost);
+            of_bug["ratio"] = json!(cost.ratio());
             of_bug
         });
         let each: Vec<Value> = each.collect();
-        return Ok(text::print(&format!("{:#}", json!({ "bugs": each, "ratio": middle })))?);
+        return Ok(text::print(&format!("{:#}", json!({ "bugs": each, "ratio": median_ratio })))?);
     }
-    Ok(text::print(&format!("hunts find them {middle:.2} times faster (median CPU time)"))?)
+    Ok(text::print(&format!("hunts find them {median_ratio:.2} times faster (median CPU time)"))?)
 }
 
 #[cfg(test)]
@@ -151,14 +153,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn medians_are_compared_and_hunts_that_give_up_are_not_sooner() {
+    fn speedup_compares_medians_and_is_zero_if_hunts_miss() {
         let of = |seconds: &[f64], found| Searches { seconds: seconds.to_vec(), found };
         let (plain, focused, hunt) = (of(&[9.0, 1.0, 6.0], 2), of(&[4.0], 1), of(&[2.0, 3.0], 2));
-        let mut needed = Needed { id: "a".into(), plain, focused, hunt };
+        let mut cost = BugCost { id: "a".into(), plain, focused, hunt };
         let line = "a: plain seeds 6.00 s (1 missed), focused seeds 4.00 s, hunts 2.00 s: 3.00 times faster";
-        assert_eq!(needed.line(), line);
-        needed.hunt.found = 0;
-        assert!(needed.line().ends_with("(2 missed): 0.00 times faster"));
+        assert_eq!(cost.line(), line);
+        cost.hunt.found = 0;
+        assert!(cost.line().ends_with("(2 missed): 0.00 times faster"));
         assert!(median(&[]).abs() < f64::EPSILON);
     }
 }

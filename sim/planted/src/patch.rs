@@ -42,13 +42,13 @@ pub enum Kind {
     /// A patch, and the engines that must each find it.
     Patch(String, Vec<Engine>),
     /// The design rules the bug out, for this reason.
-    NoRoom(String),
+    Impossible(String),
 }
 
 /// Reads the `ID.patch` and `ID.absent` files of a directory, sorted by id.
-pub fn read(folder: &Path) -> Result<Vec<Bug>> {
+pub fn read(dir: &Path) -> Result<Vec<Bug>> {
     let mut bugs = Vec::new();
-    for entry in fs::read_dir(folder).with_context(|| folder.display().to_string())? {
+    for entry in fs::read_dir(dir).with_context(|| dir.display().to_string())? {
         let path = entry?.path();
         let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
         let id = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default().to_string();
@@ -68,7 +68,7 @@ pub fn read(folder: &Path) -> Result<Vec<Bug>> {
                 may_fail = listed(header("may fail")?);
                 Kind::Patch(body(&text), engines(&header("engine")?, &id)?)
             }
-            Some("absent") => Kind::NoRoom(header("why")?),
+            Some("absent") => Kind::Impossible(header("why")?),
             _ => bail!("{}: neither .patch nor .absent", path.display()),
         };
         bugs.push(Bug { id, title, source, kind, may_fail, models, no_replay });
@@ -85,7 +85,7 @@ fn body(text: &str) -> String {
 fn engines(listed: &str, id: &str) -> Result<Vec<Engine>> {
     let parsed = |name: &str| {
         let name = name.trim();
-        Engine::of_name(name).with_context(|| {
+        Engine::from_name(name).with_context(|| {
             format!("{id}: unknown engine {name:?}; known engines: {}", Engine::names())
         })
     };

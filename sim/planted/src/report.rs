@@ -4,16 +4,16 @@ use comfy_table::{ContentArrangement, Table, presets::UTF8_BORDERS_ONLY};
 use harness::text::count;
 use serde_json::{Value, json};
 
-use super::engine::{Engine, Found, MOST_SEEDS, Replay, Shrunk};
+use super::engine::{Engine, Found, MAX_SEEDS, Replay, Shrunk};
 
 /// The maximum median number of seeds that the simulation may need per bug. More means that it has lost sensitivity.
-const MOST_MEDIAN_SEEDS: u64 = 20;
+const MAX_MEDIAN_SEEDS: u64 = 20;
 
 /// The minimum terminal width for the "seen in" column.
-const WIDE: usize = 120;
+const MIN_WIDE_COLUMNS: usize = 120;
 
 /// The result for one bug.
-pub struct Fate {
+pub struct BugResult {
     /// The bug's id.
     pub id: String,
     /// What the bug does.
@@ -21,7 +21,7 @@ pub struct Fate {
     /// Where the bug was seen.
     pub source: String,
     /// The engines' results.
-    pub came: Came,
+    pub outcome: Outcome,
     /// The properties, model invariants and tests that the bug may break.
     pub may_fail: Vec<String>,
     /// Why the model's counterexample cannot be replayed, if the patch declares that.
@@ -29,54 +29,55 @@ pub struct Fate {
 }
 
 /// The outcome of testing a bug.
-pub enum Came {
+pub enum Outcome {
     /// The finding of each required engine, or `None` if it found nothing.
-    Of(Vec<(Engine, Option<Found>)>),
+    Searched(Vec<(Engine, Option<Found>)>),
     /// The design rules the bug out, for this reason.
-    NoRoom(String),
+    Impossible(String),
 }
 
-impl Fate {
+impl BugResult {
     /// Returns whether every required engine found the bug, and the model's counterexample replays unless the patch
     /// declares that it cannot.
     pub fn is_found(&self) -> bool {
-        match &self.came {
-            Came::Of(all) => {
+        match &self.outcome {
+            Outcome::Searched(all) => {
                 let is_known = self.no_replay.is_some();
-                let counts =
-                    |found: &Found| self.counts(found) && found.replays(&self.may_fail, is_known);
-                all.iter().all(|(_, found)| found.as_ref().is_some_and(counts))
+                let is_expected = |found: &Found| {
+                    self.is_expected(found) && found.replays(&self.may_fail, is_known)
+                };
+                all.iter().all(|(_, found)| found.as_ref().is_some_and(is_expected))
             }
-            Came::NoRoom(_) => true,
+            Outcome::Impossible(_) => true,
         }
     }
 
     /// Returns whether the failure is one that the bug is expected to cause.
-    fn counts(&self, found: &Found) -> bool {
+    fn is_expected(&self, found: &Found) -> bool {
         found.is_among(&self.may_fail)
     }
 
     /// Returns an engine's finding: `None` if the engine did not run, and `Some(None)` if it found nothing or something
     /// else.
-    fn of(&self, wanted: Engine) -> Option<Option<&Found>> {
-        match &self.came {
-            Came::Of(all) => {
-                let asked = all.iter().find(|(engine, _)| *engine == wanted);
-                asked.map(|(_, found)| found.as_ref().filter(|found| self.counts(found)))
+    fn finding(&self, wanted: Engine) -> Option<Option<&Found>> {
+        match &self.outcome {
+            Outcome::Searched(all) => {
+                let findings = all.iter().find(|(engine, _)| *engine == wanted);
+                findings.map(|(_, found)| found.as_ref().filter(|found| self.is_expected(found)))
             }
-            Came::NoRoom(_) => None,
+            Outcome::Impossible(_) => None,
         }
     }
 }
 
 /// Returns the median number of seeds needed.
-fn median(fates: &[Fate]) -> Option<u64> {
-    median_of(fates, |found| found.seeds)
+fn median(results: &[BugResult]) -> Option<u64> {
+    median_of(results, |found| found.seeds)
 }
 
 /// Returns the median of a metric over the bugs that the simulation found.
-fn median_of(fates: &[Fate], number: impl Fn(&Found) -> Option<u64>) -> Option<u64> {
-    let found = fates.iter().filter_map(|fate| fate.of(Engine::Simulation)?);
+fn median_of(results: &[BugResult], number: impl Fn(&Found) -> Option<u64>) -> Option<u64> {
+    let found = results.iter().filter_map(|result| result.finding(Engine::Simulation)?);
     let mut all: Vec<u64> = found.filter_map(number).collect();
     all.sort_unstable();
     // For an even count, use the midpoint of the two middle values.
@@ -86,16 +87,19 @@ fn median_of(fates: &[Fate], number: impl Fn(&Found) -> Option<u64>) -> Option<u
 
 /// Returns whether every bug was found and, in a full run, within the median seed budget; and a sentence that states
 /// it.
-pub fn verdict(fates: &[Fate], are_all: bool) -> (bool, String) {
-    let lost: Vec<&str> =
-        fates.iter().filter(|fate| !fate.is_found()).map(|fate| fate.id.as_str()).collect();
-    match median(fates) {
-        _ if !lost.is_empty() => (false, format!("not found: {}", lost.join(", "))),
-        Some(median) if are_all && median > MOST_MEDIAN_SEEDS => (
+pub fn verdict(results: &[BugResult], is_full_run: bool) -> (bool, String) {
+    let missed: Vec<&str> = results
+        .iter()
+        .filter(|result| !result.is_found())
+        .map(|result| result.id.as_str())
+        .collect();
+    match median(results) {
+        _ if !missed.is_empty() => (false, format!("not found: {}", missed.join(", "))),
+        Some(median) if is_full_run && median > MAX_MEDIAN_SEEDS => (
             false,
             format!(
                 "all were found, but the simulation needed a median of {median} seeds; \
-                 the limit is {MOST_MEDIAN_SEEDS}"
+                 the limit is {MAX_MEDIAN_SEEDS}"
             ),
         ),
         _ => (true, "all were found".into()),
@@ -103,34 +107,34 @@ pub fn verdict(fates: &[Fate], are_all: bool) -> (bool, String) {
 }
 
 /// Formats the progress line for one bug.
-pub fn line(fate: &Fate) -> String {
-    let came = match &fate.came {
-        Came::NoRoom(_) => "impossible by design".to_string(),
-        Came::Of(all) => {
+pub fn line(result: &BugResult) -> String {
+    let outcome = match &result.outcome {
+        Outcome::Impossible(_) => "impossible by design".to_string(),
+        Outcome::Searched(all) => {
             let each = all.iter().map(|(engine, found)| match found {
                 Some(found) => {
-                    format!("{}: {} after {}", engine.name(), what(fate, found), found.effort)
+                    format!("{}: {} after {}", engine.name(), what(result, found), found.effort)
                 }
                 None => format!("{}: NOT FOUND", engine.name()),
             });
             each.collect::<Vec<_>>().join("; ")
         }
     };
-    format!("{}: {came}", fate.id)
+    format!("{}: {outcome}", result.id)
 }
 
 /// Describes a failure, and flags it if the bug is not expected to cause it.
-fn what(fate: &Fate, found: &Found) -> String {
-    let what = found.what();
-    match fate.counts(found) {
+fn what(result: &BugResult, found: &Found) -> String {
+    let what = found.describe();
+    match result.is_expected(found) {
         true => what,
-        false => format!("NOT FOUND: {what} is not among {}", fate.may_fail.join(", ")),
+        false => format!("NOT FOUND: {what} is not among {}", result.may_fail.join(", ")),
     }
 }
 
 /// Formats the terminal table: a row per bug and engine, then a summary per engine.
-pub fn table(fates: &[Fate], are_all: bool, width: usize) -> String {
-    let is_wide = width >= WIDE;
+pub fn table(results: &[BugResult], is_full_run: bool, width: usize) -> String {
+    let is_wide = width >= MIN_WIDE_COLUMNS;
     let mut table = Table::new();
     table.load_style(UTF8_BORDERS_ONLY);
     table.set_content_arrangement(ContentArrangement::Dynamic);
@@ -143,36 +147,37 @@ pub fn table(fates: &[Fate], are_all: bool, width: usize) -> String {
     };
     let header = ["bug", "what it does", "seen in", "engine", "what failed", "after", "s"];
     table.set_header(cells(header.map(str::to_string).into()));
-    for fate in fates {
+    for result in results {
         let mut row = |engine: &str, what: String, effort: String, seconds: String| {
-            let (id, title, source) = (fate.id.clone(), fate.title.clone(), fate.source.clone());
+            let (id, title, source) =
+                (result.id.clone(), result.title.clone(), result.source.clone());
             table.add_row(cells(vec![id, title, source, engine.into(), what, effort, seconds]));
         };
-        match &fate.came {
-            Came::NoRoom(why) => {
-                row("-", format!("impossible by design: {why}"), "-".into(), "-".into())
+        match &result.outcome {
+            Outcome::Impossible(reason) => {
+                row("-", format!("impossible by design: {reason}"), "-".into(), "-".into())
             }
-            Came::Of(all) => {
+            Outcome::Searched(all) => {
                 for (engine, found) in all {
                     let Some(found) = found else {
                         row(engine.name(), "NOT FOUND".into(), "-".into(), "-".into());
                         continue;
                     };
-                    let what = what(fate, found) + &more(found, fate.no_replay.as_deref());
+                    let what = what(result, found) + &details(found, result.no_replay.as_deref());
                     row(engine.name(), what, found.effort.clone(), format!("{:.1}", found.seconds));
                 }
             }
         }
     }
     let mut text = table.to_string();
-    for engine in Engine::EVERY {
-        text.push_str(&engine_line(fates, engine).unwrap_or_default());
+    for engine in Engine::ALL {
+        text.push_str(&engine_line(results, engine).unwrap_or_default());
     }
-    text + "\nverdict: " + &verdict(fates, are_all).1
+    text + "\nverdict: " + &verdict(results, is_full_run).1
 }
 
 /// Describes the shrunk scenario, or the replay of the model's counterexample.
-fn more(found: &Found, known: Option<&str>) -> String {
+fn details(found: &Found, known: Option<&str>) -> String {
     let shrunk = found.shrunk.as_ref().map(|shrunk| format!("; shrunk to {}", size(shrunk)));
     shrunk.unwrap_or_default() + &replay(found, known)
 }
@@ -189,24 +194,24 @@ fn replay(found: &Found, known: Option<&str>) -> String {
     match (&found.replay, known) {
         (Replay::None, _) => String::new(),
         (Replay::As(property), _) => format!("; replays as {property}"),
-        (Replay::Impossible(_), Some(why)) => format!("; no replay: {why}"),
-        (Replay::Impossible(why), None) => format!("; NOT REPLAYED: {why}"),
+        (Replay::Impossible(_), Some(reason)) => format!("; no replay: {reason}"),
+        (Replay::Impossible(reason), None) => format!("; NOT REPLAYED: {reason}"),
     }
 }
 
-fn engine_line(fates: &[Fate], engine: Engine) -> Option<String> {
-    let asked: Vec<Option<&Found>> = fates.iter().filter_map(|fate| fate.of(engine)).collect();
-    if asked.is_empty() {
+fn engine_line(results: &[BugResult], engine: Engine) -> Option<String> {
+    let findings: Vec<Option<&Found>> =
+        results.iter().filter_map(|result| result.finding(engine)).collect();
+    if findings.is_empty() {
         return None;
     }
-    let found = asked.iter().flatten().count();
-    let mut line = format!("\n{}: {found} of {} found", engine.name(), asked.len());
-    if let (Engine::Simulation, Some(median)) = (engine, median(fates)) {
-        line += &format!(
-            "; median seeds {median} (limit {MOST_MEDIAN_SEEDS}, and {MOST_SEEDS} per bug)"
-        );
+    let found = findings.iter().flatten().count();
+    let mut line = format!("\n{}: {found} of {} found", engine.name(), findings.len());
+    if let (Engine::Simulation, Some(median)) = (engine, median(results)) {
+        line +=
+            &format!("; median seeds {median} (limit {MAX_MEDIAN_SEEDS}, and {MAX_SEEDS} per bug)");
         let shrunk = |number: fn(&Shrunk) -> u64| {
-            median_of(fates, |found| found.shrunk.as_ref().map(number)).unwrap_or(0)
+            median_of(results, |found| found.shrunk.as_ref().map(number)).unwrap_or(0)
         };
         let (operations, faults) = (shrunk(|s| s.operations), shrunk(|s| s.faults));
         line += &format!("; median shrunk size {}", sizes(operations, faults));
@@ -216,7 +221,7 @@ fn engine_line(fates: &[Fate], engine: Engine) -> Option<String> {
 
 /// Renders `docs/reports/bugs.md`, with a row per bug and engine. Rows of bugs that were not run are copied from
 /// `before`, unless the bug no longer exists.
-pub fn page(before: &str, fates: &[Fate], known: &[String]) -> String {
+pub fn page(before: &str, results: &[BugResult], known: &[String]) -> String {
     let mut page = String::from(
         "# Planted bugs\n\n\
          Each row is a [planted bug](../testing/effectiveness.md#planted-bugs) and an engine that must find it. `cargo sim bugs`\n\
@@ -226,35 +231,37 @@ pub fn page(before: &str, fates: &[Fate], known: &[String]) -> String {
          | bug | what it does | seen in | found by | what failed | after | s | shrunk to |\n\
          | --- | --- | --- | --- | --- | --- | --- | --- |\n",
     );
-    let stays = |row: &&str| {
+    let is_kept = |row: &&str| {
         let id = cells(row)[0];
-        known.iter().any(|known| known == id) && fates.iter().all(|fate| fate.id != id)
+        known.iter().any(|known| known == id) && results.iter().all(|result| result.id != id)
     };
     let mut rows: Vec<String> =
-        before.lines().filter(|line| is_row(line)).filter(stays).map(str::to_string).collect();
-    rows.extend(fates.iter().flat_map(rows_of));
+        before.lines().filter(|line| is_row(line)).filter(is_kept).map(str::to_string).collect();
+    rows.extend(results.iter().flat_map(rows_of));
     rows.sort_by(|a, b| cells(a)[0].cmp(cells(b)[0]));
     rows.iter().for_each(|row| page += &format!("{row}\n"));
-    let lines = Engine::EVERY.iter().filter_map(|engine| summary(&rows, *engine));
+    let lines = Engine::ALL.iter().filter_map(|engine| summary(&rows, *engine));
     page + &lines.collect::<Vec<_>>().join("")
 }
 
-fn rows_of(fate: &Fate) -> Vec<String> {
+fn rows_of(result: &BugResult) -> Vec<String> {
     let cell = |text: &str| text.replace('|', "\\|");
     let row = |rest: String| {
-        let (id, title, source) = (cell(&fate.id), cell(&fate.title), cell(&fate.source));
+        let (id, title, source) = (cell(&result.id), cell(&result.title), cell(&result.source));
         format!("| {id} | {title} | {source} | {rest} |")
     };
     let of_engine = |(engine, found): &(Engine, Option<Found>)| {
         let name = engine.name();
         let Some(found) = found else { return row(format!("{name} | NOT FOUND | | | ")) };
         let shrunk = found.shrunk.as_ref().map(size).unwrap_or_default();
-        let (what, after) = (cell(&what(fate, found)), &found.effort);
+        let (what, after) = (cell(&what(result, found)), &found.effort);
         row(format!("{name} | {what} | {after} | {:.1} | {shrunk}", found.seconds))
     };
-    match &fate.came {
-        Came::NoRoom(why) => vec![row(format!("impossible by design: {} | | | | ", cell(why)))],
-        Came::Of(all) => all.iter().map(of_engine).collect(),
+    match &result.outcome {
+        Outcome::Impossible(reason) => {
+            vec![row(format!("impossible by design: {} | | | | ", cell(reason)))]
+        }
+        Outcome::Searched(all) => all.iter().map(of_engine).collect(),
     }
 }
 
@@ -279,10 +286,10 @@ fn summary(rows: &[String], engine: Engine) -> Option<String> {
         return None;
     }
     let found = ours.iter().filter(|row| !row[4].starts_with("NOT FOUND")).count();
-    let numbers = |cell: usize, place: usize| {
+    let numbers = |cell: usize, index: usize| {
         let of = |row: &Vec<&str>| {
             let words = row.get(cell)?.split(' ').filter_map(|word| word.parse::<u64>().ok());
-            words.take(place + 1).nth(place)
+            words.take(index + 1).nth(index)
         };
         let mut all: Vec<u64> = ours.iter().filter_map(of).collect();
         all.sort_unstable();
@@ -299,28 +306,28 @@ fn summary(rows: &[String], engine: Engine) -> Option<String> {
 }
 
 /// Returns the report as JSON.
-pub fn json(fates: &[Fate], control: &[Engine], are_all: bool) -> Value {
-    let bugs: Vec<Value> = fates.iter().map(fate_json).collect();
+pub fn json(results: &[BugResult], control: &[Engine], is_full_run: bool) -> Value {
+    let bugs: Vec<Value> = results.iter().map(fate_json).collect();
     let control: Vec<&str> = control.iter().map(|engine| engine.name()).collect();
-    let (holds, verdict) = verdict(fates, are_all);
+    let (holds, verdict) = verdict(results, is_full_run);
     json!({
         "bugs": bugs,
         "control": control,
-        "median_seeds": median(fates),
-        "most_median_seeds": MOST_MEDIAN_SEEDS,
-        "most_seeds": MOST_SEEDS,
+        "median_seeds": median(results),
+        "most_median_seeds": MAX_MEDIAN_SEEDS,
+        "most_seeds": MAX_SEEDS,
         "holds": holds,
         "verdict": verdict,
     })
 }
 
-fn fate_json(fate: &Fate) -> Value {
-    let said = |(engine, found): &(Engine, Option<Found>)| match found {
+fn fate_json(result: &BugResult) -> Value {
+    let engine_json = |(engine, found): &(Engine, Option<Found>)| match found {
         None => json!({ "engine": engine.name(), "found": false }),
         Some(found) => json!({
             "engine": engine.name(),
-            "found": fate.counts(found),
-            "what": found.what(),
+            "found": result.is_expected(found),
+            "what": found.describe(),
             "effort": found.effort,
             "seeds": found.seeds,
             "seconds": found.seconds,
@@ -333,13 +340,13 @@ fn fate_json(fate: &Fate) -> Value {
             },
         }),
     };
-    let (engines, why): (Vec<Value>, Option<&String>) = match &fate.came {
-        Came::Of(all) => (all.iter().map(said).collect(), None),
-        Came::NoRoom(why) => (Vec::new(), Some(why)),
+    let (engines, reason): (Vec<Value>, Option<&String>) = match &result.outcome {
+        Outcome::Searched(all) => (all.iter().map(engine_json).collect(), None),
+        Outcome::Impossible(reason) => (Vec::new(), Some(reason)),
     };
     json!({
-        "id": fate.id, "title": fate.title, "source": fate.source, "may_fail": fate.may_fail,
-        "engines": engines, "no_room": why, "no_replay": fate.no_replay,
+        "id": result.id, "title": result.title, "source": result.source, "may_fail": result.may_fail,
+        "engines": engines, "no_room": reason, "no_replay": result.no_replay,
     })
 }
 
@@ -347,54 +354,54 @@ fn fate_json(fate: &Fate) -> Value {
 mod tests {
     use super::*;
 
-    fn fate(failed: &str, seeds: u64) -> Fate {
+    fn result(failed: &str, seeds: u64) -> BugResult {
         let (failed, effort) = (failed.to_string(), count(seeds, "seed"));
         let (model, seeds, replay) = (None, Some(seeds), Replay::None);
         let shrunk = Some(Shrunk { operations: 2, faults: 1, seconds: 0.0 });
         let found = Found { failed, model, effort, seeds, seconds: 0.0, shrunk, replay };
-        let came = Came::Of(vec![(Engine::Simulation, Some(found))]);
+        let outcome = Outcome::Searched(vec![(Engine::Simulation, Some(found))]);
         let (id, title, source) = ("one".into(), "a mistake".into(), "our own".into());
-        Fate { id, title, source, came, may_fail: vec!["P3".into()], no_replay: None }
+        BugResult { id, title, source, outcome, may_fail: vec!["P3".into()], no_replay: None }
     }
 
     #[test]
-    fn a_failure_of_something_else_is_shown_and_is_not_the_bug() {
-        let fates = [fate("P3", 4), fate("P0", 1)];
-        assert!(fates[0].is_found() && !fates[1].is_found());
-        assert_eq!(line(&fates[0]), "one: simulation: P3 after 4 seeds");
-        assert!(line(&fates[1]).contains("NOT FOUND: P0 is not among P3"));
-        assert_eq!(median(&fates), Some(4));
-        assert_eq!(verdict(&fates, true), (false, "not found: one".into()));
-        let json = json(&fates, &[Engine::Simulation], true);
+    fn unexpected_failure_is_reported_as_not_found() {
+        let results = [result("P3", 4), result("P0", 1)];
+        assert!(results[0].is_found() && !results[1].is_found());
+        assert_eq!(line(&results[0]), "one: simulation: P3 after 4 seeds");
+        assert!(line(&results[1]).contains("NOT FOUND: P0 is not among P3"));
+        assert_eq!(median(&results), Some(4));
+        assert_eq!(verdict(&results, true), (false, "not found: one".into()));
+        let json = json(&results, &[Engine::Simulation], true);
         assert_eq!(json["bugs"][1]["engines"][0]["found"], false);
         assert_eq!(json["bugs"][1]["engines"][0]["what"], "P0");
         assert_eq!((&json["holds"], &json["control"][0]), (&false.into(), &"simulation".into()));
     }
 
     #[test]
-    fn the_rows_of_bugs_that_were_not_planted_stay() {
+    fn page_keeps_rows_of_bugs_that_were_not_run() {
         let known = ["one".to_string(), "two".to_string()];
-        let both = [fate("P3", 4), Fate { id: "two".into(), ..fate("P3", 8) }];
+        let both = [result("P3", 4), BugResult { id: "two".into(), ..result("P3", 8) }];
         let first = page("", &both, &known);
         assert!(first.contains("| two | a mistake | our own | simulation | P3 | 8 seeds | 0.0 |"));
         assert!(first.ends_with(
             "\nsimulation: 2 of 2 found; median seeds 4; median shrunk size 2 operations, 1 fault\n"
         ));
-        let again = page(&first, &[fate("P0", 6)], &known);
+        let again = page(&first, &[result("P0", 6)], &known);
         assert!(again.contains("| two |") && again.contains("NOT FOUND: P0"));
         assert!(again.contains("simulation: 1 of 2 found; median seeds 6"), "{again}");
-        assert!(!page(&first, &[fate("P3", 6)], &known[..1]).contains("| two |"));
+        assert!(!page(&first, &[result("P3", 6)], &known[..1]).contains("| two |"));
     }
 
     #[test]
-    fn a_median_of_too_many_seeds_is_an_error_where_all_were_planted() {
-        let fates = [fate("P3", 1), fate("P3", 21), fate("P3", 22)];
-        assert!(verdict(&fates, false).0);
-        let (holds, why) = verdict(&fates, true);
-        assert!(!holds && why.contains("a median of 21 seeds"), "{why}");
-        assert!(verdict(&[fate("P3", 1), fate("P3", 20), fate("P3", 22)], true).0);
+    fn median_seed_limit_applies_only_to_full_runs() {
+        let results = [result("P3", 1), result("P3", 21), result("P3", 22)];
+        assert!(verdict(&results, false).0);
+        let (holds, reason) = verdict(&results, true);
+        assert!(!holds && reason.contains("a median of 21 seeds"), "{reason}");
+        assert!(verdict(&[result("P3", 1), result("P3", 20), result("P3", 22)], true).0);
         assert_eq!(
-            median(&[fate("P3", 1), fate("P3", 9), fate("P3", 20), fate("P3", 22)]),
+            median(&[result("P3", 1), result("P3", 9), result("P3", 20), result("P3", 22)]),
             Some(14)
         );
         assert_eq!(median(&[]), None);

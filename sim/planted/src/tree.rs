@@ -14,7 +14,7 @@ pub const VARIABLE: &str = "PLANTED";
 
 /// Builds dominate the run time. These settings cut them to a third, and make the binaries a quarter slower. Loom tests
 /// run for minutes, so they keep the normal profile.
-const SOONER: [&str; 3] =
+const FAST_BUILD: [&str; 3] =
     ["profile.release.opt-level=1", "profile.release.debug=0", "profile.release.lto='off'"];
 
 /// The parts of the workspace that are copied.
@@ -30,7 +30,7 @@ const NOT_BUILT: [&str; 2] = [PATCHES, "sim/mutants/survivors.txt"];
 pub const MADSIM: &str = "target.'cfg(all())'.rustflags=['--cfg','madsim','--cap-lints','allow']";
 /// Compiler flags for the loom tests.
 pub const LOOM: &str = "target.'cfg(all())'.rustflags=['--cfg','loom','--cap-lints','allow']";
-const UNITS: [&str; 3] = [
+const CODEGEN_UNITS: [&str; 3] = [
     "profile.release.package.kv.codegen-units=64",
     "profile.release.package.harness.codegen-units=64",
     "profile.release.package.sim.codegen-units=64",
@@ -104,8 +104,8 @@ fn write_if_new(path: &Path, bytes: &[u8]) -> Result<()> {
     if fs::read(path).is_ok_and(|held| held == bytes) {
         return Ok(());
     }
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
+    if let Some(dir) = path.parent() {
+        fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
     }
     fs::write(path, bytes).with_context(|| path.display().to_string())
 }
@@ -122,27 +122,27 @@ pub struct Planted<'a> {
 impl Planted<'_> {
     /// Returns a command that runs a binary built in the tree, with the bug enabled.
     pub fn program(self, program: &Path) -> Command {
-        self.on(Command::new(program))
+        self.with_bug(Command::new(program))
     }
 
     /// Returns a cargo command for the tree with the bug enabled, and the directory of its binaries.
-    pub fn cargo(self, what: &str, flags: &str, folder: &str) -> (Command, PathBuf) {
-        let (command, built) = cargo(self.tree, what, flags, folder);
-        (self.on(command), built)
+    pub fn cargo(self, subcommand: &str, flags: &str, dir: &str) -> (Command, PathBuf) {
+        let (command, built) = cargo(self.tree, subcommand, flags, dir);
+        (self.with_bug(command), built)
     }
 
-    fn on(self, mut command: Command) -> Command {
+    fn with_bug(self, mut command: Command) -> Command {
         command.env(VARIABLE, self.number.to_string());
         command
     }
 }
 
 /// Returns a cargo command for the tree, and the directory of its binaries, which is separate from the developer's own.
-pub fn cargo(tree: &Path, what: &str, flags: &str, folder: &str) -> (Command, PathBuf) {
-    let target = tree.join("..").join(folder);
-    let mut command = cargo_into(tree, what, flags, &target);
+pub fn cargo(tree: &Path, subcommand: &str, flags: &str, dir: &str) -> (Command, PathBuf) {
+    let target = tree.join("..").join(dir);
+    let mut command = cargo_into(tree, subcommand, flags, &target);
     if flags == MADSIM {
-        command.args(SOONER.iter().flat_map(|setting| ["--config", setting]));
+        command.args(FAST_BUILD.iter().flat_map(|setting| ["--config", setting]));
     }
     (command, target.join("release"))
 }
@@ -160,7 +160,7 @@ pub fn check(root: &Path, tree: &Path) -> Result<()> {
     succeeds(checked.context("cannot run cargo")?).map(drop)
 }
 
-fn cargo_into(tree: &Path, what: &str, flags: &str, target: &Path) -> Command {
+fn cargo_into(tree: &Path, subcommand: &str, flags: &str, target: &Path) -> Command {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.current_dir(tree).env_remove("RUSTFLAGS").stdin(Stdio::null());
@@ -168,8 +168,8 @@ fn cargo_into(tree: &Path, what: &str, flags: &str, target: &Path) -> Command {
     command.env("RUST_BACKTRACE", "0");
     // A patch changes a few lines, so incremental builds with many small codegen units rebuild the least.
     command.env("CARGO_INCREMENTAL", "1");
-    command.args([what, "--release", "--config", flags]);
-    command.args(UNITS.iter().flat_map(|units| ["--config", units]));
+    command.args([subcommand, "--release", "--config", flags]);
+    command.args(CODEGEN_UNITS.iter().flat_map(|units| ["--config", units]));
     command.arg("--target-dir").arg(target);
     command
 }
@@ -180,8 +180,8 @@ fn cargo_into(tree: &Path, what: &str, flags: &str, target: &Path) -> Command {
 ///
 /// The build failed.
 pub fn succeeds(built: Output) -> Result<Output> {
-    let said = String::from_utf8_lossy(&built.stderr);
-    ensure!(built.status.success(), "build failed:\n{said}");
+    let stderr = String::from_utf8_lossy(&built.stderr);
+    ensure!(built.status.success(), "build failed:\n{stderr}");
     Ok(built)
 }
 
@@ -192,8 +192,8 @@ pub fn succeeds(built: Output) -> Result<Output> {
 /// The tree cannot be read.
 pub fn digest(root: &Path) -> Result<u64> {
     let mut hasher = DefaultHasher::new();
-    let mut left: Vec<PathBuf> = COPIED.iter().map(|name| root.join(name)).collect();
-    while let Some(path) = left.pop() {
+    let mut pending: Vec<PathBuf> = COPIED.iter().map(|name| root.join(name)).collect();
+    while let Some(path) = pending.pop() {
         let name = path.strip_prefix(root)?;
         if NOT_BUILT.iter().any(|other| name == Path::new(other)) || !path.exists() {
             continue;
@@ -203,7 +203,7 @@ pub fn digest(root: &Path) -> Result<u64> {
             let mut inside =
                 entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<PathBuf>>>()?;
             inside.sort();
-            left.extend(inside);
+            pending.extend(inside);
         } else {
             name.hash(&mut hasher);
             fs::read(&path).with_context(|| path.display().to_string())?.hash(&mut hasher);

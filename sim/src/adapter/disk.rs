@@ -63,9 +63,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_simulated_disk_is_a_disk() {
+    fn simulated_disk_satisfies_the_disk_contract() {
         for sector_bytes in [8, 512, 4_096] {
-            kv::journal::contract::keeps(&SimDisk(harness::disk::Disk::with_sectors(sector_bytes)));
+            kv::journal::contract::check(&SimDisk(harness::disk::Disk::with_sectors(sector_bytes)));
         }
     }
 }

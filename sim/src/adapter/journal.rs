@@ -10,7 +10,7 @@ use harness::{
 use kv::{
     core::env::Entry,
     journal::{
-        Error, Tidied,
+        Error, MaintenanceStep,
         format::{PAGE, Pending},
         log::{Counts, Log, Settings},
     },
@@ -107,18 +107,18 @@ pub fn open(
     let opened = Log::open(SimDisk(disk), settings, u64::from(node), |entry| entries.push(entry));
     let log = match opened {
         Ok(log) => log,
-        Err(why @ (Error::Disk { .. } | Error::Full { .. } | Error::Failed)) => {
-            return Err(Unopened::Failed(failed(why)));
+        Err(error @ (Error::Disk { .. } | Error::Full { .. } | Error::Failed)) => {
+            return Err(Unopened::Failed(to_failure(error)));
         }
         Err(
-            why @ (Error::Damaged(_)
+            error @ (Error::Damaged(_)
             | Error::Unreadable { .. }
             | Error::Newer { .. }
             | Error::Foreign { .. }
             | Error::ForeignMark { .. }
             | Error::NotOurs { .. }
             | Error::Changed),
-        ) => return Err(Unopened::Damaged(why.to_string(), entries)),
+        ) => return Err(Unopened::Damaged(error.to_string(), entries)),
     };
     if log.counts().cut_pages > 0 {
         tally.sometimes(Sometimes::TailCut);
@@ -129,7 +129,7 @@ pub fn open(
 }
 
 /// Returns whether two sequences of entries recover to the same state.
-pub fn says_the_same(found: &[Entry], appended: &[Entry]) -> bool {
+pub fn journals_equivalent(found: &[Entry], appended: &[Entry]) -> bool {
     let replay = |entries: &[Entry]| Recovered::replay(entries.iter().cloned());
     replay(found) == replay(appended)
 }
@@ -146,10 +146,10 @@ impl StoreJournal {
         self.counted = now;
     }
 
-    fn written(&mut self, entries: &[Entry]) -> Result<u64, Error> {
+    fn write_entries(&mut self, entries: &[Entry]) -> Result<u64, Error> {
         entries.iter().for_each(|entry| self.pending.push(entry));
         if std::mem::take(&mut self.is_cleaned) {
-            self.log.cleaned(&mut self.pending);
+            self.log.finish_compaction(&mut self.pending);
         }
         self.log.write(&mut self.pending)?;
         Ok(self.log.last())
@@ -157,36 +157,36 @@ impl StoreJournal {
 
     fn tidied(&mut self, live: u64) -> Result<Vec<Entry>, Error> {
         let mut entries = Vec::new();
-        let tidied = self.log.tidy(
+        let tidied = self.log.maintain(
             false,
             || live,
             |records| vec![true; records.len()],
             |entry| entries.push(entry),
         )?;
-        self.is_cleaned |= tidied == Tidied::Cleaned(true);
+        self.is_cleaned |= tidied == MaintenanceStep::Cleaned(true);
         Ok(entries)
     }
 }
 
 impl OwnJournal<Entry> for StoreJournal {
     fn tidy(&mut self, live: u64, _: &mut Tally) -> Result<Vec<Entry>, Failed> {
-        self.tidied(live).map_err(failed)
+        self.tidied(live).map_err(to_failure)
     }
 
     fn write(&mut self, entries: &[Entry], tally: &mut Tally) -> Result<u64, Failed> {
-        let written = self.written(entries).map_err(failed);
+        let write_entries = self.write_entries(entries).map_err(to_failure);
         self.count(tally);
-        written
+        write_entries
     }
 
     fn sync(&mut self) -> Result<(), Failed> {
-        self.log.sync().map_err(failed)
+        self.log.sync().map_err(to_failure)
     }
 }
 
-fn failed(why: Error) -> Failed {
-    match why {
+fn to_failure(error: Error) -> Failed {
+    match error {
         Error::Full { .. } => Failed::Full,
-        why => Failed::Broken(why.to_string()),
+        error => Failed::Broken(error.to_string()),
     }
 }

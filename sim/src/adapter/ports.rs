@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use harness::system::{Io, System};
 use kv::{
     core::{
-        env::{Entry, Note, Reply},
+        env::{Counter, Entry, Reply},
         message::{Body, Message},
         time::{Micros, Timestamp},
         types::Epoch,
@@ -29,8 +29,8 @@ impl<S: System<Message = Box<Message>>> SimPorts<S> {
     /// Unboxes a message, and keeps the box for reuse.
     #[inline]
     pub fn unpack(&self, mut boxed: Box<Message>) -> Message {
-        let nothing = Message { epoch: Epoch(0), body: Body::Gossip(Vec::new()) };
-        let message = std::mem::replace(&mut *boxed, nothing);
+        let placeholder = Message { epoch: Epoch(0), body: Body::Gossip(Vec::new()) };
+        let message = std::mem::replace(&mut *boxed, placeholder);
         self.spare.borrow_mut().push(boxed);
         message
     }
@@ -70,7 +70,7 @@ where
         Position(self.io.durable())
     }
 
-    fn note(&self, note: Note) {
+    fn note(&self, note: Counter) {
         self.io.note(note.name());
     }
 

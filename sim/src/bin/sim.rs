@@ -260,20 +260,20 @@ enum Command {
 fn main() -> ExitCode {
     panics::quiet_panics();
     let cli = Cli::parse();
-    let done = match cli.command {
+    let result = match cli.command {
         None => sweep_seeds(&cli.sweep),
         Some(Command::Replay { which, log, save, json }) => {
             let (log, save) = (log.as_deref(), save.as_deref());
-            are_others(&[which.file.as_deref(), log, save])
+            check_distinct(&[which.file.as_deref(), log, save])
                 .and_then(|()| which.scenario())
                 .and_then(|(world, scenario)| replay(world, &scenario, log, save, json))
         }
         Some(Command::Shrink { which, budget, jobs, save, json }) => {
             let budget = Budget { time: Duration::from_secs(budget), jobs: jobs_or_cores(jobs) };
             which.scenario().and_then(|(world, scenario)| {
-                if let Some(why) = generate::unfair(&scenario) {
+                if let Some(reason) = generate::unfair(&scenario) {
                     anyhow::bail!(
-                        "this scenario exceeds the fault budget, so no guarantee applies: {why}"
+                        "this scenario exceeds the fault budget, so no guarantee applies: {reason}"
                     );
                 }
                 shrink::command(world, &scenario, budget, save, json)
@@ -281,7 +281,7 @@ fn main() -> ExitCode {
         }
         Some(Command::Hunt { seed, runs, jobs, json }) => {
             let jobs = jobs_or_cores(jobs);
-            hunt::command(Hunt { seed, runs, jobs }, Budget { time: SHRINK_FOR, jobs }, json)
+            hunt::command(Hunt { seed, runs, jobs }, Budget { time: SHRINK_TIMEOUT, jobs }, json)
         }
         Some(Command::Bugs { only, check: true, .. }) => planted::check(&only),
         Some(Command::Bugs { only, hunts, anew, json, check: false }) => {
@@ -293,7 +293,7 @@ fn main() -> ExitCode {
         #[cfg(not(madsim))]
         Some(Command::Bench { .. }) => Err(anyhow::anyhow!(servers::NEEDS_MADSIM)),
     };
-    match done {
+    match result {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(1),
         Err(error) => {
@@ -307,9 +307,9 @@ fn main() -> ExitCode {
 const TICK: Duration = Duration::from_millis(200);
 
 /// The time limit for shrinking the first failing scenario.
-const SHRINK_FOR: Duration = Duration::from_secs(20);
+const SHRINK_TIMEOUT: Duration = Duration::from_secs(20);
 /// The smallest sweep that must meet every coverage assertion.
-const SEEDS_FOR_GATES: u64 = 400;
+const MIN_SEEDS_FOR_COVERAGE: u64 = 400;
 
 fn jobs_or_cores(jobs: Option<u16>) -> usize {
     jobs.map_or_else(|| std::thread::available_parallelism().map_or(1, usize::from), usize::from)
@@ -318,7 +318,7 @@ fn jobs_or_cores(jobs: Option<u16>) -> usize {
 fn sweep_seeds(args: &SweepArgs) -> Result<bool> {
     let last = args.first().checked_add(args.seeds - 1);
     let last = last.context("seeds end at 18446744073709551615; lower --from or --seeds")?;
-    let what = sweep::Sweep {
+    let config = sweep::Sweep {
         from: args.first(),
         seeds: args.seeds,
         jobs: jobs_or_cores(args.jobs),
@@ -330,7 +330,10 @@ fn sweep_seeds(args: &SweepArgs) -> Result<bool> {
     ensure!(world == World::Node, servers::NEEDS_MADSIM);
     let bar = if args.json { ProgressBar::hidden() } else { ProgressBar::new(args.seeds) };
     if !args.json {
-        text::tell(&format!("simulating seeds {} to {last}, {} at a time", what.from, what.jobs));
+        text::tell(&format!(
+            "simulating seeds {} to {last}, {} at a time",
+            config.from, config.jobs
+        ));
     }
     let style = "{elapsed_precise} {wide_bar} {pos}/{len} seeds, {per_sec}, {eta} left";
     bar.set_style(ProgressStyle::with_template(style).context("the progress bar's template")?);
@@ -347,9 +350,9 @@ fn sweep_seeds(args: &SweepArgs) -> Result<bool> {
         verdict
     };
     let swept =
-        sweep::sweep(&what, run_seed, |done| bar.set_position(done)).with_context(|| {
-            let folder = what.logs.as_deref().unwrap_or(Path::new("."));
-            format!("failed to write the logs to {}", folder.display())
+        sweep::sweep(&config, run_seed, |done| bar.set_position(done)).with_context(|| {
+            let dir = config.logs.as_deref().unwrap_or(Path::new("."));
+            format!("failed to write the logs to {}", dir.display())
         })?;
     bar.finish_and_clear();
 
@@ -361,11 +364,11 @@ fn report_sweep(args: &SweepArgs, swept: &Swept) -> Result<bool> {
     let (world, fixed) = (args.world.world.unwrap_or_default(), args.fixed.fixed());
     let (required, checks) = (world.gates(fixed.level), catalog::checks());
     let missing = swept.tally.missing(&required);
-    let asks_for_gates =
-        args.seeds >= SEEDS_FOR_GATES && fixed.leaves_sizes() && !args.stop_at_first;
-    let gates_hold = missing.is_empty() || !asks_for_gates;
-    let green = swept.failed.is_empty() && gates_hold;
-    let verdict = match (swept.failed.is_empty(), gates_hold) {
+    let requires_coverage =
+        args.seeds >= MIN_SEEDS_FOR_COVERAGE && fixed.leaves_sizes() && !args.stop_at_first;
+    let is_covered = missing.is_empty() || !requires_coverage;
+    let passed = swept.failed.is_empty() && is_covered;
+    let verdict = match (swept.failed.is_empty(), is_covered) {
         (true, true) => "all properties held".to_string(),
         (true, false) => format!("not covered, so not tested: {}", missing.join(", ")),
         (false, _) => format!("{} of {} seeds failed", swept.failed.len(), swept.seeds),
@@ -376,32 +379,32 @@ fn report_sweep(args: &SweepArgs, swept: &Swept) -> Result<bool> {
         json["checks"] =
             (0..).zip(checks).map(|(number, count)| (format!("P{number}"), count)).collect();
         text::print(&format!("{json:#}"))?;
-        return Ok(green);
+        return Ok(passed);
     }
     if args.verbose {
         text::print(&report::table(swept, &missing, text::width()))?;
     }
     text::print(&summary(swept, &checks, missing.len(), required.len()))?;
-    tell_failed(args, &swept.failed)?;
+    report_failures(args, &swept.failed)?;
     text::print(&format!("verdict: {verdict}"))?;
-    Ok(green)
+    Ok(passed)
 }
 
 /// Shrinks the first failing seed, and prints the replay commands.
-fn tell_failed(args: &SweepArgs, all: &[Failed]) -> Result<()> {
+fn report_failures(args: &SweepArgs, all: &[Failed]) -> Result<()> {
     let world = args.world.world.unwrap_or_default();
     let flags = args.fixed.flags() + world.flag();
     if let Some(first) = all.first() {
         let list = failed_seeds::file("failed-seeds.tsv")?;
         failed_seeds::keep(&list, all, &flags, SystemTime::now())?;
         text::tell(&format!("added the failing seeds to {}", list.display()));
-        let budget = Budget { time: SHRINK_FOR, jobs: jobs_or_cores(args.jobs) };
+        let budget = Budget { time: SHRINK_TIMEOUT, jobs: jobs_or_cores(args.jobs) };
         let scenario = world.fit(generate::scenario(first.seed, &args.fixed.fixed()));
         shrink::command(world, &scenario, budget, None, false)?;
     }
-    for (place, Failed { seed, violation }) in all.iter().take(20).enumerate() {
+    for (index, Failed { seed, violation }) in all.iter().take(20).enumerate() {
         // The first seed's story already ends with its violation.
-        if place > 0 {
+        if index > 0 {
             text::print(&format!(
                 "FAILED {}: {}",
                 catalog::label(violation.property),
@@ -414,7 +417,7 @@ fn tell_failed(args: &SweepArgs, all: &[Failed]) -> Result<()> {
 }
 
 /// Checks that the paths are distinct, so that no output overwrites the input or another output.
-fn are_others(files: &[Option<&Path>]) -> Result<()> {
+fn check_distinct(files: &[Option<&Path>]) -> Result<()> {
     let full = |path: &&Path| path.canonicalize().or_else(|_| std::path::absolute(path)).ok();
     let mut all = BTreeSet::new();
     for path in files.iter().flatten() {
@@ -446,9 +449,9 @@ fn replay(
     } else {
         text::print(&story::story::<Store>(scenario, &verdict, text::width()))?;
     }
-    if let Some(why) = generate::unfair(scenario) {
+    if let Some(reason) = generate::unfair(scenario) {
         text::tell(&format!(
-            "note: this scenario exceeds the fault budget, so no guarantee applies: {why}"
+            "note: this scenario exceeds the fault budget, so no guarantee applies: {reason}"
         ));
     }
     Ok(verdict.violation.is_none())

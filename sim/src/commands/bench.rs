@@ -18,14 +18,14 @@ use serde_json::json;
 use crate::{generate, runner::nodes::run};
 
 /// The number of rounds.
-const TURNS: u64 = 9;
+const ROUNDS: u64 = 9;
 /// The runs of the standard scenario per round: almost a second of CPU time.
 const RUNS: u64 = 100;
 /// The tag of the bare loop's messages.
 const TAG: u64 = 1;
 
 /// The measurements of one round.
-struct Turn {
+struct Round {
     messages: u64,
     simulated: Duration,
     cpu: Duration,
@@ -35,18 +35,18 @@ struct Turn {
 /// Runs the benchmark and prints the result. Fails if the scenario violates a property, which would invalidate the
 /// figures.
 pub fn command(as_json: bool) -> Result<bool> {
-    let turns = measure()?;
+    let rounds = measure()?;
     let rate = |count: f64, cpu: Duration| count / cpu.as_secs_f64();
-    let middle = |of: &dyn Fn(&Turn) -> f64| median(turns.iter().map(of).collect());
-    let ours = middle(&|turn| rate(turn.messages as f64, turn.cpu));
-    let bare = middle(&|turn| rate(turn.messages as f64, turn.bare_cpu));
-    let ratio = middle(&|turn| turn.bare_cpu.as_secs_f64() / turn.cpu.as_secs_f64());
-    let simulated = middle(&|turn| rate(turn.simulated.as_secs_f64(), turn.cpu));
-    let messages: u64 = turns.iter().map(|turn| turn.messages).sum();
+    let median_of = |of: &dyn Fn(&Round) -> f64| median(rounds.iter().map(of).collect());
+    let ours = median_of(&|round| rate(round.messages as f64, round.cpu));
+    let bare = median_of(&|round| rate(round.messages as f64, round.bare_cpu));
+    let ratio = median_of(&|round| round.bare_cpu.as_secs_f64() / round.cpu.as_secs_f64());
+    let simulated = median_of(&|round| rate(round.simulated.as_secs_f64(), round.cpu));
+    let messages: u64 = rounds.iter().map(|round| round.messages).sum();
     if as_json {
         let json = json!({
-            "turns": TURNS,
-            "runs": TURNS * RUNS,
+            "turns": ROUNDS,
+            "runs": ROUNDS * RUNS,
             "messages": messages,
             "messages_per_cpu_second": ours,
             "bare_messages_per_cpu_second": bare,
@@ -67,7 +67,7 @@ pub fn command(as_json: bool) -> Result<bool> {
     text::print(&table.to_string())?;
     text::print(&format!("ratio of the rates: {ratio:.2}"))?;
     text::print(&format!("simulated seconds per CPU second: {simulated:.0}"))?;
-    text::print(&format!("medians of {TURNS} rounds, {messages} messages per benchmark"))?;
+    text::print(&format!("medians of {ROUNDS} rounds, {messages} messages per benchmark"))?;
     Ok(true)
 }
 
@@ -77,13 +77,14 @@ fn median(mut all: Vec<f64>) -> f64 {
 }
 
 /// Measures on a fresh thread, as a sweep runs its seeds.
-fn measure() -> Result<Vec<Turn>> {
-    let thread = std::thread::spawn(|| (0..TURNS).map(|turn| measure_once(turn * RUNS)).collect());
+fn measure() -> Result<Vec<Round>> {
+    let thread =
+        std::thread::spawn(|| (0..ROUNDS).map(|round| measure_once(round * RUNS)).collect());
     thread.join().map_err(|_| anyhow::anyhow!("the measurement panicked"))?
 }
 
 /// Measures the standard scenario on consecutive seeds starting at `from`, and then the bare loop.
-fn measure_once(from: u64) -> Result<Turn> {
+fn measure_once(from: u64) -> Result<Round> {
     let mut tally = Tally::default();
     let mut simulated_us = 0;
     let before = thread_cpu();
@@ -99,7 +100,7 @@ fn measure_once(from: u64) -> Result<Turn> {
     let before = thread_cpu();
     bare_loop(messages)?;
     let bare_cpu = thread_cpu().saturating_sub(before);
-    Ok(Turn { messages, simulated: Duration::from_micros(simulated_us), cpu, bare_cpu })
+    Ok(Round { messages, simulated: Duration::from_micros(simulated_us), cpu, bare_cpu })
 }
 
 /// Sends messages from one bare madsim node to another.

@@ -23,9 +23,11 @@ pub(crate) fn commit() -> Option<String> {
     let git = |arguments: &[&str]| {
         Command::new("git").arg("-C").arg(package()).args(arguments).output().ok()
     };
-    let last = git(&["log", "-1", "--format=%h of %cs"]).filter(|said| said.status.success())?;
+    let last =
+        git(&["log", "-1", "--format=%h of %cs"]).filter(|output| output.status.success())?;
     let last = String::from_utf8(last.stdout).ok()?;
-    let is_changed = git(&["diff", "--quiet", "HEAD"]).is_some_and(|said| !said.status.success());
+    let is_changed =
+        git(&["diff", "--quiet", "HEAD"]).is_some_and(|output| !output.status.success());
     let since = if is_changed { ", with uncommitted changes" } else { "" };
     Some(format!("commit {}{since}", last.trim()))
 }
@@ -38,10 +40,9 @@ pub(crate) fn commit() -> Option<String> {
 pub fn file(name: &str) -> Result<PathBuf> {
     let package = package();
     let root = package.parent().context("the package directory has no parent")?;
-    let folder = root.join("target/shrunk");
-    std::fs::create_dir_all(&folder)
-        .with_context(|| format!("cannot create {}", folder.display()))?;
-    let path = folder.join(name);
+    let dir = root.join("target/shrunk");
+    std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    let path = dir.join(name);
     // Prefer a relative path if the current directory contains the file.
     let here = std::env::current_dir().ok();
     let short = here.and_then(|here| path.strip_prefix(here).map(Path::to_path_buf).ok());
@@ -79,9 +80,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_failures_of_all_sweeps_are_kept() {
-        let folder = tempfile::tempdir().unwrap();
-        let list = folder.path().join("list");
+    fn failed_seeds_accumulate_across_sweeps() {
+        let dir = tempfile::tempdir().unwrap();
+        let list = dir.path().join("list");
         let failed = |seed| Failed { seed, violation: Violation::new("P3", String::new()) };
         let day = |day: u64| SystemTime::UNIX_EPOCH + Duration::from_secs(day * 86_400);
         keep(&list, &[failed(7), failed(8)], "", day(0)).unwrap();

@@ -32,8 +32,8 @@ pub fn cluster(input: &[u8]) {
     let ran = std::thread::scope(|scope| scope.spawn(run).join());
     let Ok(None) = ran else {
         let budget = Budget { time: SHRINK_FOR, jobs: 1 };
-        let told = shrink::command(World::Node, &scenario, budget, None, false);
-        panic!("this input violates a property; shrinking returned {told:?}");
+        let result = shrink::command(World::Node, &scenario, budget, None, false);
+        panic!("this input violates a property; shrinking returned {result:?}");
     };
 }
 
@@ -45,6 +45,6 @@ pub fn cluster(input: &[u8]) {
 pub fn scenario(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let Ok(scenario) = Scenario::parse(text) else { return };
-    let again = Scenario::parse(&scenario.text()).expect("a serialized scenario parses");
-    assert_eq!(again, scenario);
+    let reparsed = Scenario::parse(&scenario.text()).expect("a serialized scenario parses");
+    assert_eq!(reparsed, scenario);
 }

@@ -26,19 +26,19 @@ pub fn command(what: Hunt, budget: Budget, json: bool) -> Result<bool> {
     let bar = if json { ProgressBar::hidden() } else { ProgressBar::new(what.runs) };
     let style = "{elapsed_precise} {wide_bar} {pos}/{len} runs, {msg}";
     bar.set_style(ProgressStyle::with_template(style).context("invalid progress bar template")?);
-    let hunted = hunt::<Store>(what, focus::scenario, run_caught, |runs, seen| {
+    let result = hunt::<Store>(what, focus::scenario, run_caught, |runs, seen| {
         bar.set_position(runs);
         bar.set_message(format!("{seen} features covered"));
     });
     bar.finish_and_clear();
-    let cpu_s = hunted.cpu.as_secs_f64();
+    let cpu_s = result.cpu.as_secs_f64();
     if json {
-        let failed = hunted.failed.as_ref();
+        let failed = result.failed.as_ref();
         text::print(&format!(
             "{:#}",
             json!({
-                "runs": hunted.runs,
-                "things": hunted.kept.len(),
+                "runs": result.runs,
+                "things": result.kept.len(),
                 "cpu_seconds": cpu_s,
                 "failed": failed.map(|(_, run, violation)| {
                     let Violation { property, also, what, .. } = violation;
@@ -46,18 +46,18 @@ pub fn command(what: Hunt, budget: Budget, json: bool) -> Result<bool> {
                 }),
             })
         ))?;
-        return Ok(hunted.failed.is_none());
+        return Ok(result.failed.is_none());
     }
     text::print(&format!(
         "{} scenarios in {cpu_s:.1} s of CPU; {} features covered",
-        hunted.runs,
-        hunted.kept.len(),
+        result.runs,
+        result.kept.len(),
     ))?;
-    match &hunted.failed {
+    match &result.failed {
         None => text::print("verdict: all properties held")?,
         Some((scenario, ..)) => {
             shrink::command(World::Node, scenario, budget, None, false)?;
         }
     }
-    Ok(hunted.failed.is_none())
+    Ok(result.failed.is_none())
 }

@@ -76,7 +76,7 @@ pub fn command(
         text::print(&format!("{json:#}"))?;
     } else {
         text::print(&story::story::<Store>(&shrunk.scenario, &verdict, text::width()))?;
-        text::print(&told(world, scenario, &shrunk, &save))?;
+        text::print(&summary(world, scenario, &shrunk, &save))?;
     }
     Ok(false)
 }
@@ -87,7 +87,7 @@ fn file(shrunk: &Shrunk<Scenario>, commit: &str) -> String {
     format!("// {violation}\n{commit}{}\n", shrunk.scenario.text())
 }
 
-fn told(world: World, scenario: &Scenario, shrunk: &Shrunk<Scenario>, save: &Path) -> String {
+fn summary(world: World, scenario: &Scenario, shrunk: &Shrunk<Scenario>, save: &Path) -> String {
     format!(
         "shrunk from {}\n  to {}, in {}: {}\n  cargo sim replay{} {}",
         size(scenario),
@@ -122,7 +122,7 @@ mod tests {
     use crate::generate::{self, Fixed, focus};
 
     #[test]
-    fn the_plain_and_the_focused_scenario_of_a_seed_do_not_share_a_file() {
+    fn plain_and_focused_scenarios_get_different_file_names() {
         let plain = generate::scenario(7, &Fixed::default());
         assert_ne!(file_name(&plain), file_name(&focus::scenario(7)));
     }

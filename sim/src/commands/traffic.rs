@@ -178,10 +178,10 @@ pub fn command(as_json: bool) -> Result<bool> {
         header.extend([format!("{name}: messages"), "bytes".to_string()]);
     }
     table.set_header(header);
-    let (mut rows, mut most) = (Vec::new(), 0f64);
+    let (mut rows, mut max_session_bytes) = (Vec::new(), 0f64);
     for nodes in SIZES {
         let Measured { rates, comparison, cpu } = measure(nodes)?;
-        most = most.max(comparison);
+        max_session_bytes = max_session_bytes.max(comparison);
         let mut all = Rate::default();
         let mut cells = vec![nodes.to_string()];
         let mut costs = serde_json::Map::new();
@@ -208,7 +208,7 @@ pub fn command(as_json: bool) -> Result<bool> {
     ))?;
     text::print(&table.to_string())?;
     text::print(&format!(
-        "Anti-entropy between equal replicas of a shard takes at most {most:.0} bytes per session."
+        "Anti-entropy between equal replicas of a shard takes at most {max_session_bytes:.0} bytes per session."
     ))?;
     Ok(true)
 }

@@ -14,25 +14,28 @@ use crate::scenario::{ChangeAsked, ChangeKind, Cluster, Scenario};
 /// Returns why a scenario exceeds the fault budget, if it does. Generated scenarios never do, but edited ones may.
 pub fn unfair(scenario: &Scenario) -> Option<&'static str> {
     let Scenario { cluster, changes, faults, network, cut_off, .. } = scenario;
-    let deaths = changes.iter().filter(|change| dies(change)).count();
+    let deaths = changes.iter().filter(|change| is_permanent_failure(change)).count();
     let joins = |kind| changes.iter().filter(|change| change.kind == kind).count();
     let rots = faults.iter().filter(|fault| matches!(fault.kind, FaultKind::Rot(_))).count();
-    let wrong_clocks: BTreeSet<u32> = faults.iter().filter_map(whose_clock).collect();
-    let is_there = |change: &ChangeAsked| match change.kind {
+    let wrong_clocks: BTreeSet<u32> = faults.iter().filter_map(clock_jump_node).collect();
+    let targets_initial_member = |change: &ChangeAsked| match change.kind {
         ChangeKind::Kill(node) | ChangeKind::Replace(node) => node <= cluster.nodes,
         _ => true,
     };
     let is_one_of_several = wrong_clocks.len() == 1
         && wrong_clocks.iter().all(|node| *node <= cluster.nodes)
-        && members_at_least(cluster, changes, true) >= 2;
+        && min_members(cluster, changes, true) >= 2;
     let reasons = [
-        (!changes.iter().all(is_there), "a member that fails permanently is not an initial member"),
         (
-            deaths > mortal(cluster, changes),
+            !changes.iter().all(targets_initial_member),
+            "a member that fails permanently is not an initial member",
+        ),
+        (
+            deaths > max_deaths(cluster, changes),
             "more members fail permanently than the cluster tolerates",
         ),
         (
-            cut_off.len() > spare(cluster, changes, faults) as usize,
+            cut_off.len() > max_cut_off(cluster, changes, faults) as usize,
             "more members stay cut off than the cluster tolerates",
         ),
         (
@@ -40,17 +43,17 @@ pub fn unfair(scenario: &Scenario) -> Option<&'static str> {
             "there are more KillJoiner changes than joins",
         ),
         (
-            cluster.config.request_timeout.0 < needed_us(cluster, network),
+            cluster.config.request_timeout.0 < min_timeout_us(cluster, network),
             "cluster.config.request_timeout is too short for the network and disk latencies",
         ),
         (rots > 0 && !(rots == 1 && may_rot(cluster, changes)), "too many journals are corrupted"),
         (!wrong_clocks.is_empty() && !is_one_of_several, "too many clocks are wrong"),
         (
-            cluster.clocks.iter().any(|clock| is_off(clock, scenario)),
+            cluster.clocks.iter().any(|clock| exceeds_drift_bound(clock, scenario)),
             "a clock's skew exceeds cluster.config.max_clock_drift before the faults heal",
         ),
     ];
-    reasons.into_iter().find(|(is_so, _)| *is_so).map(|(_, why)| why)
+    reasons.into_iter().find(|(applies, _)| *applies).map(|(_, reason)| reason)
 }
 
 /// Returns whether a scenario is within the fault budget.
@@ -59,46 +62,46 @@ pub fn is_fair(scenario: &Scenario) -> bool {
 }
 
 /// Returns how many members may fail permanently.
-pub(super) fn mortal(cluster: &Cluster, changes: &[ChangeAsked]) -> usize {
-    let least = members_at_least(cluster, changes, false);
-    (least.saturating_sub(1) / 2).min(least.min(cluster.replication) / 2)
+pub(super) fn max_deaths(cluster: &Cluster, changes: &[ChangeAsked]) -> usize {
+    let members = min_members(cluster, changes, false);
+    (members.saturating_sub(1) / 2).min(members.min(cluster.replication) / 2)
 }
 
 /// Returns how many initial members may stay cut off while every replica set keeps a majority, whatever else happens.
-pub(super) fn spare(cluster: &Cluster, changes: &[ChangeAsked], faults: &[Fault]) -> u32 {
+pub(super) fn max_cut_off(cluster: &Cluster, changes: &[ChangeAsked], faults: &[Fault]) -> u32 {
     let is_lost = |fault: &Fault| matches!(fault.kind, FaultKind::Rot(_));
-    if changes.iter().any(dies) || faults.iter().any(is_lost) {
+    if changes.iter().any(is_permanent_failure) || faults.iter().any(is_lost) {
         return 0;
     }
-    let owners = members_at_least(cluster, changes, true).min(cluster.replication);
+    let owners = min_members(cluster, changes, true).min(cluster.replication);
     u32::try_from(owners.saturating_sub(1) / 2).expect("the number of nodes fits in u32")
 }
 
 pub(super) fn may_rot(cluster: &Cluster, changes: &[ChangeAsked]) -> bool {
     cluster.replication >= 2
-        && members_at_least(cluster, changes, true) >= 3
-        && !changes.iter().any(dies)
+        && min_members(cluster, changes, true) >= 3
+        && !changes.iter().any(is_permanent_failure)
 }
 
 /// Returns a lower bound on the initial members that remain. Permanently failed members are subtracted only if
 /// `dead_are_gone`.
-pub(super) fn members_at_least(
+pub(super) fn min_members(
     cluster: &Cluster,
     changes: &[ChangeAsked],
     dead_are_gone: bool,
 ) -> usize {
-    let goes = |change: &&ChangeAsked| match change.kind {
+    let departs = |change: &&ChangeAsked| match change.kind {
         ChangeKind::Leave(_) | ChangeKind::Accuse(_) => true,
         ChangeKind::Kill(_) | ChangeKind::Replace(_) => dead_are_gone,
         ChangeKind::Join | ChangeKind::KillJoiner | ChangeKind::Cancel | ChangeKind::Client(_) => {
             false
         }
     };
-    (cluster.nodes as usize).saturating_sub(changes.iter().filter(goes).count())
+    (cluster.nodes as usize).saturating_sub(changes.iter().filter(departs).count())
 }
 
 /// Returns whether a change involves a permanent failure.
-pub(super) fn dies(change: &ChangeAsked) -> bool {
+pub(super) fn is_permanent_failure(change: &ChangeAsked) -> bool {
     match change.kind {
         ChangeKind::Kill(_) | ChangeKind::KillJoiner | ChangeKind::Replace(_) => true,
         ChangeKind::Join
@@ -110,14 +113,14 @@ pub(super) fn dies(change: &ChangeAsked) -> bool {
 }
 
 /// Returns whether a clock's own offset and drift exceed the drift bound before the faults heal.
-fn is_off(clock: &ClockSpec, Scenario { cluster, heal_at_ms, .. }: &Scenario) -> bool {
-    let Micros(most) = cluster.config.max_clock_drift;
+fn exceeds_drift_bound(clock: &ClockSpec, Scenario { cluster, heal_at_ms, .. }: &Scenario) -> bool {
+    let Micros(max_drift_us) = cluster.config.max_clock_drift;
     let drift_us = clock.drift_ppm.unsigned_abs() * heal_at_ms / 1_000;
-    most > 0 && clock.offset_us.unsigned_abs() + drift_us > most
+    max_drift_us > 0 && clock.offset_us.unsigned_abs() + drift_us > max_drift_us
 }
 
 /// Returns the node whose clock a fault moves.
-fn whose_clock(fault: &Fault) -> Option<u32> {
+fn clock_jump_node(fault: &Fault) -> Option<u32> {
     match fault.kind {
         FaultKind::ClockJump(node, _) => Some(node),
         _ => None,
@@ -125,7 +128,7 @@ fn whose_clock(fault: &Fault) -> Option<u32> {
 }
 
 /// Returns the time that a request may need without faults.
-pub(super) fn needed_us(cluster: &Cluster, network: &Network) -> u64 {
+pub(super) fn min_timeout_us(cluster: &Cluster, network: &Network) -> u64 {
     let links = network.links.iter().map(|(_, _, link)| link).chain([&network.usual]);
     let slowest_us = links.map(|link| link.latency_us.1).max().unwrap_or(0);
     // A third of the timeout passes before silent replicas are replaced, and two round trips follow.

@@ -21,7 +21,7 @@ use strum::VariantArray;
 
 use super::{
     bounds, clocks, disk_faults,
-    fault_budget::{is_fair, needed_us},
+    fault_budget::{is_fair, min_timeout_us},
     hints, ring_changes,
     workload::{self, MANY_KEYS},
 };
@@ -216,10 +216,10 @@ impl Draft {
         self.lag(random);
         let (keys, levels) = (pick(&[1, 2, 4], random), subset(&Level::EVERY, random));
         let clients = Clients { count: 4, operations: 100, keys, levels, kinds: (1, 1, 6) };
-        let lists = pick(&[0.0, 0.5], random);
+        let scan_share = pick(&[0.0, 0.5], random);
         for Operation { action, .. } in self.add(&clients, random) {
             if let Action::Get(key, _) = action
-                && random.random_bool(lists)
+                && random.random_bool(scan_share)
             {
                 *action = Action::List(std::mem::take(key));
             }
@@ -254,7 +254,7 @@ impl Draft {
         self.lag(random);
         let levels = vec![Level::One, pick(&[Level::One, Level::Quorum], random)];
         let clients = Clients { count: 4, operations: 30, keys: 24, levels, kinds: (1, 1, 0) };
-        workload::gather(self.add(&clients, random), 1.0, random);
+        workload::colocate_keys(self.add(&clients, random), 1.0, random);
     }
 
     fn restarts(&mut self, random: &mut Random) {
@@ -342,16 +342,16 @@ impl Draft {
 
     /// Adds a fault that starts under load and lasts at most the given time. If the ring changes, half of these faults
     /// start with the first change.
-    fn fault(&mut self, kind: FaultKind, most_ms: u64, random: &mut Random) {
+    fn fault(&mut self, kind: FaultKind, max_ms: u64, random: &mut Random) {
         let at_ms = match self.changes.first() {
             Some(change) if random.random_bool(0.5) => change.at_ms + random.random_range(0..100),
             _ => random.random_range(0..self.load_ms),
         };
-        self.faults.push(Fault { at_ms, for_ms: random.random_range(most_ms / 4..=most_ms), kind });
+        self.faults.push(Fault { at_ms, for_ms: random.random_range(max_ms / 4..=max_ms), kind });
     }
 
-    fn cut_off(&mut self, most_ms: u64, random: &mut Random) {
-        self.fault(FaultKind::Partition(vec![self.node(random)]), most_ms, random);
+    fn cut_off(&mut self, max_ms: u64, random: &mut Random) {
+        self.fault(FaultKind::Partition(vec![self.node(random)]), max_ms, random);
     }
 
     /// Adds a group of clients, and returns their operations.
@@ -376,7 +376,7 @@ impl Draft {
         let nodes = self.nodes();
         let Self { mut cluster, link, changes, stale, faults: mut all, mut operations, load_ms } =
             self;
-        workload::gather(&mut operations, 0.3, random);
+        workload::colocate_keys(&mut operations, 0.3, random);
         workload::expire(&mut operations, load_ms, random);
         if let Some(longest) = workload::enlarge(&mut operations, random) {
             cluster.config.limits.value = longest;
@@ -394,7 +394,7 @@ impl Draft {
         );
         all.extend((link.reorder > 0).then_some(Fault { at_ms: 0, for_ms: load_ms, kind: storm }));
         let network = Network::of(usual);
-        let timeout = Micros(needed_us(&cluster, &network)).max(Micros::from_millis(150));
+        let timeout = Micros(min_timeout_us(&cluster, &network)).max(Micros::from_millis(150));
         (cluster.config.request_timeout, cluster.config.pause_after) = (timeout, timeout);
         let ends = all.iter().map(|fault| fault.at_ms + fault.for_ms);
         Scenario {

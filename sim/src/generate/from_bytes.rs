@@ -15,9 +15,9 @@ use crate::{
 };
 
 /// Bytes beyond this limit are ignored, to keep runs short.
-const MOST_BYTES: usize = 600;
+const MAX_INPUT_BYTES: usize = 600;
 /// Inputs with more ring changes are skipped, to keep runs short.
-const MOST_CHANGES: usize = 8;
+const MAX_CHANGES: usize = 8;
 const KEYS: [&str; 4] = ["a", "b", "{tag}x", "{tag}y"];
 /// The duration of the client load, during which faults may start, in milliseconds.
 const LOAD_MS: u64 = 2_000;
@@ -61,7 +61,7 @@ impl Bytes<'_> {
 /// The first two bytes select the cluster and network of a focused scenario, because those are small and a fuzzer needs
 /// many runs. The rest encode client operations, faults and ring changes.
 pub fn scenario(input: &[u8]) -> Option<Scenario> {
-    let mut bytes = Bytes(&input[..input.len().min(MOST_BYTES)]);
+    let mut bytes = Bytes(&input[..input.len().min(MAX_INPUT_BYTES)]);
     let seed = u16::from_le_bytes([bytes.next(), bytes.next()]);
     let mut scenario = focus::scenario(seed.into());
     (scenario.stale, scenario.heal_at_ms) = (None, LOAD_MS + 500);
@@ -87,7 +87,7 @@ pub fn scenario(input: &[u8]) -> Option<Scenario> {
         }
     }
     scenario.changes.sort_by_key(|change| change.at_ms);
-    let is_small = scenario.changes.len() <= MOST_CHANGES;
+    let is_small = scenario.changes.len() <= MAX_CHANGES;
     (is_small && scenario.check().is_ok() && Store::is_fair(&scenario)).then_some(scenario)
 }
 

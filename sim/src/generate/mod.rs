@@ -28,8 +28,10 @@ use kv::{
     node::config::NodeConfig,
 };
 
-use self::fault_budget::{dies, may_rot, members_at_least, mortal, needed_us, spare};
 pub use self::fault_budget::{is_fair, unfair};
+use self::fault_budget::{
+    is_permanent_failure, max_cut_off, max_deaths, may_rot, min_members, min_timeout_us,
+};
 use crate::{
     adapter::journal::JournalSpec,
     scenario::{ChangeAsked, ChangeKind, ChangeName, Cluster, Scenario, World},
@@ -94,23 +96,23 @@ fn mixed(seed: u64, fixed: &Fixed) -> Scenario {
         network.usual.loss = sizes.random_range(150..400);
     }
     // The guarantees need a timeout that a fault-free request can meet.
-    let needed = Micros(needed_us(&cluster, &network));
+    let needed = Micros(min_timeout_us(&cluster, &network));
     cluster.config.request_timeout = cluster.config.request_timeout.max(needed);
     cluster.config.pause_after = cluster.config.request_timeout;
     let mut workload = Random::new(seed, "workload");
     // Joiners get requests and faults too.
     let joins = changes.iter().filter(|change| change.kind == ChangeKind::Join).count();
-    let most = cluster.nodes + u32::try_from(joins).expect("the number of joins fits in u32");
+    let max_nodes = cluster.nodes + u32::try_from(joins).expect("the number of joins fits in u32");
     let mut operations = workload::operations(
         &cluster,
-        (most, !changes.is_empty()),
+        (max_nodes, !changes.is_empty()),
         load_ms,
         lagging,
         fixed,
         &mut workload,
     );
     let mut slots = Random::new(seed, "one slot");
-    if workload::gather(&mut operations, 0.15, &mut slots) {
+    if workload::colocate_keys(&mut operations, 0.15, &mut slots) {
         cluster.config.page = pick(&[1, 1, 2], &mut slots);
     }
     let mut sizes = Random::new(seed, "large values");
@@ -121,8 +123,8 @@ fn mixed(seed: u64, fixed: &Fixed) -> Scenario {
     workload::expire(&mut operations, load_ms, &mut Random::new(seed, "deadlines"));
     // Send more requests to the node that receives no ring updates.
     if let Some(stale) = stale {
-        let asked = operations.iter_mut().filter(|_| rings.random_bool(0.25));
-        asked.for_each(|operation| operation.node = stale);
+        let redirected = operations.iter_mut().filter(|_| rings.random_bool(0.25));
+        redirected.for_each(|operation| operation.node = stale);
     }
     match fixed.level {
         Some(level) => operations.iter_mut().for_each(|op| op.action.set_level(level)),
@@ -134,31 +136,40 @@ fn mixed(seed: u64, fixed: &Fixed) -> Scenario {
     if fixed.level.is_none_or(|level| level == Level::Quorum) {
         workload::list(&mut operations, &mut Random::new(seed, "lists"));
     }
-    let mut faults = faults(cluster.nodes, most, load_ms, &mut Random::new(seed, "faults"));
-    bring_near(&mut faults, &changes, load_ms, &mut Random::new(seed, "faults and ring changes"));
+    let mut faults = faults(cluster.nodes, max_nodes, load_ms, &mut Random::new(seed, "faults"));
+    align_with_changes(
+        &mut faults,
+        &changes,
+        load_ms,
+        &mut Random::new(seed, "faults and ring changes"),
+    );
     let timeout_us = cluster.config.request_timeout.0;
     let random = &mut Random::new(seed, "pause with requests");
     faults.extend(stall(cluster.nodes, load_ms, timeout_us, random));
     let random = &mut Random::new(seed, "crash of all");
     let mut all_crash: Vec<Fault> = crash_of_all(load_ms, random).into_iter().collect();
-    bring_near(&mut all_crash, &changes, load_ms, random);
+    align_with_changes(&mut all_crash, &changes, load_ms, random);
     faults.extend(all_crash);
     faults.extend(cut_off_leavers(&changes, &mut Random::new(seed, "leavers that are cut off")));
     faults.extend(restarts(cluster.nodes, load_ms, &mut Random::new(seed, "restarts")));
     faults.extend(disk_faults(&cluster, &changes, load_ms));
-    faults.extend(crash_point_and_long_tail(most, load_ms, &mut Random::new(seed, "crash point")));
+    faults.extend(crash_point_and_long_tail(
+        max_nodes,
+        load_ms,
+        &mut Random::new(seed, "crash point"),
+    ));
     if fixed.leaves_sizes() {
         let random = &mut Random::new(seed, "clock reset");
         incidents::clock_reset(cluster.nodes, load_ms, &mut faults, random);
     }
     // A sole member has no peer to check its clock against.
-    if members_at_least(&cluster, &changes, true) < 2 {
+    if min_members(&cluster, &changes, true) < 2 {
         faults.retain(|fault| !matches!(fault.kind, FaultKind::ClockJump(..)));
     }
-    say_clients(&mut changes, &cluster, load_ms, &mut Random::new(seed, "client addresses"));
+    advertise_clients(&mut changes, &cluster, load_ms, &mut Random::new(seed, "client addresses"));
     let heal_at_ms = load_ms + 500;
-    let most = spare(&cluster, &changes, &faults);
-    let cut_off = cut_off(cluster.nodes, most, &mut Random::new(seed, "cut off"));
+    let max_nodes = max_cut_off(&cluster, &changes, &faults);
+    let cut_off = cut_off(cluster.nodes, max_nodes, &mut Random::new(seed, "cut off"));
     Scenario {
         version: FileVersion,
         seed,
@@ -177,7 +188,7 @@ fn mixed(seed: u64, fixed: &Fixed) -> Scenario {
 }
 
 /// In some seeds with ring changes, makes up to three initial members advertise client addresses at the same time.
-fn say_clients(
+fn advertise_clients(
     changes: &mut Vec<ChangeAsked>,
     cluster: &Cluster,
     load_ms: u64,
@@ -264,12 +275,12 @@ fn ring_changes(
         .collect();
     // Limit permanent failures so that a majority of the members survives, and enough of each replica set for a change,
     // whichever members leave first.
-    let mut mortal = mortal(cluster, &changes);
+    let mut deaths_left = max_deaths(cluster, &changes);
     changes.retain(|change| {
-        let is_death = dies(change);
-        let may = !is_death || mortal > 0;
-        mortal -= usize::from(is_death && may);
-        may
+        let is_death = is_permanent_failure(change);
+        let is_allowed = !is_death || deaths_left > 0;
+        deaths_left -= usize::from(is_death && is_allowed);
+        is_allowed
     });
     // Each `KillJoiner` needs a join.
     let doomed = changes.iter().filter(|change| change.kind == ChangeKind::KillJoiner);
@@ -286,7 +297,12 @@ fn ring_changes(
 }
 
 /// Moves half of the faults to just after a ring change.
-fn bring_near(faults: &mut [Fault], changes: &[ChangeAsked], load_ms: u64, random: &mut Random) {
+fn align_with_changes(
+    faults: &mut [Fault],
+    changes: &[ChangeAsked],
+    load_ms: u64,
+    random: &mut Random,
+) {
     if changes.is_empty() {
         return;
     }
@@ -402,9 +418,11 @@ fn clocks(nodes: u32, config: &NodeConfig, share: f64, random: &mut Random) -> V
 /// In some seeds, purges tombstones while clients still use their keys, even within the duration of a request. That may
 /// lose writes, but must have no other effect.
 fn gc_grace(seed: u64) -> Micros {
-    let usual = NodeConfig::default().gc_grace;
-    let some = [usual, usual].into_iter().chain([200, 1_000, 3_000].map(Micros::from_millis));
-    pick(&some.collect::<Vec<_>>(), &mut Random::new(seed, "tombstones"))
+    let default_grace = NodeConfig::default().gc_grace;
+    let choices = [default_grace, default_grace]
+        .into_iter()
+        .chain([200, 1_000, 3_000].map(Micros::from_millis));
+    pick(&choices.collect::<Vec<_>>(), &mut Random::new(seed, "tombstones"))
 }
 
 /// Draws disk faults, if the nodes have simulated disks.
@@ -413,14 +431,14 @@ fn disk_faults(cluster: &Cluster, changes: &[ChangeAsked], load_ms: u64) -> Vec<
         return Vec::new();
     }
     let random = |purpose| Random::new(cluster.config.seed, purpose);
-    let rot = rot_where_it_may(cluster, changes, load_ms);
+    let rot = rot_within_budget(cluster, changes, load_ms);
     let full = full_disk(cluster.nodes, load_ms, &mut random("full disk"));
     let slow = slow_disk(cluster.nodes, load_ms, &mut random("slow disk"));
     rot.into_iter().chain(full).chain(slow).collect()
 }
 
 /// In some seeds, corrupts one member's journal, provided that no other disk is lost and every key has another replica.
-fn rot_where_it_may(cluster: &Cluster, changes: &[ChangeAsked], load_ms: u64) -> Option<Fault> {
+fn rot_within_budget(cluster: &Cluster, changes: &[ChangeAsked], load_ms: u64) -> Option<Fault> {
     let random = &mut Random::new(cluster.config.seed, "rot");
     may_rot(cluster, changes).then(|| rot(cluster.nodes, load_ms, random)).flatten()
 }
@@ -443,9 +461,10 @@ fn bounds(config: &mut NodeConfig, slots: u16, random: &mut Random) {
         // Thousands of slots would take minutes at a few per round.
         let is_long = slots > 256 && name.starts_with("slots");
         if random.random_bool(0.3) && !is_long {
-            let some = random.random_range(1..=3);
+            let count = random.random_range(1..=3);
             // At one slot per round, hundreds would exceed the time allowed for convergence.
-            *bound = if name.starts_with("slots") { some * usize::from(slots / 32) } else { some };
+            *bound =
+                if name.starts_with("slots") { count * usize::from(slots / 32) } else { count };
         }
     }
 }

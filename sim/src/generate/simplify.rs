@@ -28,7 +28,7 @@ impl Simpler for Store {
         generate::is_fair(scenario)
     }
 
-    fn simpler_clusters(cluster: &Cluster, named: u32) -> Vec<Cluster> {
+    fn simpler_clusters(cluster: &Cluster, max_node: u32) -> Vec<Cluster> {
         let mut all = Vec::new();
         let mut with = |change: &dyn Fn(&mut Cluster)| {
             let mut simpler = cluster.clone();
@@ -36,11 +36,11 @@ impl Simpler for Store {
             all.push(simpler);
         };
         with(&|c| c.drill = None);
-        let named = named.max(cluster.drill.map_or(0, Drill::node));
-        if cluster.nodes > named.max(1) {
+        let max_node = max_node.max(cluster.drill.map_or(0, Drill::node));
+        if cluster.nodes > max_node.max(1) {
             with(&|c| {
-                c.nodes = named;
-                c.clocks.truncate(named as usize);
+                c.nodes = max_node;
+                c.clocks.truncate(max_node as usize);
             });
             with(&|c| {
                 c.nodes -= 1;
@@ -61,14 +61,18 @@ impl Simpler for Store {
         // With automatic eviction, the operator waits for it, which lengthens the run.
         let never = Micros(0);
         with(&|c| (c.config.detect_every, c.config.evict_after) = (never, never));
-        let usual = NodeConfig::default();
+        let defaults = NodeConfig::default();
         with(&|c| c.shards.clear());
         with(&|c| c.config.shards = 1);
-        with(&|c| (c.config.page, c.config.max_in_flight) = (usual.page, usual.max_in_flight));
-        with(&|c| (c.config.max_hints, c.config.hint_for) = (usual.max_hints, usual.hint_for));
-        with(&|c| c.config.gc_grace = usual.gc_grace);
-        with(&|c| c.config.bounds = usual.bounds);
-        with(&|c| c.config.sync_every = usual.sync_every);
+        with(&|c| {
+            (c.config.page, c.config.max_in_flight) = (defaults.page, defaults.max_in_flight)
+        });
+        with(&|c| {
+            (c.config.max_hints, c.config.hint_for) = (defaults.max_hints, defaults.hint_for)
+        });
+        with(&|c| c.config.gc_grace = defaults.gc_grace);
+        with(&|c| c.config.bounds = defaults.bounds);
+        with(&|c| c.config.sync_every = defaults.sync_every);
         all
     }
 

@@ -26,7 +26,7 @@ pub(super) const MANY_KEYS: [&str; 24] = [
 /// changes.
 pub(super) fn operations(
     cluster: &Cluster,
-    (most, is_changed): (u32, bool),
+    (max_nodes, is_changed): (u32, bool),
     load_ms: u64,
     lagging: bool,
     fixed: &Fixed,
@@ -59,21 +59,21 @@ pub(super) fn operations(
         kinds.1 = 3;
     }
     let clients = random.random_range(if lagging { 6 } else { 1 }..=12);
-    let least = if lagging { 500 } else { 50 };
-    let operations = fixed.operations.unwrap_or(random.random_range(least..1_000));
+    let min_operations = if lagging { 500 } else { 50 };
+    let operations = fixed.operations.unwrap_or(random.random_range(min_operations..1_000));
     // Keep the clients busy for about the duration of the load.
     let mean_us = load_ms * 1_000 * u64::from(clients) / operations.max(1) as u64;
     let bursts = random.random_bool(0.5);
     // A client that sticks to one node sees different anomalies than one that switches.
-    let stays = random.random_bool(0.3);
+    let is_sticky = random.random_bool(0.3);
     let mut emptied = Vec::new();
     (0..operations)
         .map(|number| {
             let client = random.random_range(0..clients);
             let pause = random.random_range(0..=2 * mean_us);
             let after_us = if bursts && random.random_bool(0.7) { pause / 50 } else { pause };
-            let node = random.random_range(1..=most);
-            let node = if stays { client % cluster.nodes + 1 } else { node };
+            let node = random.random_range(1..=max_nodes);
+            let node = if is_sticky { client % cluster.nodes + 1 } else { node };
             let mut action = action(number, &keys, &levels, kinds, random);
             // Use the empty value at most once per key, because a value must identify its write.
             if let Action::Put(key, value, _) = &mut action
@@ -126,10 +126,10 @@ pub(super) fn action(
 ) -> Action {
     let key = pick(keys, random).to_string();
     let level = pick(levels, random);
-    let dice = random.random_range(0..puts + deletes + gets);
-    if dice < puts {
+    let roll = random.random_range(0..puts + deletes + gets);
+    if roll < puts {
         Action::Put(key, format!("v{number}"), level)
-    } else if dice < puts + deletes {
+    } else if roll < puts + deletes {
         Action::Delete(key, level)
     } else {
         Action::Get(key, level)
@@ -189,16 +189,16 @@ pub(super) fn list(operations: &mut [Operation], random: &mut Random) {
 
 /// In a share of the seeds, gives the keys one hash tag, so that they fill a single slot that needs paging. Returns
 /// whether it did.
-pub(super) fn gather(operations: &mut [Operation], share: f64, random: &mut Random) -> bool {
-    let is_gathered = random.random_bool(share);
-    if is_gathered {
-        let most = Limits::default().key;
+pub(super) fn colocate_keys(operations: &mut [Operation], share: f64, random: &mut Random) -> bool {
+    let is_colocated = random.random_bool(share);
+    if is_colocated {
+        let max_key_len = Limits::default().key;
         for operation in operations {
             let key = operation.action.key_mut();
-            if !key.is_empty() && !key.starts_with(TAG) && TAG.len() + key.len() <= most {
+            if !key.is_empty() && !key.starts_with(TAG) && TAG.len() + key.len() <= max_key_len {
                 key.insert_str(0, TAG);
             }
         }
     }
-    is_gathered
+    is_colocated
 }

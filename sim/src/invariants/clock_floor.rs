@@ -41,18 +41,18 @@ impl Floors {
         &self,
         scene: &Scene<'_, Store>,
         rings: &Rings,
-        done: &Done,
+        op: &Done,
     ) -> Result<(), Violation> {
-        let node = NodeId(done.node);
+        let node = NodeId(op.node);
         // A clock that jumped since the request may have been correct when the version was issued.
-        let wall_us = |at| scene.hosts.wall_us(done.node, at);
-        let lag = wall_us(done.invoked_us).and(wall_us(scene.at_us));
+        let wall_us = |at| scene.hosts.wall_us(op.node, at);
+        let lag = wall_us(op.invoked_us).and(wall_us(scene.at_us));
         match lag.and_then(|wall_us| self.lag(scene, node, wall_us)) {
             Some(lag) if rings.always_had_peers() && is_only_wrong_clock(scene, node) => {
-                let what = format!(
+                let message = format!(
                     "clock behind journal: {node} acknowledged a write with its clock {lag} behind"
                 );
-                Err(Violation::new("P14", what).about(done.action.key()))
+                Err(Violation::new("P14", message).about(op.action.key()))
             }
             _ => Ok(()),
         }
@@ -78,10 +78,10 @@ impl Floors {
         if own_ahead_us.unsigned_abs() <= 3 * scene.setup.config.max_clock_drift.0 {
             return Ok(());
         }
-        let what = format!(
+        let message = format!(
             "wrong clock trusted: {node} prefers {peer}'s clock to its own, although that is {lag} behind {node}'s journal"
         );
-        Err(Violation::new("P14", what))
+        Err(Violation::new("P14", message))
     }
 }
 

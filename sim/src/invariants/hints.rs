@@ -20,16 +20,16 @@ use kv::{
 
 use super::ring_history::Rings;
 use crate::{
-    system::{SimPorts, Store, inspect, journal_view::had},
-    text::versions::shown,
+    system::{SimPorts, Store, inspect, journal_view::stored_or_purged},
+    text::versions::format_version,
 };
 
 /// The hints of one node, by target replica and key.
-type OfNode = BTreeMap<(NodeId, Key), Hint>;
+type NodeHints = BTreeMap<(NodeId, Key), Hint>;
 
 /// The hints of all nodes.
 pub struct Hints {
-    of: BTreeMap<NodeId, OfNode>,
+    by_node: BTreeMap<NodeId, NodeHints>,
     /// The first ring that each node's last fsync made durable, if there was one.
     first_rings: BTreeMap<NodeId, Epoch>,
     hint_for: Micros,
@@ -38,7 +38,7 @@ pub struct Hints {
 impl Hints {
     /// Creates an empty tracker for hints that expire after `hint_for`.
     pub fn new(hint_for: Micros) -> Self {
-        Self { of: BTreeMap::new(), first_rings: BTreeMap::new(), hint_for }
+        Self { by_node: BTreeMap::new(), first_rings: BTreeMap::new(), hint_for }
     }
 
     /// Records an fsync of a node's journal, with the first ring that it made durable, if any.
@@ -51,12 +51,12 @@ impl Hints {
 
     /// Rebuilds a starting node's hints from its journal. Returns whether it has any.
     pub fn started(&mut self, id: NodeId, entries: &[Entry]) -> bool {
-        let mut hints = OfNode::new();
+        let mut hints = NodeHints::new();
         for entry in entries {
-            forgotten(&mut hints, entry);
+            apply_entry(&mut hints, entry);
         }
         let has_some = !hints.is_empty();
-        self.of.insert(id, hints);
+        self.by_node.insert(id, hints);
         has_some
     }
 
@@ -71,12 +71,13 @@ impl Hints {
         id: NodeId,
         entry: &Entry,
     ) -> Result<(), Violation> {
-        for (owner, key, hint) in forgotten(self.of.entry(id).or_default(), entry) {
-            if let Some(why) = self.why_not(hosts, rings, id, (owner, &key, &hint)) {
-                let version = shown(Some(hint.version()));
-                let what =
-                    format!("lost hint: {id} dropped its hint of {version} for {owner}, but {why}");
-                return Err(Violation::new(INVARIANT, what).about(key.as_str()));
+        for (owner, key, hint) in apply_entry(self.by_node.entry(id).or_default(), entry) {
+            if let Some(reason) = self.reason_to_keep(hosts, rings, id, (owner, &key, &hint)) {
+                let version = format_version(Some(hint.version()));
+                let message = format!(
+                    "lost hint: {id} dropped its hint of {version} for {owner}, but {reason}"
+                );
+                return Err(Violation::new(INVARIANT, message).about(key.as_str()));
             }
         }
         Ok(())
@@ -84,7 +85,7 @@ impl Hints {
 
     /// Returns why a node may not drop a hint, or `None` if it may. A node that was paused adopts several rings in one
     /// step, and any of them can justify the drop.
-    fn why_not(
+    fn reason_to_keep(
         &self,
         hosts: &Hosts<Store>,
         rings: &Rings,
@@ -92,32 +93,33 @@ impl Hints {
         (owner, key, hint): (NodeId, &Key, &Hint),
     ) -> Option<String> {
         let version = hint.version();
-        let look = |node: &kv::node::Node<SimPorts>| {
+        let time_and_epoch = |node: &kv::node::Node<SimPorts>| {
             (node.ports().now(), node.inspect_key(key, |shard| shard.epoch()))
         };
-        let (now, epoch) = inspect(hosts, id, look)?;
+        let (now, epoch) = inspect(hosts, id, time_and_epoch)?;
         if version.timestamp.plus(self.hint_for) < now {
             return None;
         }
-        let why = why_not_by(hosts, rings.at(epoch)?, id, (owner, key, hint))?;
+        let reason = reason_to_keep_on_ring(hosts, rings.at(epoch)?, id, (owner, key, hint))?;
         let first = self.first_rings.get(&id).copied().unwrap_or(epoch);
         let mut before = (first.0..epoch.0).filter_map(|epoch| rings.at(Epoch(epoch)));
-        let may_forget =
-            |ring: &Arc<Ring>| why_not_by(hosts, ring, id, (owner, key, hint)).is_none();
-        (!before.any(may_forget)).then_some(why)
+        let may_drop = |ring: &Arc<Ring>| {
+            reason_to_keep_on_ring(hosts, ring, id, (owner, key, hint)).is_none()
+        };
+        (!before.any(may_drop)).then_some(reason)
     }
 }
 
 /// Returns why a node may not drop a hint on one ring. It may once the target has the record. If the target is no
 /// longer a replica, or the node is leaving, some replica must have the record, unless the node's own store had it.
-fn why_not_by(
+fn reason_to_keep_on_ring(
     hosts: &Hosts<Store>,
     ring: &Ring,
     id: NodeId,
     (owner, key, hint): (NodeId, &Key, &Hint),
 ) -> Option<String> {
     let version = hint.version();
-    if had(hosts, owner, key, ring, version) {
+    if stored_or_purged(hosts, owner, key, ring, version) {
         return None;
     }
     let owners = ring.owners(ring.slot_of(key.as_str()));
@@ -129,21 +131,21 @@ fn why_not_by(
         return Some("the target is a replica and lacks the record".into());
     }
     // The node itself counts, although a record that it has just merged is not yet durable.
-    let has = |other: &NodeId| *other == id || had(hosts, *other, key, ring, version);
+    let has = |other: &NodeId| *other == id || stored_or_purged(hosts, *other, key, ring, version);
     let is_safe = !hint.is_kept() || owners.all().iter().any(has);
     (!is_safe).then(|| "no replica has the record".into())
 }
 
 /// Applies an entry to `hints`, and returns the hints that it drops.
-fn forgotten(hints: &mut OfNode, entry: &Entry) -> Vec<(NodeId, Key, Hint)> {
+fn apply_entry(hints: &mut NodeHints, entry: &Entry) -> Vec<(NodeId, Key, Hint)> {
     match entry {
         Entry::Hint(owner, key, hint) => {
             hints.insert((*owner, key.clone()), hint.clone());
             Vec::new()
         }
         Entry::HintsOver(owner, keys) => {
-            let over = keys.iter().filter_map(|key| hints.remove_entry(&(*owner, key.clone())));
-            over.map(|((owner, key), hint)| (owner, key, hint)).collect()
+            let dropped = keys.iter().filter_map(|key| hints.remove_entry(&(*owner, key.clone())));
+            dropped.map(|((owner, key), hint)| (owner, key, hint)).collect()
         }
         Entry::Opened(_)
         | Entry::Member(_)

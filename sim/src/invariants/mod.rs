@@ -24,7 +24,9 @@ use kv::core::{
 };
 use rustc_hash::FxHashMap;
 
-use self::{clock_floor::Floors, hints::Hints, quorum_durability::Answers, ring_history::Rings};
+use self::{
+    clock_floor::Floors, hints::Hints, quorum_durability::QuorumDurability, ring_history::Rings,
+};
 use crate::{
     coverage::Sometimes,
     properties::{
@@ -36,12 +38,12 @@ use crate::{
     scenario::Cluster,
     system::{
         Answer, Done, Store, inspect,
-        journal_view::{had, newest},
+        journal_view::{newest, stored_or_purged},
         records,
     },
     text::{
         actions,
-        versions::{relative_ms, shown, true_time},
+        versions::{format_version, relative_ms, true_time},
     },
 };
 
@@ -51,12 +53,15 @@ impl Watched for Store {
 }
 
 /// Each node's purges that are not yet durable: the journal length that makes each durable, its key and its version.
-type Collecting = BTreeMap<NodeId, Vec<(usize, Key, Version)>>;
+type PendingPurges = BTreeMap<NodeId, Vec<(usize, Key, Version)>>;
 
 /// Returns a predicate: whether a replica has purged, or is purging, a tombstone of a key at or above a version.
-fn is_forgotten(collected: &Collected, collecting: &Collecting) -> impl Fn(&Key, Version) -> bool {
+fn is_purged(
+    collected: &Collected,
+    pending_purges: &PendingPurges,
+) -> impl Fn(&Key, Version) -> bool {
     move |key, version| {
-        let mut others = collecting.values().flatten();
+        let mut others = pending_purges.values().flatten();
         collected.has(key, version) || others.any(|(_, of, known)| of == key && *known >= version)
     }
 }
@@ -72,14 +77,14 @@ pub struct StoreWatch {
     /// The tombstones whose purge is durable.
     collected: Collected,
     /// The purges that a crash could still undo.
-    collecting: Collecting,
+    pending_purges: PendingPurges,
     hints: Hints,
-    answers: Answers,
+    quorum_durability: QuorumDurability,
     deadlines: Deadlines,
     floors: Floors,
     /// The journal length that must be durable before a node sends anything, so that its incarnation is persisted. A
     /// node's entry is removed at its first output.
-    opened: FxHashMap<NodeId, usize>,
+    incarnation_positions: FxHashMap<NodeId, usize>,
 }
 
 impl Watch<Store> for StoreWatch {
@@ -87,19 +92,19 @@ impl Watch<Store> for StoreWatch {
         let (rings, violation) = Rings::new(first);
         let (seen, all_crashed) = (FxHashMap::default(), Vec::new());
         let (collected, hints) = (Collected::default(), Hints::new(setup.config.hint_for));
-        let (collecting, answers) = (BTreeMap::new(), Answers::default());
-        let (deadlines, opened) = (Deadlines::default(), FxHashMap::default());
+        let (pending_purges, quorum_durability) = (BTreeMap::new(), QuorumDurability::default());
+        let (deadlines, incarnation_positions) = (Deadlines::default(), FxHashMap::default());
         let watch = Self {
             rings,
             seen,
             all_crashed,
             collected,
-            collecting,
+            pending_purges,
             hints,
-            answers,
+            quorum_durability,
             deadlines,
             floors: Floors::default(),
-            opened,
+            incarnation_positions,
         };
         (watch, violation)
     }
@@ -114,28 +119,33 @@ impl Watch<Store> for StoreWatch {
         self.floors.started(id, entries.as_deref().unwrap_or_default());
         let is_start = |entry: &Entry| matches!(entry, Entry::Opened(_));
         let start = entries.as_ref().and_then(|entries| entries.iter().rposition(is_start));
-        self.opened.insert(id, start.map_or(0, |at| at + 1));
-        let kept = entries.map(|entries| newest(&entries)).unwrap_or_default();
-        let versions = kept.iter().map(|(key, record)| (key.clone(), record.version));
+        self.incarnation_positions.insert(id, start.map_or(0, |at| at + 1));
+        let recovered = entries.map(|entries| newest(&entries)).unwrap_or_default();
+        let versions = recovered.iter().map(|(key, record)| (key.clone(), record.version));
         let versions: BTreeMap<Key, Version> = versions.collect();
         self.all_crashed.iter_mut().for_each(|crash| crash.started(id, &versions));
         self.seen.insert(id, versions.into_iter().collect());
-        self.collecting.remove(&id);
+        self.pending_purges.remove(&id);
         if scene.hosts.says_something(node) {
-            self.check_start_is_safe(scene.hosts, id)?;
+            self.check_incarnation_durable(scene.hosts, id)?;
         }
         let held = records(scene.hosts, id);
-        if held == kept {
+        if held == recovered {
             return Ok(());
         }
-        let differs = |key: &&Key| held.get(*key) != kept.get(*key);
-        let key =
-            held.keys().chain(kept.keys()).find(differs).expect("unequal maps differ in some key");
-        let of =
-            |records: &BTreeMap<Key, Record>| shown(records.get(key).map(|record| record.version));
-        let (held, kept) = (of(&held), of(&kept));
-        let what = format!("bad recovery: {id} restarted with {held}, but its journal has {kept}");
-        Err(Violation::new("P2", what).about(key.as_str()))
+        let differs = |key: &&Key| held.get(*key) != recovered.get(*key);
+        let key = held
+            .keys()
+            .chain(recovered.keys())
+            .find(differs)
+            .expect("unequal maps differ in some key");
+        let of = |records: &BTreeMap<Key, Record>| {
+            format_version(records.get(key).map(|record| record.version))
+        };
+        let (held, recovered) = (of(&held), of(&recovered));
+        let message =
+            format!("bad recovery: {id} restarted with {held}, but its journal has {recovered}");
+        Err(Violation::new("P2", message).about(key.as_str()))
     }
 
     fn stepped(
@@ -149,7 +159,7 @@ impl Watch<Store> for StoreWatch {
         let Some(entries) = hosts.entries(node, from) else { return Ok(()) };
         let Some(running) = hosts.node(node) else { return Ok(()) };
         if hosts.says_something(node) {
-            self.check_said(scene, id)?;
+            self.check_outputs(scene, id)?;
         }
         if let Some((peer, ahead_us)) = running.measured {
             check_offset(scene, id, peer, ahead_us)?;
@@ -190,15 +200,15 @@ impl Watch<Store> for StoreWatch {
             self.check_held(scene, id, held)?;
         }
         for (key, version) in forgotten {
-            self.check_given_up(hosts, id, "dropped", &key, version)?;
+            self.check_safe_to_drop(hosts, id, "dropped", &key, version)?;
         }
         for (key, version) in collected {
             // An incoming replica that discards leftovers is not purging tombstones.
             if is_old_owner(hosts, id, &key) {
-                check_was_over(hosts, id, &key, version)?;
-                self.check_given_up(hosts, id, COLLECTED, &key, version)?;
+                check_purgeable(hosts, id, &key, version)?;
+                self.check_safe_to_drop(hosts, id, COLLECTED, &key, version)?;
                 let upto = from + entries.len();
-                self.collecting.entry(id).or_default().push((upto, key, version));
+                self.pending_purges.entry(id).or_default().push((upto, key, version));
             }
         }
         Ok(())
@@ -218,27 +228,27 @@ impl Watch<Store> for StoreWatch {
         for entry in &entries[..upto - from] {
             self.deadlines.wrote(entry)?;
             if let Entry::Collected(slot, horizon, _) = entry {
-                self.collected.rose(scene.at_us, *slot, *horizon);
+                self.collected.record_horizon(scene.at_us, *slot, *horizon);
             }
             let Entry::Ring(ring) = entry else { continue };
             first_ring.get_or_insert(ring.epoch());
-            self.answers.has_ring(NodeId(node), scene.at_us);
+            self.quorum_durability.has_ring(NodeId(node), scene.at_us);
             if self.rings.at(ring.epoch()).is_none() {
-                let said = || Happened::Said("ring", actions::ring(ring));
-                scene.log.tell(scene.at_us, said);
+                let event = || Happened::Said("ring", actions::ring(ring));
+                scene.log.tell(scene.at_us, event);
             }
             let is_new = self.rings.at(ring.epoch()).is_none();
             for happened in self.rings.take(ring)? {
                 scene.tally.sometimes(happened);
             }
             if is_new {
-                let is_forgotten = is_forgotten(&self.collected, &self.collecting);
-                self.answers.moved(hosts, &is_forgotten, ring)?;
+                let is_purged = is_purged(&self.collected, &self.pending_purges);
+                self.quorum_durability.ring_decided(hosts, &is_purged, ring)?;
             }
         }
         self.hints.synced(NodeId(node), first_ring);
-        let collecting = self.collecting.entry(NodeId(node)).or_default();
-        for (_, key, version) in collecting.extract_if(.., |(needed, ..)| *needed <= upto) {
+        let pending_purges = self.pending_purges.entry(NodeId(node)).or_default();
+        for (_, key, version) in pending_purges.extract_if(.., |(needed, ..)| *needed <= upto) {
             self.collected.note(scene.at_us, &key, version);
         }
         Ok(())
@@ -247,17 +257,17 @@ impl Watch<Store> for StoreWatch {
     fn answered(
         &mut self,
         scene: &mut Scene<'_, Store>,
-        done: &Done,
+        op: &Done,
         answer: &Answer,
     ) -> Result<(), Violation> {
         if let Answer::Written(_) = answer {
-            self.floors.check_write(scene, &self.rings, done)?;
+            self.floors.check_write(scene, &self.rings, op)?;
         }
-        if self.deadlines.check(scene, done, answer)? {
+        if self.deadlines.check(scene, op, answer)? {
             scene.tally.sometimes(Sometimes::Over);
         }
-        let is_forgotten = is_forgotten(&self.collected, &self.collecting);
-        self.answers.check(scene.hosts, &self.rings, &is_forgotten, (done, answer))
+        let is_purged = is_purged(&self.collected, &self.pending_purges);
+        self.quorum_durability.check(scene.hosts, &self.rings, &is_purged, (op, answer))
     }
 }
 
@@ -265,7 +275,7 @@ impl StoreWatch {
     /// Returns the purged tombstones, including those whose purge is not yet durable.
     pub fn collected(&self, now_us: u64) -> Collected {
         let mut collected = self.collected.clone();
-        for (_, key, version) in self.collecting.values().flatten() {
+        for (_, key, version) in self.pending_purges.values().flatten() {
             collected.note(now_us, key, *version);
         }
         collected
@@ -282,17 +292,21 @@ fn check_version(
 ) -> Result<(), Violation> {
     count_checks(2, 1);
     if holds < seen {
-        let what = format!("version regressed: {id} went from {} to {}", shown(seen), shown(holds));
-        return Err(Violation::new("P2", what).about(key.as_str()));
+        let message = format!(
+            "version regressed: {id} went from {} to {}",
+            format_version(seen),
+            format_version(holds)
+        );
+        return Err(Violation::new("P2", message).about(key.as_str()));
     }
     let drift = scene.setup.config.max_clock_drift;
     let bound = true_time(scene.at_us).plus(drift);
     if let Some(version) = holds.filter(|version| version.timestamp > bound && drift.0 > 0) {
-        let (version, bound) = (shown(version), relative_ms(bound));
-        let what = format!(
+        let (version, bound) = (format_version(version), relative_ms(bound));
+        let message = format!(
             "future version: {id} stores {version}, beyond true time plus the drift bound ({bound} ms)"
         );
-        return Err(Violation::new("P14", what).about(key.as_str()));
+        return Err(Violation::new("P14", message).about(key.as_str()));
     }
     Ok(())
 }
@@ -311,23 +325,23 @@ fn check_offset(
     let Some((ours, theirs)) = wall_us(id).zip(wall_us(peer)) else { return Ok(()) };
     let true_us = theirs.wrapping_sub(ours).cast_signed();
     // Allow for the resolution of both clocks, and for their drift during the measurement.
-    let blur = |clock: &ClockSpec| {
+    let clock_error = |clock: &ClockSpec| {
         clock.tick_us + clock.drift_ppm.unsigned_abs() * 2 * round_trip_us / 1_000_000
     };
-    let blur_us = || 4 * scene.setup.clocks.iter().map(blur).max().unwrap_or(1);
+    let tolerance_us = || 4 * scene.setup.clocks.iter().map(clock_error).max().unwrap_or(1);
     let beyond_us = ahead_us.abs_diff(true_us).saturating_sub(round_trip_us / 2);
-    if beyond_us == 0 || beyond_us <= blur_us() {
+    if beyond_us == 0 || beyond_us <= tolerance_us() {
         return Ok(());
     }
     let (measured, truth) = (ahead_us / 1_000, true_us / 1_000);
-    let what = format!(
+    let message = format!(
         "wrong clock offset: {id} measured {peer} at {measured:+} ms, but the true offset is {truth:+} ms"
     );
-    Err(Violation::new("P14", what))
+    Err(Violation::new("P14", message))
 }
 
 /// Checks that a purged record is a tombstone or a value with a TTL.
-fn check_was_over(
+fn check_purgeable(
     hosts: &Hosts<Store>,
     id: NodeId,
     key: &Key,
@@ -343,11 +357,11 @@ fn check_was_over(
     });
     match value.flatten().is_some_and(|value| value.deadline().is_none()) {
         true => {
-            let what = format!(
+            let message = format!(
                 "live value purged: {id} purged {}, which was never deleted",
-                shown(version)
+                format_version(version)
             );
-            Err(Violation::new(INVARIANT, what).about(key.as_str()))
+            Err(Violation::new(INVARIANT, message).about(key.as_str()))
         }
         false => Ok(()),
     }
@@ -383,37 +397,41 @@ impl StoreWatch {
         match epoch.and_then(|epoch| self.rings.at(epoch)).filter(|ring| !owns(ring)) {
             None => Ok(()),
             Some(ring) => {
-                let what = format!(
+                let message = format!(
                     "misplaced write: {id} stored a write but is not a replica at {}",
                     ring.epoch()
                 );
-                Err(Violation::new(INVARIANT, what).about(key.as_str()))
+                Err(Violation::new(INVARIANT, message).about(key.as_str()))
             }
         }
     }
 
     /// Runs the checks that apply when a node sends messages or replies.
-    fn check_said(&mut self, scene: &mut Scene<'_, Store>, id: NodeId) -> Result<(), Violation> {
+    fn check_outputs(&mut self, scene: &mut Scene<'_, Store>, id: NodeId) -> Result<(), Violation> {
         let hosts = scene.hosts;
-        if self.opened.contains_key(&id) {
-            self.check_start_is_safe(hosts, id)?;
+        if self.incarnation_positions.contains_key(&id) {
+            self.check_incarnation_durable(hosts, id)?;
         }
-        let is_forgotten = is_forgotten(&self.collected, &self.collecting);
-        if self.answers.check_report(hosts, self.rings.last(), &is_forgotten, id)? {
+        let is_purged = is_purged(&self.collected, &self.pending_purges);
+        if self.quorum_durability.check_report(hosts, self.rings.last(), &is_purged, id)? {
             scene.tally.sometimes(Sometimes::ReportChecked);
         }
         Ok(())
     }
 
     /// Checks that a node's incarnation is durable before its first output. Otherwise it could reuse ids after a crash.
-    fn check_start_is_safe(&mut self, hosts: &Hosts<Store>, id: NodeId) -> Result<(), Violation> {
-        let needed = self.opened.remove(&id).unwrap_or_default();
-        match hosts.durable_entries(id.0).is_some_and(|safe| safe.len() >= needed) {
+    fn check_incarnation_durable(
+        &mut self,
+        hosts: &Hosts<Store>,
+        id: NodeId,
+    ) -> Result<(), Violation> {
+        let needed = self.incarnation_positions.remove(&id).unwrap_or_default();
+        match hosts.durable_entries(id.0).is_some_and(|durable| durable.len() >= needed) {
             true => Ok(()),
             false => {
-                let what =
+                let message =
                     format!("premature output: {id} sent before its incarnation was durable");
-                Err(Violation::new(INVARIANT, what))
+                Err(Violation::new(INVARIANT, message))
             }
         }
     }
@@ -427,7 +445,7 @@ impl StoreWatch {
     /// Records that a node has lost its disk and will never restart.
     pub fn never_starts(&mut self, node: NodeId) {
         self.all_crashed.iter_mut().for_each(|crash| crash.gone(node));
-        self.answers.lost(node);
+        self.quorum_durability.lost(node);
     }
 
     /// Checks that a released node can safely discard everything that it still holds.
@@ -437,38 +455,40 @@ impl StoreWatch {
     /// The node holds a record that a replica lacks.
     pub fn released(&self, hosts: &Hosts<Store>, id: NodeId) -> Result<(), Violation> {
         records(hosts, id).into_iter().try_for_each(|(key, record)| {
-            self.check_given_up(hosts, id, "was released with", &key, record.version)
+            self.check_safe_to_drop(hosts, id, "was released with", &key, record.version)
         })
     }
 
     /// Checks that a node may discard a record. Every old and new replica, except evicted ones, must have durably
     /// stored that version or a newer one. Unless it purges a tombstone, the node must not be a replica itself.
-    fn check_given_up(
+    fn check_safe_to_drop(
         &self,
         hosts: &Hosts<Store>,
         id: NodeId,
-        how: &str,
+        verb: &str,
         key: &Key,
         version: Version,
     ) -> Result<(), Violation> {
         let epoch = inspect(hosts, id, |node| node.inspect_key(key, |shard| shard.epoch()));
         let Some(epoch) = epoch else { return Ok(()) };
-        let why = match self.rings.at(epoch) {
+        let reason = match self.rings.at(epoch) {
             None => Some(format!("ring {epoch} is not durable on any node")),
             Some(ring) => {
                 let owners = ring.owners(ring.slot_of(key.as_str())).all();
                 let is_evicted =
                     |owner: &NodeId| ring.members()[owner].state == MemberState::Evicted;
-                let may_be_owner = how == COLLECTED;
+                let may_be_owner = verb == COLLECTED;
                 let lacks = |owner: &&NodeId| match **owner == id {
                     true => !may_be_owner,
-                    false => !is_evicted(owner) && !had(hosts, **owner, key, ring, version),
+                    false => {
+                        !is_evicted(owner) && !stored_or_purged(hosts, **owner, key, ring, version)
+                    }
                 };
                 owners.iter().find(lacks).map(|owner| format!("replica {owner} lacks it"))
             }
         };
-        let Some(why) = why else { return Ok(()) };
-        let what = format!("unsafe drop: {id} {how} {}, but {why}", shown(version));
-        Err(Violation::new(INVARIANT, what).about(key.as_str()))
+        let Some(reason) = reason else { return Ok(()) };
+        let message = format!("unsafe drop: {id} {verb} {}, but {reason}", format_version(version));
+        Err(Violation::new(INVARIANT, message).about(key.as_str()))
     }
 }

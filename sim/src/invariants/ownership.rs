@@ -30,38 +30,38 @@ fn check_all(ring: &Ring, owners: impl Fn(Slot) -> Owners) -> Result<(), Violati
     let last = ring.size() - 1;
     let is_joint = ring.members().values().any(|member| member.state != MemberState::Active);
     let tokens = ring.members().values().flat_map(|member| {
-        let turns = member.tokens.len().div_ceil(4).max(1);
-        member.tokens.iter().step_by(turns)
+        let stride = member.tokens.len().div_ceil(4).max(1);
+        member.tokens.iter().step_by(stride)
     });
-    let beside = tokens.flat_map(|token| [token.0, token.0.saturating_add(1).min(last)]);
-    for slot in beside.chain([0, last]).map(Slot) {
-        let (has_old, mut has_new) = owners(slot);
+    let boundary_slots = tokens.flat_map(|token| [token.0, token.0.saturating_add(1).min(last)]);
+    for slot in boundary_slots.chain([0, last]).map(Slot) {
+        let (actual_old, mut actual_new) = owners(slot);
         let old = successors(ring, slot, MemberState::is_old);
         let mut new =
             if is_joint { successors(ring, slot, MemberState::is_new) } else { old.clone() };
-        has_new.sort_unstable();
+        actual_new.sort_unstable();
         new.sort_unstable();
-        if has_old != old || has_new != new {
-            let what = format!(
-                "wrong owners: ring {} gives slot {} to {has_old:?} (old) and {has_new:?} (new), \
+        if actual_old != old || actual_new != new {
+            let message = format!(
+                "wrong owners: ring {} gives slot {} to {actual_old:?} (old) and {actual_new:?} (new), \
                  but its successors are {old:?} and {new:?}",
                 ring.epoch(),
                 slot.0
             );
-            return Err(Violation::new(INVARIANT, what));
+            return Err(Violation::new(INVARIANT, message));
         }
     }
     Ok(())
 }
 
 /// Returns the R members whose next token is nearest, clockwise from a slot.
-fn successors(ring: &Ring, slot: Slot, is: fn(MemberState) -> bool) -> Vec<NodeId> {
+fn successors(ring: &Ring, slot: Slot, include: fn(MemberState) -> bool) -> Vec<NodeId> {
     let distance = |member: &Member| {
         let tokens = member.tokens.iter();
         // Wrapping puts tokens before the slot last, whatever the size of the ring.
         tokens.map(|token| token.0.wrapping_sub(slot.0)).min()
     };
-    let members = ring.members().iter().filter(|(_, member)| is(member.state));
+    let members = ring.members().iter().filter(|(_, member)| include(member.state));
     let mut nearest: Vec<(Option<u16>, NodeId)> =
         members.map(|(id, member)| (distance(member), *id)).collect();
     if nearest.len() > ring.replication() {
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn owners_that_are_not_the_successors_are_found() {
+    fn check_rejects_owners_that_are_not_the_successors() {
         let addresses: Vec<String> = (1..=5).map(|node| format!("node{node}:1")).collect();
         let ring = Ring::form(&addresses, 3, 256).unwrap();
         assert_eq!(check(&ring), Ok(()));
@@ -101,8 +101,8 @@ mod tests {
                 (old, new)
             },
         ];
-        for spoil in wrong {
-            let violation = check_all(&ring, |slot| spoil(of(slot))).unwrap_err();
+        for corrupt in wrong {
+            let violation = check_all(&ring, |slot| corrupt(of(slot))).unwrap_err();
             assert_eq!(violation.property, INVARIANT);
         }
     }

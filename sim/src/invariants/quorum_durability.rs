@@ -28,22 +28,22 @@ use crate::{
     scenario::Action,
     system::{
         Answer, Done, Store, inspect,
-        journal_view::{had, had_it},
+        journal_view::{stored_durably, stored_or_purged},
     },
-    text::versions::shown,
+    text::versions::format_version,
 };
 
 /// A predicate: whether a replica has purged a tombstone of a key at or above a version.
-type IsForgotten<'a> = &'a dyn Fn(&Key, Version) -> bool;
+type IsPurged<'a> = &'a dyn Fn(&Key, Version) -> bool;
 
 /// The state of the quorum durability check.
 #[derive(Default)]
-pub struct Answers {
+pub struct QuorumDurability {
     /// When each node's current ring became durable, which is when its shards receive it.
     rings_since: BTreeMap<NodeId, u64>,
     /// The newest version of each key that was returned to a client at QUORUM or above, and whether it is a permanent
     /// value. A replica may have purged a tombstone or a value with a TTL, or may never have needed it.
-    told: BTreeMap<Key, (Version, bool)>,
+    acknowledged: BTreeMap<Key, (Version, bool)>,
     /// The nodes that were evicted or lost their disks.
     gone: BTreeSet<NodeId>,
     /// The ring change in progress.
@@ -54,12 +54,12 @@ pub struct Answers {
 struct Change {
     epoch: Epoch,
     /// The versions that were returned to clients before any node had this ring.
-    told: BTreeMap<Key, (Version, bool)>,
+    acknowledged: BTreeMap<Key, (Version, bool)>,
     /// The members that have reported their part of the change as done.
     reported: BTreeSet<NodeId>,
 }
 
-impl Answers {
+impl QuorumDurability {
     /// Records that a new ring became durable on a node.
     pub fn has_ring(&mut self, node: NodeId, at_us: u64) {
         self.rings_since.insert(node, at_us);
@@ -75,51 +75,52 @@ impl Answers {
         &mut self,
         hosts: &Hosts<Store>,
         rings: &Rings,
-        is_forgotten: IsForgotten<'_>,
-        (done, answer): (&Done, &Answer),
+        is_purged: IsPurged<'_>,
+        (op, answer): (&Done, &Answer),
     ) -> Result<(), Violation> {
-        let (version, lasts) = match answer {
-            Answer::Written(version) => (*version, matches!(done.action, Action::Put(..))),
+        let (version, is_permanent) = match answer {
+            Answer::Written(version) => (*version, matches!(op.action, Action::Put(..))),
             Answer::Found(Some(Record { version, value })) => {
-                let lasts = value.as_ref().is_some_and(|value| value.deadline().is_none());
-                (*version, lasts)
+                let is_permanent = value.as_ref().is_some_and(|value| value.deadline().is_none());
+                (*version, is_permanent)
             }
             Answer::Found(None) | Answer::Listed(_) => return Ok(()),
         };
-        if !done.action.level().is_majority() {
+        if !op.action.level().is_majority() {
             return Ok(());
         }
-        let (coordinator, ring) = (NodeId(done.node), rings.last());
-        let key = Key::trusted(done.action.key());
-        let lasts = lasts && !is_forgotten(&key, version);
+        let (coordinator, ring) = (NodeId(op.node), rings.last());
+        let key = Key::trusted(op.action.key());
+        let is_permanent = is_permanent && !is_purged(&key, version);
         let epoch = inspect(hosts, coordinator, |node| node.inspect_key(&key, |s| s.epoch()));
         if epoch != Some(ring.epoch()) {
             return Ok(());
         }
         let owners = ring.owners(ring.slot_of(key.as_str()));
         let has = |owner: &NodeId| {
-            hosts.is_rotten(owner.0) || has_of(hosts, *owner, &key, ring, (version, lasts))
+            hosts.is_rotten(owner.0)
+                || has_version(hosts, *owner, &key, ring, (version, is_permanent))
         };
         let since = self.rings_since.get(&coordinator).copied().unwrap_or_default();
-        let is_on_one_ring = done.invoked_us > since;
+        let is_on_one_ring = op.invoked_us > since;
         let sets = [Some(owners.old()), is_on_one_ring.then(|| owners.new_set())];
         for set in sets.into_iter().flatten() {
             let holders = owners.members(set).filter(has).count();
             if holders * 2 <= set.len() {
-                let what = format!(
+                let detail = format!(
                     "premature reply: {coordinator} returned {}, which is durable on only {holders} of {} replicas",
-                    shown(version),
+                    format_version(version),
                     set.len()
                 );
-                return Err(Violation::new("P10", what).about(key.as_str()));
+                return Err(Violation::new("P10", detail).about(key.as_str()));
             }
         }
-        let told = self.told.entry(key).or_insert((version, lasts));
+        let acknowledged = self.acknowledged.entry(key).or_insert((version, is_permanent));
         // The same version may be returned first as a value and later as expired.
-        *told = if version == told.0 {
-            (version, lasts && told.1)
+        *acknowledged = if version == acknowledged.0 {
+            (version, is_permanent && acknowledged.1)
         } else {
-            (*told).max((version, lasts))
+            (*acknowledged).max((version, is_permanent))
         };
         Ok(())
     }
@@ -135,18 +136,21 @@ impl Answers {
         &mut self,
         hosts: &Hosts<Store>,
         ring: &Ring,
-        is_forgotten: IsForgotten<'_>,
+        is_purged: IsPurged<'_>,
         id: NodeId,
     ) -> Result<bool, Violation> {
-        let Some(Change { epoch, told, reported }) = &mut self.change else { return Ok(false) };
+        let Some(Change { epoch, acknowledged, reported }) = &mut self.change else {
+            return Ok(false);
+        };
         let is_report = |message: &Message| {
             message.epoch == *epoch && matches!(message.body, Body::Topology(TopologyBody::Synced))
         };
         if !hosts.sends(id.0, |message| is_report(message)) || !reported.insert(id) {
             return Ok(false);
         }
-        let too_soon =
-            |why: &str| format!("premature report: {id} reported {epoch} as synced, but {why}");
+        let too_soon = |reason: &str| {
+            format!("premature report: {id} reported {epoch} as synced, but {reason}")
+        };
         match inspect(hosts, id, |node| (node.oldest_epoch().cmp(epoch), node.moving().0)) {
             Some((Ordering::Less, _)) => {
                 return Err(Violation::new(INVARIANT, too_soon("a shard has an older ring")));
@@ -158,24 +162,27 @@ impl Answers {
         }
         let is_lost = |node: &NodeId| self.gone.contains(node) || hosts.is_rotten(node.0);
         let lost: Vec<NodeId> = hosts.nodes().map(NodeId).filter(is_lost).collect();
-        let mut has_looked = false;
-        for (key, (version, lasts)) in told {
+        let mut checked_any = false;
+        for (key, (version, is_permanent)) in acknowledged {
             let owners = ring.owners(ring.slot_of(key.as_str()));
             let (old, new) = (owners.old(), owners.new_set());
             let is_in = |set, node| owners.members(set).any(|owner| owner == node);
             let pulls = is_in(new, id) && (!is_in(old, id) || new.len() < old.len());
-            let told = (*version, *lasts && !is_forgotten(key, *version));
-            let has = |node| has_of(hosts, node, key, ring, told);
+            let acknowledged = (*version, *is_permanent && !is_purged(key, *version));
+            let has = |node| has_version(hosts, node, key, ring, acknowledged);
             if !pulls || lost.iter().any(|node| is_in(old, *node) || has(*node)) {
                 continue;
             }
             if !has(id) {
-                let why = format!("it lacks {}, which was returned to a client", shown(*version));
-                return Err(Violation::new("P10", too_soon(&why)).about(key.as_str()));
+                let reason = format!(
+                    "it lacks {}, which was returned to a client",
+                    format_version(*version)
+                );
+                return Err(Violation::new("P10", too_soon(&reason)).about(key.as_str()));
             }
-            has_looked = true;
+            checked_any = true;
         }
-        Ok(has_looked)
+        Ok(checked_any)
     }
 
     /// Records that a node has lost its disk.
@@ -189,27 +196,27 @@ impl Answers {
     /// # Errors
     ///
     /// Too few replicas have such a version.
-    pub fn moved(
+    pub fn ring_decided(
         &mut self,
         hosts: &Hosts<Store>,
-        is_forgotten: IsForgotten<'_>,
+        is_purged: IsPurged<'_>,
         ring: &Ring,
     ) -> Result<(), Violation> {
         let evicted = ring.members().iter().filter(|(_, of)| of.state == MemberState::Evicted);
         self.gone.extend(evicted.map(|(node, _)| *node));
         self.change = ring.is_joint().then(|| Change {
             epoch: ring.epoch(),
-            told: self.told.clone(),
+            acknowledged: self.acknowledged.clone(),
             reported: BTreeSet::new(),
         });
         if ring.is_joint() {
             return Ok(());
         }
-        for (key, (version, lasts)) in &self.told {
-            let told = (*version, *lasts && !is_forgotten(key, *version));
+        for (key, (version, is_permanent)) in &self.acknowledged {
+            let acknowledged = (*version, *is_permanent && !is_purged(key, *version));
             let owners = ring.owners(ring.slot_of(key.as_str())).all();
             let has = |owner: &&NodeId| {
-                hosts.is_rotten(owner.0) || has_of(hosts, **owner, key, ring, told)
+                hosts.is_rotten(owner.0) || has_version(hosts, **owner, key, ring, acknowledged)
             };
             let holders = owners.iter().filter(has).count();
             if holders * 2 > owners.len() {
@@ -217,13 +224,13 @@ impl Answers {
             }
             let gone = self.gone.iter().filter(has).count();
             if gone < copies(Level::Quorum, ring.replication().min(owners.len())) {
-                let what = format!(
+                let detail = format!(
                     "under-replicated write: final ring {} has {} replicas, but only {holders} have {}, which was returned to a client",
                     ring.epoch(),
                     owners.len(),
-                    shown(told.0)
+                    format_version(acknowledged.0)
                 );
-                return Err(Violation::new("P10", what).about(key.as_str()));
+                return Err(Violation::new("P10", detail).about(key.as_str()));
             }
         }
         Ok(())
@@ -231,12 +238,16 @@ impl Answers {
 }
 
 /// Returns whether a node durably has, or had, a version that was returned to clients.
-fn has_of(
+fn has_version(
     hosts: &Hosts<Store>,
     node: NodeId,
     key: &Key,
     ring: &Ring,
-    (version, lasts): (Version, bool),
+    (version, is_permanent): (Version, bool),
 ) -> bool {
-    if lasts { had_it(hosts, node, key, version) } else { had(hosts, node, key, ring, version) }
+    if is_permanent {
+        stored_durably(hosts, node, key, version)
+    } else {
+        stored_or_purged(hosts, node, key, ring, version)
+    }
 }

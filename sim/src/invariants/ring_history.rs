@@ -17,7 +17,7 @@ use crate::{coverage::Sometimes, properties::catalog::count_checks};
 
 /// The rings of a run that are durable on some node.
 pub struct Rings {
-    of_epoch: BTreeMap<Epoch, Arc<Ring>>,
+    by_epoch: BTreeMap<Epoch, Arc<Ring>>,
     /// The address and instance behind each member id.
     processes: BTreeMap<NodeId, (String, u64)>,
 }
@@ -28,37 +28,37 @@ type Side<'a> = BTreeMap<NodeId, (&'a str, u64, &'a [Slot])>;
 impl Rings {
     /// Starts the history with the initial ring. Also returns that ring's violation, if any.
     pub fn new(first: &Arc<Ring>) -> (Self, Option<Violation>) {
-        let of_epoch = BTreeMap::from([(first.epoch(), first.clone())]);
-        let mut rings = Self { of_epoch, processes: BTreeMap::new() };
-        let violation = ownership::check(first).and_then(|()| rings.name(first)).err();
+        let by_epoch = BTreeMap::from([(first.epoch(), first.clone())]);
+        let mut rings = Self { by_epoch, processes: BTreeMap::new() };
+        let violation = ownership::check(first).and_then(|()| rings.check_member_ids(first)).err();
         (rings, violation)
     }
 
     /// Returns the ring of an epoch.
     pub fn at(&self, epoch: Epoch) -> Option<&Arc<Ring>> {
-        self.of_epoch.get(&epoch)
+        self.by_epoch.get(&epoch)
     }
 
     /// Returns the newest ring.
     pub fn last(&self) -> &Arc<Ring> {
-        self.of_epoch.last_key_value().expect("a run begins with a ring").1
+        self.by_epoch.last_key_value().expect("a run begins with a ring").1
     }
 
     /// Returns the minimum size of a replica set, old or new, over all rings.
     pub fn least_owners(&self) -> usize {
         let of = |ring: &Arc<Ring>| {
-            let count = |is: fn(MemberState) -> bool| {
-                ring.members().values().filter(|member| is(member.state)).count()
+            let count = |include: fn(MemberState) -> bool| {
+                ring.members().values().filter(|member| include(member.state)).count()
             };
             let members = count(MemberState::is_old).min(count(MemberState::is_new));
             members.min(ring.replication())
         };
-        self.of_epoch.values().map(of).min().unwrap_or(0)
+        self.by_epoch.values().map(of).min().unwrap_or(0)
     }
 
     /// Returns whether every ring had at least two members that were not joining.
     pub fn always_had_peers(&self) -> bool {
-        self.of_epoch.values().all(|ring| ring.old_members() >= 2)
+        self.by_epoch.values().all(|ring| ring.old_members() >= 2)
     }
 
     /// Checks and records a ring that became durable on a node. If it is new, returns the coverage events of the
@@ -68,32 +68,34 @@ impl Rings {
         if let Some(known) = self.at(epoch) {
             return match known == ring {
                 true => Ok(Vec::new()),
-                false => Err(wrong(format!(
+                false => Err(invariant_violation(format!(
                     "conflicting rings for epoch {epoch}: {known:?} and {ring:?}"
                 ))),
             };
         }
         let Some(before) = epoch.0.checked_sub(1).and_then(|e| self.at(Epoch(e))) else {
-            return Err(wrong(format!("skipped epoch: ring {epoch} has no predecessor: {ring:?}")));
+            return Err(invariant_violation(format!(
+                "skipped epoch: ring {epoch} has no predecessor: {ring:?}"
+            )));
         };
-        let Some(happened) = follows(before, ring) else {
-            return Err(wrong(format!(
+        let Some(events) = transition_events(before, ring) else {
+            return Err(invariant_violation(format!(
                 "illegal ring transition: {ring:?} may not follow {before:?}"
             )));
         };
         ownership::check(ring)?;
         check_admission(before, ring)?;
-        self.name(ring)?;
-        self.of_epoch.insert(epoch, ring.clone());
-        Ok(happened)
+        self.check_member_ids(ring)?;
+        self.by_epoch.insert(epoch, ring.clone());
+        Ok(events)
     }
 
-    fn name(&mut self, ring: &Ring) -> Result<(), Violation> {
+    fn check_member_ids(&mut self, ring: &Ring) -> Result<(), Violation> {
         for (id, Member { address, instance, .. }) in ring.members() {
             let process = (address.clone(), *instance);
             let known = self.processes.entry(*id).or_insert_with(|| process.clone());
             if *known != process {
-                return Err(wrong(format!(
+                return Err(invariant_violation(format!(
                     "reused member id: {id} was {known:?} and is now {process:?}"
                 )));
             }
@@ -102,8 +104,8 @@ impl Rings {
     }
 }
 
-fn wrong(what: String) -> Violation {
-    Violation::new(INVARIANT, what)
+fn invariant_violation(message: String) -> Violation {
+    Violation::new(INVARIANT, message)
 }
 
 /// Checks that, in each slot, a majority of the new replicas is not joining. A set of one or two replicas has no
@@ -120,19 +122,19 @@ fn check_admission(before: &Ring, after: &Ring) -> Result<(), Violation> {
         let (size, joiners) =
             (owners.new_set().len(), owners.members(owners.new_set()).filter(is_joining).count());
         if 2 * (size - joiners) <= size && !(is_single && size <= 2) {
-            let what = format!(
+            let message = format!(
                 "unsafe join: ring {} admits joiners whose loss would cost slot {} its quorum ({joiners} of its {size} new replicas)",
                 after.epoch(),
                 slot.0
             );
-            return Err(Violation::new("P12", what));
+            return Err(Violation::new("P12", message));
         }
     }
     Ok(())
 }
 
-fn side(ring: &Ring, is: fn(MemberState) -> bool) -> Side<'_> {
-    let members = ring.members().iter().filter(|(_, member)| is(member.state));
+fn side(ring: &Ring, include: fn(MemberState) -> bool) -> Side<'_> {
+    let members = ring.members().iter().filter(|(_, member)| include(member.state));
     members.map(|(id, m)| (*id, (m.address.as_str(), m.instance, m.tokens.as_slice()))).collect()
 }
 
@@ -142,7 +144,7 @@ fn clients(ring: &Ring) -> BTreeMap<NodeId, &str> {
 }
 
 /// Returns the coverage events of a transition between two rings, or `None` if the transition is illegal.
-fn follows(before: &Ring, after: &Ring) -> Option<Vec<Sometimes>> {
+fn transition_events(before: &Ring, after: &Ring) -> Option<Vec<Sometimes>> {
     let same = (before.cluster(), before.size(), before.replication())
         == (after.cluster(), after.size(), after.replication());
     if !same {
@@ -150,7 +152,7 @@ fn follows(before: &Ring, after: &Ring) -> Option<Vec<Sometimes>> {
     }
     let has = |ring: &Ring, state| ring.members().values().filter(|m| m.state == state).count();
     let (old, new) = (side(before, MemberState::is_old), side(before, MemberState::is_new));
-    let mut happened = Vec::new();
+    let mut events = Vec::new();
     // Whether an existing member keeps its client address.
     let stays =
         |(id, client): (&NodeId, &&str)| clients(before).get(id).is_none_or(|c| c == client);
@@ -163,10 +165,10 @@ fn follows(before: &Ring, after: &Ring) -> Option<Vec<Sometimes>> {
             return None;
         }
         if before.is_joint() {
-            happened.push(Sometimes::JointAfterJoint);
+            events.push(Sometimes::JointAfterJoint);
         }
         if has(after, MemberState::Joining) > 1 {
-            happened.push(Sometimes::SeveralJoined);
+            events.push(Sometimes::SeveralJoined);
         }
     } else {
         let all = side(after, |_| true);
@@ -178,19 +180,19 @@ fn follows(before: &Ring, after: &Ring) -> Option<Vec<Sometimes>> {
             return None;
         }
         if all == new && old != new {
-            happened.push(Sometimes::Finished);
+            events.push(Sometimes::Finished);
             if has(before, MemberState::Leaving) > 0 {
-                happened.push(Sometimes::Left);
+                events.push(Sometimes::Left);
             }
         } else {
-            happened.push(Sometimes::GivenUp);
+            events.push(Sometimes::GivenUp);
         }
     }
     let joining = before.members().iter().filter(|(_, m)| m.state == MemberState::Joining);
     if joining.into_iter().any(|(id, _)| !after.members().contains_key(id)) {
-        happened.push(Sometimes::JoinerDropped);
+        events.push(Sometimes::JoinerDropped);
     }
-    Some(happened)
+    Some(events)
 }
 
 #[cfg(test)]
@@ -215,28 +217,28 @@ mod tests {
     }
 
     #[test]
-    fn rings_that_follow_each_other_hold_and_are_named() {
+    fn legal_ring_transitions_yield_coverage_events() {
         let (mut rings, violation) = Rings::new(&first());
         assert_eq!(violation, None);
         let joint = with(&first(), 4, MemberState::Leaving);
         assert_eq!(rings.take(&joint), Ok(vec![]));
         let evicted = with(&joint, 3, MemberState::Evicted);
         assert_eq!(rings.take(&evicted), Ok(vec![Sometimes::JointAfterJoint]));
-        let given_up = {
+        let cancelled = {
             let mut members = evicted.members().clone();
             members.values_mut().for_each(|member| member.state = MemberState::Active);
             Arc::new(evicted.next(members).unwrap())
         };
-        assert_eq!(rings.take(&given_up), Ok(vec![Sometimes::GivenUp]));
-        assert_eq!(rings.take(&given_up), Ok(vec![]), "a known ring yields no events");
-        let joint = with(&given_up, 4, MemberState::Leaving);
+        assert_eq!(rings.take(&cancelled), Ok(vec![Sometimes::GivenUp]));
+        assert_eq!(rings.take(&cancelled), Ok(vec![]), "a known ring yields no events");
+        let joint = with(&cancelled, 4, MemberState::Leaving);
         assert_eq!(rings.take(&joint), Ok(vec![]));
         let done = rings.take(&without(&joint, 4));
         assert_eq!(done, Ok(vec![Sometimes::Finished, Sometimes::Left]));
     }
 
     #[test]
-    fn two_rings_of_an_epoch_fall_and_so_do_leaps() {
+    fn conflicting_and_skipped_rings_are_rejected() {
         let (mut rings, _) = Rings::new(&first());
         rings.take(&with(&first(), 4, MemberState::Leaving)).unwrap();
         let other = rings.take(&with(&first(), 3, MemberState::Leaving)).unwrap_err();
@@ -250,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn members_say_where_clients_reach_them_and_change_nothing_else() {
+    fn client_address_change_must_be_the_only_change() {
         let (mut rings, _) = Rings::new(&first());
         let moved = |ring: &Ring, state| {
             let mut members = ring.members().clone();
@@ -260,11 +262,11 @@ mod tests {
         };
         let both = rings.take(&moved(&first(), MemberState::Leaving)).unwrap_err();
         assert!(both.what.contains("may not follow"), "{both}");
-        let said = moved(&first(), MemberState::Active);
-        assert!(first().may_be_followed_by(&said));
-        assert_eq!(rings.take(&said), Ok(vec![Sometimes::ClientsMoved]));
-        let nothing = Arc::new(said.next(said.members().clone()).unwrap());
-        assert!(!said.may_be_followed_by(&nothing));
+        let advertised = moved(&first(), MemberState::Active);
+        assert!(first().may_be_followed_by(&advertised));
+        assert_eq!(rings.take(&advertised), Ok(vec![Sometimes::ClientsMoved]));
+        let nothing = Arc::new(advertised.next(advertised.members().clone()).unwrap());
+        assert!(!advertised.may_be_followed_by(&nothing));
         let idle = rings.take(&nothing).unwrap_err();
         assert!(idle.what.contains("may not follow"), "{idle}");
     }
@@ -284,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_names_one_process_for_ever() {
+    fn reused_member_id_is_rejected() {
         let (mut rings, _) = Rings::new(&first());
         let joins = |ring: &Ring, instance| {
             let mut members = ring.members().clone();
@@ -298,10 +300,10 @@ mod tests {
         };
         let joint = joins(&first(), 7);
         rings.take(&joint).unwrap();
-        let given_up = without(&joint, 5);
-        let happened = rings.take(&given_up).unwrap();
-        assert_eq!(happened, [Sometimes::GivenUp, Sometimes::JoinerDropped]);
-        let wrong = rings.take(&joins(&given_up, 8)).unwrap_err();
-        assert!(wrong.what.starts_with("reused member id: n5 was"), "{wrong}");
+        let cancelled = without(&joint, 5);
+        let events = rings.take(&cancelled).unwrap();
+        assert_eq!(events, [Sometimes::GivenUp, Sometimes::JoinerDropped]);
+        let reused = rings.take(&joins(&cancelled, 8)).unwrap_err();
+        assert!(reused.what.starts_with("reused member id: n5 was"), "{reused}");
     }
 }

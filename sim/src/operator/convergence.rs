@@ -17,13 +17,13 @@ const AUDITED_KEYS: usize = 12;
 
 impl StoreOperator {
     /// Returns why the cluster has not converged, or `None` if it has.
-    pub(super) fn what_is_missing(&mut self, hosts: &Hosts<Store>) -> Option<String> {
+    pub(super) fn convergence_blocker(&mut self, hosts: &Hosts<Store>) -> Option<String> {
         // Even a former member may have records to hand over.
-        let is_away = |node: &u32| hosts.node(*node).is_none();
-        if let Some(node) = hosts.that_go_on().find(is_away) {
+        let is_down = |node: &u32| hosts.node(*node).is_none();
+        if let Some(node) = hosts.that_go_on().find(is_down) {
             return Some(format!("n{node} has not restarted"));
         }
-        let seems_dead = self.who_seems_dead(hosts);
+        let suspicion = self.persistent_suspicion(hosts);
         let ring = self.current();
         if !self.is_done() {
             let joint = if ring.is_joint() { "joint" } else { "not the last: changes are pending" };
@@ -40,22 +40,24 @@ impl StoreOperator {
                     return Some(format!("{node} is still at {epoch}"));
                 }
                 Some((_, (0, 0))) => {}
-                Some((_, (pulls, gives))) => {
-                    return Some(format!("{node} has {pulls} slots to pull, {gives} to hand over"));
+                Some((_, (pulls, handovers))) => {
+                    return Some(format!(
+                        "{node} has {pulls} slots to pull, {handovers} to hand over"
+                    ));
                 }
                 None => return Some(format!("{node} is not running")),
             }
         }
         let stranded = self.stranded(hosts);
-        let mut left = self.left_and_running(hosts);
+        let mut left = self.running_former_members(hosts);
         if let Some((node, _)) = left.find(|(node, _)| !stranded.contains(node)) {
             return Some(format!("{node} is no longer a member but has not been released"));
         }
-        seems_dead.or_else(|| evidence::difference(hosts, ring, |_| true))
+        suspicion.or_else(|| evidence::difference(hosts, ring, |_| true))
     }
 
     /// Returns the former members that are still running, with their rings.
-    fn left_and_running<'a>(
+    fn running_former_members<'a>(
         &'a self,
         hosts: &'a Hosts<Store>,
     ) -> impl Iterator<Item = (NodeId, Arc<Ring>)> + 'a {
@@ -71,12 +73,12 @@ impl StoreOperator {
         let is_alone = |(node, ring): &(NodeId, Arc<Ring>)| {
             !ring.members().keys().any(|other| other != node && runs(other))
         };
-        self.left_and_running(hosts).filter(is_alone).map(|(node, _)| node).collect()
+        self.running_former_members(hosts).filter(is_alone).map(|(node, _)| node).collect()
     }
 
     /// Describes a member that some peer has considered dead or suspect at every poll in this phase. Returns `None` if
     /// failure detection is off. A large cluster on a lossy network may never be free of suspicion at a single instant.
-    fn who_seems_dead(&mut self, hosts: &Hosts<Store>) -> Option<String> {
+    fn persistent_suspicion(&mut self, hosts: &Hosts<Store>) -> Option<String> {
         if !self.detects {
             return None;
         }
@@ -88,11 +90,11 @@ impl StoreOperator {
                 continue;
             }
             let health = inspect(hosts, *node, |node| node.health()).unwrap_or_default();
-            for (other, seems) in health {
-                if seems == Health::Alive {
+            for (other, liveness) in health {
+                if liveness == Health::Alive {
                     seen.insert(other, ());
                 } else if missed.is_none() && seen.get(other).is_none() {
-                    missed = Some(format!("{node} reports {other} as {seems:?}"));
+                    missed = Some(format!("{node} reports {other} as {liveness:?}"));
                 }
             }
         }
@@ -101,24 +103,25 @@ impl StoreOperator {
 
     /// Returns the auditor's requests: a write through each selected node, and reads of the keys through each at one of
     /// the levels.
-    pub(super) fn questions(
+    pub(super) fn audit_requests(
         &self,
         history: &[Done],
-        asks: impl Fn(&NodeId) -> bool,
+        include: impl Fn(&NodeId) -> bool,
         (among, levels): (&str, &[Level]),
     ) -> Vec<(u32, Action)> {
-        let members: Vec<NodeId> = self.current().members().keys().copied().filter(asks).collect();
+        let members: Vec<NodeId> =
+            self.current().members().keys().copied().filter(include).collect();
         let put = |node: &NodeId| {
             let value = format!("served by {node} among {among}");
             (node.0, Action::Put("audit".into(), value, Level::Quorum))
         };
-        let mut questions: Vec<(u32, Action)> = members.iter().map(put).collect();
+        let mut audit_requests: Vec<(u32, Action)> = members.iter().map(put).collect();
         for key in evidence::keys(history).into_iter().take(AUDITED_KEYS) {
             for node in &members {
                 let level = levels[node.0 as usize % levels.len()];
-                questions.push((node.0, Action::Get(key.clone(), level)));
+                audit_requests.push((node.0, Action::Get(key.clone(), level)));
             }
         }
-        questions
+        audit_requests
     }
 }

@@ -39,25 +39,26 @@ use crate::{
 };
 
 /// The interval at which the operator polls the cluster, in microseconds.
-const LOOK_EVERY_US: u64 = 20_000;
+const POLL_INTERVAL_US: u64 = 20_000;
 /// The delay before a change that has not taken effect is requested again, in microseconds.
-const ASK_AGAIN_US: u64 = 300_000;
+const RETRY_INTERVAL_US: u64 = 300_000;
 /// The maximum number of evicted processes that rejoin in one run.
-const MOST_RETURNS: usize = 8;
+const MAX_REJOINS: usize = 8;
 /// The maximum lifetime of a joiner that is marked to die, in microseconds.
 const DOOMED_WITHIN_US: u64 = 300_000;
 /// The levels that must remain available while some nodes are cut off.
-const WITHOUT_SOME: [Level; 4] = [Level::One, Level::Session, Level::Quorum, Level::Linearizable];
+const PARTITION_LEVELS: [Level; 4] =
+    [Level::One, Level::Session, Level::Quorum, Level::Linearizable];
 /// The first instance id for joiners. The initial members have zero.
 const FIRST_INSTANCE: u64 = 1;
 
 /// A ring change that has not yet taken effect.
-struct Wanted {
+struct PendingChange {
     /// A cancellation targets the ring that is joint when it is first requested.
     change: Change,
     /// The time of the next request, in microseconds since the start of the run.
     at: u64,
-    asked: bool,
+    requested: bool,
     /// Whether the change evicts a dead node.
     is_dead: bool,
 }
@@ -67,7 +68,7 @@ pub struct StoreOperator {
     first: Arc<Ring>,
     /// The newest ring that is durable on any node.
     newest: Arc<Ring>,
-    wanted: Vec<Wanted>,
+    pending: Vec<PendingChange>,
     /// The scheduled permanent failures: time and node.
     deaths: Vec<(u64, NodeId)>,
     /// The number of future joiners that die soon after joining.
@@ -75,24 +76,24 @@ pub struct StoreOperator {
     /// The nodes that failed permanently.
     died: BTreeSet<NodeId>,
     /// The nodes whose removal the operator requested. Any other evicted node was evicted by its peers.
-    told_to_go: BTreeSet<NodeId>,
+    removal_requested: BTreeSet<NodeId>,
     /// The addresses of all past and present members.
     addresses: BTreeMap<NodeId, String>,
     /// The instance ids of all past and present members.
     instances: BTreeSet<u64>,
     /// The number of evicted processes that may still rejoin.
-    returns: usize,
+    rejoins_left: usize,
     /// Whether members evict dead peers automatically.
     evicts: bool,
     /// The time that the operator waits for an automatic eviction.
-    patience_us: u64,
+    eviction_wait_us: u64,
     /// When the faults heal.
     heal_at_us: u64,
     next_instance: u64,
     /// The records salvaged from corrupt journals, by the instance id of the rejoining process.
-    head_starts: BTreeMap<u64, Vec<Entry>>,
+    salvaged: BTreeMap<u64, Vec<Entry>>,
     /// Whether polling has started.
-    is_looking: bool,
+    is_polling: bool,
     random: Random,
     /// The contents of each lost disk.
     disks_lost: BTreeMap<NodeId, OnDisk>,
@@ -111,10 +112,10 @@ impl StoreOperator {
             .expect("the cluster was validated when the scenario was parsed");
         let first = Arc::new(first);
         let (mut deaths, mut doomed) = (Vec::new(), 0);
-        let mut wanted = Vec::new();
-        for (instance, asked) in (FIRST_INSTANCE..).zip(&scenario.changes) {
-            let at = asked.at_ms * 1_000;
-            let change = match asked.kind {
+        let mut pending = Vec::new();
+        for (instance, scheduled) in (FIRST_INSTANCE..).zip(&scenario.changes) {
+            let at = scheduled.at_ms * 1_000;
+            let change = match scheduled.kind {
                 ChangeKind::Join => {
                     Change::Join(Joiner::new(format!("joiner{instance}:1"), instance))
                 }
@@ -127,7 +128,7 @@ impl StoreOperator {
                 ChangeKind::Replace(node) => {
                     deaths.push((at, NodeId(node)));
                     let change = Change::Evict(NodeId(node));
-                    wanted.push(Wanted { change, at, asked: false, is_dead: true });
+                    pending.push(PendingChange { change, at, requested: false, is_dead: true });
                     Change::Join(Joiner::new(format!("node{node}:1"), instance))
                 }
                 ChangeKind::Cancel => Change::Cancel(Epoch(0)),
@@ -137,37 +138,37 @@ impl StoreOperator {
                     continue;
                 }
             };
-            let is_dead = matches!(asked.kind, ChangeKind::Kill(_));
-            wanted.push(Wanted { change, at, asked: false, is_dead });
+            let is_dead = matches!(scheduled.kind, ChangeKind::Kill(_));
+            pending.push(PendingChange { change, at, requested: false, is_dead });
         }
         // If members evict dead peers automatically, give them time to do so first.
         let config = &scenario.cluster.config;
         let evicts = config.detect_every.0 > 0 && config.evict_after.0 > 0;
-        let patience_us = match evicts {
+        let eviction_wait_us = match evicts {
             true => 20 * config.detect_every.0 + 2 * config.evict_after.0,
             false => 0,
         };
-        wanted.iter_mut().filter(|w| w.is_dead).for_each(|wanted| wanted.at += patience_us);
+        pending.iter_mut().filter(|w| w.is_dead).for_each(|pending| pending.at += eviction_wait_us);
         let newest = first.clone();
         let random = Random::new(scenario.seed, "operator");
         let next_instance = FIRST_INSTANCE + scenario.changes.len() as u64;
         Self {
             first,
             newest,
-            wanted,
+            pending,
             deaths,
             doomed,
             died: BTreeSet::new(),
-            told_to_go: BTreeSet::new(),
+            removal_requested: BTreeSet::new(),
             addresses: BTreeMap::new(),
             instances: BTreeSet::new(),
-            returns: MOST_RETURNS,
+            rejoins_left: MAX_REJOINS,
             evicts,
-            patience_us,
+            eviction_wait_us,
             heal_at_us: scenario.heal_at_ms * 1_000,
             next_instance,
-            head_starts: BTreeMap::new(),
-            is_looking: false,
+            salvaged: BTreeMap::new(),
+            is_polling: false,
             random,
             disks_lost: BTreeMap::new(),
             seen_alive: BTreeMap::new(),
@@ -187,24 +188,24 @@ impl StoreOperator {
 
     /// Returns whether all requested changes are done and none is in progress.
     pub fn is_done(&self) -> bool {
-        self.wanted.is_empty() && self.deaths.is_empty() && !self.newest.is_joint()
+        self.pending.is_empty() && self.deaths.is_empty() && !self.newest.is_joint()
     }
 
     /// Starts new members and stops released ones.
-    fn see(&mut self, world: &mut World<Store>) {
+    fn sync_processes(&mut self, world: &mut World<Store>) {
         for node in world.hosts.nodes().map(NodeId) {
             if inspect(&world.hosts, node, |n| n.is_released()) == Some(true) {
                 world.tally.sometimes(Sometimes::Released);
                 world.look(|watch, scene| watch.released(scene.hosts, node));
                 world.retire(node.0);
-                self.comes_back(node, world);
+                self.rejoin(node, world);
             }
         }
         while let Some(ring) = world.watch.rings.at(Epoch(self.newest.epoch().0 + 1)).cloned() {
             self.instances.extend(ring.members().values().map(|member| member.instance));
             let name = if ring.is_joint() { Sometimes::JointRing } else { Sometimes::FinalRing };
             world.tally.sometimes(name);
-            self.see_who_is_gone(&ring, world);
+            self.count_evictions(&ring, world);
             self.newest = ring;
         }
         let last = world.hosts.nodes().last().map(NodeId);
@@ -212,32 +213,35 @@ impl StoreOperator {
         for node in joined.copied().collect::<Vec<_>>() {
             world.tally.sometimes(Sometimes::Joined);
             let instance = self.newest.members()[&node].instance;
-            let head_start = self.head_starts.remove(&instance).unwrap_or_default();
+            let head_start = self.salvaged.remove(&instance).unwrap_or_default();
             if !head_start.is_empty() {
                 world.tally.sometimes(Sometimes::CameBackDamaged);
             }
             world.join(node.0, self.newest.clone(), head_start);
             if self.doomed > 0 {
                 self.doomed -= 1;
-                self.dies_soon(node, world.at());
+                self.schedule_death(node, world.at());
             }
         }
     }
 
     /// Schedules the death of a joiner, usually before it has pulled all its slots.
-    fn dies_soon(&mut self, node: NodeId, now: u64) {
+    fn schedule_death(&mut self, node: NodeId, now: u64) {
         let at = now + self.random.random_range(0..DOOMED_WITHIN_US);
         self.deaths.push((at, node));
-        let (change, at) = (Change::Evict(node), at + self.patience_us);
-        self.wanted.push(Wanted { change, at, asked: false, is_dead: true });
+        let (change, at) = (Change::Evict(node), at + self.eviction_wait_us);
+        self.pending.push(PendingChange { change, at, requested: false, is_dead: true });
     }
 
     /// Counts automatic evictions: members that left the ring without a request from the operator.
-    fn see_who_is_gone(&mut self, ring: &Ring, world: &mut World<Store>) {
+    fn count_evictions(&mut self, ring: &Ring, world: &mut World<Store>) {
         for (id, member) in self.newest.members() {
             self.addresses.entry(*id).or_insert_with(|| member.address.clone());
             let is_gone = !ring.members().contains_key(id);
-            if is_gone && member.state == MemberState::Evicted && !self.told_to_go.contains(id) {
+            if is_gone
+                && member.state == MemberState::Evicted
+                && !self.removal_requested.contains(id)
+            {
                 let name = match self.died.contains(id) {
                     true => Sometimes::EvictedDead,
                     false => Sometimes::EvictedAlive,
@@ -248,29 +252,34 @@ impl StoreOperator {
     }
 
     /// Makes an evicted process rejoin, unless the operator requested its removal.
-    fn comes_back(&mut self, node: NodeId, world: &mut World<Store>) {
-        if self.told_to_go.contains(&node) || self.returns == 0 {
+    fn rejoin(&mut self, node: NodeId, world: &mut World<Store>) {
+        if self.removal_requested.contains(&node) || self.rejoins_left == 0 {
             return;
         }
         let Some(address) = self.addresses.get(&node).cloned() else { return };
-        self.returns -= 1;
+        self.rejoins_left -= 1;
         world.tally.sometimes(Sometimes::JoinedAnew);
         let change = Change::Join(Joiner::new(address, self.next_instance));
         self.next_instance += 1;
-        self.wanted.push(Wanted { change, at: world.at(), asked: false, is_dead: false });
+        self.pending.push(PendingChange {
+            change,
+            at: world.at(),
+            requested: false,
+            is_dead: false,
+        });
     }
 
     /// Requests the changes that are due, and retries those that have not taken effect.
-    fn ask(&mut self, world: &mut World<Store>) {
+    fn request_changes(&mut self, world: &mut World<Store>) {
         let (now, newest, instances) = (world.at(), self.newest.clone(), &self.instances);
-        let mut wanted = std::mem::take(&mut self.wanted);
+        let mut pending = std::mem::take(&mut self.pending);
         let members: Vec<NodeId> = newest.members().keys().copied().collect();
-        wanted.retain_mut(|wanted| {
-            if wanted.at > now {
+        pending.retain_mut(|pending| {
+            if pending.at > now {
                 return true;
             }
-            if let Change::Cancel(epoch) = &mut wanted.change
-                && !wanted.asked
+            if let Change::Cancel(epoch) = &mut pending.change
+                && !pending.requested
             {
                 // Wait until there is a change to cancel.
                 if !newest.is_joint() && now < self.heal_at_us {
@@ -279,47 +288,47 @@ impl StoreOperator {
                 *epoch = newest.epoch();
             }
             // A dead node must end up evicted, even if its eviction is cancelled.
-            let is_done = match &wanted.change {
-                Change::Evict(node) if wanted.is_dead => !newest.members().contains_key(node),
+            let is_done = match &pending.change {
+                Change::Evict(node) if pending.is_dead => !newest.members().contains_key(node),
                 Change::Join(joiner) => instances.contains(&joiner.instance),
                 change => newest.reflects(change),
             };
             if is_done {
                 return false;
             }
-            if newest.reflects(&wanted.change) && wanted.is_dead {
+            if newest.reflects(&pending.change) && pending.is_dead {
                 return true;
             }
             // Leave the eviction to the members if they can do it themselves.
-            let drops_it = self.detects && is_joiner(&newest, &wanted.change);
-            if wanted.is_dead && (drops_it || self.evicts && can_evict(&newest, &self.died)) {
+            let drops_it = self.detects && is_joiner(&newest, &pending.change);
+            if pending.is_dead && (drops_it || self.evicts && can_evict(&newest, &self.died)) {
                 return true;
             }
-            let refused = newest.allows(&wanted.change).err();
-            if matches!(refused, Some(ChangeError::Last(_))) && wanted.is_dead {
+            let refused = newest.allows(&pending.change).err();
+            if matches!(refused, Some(ChangeError::Last(_))) && pending.is_dead {
                 // All other members are leaving, so that change must be cancelled first.
                 let member = members[self.random.random_range(0..members.len())];
                 world.change(member.0, Change::Cancel(newest.epoch()));
-                wanted.at = now + ASK_AGAIN_US;
+                pending.at = now + RETRY_INTERVAL_US;
                 return true;
             }
             if refused.is_some() {
                 world.tally.sometimes(Sometimes::Refused);
                 return false;
             }
-            if wanted.asked {
+            if pending.requested {
                 world.tally.sometimes(Sometimes::AskedAgain);
             }
-            wanted.asked = true;
-            if let Change::Leave(node) | Change::Evict(node) = &wanted.change {
-                self.told_to_go.insert(*node);
+            pending.requested = true;
+            if let Change::Leave(node) | Change::Evict(node) = &pending.change {
+                self.removal_requested.insert(*node);
             }
-            wanted.at = now + ASK_AGAIN_US;
+            pending.at = now + RETRY_INTERVAL_US;
             let member = members[self.random.random_range(0..members.len())];
-            world.change(member.0, wanted.change.clone());
+            world.change(member.0, pending.change.clone());
             true
         });
-        self.wanted = wanted;
+        self.pending = pending;
     }
 }
 
@@ -338,21 +347,21 @@ impl Operator<Store> for StoreOperator {
     }
 
     fn first_look(&self) -> Option<u64> {
-        let wanted = self.wanted.iter().map(|wanted| wanted.at);
+        let pending = self.pending.iter().map(|pending| pending.at);
         let deaths = self.deaths.iter().map(|(at, _)| *at);
-        wanted.chain(deaths).chain(self.evicts.then_some(0)).min()
+        pending.chain(deaths).chain(self.evicts.then_some(0)).min()
     }
 
-    fn look(&mut self, world: &mut World<Store>, is_parted: bool) -> Vec<u32> {
+    fn look(&mut self, world: &mut World<Store>, is_partitioned: bool) -> Vec<u32> {
         let (now, before) = (world.at(), self.newest.epoch());
-        self.is_looking = true;
-        self.see(world);
-        let dead = self.dead_now(now);
-        if !self.wanted.is_empty() {
-            self.ask(world);
+        self.is_polling = true;
+        self.sync_processes(world);
+        let dead = self.take_due_failures(now);
+        if !self.pending.is_empty() {
+            self.request_changes(world);
         }
-        world.wake_operator(now + LOOK_EVERY_US);
-        if self.newest.epoch() > before && is_parted {
+        world.wake_operator(now + POLL_INTERVAL_US);
+        if self.newest.epoch() > before && is_partitioned {
             world.tally.sometimes(Sometimes::ChangedAcross);
         }
         dead.into_iter().map(|node| node.0).collect()
@@ -378,7 +387,7 @@ impl Operator<Store> for StoreOperator {
     }
 
     fn may_lose(&self, node: u32) -> bool {
-        self.can_do_without(NodeId(node))
+        self.tolerates_loss_of(NodeId(node))
     }
 
     /// Mirrors the server (`kv/src/server/storage/data_dir/mod.rs`): the process rejoins as a new member, starting with
@@ -391,13 +400,13 @@ impl Operator<Store> for StoreOperator {
         self.next_instance += 1;
         let join = Change::Join(Joiner::new(member.address.clone(), instance));
         for (change, is_dead) in [(Change::Evict(id), true), (join, false)] {
-            self.wanted.push(Wanted { change, at, asked: false, is_dead });
+            self.pending.push(PendingChange { change, at, requested: false, is_dead });
         }
-        let begins = Recovered::replay(readable).without_identity(false);
+        let recovered = Recovered::replay(readable).without_identity(false);
         let mut entries = Vec::new();
-        begins.head_start(|entry| entries.push(entry));
-        self.head_starts.insert(instance, entries);
-        if !self.is_looking {
+        recovered.salvaged_entries(|entry| entries.push(entry));
+        self.salvaged.insert(instance, entries);
+        if !self.is_polling {
             world.wake_operator(at);
         }
     }
@@ -430,14 +439,14 @@ impl Operator<Store> for StoreOperator {
     }
 
     fn unsettled(&mut self, world: &World<Store>) -> Option<String> {
-        self.what_is_missing(&world.hosts)
+        self.convergence_blocker(&world.hosts)
     }
 
     fn unsettled_without(&mut self, world: &World<Store>, cut_off: &[u32]) -> Option<String> {
         let (hosts, ring) = (&world.hosts, self.current());
-        let is_there = |node: &NodeId| !cut_off.contains(&node.0);
+        let is_reachable = |node: &NodeId| !cut_off.contains(&node.0);
         // While a change waits for the cut-off nodes, the others must serve but need not converge.
-        let differ = (!ring.is_joint()).then(|| evidence::difference(hosts, ring, is_there));
+        let differ = (!ring.is_joint()).then(|| evidence::difference(hosts, ring, is_reachable));
         differ.flatten()
     }
 
@@ -445,12 +454,12 @@ impl Operator<Store> for StoreOperator {
         if !self.must_serve_without(cut_off) {
             return Vec::new();
         }
-        let is_there = |node: &NodeId| !cut_off.contains(&node.0);
-        self.questions(history, is_there, ("the others", &WITHOUT_SOME))
+        let is_reachable = |node: &NodeId| !cut_off.contains(&node.0);
+        self.audit_requests(history, is_reachable, ("the others", &PARTITION_LEVELS))
     }
 
     fn audit(&self, _: &World<Store>, history: &[Done]) -> Vec<(u32, Action)> {
-        self.questions(history, |_| true, ("all", &Level::EVERY))
+        self.audit_requests(history, |_| true, ("all", &Level::EVERY))
     }
 
     fn may_be_audited(&self, node: u32) -> bool {

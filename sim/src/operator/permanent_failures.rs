@@ -6,28 +6,28 @@ use kv::core::{
     types::NodeId,
 };
 
-use super::{LOOK_EVERY_US, StoreOperator};
+use super::{POLL_INTERVAL_US, StoreOperator};
 
 /// A failure that is still postponed this long after the faults heal is skipped, in microseconds.
-const WAITS_US: u64 = 10_000_000;
+const MAX_POSTPONEMENT_US: u64 = 10_000_000;
 
 impl StoreOperator {
     /// Returns the nodes that fail now, and postpones the failures that the cluster cannot tolerate yet.
-    pub(super) fn dead_now(&mut self, now: u64) -> Vec<NodeId> {
+    pub(super) fn take_due_failures(&mut self, now: u64) -> Vec<NodeId> {
         let mut dead = Vec::new();
         for (at, node) in std::mem::take(&mut self.deaths) {
             if at > now {
                 self.deaths.push((at, node));
-            } else if self.can_do_without(node) {
+            } else if self.tolerates_loss_of(node) {
                 self.died.insert(node);
                 dead.push(node);
-            } else if now < self.heal_at_us + WAITS_US {
+            } else if now < self.heal_at_us + MAX_POSTPONEMENT_US {
                 self.deaths.push((at, node));
-                let later = now + self.patience_us + LOOK_EVERY_US;
-                self.because_of(node, |at| *at = later.max(*at));
+                let later = now + self.eviction_wait_us + POLL_INTERVAL_US;
+                self.reschedule_dependents(node, |at| *at = later.max(*at));
             } else {
-                self.because_of(node, |at| *at = u64::MAX);
-                self.wanted.retain(|wanted| wanted.at < u64::MAX);
+                self.reschedule_dependents(node, |at| *at = u64::MAX);
+                self.pending.retain(|wanted| wanted.at < u64::MAX);
             }
         }
         dead
@@ -36,19 +36,19 @@ impl StoreOperator {
     /// Returns whether the other nodes must serve without the cut-off ones. They need not if the initial ring allowed
     /// it but evictions have since left some slot without a reachable majority.
     pub(super) fn must_serve_without(&self, cut_off: &[u32]) -> bool {
-        let is_there = |node: &NodeId| !cut_off.contains(&node.0) && !self.died.contains(node);
+        let is_reachable = |node: &NodeId| !cut_off.contains(&node.0) && !self.died.contains(node);
         let have_majorities = |ring: &Ring| {
             ring.owner_sets().all(|owners| {
-                let has_one =
-                    |set: NodeSet| owners.members(set).filter(is_there).count() * 2 > set.len();
-                has_one(owners.old()) && has_one(owners.new_set())
+                let has_majority =
+                    |set: NodeSet| owners.members(set).filter(is_reachable).count() * 2 > set.len();
+                has_majority(owners.old()) && has_majority(owners.new_set())
             })
         };
         have_majorities(&self.newest) || !have_majorities(&self.first)
     }
 
     /// Returns whether a majority of the active members survives the loss of this node. Joiners do not count.
-    pub(super) fn can_do_without(&self, node: NodeId) -> bool {
+    pub(super) fn tolerates_loss_of(&self, node: NodeId) -> bool {
         let is_active = |member: &Member| member.state == MemberState::Active;
         let members = self.newest.members();
         if !members.get(&node).is_some_and(is_active) {
@@ -60,15 +60,15 @@ impl StoreOperator {
     }
 
     /// Reschedules the changes that depend on a node's death: its eviction, and the join of its replacement.
-    fn because_of(&mut self, node: NodeId, change: impl Fn(&mut u64)) {
+    fn reschedule_dependents(&mut self, node: NodeId, change: impl Fn(&mut u64)) {
         let address = self.newest.members().get(&node).map(|member| &member.address);
-        for wanted in &mut self.wanted {
-            let is_it = match &wanted.change {
+        for wanted in &mut self.pending {
+            let is_dependent = match &wanted.change {
                 Change::Evict(of) => *of == node && wanted.is_dead,
                 Change::Join(joiner) => Some(&joiner.address) == address,
                 Change::Leave(_) | Change::Cancel(_) | Change::Client(..) => false,
             };
-            if is_it {
+            if is_dependent {
                 change(&mut wanted.at);
             }
         }

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     system::{Done, history::History, version, written_at},
-    text::versions::shown,
+    text::versions::format_version,
 };
 
 /// Checks each write against its coordinator's earlier replies for the key. The second argument has the versions that
@@ -24,20 +24,24 @@ use crate::{
 /// # Errors
 ///
 /// A write's version is not above one that its coordinator had returned.
-pub fn check(history: &History, told: &BTreeMap<usize, Option<Version>>) -> Result<(), Violation> {
-    for (key, places) in history.by_key() {
+pub fn check(
+    history: &History,
+    reported: &BTreeMap<usize, Option<Version>>,
+) -> Result<(), Violation> {
+    for (key, indices) in history.by_key() {
         let mut by_node: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
-        for &place in places {
-            by_node.entry(history[place].node).or_default().push(place);
+        for &index in indices {
+            by_node.entry(history[index].node).or_default().push(index);
         }
-        for (node, places) in by_node {
-            count_checks(14, places.len());
-            if let Some((write, (_, seen, before))) = older_write(history, told, &places) {
-                let (got, version) = (shown(version(&history[write])), shown(seen));
-                let what = format!(
+        for (node, indices) in by_node {
+            count_checks(14, indices.len());
+            if let Some((write, (_, seen, before))) = older_write(history, reported, &indices) {
+                let (got, version) =
+                    (format_version(version(&history[write])), format_version(seen));
+                let message = format!(
                     "causality violated: n{node} replied to op {before} with {version}, then gave op {write} the version {got}, which is not newer"
                 );
-                return Err(Violation::new(Property::P14, what).shown_by(key, &[before, write]));
+                return Err(Violation::new(Property::P14, message).shown_by(key, &[before, write]));
             }
         }
     }
@@ -46,21 +50,21 @@ pub fn check(history: &History, told: &BTreeMap<usize, Option<Version>>) -> Resu
 
 fn older_write(
     history: &[Done],
-    told: &BTreeMap<usize, Option<Version>>,
-    places: &[usize],
+    reported: &BTreeMap<usize, Option<Version>>,
+    indices: &[usize],
 ) -> Option<(usize, Seen)> {
-    let seen: Vec<Seen> = places
+    let seen: Vec<Seen> = indices
         .iter()
-        .filter_map(|place| {
-            let done = &history[*place];
-            let told = told.get(place).copied().unwrap_or_else(|| version(done));
-            done.returned.zip(told).map(|(at, version)| (at, version, *place))
+        .filter_map(|index| {
+            let op = &history[*index];
+            let reported = reported.get(index).copied().unwrap_or_else(|| version(op));
+            op.returned.zip(reported).map(|(at, version)| (at, version, *index))
         })
         .collect();
-    let writes = places.iter().filter(|place| written_at(&history[**place]).is_some());
-    let begun = writes.map(|place| {
-        let done = &history[*place];
-        Begun { at: done.invoked, version: version(done), place: *place, is_write: true }
+    let writes = indices.iter().filter(|index| written_at(&history[**index]).is_some());
+    let begun = writes.map(|index| {
+        let op = &history[*index];
+        Begun { at: op.invoked, version: version(op), place: *index, is_write: true }
     });
     let (write, seen) = overtaken(seen, begun.collect())?;
     Some((write.place, seen))

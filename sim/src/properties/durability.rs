@@ -16,7 +16,7 @@ use kv::core::{
 use super::{Property, catalog::count_checks};
 use crate::{
     system::{history::History, journal_view::OnDisk, written_at},
-    text::versions::shown,
+    text::versions::format_version,
 };
 
 /// A simultaneous crash of all nodes.
@@ -62,30 +62,30 @@ pub fn check(
     owners: usize,
 ) -> Result<(), Violation> {
     for crash in all_crashed.iter().filter(|crash| crash.away.is_empty()) {
-        for (key, places) in history.by_key() {
+        for (key, indices) in history.by_key() {
             let of_key = Key::trusted(key);
-            for &place in places {
-                let done = &history[place];
-                let Some((_, version)) = written_at(done) else { continue };
+            for &index in indices {
+                let op = &history[index];
+                let Some((_, version)) = written_at(op) else { continue };
                 // Every replica had this write or a newer tombstone before the purge.
                 let is_collected = collected.get(&of_key) >= Some(&version);
-                if is_collected || done.returned_us.is_none_or(|returned| returned >= crash.at_us) {
+                if is_collected || op.returned_us.is_none_or(|returned| returned >= crash.at_us) {
                     continue;
                 }
                 // A node that restarted and lost its disk later counts once.
                 let lost = disks_lost.iter().filter(|(node, _)| !crash.kept.contains_key(node));
                 let disks = crash.kept.values().chain(lost.map(|(_, disk)| disk));
-                let had = disks.filter(|disk| disk.get(&of_key) >= Some(&version)).count();
-                let wanted = copies(done.action.level(), owners);
+                let holders = disks.filter(|disk| disk.get(&of_key) >= Some(&version)).count();
+                let required = copies(op.action.level(), owners);
                 count_checks(10, 1);
-                if had < wanted {
-                    let version = shown(version);
+                if holders < required {
+                    let version = format_version(version);
                     let at_ms = crash.at_us / 1_000;
-                    let what = format!(
-                        "write not durable: op {place} wrote {version} with {wanted} acks, but only {had} nodes have it \
+                    let message = format!(
+                        "write not durable: op {index} wrote {version} with {required} acks, but only {holders} nodes have it \
                          after all crashed at {at_ms} ms"
                     );
-                    return Err(Violation::new(Property::P10, what).shown_by(key, &[place]));
+                    return Err(Violation::new(Property::P10, message).shown_by(key, &[index]));
                 }
             }
         }

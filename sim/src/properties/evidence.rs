@@ -66,24 +66,24 @@ impl Evidence {
         let (hosts, mut collected) = (&world.hosts, world.watch.collected(world.at()));
         // A replica that has purged newer tombstones of the slot, and holds nothing for the key, need not store this
         // one.
-        let deletes = history.iter().filter(|done| matches!(done.action, Action::Delete(..)));
-        let forgotten = deletes.filter_map(|done| {
-            let ((_, version), key) = (written_at(done)?, done.action.key());
+        let deletes = history.iter().filter(|op| matches!(op.action, Action::Delete(..)));
+        let purged = deletes.filter_map(|op| {
+            let ((_, version), key) = (written_at(op)?, op.action.key());
             let since = collected.since(ring.slot_of(key), version)?;
-            Some((version, key, since.max(done.returned_us?)))
+            Some((version, key, since.max(op.returned_us?)))
         });
-        let forgotten: BTreeSet<(Version, &str, u64)> = forgotten.collect();
-        for (version, key, at_us) in forgotten {
+        let purged: BTreeSet<(Version, &str, u64)> = purged.collect();
+        for (version, key, at_us) in purged {
             collected.note(at_us, &Key::trusted(key), version);
         }
         let running = hosts.nodes().filter(|node| hosts.node(*node).is_some()).map(NodeId);
         let written = written(hosts);
-        let as_found = history.iter().map(|done| as_written(collected.as_found(done), &written));
+        let as_found = history.iter().map(|op| as_written(collected.as_found(op), &written));
         let as_found: Vec<Done> = as_found.collect();
         let versions = history.iter().map(version).zip(as_found.iter().map(version));
-        let told = versions.enumerate().filter(|(_, (told, found))| told != found);
+        let reported = versions.enumerate().filter(|(_, (reported, found))| reported != found);
         Self {
-            told: told.map(|(place, (told, _))| (place, told)).collect(),
+            told: reported.map(|(index, (reported, _))| (index, reported)).collect(),
             history: as_found.into(),
             config: world.setup().config.clone(),
             ring_changes: ring.epoch() > first.epoch(),
@@ -147,14 +147,14 @@ fn written(hosts: &Hosts<Store>) -> BTreeMap<(Key, Version), Option<Value>> {
 }
 
 /// Credits a read of an expired value with the value that was written.
-fn as_written(mut done: Done, written: &BTreeMap<(Key, Version), Option<Value>>) -> Done {
-    let key = Key::trusted(done.action.key());
-    if let Outcome::Ok(Answer::Found(Some(record))) = &mut done.outcome
+fn as_written(mut op: Done, written: &BTreeMap<(Key, Version), Option<Value>>) -> Done {
+    let key = Key::trusted(op.action.key());
+    if let Outcome::Ok(Answer::Found(Some(record))) = &mut op.outcome
         && record.value.is_none()
     {
         record.value = written.get(&(key, record.version)).cloned().flatten();
     }
-    done
+    op
 }
 
 /// Describes a slot whose replicas differ, if any, considering only the nodes that pass the filter. Compares digests,
@@ -162,7 +162,7 @@ fn as_written(mut done: Done, written: &BTreeMap<(Key, Version), Option<Value>>)
 pub fn difference(
     hosts: &Hosts<Store>,
     ring: &Ring,
-    counts: impl Fn(&NodeId) -> bool,
+    include: impl Fn(&NodeId) -> bool,
 ) -> Option<String> {
     let members = ring.members().keys().copied();
     let digests: BTreeMap<NodeId, BTreeMap<Slot, u64>> = members
@@ -174,7 +174,7 @@ pub fn difference(
         .collect();
     for slot in digests.values().flat_map(BTreeMap::keys) {
         let owners = ring.owners(*slot).all();
-        let owners: Vec<&NodeId> = owners.iter().filter(|owner| counts(owner)).collect();
+        let owners: Vec<&NodeId> = owners.iter().filter(|owner| include(owner)).collect();
         let digest = |node: &NodeId| digests[node].get(slot).copied().unwrap_or(0);
         if let Some(other) = owners.iter().find(|node| digest(node) != digest(owners[0])) {
             return Some(format!("{} and {other} differ in {slot}", owners[0]));
@@ -185,6 +185,6 @@ pub fn difference(
 
 /// Returns the keys of a history.
 pub fn keys(history: &[Done]) -> BTreeSet<String> {
-    let keys: FxHashSet<&str> = history.iter().map(|done| done.action.key()).collect();
+    let keys: FxHashSet<&str> = history.iter().map(|op| op.action.key()).collect();
     keys.into_iter().map(str::to_string).collect()
 }

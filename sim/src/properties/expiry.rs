@@ -21,7 +21,7 @@ use crate::{
     properties::catalog::count_checks,
     scenario::Action,
     system::{Answer, Done, Store, inspect},
-    text::versions::{relative_ms, shown, true_time},
+    text::versions::{format_version, relative_ms, true_time},
 };
 
 const P17: &str = "P17";
@@ -52,9 +52,11 @@ impl Deadlines {
         if Some(known) == value.deadline() {
             return Ok(());
         }
-        let what =
-            format!("conflicting expiry: {} has two different expiry times", shown(record.version));
-        Err(Violation::new(P17, what).about(key.as_str()))
+        let message = format!(
+            "conflicting expiry: {} has two different expiry times",
+            format_version(record.version)
+        );
+        Err(Violation::new(P17, message).about(key.as_str()))
     }
 
     /// Checks a node's reply, and returns whether it reports an expired value.
@@ -65,86 +67,86 @@ impl Deadlines {
     pub fn check(
         &self,
         scene: &Scene<'_, Store>,
-        done: &Done,
+        op: &Done,
         answer: &Answer,
     ) -> Result<bool, Violation> {
-        let key = done.action.key();
-        if let (Action::PutFor(_, _, ms, _), Answer::Written(version)) = (&done.action, answer) {
-            return self.check_written(scene, done, *version, *ms).map(|()| false);
+        let key = op.action.key();
+        if let (Action::PutFor(_, _, ms, _), Answer::Written(version)) = (&op.action, answer) {
+            return self.check_written(scene, op, *version, *ms).map(|()| false);
         }
         let Answer::Found(Some(record)) = answer else { return Ok(false) };
         let deadline = self.0.get(&(Key::trusted(key), record.version));
-        let wall = |at| scene.hosts.wall_us(done.node, at).map(Timestamp::from_micros);
+        let wall = |at| scene.hosts.wall_us(op.node, at).map(Timestamp::from_micros);
         // If the clock jumped, its readings during the operation are unknown.
-        let (Some(deadline), Some(begun)) = (deadline, wall(done.invoked_us)) else {
+        let (Some(deadline), Some(begun)) = (deadline, wall(op.invoked_us)) else {
             return Ok(false);
         };
         let drift = scene.setup.config.max_clock_drift;
         let latest = wall(scene.at_us).max(Some(true_time(scene.at_us).plus(drift)));
         count_checks(17, 1);
-        let is_over = record.value.is_none();
-        let what = match is_over {
+        let is_expired = record.value.is_none();
+        let message = match is_expired {
             false if deadline.has_passed(begun) => "returned",
             true if drift.0 > 0 && !latest.is_some_and(|now| deadline.has_passed(now)) => {
                 "did not return"
             }
-            _ => return Ok(is_over),
+            _ => return Ok(is_expired),
         };
-        let ends = relative_ms(Timestamp::from_micros(deadline.as_millis() * 1_000));
-        let version = shown(record.version);
-        let what = format!(
-            "wrong expiry: n{} {what} {version}, whose expiry time is {ends} ms",
-            done.node
+        let expiry = relative_ms(Timestamp::from_micros(deadline.as_millis() * 1_000));
+        let version = format_version(record.version);
+        let message = format!(
+            "wrong expiry: n{} {message} {version}, whose expiry time is {expiry} ms",
+            op.node
         );
-        Err(Violation::new(P17, what).about(key))
+        Err(Violation::new(P17, message).about(key))
     }
 
     /// Checks the expiry time of a value that was written with a TTL of `ms` milliseconds.
     fn check_written(
         &self,
         scene: &Scene<'_, Store>,
-        done: &Done,
+        op: &Done,
         version: Version,
         ms: u64,
     ) -> Result<(), Violation> {
         /// Expiry times are rounded to milliseconds.
-        const ROUNDED: Micros = Micros(1_000);
-        let key = done.action.key();
+        const ROUNDING: Micros = Micros(1_000);
+        let key = op.action.key();
         let deadline = self.0.get(&(Key::trusted(key), version));
-        let wall = |at| scene.hosts.wall_us(done.node, at).map(Timestamp::from_micros);
-        let (Some(begun), Some(now)) = (wall(done.invoked_us), wall(scene.at_us)) else {
+        let wall = |at| scene.hosts.wall_us(op.node, at).map(Timestamp::from_micros);
+        let (Some(begun), Some(now)) = (wall(op.invoked_us), wall(scene.at_us)) else {
             return Ok(());
         };
-        let time = Micros(ms * 1_000);
-        let earliest = begun.plus(time).micros().saturating_sub(ROUNDED.0);
-        let latest = begun.max(now).plus(time).plus(ROUNDED);
+        let ttl = Micros(ms * 1_000);
+        let earliest = begun.plus(ttl).micros().saturating_sub(ROUNDING.0);
+        let latest = begun.max(now).plus(ttl).plus(ROUNDING);
         let is_right = |deadline: &Deadline| {
             (earliest / 1_000..=latest.micros() / 1_000).contains(&deadline.as_millis())
         };
         // A write that was superseded immediately is in no journal.
-        let is_endless = |record: Record| {
+        let lacks_expiry = |record: Record| {
             let value = record.value.filter(|_| record.version == version);
             value.is_some_and(|value| value.deadline().is_none())
         };
-        let has_endless = |node| {
+        let holds_without_expiry = |node| {
             let of_key = |node: &Node<_>| node.inspect_key(&Key::trusted(key), |s| s.record(key));
-            inspect(scene.hosts, NodeId(node), of_key).flatten().is_some_and(is_endless)
+            inspect(scene.hosts, NodeId(node), of_key).flatten().is_some_and(lacks_expiry)
         };
         let is_wrong = match deadline {
             Some(deadline) => !is_right(deadline),
-            None => scene.hosts.nodes().any(has_endless),
+            None => scene.hosts.nodes().any(holds_without_expiry),
         };
         if !is_wrong {
             return Ok(());
         }
         let found = deadline.map_or("no expiry time".into(), |deadline| {
-            let ends = Timestamp::from_micros(deadline.as_millis() * 1_000);
-            format!("the expiry time {} ms", relative_ms(ends))
+            let expiry = Timestamp::from_micros(deadline.as_millis() * 1_000);
+            format!("the expiry time {} ms", relative_ms(expiry))
         });
-        let what = format!(
+        let message = format!(
             "wrong expiry: {} was written with a TTL of {ms} ms, but has {found}",
-            shown(version)
+            format_version(version)
         );
-        Err(Violation::new(P17, what).about(key))
+        Err(Violation::new(P17, message).about(key))
     }
 }

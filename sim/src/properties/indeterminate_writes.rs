@@ -9,22 +9,22 @@ use super::{
     evidence::Evidence,
     observations::{is_quorum, reads},
 };
-use crate::{system::version, text::versions::shown};
+use crate::{system::version, text::versions::format_version};
 
 /// Checks the results of reads at QUORUM and above against the final state of the replicas.
 pub fn check(evidence: &Evidence) -> Result<(), Violation> {
     let held = evidence.last_versions();
-    for (key, places) in evidence.history.by_key() {
-        for read in reads(&evidence.history, places, is_quorum) {
+    for (key, indices) in evidence.history.by_key() {
+        for read in reads(&evidence.history, indices, is_quorum) {
             let found = version(&evidence.history[read]);
             let last = held.get(key).copied();
             count_checks(5, 1);
             if last < found {
-                let (found, last) = (shown(found), shown(last));
-                let what = format!(
+                let (found, last) = (format_version(found), format_version(last));
+                let message = format!(
                     "lost write: op {read} returned {found}, but the replicas end with {last}"
                 );
-                return Err(Violation::new(Property::P5, what).shown_by(key, &[read]));
+                return Err(Violation::new(Property::P5, message).shown_by(key, &[read]));
             }
         }
     }

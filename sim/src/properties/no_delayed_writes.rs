@@ -24,11 +24,11 @@ use rustc_hash::FxHashMap;
 use super::{Property, catalog::count_checks};
 use crate::{
     system::Done,
-    text::versions::{shown, true_time},
+    text::versions::{format_version, true_time},
 };
 
 /// Returns the maximum delay between a write's request and the issue of its version.
-fn allowed(level: Level, config: &NodeConfig) -> Micros {
+fn max_version_delay(level: Level, config: &NodeConfig) -> Micros {
     let (pause, timeout) = (config.pause_after.0, config.request_timeout.0);
     let late = match level {
         Level::Quorum | Level::All | Level::Linearizable => 3 * pause + 2 * timeout,
@@ -40,12 +40,12 @@ fn allowed(level: Level, config: &NodeConfig) -> Micros {
 
 /// Identifies the write behind a record: by key and value, or for a tombstone by key and coordinator.
 #[derive(PartialEq, Eq, Hash)]
-enum Name<'a> {
+enum WriteId<'a> {
     Put(&'a str, &'a str),
     Delete(&'a str, u32),
 }
 
-impl<'a> Name<'a> {
+impl<'a> WriteId<'a> {
     fn of(key: &'a str, value: Option<&'a str>, coordinator: u32) -> Self {
         value.map_or(Self::Delete(key, coordinator), |value| Self::Put(key, value))
     }
@@ -61,31 +61,31 @@ pub fn check(
         return Ok(());
     }
     // The latest time at which each write may get its version. Of indistinguishable deletes, the last one counts.
-    let mut latest: FxHashMap<Name<'_>, (usize, u64)> = FxHashMap::default();
-    for (place, done) in history.iter().enumerate() {
-        let Some(value) = done.action.written() else { continue };
-        let late = allowed(done.action.level(), config).0 + config.max_clock_drift.0;
-        let upto = done.invoked_us + late;
+    let mut latest: FxHashMap<WriteId<'_>, (usize, u64)> = FxHashMap::default();
+    for (index, op) in history.iter().enumerate() {
+        let Some(value) = op.action.written() else { continue };
+        let late = max_version_delay(op.action.level(), config).0 + config.max_clock_drift.0;
+        let limit_us = op.invoked_us + late;
         let known =
-            latest.entry(Name::of(done.action.key(), value, done.node)).or_insert((place, upto));
-        if known.1 < upto {
-            *known = (place, upto);
+            latest.entry(WriteId::of(op.action.key(), value, op.node)).or_insert((index, limit_us));
+        if known.1 < limit_us {
+            *known = (index, limit_us);
         }
     }
     for ((key, version), value) in written {
-        let name = Name::of(key.as_str(), value.as_ref().map(Value::as_str), version.node.0);
-        let Some(&(place, upto)) = latest.get(&name) else { continue };
-        let bound = true_time(upto);
+        let write_id = WriteId::of(key.as_str(), value.as_ref().map(Value::as_str), version.node.0);
+        let Some(&(index, limit_us)) = latest.get(&write_id) else { continue };
+        let bound = true_time(limit_us);
         count_checks(16, 1);
         if version.timestamp > bound {
             let late_us = version.timestamp.micros() - bound.micros();
-            let what = format!(
-                "delayed write: op {place} started at {} ms but took effect as {}, {} ms past the limit",
-                history[place].invoked_us / 1_000,
-                shown(*version),
+            let message = format!(
+                "delayed write: op {index} started at {} ms but took effect as {}, {} ms past the limit",
+                history[index].invoked_us / 1_000,
+                format_version(*version),
                 late_us / 1_000,
             );
-            return Err(Violation::new(Property::P16, what).shown_by(key.as_str(), &[place]));
+            return Err(Violation::new(Property::P16, message).shown_by(key.as_str(), &[index]));
         }
     }
     Ok(())

@@ -23,7 +23,7 @@ use super::{
 use crate::{
     scenario::Action,
     system::{Answer, Done, Outcome, Store, found_at, history::History, inspect, version},
-    text::versions::shown,
+    text::versions::format_version,
 };
 
 /// The verb for purging a tombstone in violation messages.
@@ -31,16 +31,16 @@ pub const COLLECTED: &str = "purged";
 
 /// Checks the reads at QUORUM and above that returned a value after an acknowledged delete.
 pub fn check(history: &History) -> Result<(), Violation> {
-    for (key, places) in history.by_key() {
-        let is_delete = |place: &usize| matches!(history[*place].action, Action::Delete(..));
-        let deletes: Vec<usize> = places.iter().copied().filter(is_delete).collect();
-        let has_value = |place: &usize| {
-            let found = found_at(&history[*place]).and_then(|(_, record)| record);
+    for (key, indices) in history.by_key() {
+        let is_delete = |index: &usize| matches!(history[*index].action, Action::Delete(..));
+        let deletes: Vec<usize> = indices.iter().copied().filter(is_delete).collect();
+        let has_value = |index: &usize| {
+            let found = found_at(&history[*index]).and_then(|(_, record)| record);
             found.is_some_and(|record| record.value.is_some())
         };
-        let begun = reads(history, places, is_quorum).into_iter().filter(has_value).map(|place| {
-            let done = &history[place];
-            Begun { at: done.invoked, version: version(done), place, is_write: false }
+        let begun = reads(history, indices, is_quorum).into_iter().filter(has_value).map(|index| {
+            let op = &history[index];
+            Begun { at: op.invoked, version: version(op), place: index, is_write: false }
         });
         let deleted = writes(history, &deletes, is_quorum);
         let begun: Vec<Begun> = begun.collect();
@@ -81,7 +81,7 @@ impl Collected {
     }
 
     /// Records that a replica raised a slot's GC horizon, by purging or by adopting another replica's horizon.
-    pub fn rose(&mut self, at_us: u64, slot: Slot, horizon: Timestamp) {
+    pub fn record_horizon(&mut self, at_us: u64, slot: Slot, horizon: Timestamp) {
         let horizons = self.1.entry(slot).or_default();
         if horizons.iter().all(|(_, known)| *known < horizon) {
             horizons.push((at_us, horizon));
@@ -99,13 +99,13 @@ impl Collected {
     ///
     /// The read may really have returned an older tombstone: one replica responded before it had the newer one, and
     /// another after it had purged it.
-    pub fn as_found(&self, done: &Done) -> Done {
-        let mut done = done.clone();
-        let Some(returned) = done.returned_us else { return done };
-        let Outcome::Ok(Answer::Found(found)) = &mut done.outcome else { return done };
+    pub fn as_found(&self, op: &Done) -> Done {
+        let mut op = op.clone();
+        let Some(returned) = op.returned_us else { return op };
+        let Outcome::Ok(Answer::Found(found)) = &mut op.outcome else { return op };
         let version = found.as_ref().map(|record| record.version);
         if found.as_ref().is_none_or(|record| record.value.is_none())
-            && let Some(versions) = self.0.get(&Key::trusted(done.action.key()))
+            && let Some(versions) = self.0.get(&Key::trusted(op.action.key()))
         {
             let before = versions.iter().filter(|(at, _)| *at <= returned);
             let later = before.map(|(_, collected)| *collected).max();
@@ -113,7 +113,7 @@ impl Collected {
                 *found = Some(Record { version, value: None });
             }
         }
-        done
+        op
     }
 
     /// Checks that a replica holds no version older than a purged tombstone. Nodes behind the newest ring are exempt,
@@ -130,16 +130,18 @@ impl Collected {
         holds: Option<Version>,
     ) -> Result<(), Violation> {
         let last = self.0.get(key).and_then(|all| all.iter().map(|(_, version)| *version).max());
-        let is_at = || inspect(hosts, id, |node| node.ring().epoch()) == Some(ring.epoch());
-        if holds.is_none() || holds >= last || !is_at() || !is_old_owner(hosts, id, key) {
+        let is_on_newest_ring =
+            || inspect(hosts, id, |node| node.ring().epoch()) == Some(ring.epoch());
+        if holds.is_none() || holds >= last || !is_on_newest_ring() || !is_old_owner(hosts, id, key)
+        {
             return Ok(());
         }
-        let what = format!(
+        let message = format!(
             "resurrected value: {id} holds {} although the tombstone {} was purged",
-            shown(holds),
-            shown(last)
+            format_version(holds),
+            format_version(last)
         );
-        Err(Violation::new(Property::P11, what).about(key.as_str()))
+        Err(Violation::new(Property::P11, message).about(key.as_str()))
     }
 }
 
@@ -158,13 +160,13 @@ mod tests {
 
     /// If a read of an older tombstone were credited with one purged much later, the next read would appear to go back.
     #[test]
-    fn a_tombstone_may_be_forgotten_only_once_one_of_its_slot_was_that_is_as_new() {
+    fn since_returns_when_slot_horizon_reached_the_version() {
         let version = |time| Version { timestamp: Timestamp(time), node: NodeId(1) };
         let mut collected = Collected::default();
-        collected.rose(50, Slot(2), Timestamp(20));
-        collected.rose(100, Slot(1), Timestamp(5));
-        collected.rose(150, Slot(1), Timestamp(4));
-        collected.rose(200, Slot(1), Timestamp(10));
+        collected.record_horizon(50, Slot(2), Timestamp(20));
+        collected.record_horizon(100, Slot(1), Timestamp(5));
+        collected.record_horizon(150, Slot(1), Timestamp(4));
+        collected.record_horizon(200, Slot(1), Timestamp(10));
         let since = |time| collected.since(Slot(1), version(time));
         assert_eq!(
             [4, 5, 6, 10, 11].map(since),

@@ -9,7 +9,7 @@ use kv::core::{quorum::Level, record::Version};
 use super::Property;
 use crate::{
     system::{Done, found_at, version, written_at},
-    text::versions::shown,
+    text::versions::format_version,
 };
 
 /// A completed operation that later ones must observe: its completion time, version and history index.
@@ -19,24 +19,24 @@ pub type Begun = order::Begun<Version>;
 
 /// Finds a read that started after one of `seen` completed and returned an older version.
 pub fn stale_read(history: &[Done], seen: Vec<Seen>, reads: &[usize]) -> Option<(usize, Seen)> {
-    let begun = |place: &usize| {
-        let done = &history[*place];
-        Begun { at: done.invoked, version: version(done), place: *place, is_write: false }
+    let begun = |index: &usize| {
+        let op = &history[*index];
+        Begun { at: op.invoked, version: version(op), place: *index, is_write: false }
     };
     let (read, seen) = overtaken(seen, reads.iter().map(begun).collect())?;
     Some((read.place, seen))
 }
 
 /// Returns the acknowledged writes among the given operations whose level matches.
-pub fn writes(history: &[Done], places: &[usize], level: impl Fn(Level) -> bool) -> Vec<Seen> {
-    let of_level = places.iter().filter(|place| level(history[**place].action.level()));
+pub fn writes(history: &[Done], indices: &[usize], level: impl Fn(Level) -> bool) -> Vec<Seen> {
+    let of_level = indices.iter().filter(|index| level(history[**index].action.level()));
     of_level.filter_map(|p| written_at(&history[*p]).map(|(at, v)| (at, v, *p))).collect()
 }
 
 /// Returns the history indices of the successful reads among the given operations whose level matches.
-pub fn reads(history: &[Done], places: &[usize], level: impl Fn(Level) -> bool) -> Vec<usize> {
-    let of_level = places.iter().copied().filter(|place| level(history[*place].action.level()));
-    of_level.filter(|place| found_at(&history[*place]).is_some()).collect()
+pub fn reads(history: &[Done], indices: &[usize], level: impl Fn(Level) -> bool) -> Vec<usize> {
+    let of_level = indices.iter().copied().filter(|index| level(history[*index].action.level()));
+    of_level.filter(|index| found_at(&history[*index]).is_some()).collect()
 }
 
 /// Returns whether a level is QUORUM or stronger.
@@ -53,9 +53,9 @@ pub fn missed(
     history: &[Done],
 ) -> Violation {
     let (_, missed, other) = seen;
-    let (missed, found) = (shown(*missed), shown(version(&history[read])));
-    let what = format!(
+    let (missed, found) = (format_version(*missed), format_version(version(&history[read])));
+    let message = format!(
         "stale read: op {other} completed with {missed}; op {read} started later and returned {found}"
     );
-    Violation::new(property, what).shown_by(key, &[*other, read])
+    Violation::new(property, message).shown_by(key, &[*other, read])
 }

@@ -15,12 +15,12 @@ use crate::{
 /// Checks all reads that returned a value.
 pub fn check(history: &[Done], tally: &mut Tally) -> Result<(), Violation> {
     let mut writes: FxHashMap<(&str, &str), usize> = FxHashMap::default();
-    for (place, done) in history.iter().enumerate() {
-        if let Some(Some(value)) = done.action.written() {
-            writes.insert((done.action.key(), value), place);
+    for (index, op) in history.iter().enumerate() {
+        if let Some(Some(value)) = op.action.written() {
+            writes.insert((op.action.key(), value), index);
         }
     }
-    for (place, read) in history.iter().enumerate() {
+    for (index, read) in history.iter().enumerate() {
         let Some((returned, Some(record))) = found_at(read) else { continue };
         let Some(value) = &record.value else { continue };
         count_checks(0, 1);
@@ -30,22 +30,22 @@ pub fn check(history: &[Done], tally: &mut Tally) -> Result<(), Violation> {
         }
         let value = value.as_str();
         let Some(write) = writes.get(&(key, value)).copied() else {
-            let what =
-                format!("phantom value: op {place} returned {value:?}, which was never written");
-            return Err(Violation::new(Property::P0, what).shown_by(key, &[place]));
+            let message =
+                format!("phantom value: op {index} returned {value:?}, which was never written");
+            return Err(Violation::new(Property::P0, message).shown_by(key, &[index]));
         };
-        let shown = [write, place];
+        let witnesses = [write, index];
         if history[write].invoked > returned {
-            let what =
-                format!("future read: op {place} returned {value:?} before op {write} wrote it");
-            return Err(Violation::new(Property::P0, what).shown_by(key, &shown));
+            let message =
+                format!("future read: op {index} returned {value:?} before op {write} wrote it");
+            return Err(Violation::new(Property::P0, message).shown_by(key, &witnesses));
         }
         match &history[write].outcome {
-            Outcome::Failed(why) => {
-                let what = format!(
-                    "aborted read: op {place} returned {value:?}, but op {write} failed: {why}"
+            Outcome::Failed(reason) => {
+                let message = format!(
+                    "aborted read: op {index} returned {value:?}, but op {write} failed: {reason}"
                 );
-                return Err(Violation::new(Property::P0, what).shown_by(key, &shown));
+                return Err(Violation::new(Property::P0, message).shown_by(key, &witnesses));
             }
             Outcome::Unknown(_) => tally.sometimes(Sometimes::UnknownRead),
             Outcome::Ok(_) => {}

@@ -19,29 +19,29 @@ use crate::{
     coverage::Sometimes,
     scenario::Action,
     system::{Answer, Done, history::History, version, written_at},
-    text::versions::shown,
+    text::versions::format_version,
 };
 
 /// The state of a key at one version.
-struct Said {
+struct KeyState {
     version: Version,
     has_value: bool,
     has_deadline: bool,
 }
 
-impl Said {
+impl KeyState {
     fn new(version: Version, value: Option<&Value>) -> Self {
         let has_deadline = value.is_some_and(|value| value.deadline().is_some());
         Self { version, has_value: value.is_some(), has_deadline }
     }
 
     /// Returns the state that an operation wrote or read.
-    fn by(done: &Done) -> Option<Self> {
-        match done.outcome.answer()? {
+    fn from_op(op: &Done) -> Option<Self> {
+        match op.outcome.answer()? {
             Answer::Written(version) => Some(Self {
                 version: *version,
-                has_value: done.action.written()?.is_some(),
-                has_deadline: matches!(done.action, Action::PutFor(..)),
+                has_value: op.action.written()?.is_some(),
+                has_deadline: matches!(op.action, Action::PutFor(..)),
             }),
             Answer::Found(record) => {
                 let record = record.as_ref()?;
@@ -63,23 +63,23 @@ pub fn check(
     written: &BTreeMap<(Key, Version), Option<Value>>,
     tally: &mut Tally,
 ) -> Result<(), Violation> {
-    for (key, places) in history.by_key() {
-        let listed = |place: &usize| match history[*place].outcome.answer() {
-            Some(Answer::Listed(is_there)) => Some((*place, *is_there)),
+    for (key, indices) in history.by_key() {
+        let listed = |index: &usize| match history[*index].outcome.answer() {
+            Some(Answer::Listed(is_listed)) => Some((*index, *is_listed)),
             _ => None,
         };
-        let lists: Vec<(usize, bool)> = places.iter().filter_map(listed).collect();
+        let lists: Vec<(usize, bool)> = indices.iter().filter_map(listed).collect();
         if lists.is_empty() {
             continue;
         }
         let of_key = written.iter().filter(|((of, _), _)| of.as_str() == key);
-        let journals = of_key.map(|((_, version), value)| Said::new(*version, value.as_ref()));
-        let clients = places.iter().filter_map(|place| Said::by(&history[*place]));
-        let said: Vec<Said> = journals.chain(clients).collect();
+        let journals = of_key.map(|((_, version), value)| KeyState::new(*version, value.as_ref()));
+        let clients = indices.iter().filter_map(|index| KeyState::from_op(&history[*index]));
+        let states: Vec<KeyState> = journals.chain(clients).collect();
         count_checks(18, lists.len());
         for list in lists {
-            check_list(history, places, &said, list).map_err(|(what, shown)| {
-                Violation::new(Property::P18, what).shown_by(key, &shown)
+            check_list(history, indices, &states, list).map_err(|(message, witnesses)| {
+                Violation::new(Property::P18, message).shown_by(key, &witnesses)
             })?;
             tally.sometimes(if list.1 { Sometimes::Listed } else { Sometimes::NotListed });
         }
@@ -89,44 +89,44 @@ pub fn check(
 
 fn check_list(
     history: &[Done],
-    places: &[usize],
-    said: &[Said],
-    (place, is_there): (usize, bool),
+    indices: &[usize],
+    known: &[KeyState],
+    (index, is_listed): (usize, bool),
 ) -> Result<(), (String, Vec<usize>)> {
-    let list = &history[place];
-    let told = places.iter().filter_map(|place| {
-        let done = &history[*place];
-        let is_over = done.returned? < list.invoked && is_quorum(done.action.level());
-        Some((version(done)?, *place)).filter(|_| is_over)
+    let list = &history[index];
+    let observed = indices.iter().filter_map(|index| {
+        let op = &history[*index];
+        let is_completed = op.returned? < list.invoked && is_quorum(op.action.level());
+        Some((version(op)?, *index)).filter(|_| is_completed)
     });
-    let least = told.max();
-    if least.is_none() && !is_there {
+    let min_version = observed.max();
+    if min_version.is_none() && !is_listed {
         return Ok(());
     }
-    let is_later = |place: &&usize| list.returned.is_some_and(|at| history[**place].invoked > at);
-    let later = places.iter().filter(is_later).filter_map(|at| written_at(&history[*at]));
+    let is_later = |index: &&usize| list.returned.is_some_and(|at| history[**index].invoked > at);
+    let later = indices.iter().filter(is_later).filter_map(|at| written_at(&history[*at]));
     let later: BTreeSet<Version> = later.map(|(_, version)| version).collect();
-    let explains = |said: &Said| {
-        least.is_none_or(|(least, _)| said.version >= least)
-            && !later.contains(&said.version)
-            && (said.has_value == is_there || said.has_deadline)
+    let explains = |known: &KeyState| {
+        min_version.is_none_or(|(min_version, _)| known.version >= min_version)
+            && !later.contains(&known.version)
+            && (known.has_value == is_listed || known.has_deadline)
     };
-    if said.iter().any(explains) {
+    if known.iter().any(explains) {
         return Ok(());
     }
-    let verb = if is_there { "returned the key" } else { "omitted the key" };
-    Err(match least {
-        Some((least, by)) => {
-            let told = shown(least);
+    let verb = if is_listed { "returned the key" } else { "omitted the key" };
+    Err(match min_version {
+        Some((min_version, witness)) => {
+            let observed = format_version(min_version);
             (
                 format!(
-                    "stale scan: op {by} completed with {told}; op {place} started later and {verb}"
+                    "stale scan: op {witness} completed with {observed}; op {index} started later and {verb}"
                 ),
-                vec![by, place],
+                vec![witness, index],
             )
         }
         None => {
-            (format!("phantom key: op {place} {verb}, which had not been written"), vec![place])
+            (format!("phantom key: op {index} {verb}, which had not been written"), vec![index])
         }
     })
 }

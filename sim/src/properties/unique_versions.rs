@@ -19,28 +19,28 @@ use super::{
 use crate::{
     coverage::Sometimes,
     system::{Answer, Done, history::History},
-    text::versions::shown,
+    text::versions::format_version,
 };
 
 /// Checks that each version has one value.
 pub fn check(history: &History, tally: &mut Tally) -> Result<(), Violation> {
-    for (key, places) in history.by_key() {
+    for (key, indices) in history.by_key() {
         let mut values: BTreeMap<Version, (Option<&str>, usize)> = BTreeMap::new();
-        for place in places {
-            let Some((version, value)) = version_and_value(&history[*place]) else { continue };
-            let (known, first) = *values.entry(version).or_insert((value, *place));
+        for index in indices {
+            let Some((version, value)) = version_and_value(&history[*index]) else { continue };
+            let (known, first) = *values.entry(version).or_insert((value, *index));
             count_checks(9, 1);
             if known != value {
-                let (version, known) = (shown(version), value_or_none(known));
-                let value = value_or_none(value);
-                let what = format!(
-                    "duplicate version: {version} is {known} for op {first} but {value} for op {place}"
+                let (version, known) = (format_version(version), format_value(known));
+                let value = format_value(value);
+                let message = format!(
+                    "duplicate version: {version} is {known} for op {first} but {value} for op {index}"
                 );
-                return Err(Violation::new(Property::P9, what).shown_by(key, &[first, *place]));
+                return Err(Violation::new(Property::P9, message).shown_by(key, &[first, *index]));
             }
         }
-        let all = writes(history, places, |_| true);
-        let at_one = reads(history, places, |level| level == Level::One);
+        let all = writes(history, indices, |_| true);
+        let at_one = reads(history, indices, |level| level == Level::One);
         if stale_read(history, all.clone(), &at_one).is_some() {
             tally.sometimes(Sometimes::StaleAtOne);
         }
@@ -51,13 +51,13 @@ pub fn check(history: &History, tally: &mut Tally) -> Result<(), Violation> {
     Ok(())
 }
 
-fn value_or_none(value: Option<&str>) -> String {
+fn format_value(value: Option<&str>) -> String {
     value.map_or("a tombstone".into(), |value| format!("{value:?}"))
 }
 
-fn version_and_value(done: &Done) -> Option<(Version, Option<&str>)> {
-    match &done.outcome {
-        Outcome::Ok(Answer::Written(version)) => Some((*version, done.action.written()?)),
+fn version_and_value(op: &Done) -> Option<(Version, Option<&str>)> {
+    match &op.outcome {
+        Outcome::Ok(Answer::Written(version)) => Some((*version, op.action.written()?)),
         Outcome::Ok(Answer::Found(Some(record))) => {
             Some((record.version, record.value.as_ref().map(|value| value.as_str())))
         }

@@ -8,7 +8,7 @@ use crate::{
     scenario::Scenario,
     system::{
         Store, Verdict,
-        trace::{Moved, moves},
+        trace::{TraceStep, trace_steps},
     },
 };
 
@@ -23,10 +23,10 @@ pub fn run_caught(scenario: &Scenario, keep_text: bool) -> Verdict {
 }
 
 /// Runs a scenario, and records each node's inputs and effects.
-pub fn run_recorded(scenario: &Scenario) -> Vec<Moved> {
+pub fn run_recorded(scenario: &Scenario) -> Vec<TraceStep> {
     let mut run = Run::new(scenario, false);
     run.record_steps();
-    moves(drive(scenario, run).trace)
+    trace_steps(drive(scenario, run).trace)
 }
 
 /// Runs a scenario, and passes each message to `meter` with the time at which it was sent.

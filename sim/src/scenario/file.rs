@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use super::Scenario;
 
 /// The maximum size of a scenario file, in bytes.
-const MOST: u64 = 64 * 1024 * 1024;
+const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Reads a scenario.
 ///
@@ -16,11 +16,12 @@ const MOST: u64 = 64 * 1024 * 1024;
 /// The file cannot be read, or is not a valid scenario. A parse error gives the position and the reason.
 pub fn read(path: &Path) -> Result<Scenario> {
     let mut text = String::new();
-    let read = fs::File::open(path).and_then(|file| file.take(MOST + 1).read_to_string(&mut text));
+    let read = fs::File::open(path)
+        .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_string(&mut text));
     let size = read.with_context(|| format!("cannot read {}", path.display()))?;
     ensure!(
-        size as u64 <= MOST,
-        "{} is too large for a scenario (limit: {MOST} bytes)",
+        size as u64 <= MAX_FILE_BYTES,
+        "{} is too large for a scenario (limit: {MAX_FILE_BYTES} bytes)",
         path.display()
     );
     Scenario::parse(&text).with_context(|| format!("{} is not a valid scenario", path.display()))
@@ -42,7 +43,7 @@ pub fn write(path: &Path, text: &str) -> Result<()> {
 /// The file cannot be written.
 pub fn replace(path: &Path, text: &str) -> Result<()> {
     // Write through a device or symlink instead of replacing it with a file.
-    if fs::symlink_metadata(path).is_ok_and(|there| !there.is_file()) {
+    if fs::symlink_metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
         return write(path, text);
     }
     let new = path.with_added_extension("new");

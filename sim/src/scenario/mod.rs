@@ -154,10 +154,10 @@ impl Setup for Cluster {
 
     fn firings_per_second(&self) -> u64 {
         let config = &self.config;
-        let often = |every: Micros| 1_000_000_u64.checked_div(every.0).unwrap_or(0);
-        let of_shard = often(config.probe_every) + often(config.sync_every);
+        let per_second = |every: Micros| 1_000_000_u64.checked_div(every.0).unwrap_or(0);
+        let of_shard = per_second(config.probe_every) + per_second(config.sync_every);
         let shards = self.shards.iter().copied().max().unwrap_or(config.shards);
-        let of_node = of_shard * u64::from(shards) + often(config.detect_every);
+        let of_node = of_shard * u64::from(shards) + per_second(config.detect_every);
         of_node * u64::from(self.nodes)
     }
 
@@ -190,17 +190,17 @@ impl Setup for Cluster {
 }
 
 /// The maximum for `hint_for` and `gc_grace`: one year.
-const MOST_KEPT_US: u64 = 365 * 24 * 3_600_000_000;
+const MAX_RETENTION_US: u64 = 365 * 24 * 3_600_000_000;
 
 fn check_config(config: &NodeConfig) -> Sense {
     let named = |name: &str| format!("cluster.config.{name}");
     within(&named("shards"), config.shards, 1..=1_024)?;
     within(&named("max_in_flight"), config.max_in_flight, 1..=1_000_000)?;
     within(&named("max_hints"), config.max_hints, 0..=1_000_000)?;
-    within(&named("limits.key"), config.limits.key, 1..=Limits::MOST.key)?;
-    within(&named("limits.value"), config.limits.value, 1..=Limits::MOST.value)?;
+    within(&named("limits.key"), config.limits.key, 1..=Limits::MAX.key)?;
+    within(&named("limits.value"), config.limits.value, 1..=Limits::MAX.value)?;
     let at_least =
-        |name: &str, least: u64, Micros(given): Micros| within(&named(name), given, least..=MAX_US);
+        |name: &str, min: u64, Micros(given): Micros| within(&named(name), given, min..=MAX_US);
     at_least("request_timeout", 1_000, config.request_timeout)?;
     at_least("pause_after", 10_000, config.pause_after)?;
     at_least("hedge_after", 1, config.hedge_after)?;
@@ -216,8 +216,9 @@ fn check_config(config: &NodeConfig) -> Sense {
     at_least("evict_after", 0, config.evict_after)?;
     at_least("max_clock_drift", 0, config.max_clock_drift)?;
     // Retention periods may be longer than any run.
-    for (name, Micros(kept)) in [("hint_for", config.hint_for), ("gc_grace", config.gc_grace)] {
-        within(&named(name), kept, 0..=MOST_KEPT_US)?;
+    for (name, Micros(retention)) in [("hint_for", config.hint_for), ("gc_grace", config.gc_grace)]
+    {
+        within(&named(name), retention, 0..=MAX_RETENTION_US)?;
     }
     // Zero disables the timer.
     for (name, every) in [("sync_every", config.sync_every), ("detect_every", config.detect_every)]

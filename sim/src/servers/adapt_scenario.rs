@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The journal settings for a scenario that specifies none.
-const USUAL_JOURNAL: JournalSpec = JournalSpec {
+const DEFAULT_JOURNAL: JournalSpec = JournalSpec {
     segment_pages: 64,
     sector_bytes: 512,
     sync_fails: 0,
@@ -26,7 +26,7 @@ const USUAL_JOURNAL: JournalSpec = JournalSpec {
 const SLOW_DISK_FACTOR: u64 = 3;
 
 /// Faults of single steps and single messages, which do not apply to the servers' tasks and streams.
-pub const NOT_OF_SERVERS: [FaultName; 2] = [FaultName::CrashPoint, FaultName::LongTail];
+pub const UNSUPPORTED_FAULTS: [FaultName; 2] = [FaultName::CrashPoint, FaultName::LongTail];
 
 /// Adapts a scenario to the full-server simulation. Removes the stale node, unsupported faults and ring changes, and
 /// any final partition that the cluster may not tolerate.
@@ -42,16 +42,16 @@ pub fn fit(scenario: Scenario) -> Scenario {
         }
     }
     // Use small segments: preallocating a large file would dominate the run time.
-    cluster.journal.get_or_insert(USUAL_JOURNAL);
+    cluster.journal.get_or_insert(DEFAULT_JOURNAL);
     // Servers always use the full ring, which would take minutes at a few slots per round.
     cluster.slots = RING_SIZE;
-    let usual = Bounds::default();
+    let defaults = Bounds::default();
     cluster.config.bounds = Bounds {
-        slots_offered: usual.slots_offered,
-        slots_pulled: usual.slots_pulled,
+        slots_offered: defaults.slots_offered,
+        slots_pulled: defaults.slots_pulled,
         ..cluster.config.bounds
     };
-    faults.retain(|fault| !NOT_OF_SERVERS.contains(&FaultName::from(&fault.kind)));
+    faults.retain(|fault| !UNSUPPORTED_FAULTS.contains(&FaultName::from(&fault.kind)));
     changes.retain(|change| match ChangeName::from(change.kind) {
         ChangeName::Join
         | ChangeName::Leave
@@ -62,8 +62,9 @@ pub fn fit(scenario: Scenario) -> Scenario {
         ChangeName::KillJoiner | ChangeName::Client => false,
     });
     // Keep the partition only if every replica set and the cluster retain a majority, whichever nodes it cuts off.
-    let (owners, few) = (cluster.replication.min(cluster.nodes as usize), scenario.cut_off.len());
-    let cut_off = match changes.is_empty() && few <= owners.saturating_sub(1) / 2 {
+    let (owners, cut_off_count) =
+        (cluster.replication.min(cluster.nodes as usize), scenario.cut_off.len());
+    let cut_off = match changes.is_empty() && cut_off_count <= owners.saturating_sub(1) / 2 {
         true => scenario.cut_off,
         false => Vec::new(),
     };
@@ -80,29 +81,29 @@ pub fn fit(scenario: Scenario) -> Scenario {
 ///
 /// An operation or a limit is out of range. The message names it and the allowed range.
 pub fn check_commands(scenario: &Scenario) -> Result<()> {
-    let (limits, usual) = (scenario.cluster.config.limits, Limits::default());
+    let (limits, defaults) = (scenario.cluster.config.limits, Limits::default());
     ensure!(
-        limits.key >= usual.key && limits.value >= usual.value,
+        limits.key >= defaults.key && limits.value >= defaults.value,
         "full servers need cluster.config.limits of at least {} for keys and {} for values",
-        usual.key,
-        usual.value
+        defaults.key,
+        defaults.value
     );
-    for (place, operation) in scenario.operations.iter().enumerate() {
+    for (index, operation) in scenario.operations.iter().enumerate() {
         let action = &operation.action;
         let value = action.written().flatten().unwrap_or_default();
-        for (what, text, most) in
+        for (field, text, max) in
             [("key", action.key(), limits.key), ("value", value, limits.value)]
         {
             let length = text.chars().count();
             ensure!(
-                length <= most,
-                "the {what} of operation {place} has {length} characters, but cluster.config.limits allows {most}"
+                length <= max,
+                "the {field} of operation {index} has {length} characters, but cluster.config.limits allows {max}"
             );
         }
         if let Action::PutFor(_, _, ms, _) = action {
             ensure!(
                 (1..=MAX_MS).contains(ms),
-                "the TTL of operation {place} is {ms} ms, but must be from 1 to {MAX_MS}"
+                "the TTL of operation {index} is {ms} ms, but must be from 1 to {MAX_MS}"
             );
         }
     }

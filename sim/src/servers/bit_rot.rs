@@ -12,11 +12,11 @@ use kv::{
 use madsim::rand::{Rng as _, thread_rng};
 
 /// Lists the directory entries whose names start with a prefix, in sorted order.
-fn named(folder: &Path, beginning: &str) -> io::Result<Vec<PathBuf>> {
+fn entries_with_prefix(dir: &Path, prefix: &str) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        if entry.file_name().to_string_lossy().starts_with(beginning) {
+        if entry.file_name().to_string_lossy().starts_with(prefix) {
             found.push(entry.path());
         }
     }
@@ -40,8 +40,8 @@ fn batches(segment: &[u8]) -> impl Iterator<Item = (BatchHead, &[u8])> {
 ///
 /// The files cannot be read.
 pub fn has_records(data: &Path) -> io::Result<bool> {
-    let Some(member) = named(data, "member-")?.pop() else { return Ok(false) };
-    for segment in named(&member, "segment-")? {
+    let Some(member) = entries_with_prefix(data, "member-")?.pop() else { return Ok(false) };
+    for segment in entries_with_prefix(&member, "segment-")? {
         let segment = fs::read(segment)?;
         let is_record = |entry| matches!(entry, Ok(Entry::Record(..)));
         if batches(&segment).any(|(head, entries)| read_entries(&head, entries).any(is_record)) {
@@ -58,9 +58,9 @@ pub fn has_records(data: &Path) -> io::Result<bool> {
 ///
 /// The files cannot be read or written.
 pub fn rot(data: &Path) -> io::Result<bool> {
-    let Some(member) = named(data, "member-")?.pop() else { return Ok(false) };
+    let Some(member) = entries_with_prefix(data, "member-")?.pop() else { return Ok(false) };
     let mut found = Vec::new();
-    for segment in named(&member, "segment-")? {
+    for segment in entries_with_prefix(&member, "segment-")? {
         let bytes = fs::read(&segment)?;
         for (head, entries) in batches(&bytes) {
             let mut entries = read_entries(&head, entries);
@@ -68,16 +68,18 @@ pub fn rot(data: &Path) -> io::Result<bool> {
             found.push((head, are_records, segment.clone()));
         }
     }
-    let safe = found.iter().map(|(head, ..)| head.synced).max().unwrap_or(0);
-    found.retain(|(head, are_records, _)| *are_records && head.number <= safe && head.length > 0);
+    let last_synced = found.iter().map(|(head, ..)| head.synced).max().unwrap_or(0);
+    found.retain(|(head, are_records, _)| {
+        *are_records && head.number <= last_synced && head.length > 0
+    });
     if found.is_empty() {
         return Ok(false);
     }
     let (head, _, segment) = found.swap_remove(thread_rng().gen_range(0..found.len()));
     let mut bytes = fs::read(&segment)?;
     let entries = head.page as usize * PAGE + BATCH_HEAD;
-    let place = entries + thread_rng().gen_range(0..head.length as usize);
-    let Some(byte) = bytes.get_mut(place) else { return Ok(false) };
+    let offset = entries + thread_rng().gen_range(0..head.length as usize);
+    let Some(byte) = bytes.get_mut(offset) else { return Ok(false) };
     *byte ^= 0xff;
     fs::write(segment, bytes)?;
     Ok(true)

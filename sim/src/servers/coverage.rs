@@ -7,7 +7,7 @@ use harness::{
 use kv::core::quorum::Level;
 use strum::{IntoStaticStr, VariantArray, VariantNames as _};
 
-use super::adapt_scenario::NOT_OF_SERVERS;
+use super::adapt_scenario::UNSUPPORTED_FAULTS;
 use crate::scenario::Drill;
 
 /// Events that should occur in some runs of a full-server sweep.
@@ -83,7 +83,7 @@ pub enum Sometimes {
 
 /// Returns the coverage assertions of a sweep. If clients use only one level, omits those that need another.
 pub fn gates(only: Option<Level>) -> Vec<Gate> {
-    let faults = FaultName::VARIANTS.iter().filter(|of| !NOT_OF_SERVERS.contains(of));
+    let faults = FaultName::VARIANTS.iter().filter(|of| !UNSUPPORTED_FAULTS.contains(of));
     let mut gates: Vec<Gate> = faults.map(|of| Gate::new(Topic::Fault, of.name())).collect();
     gates.extend(Drill::VARIANTS.iter().map(|name| Gate::new(Topic::Fault, *name)));
     for level in Level::EVERY.iter().filter(|level| only.is_none_or(|only| only == **level)) {
@@ -93,11 +93,11 @@ pub fn gates(only: Option<Level>) -> Vec<Gate> {
     if only.is_none_or(|only| only == Level::Quorum) {
         gates.push(Gate::new(Topic::Operation, "list quorum ok"));
     }
-    gates.extend(["BUSY", "CLOCK", "PAUSED"].map(|why| Gate::new(Topic::Operation, why)));
+    gates.extend(["BUSY", "CLOCK", "PAUSED"].map(|code| Gate::new(Topic::Operation, code)));
     // Exempt: a journal reuses its preallocated space, so a full disk stops a process in only one run in a thousand. A
     // joiner that is silent until its join is aborted is just as rare.
-    let seldom = [Sometimes::EndedWithItsDisk, Sometimes::StartedAgain];
-    let events = Sometimes::VARIANTS.iter().filter(|of| !seldom.contains(of));
+    let exempt = [Sometimes::EndedWithItsDisk, Sometimes::StartedAgain];
+    let events = Sometimes::VARIANTS.iter().filter(|of| !exempt.contains(of));
     gates.extend(events.map(|event| Gate::new(Topic::Event, <&str>::from(event))));
     gates
 }

@@ -22,7 +22,7 @@ use pipes::{Link, Network, OUTSIDE};
 
 use super::{
     cluster::{Cluster, machine},
-    recorder::Notes,
+    recorder::Recorder,
     stalls::Stalls,
 };
 use crate::{
@@ -39,7 +39,7 @@ const MAX_SIGTERM_LEAD_MS: u64 = 500;
 struct Active<'a> {
     fault: &'a Fault,
     /// The nodes that the fault keeps down or paused. Nodes added later are not affected.
-    struck: Vec<u32>,
+    affected: Vec<u32>,
     /// False while a flapping partition is off.
     is_on: bool,
 }
@@ -49,7 +49,7 @@ pub struct Faults<'a> {
     scenario: &'a Scenario,
     cluster: Arc<Cluster>,
     network: Arc<Network>,
-    notes: Arc<Notes>,
+    recorder: Arc<Recorder>,
     /// Shared with the clients.
     pub stalls: Arc<Stalls>,
     active: Mutex<Vec<Active<'a>>>,
@@ -63,10 +63,10 @@ impl<'a> Faults<'a> {
         scenario: &'a Scenario,
         cluster: Arc<Cluster>,
         network: Arc<Network>,
-        notes: Arc<Notes>,
+        recorder: Arc<Recorder>,
     ) -> Self {
         let (stalls, active, damaged) = Default::default();
-        let faults = Self { scenario, cluster, network, notes, stalls, active, damaged };
+        let faults = Self { scenario, cluster, network, recorder, stalls, active, damaged };
         faults.update();
         faults
     }
@@ -77,21 +77,21 @@ impl<'a> Faults<'a> {
 
     /// Begins a fault of the scenario.
     pub fn begin(&self, fault: &'a Fault) {
-        self.notes.count(Topic::Fault, fault.kind.name());
-        self.notes.say(fault.kind.beginning());
-        self.notes.tell(Happened::FaultBegan(fault.kind.clone()));
-        let struck = self.targets(&fault.kind);
-        self.apply(fault, &struck, true);
-        self.active().push(Active { fault, struck, is_on: true });
+        self.recorder.count(Topic::Fault, fault.kind.name());
+        self.recorder.log(fault.kind.beginning());
+        self.recorder.record(Happened::FaultBegan(fault.kind.clone()));
+        let affected = self.targets(&fault.kind);
+        self.apply(fault, &affected, true);
+        self.active().push(Active { fault, affected, is_on: true });
         self.update();
     }
 
     /// Ends a fault of the scenario. Overlapping faults stay in force.
     pub fn end(&self, fault: &Fault) {
-        self.notes.tell(Happened::FaultEnded(fault.kind.clone()));
+        self.recorder.record(Happened::FaultEnded(fault.kind.clone()));
         let ended = self.active().extract_if(.., |of| std::ptr::eq(of.fault, fault)).next();
         self.update();
-        self.apply(fault, &ended.expect("a fault begins before it ends").struck, false);
+        self.apply(fault, &ended.expect("a fault begins before it ends").affected, false);
     }
 
     /// Switches a flapping partition off or on.
@@ -109,7 +109,7 @@ impl<'a> Faults<'a> {
         self.update();
         // `Network::heal` has reset the clocks.
         for of in ended.iter().filter(|of| !matches!(of.fault.kind, FaultKind::ClockJump(..))) {
-            self.apply(of.fault, &of.struck, false);
+            self.apply(of.fault, &of.affected, false);
         }
         let tasks = std::mem::take(&mut *self.damaged.lock().expect("the lock is not poisoned"));
         for task in tasks {
@@ -122,7 +122,7 @@ impl<'a> Faults<'a> {
         let kind = FaultKind::Partition(side.to_vec());
         self.set_links(begins.then_some(&kind).as_slice());
         let happened = if begins { Happened::FaultBegan } else { Happened::FaultEnded };
-        self.notes.tell(happened(kind));
+        self.recorder.record(happened(kind));
     }
 
     /// Returns the existing nodes among those that a fault names.
@@ -133,15 +133,15 @@ impl<'a> Faults<'a> {
     }
 
     /// Applies the one-time effects of a fault's start or end.
-    fn apply(&self, fault: &Fault, struck: &[u32], begins: bool) {
-        let struck = struck.iter().copied();
+    fn apply(&self, fault: &Fault, affected: &[u32], begins: bool) {
+        let affected = affected.iter().copied();
         match &fault.kind {
             FaultKind::Crash(_) | FaultKind::CrashAll => match begins {
-                true => struck.for_each(|node| self.cluster.crash(node)),
-                false => struck.for_each(|node| self.cluster.release(node)),
+                true => affected.for_each(|node| self.cluster.crash(node)),
+                false => affected.for_each(|node| self.cluster.release(node)),
             },
-            FaultKind::Pause(_) => struck.for_each(|node| self.cluster.pause(node, begins)),
-            FaultKind::Stall(_) => struck.for_each(|node| {
+            FaultKind::Pause(_) => affected.for_each(|node| self.cluster.pause(node, begins)),
+            FaultKind::Stall(_) => affected.for_each(|node| {
                 self.cluster.pause(node, begins);
                 if begins { self.stalls.begin(node) } else { self.stalls.end(node) }
             }),
@@ -151,7 +151,7 @@ impl<'a> Faults<'a> {
             FaultKind::ClockJump(node, by_us) => {
                 self.network.move_clock(machine(*node), if begins { *by_us } else { -by_us });
             }
-            FaultKind::Rot(_) if begins => struck.for_each(|node| {
+            FaultKind::Rot(_) if begins => affected.for_each(|node| {
                 let lasts_ms = fault.for_ms.min(self.scenario.heal_at_ms - fault.at_ms);
                 let until = Instant::now() + Duration::from_millis(lasts_ms);
                 let task = spawn(self.cluster.clone().damage(node, until));
@@ -196,10 +196,10 @@ impl<'a> Faults<'a> {
     }
 
     fn set_links(&self, kinds: &[&FaultKind]) {
-        let usual = Link { latency_us: self.scenario.network.usual.latency_us, ..Link::default() };
+        let base = Link { latency_us: self.scenario.network.usual.latency_us, ..Link::default() };
         for from in self.machines() {
             for to in self.machines().filter(|to| *to != from) {
-                let wanted = kinds.iter().fold(usual, |link, kind| degrade(link, kind, from, to));
+                let wanted = kinds.iter().fold(base, |link, kind| degrade(link, kind, from, to));
                 if self.network.link(machine(from), machine(to)) != wanted {
                     self.network.change(machine(from), machine(to), |link| *link = wanted);
                 }
@@ -211,12 +211,12 @@ impl<'a> Faults<'a> {
     fn reset_connections(&self) {
         let nodes = self.cluster.nodes();
         let mut reset = Vec::new();
-        for (place, one) in nodes.iter().enumerate() {
+        for (index, one) in nodes.iter().enumerate() {
             if random() {
                 self.network.break_streams(OUTSIDE, machine(*one));
                 reset.push(format!("clients-n{one}"));
             }
-            for other in nodes[place + 1..].iter().filter(|_| random()) {
+            for other in nodes[index + 1..].iter().filter(|_| random()) {
                 self.network.break_streams(machine(*one), machine(*other));
                 reset.push(format!("n{one}-n{other}"));
             }
@@ -226,7 +226,7 @@ impl<'a> Faults<'a> {
             "TCP retransmits lost segments, waits for reordered ones and discards duplicates; \
              connections reset: {reset}"
         );
-        self.notes.narrate("fault", text);
+        self.recorder.narrate("fault", text);
     }
 
     /// Draws the graceful shutdowns that precede a crash, as times in milliseconds of the load and nodes.

@@ -12,14 +12,14 @@ use tracing::{
     subscriber::{DefaultGuard, set_default},
 };
 
-use super::{cluster::node_on, recorder::Notes};
+use super::{cluster::node_on, recorder::Recorder};
 
 /// A subscriber for the log lines of all servers on this thread.
-struct Lines(Arc<Notes>);
+struct LogCapture(Arc<Recorder>);
 
 /// Records the servers' log lines until the guard is dropped.
-pub fn noted_in(notes: &Arc<Notes>) -> DefaultGuard {
-    set_default(Lines(notes.clone()))
+pub fn capture_logs(recorder: &Arc<Recorder>) -> DefaultGuard {
+    set_default(LogCapture(recorder.clone()))
 }
 
 /// The message of a log line, and its other fields as ` name=value`.
@@ -38,7 +38,7 @@ impl Visit for Message {
     }
 }
 
-impl Subscriber for Lines {
+impl Subscriber for LogCapture {
     fn enabled(&self, of: &Metadata<'_>) -> bool {
         of.is_event() && *of.level() <= Level::INFO && of.target().starts_with("kv")
     }
@@ -52,10 +52,11 @@ impl Subscriber for Lines {
     fn record_follows_from(&self, _: &Id, _: &Id) {}
 
     fn event(&self, event: &Event<'_>) {
-        let who = node_on(pipes::machine()).map_or_else(String::new, |node| format!("n{node}: "));
+        let prefix =
+            node_on(pipes::machine()).map_or_else(String::new, |node| format!("n{node}: "));
         let mut message = Message::default();
         event.record(&mut message);
-        self.0.logged(&format!("{who}{}{}", message.text, message.fields));
+        self.0.logged(&format!("{prefix}{}{}", message.text, message.fields));
     }
 
     fn enter(&self, _: &Id) {}

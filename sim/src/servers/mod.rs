@@ -56,13 +56,13 @@ pub use self::{
     coverage::gates,
 };
 use self::{
-    checks::version_inference::{Nothing, Time, Versions},
-    client::{Connection, behavior::Manner},
+    checks::version_inference::{EmptyRead, Time, Versions},
+    client::{Connection, behavior::Behavior},
     cluster::Cluster,
     coverage::Sometimes,
     faults::Faults,
     operator::Operator,
-    recorder::{ANSWERED, Notes},
+    recorder::{ANSWERED, Recorder},
 };
 use crate::{
     properties::{
@@ -80,10 +80,10 @@ use crate::{
 /// The time within which a cluster must serve after starting or healing.
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
 /// The key that each node writes at the end of a run. No client uses it.
-const WRITTEN: &str = "written in the end";
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const FINAL_WRITE_KEY: &str = "written in the end";
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A client drops its connection after this many request timeouts without a reply.
-const PATIENCE: u32 = 3;
+const TIMEOUT_FACTOR: u32 = 3;
 
 /// Runs a scenario with full servers, and reports a panic as an invariant violation. `keep_text` retains the event log
 /// and the events for a story.
@@ -100,39 +100,39 @@ pub fn run_caught(scenario: &Scenario, keep_text: bool) -> Verdict {
 }
 
 fn run(scenario: &Scenario, keep_text: bool) -> Verdict {
-    let folder = temp_dir::new().expect("a temporary directory for the journals can be created");
+    let dir = temp_dir::new().expect("a temporary directory for the journals can be created");
     let runtime = Runtime::with_seed_and_config(scenario.seed, madsim::Config::default());
-    runtime.block_on(whole(scenario, folder.path(), keep_text))
+    runtime.block_on(simulate(scenario, dir.path(), keep_text))
 }
 
-async fn whole(scenario: &Scenario, folder: &Path, keep_text: bool) -> Verdict {
+async fn simulate(scenario: &Scenario, dir: &Path, keep_text: bool) -> Verdict {
     let latency_us = scenario.network.usual.latency_us;
     let network = Network::install(Link { latency_us, ..Link::default() });
     kv::server::set_journal(scenario.cluster.journal.map(|spec| spec.settings()));
-    let notes = Arc::new(Notes::new(keep_text));
-    let _lines = keep_text.then(|| log_capture::noted_in(&notes));
-    let patience = Duration::from_micros(scenario.cluster.config.request_timeout.0) * PATIENCE;
-    let cluster = Cluster::new(scenario, network.clone(), notes.clone(), folder.into());
+    let recorder = Arc::new(Recorder::new(keep_text));
+    let _lines = keep_text.then(|| log_capture::capture_logs(&recorder));
+    let timeout = Duration::from_micros(scenario.cluster.config.request_timeout.0) * TIMEOUT_FACTOR;
+    let cluster = Cluster::new(scenario, network.clone(), recorder.clone(), dir.into());
     let cluster = Arc::new(cluster);
-    let operator = Operator::new(cluster.clone(), notes.clone(), patience, &scenario.cluster);
+    let operator = Operator::new(cluster.clone(), recorder.clone(), timeout, &scenario.cluster);
     let run = Run {
         scenario,
         started: Instant::now(),
         wall_us: wall_us(),
-        patience,
-        faults: Faults::new(scenario, cluster.clone(), network.clone(), notes.clone()),
+        timeout,
+        faults: Faults::new(scenario, cluster.clone(), network.clone(), recorder.clone()),
         operator: Arc::new(operator),
         network,
-        notes,
+        recorder,
         cluster,
     };
-    let converged = run.go().await.map_err(|violation| run.notes.violated(violation)).ok();
+    let converged = run.execute().await.map_err(|violation| run.recorder.violated(violation)).ok();
     let verdict = run.verdict(converged);
     // The runtime leaks unfinished tasks, which would keep their files open.
     for node in run.cluster.nodes() {
         run.cluster.kill(node);
     }
-    sleep(LOOK_EVERY).await;
+    sleep(POLL_INTERVAL).await;
     verdict
 }
 
@@ -147,9 +147,9 @@ struct Run<'a> {
     started: Instant,
     /// True wall-clock time at `started`, in microseconds.
     wall_us: u64,
-    patience: Duration,
+    timeout: Duration,
     network: Arc<Network>,
-    notes: Arc<Notes>,
+    recorder: Arc<Recorder>,
     cluster: Arc<Cluster>,
     operator: Arc<Operator>,
     faults: Faults<'a>,
@@ -175,12 +175,12 @@ enum Event<'a> {
 
 impl<'a> Run<'a> {
     /// Applies the load and faults, heals them, and checks that the cluster converges and serves.
-    async fn go(&self) -> Result<Converged, Violation> {
+    async fn execute(&self) -> Result<Converged, Violation> {
         self.phase("start");
         for node in 1..=self.scenario.cluster.nodes {
             self.cluster.add(node, false);
         }
-        self.until("serve after startup", || self.what_does_not_serve()).await?;
+        self.until("serve after startup", || self.read_failure()).await?;
         self.phase("load");
         let (load, clients) = (Instant::now(), self.clients());
         let operator = spawn(self.operator.clone().run());
@@ -196,7 +196,7 @@ impl<'a> Run<'a> {
         }
         sleep_until(load + Duration::from_millis(self.scenario.heal_at_ms)).await;
         self.phase("heal");
-        self.notes.is_over.store(true, Ordering::Relaxed);
+        self.recorder.is_load_over.store(true, Ordering::Relaxed);
         self.faults.heal().await;
         for node in self.cluster.nodes() {
             self.cluster.heal(node);
@@ -204,42 +204,42 @@ impl<'a> Run<'a> {
         for client in clients {
             client.await.expect("a client does not panic");
         }
-        self.serve_without_some().await?;
+        self.check_minority_partition().await?;
         let healed = Instant::now();
-        self.until("finish its ring changes", || self.operator.what_is_missing()).await?;
+        self.until("finish its ring changes", || self.operator.pending_change()).await?;
         operator.abort();
-        self.until("serve after healing", || self.what_does_not_serve()).await?;
-        self.until("converge", || self.what_differs()).await?;
-        self.until("accept writes", || self.what_refuses(&[])).await?;
+        self.until("serve after healing", || self.read_failure()).await?;
+        self.until("converge", || self.divergence()).await?;
+        self.until("accept writes", || self.write_failure(&[])).await?;
         let took_us =
             u64::try_from(healed.elapsed().as_micros()).expect("a run's duration fits in u64");
         self.phase("converged");
-        let audit = self.notes.operations();
+        let audit = self.recorder.operations();
         for node in self.cluster.nodes() {
             self.until("serve reads at QUORUM", || self.audit(node)).await?;
         }
-        self.until("serve every client behavior", || self.what_is_not_answered()).await?;
-        self.check_lists().await?;
+        self.until("serve every client behavior", || self.unanswered_behavior()).await?;
+        self.check_scans().await?;
         self.drill().await?;
         Ok(Converged { took_us, audit })
     }
 
     /// Checks that the majority serves reads and writes while a minority is cut off.
-    async fn serve_without_some(&self) -> Result<(), Violation> {
+    async fn check_minority_partition(&self) -> Result<(), Violation> {
         let away = &self.scenario.cut_off;
         if away.is_empty() {
             return Ok(());
         }
-        self.until("serve after healing", || self.what_does_not_serve()).await?;
+        self.until("serve after healing", || self.read_failure()).await?;
         self.faults.isolate(away, true);
-        self.until("serve while a minority is cut off", || self.what_refuses(away)).await?;
+        self.until("serve while a minority is cut off", || self.write_failure(away)).await?;
         self.faults.isolate(away, false);
-        self.notes.sometimes(Sometimes::ServedWithoutSome);
+        self.recorder.sometimes(Sometimes::ServedWithoutSome);
         Ok(())
     }
 
     /// Returns an upper bound on clock skew in microseconds: the largest initial offset plus all jumps.
-    fn off_us(&self) -> u64 {
+    fn max_skew_us(&self) -> u64 {
         let clocks =
             self.scenario.cluster.clocks.iter().map(|clock| clock.offset_us.unsigned_abs());
         let jumps = self.scenario.faults.iter().map(|fault| match fault.kind {
@@ -251,14 +251,14 @@ impl<'a> Run<'a> {
     }
 
     fn phase(&self, name: &'static str) {
-        self.notes.say(format!("--- {name}"));
-        self.notes.tell(Happened::Phase(name));
+        self.recorder.log(format!("--- {name}"));
+        self.recorder.record(Happened::Phase(name));
     }
 
     /// Polls `missing` until it has no complaint. Reports a liveness violation on timeout.
     async fn until<W: Future<Output = Option<String>>>(
         &self,
-        does: &str,
+        goal: &str,
         missing: impl Fn() -> W,
     ) -> Result<(), Violation> {
         let until = Instant::now()
@@ -266,12 +266,12 @@ impl<'a> Run<'a> {
             + Duration::from_millis(self.scenario.converge_within_ms);
         while let Some(missing) = missing().await {
             if Instant::now() >= until {
-                let what = format!("the cluster failed to {does}: {missing}");
-                return Err(Violation::new("liveness", what));
+                let message = format!("the cluster failed to {goal}: {missing}");
+                return Err(Violation::new("liveness", message));
             }
             // A process may exit because its disk was full, even if there is space again by now.
             self.cluster.nodes().into_iter().for_each(|node| self.cluster.start(node));
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -283,12 +283,12 @@ impl<'a> Run<'a> {
             operations.iter().filter(|of| of.client == client).cloned().collect()
         };
         let run = |client| {
-            let (cluster, notes) = (self.cluster.clone(), self.notes.clone());
+            let (cluster, recorder) = (self.cluster.clone(), self.recorder.clone());
             spawn(client::run(
                 cluster,
-                notes,
+                recorder,
                 self.faults.stalls.clone(),
-                self.patience,
+                self.timeout,
                 of(client),
             ))
         };
@@ -314,22 +314,22 @@ impl<'a> Run<'a> {
     }
 
     /// Reads keys at a node, outside the history. Returns `None` unless every read succeeds.
-    async fn ask(&self, node: u32, keys: &[String], level: Level) -> Option<Vec<Option<String>>> {
-        let apart = Arc::new(Notes::new(false));
+    async fn get(&self, node: u32, keys: &[String], level: Level) -> Option<Vec<Option<String>>> {
+        let scratch = Arc::new(Recorder::new(false));
         let server = self.cluster.server(node)?;
-        let mut connection = Connection::open(server, &apart, self.patience).await?;
-        let is_whole = self.read(&mut connection, keys, level).await;
-        let told = apart.take();
-        told.violation.into_iter().for_each(|violation| self.notes.violated(violation));
-        let is_answered = |done: &Done| done.outcome == Outcome::Unknown(ANSWERED);
-        (is_whole && told.history.iter().all(is_answered)).then_some(told.values)
+        let mut connection = Connection::open(server, &scratch, self.timeout).await?;
+        let is_complete = self.read(&mut connection, keys, level).await;
+        let data = scratch.take();
+        data.violation.into_iter().for_each(|violation| self.recorder.violated(violation));
+        let is_answered = |op: &Done| op.outcome == Outcome::Unknown(ANSWERED);
+        (is_complete && data.history.iter().all(is_answered)).then_some(data.values)
     }
 
     /// Reads keys in batches that are small enough to avoid BUSY.
     async fn read(&self, connection: &mut Connection, keys: &[String], level: Level) -> bool {
-        for some in keys.chunks(self.scenario.cluster.config.max_in_flight.min(8)) {
-            some.iter().for_each(|key| connection.add(&Action::Get(key.clone(), level)));
-            if !connection.go().await {
+        for batch in keys.chunks(self.scenario.cluster.config.max_in_flight.min(8)) {
+            batch.iter().for_each(|key| connection.add(&Action::Get(key.clone(), level)));
+            if !connection.flush().await {
                 return false;
             }
         }
@@ -337,9 +337,9 @@ impl<'a> Run<'a> {
     }
 
     /// Describes a node that fails a read at ALL, if any.
-    async fn what_does_not_serve(&self) -> Option<String> {
+    async fn read_failure(&self) -> Option<String> {
         for node in self.cluster.nodes() {
-            if self.ask(node, &["is it there?".into()], Level::All).await.is_none() {
+            if self.get(node, &["is it there?".into()], Level::All).await.is_none() {
                 return Some(format!("n{node} does not serve reads"));
             }
         }
@@ -347,11 +347,11 @@ impl<'a> Run<'a> {
     }
 
     /// Describes two nodes that return different values at ONE, if any.
-    async fn what_differs(&self) -> Option<String> {
+    async fn divergence(&self) -> Option<String> {
         let keys = self.keys();
         let mut first = None;
         for node in self.cluster.nodes() {
-            let Some(values) = self.ask(node, &keys, Level::One).await else {
+            let Some(values) = self.get(node, &keys, Level::One).await else {
                 return Some(format!("n{node} does not serve reads"));
             };
             let (other, expected) = first.get_or_insert_with(|| (node, values.clone()));
@@ -371,21 +371,21 @@ impl<'a> Run<'a> {
     }
 
     /// Describes a node that fails a write at ALL, if any. If some nodes are `away`, checks the others at QUORUM.
-    async fn what_refuses(&self, away: &[u32]) -> Option<String> {
+    async fn write_failure(&self, away: &[u32]) -> Option<String> {
         let level = if away.is_empty() { Level::All } else { Level::Quorum };
         for node in self.cluster.nodes().into_iter().filter(|node| !away.contains(node)) {
-            let apart = Arc::new(Notes::new(false));
+            let scratch = Arc::new(Recorder::new(false));
             let opened = match self.cluster.server(node) {
-                Some(server) => Connection::open(server, &apart, self.patience).await,
+                Some(server) => Connection::open(server, &scratch, self.timeout).await,
                 None => None,
             };
             if let Some(mut connection) = opened {
-                connection.add(&Action::Put(WRITTEN.into(), format!("by n{node}"), level));
-                connection.go().await;
+                connection.add(&Action::Put(FINAL_WRITE_KEY.into(), format!("by n{node}"), level));
+                connection.flush().await;
             }
-            let told = apart.take();
-            told.violation.into_iter().for_each(|violation| self.notes.violated(violation));
-            let outcome = told.history.first().map(|done| done.outcome.clone());
+            let data = scratch.take();
+            data.violation.into_iter().for_each(|violation| self.recorder.violated(violation));
+            let outcome = data.history.first().map(|op| op.outcome.clone());
             if outcome != Some(Outcome::Unknown(ANSWERED)) {
                 return Some(format!("a write at n{node} failed: {outcome:?}"));
             }
@@ -394,18 +394,22 @@ impl<'a> Run<'a> {
     }
 
     /// Describes a client behavior that misses replies, if any. Under load, that would look like a fault.
-    async fn what_is_not_answered(&self) -> Option<String> {
+    async fn unanswered_behavior(&self) -> Option<String> {
         let server = self.cluster.nodes().into_iter().find_map(|node| self.cluster.server(node))?;
         // The reply often wins the race against the end of the stream, so one success proves little.
-        for manner in Manner::VARIANTS.iter().chain(&[Manner::HalfClosed; 10]) {
-            let (apart, mut is_answered) = (Arc::new(Notes::new(false)), false);
-            if let Some(mut open) = Connection::open(server.clone(), &apart, self.patience).await {
-                open.add(&Action::Get(WRITTEN.into(), Level::Quorum));
-                is_answered = open.go_in(*manner).await;
+        for behavior in Behavior::VARIANTS.iter().chain(&[Behavior::HalfClosed; 10]) {
+            let (scratch, mut is_answered) = (Arc::new(Recorder::new(false)), false);
+            if let Some(mut open) = Connection::open(server.clone(), &scratch, self.timeout).await {
+                open.add(&Action::Get(FINAL_WRITE_KEY.into(), Level::Quorum));
+                is_answered = open.flush_with(*behavior).await;
             }
-            apart.take().violation.into_iter().for_each(|violation| self.notes.violated(violation));
+            scratch
+                .take()
+                .violation
+                .into_iter()
+                .for_each(|violation| self.recorder.violated(violation));
             if !is_answered {
-                return Some(format!("n{} does not reply to a {manner:?} client", server.1));
+                return Some(format!("n{} does not reply to a {behavior:?} client", server.1));
             }
         }
         None
@@ -413,46 +417,46 @@ impl<'a> Run<'a> {
 
     /// Adds final reads at a node to the history. Returns a complaint if any fails.
     async fn audit(&self, node: u32) -> Option<String> {
-        let before = self.notes.operations();
+        let before = self.recorder.operations();
         let server = self.cluster.server(node)?;
-        if let Some(mut connection) = Connection::open(server, &self.notes, self.patience).await {
+        if let Some(mut connection) = Connection::open(server, &self.recorder, self.timeout).await {
             self.read(&mut connection, &self.keys(), Level::Quorum).await;
         }
-        let answered = self.notes.answered_since(before);
+        let answered = self.recorder.answered_since(before);
         (answered < self.keys().len()).then(|| format!("n{node} served only {answered} reads"))
     }
 
     fn verdict(&self, converged: Option<Converged>) -> Verdict {
-        let simulated_us = self.notes.at_us();
-        let mut told = self.notes.take();
-        let hash = told.hash() ^ self.network.digest();
-        let time = Time { started: self.started, wall_us: self.wall_us, off_us: self.off_us() };
+        let simulated_us = self.recorder.at_us();
+        let mut data = self.recorder.take();
+        let hash = data.hash() ^ self.network.digest();
+        let time =
+            Time { started: self.started, wall_us: self.wall_us, max_skew_us: self.max_skew_us() };
         let written = kv::server::written();
         let versions = Versions::of(&written, time);
-        let history =
-            |nothing| History::from(versions.history(&told.history, &told.values, nothing));
-        let (newest, certain) = (history(Nothing::Newest), history(Nothing::Unknown));
+        let history = |mode| History::from(versions.history(&data.history, &data.values, mode));
+        let (newest, certain) = (history(EmptyRead::Newest), history(EmptyRead::Unknown));
         let config = &self.scenario.cluster.config;
-        let audit = converged.as_ref().filter(|_| keeps_all(config, &told.tally));
-        let over = versions.check_deadlines(&told.history, &told.values);
-        let expired = *over.as_ref().unwrap_or(&0);
-        told.tally.add_many(Topic::Event, <&str>::from(Sometimes::Expired), expired);
-        let judged = over
-            .and_then(|_| versions.check_writes(&told.history))
-            .and_then(|()| judge(&newest, &certain, &mut told.tally))
+        let audit = converged.as_ref().filter(|_| must_keep_all_writes(config, &data.tally));
+        let expiry = versions.check_deadlines(&data.history, &data.values);
+        let expired = *expiry.as_ref().unwrap_or(&0);
+        data.tally.add_many(Topic::Event, <&str>::from(Sometimes::Expired), expired);
+        let judged = expiry
+            .and_then(|_| versions.check_writes(&data.history))
+            .and_then(|()| judge(&newest, &certain, &mut data.tally))
             .and_then(|()| {
-                scan_completeness::check(&certain, &by_version(written), &mut told.tally)
+                scan_completeness::check(&certain, &by_version(written), &mut data.tally)
             })
             .and_then(|()| one_all_overlap::check(&newest, !self.cluster.ring_stays()))
             .and_then(|()| audit.map_or(Ok(()), |of| convergence::check_audit(&newest, of.audit)))
-            .and_then(|()| checks::pipeline_order::check(&certain, &told.connections));
+            .and_then(|()| checks::pipeline_order::check(&certain, &data.connections));
         Verdict {
-            violation: told.violation.or(judged.err()),
+            violation: data.violation.or(judged.err()),
             hash,
-            text: told.text,
-            told: told.told,
-            events: told.events,
-            tally: told.tally,
+            text: data.text,
+            told: data.story_events,
+            events: data.events,
+            tally: data.tally,
             history: newest.into_vec(),
             simulated_us,
             converged_us: converged.map(|converged| converged.took_us),
@@ -473,7 +477,7 @@ fn by_version(written: Vec<Written>) -> BTreeMap<(Key, Version), Option<Value>> 
 
 /// Returns whether every acknowledged write must survive: no disk was lost or corrupted, and no tombstone was purged so
 /// early that replicas could reject a late handover.
-fn keeps_all(config: &NodeConfig, tally: &Tally) -> bool {
+fn must_keep_all_writes(config: &NodeConfig, tally: &Tally) -> bool {
     let disks_lost = [Sometimes::Died, Sometimes::LostItsDisk, Sometimes::Damaged];
     let was_seen = |of: Sometimes| tally.count(Topic::Event, of.into()) > 0;
     config.gc_grace >= NodeConfig::default().gc_grace && !disks_lost.into_iter().any(was_seen)

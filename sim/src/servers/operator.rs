@@ -16,11 +16,11 @@ use super::{
     client::{Connection, reply_parser::Reply},
     cluster::Cluster,
     coverage::Sometimes,
-    recorder::Notes,
+    recorder::Recorder,
 };
 use crate::scenario::{self, ChangeKind};
 
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A member that is to be removed.
 #[derive(Clone, Copy, Debug)]
@@ -33,8 +33,8 @@ struct Leaver {
 /// The simulated operator.
 pub struct Operator {
     cluster: Arc<Cluster>,
-    notes: Arc<Notes>,
-    patience: Duration,
+    recorder: Arc<Recorder>,
+    client_timeout: Duration,
     replication: usize,
     leavers: Mutex<Vec<Leaver>>,
     /// The node number of the next joiner.
@@ -47,16 +47,16 @@ impl Operator {
     /// Creates an operator with no pending changes. Joiners are numbered after the `first` initial members.
     pub fn new(
         cluster: Arc<Cluster>,
-        notes: Arc<Notes>,
-        patience: Duration,
+        recorder: Arc<Recorder>,
+        client_timeout: Duration,
         setup: &scenario::Cluster,
     ) -> Self {
         let replication = setup.replication;
         let (leavers, next) = (Mutex::default(), Mutex::new(setup.nodes + 1));
         Self {
             cluster,
-            notes,
-            patience,
+            recorder,
+            client_timeout,
             replication,
             leavers,
             next,
@@ -72,7 +72,7 @@ impl Operator {
         self.with(|leavers| leavers.clone())
     }
 
-    fn must_go(&self, member: u32, is_gone: bool) {
+    fn schedule_removal(&self, member: u32, is_gone: bool) {
         self.with(|leavers| match leavers.iter_mut().find(|leaver| leaver.member == member) {
             // The member died while it was leaving.
             Some(leaver) => leaver.is_gone |= is_gone,
@@ -82,7 +82,7 @@ impl Operator {
 
     /// Begins a change.
     pub fn begin(&self, change: ChangeKind) {
-        let what = match change {
+        let event = match change {
             ChangeKind::Join => {
                 let mut next = self.next.lock().expect("the lock is not poisoned");
                 self.cluster.add(*next, true);
@@ -92,13 +92,13 @@ impl Operator {
             ChangeKind::Leave(member) => {
                 let Some(node) = self.cluster.node_of(member) else { return };
                 self.cluster.must_leave(node);
-                self.must_go(member, false);
+                self.schedule_removal(member, false);
                 Sometimes::Leaves
             }
             ChangeKind::Kill(member) => {
                 let Some(node) = self.cluster.node_of(member) else { return };
                 self.cluster.lose(node, false);
-                self.must_go(member, true);
+                self.schedule_removal(member, true);
                 Sometimes::Died
             }
             ChangeKind::Replace(member) => {
@@ -107,7 +107,7 @@ impl Operator {
                 Sometimes::LostItsDisk
             }
             ChangeKind::Accuse(member) => {
-                self.must_go(member, true);
+                self.schedule_removal(member, true);
                 Sometimes::Accused
             }
             ChangeKind::Cancel => {
@@ -117,21 +117,21 @@ impl Operator {
             // `fit` removes these.
             ChangeKind::KillJoiner | ChangeKind::Client(_) => return,
         };
-        self.notes.sometimes(what);
+        self.recorder.sometimes(event);
     }
 
     /// Drives all pending changes, forever.
     pub async fn run(self: Arc<Self>) {
         loop {
-            sleep(LOOK_EVERY).await;
-            self.cluster.start_again();
-            self.cluster.help_joiners();
+            sleep(POLL_INTERVAL).await;
+            self.cluster.restart_exited();
+            self.cluster.restart_joiners();
             if self.cancels.swap(false, Ordering::Relaxed) {
                 self.cancel().await;
             }
             for leaver in self.leavers() {
                 for node in self.cluster.nodes() {
-                    if self.tell(node, leaver).await {
+                    if self.request_removal(node, leaver).await {
                         break;
                     }
                 }
@@ -142,24 +142,24 @@ impl Operator {
     /// Cancels the change in progress, if any.
     async fn cancel(&self) {
         for node in self.cluster.nodes() {
-            if let Some(answer) = self.ask(node, &["RING", "CANCEL"]).await {
-                self.notes.say(format!("n{node} replies {answer:?} to RING CANCEL"));
-                if let Reply::Word(_) = answer {
-                    return self.notes.sometimes(Sometimes::Cancelled);
+            if let Some(answer) = self.request(node, &["RING", "CANCEL"]).await {
+                self.recorder.log(format!("n{node} replies {answer:?} to RING CANCEL"));
+                if let Reply::Simple(_) = answer {
+                    return self.recorder.sometimes(Sometimes::Cancelled);
                 }
             }
         }
     }
 
     /// Sends a leave or eviction to a node. Returns whether the node accepted it.
-    async fn tell(&self, node: u32, Leaver { member, is_gone }: Leaver) -> bool {
+    async fn request_removal(&self, node: u32, Leaver { member, is_gone }: Leaver) -> bool {
         let id = NodeId(member).to_string();
         let parts: &[&str] =
             if is_gone { &["RING", "EVICT", &id, "FORCE"] } else { &["RING", "LEAVE", &id] };
-        let Some(answer) = self.ask(node, parts).await else { return false };
-        self.notes.say(format!("n{node} replies {answer:?} to {}", parts.join(" ")));
-        if matches!(&answer, Reply::Error(why) if self.leaves_too_few(why, member)) {
-            self.notes.sometimes(Sometimes::Refused);
+        let Some(answer) = self.request(node, parts).await else { return false };
+        self.recorder.log(format!("n{node} replies {answer:?} to {}", parts.join(" ")));
+        if matches!(&answer, Reply::Error(error) if self.leaves_too_few(error, member)) {
+            self.recorder.sometimes(Sometimes::Refused);
             self.with(|leavers| leavers.retain(|leaver| leaver.member != member));
             self.cluster.may_leave(member, false);
         }
@@ -179,26 +179,26 @@ impl Operator {
         errors.any(|error| reply.ends_with(&error.to_string()))
     }
 
-    async fn ask(&self, node: u32, parts: &[&str]) -> Option<Reply> {
+    async fn request(&self, node: u32, parts: &[&str]) -> Option<Reply> {
         let server = self.cluster.server(node)?;
-        Connection::open(server, &self.notes, self.patience).await?.ask(parts).await
+        Connection::open(server, &self.recorder, self.client_timeout).await?.request(parts).await
     }
 
     /// Returns why the ring changes are not complete on every node, or `None` if they are.
-    pub async fn what_is_missing(&self) -> Option<String> {
+    pub async fn pending_change(&self) -> Option<String> {
         let mut epochs = Vec::new();
         for node in self.cluster.nodes() {
-            let told = match self.ask(node, &["RING"]).await {
-                Some(Reply::Value(text)) => serde_json::from_str::<Value>(&text).ok(),
+            let parsed = match self.request(node, &["RING"]).await {
+                Some(Reply::Bulk(text)) => serde_json::from_str::<Value>(&text).ok(),
                 _ => None,
             };
-            let Some(ring) = told else { return Some(format!("n{node} does not report a ring")) };
+            let Some(ring) = parsed else { return Some(format!("n{node} does not report a ring")) };
             if ring["joint"] != Value::Bool(false) {
                 return Some(format!("n{node} is on a joint ring: {}", ring["epoch"]));
             }
             let members = ring["members"].as_array().cloned().unwrap_or_default();
-            let is_there = |id: u32| members.iter().any(|of| of["id"] == NodeId(id).to_string());
-            if let Some(leaver) = self.leavers().iter().find(|of| is_there(of.member)) {
+            let is_member = |id: u32| members.iter().any(|of| of["id"] == NodeId(id).to_string());
+            if let Some(leaver) = self.leavers().iter().find(|of| is_member(of.member)) {
                 return Some(format!("n{} is still a member according to n{node}", leaver.member));
             }
             epochs.push(ring["epoch"].clone());

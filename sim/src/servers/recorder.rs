@@ -30,19 +30,19 @@ pub const ANSWERED: &str = "answered";
 
 /// The recorder that all tasks of a run share.
 #[derive(Debug)]
-pub struct Notes {
+pub struct Recorder {
     started: Instant,
     moment: AtomicU64,
     /// The next id for a connection, or for a session within one.
-    memories: AtomicU64,
+    next_session_id: AtomicU64,
     /// Set when clients must stop starting operations.
-    pub is_over: AtomicBool,
-    inner: Mutex<Inner>,
+    pub is_load_over: AtomicBool,
+    inner: Mutex<Recording>,
 }
 
 /// The recorded data of a run.
 #[derive(Debug, Default)]
-pub struct Inner {
+pub struct Recording {
     /// The clients' operations. Their versions are inferred later.
     pub history: Vec<Done>,
     /// The connection of each operation.
@@ -52,7 +52,7 @@ pub struct Inner {
     /// The event log, if retained.
     pub text: Option<String>,
     /// The events for a story, if the log is retained.
-    pub told: Told<Store>,
+    pub story_events: Told<Store>,
     /// The hash of all log lines.
     hash: DefaultHasher,
     /// The number of log lines.
@@ -63,32 +63,32 @@ pub struct Inner {
     pub violation: Option<Violation>,
 }
 
-impl Inner {
+impl Recording {
     /// Returns the hash of the log.
     pub fn hash(&self) -> u64 {
         self.hash.finish()
     }
 }
 
-impl Notes {
+impl Recorder {
     /// Creates an empty recorder. `keep_text` retains the event log and the events for a story.
     pub fn new(keep_text: bool) -> Self {
-        let inner = Inner { text: keep_text.then(String::new), ..Inner::default() };
+        let inner = Recording { text: keep_text.then(String::new), ..Recording::default() };
         Self {
             started: Instant::now(),
             moment: AtomicU64::new(0),
-            memories: AtomicU64::new(0),
-            is_over: AtomicBool::new(false),
+            next_session_id: AtomicU64::new(0),
+            is_load_over: AtomicBool::new(false),
             inner: Mutex::new(inner),
         }
     }
 
-    fn with<T>(&self, change: impl FnOnce(&mut Inner) -> T) -> T {
+    fn with<T>(&self, change: impl FnOnce(&mut Recording) -> T) -> T {
         change(&mut self.inner.lock().expect("the lock is not poisoned"))
     }
 
     /// Takes all recorded data.
-    pub fn take(&self) -> Inner {
+    pub fn take(&self) -> Recording {
         self.with(std::mem::take)
     }
 
@@ -102,13 +102,13 @@ impl Notes {
     }
 
     /// Returns a new, unique id for a connection or session.
-    pub fn memory(&self) -> u32 {
-        u32::try_from(self.memories.fetch_add(1, Ordering::Relaxed))
+    pub fn new_session_id(&self) -> u32 {
+        u32::try_from(self.next_session_id.fetch_add(1, Ordering::Relaxed))
             .expect("the number of sessions fits in u32")
     }
 
     /// Appends a line to the event log.
-    pub fn say(&self, line: impl AsRef<str>) {
+    pub fn log(&self, line: impl AsRef<str>) {
         let (at, line) = (self.at_us(), line.as_ref());
         self.with(|inner| {
             inner.events += 1;
@@ -120,23 +120,23 @@ impl Notes {
     }
 
     /// Records an event for the story.
-    pub fn tell(&self, happened: Happened) {
+    pub fn record(&self, happened: Happened) {
         let at = self.at_us();
         self.with(|inner| {
             if inner.text.is_some() {
-                inner.told.push((at, happened));
+                inner.story_events.push((at, happened));
             }
         });
     }
 
     /// Adds a line to the story, under a label such as `fault` or `node`.
     pub fn narrate(&self, label: &'static str, text: String) {
-        self.tell(Happened::Said(label, text));
+        self.record(Happened::Said(label, text));
     }
 
     /// Adds a server's log line to the story.
     pub fn logged(&self, line: &str) {
-        self.tell(Happened::Said("log", line.to_string()));
+        self.record(Happened::Said("log", line.to_string()));
     }
 
     /// Increments a counter.
@@ -145,15 +145,15 @@ impl Notes {
     }
 
     /// Logs and counts a coverage event.
-    pub fn sometimes(&self, what: Sometimes) {
-        let name = <&str>::from(what);
-        self.say(name);
+    pub fn sometimes(&self, event: Sometimes) {
+        let name = <&str>::from(event);
+        self.log(name);
         self.count(Topic::Event, name);
     }
 
     /// Records a violation. Only the first is reported.
     pub fn violated(&self, violation: Violation) {
-        self.say(violation.to_string());
+        self.log(violation.to_string());
         self.with(|inner| {
             inner.violation.get_or_insert(violation);
         });
@@ -165,16 +165,16 @@ impl Notes {
     }
 
     /// Returns the number of successful operations from this history index on.
-    pub fn answered_since(&self, place: usize) -> usize {
-        let is_answered = |done: &&Done| done.outcome == Outcome::Unknown(ANSWERED);
-        self.with(|inner| inner.history[place..].iter().filter(is_answered).count())
+    pub fn answered_since(&self, index: usize) -> usize {
+        let is_answered = |op: &&Done| op.outcome == Outcome::Unknown(ANSWERED);
+        self.with(|inner| inner.history[index..].iter().filter(is_answered).count())
     }
 
     /// Records the start of an operation, and returns its history index.
-    pub fn asked(&self, connection: u32, client: u32, node: u32, action: &Action) -> usize {
+    pub fn invoked_op(&self, connection: u32, client: u32, node: u32, action: &Action) -> usize {
         let (invoked, invoked_us) = (self.moment(), self.at_us());
         let outcome = Outcome::Unknown("no answer");
-        let done = Done {
+        let op = Done {
             client,
             node,
             action: action.clone(),
@@ -185,51 +185,51 @@ impl Notes {
             outcome,
         };
         let value = action.written().flatten().map(str::to_string);
-        let place = self.with(|inner| {
-            inner.history.push(done);
+        let index = self.with(|inner| {
+            inner.history.push(op);
             inner.connections.push(connection);
             inner.values.push(value);
             inner.history.len() - 1
         });
-        self.say(format!("op{place} c{client} -> n{node}: {action:?}"));
-        self.tell(Happened::Invoked(place));
-        place
+        self.log(format!("op{index} c{client} -> n{node}: {action:?}"));
+        self.record(Happened::Invoked(index));
+        index
     }
 
     /// Records a successful reply, with the value if it is a read. The version is inferred later.
-    pub fn answered(&self, place: usize, found: Option<String>) {
-        self.say(format!("op{place} returns {found:?}"));
-        self.ended(place, Outcome::Unknown(ANSWERED), "ok");
+    pub fn answered(&self, index: usize, found: Option<String>) {
+        self.log(format!("op{index} returns {found:?}"));
+        self.ended(index, Outcome::Unknown(ANSWERED), "ok");
         self.with(|inner| {
-            if let Action::Get(..) | Action::List(_) = inner.history[place].action {
-                inner.values[place] = found;
+            if let Action::Get(..) | Action::List(_) = inner.history[index].action {
+                inner.values[index] = found;
             }
         });
     }
 
     /// Records a definite failure or an indeterminate outcome.
-    pub fn failed(&self, place: usize, outcome: Outcome<()>) {
-        let (outcome, why) = match outcome {
-            Outcome::Failed(why) => (Outcome::Failed(why), why),
-            Outcome::Unknown(why) => (Outcome::Unknown(why), why),
+    pub fn failed(&self, index: usize, outcome: Outcome<()>) {
+        let (outcome, reason) = match outcome {
+            Outcome::Failed(reason) => (Outcome::Failed(reason), reason),
+            Outcome::Unknown(reason) => (Outcome::Unknown(reason), reason),
             Outcome::Ok(()) => unreachable!("successes are recorded by `answered`"),
         };
-        self.say(format!("op{place}: {why}"));
-        self.ended(place, outcome, why);
+        self.log(format!("op{index}: {reason}"));
+        self.ended(index, outcome, reason);
     }
 
-    fn ended(&self, place: usize, outcome: crate::system::Outcome, how: &'static str) {
+    fn ended(&self, index: usize, outcome: crate::system::Outcome, outcome_name: &'static str) {
         let (returned, returned_us) = (self.moment(), self.at_us());
         self.with(|inner| {
-            let done = &mut inner.history[place];
-            (done.returned, done.returned_us) = (Some(returned), Some(returned_us));
-            done.outcome = outcome;
-            let name = match how {
-                "ok" | "timeout" => format!("{} {how}", done.action.name()).into(),
-                why => Cow::Borrowed(why),
+            let op = &mut inner.history[index];
+            (op.returned, op.returned_us) = (Some(returned), Some(returned_us));
+            op.outcome = outcome;
+            let name = match outcome_name {
+                "ok" | "timeout" => format!("{} {outcome_name}", op.action.name()).into(),
+                reason => Cow::Borrowed(reason),
             };
             inner.tally.add(Topic::Operation, name);
         });
-        self.tell(Happened::Ended(place));
+        self.record(Happened::Ended(index));
     }
 }

@@ -14,20 +14,20 @@ pub fn new() -> io::Result<TempDir> {
     let in_memory = memory.is_dir();
     static FIRST: Once = Once::new();
     FIRST.call_once(|| remove_leftovers(memory));
-    let prefix = format!("{FOLDER}{}-", std::process::id());
-    let mut folder = tempfile::Builder::new();
-    let folder = folder.prefix(&prefix);
-    if in_memory { folder.tempdir_in(memory) } else { folder.tempdir() }
+    let prefix = format!("{DIR_PREFIX}{}-", std::process::id());
+    let mut builder = tempfile::Builder::new();
+    let builder = builder.prefix(&prefix);
+    if in_memory { builder.tempdir_in(memory) } else { builder.tempdir() }
 }
 
 /// The prefix of the directory names, which continue with the process id.
-const FOLDER: &str = "orrery-simulation-";
+const DIR_PREFIX: &str = "orrery-simulation-";
 
 /// Removes the directories of interrupted processes, which would otherwise occupy memory indefinitely.
 fn remove_leftovers(memory: &Path) {
     for entry in std::fs::read_dir(memory).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
-        let process = name.strip_prefix(FOLDER).and_then(|rest| rest.split('-').next());
+        let process = name.strip_prefix(DIR_PREFIX).and_then(|rest| rest.split('-').next());
         if process.is_some_and(|process| !Path::new("/proc").join(process).exists()) {
             let _ = std::fs::remove_dir_all(entry.path());
         }

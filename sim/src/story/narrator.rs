@@ -16,7 +16,7 @@ use kv::core::{
 use serde_json::{Value, json};
 use strum::VariantArray as _;
 
-use super::version_names::Names;
+use super::version_names::VersionNames;
 use crate::{
     judge::Held,
     properties::{Property, catalog},
@@ -62,7 +62,7 @@ impl Narrated for Store {
 
 /// The narrator of one story.
 pub struct StoreNarrator {
-    names: Names,
+    names: VersionNames,
     /// The key of the violation, if it has one.
     key: Option<String>,
     /// The operations that show the violation.
@@ -70,7 +70,7 @@ pub struct StoreNarrator {
     /// The versions that are relevant to the violation.
     versions: BTreeSet<Version>,
     /// The history index of the marked operation behind each coordinator's operation id.
-    asked: BTreeMap<(NodeId, OpId), usize>,
+    marked_by_request: BTreeMap<(NodeId, OpId), usize>,
     /// The versions that each node has received.
     arrived: BTreeSet<(NodeId, Version)>,
 }
@@ -105,21 +105,21 @@ impl Narrator<Store> for StoreNarrator {
         let violation = verdict.violation.as_ref();
         let marked: BTreeSet<usize> =
             violation.iter().flat_map(|violation| violation.operations.iter().copied()).collect();
-        let of = |place: &usize| version(verdict.history.get(*place)?);
+        let of = |index: &usize| version(verdict.history.get(*index)?);
         let mut versions: BTreeSet<Version> = marked.iter().filter_map(of).collect();
         let shows_by_operations = marked
             .iter()
-            .any(|place| verdict.history.get(*place).is_some_and(|d| d.returned_us.is_some()));
+            .any(|index| verdict.history.get(*index).is_some_and(|d| d.returned_us.is_some()));
         if !shows_by_operations || violation.is_none_or(|v| is_about_the_end(v.property)) {
             let held = verdict.held.iter();
             versions.extend(held.filter_map(|(_, held)| Some(held.record.as_ref()?.version)));
         }
         Self {
-            names: Names::new(verdict),
+            names: VersionNames::new(verdict),
             key: violation.and_then(|violation| violation.key.clone()),
             marked,
             versions,
-            asked: BTreeMap::new(),
+            marked_by_request: BTreeMap::new(),
             arrived: BTreeSet::new(),
         }
     }
@@ -134,7 +134,7 @@ impl Narrator<Store> for StoreNarrator {
     /// Returns the writes whose versions the marked operations returned.
     fn related(&self, verdict: &Verdict, marked: &BTreeSet<usize>) -> BTreeSet<usize> {
         let history = &verdict.history;
-        let of = |place: &usize| version(history.get(*place)?);
+        let of = |index: &usize| version(history.get(*index)?);
         let found: BTreeSet<Version> = marked.iter().filter_map(of).collect();
         let is_write = |done: &Done| match &done.outcome {
             Outcome::Ok(Answer::Written(version)) => found.contains(version),
@@ -142,7 +142,7 @@ impl Narrator<Store> for StoreNarrator {
             | Outcome::Failed(_)
             | Outcome::Unknown(_) => false,
         };
-        (0..history.len()).filter(|place| is_write(&history[*place])).collect()
+        (0..history.len()).filter(|index| is_write(&history[*index])).collect()
     }
 
     fn is_about_the_end(&self, property: &str) -> bool {
@@ -172,59 +172,63 @@ impl Narrator<Store> for StoreNarrator {
         let Body::KeyRequest(request) = &message.body else { return };
         let (op, key) = (request.op(), request.key());
         let from = NodeId(from);
-        if self.asked.contains_key(&(from, op)) {
+        if self.marked_by_request.contains_key(&(from, op)) {
             return;
         }
-        let is_it = |place: &&usize| {
-            verdict.history.get(**place).is_some_and(|done| {
-                let is_under_way =
+        let is_cause = |index: &&usize| {
+            verdict.history.get(**index).is_some_and(|done| {
+                let is_in_flight =
                     done.invoked_us <= at && done.returned_us.is_none_or(|returned| at <= returned);
-                is_under_way && done.node == from.0 && done.action.key() == key.as_str()
+                is_in_flight && done.node == from.0 && done.action.key() == key.as_str()
             })
         };
-        if let Some(place) = self.marked.iter().rev().find(is_it) {
-            self.asked.insert((from, op), *place);
+        if let Some(index) = self.marked.iter().rev().find(is_cause) {
+            self.marked_by_request.insert((from, op), *index);
         }
     }
 
     /// Describes a message if it first brings a relevant version to a node, responds to a marked operation, or is a
     /// step of a script.
-    fn message(&mut self, verdict: &Verdict, told: &Delivery<'_, Box<Message>>) -> Option<String> {
-        let (from, to, message) = (NodeId(told.from), NodeId(told.to), told.message);
+    fn message(
+        &mut self,
+        verdict: &Verdict,
+        delivery: &Delivery<'_, Box<Message>>,
+    ) -> Option<String> {
+        let (from, to, message) = (NodeId(delivery.from), NodeId(delivery.to), delivery.message);
         let verb = verb(&message.body);
         if let Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Found { op, record, .. })) =
             &message.body
         {
-            let place = self.asked.get(&(to, *op)).copied();
-            let key = match place {
-                Some(place) => verdict.history[place].action.key(),
+            let index = self.marked_by_request.get(&(to, *op)).copied();
+            let key = match index {
+                Some(index) => verdict.history[index].action.key(),
                 // Scripts come from models, which have a single key.
-                None if told.is_scripted => verdict.history.first()?.action.key(),
+                None if delivery.is_scripted => verdict.history.first()?.action.key(),
                 None => return None,
             };
-            let for_op = place.map(|place| format!(", for op {place}")).unwrap_or_default();
+            let for_op = index.map(|index| format!(", for op {index}")).unwrap_or_default();
             return Some(format!("{verb} {}{for_op}", self.names.record(key, record.as_ref())));
         }
         if let Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Written {
             op, newer: Some(newer), ..
         })) = &message.body
-            && let Some(place) = self.asked.get(&(to, *op))
+            && let Some(index) = self.marked_by_request.get(&(to, *op))
         {
-            let key = verdict.history[*place].action.key();
+            let key = verdict.history[*index].action.key();
             let newer = self.names.version(key, *newer);
-            return Some(format!("{verb}, but holds {newer}, for op {place}"));
+            return Some(format!("{verb}, but holds {newer}, for op {index}"));
         }
         let carried = records(&message.body);
-        if told.is_scripted {
+        if delivery.is_scripted {
             let each = carried.iter().map(|(key, r)| self.names.version(key.as_str(), r.version));
             let each: Vec<String> = each.collect();
             return Some(format!("{verb} {}", each.join(", ")).trim_end().to_string());
         }
         let key = self.key.as_deref()?;
         let (_, record) = carried.into_iter().find(|(of, _)| of.as_str() == key)?;
-        let is_wanted = self.versions.contains(&record.version);
-        let is_first = is_wanted && from != to && !self.arrived.contains(&(to, record.version));
-        if is_first && told.arrives {
+        let is_relevant = self.versions.contains(&record.version);
+        let is_first = is_relevant && from != to && !self.arrived.contains(&(to, record.version));
+        if is_first && delivery.arrives {
             self.arrived.insert((to, record.version));
         }
         is_first.then(|| format!("{verb} {}", self.names.version(key, record.version)))
@@ -236,6 +240,6 @@ impl Narrator<Store> for StoreNarrator {
     }
 
     fn named(&self, key: &str, text: &str) -> String {
-        self.names.named(key, text)
+        self.names.abbreviate(key, text)
     }
 }

@@ -9,13 +9,13 @@ use harness::text::quoted;
 
 use crate::{
     system::{Happened, Verdict, version},
-    text::{messages::records, versions::shown},
+    text::{messages::records, versions::format_version},
 };
 
 /// The versions of each key that appear in a run, oldest first.
-pub struct Names(BTreeMap<String, Vec<Version>>);
+pub struct VersionNames(BTreeMap<String, Vec<Version>>);
 
-impl Names {
+impl VersionNames {
     /// Collects the versions from the history, the messages and the final state of the nodes.
     pub fn new(verdict: &Verdict) -> Self {
         let mut all: BTreeMap<String, BTreeSet<Version>> = BTreeMap::new();
@@ -25,9 +25,9 @@ impl Names {
                 None => all.entry(key.to_string()).or_default().insert(version),
             };
         };
-        for done in &verdict.history {
-            if let Some(version) = version(done) {
-                add(done.action.key(), version);
+        for op in &verdict.history {
+            if let Some(version) = version(op) {
+                add(op.action.key(), version);
             }
         }
         for (_, happened) in &verdict.told {
@@ -49,11 +49,11 @@ impl Names {
 
     /// Returns the short name of a version of a key.
     pub fn version(&self, key: &str, version: Version) -> String {
-        let place = self.0.get(key).and_then(|all| all.binary_search(&version).ok());
-        match place {
-            Some(place) => format!("v{}@{}", place + 1, version.node),
+        let index = self.0.get(key).and_then(|all| all.binary_search(&version).ok());
+        match index {
+            Some(index) => format!("v{}@{}", index + 1, version.node),
             // The version appears nowhere else in the story.
-            None => shown(version),
+            None => format_version(version),
         }
     }
 
@@ -68,9 +68,9 @@ impl Names {
     }
 
     /// Replaces each version of the key in `text`, as [`format_version`] formats it, with its short name.
-    pub fn named(&self, key: &str, text: &str) -> String {
+    pub fn abbreviate(&self, key: &str, text: &str) -> String {
         let mut all: Vec<(String, String)> = (self.0.get(key).into_iter().flatten())
-            .map(|version| (shown(*version), self.version(key, *version)))
+            .map(|version| (format_version(*version), self.version(key, *version)))
             .collect();
         // Longest first, because one may be a prefix or suffix of another.
         all.sort_by_key(|(long, _)| std::cmp::Reverse(long.len()));

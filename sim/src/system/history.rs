@@ -11,13 +11,13 @@ use super::Done;
 pub struct History {
     all: Vec<Done>,
     /// The history indices of each key's operations, in key order.
-    places: Vec<Vec<usize>>,
+    indices: Vec<Vec<usize>>,
 }
 
 impl History {
     /// Returns each key with the history indices of its operations, in key order.
     pub fn by_key(&self) -> impl Iterator<Item = (&str, &[usize])> {
-        self.places.iter().map(|places| (self.all[places[0]].action.key(), &places[..]))
+        self.indices.iter().map(|indices| (self.all[indices[0]].action.key(), &indices[..]))
     }
 
     /// Returns the operations.
@@ -29,12 +29,12 @@ impl History {
 impl From<Vec<Done>> for History {
     fn from(all: Vec<Done>) -> Self {
         let mut keys: FxHashMap<&str, Vec<usize>> = FxHashMap::default();
-        for (place, done) in all.iter().enumerate() {
-            keys.entry(done.action.key()).or_default().push(place);
+        for (index, op) in all.iter().enumerate() {
+            keys.entry(op.action.key()).or_default().push(index);
         }
-        let mut places: Vec<Vec<usize>> = keys.into_values().collect();
-        places.sort_unstable_by_key(|places| all[places[0]].action.key());
-        Self { all, places }
+        let mut indices: Vec<Vec<usize>> = keys.into_values().collect();
+        indices.sort_unstable_by_key(|indices| all[indices[0]].action.key());
+        Self { all, indices }
     }
 }
 

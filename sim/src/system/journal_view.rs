@@ -45,9 +45,15 @@ pub type OnDisk = BTreeMap<Key, Version>;
 
 /// Returns whether a node ever durably stored this version of a key or a newer one, or has a durable GC horizon at or
 /// above it.
-pub fn had(hosts: &Hosts<Store>, id: NodeId, key: &Key, ring: &Ring, version: Version) -> bool {
+pub fn stored_or_purged(
+    hosts: &Hosts<Store>,
+    id: NodeId,
+    key: &Key,
+    ring: &Ring,
+    version: Version,
+) -> bool {
     let slot = ring.slot_of(key.as_str());
-    had_it(hosts, id, key, version)
+    stored_durably(hosts, id, key, version)
         || has_entry(hosts, id, |entry| match entry {
             Entry::Collected(of, horizon, _) => *of == slot && *horizon >= version.timestamp,
             _ => false,
@@ -55,7 +61,7 @@ pub fn had(hosts: &Hosts<Store>, id: NodeId, key: &Key, ring: &Ring, version: Ve
 }
 
 /// Returns whether a node ever durably stored this version of a key or a newer one.
-pub fn had_it(hosts: &Hosts<Store>, id: NodeId, key: &Key, version: Version) -> bool {
+pub fn stored_durably(hosts: &Hosts<Store>, id: NodeId, key: &Key, version: Version) -> bool {
     has_entry(hosts, id, |entry| match entry {
         Entry::Record(of, record) => record.version >= version && of == key,
         Entry::Collected(..)
@@ -70,6 +76,6 @@ pub fn had_it(hosts: &Hosts<Store>, id: NodeId, key: &Key, version: Version) -> 
     })
 }
 
-fn has_entry(hosts: &Hosts<Store>, id: NodeId, is_it: impl Fn(&Entry) -> bool) -> bool {
-    hosts.durable_entries(id.0).is_some_and(|entries| entries.iter().rev().any(is_it))
+fn has_entry(hosts: &Hosts<Store>, id: NodeId, predicate: impl Fn(&Entry) -> bool) -> bool {
+    hosts.durable_entries(id.0).is_some_and(|entries| entries.iter().rev().any(predicate))
 }

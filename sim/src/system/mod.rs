@@ -22,15 +22,15 @@ use kv::{
         env::{Entry, Failure, Reply, Request},
         message::{Body, Message, ShardBody, TopologyBody},
         quorum::Level,
-        record::{Record, Version, place_of},
+        record::{Record, Version, scan_position},
         ring::{Change, Ring},
-        session::Seen,
+        session::SeenVersions,
         shard::Shard,
         time::Timestamp,
         types::{Epoch, Incarnation, Key, NodeId, RequestId, Slot, Value},
     },
     node::{Alarm, Batch, Era, Node, Outbox, Ports as _, durability::recovery::Recovered},
-    resp::ttl::Until,
+    resp::ttl::Expiry,
 };
 
 use crate::{
@@ -41,9 +41,9 @@ use crate::{
 };
 
 /// The number of times that an idle node checks its clocks within `pause_after`.
-const LOOKS: u64 = 4;
+const CLOCK_CHECKS_PER_PAUSE: u64 = 4;
 /// The client timeout, as a multiple of the request timeout.
-const PATIENCE: u64 = 3;
+const CLIENT_TIMEOUT_FACTOR: u64 = 3;
 /// The number of keys that a session tracks. It is small so that some sessions overflow.
 const SESSION_KEYS: usize = 3;
 
@@ -98,7 +98,7 @@ pub enum Asked {
 
 /// A client connection.
 pub struct Client {
-    seen: Seen,
+    seen: SeenVersions,
     /// The coordinator's epoch for the key of each operation in flight.
     epochs: BTreeMap<u64, Epoch>,
 }
@@ -122,11 +122,17 @@ impl System for Store {
     type Wish = ChangeKind;
     type Change = Change;
 
-    fn start(setup: &Cluster, id: u32, ring: Arc<Ring>, kept: Vec<Entry>, io: Io<Self>) -> Running {
+    fn start(
+        setup: &Cluster,
+        id: u32,
+        ring: Arc<Ring>,
+        entries: Vec<Entry>,
+        io: Io<Self>,
+    ) -> Running {
         let (id, ports) = (NodeId(id), ports::SimPorts::new(io));
         // The journal's own incarnation entries come later and take precedence.
         let before = Entry::Opened(Incarnation(setup.opened));
-        let recovered = Recovered::replay([before].into_iter().chain(kept));
+        let recovered = Recovered::replay([before].into_iter().chain(entries));
         let config = setup.config(id.0, recovered.next_incarnation().0);
         let node = Node::start(id, &config, ring, recovered, ports);
         let batch = node.batch();
@@ -151,23 +157,23 @@ impl System for Store {
     }
 
     fn says_the_same(found: &[Entry], appended: &[Entry]) -> bool {
-        journal::says_the_same(found, appended)
+        journal::journals_equivalent(found, appended)
     }
 
     fn live(running: &Running) -> u64 {
-        running.node.live()
+        running.node.live_bytes()
     }
 
     fn append_again(running: &Running, entries: Vec<Entry>) {
-        running.node.append_again(entries);
+        running.node.rewrite_live(entries);
     }
 
     fn step(running: &mut Running, input: Input<Self>, io: &Io<Self>) {
         let Running { node, batch, outbox, touched, holds, measured } = running;
         let before = io.appended();
-        let timed = tells_the_time(&input).map(|peer| (peer, offset(node, peer)));
+        let previous_offset = probe_replier(&input).map(|peer| (peer, offset(node, peer)));
         *touched = key_of(&input);
-        let moved = shards_of(&input, node.shards());
+        let affected = affected_shards(&input, node.shards());
         match input {
             Input::Message(from, message) => {
                 node.message(batch, NodeId(from), node.ports().unpack(message));
@@ -179,7 +185,7 @@ impl System for Store {
                 match asked {
                     Asked::Request(request) => node.request(batch, RequestId(ticket), request),
                     Asked::List(key) => {
-                        let (slot, from) = slot_and_place(node, &key);
+                        let (slot, from) = scan_cursor(node, &key);
                         node.list(batch, RequestId(ticket), slot, from);
                     }
                 }
@@ -193,7 +199,7 @@ impl System for Store {
             Input::Change(change) => node.change(change),
         }
         node.flush(outbox);
-        *measured = timed.and_then(|(peer, before)| {
+        *measured = previous_offset.and_then(|(peer, before)| {
             offset(node, peer).filter(|now| Some(*now) != before).map(|now| (peer, now))
         });
         // The store changes only together with the journal.
@@ -204,7 +210,7 @@ impl System for Store {
                 *holds = node.inspect(shard, |it| it.checked_version(slot, key, has_written));
             }
             None if !has_written => {
-                moved.for_each(|shard| node.inspect(shard, Shard::check_requests));
+                affected.for_each(|shard| node.inspect(shard, Shard::check_requests));
             }
             None => check_all(node),
         }
@@ -212,12 +218,12 @@ impl System for Store {
 
     fn look(running: &mut Running) {
         (running.touched, running.measured) = (None, None);
-        running.node.look();
-        running.node.give_up_if_stuck();
+        running.node.check_for_pause();
+        running.node.time_out_if_stalled();
     }
 
     fn look_every_us(setup: &Cluster) -> Option<u64> {
-        Some(setup.config.pause_after.0 / LOOKS)
+        Some(setup.config.pause_after.0 / CLOCK_CHECKS_PER_PAUSE)
     }
 
     fn check(running: &Running) {
@@ -259,11 +265,11 @@ impl System for Store {
     }
 
     fn patience_us(setup: &Cluster) -> u64 {
-        PATIENCE * setup.config.request_timeout.0
+        CLIENT_TIMEOUT_FACTOR * setup.config.request_timeout.0
     }
 
     fn client(_: &Cluster) -> Client {
-        Client { seen: Seen::new(SESSION_KEYS), epochs: BTreeMap::new() }
+        Client { seen: SeenVersions::new(SESSION_KEYS), epochs: BTreeMap::new() }
     }
 
     fn ask(
@@ -348,7 +354,7 @@ fn key_of(input: &Input<Store>) -> Option<Key> {
 }
 
 /// Returns the sender if the input is a reply to a clock probe.
-fn tells_the_time(input: &Input<Store>) -> Option<NodeId> {
+fn probe_replier(input: &Input<Store>) -> Option<NodeId> {
     let Input::Message(from, message) = input else { return None };
     matches!(message.body, Body::Shard(ShardBody::ProbeReply { .. })).then_some(NodeId(*from))
 }
@@ -359,13 +365,13 @@ fn offset(node: &Node<SimPorts>, peer: NodeId) -> Option<i64> {
 }
 
 /// Returns the cursor of a scan that starts at this key.
-fn slot_and_place(node: &Node<SimPorts>, key: &Key) -> (Slot, u32) {
-    (node.ring().slot_of(key.as_str()), place_of(key.as_bytes()))
+fn scan_cursor(node: &Node<SimPorts>, key: &Key) -> (Slot, u32) {
+    (node.ring().slot_of(key.as_str()), scan_position(key.as_bytes()))
 }
 
 /// Returns the shards that an input can affect without writing to the journal. A ring is journaled before any shard
 /// receives it.
-fn shards_of(input: &Input<Store>, all: usize) -> Range<usize> {
+fn affected_shards(input: &Input<Store>, all: usize) -> Range<usize> {
     let one = |shard: u16| usize::from(shard)..all.min(usize::from(shard) + 1);
     match input {
         Input::Timer(Alarm::Shard(shard, _)) => one(*shard),
@@ -403,7 +409,7 @@ fn asked(action: &Action, now: Timestamp) -> Asked {
     Asked::Request(match action {
         Action::Put(_, value, _) => Request::Put { key, value: Some(Value::trusted(value)), level },
         Action::PutFor(_, value, ms, _) => {
-            let value = Value::trusted(value).until(Some(Until::For(*ms).deadline(now)));
+            let value = Value::trusted(value).until(Some(Expiry::For(*ms).deadline(now)));
             Request::Put { key, value: Some(value), level }
         }
         Action::Delete(..) => Request::Put { key, value: None, level },
@@ -458,9 +464,9 @@ pub fn found_at(done: &Done) -> Option<(u64, Option<&Record>)> {
 pub fn inspect<T>(
     hosts: &Hosts<Store>,
     id: NodeId,
-    look: impl FnOnce(&Node<SimPorts>) -> T,
+    f: impl FnOnce(&Node<SimPorts>) -> T,
 ) -> Option<T> {
-    hosts.node(id.0).map(|running| look(&running.node))
+    hosts.node(id.0).map(|running| f(&running.node))
 }
 
 /// Returns all records of a node, or an empty map if it is not running.

@@ -3,7 +3,7 @@
 use harness::{system::Input, trace::RecordedStep};
 use kv::{
     core::{
-        env::{Entry, Note, Reply, Request},
+        env::{Counter, Entry, Reply, Request},
         message::Message,
         time::{Micros, Timestamp},
         types::{Key, NodeId, RequestId},
@@ -41,7 +41,7 @@ pub struct Effects {
     /// The timers set.
     pub timers: Vec<(Alarm, Micros)>,
     /// The counters incremented.
-    pub notes: Vec<Note>,
+    pub notes: Vec<Counter>,
     /// The messages sent.
     pub messages: Vec<(NodeId, Message)>,
     /// The replies sent.
@@ -50,7 +50,7 @@ pub struct Effects {
 
 /// A step of a run.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Moved {
+pub struct TraceStep {
     /// The node.
     pub node: NodeId,
     /// The node's wall clock.
@@ -64,14 +64,14 @@ pub struct Moved {
 }
 
 /// Converts the steps of a recorded run to the store's own types.
-pub fn moves(steps: Vec<RecordedStep<Store>>) -> Vec<Moved> {
-    steps.into_iter().map(moved).collect()
+pub fn trace_steps(steps: Vec<RecordedStep<Store>>) -> Vec<TraceStep> {
+    steps.into_iter().map(trace_step).collect()
 }
 
-fn moved(step: RecordedStep<Store>) -> Moved {
+fn trace_step(step: RecordedStep<Store>) -> TraceStep {
     let recorded = step.effects;
-    let note = |name: &str| Note::VARIANTS.iter().copied().find(|note| note.name() == name);
-    Moved {
+    let note = |name: &str| Counter::VARIANTS.iter().copied().find(|note| note.name() == name);
+    TraceStep {
         node: NodeId(step.node),
         now: Timestamp::from_micros(step.now_us),
         uptime: Micros(step.uptime_us),

@@ -18,7 +18,7 @@ pub fn change(of: &Change) -> String {
 
 /// Describes a decided ring.
 pub fn ring(of: &Ring) -> String {
-    let named = |wanted: MemberState| -> Vec<u32> {
+    let members_in = |wanted: MemberState| -> Vec<u32> {
         let members = of.members().iter().filter(|(_, member)| member.state == wanted);
         members.map(|(id, _)| id.0).collect()
     };
@@ -29,13 +29,13 @@ pub fn ring(of: &Ring) -> String {
         (MemberState::Leaving, "leaving"),
         (MemberState::Evicted, "evicted"),
     ] {
-        let of_state = named(state);
+        let of_state = members_in(state);
         if !of_state.is_empty() {
             changes.push(format!("{} {verb}", nodes(&of_state)));
         }
     }
     match changes.is_empty() {
-        true => format!("ring {epoch} decided: {}", nodes(&named(MemberState::Active))),
+        true => format!("ring {epoch} decided: {}", nodes(&members_in(MemberState::Active))),
         false => format!("ring {epoch} decided (joint): {}", changes.join(", ")),
     }
 }

@@ -49,14 +49,14 @@ pub fn key_of(body: &Body) -> Option<&Key> {
 /// coordinator's first incarnation.
 pub fn name(body: &Body) -> String {
     let name = body.name();
-    let of = |op: OpId| {
+    let with_op = |op: OpId| {
         let first = |incarnation| OpId::first_of(op.shard, Incarnation(incarnation)).sequence;
         let incarnation = op.sequence / first(1);
         format!("{name} {incarnation}.{}", op.sequence % first(1))
     };
     match body {
         Body::Topology(TopologyBody::Paxos(paxos)) => format!("{name} {}", paxos.ballot()),
-        body => body.op().map_or_else(|| name.to_string(), of),
+        body => body.op().map_or_else(|| name.to_string(), with_op),
     }
 }
 

@@ -10,7 +10,7 @@ pub fn true_time(at: u64) -> Timestamp {
 
 /// Formats a version as `TIME@NODE`. The time is in milliseconds since the start of the run by the coordinator's clock,
 /// followed by the logical counter if that is not zero.
-pub fn shown(version: impl Into<Option<Version>>) -> String {
+pub fn format_version(version: impl Into<Option<Version>>) -> String {
     match version.into() {
         Some(version) => format!("{}@{}", relative_ms(version.timestamp), version.node),
         None => "nothing".into(),
@@ -36,11 +36,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_are_shown_in_milliseconds_of_the_run() {
+    fn versions_are_formatted_relative_to_run_start() {
         let version = |us, node| Version { timestamp: true_time(us), node: NodeId(node) };
-        assert_eq!(shown(version(1_234_567, 2)), "1234.567@n2");
-        assert_eq!(shown(None), "nothing");
+        assert_eq!(format_version(version(1_234_567, 2)), "1234.567@n2");
+        assert_eq!(format_version(None), "nothing");
         let Version { timestamp, node } = version(5, 1);
-        assert_eq!(shown(Version { timestamp: Timestamp(timestamp.0 + 3), node }), "0.005+3@n1");
+        assert_eq!(
+            format_version(Version { timestamp: Timestamp(timestamp.0 + 3), node }),
+            "0.005+3@n1"
+        );
     }
 }

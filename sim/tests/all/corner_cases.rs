@@ -29,7 +29,7 @@ fn quiet(seed: u64, nodes: u32, operations: usize) -> Scenario {
     Scenario { network: Network::of(link), faults, changes, stale: None, cut_off, ..scenario }
 }
 
-fn holds(scenario: &Scenario) -> Verdict {
+fn assert_passes(scenario: &Scenario) -> Verdict {
     let verdict = run(scenario, false);
     if verdict.violation.is_some() {
         panic!("{}\n{}", story::<Store>(scenario, &run(scenario, true), 100), scenario.text());
@@ -49,7 +49,7 @@ fn crash_everywhere(base: &Scenario, node: u32, at_ms: u64) -> usize {
     loop {
         let kind = FaultKind::CrashPoint { node, steps, outputs };
         scenario.faults = vec![Fault { at_ms, for_ms: base.heal_at_ms, kind }];
-        let verdict = holds(&scenario);
+        let verdict = assert_passes(&scenario);
         if happened(&verdict, Sometimes::StepCutShort) {
             outputs += 1;
         } else if happened(&verdict, Sometimes::CrashAfterStep) {
@@ -62,7 +62,7 @@ fn crash_everywhere(base: &Scenario, node: u32, at_ms: u64) -> usize {
 }
 
 #[test]
-fn each_node_may_crash_at_each_point_of_a_put_a_delete_and_a_join() {
+fn crash_at_every_point_of_put_delete_and_join() {
     const BEGIN_MS: u64 = 100;
     let mut base = quiet(0, 3, 1);
     let config = &mut base.cluster.config;
@@ -81,7 +81,7 @@ fn each_node_may_crash_at_each_point_of_a_put_a_delete_and_a_join() {
     base.operations = actions.map(asked).into();
     base.operations[0].after_us = (BEGIN_MS + 1) * 1_000;
     base.changes = vec![ChangeAsked { at_ms: BEGIN_MS + 4, kind: ChangeKind::Join }];
-    let calm = holds(&base);
+    let calm = assert_passes(&base);
     assert!(calm.history.iter().all(|done| done.outcome.answer().is_some()));
     assert_eq!(calm.tally.count(Topic::Event, "final ring"), 1);
     for node in 1..=4 {
@@ -92,7 +92,7 @@ fn each_node_may_crash_at_each_point_of_a_put_a_delete_and_a_join() {
 }
 
 #[test]
-fn a_cluster_grows_by_joins_until_each_member_has_more_than_twenty_peers() {
+fn joins_grow_cluster_beyond_twenty_peers() {
     for seed in 0..5 {
         let mut scenario = quiet(seed, 3, 200);
         // The ring needs enough slots for every member's tokens.
@@ -100,13 +100,13 @@ fn a_cluster_grows_by_joins_until_each_member_has_more_than_twenty_peers() {
         let every_ms = scenario.heal_at_ms / 20;
         let join = |turn| ChangeAsked { at_ms: turn * every_ms, kind: ChangeKind::Join };
         scenario.changes = (0..20).map(join).collect();
-        let joined = holds(&scenario).tally.count(Topic::Event, "a process joined");
+        let joined = assert_passes(&scenario).tally.count(Topic::Event, "a process joined");
         assert!(joined >= 20, "seed {seed}: only {joined} joined");
     }
 }
 
 #[test]
-fn two_owners_of_a_key_are_replaced_at_once_while_messages_are_lost() {
+fn two_owners_are_replaced_concurrently_under_message_loss() {
     use ChangeKind::{Join, Leave};
     let mut released = 0;
     for seed in 0..50 {
@@ -114,13 +114,13 @@ fn two_owners_of_a_key_are_replaced_at_once_while_messages_are_lost() {
         scenario.network.usual.loss = 300;
         let asked = |kind| ChangeAsked { at_ms: scenario.heal_at_ms / 4, kind };
         scenario.changes = [Join, Join, Leave(1), Leave(2)].map(asked).into();
-        released += holds(&scenario).tally.count(Topic::Event, "a member was released");
+        released += assert_passes(&scenario).tally.count(Topic::Event, "a member was released");
     }
     assert!(released > 50, "only {released} of 100 members left");
 }
 
 #[test]
-fn a_node_restarts_many_times_while_nobody_hears_it() {
+fn repeated_restarts_during_one_way_partition() {
     let mut restarts = 0;
     for seed in 0..50 {
         let mut scenario = quiet(seed, 3, 200);
@@ -133,7 +133,7 @@ fn a_node_restarts_many_times_while_nobody_hears_it() {
         scenario.faults = (0..40).map(crash).collect();
         let unheard = FaultKind::OneWay(vec![1], vec![2, 3]);
         scenario.faults.push(Fault { at_ms: 100, for_ms, kind: unheard });
-        restarts += holds(&scenario).tally.count(Topic::Event, Sometimes::Restarted.into());
+        restarts += assert_passes(&scenario).tally.count(Topic::Event, Sometimes::Restarted.into());
     }
     assert!(restarts > 1_000, "only {restarts} of 2000 starts found something in the journal");
 }

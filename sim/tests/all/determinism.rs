@@ -23,11 +23,11 @@ pub fn same(one: &str, other: &str, what: &str) {
 }
 
 #[test]
-fn fifty_seeds_give_the_same_log_in_one_process_and_in_another() {
-    let folder = tempfile::tempdir().unwrap();
+fn logs_are_identical_across_threads_and_processes() {
+    let dir = tempfile::tempdir().unwrap();
     let swept = Command::new(env!("CARGO_BIN_EXE_sim"))
         .args(["--seeds", &SEEDS.to_string(), "--jobs", "3", "--logs"])
-        .arg(folder.path())
+        .arg(dir.path())
         .output()
         .unwrap();
     assert!(swept.status.success(), "{}", String::from_utf8_lossy(&swept.stdout));
@@ -37,13 +37,13 @@ fn fifty_seeds_give_the_same_log_in_one_process_and_in_another() {
         same(&first, &log(seed), &format!("seed {seed}, a second time on one thread"));
         let fresh = thread::spawn(move || log(seed)).join().unwrap();
         same(&first, &fresh, &format!("seed {seed}, on a fresh thread"));
-        let other = fs::read_to_string(folder.path().join(format!("seed-{seed}.log"))).unwrap();
+        let other = fs::read_to_string(dir.path().join(format!("seed-{seed}.log"))).unwrap();
         same(&first, &other, &format!("seed {seed}, within a sweep of another process"));
     }
 }
 
 #[test]
-fn logs_differ_where_seeds_differ_and_hashes_tell() {
+fn different_seeds_give_different_logs_and_hashes() {
     let verdict = |seed| run(&generate::scenario(seed, &Fixed::default()), true);
     let (one, other) = (verdict(1), verdict(2));
     assert_ne!(one.text, other.text);
@@ -55,9 +55,9 @@ fn logs_differ_where_seeds_differ_and_hashes_tell() {
 }
 
 #[test]
-fn a_replay_writes_the_log_that_a_sweep_writes() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("a.log");
+fn replay_log_matches_sweep_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("a.log");
     let replayed = Command::new(env!("CARGO_BIN_EXE_sim"))
         .args(["replay", "--seed", "7", "--log"])
         .arg(&path)

@@ -16,7 +16,7 @@ use sim::{
 use strum::VariantArray as _;
 
 /// Returns the counters that show that a focus exercised its mechanism.
-fn signs(focus: Focus) -> [(Topic, &'static str); 2] {
+fn expected_counters(focus: Focus) -> [(Topic, &'static str); 2] {
     use Topic::{Event, Note};
     match focus {
         Focus::RingChanges => [(Note, "SlotsPulled"), (Note, "SlotDropped")],
@@ -34,7 +34,7 @@ fn signs(focus: Focus) -> [(Topic, &'static str); 2] {
 }
 
 #[test]
-fn each_focus_holds_and_gives_its_mechanism_work() {
+fn each_focus_passes_and_exercises_its_mechanism() {
     for focus in Focus::VARIANTS.iter().copied() {
         let mut tally = Tally::default();
         for seed in (0..).filter(|seed| focus::of(*seed) == [focus]).take(40) {
@@ -42,28 +42,28 @@ fn each_focus_holds_and_gives_its_mechanism_work() {
             assert!(verdict.violation.is_none(), "seed {seed}: {:?}", verdict.violation);
             tally.merge(&verdict.tally);
         }
-        for (topic, name) in signs(focus) {
+        for (topic, name) in expected_counters(focus) {
             assert!(tally.count(topic, name) > 0, "{focus:?} never shows {name:?}");
         }
     }
 }
 
 #[test]
-fn each_focus_meets_each_other_one() {
+fn every_pair_of_focuses_is_generated() {
     let chosen: BTreeSet<Vec<Focus>> = (0..5_000).map(focus::of).collect();
     let count = Focus::VARIANTS.len();
     assert_eq!(chosen.len(), count * (count + 1) / 2);
 }
 
 #[test]
-fn a_focused_scenario_is_read_as_it_was_written() {
+fn focused_scenario_round_trips_through_text() {
     for scenario in (0..300).map(focus::scenario) {
         assert_eq!(Scenario::parse(&scenario.text()).unwrap(), scenario);
     }
 }
 
 #[test]
-fn a_hunt_runs_the_same_scenarios_on_any_number_of_cores() {
+fn hunt_scenarios_do_not_depend_on_job_count() {
     let logs = |seed, jobs| {
         let hashes = Mutex::new(BTreeSet::new());
         let noted = |scenario: &Scenario, keep_text| {
@@ -79,7 +79,7 @@ fn a_hunt_runs_the_same_scenarios_on_any_number_of_cores() {
 }
 
 #[test]
-fn a_hunt_ends_with_the_same_failure_on_any_number_of_cores() {
+fn hunt_failure_does_not_depend_on_job_count() {
     let fails_alone = |scenario: &Scenario, keep_text| {
         let mut verdict = run(scenario, keep_text);
         if scenario.cluster.nodes == 1 {

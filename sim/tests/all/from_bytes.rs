@@ -11,7 +11,7 @@ use sim::{commands::fuzz, generate::from_bytes, runner::nodes::run_caught};
 
 /// proptest shrinks a failing input, which is then saved as a scenario file like any other failure.
 #[test]
-fn whatever_the_bytes_say_the_store_keeps_its_promises() {
+fn scenarios_from_arbitrary_bytes_pass() {
     let rng_seed = RngSeed::Fixed(15);
     let config = Config { cases: 300, failure_persistence: None, rng_seed, ..Config::default() };
     let run = Cell::new(0);
@@ -29,14 +29,14 @@ fn whatever_the_bytes_say_the_store_keeps_its_promises() {
 }
 
 #[test]
-fn every_file_of_the_corpora_of_simulations_passes_its_target() {
+fn fuzz_corpus_files_pass_their_targets() {
     let corpora = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus");
     for (name, body) in sim::fuzz::TARGETS {
-        let folder = corpora.join(name);
+        let dir = corpora.join(name);
         let mut files: Vec<_> =
-            fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+            fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().path()).collect();
         files.sort();
-        assert!(!files.is_empty(), "{} is empty", folder.display());
+        assert!(!files.is_empty(), "{} is empty", dir.display());
         for file in files {
             println!("{}", file.display());
             body(&fs::read(&file).unwrap());
@@ -46,7 +46,7 @@ fn every_file_of_the_corpora_of_simulations_passes_its_target() {
 
 /// Corpus entries that run no operations give the fuzzer no cluster coverage.
 #[test]
-fn the_corpus_of_clusters_is_of_scenarios() {
+fn cluster_corpus_decodes_to_nonempty_scenarios() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus/cluster");
     for entry in fs::read_dir(corpus).unwrap() {
         let file = entry.unwrap().path();

@@ -31,7 +31,7 @@ fn with_journals(seed: u64, spec: JournalSpec) -> Scenario {
 
 /// Compaction writes entries of its own, which must not trigger further compaction forever.
 #[test]
-fn the_journals_of_a_cluster_that_nobody_uses_come_to_rest() {
+fn journals_of_idle_cluster_quiesce() {
     let mut scenario = with_journals(1, SPEC);
     scenario.faults.clear();
     let busy = run(&scenario, false);
@@ -46,7 +46,7 @@ fn the_journals_of_a_cluster_that_nobody_uses_come_to_rest() {
 }
 
 #[test]
-fn a_crash_of_all_nodes_in_every_second_loses_nothing_that_was_acknowledged() {
+fn repeated_cluster_crashes_lose_no_acknowledged_write() {
     let (mut started, mut cut, mut lost, mut survived) = (0, 0, 0, 0);
     for seed in 0..20 {
         let spec = JournalSpec { sync_fails: 3, cut_starts: 5, ..SPEC };
@@ -68,7 +68,7 @@ fn a_crash_of_all_nodes_in_every_second_loses_nothing_that_was_acknowledged() {
 }
 
 #[test]
-fn a_node_whose_disk_is_full_ends_and_comes_back_when_there_is_room() {
+fn full_disk_stops_node_until_space_is_freed() {
     // Start while the journals still grow; later they recycle their existing segments.
     let full = |node| Fault { at_ms: 100, for_ms: 3_000, kind: FaultKind::FullDisk(node) };
     let mut ended = 0;
@@ -85,7 +85,7 @@ fn a_node_whose_disk_is_full_ends_and_comes_back_when_there_is_room() {
 }
 
 #[test]
-fn slow_disks_hold_back_what_waits_for_them_and_no_more() {
+fn slow_disks_reduce_fsyncs_without_violations() {
     let mut scenario = with_journals(1, SPEC);
     scenario.faults.clear();
     let quick = run(&scenario, false);
@@ -99,7 +99,7 @@ fn slow_disks_hold_back_what_waits_for_them_and_no_more() {
 }
 
 #[test]
-fn a_scenario_without_disks_is_one_whose_journals_are_lists() {
+fn journal_spec_is_optional_and_validated() {
     let text = generate::standard(1).text();
     assert!(!text.contains("journal"), "{text}");
     let read = Scenario::parse(&text).unwrap();

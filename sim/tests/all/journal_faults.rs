@@ -12,14 +12,14 @@ use kv::{
         types::{Incarnation, Key, NodeId, Value},
     },
     journal::{
-        Error, Tidied,
+        Error, MaintenanceStep,
         format::{PAGE, Pending},
         log::{Log, Settings},
     },
 };
 use sim::adapter::disk::SimDisk;
 
-const FOLDER: u64 = 0xf01d;
+const DIR_ID: u64 = 0xf01d;
 const KEYS: u64 = 12;
 /// Journal size, in segments, above which compaction starts.
 const SEGMENTS: u64 = 4;
@@ -33,9 +33,9 @@ struct Run {
     /// Every record ever appended.
     written: BTreeSet<(Key, Record)>,
     /// The newest durable record of each key.
-    safe: BTreeMap<Key, Record>,
+    durable: BTreeMap<Key, Record>,
     /// The durable records before the last fsync.
-    safe_before: BTreeMap<Key, Record>,
+    durable_before: BTreeMap<Key, Record>,
     /// The newest record of each key in memory. Compaction re-appends these.
     newest: BTreeMap<Key, Record>,
     /// The last durable incarnation.
@@ -57,8 +57,8 @@ impl Run {
             log: None,
             pending: Pending::default(),
             written: BTreeSet::new(),
-            safe: BTreeMap::new(),
-            safe_before: BTreeMap::new(),
+            durable: BTreeMap::new(),
+            durable_before: BTreeMap::new(),
             newest: BTreeMap::new(),
             opened: 0,
             opened_before: 0,
@@ -67,8 +67,8 @@ impl Run {
     }
 
     /// Records a successful fsync: everything appended is durable.
-    fn is_safe(&mut self) {
-        self.safe_before = std::mem::replace(&mut self.safe, self.newest.clone());
+    fn mark_durable(&mut self) {
+        self.durable_before = std::mem::replace(&mut self.durable, self.newest.clone());
     }
 
     fn count(&mut self, what: &'static str) {
@@ -79,7 +79,7 @@ impl Run {
     fn open(&mut self, seed: u64) -> bool {
         let (mut found, mut incarnation) = (Vec::new(), 0);
         let opened =
-            Log::open(SimDisk(self.disk.clone()), settings(seed), FOLDER, |entry| match entry {
+            Log::open(SimDisk(self.disk.clone()), settings(seed), DIR_ID, |entry| match entry {
                 Entry::Record(key, record) => found.push((key, record)),
                 Entry::Opened(Incarnation(number)) => incarnation = number,
                 other => panic!("{other:?} was never written"),
@@ -124,8 +124,8 @@ impl Run {
         // Corruption of the last batch looks like a torn write until a later batch records that it was durable.
         let is_broken = !self.disk.damage().is_empty();
         let (must, opened) = match is_broken {
-            true => (&self.safe_before, self.opened_before),
-            false => (&self.safe, self.opened),
+            true => (&self.durable_before, self.opened_before),
+            false => (&self.durable, self.opened),
         };
         for (key, record) in must {
             let held = has.get(key).map(|held| held.version);
@@ -135,7 +135,7 @@ impl Run {
         assert!(incarnation >= opened, "an incarnation would be given out again");
         // Recovered records must survive from here on, even those that were not durable before.
         self.newest = has;
-        self.is_safe();
+        self.mark_durable();
         self.pending = Pending::default();
         self.pending.push(&Entry::Opened(Incarnation(incarnation + 1)));
         let log = self.log.as_mut().expect("it is open");
@@ -143,7 +143,7 @@ impl Run {
         if log.write(&mut self.pending).is_ok() && log.sync().is_ok() {
             self.opened_before = self.opened;
             self.opened = incarnation + 1;
-            self.is_safe();
+            self.mark_durable();
             return true;
         }
         self.log = None;
@@ -171,7 +171,7 @@ impl Run {
                 if log.write(&mut self.pending).is_err() || log.sync().is_err() {
                     return false;
                 }
-                self.is_safe();
+                self.mark_durable();
                 true
             }
             8 => log.prepare().is_ok(),
@@ -182,11 +182,11 @@ impl Run {
     /// Compacts the next batch of the oldest segment.
     fn clean(&mut self) -> bool {
         let Some(log) = &mut self.log else { return false };
-        if !log.is_cleaning() && log.used_bytes() <= SEGMENTS * log.segment_bytes() {
+        if !log.is_compacting() && log.used_bytes() <= SEGMENTS * log.segment_bytes() {
             return true;
         }
         let (pending, newest) = (&mut self.pending, &self.newest);
-        let cleaned = log.clean(|entry| {
+        let cleaned = log.compact(|entry| {
             let Entry::Record(key, record) = &entry else { return };
             if newest.get(key) == Some(record) {
                 pending.push(&entry);
@@ -197,7 +197,7 @@ impl Run {
             Err(_) => return false,
         };
         if is_last {
-            log.cleaned(&mut self.pending);
+            log.finish_compaction(&mut self.pending);
             if log.write(&mut self.pending).is_err() {
                 return false;
             }
@@ -251,7 +251,7 @@ fn sum(all: &mut BTreeMap<&'static str, u64>, run: &Run) {
 }
 
 #[test]
-fn nothing_that_was_safe_is_lost_with_the_power() {
+fn power_loss_preserves_durable_records() {
     let mut counts = BTreeMap::new();
     for seed in 0..400 {
         sum(&mut counts, &run(seed, 8, |_| {}));
@@ -262,7 +262,7 @@ fn nothing_that_was_safe_is_lost_with_the_power() {
 }
 
 #[test]
-fn a_disk_that_is_full_or_fails_a_sync_ends_the_process_and_loses_nothing() {
+fn full_disk_or_failed_fsync_exits_without_data_loss() {
     let mut counts = BTreeMap::new();
     for seed in 0..400 {
         sum(
@@ -284,10 +284,10 @@ fn a_disk_that_is_full_or_fails_a_sync_ends_the_process_and_loses_nothing() {
 
 /// Space for the mark must be allocated before its first write, when the disk may be full.
 #[test]
-fn the_end_of_a_journal_is_missed_though_its_disk_was_full_from_the_beginning() {
+fn truncation_is_detected_on_initially_full_disk() {
     let disk = Disk::default();
     let settings = Settings { segment_bytes: 4 * PAGE as u64 };
-    let mut log = Log::open(SimDisk(disk.clone()), settings, FOLDER, |_| {}).unwrap();
+    let mut log = Log::open(SimDisk(disk.clone()), settings, DIR_ID, |_| {}).unwrap();
     while log.prepare().unwrap() {}
     disk.set_capacity(Some(disk.used_bytes()));
     let mut pending = Pending::default();
@@ -295,17 +295,17 @@ fn the_end_of_a_journal_is_missed_though_its_disk_was_full_from_the_beginning() 
     log.write(&mut pending).and_then(|()| log.sync()).unwrap();
     disk.kill();
     disk.remove("segment-00000001").unwrap();
-    let found = Log::open(SimDisk(disk), settings, FOLDER, |_| {}).map(drop);
+    let found = Log::open(SimDisk(disk), settings, DIR_ID, |_| {}).map(drop);
     assert!(matches!(found, Err(Error::Damaged(_))), "{found:?}");
 }
 
 #[test]
-fn a_full_disk_takes_what_the_last_segment_has_room_for_and_loses_none_of_it() {
+fn full_disk_fills_last_segment_without_data_loss() {
     let disk = Disk::default();
     let settings = Settings { segment_bytes: 4 * PAGE as u64 };
     let open = |found: &mut Vec<Entry>| {
         disk.kill();
-        Log::open(SimDisk(disk.clone()), settings, FOLDER, |entry| found.push(entry)).unwrap()
+        Log::open(SimDisk(disk.clone()), settings, DIR_ID, |entry| found.push(entry)).unwrap()
     };
     let write = |log: &mut Log<SimDisk>, number| {
         let mut pending = Pending::default();
@@ -316,7 +316,7 @@ fn a_full_disk_takes_what_the_last_segment_has_room_for_and_loses_none_of_it() {
     write(&mut log, 1).unwrap();
     disk.set_capacity(Some(disk.used_bytes()));
     assert!(!log.prepare().unwrap(), "there is nothing more to do");
-    assert!(log.is_short_of_room());
+    assert!(log.is_low_on_space());
     // One of the four pages is the segment header.
     write(&mut log, 2).unwrap();
     write(&mut log, 3).unwrap();
@@ -334,7 +334,7 @@ fn a_full_disk_takes_what_the_last_segment_has_room_for_and_loses_none_of_it() {
 }
 
 #[test]
-fn a_broken_disk_is_told_or_does_no_harm() {
+fn corruption_is_reported_or_harmless() {
     let mut counts = BTreeMap::new();
     for seed in 0..1_500 {
         sum(
@@ -356,10 +356,10 @@ fn a_broken_disk_is_told_or_does_no_harm() {
 
 /// Compaction writes entries of its own, which must not trigger further compaction forever.
 #[test]
-fn a_journal_of_which_little_counts_is_cleaned_once_and_then_left_alone() {
+fn compaction_of_mostly_dead_journal_terminates() {
     for pages in [3, 4, 6, 12] {
         let settings = Settings { segment_bytes: pages * PAGE as u64 };
-        let mut log = Log::open(SimDisk(Disk::default()), settings, FOLDER, |_| {}).unwrap();
+        let mut log = Log::open(SimDisk(Disk::default()), settings, DIR_ID, |_| {}).unwrap();
         let mut pending = Pending::default();
         let record = |time: u64| {
             let version = Version { timestamp: Timestamp(time), node: NodeId(1) };
@@ -384,18 +384,18 @@ fn a_journal_of_which_little_counts_is_cleaned_once_and_then_left_alone() {
                     pending.push(&entry);
                 }
             };
-            match log.tidy(false, || 64, |records| vec![true; records.len()], again).unwrap() {
-                Tidied::Nothing => break,
-                Tidied::Prepared | Tidied::Cleaned(false) => {}
-                Tidied::Cleaned(true) => {
-                    log.cleaned(&mut pending);
+            match log.maintain(false, || 64, |records| vec![true; records.len()], again).unwrap() {
+                MaintenanceStep::Nothing => break,
+                MaintenanceStep::Prepared | MaintenanceStep::Cleaned(false) => {}
+                MaintenanceStep::Cleaned(true) => {
+                    log.finish_compaction(&mut pending);
                     write(&mut log, &mut pending);
                 }
             }
         }
         assert_eq!(
-            log.tidy(false, || 64, |records| vec![true; records.len()], drop).unwrap(),
-            Tidied::Nothing,
+            log.maintain(false, || 64, |records| vec![true; records.len()], drop).unwrap(),
+            MaintenanceStep::Nothing,
             "{pages} pages: without end"
         );
         let cleaned = log.counts().cleaned;

@@ -21,10 +21,10 @@ mod story;
 mod sweep;
 
 #[test]
-fn every_file_of_tests_is_run() {
-    let (here, folder) =
+fn every_test_file_is_declared_as_a_module() {
+    let (here, dir) =
         (include_str!("main.rs"), Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/all"));
-    for entry in fs::read_dir(folder).unwrap() {
+    for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_stem().unwrap().to_str().unwrap();
         let is_tests = path.extension().is_some_and(|extension| extension == "rs");

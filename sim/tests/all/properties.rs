@@ -81,7 +81,7 @@ fn with(mut done: Done, outcome: Outcome) -> Done {
 use Level::{All, Linearizable, One, Quorum, Session};
 
 #[test]
-fn p0_is_violated_by_values_that_nobody_wrote_or_that_failed_or_came_later() {
+fn p0_rejects_unwritten_failed_and_future_values() {
     let violated = |history: &[Done]| read_validity::check(history, &mut Tally::default()).is_err();
     assert!(!violated(&[put(Quorum, 1, 1, 2), get(One, 1, 3, 4), get(One, 0, 5, 6)]));
     assert!(violated(&[get(One, 1, 3, 4)]), "nobody wrote it");
@@ -96,7 +96,7 @@ fn p0_is_violated_by_values_that_nobody_wrote_or_that_failed_or_came_later() {
 }
 
 #[test]
-fn p3_is_violated_when_a_quorum_read_misses_a_quorum_write_that_was_over() {
+fn p3_rejects_quorum_read_missing_completed_write() {
     let violated = |history: &[Done]| quorum_visibility::check(&history.into()).is_err();
     assert!(violated(&[put(Quorum, 2, 1, 2), get(Quorum, 1, 3, 4)]));
     assert!(violated(&[put(All, 2, 1, 2), get(Quorum, 0, 3, 4)]));
@@ -110,7 +110,7 @@ fn p3_is_violated_when_a_quorum_read_misses_a_quorum_write_that_was_over() {
 }
 
 #[test]
-fn p4_is_violated_when_a_quorum_read_goes_back() {
+fn p4_rejects_non_monotonic_quorum_reads() {
     let violated = |history: &[Done]| monotonic_reads::check(&history.into()).is_err();
     assert!(violated(&[get(Quorum, 2, 1, 2), get(Quorum, 1, 3, 4)]));
     assert!(violated(&[get(All, 2, 1, 2), get(Quorum, 0, 3, 4)]));
@@ -119,7 +119,7 @@ fn p4_is_violated_when_a_quorum_read_goes_back() {
 }
 
 #[test]
-fn p6_is_violated_when_the_later_of_two_ok_quorum_writes_has_the_lower_version() {
+fn p6_rejects_later_quorum_write_with_lower_version() {
     let violated = |history: &[Done]| write_order::check(&history.into()).is_err();
     assert!(violated(&[put(Quorum, 2, 1, 2), put(Quorum, 1, 3, 4)]));
     assert!(violated(&[put(All, 2, 1, 2), put(Linearizable, 1, 3, 4)]));
@@ -136,7 +136,7 @@ fn p6_is_violated_when_the_later_of_two_ok_quorum_writes_has_the_lower_version()
 }
 
 #[test]
-fn p8_is_violated_when_all_and_one_miss_each_other_on_a_ring_that_does_not_change() {
+fn p8_requires_one_all_overlap_on_stable_ring() {
     let violated =
         |history: &[Done], rings| one_all_overlap::check(&history.into(), rings).is_err();
     let all_then_one = [put(All, 2, 1, 2), get(One, 1, 3, 4)];
@@ -148,7 +148,7 @@ fn p8_is_violated_when_all_and_one_miss_each_other_on_a_ring_that_does_not_chang
 }
 
 #[test]
-fn p9_is_violated_when_a_version_names_two_values_and_counts_what_is_not_promised() {
+fn p9_rejects_reused_versions_and_counts_allowed_anomalies() {
     let mut tally = Tally::default();
     let other = Record { version: version(1), value: Some(Value::trusted("other")) };
     let torn = with(get(One, 1, 3, 4), Outcome::Ok(Answer::Found(Some(other))));
@@ -166,7 +166,7 @@ fn p9_is_violated_when_a_version_names_two_values_and_counts_what_is_not_promise
 }
 
 #[test]
-fn p14_is_violated_when_a_coordinator_issues_an_older_version_than_it_answered_with() {
+fn p14_rejects_version_older_than_coordinator_returned() {
     let violated =
         |history: &[Done]| clock_causality::check(&history.into(), &BTreeMap::new()).is_err();
     assert!(violated(&[get(One, 2, 1, 2), put(One, 1, 3, 4)]));
@@ -182,7 +182,7 @@ fn p14_is_violated_when_a_coordinator_issues_an_older_version_than_it_answered_w
 }
 
 #[test]
-fn p7_is_violated_by_a_session_read_older_than_what_its_client_saw() {
+fn p7_rejects_stale_session_read() {
     let violated = |history: &[Done]| session_guarantees::check(&history.into()).is_err();
     let of = |client, done: Done| Done { client, ..done };
     let newer = [put(One, 2, 1, 2), get(Session, 2, 3, 4), get(Session, 3, 5, 6)];
@@ -228,7 +228,7 @@ fn p13_violated(history: &[Done]) -> bool {
 }
 
 #[test]
-fn p13_is_violated_when_versions_go_against_time() {
+fn p13_rejects_versions_against_real_time_order() {
     assert!(!p13_violated(&[lget(0, 1, 2), lput(1, 3, 4), lget(1, 5, 6), lput(2, 7, 8)]));
     assert!(p13_violated(&[lput(2, 1, 2), lput(1, 3, 4)]), "a write after a write");
     assert!(p13_violated(&[lput(2, 1, 2), lget(1, 3, 4), lput(1, 5, 6)]), "a read after a write");
@@ -240,7 +240,7 @@ fn p13_is_violated_when_versions_go_against_time() {
 }
 
 #[test]
-fn p13_lets_operations_that_overlap_go_either_way() {
+fn p13_accepts_concurrent_operations_in_either_order() {
     assert!(!p13_violated(&[lput(2, 1, 3), lput(1, 2, 4)]));
     assert!(!p13_violated(&[lput(2, 1, 4), lget(0, 2, 3)]));
     assert!(!p13_violated(&[lput(2, 1, 4), lget(2, 2, 3), lget(2, 5, 6)]));
@@ -248,7 +248,7 @@ fn p13_lets_operations_that_overlap_go_either_way() {
 }
 
 #[test]
-fn p13_is_violated_by_versions_that_no_write_made() {
+fn p13_rejects_versions_without_a_write() {
     assert!(p13_violated(&[lget(1, 1, 2)]), "nobody wrote it");
     assert!(p13_violated(&[lget(1, 1, 2), lput(1, 3, 4)]), "it was read before it was written");
     assert!(p13_violated(&[lput(1, 1, 3), lput(1, 2, 4)]), "two writes of one version");
@@ -261,7 +261,7 @@ fn p13_is_violated_by_versions_that_no_write_made() {
 }
 
 #[test]
-fn p13_takes_unknown_writes_to_have_happened_late_or_never_but_not_early() {
+fn p13_lets_indeterminate_writes_apply_late_or_never() {
     let write = unknown(lput(2, 3, 4));
     assert!(!p13_violated(&[write.clone(), lget(0, 5, 6)]), "never");
     assert!(!p13_violated(&[write.clone(), lget(0, 5, 6), lget(2, 7, 8)]), "late");
@@ -289,7 +289,7 @@ fn get_outcome(value: &str, time: u64) -> Outcome {
 }
 
 #[test]
-fn p1_is_violated_where_what_is_found_in_the_end_is_older_than_an_ok_write_at_any_level() {
+fn p1_rejects_audit_older_than_acknowledged_write() {
     let unknown = with(put(All, 7, 5, 6), Outcome::Unknown("timeout"));
     let written = [put(One, 1, 1, 2), put(One, 3, 3, 4), unknown];
     let found = |time| {
@@ -301,7 +301,7 @@ fn p1_is_violated_where_what_is_found_in_the_end_is_older_than_an_ok_write_at_an
 }
 
 #[test]
-fn p13_gives_each_tombstone_that_was_read_a_deletion_of_its_own() {
+fn p13_requires_a_distinct_delete_per_tombstone() {
     let ok = ldelete(1, 2, Outcome::Ok(Answer::Written(version(1))));
     assert!(!p13_violated(&[ok.clone(), found_tombstone(1, 3, 4)]));
     assert!(p13_violated(&[ok, found_tombstone(2, 3, 4)]));
@@ -347,7 +347,7 @@ fn p13_still_finds_violations_around_a_purged_tombstone() {
 }
 
 #[test]
-fn p13_leaves_out_keys_and_reads_of_other_levels() {
+fn p13_ignores_keys_and_reads_at_other_levels() {
     let wrong = [lput(2, 1, 2), lput(1, 3, 4)];
     assert!(p13_violated(&wrong));
     assert!(!p13_violated(&[wrong.as_slice(), &[put(Quorum, 5, 5, 6)]].concat()), "a mixed key");
@@ -359,7 +359,7 @@ fn p13_leaves_out_keys_and_reads_of_other_levels() {
 }
 
 #[test]
-fn p13_shows_what_was_over_what_began_and_the_writes_of_both() {
+fn p13_reports_conflicting_operations_and_their_writes() {
     let history = [lput(1, 1, 2), lput(2, 3, 9), lget(2, 4, 5), lget(1, 6, 7)];
     let violation = p13_violation(&history).unwrap();
     assert_eq!(violation.operations, [0, 1, 2, 3]);
@@ -410,7 +410,7 @@ fn is_late(asked: &[(Action, u64)], ms: u64) -> bool {
 }
 
 #[test]
-fn p16_is_violated_by_a_write_that_takes_effect_long_after_it_was_asked_for() {
+fn p16_rejects_delayed_writes() {
     let put = |value: &str, level| Action::Put("k".into(), value.into(), level);
     let delete = || Action::Delete("k".into(), Quorum);
     assert!(!is_late(&[(put("v", One), 1_000)], 1_150), "a pause, and a clock that is off");
@@ -452,7 +452,7 @@ fn evidence(history: &[Done], ends: &[Option<u64>]) -> Evidence {
 }
 
 #[test]
-fn p1_is_violated_when_owners_differ_or_an_ok_write_is_gone() {
+fn p1_rejects_divergent_owners_and_lost_writes() {
     let violated =
         |evidence: &Evidence| convergence::check(evidence, &mut Tally::default()).is_err();
     let written = [put(Quorum, 2, 1, 2)];
@@ -474,7 +474,7 @@ fn p1_is_violated_when_owners_differ_or_an_ok_write_is_gone() {
 }
 
 #[test]
-fn p5_is_violated_when_what_a_quorum_read_found_is_gone_in_the_end() {
+fn p5_rejects_loss_of_value_read_at_quorum() {
     let violated = |evidence: &Evidence| indeterminate_writes::check(evidence).is_err();
     let read = [unknown(put(Quorum, 2, 1, 2)), get(Quorum, 2, 3, 4)];
     assert!(!violated(&evidence(&read, &[Some(2)])));
@@ -498,7 +498,7 @@ fn all_crashed(level: Level, had: &[Option<u64>], lost: &[u64]) -> Evidence {
 }
 
 #[test]
-fn p10_is_violated_when_fewer_have_an_ok_write_after_a_crash_of_all_than_acknowledged_it() {
+fn p10_rejects_too_few_copies_after_cluster_crash() {
     let violated = |evidence: &Evidence| {
         let Evidence { history, all_crashed, disks_lost, least_owners, .. } = evidence;
         let lost = (disks_lost, &BTreeMap::new());
@@ -606,7 +606,7 @@ fn cases(property: Property) -> (Evidence, Evidence) {
 }
 
 #[test]
-fn every_property_has_a_case_that_holds_and_one_that_violates_it() {
+fn every_property_has_passing_and_violating_case() {
     for property in Property::VARIANTS.iter().copied() {
         let (holds, violates) = cases(property);
         let judge = |evidence| property.judge(evidence, &mut Tally::default());
@@ -617,10 +617,10 @@ fn every_property_has_a_case_that_holds_and_one_that_violates_it() {
 }
 
 #[test]
-fn every_property_is_one_that_a_planted_bug_may_violate() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("bugs");
+fn every_property_has_a_planted_bug() {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("bugs");
     let mut named = BTreeSet::new();
-    for entry in fs::read_dir(folder).unwrap() {
+    for entry in fs::read_dir(dir).unwrap() {
         let text = fs::read_to_string(entry.unwrap().path()).unwrap();
         let line = text.lines().find_map(|line| line.strip_prefix("# may fail: ")).unwrap_or("");
         named.extend(line.split(',').map(|name| name.trim().to_string()));

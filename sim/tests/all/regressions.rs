@@ -9,10 +9,10 @@ use sim::{
 };
 
 #[test]
-fn scenarios_that_once_violated_a_property_hold_now() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("regressions");
+fn regression_scenarios_pass() {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("regressions");
     let mut count = 0;
-    for entry in fs::read_dir(&folder).unwrap() {
+    for entry in fs::read_dir(&dir).unwrap() {
         let path = entry.unwrap().path();
         let scenario = Scenario::parse(&fs::read_to_string(&path).unwrap())
             .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
@@ -29,5 +29,5 @@ fn scenarios_that_once_violated_a_property_hold_now() {
         );
         count += 1;
     }
-    assert!(count > 0, "{} is empty", folder.display());
+    assert!(count > 0, "{} is empty", dir.display());
 }

@@ -14,7 +14,7 @@ use sim::{
 };
 
 #[test]
-fn a_scenario_survives_its_text() {
+fn scenario_round_trips_through_text() {
     for seed in 0..100 {
         let scenario = generate::scenario(seed, &Fixed::default());
         assert_eq!(Scenario::parse(&scenario.text()).unwrap(), scenario, "seed {seed}");
@@ -22,7 +22,7 @@ fn a_scenario_survives_its_text() {
 }
 
 #[test]
-fn a_file_of_another_version_is_refused_by_its_version() {
+fn unsupported_file_version_is_rejected_first() {
     let scenario = generate::scenario(3, &Fixed::default());
     let text = scenario.text();
     let other = text.replacen("version: 1,", "version: 2, unheard_of: true,", 1);
@@ -32,14 +32,14 @@ fn a_file_of_another_version_is_refused_by_its_version() {
 }
 
 #[test]
-fn a_scenario_from_a_file_runs_as_from_its_seed() {
+fn parsed_scenario_runs_like_its_seed() {
     let scenario = generate::scenario(3, &Fixed::default());
     let read = Scenario::parse(&scenario.text()).unwrap();
     assert_eq!(run(&read, false).hash, run(&scenario, false).hash);
 }
 
 #[test]
-fn a_bad_text_is_rejected_with_line_and_column() {
+fn parse_error_reports_line_and_column() {
     let fixed = Fixed { nodes: Some(4), operations: Some(5), ..Fixed::default() };
     let good = generate::scenario(0, &fixed).text();
     let wrong = |from: &str, to: &str| {
@@ -58,11 +58,11 @@ fn a_bad_text_is_rejected_with_line_and_column() {
 }
 
 #[test]
-fn numbers_of_no_sense_are_refused_by_name() {
+fn out_of_range_values_are_rejected_by_name() {
     let good = generate::scenario(3, &Fixed { operations: Some(5), ..Fixed::default() });
-    let refused = |spoil: &dyn Fn(&mut Scenario)| {
+    let refused = |corrupt: &dyn Fn(&mut Scenario)| {
         let mut bad = good.clone();
-        spoil(&mut bad);
+        corrupt(&mut bad);
         let why = Scenario::parse(&bad.text()).expect_err("the scenario is invalid").to_string();
         match why.split_once(": ") {
             Some((place, why)) if place.starts_with("line ") => why.to_string(),
@@ -102,15 +102,15 @@ fn numbers_of_no_sense_are_refused_by_name() {
 }
 
 #[test]
-fn what_makes_a_verdict_worthless_is_refused_where_it_is() {
+fn duplicate_values_and_unknown_nodes_are_rejected_with_location() {
     let fixed = Fixed { nodes: Some(3), operations: Some(5), ..Fixed::default() };
     let good = Scenario { changes: Vec::new(), ..generate::scenario(3, &fixed) };
     let ask_n1 = |operation| Operation { node: 1, ..operation };
     let operations = good.operations.into_iter().map(ask_n1).collect();
     let good = Scenario { operations, stale: None, cut_off: Vec::new(), ..good };
-    let refused = |spoil: &dyn Fn(&mut Scenario)| {
+    let refused = |corrupt: &dyn Fn(&mut Scenario)| {
         let mut bad = good.clone();
-        spoil(&mut bad);
+        corrupt(&mut bad);
         let text = bad.text();
         let why = Scenario::parse(&text).expect_err("the scenario is invalid").to_string();
         let line: usize = why["line ".len()..why.find(',').unwrap()].parse().unwrap();
@@ -136,7 +136,7 @@ fn what_makes_a_verdict_worthless_is_refused_where_it_is() {
 }
 
 #[test]
-fn a_script_that_cannot_fit_is_refused_or_told_as_such() {
+fn invalid_script_is_rejected_or_reported() {
     let fixed = Fixed { nodes: Some(3), replication: Some(3), ..Fixed::default() };
     let scripted = |script: Vec<Step>| Scenario {
         script,
@@ -164,7 +164,7 @@ fn a_script_that_cannot_fit_is_refused_or_told_as_such() {
 }
 
 #[test]
-fn a_clock_that_is_further_off_than_allowed_is_no_mistake_of_the_store() {
+fn excessive_clock_skew_is_outside_fault_budget() {
     let mut scenario = generate::scenario(7, &Fixed::default());
     assert_eq!(generate::unfair(&scenario), None);
     let most = i64::try_from(scenario.cluster.config.max_clock_drift.0).unwrap();
@@ -174,14 +174,14 @@ fn a_clock_that_is_further_off_than_allowed_is_no_mistake_of_the_store() {
 
 /// A full-server failure would seem fixed if its file were replayed in the node simulation.
 #[test]
-fn a_file_says_what_it_runs_on_and_no_file_replaces_another_one() {
+fn replay_records_its_world_and_never_overwrites_input() {
     let sim = |args: &[&str]| {
         let done = Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         (done.status.code(), text(&done.stdout), text(&done.stderr))
     };
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_string();
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_string();
     let (file, log) = (path("full.ron"), path("a.log"));
     let (code, told, why) = sim(&["replay", "--seed", "1", "--world", "full", "--save", &file]);
     assert_eq!(code, Some(0), "{why}");
@@ -200,13 +200,13 @@ fn a_file_says_what_it_runs_on_and_no_file_replaces_another_one() {
 }
 
 #[test]
-fn the_command_refuses_bad_input_with_2() {
+fn invalid_input_exits_with_code_2() {
     let sim = |args: &[&str]| {
         let done = Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().unwrap();
         (done.status.code(), String::from_utf8_lossy(&done.stderr).into_owned())
     };
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("bad.ron");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("bad.ron");
     std::fs::write(&file, "(seed: 1, cluster: 2)").unwrap();
     let (code, text) = sim(&["replay", file.to_str().unwrap()]);
     assert_eq!(code, Some(2));
@@ -220,16 +220,16 @@ fn the_command_refuses_bad_input_with_2() {
 }
 
 /// Returns `base` with these membership changes, and with no stale or cut-off nodes.
-fn fitting(base: Scenario, changes: Vec<ChangeAsked>) -> Scenario {
+fn with_changes(base: Scenario, changes: Vec<ChangeAsked>) -> Scenario {
     Scenario { changes, stale: None, cut_off: Vec::new(), ..base }
 }
 
 #[test]
-fn the_others_can_do_without_one_of_three_and_not_without_two() {
+fn liveness_tolerates_one_of_three_cut_off() {
     let fixed =
         Fixed { nodes: Some(3), replication: Some(3), operations: Some(60), ..Fixed::default() };
     for seed in 0..10 {
-        let base = fitting(generate::scenario(seed, &fixed), Vec::new());
+        let base = with_changes(generate::scenario(seed, &fixed), Vec::new());
         let violated = |cut_off| {
             let scenario = Scenario { cut_off, faults: Vec::new(), ..base.clone() };
             run(&scenario, false).violation.map(|violation| violation.property)
@@ -240,7 +240,7 @@ fn the_others_can_do_without_one_of_three_and_not_without_two() {
 }
 
 #[test]
-fn odd_changes_of_the_ring_hold_too() {
+fn unusual_membership_changes_pass() {
     use ChangeKind::{Accuse, Cancel, Join, Leave};
     let everyone_leaves: Vec<ChangeKind> = (1..=3).map(Leave).collect();
     for (nodes, replication, kinds) in [
@@ -267,7 +267,7 @@ fn odd_changes_of_the_ring_hold_too() {
         let changes: Vec<ChangeAsked> = kinds.iter().map(asked).collect();
         for seed in 0..if nodes == 100 { 2 } else { 20 } {
             let base = generate::scenario(seed, &fixed);
-            let verdict = run(&fitting(base, changes.clone()), false);
+            let verdict = run(&with_changes(base, changes.clone()), false);
             let failed = verdict.violation;
             assert!(
                 failed.is_none(),
@@ -279,12 +279,12 @@ fn odd_changes_of_the_ring_hold_too() {
 
 /// A request that the servers reject must not count as a violation, and dropped faults must be reported.
 #[test]
-fn a_replay_says_what_it_cannot_do_of_a_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("edited.ron");
+fn replay_reports_unsupported_parts_of_a_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("edited.ron");
     let replay = |world: &str, edit: &dyn Fn(&mut Scenario)| {
         let fixed = Fixed { nodes: Some(3), operations: Some(1), ..Fixed::default() };
-        let mut scenario = fitting(generate::scenario(0, &fixed), Vec::new());
+        let mut scenario = with_changes(generate::scenario(0, &fixed), Vec::new());
         (scenario.faults, scenario.operations[0].node) = (Vec::new(), 1);
         scenario.network.links.clear();
         edit(&mut scenario);

@@ -77,16 +77,16 @@ impl Run {
     }
 
     /// Returns the latency of the operation at this index of the history, in milliseconds.
-    fn latency_ms(&self, place: usize) -> u64 {
-        let done = &self.verdict.history[place];
+    fn latency_ms(&self, index: usize) -> u64 {
+        let done = &self.verdict.history[index];
         (done.returned_us.unwrap() - done.invoked_us) / 1_000
     }
 
     #[track_caller]
     fn assert_latencies(&self, expected_ms: &[Range<u64>]) {
-        for (place, expected) in expected_ms.iter().enumerate() {
-            let latency = self.latency_ms(place);
-            assert!(expected.contains(&latency), "op {place} took {latency} ms\n{}", self.story);
+        for (index, expected) in expected_ms.iter().enumerate() {
+            let latency = self.latency_ms(index);
+            assert!(expected.contains(&latency), "op {index} took {latency} ms\n{}", self.story);
         }
     }
 }
@@ -181,7 +181,7 @@ fn storm_delays_writes_according_to_its_loss_rate() {
         let storm = FaultKind::Storm { loss, duplicate: 0, reorder: 0 };
         let run = Run::of(&scenario(&[(100..4_000, storm)], &writes_ms));
         assert!(run.story.contains("connections reset: "), "{}", run.story);
-        (0..writes_ms.len()).filter(|place| run.latency_ms(*place) >= 100).count()
+        (0..writes_ms.len()).filter(|index| run.latency_ms(*index) >= 100).count()
     };
     assert_eq!(delayed(0), 0);
     assert!(delayed(400) >= 4);
@@ -205,7 +205,7 @@ fn partition_also_separates_a_node_that_joins_later() {
 }
 
 #[test]
-fn rot_says_when_it_damages_nothing_and_ends_at_healing() {
+fn bit_rot_reports_no_damage_and_ends_at_healing() {
     let intact = Run::of(&scenario(&[(100..60_000, FaultKind::Rot(2))], &[]));
     assert!(intact.story.contains("n2's disk stays intact"), "{}", intact.story);
     assert!(matches!(intact.starts_ms(2)[..], [4_000..=4_002]), "{}", intact.story);

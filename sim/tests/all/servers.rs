@@ -7,7 +7,7 @@ use kv::{
         contract,
         disk::{Disk as _, DiskFile as _},
     },
-    server::{Folder, lose_power},
+    server::{Directory, lose_power},
 };
 use madsim::runtime::Runtime;
 use pipes::{Link, Network};
@@ -33,33 +33,33 @@ fn sim(args: &[&str]) -> String {
 }
 
 #[test]
-fn twenty_seeds_of_whole_servers_give_the_same_log_in_one_process_and_in_another() {
-    let folder = tempfile::tempdir().unwrap();
-    let logs = folder.path().display().to_string();
+fn full_server_logs_are_identical_across_processes() {
+    let dir = tempfile::tempdir().unwrap();
+    let logs = dir.path().display().to_string();
     let sweep = ["--world", "full", "--jobs", "3", "--logs", &logs, "--seeds"];
     sim(&[&sweep[..], &[&SEEDS.to_string()]].concat());
     for seed in 0..SEEDS {
         let first = log(seed);
         assert!(first.lines().count() > 20, "the log of seed {seed} is nearly empty");
         same(&first, &log(seed), &format!("seed {seed}, a second time on one thread"));
-        let other = fs::read_to_string(folder.path().join(format!("seed-{seed}.log"))).unwrap();
+        let other = fs::read_to_string(dir.path().join(format!("seed-{seed}.log"))).unwrap();
         same(&first, &other, &format!("seed {seed}, within a sweep of another process"));
     }
 }
 
 #[test]
-fn a_story_has_what_the_servers_wrote_into_their_logs() {
+fn trace_includes_server_log_lines() {
     let story = sim(&["replay", "--world", "full", "--seed", "3"]);
     assert!(story.contains("serving clients node=n1 address=10.0.0.1:7000"), "{story}");
 }
 
 #[test]
-fn the_disks_of_whole_servers_keep_what_a_disk_keeps_and_lose_what_was_not_synced() {
+fn server_disk_meets_contract_and_loses_unsynced_writes() {
     Runtime::with_seed_and_config(0, madsim::Config::default()).block_on(async {
         Network::install(Link::default());
         let [kept, lost] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-        contract::keeps(&Folder::open(kept.path()).unwrap());
-        let file = Folder::open(lost.path()).unwrap().create("file").unwrap();
+        contract::check(&Directory::open(kept.path()).unwrap());
+        let file = Directory::open(lost.path()).unwrap().create("file").unwrap();
         let write = |sector: u64, byte: u8| file.write_at(sector * 512, &[byte; 512]).unwrap();
         (0..3).for_each(|sector| write(sector, b'a'));
         file.sync().unwrap();

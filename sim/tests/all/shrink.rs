@@ -17,18 +17,18 @@ use sim::{
     system::{Store, Verdict},
 };
 
-const PLENTY: Budget = Budget { time: Duration::from_secs(3_600), jobs: 1 };
+const AMPLE_BUDGET: Budget = Budget { time: Duration::from_secs(3_600), jobs: 1 };
 
 /// Keeps a random subsequence of `list`.
-fn part<T>(list: &mut Vec<T>, random: &mut Random) {
+fn keep_random_subset<T>(list: &mut Vec<T>, random: &mut Random) {
     let share = f64::from(random.random_range(0..=4)) / 4.0;
     list.retain(|_| random.random_bool(share));
 }
 
-fn part_of(scenario: &mut Scenario, random: &mut Random) {
-    part(&mut scenario.changes, random);
-    part(&mut scenario.faults, random);
-    part(&mut scenario.operations, random);
+fn reduce_randomly(scenario: &mut Scenario, random: &mut Random) {
+    keep_random_subset(&mut scenario.changes, random);
+    keep_random_subset(&mut scenario.faults, random);
+    keep_random_subset(&mut scenario.operations, random);
     for _ in 0..random.random_range(0..5) {
         let clusters = Store::simpler_clusters(&scenario.cluster, scenario.cluster.nodes);
         let place = random.random_range(0..clusters.len());
@@ -37,12 +37,12 @@ fn part_of(scenario: &mut Scenario, random: &mut Random) {
 }
 
 #[test]
-fn a_part_of_a_scenario_that_is_fair_holds_too() {
+fn scenario_subset_within_fault_budget_passes() {
     let (mut run, mut random) = (0, Random::new(0, "parts"));
     for seed in 0..150 {
         let mut scenario = generate::scenario(seed, &generate::Fixed::default());
         assert!(Store::is_fair(&scenario), "seed {seed} is not fair itself");
-        part_of(&mut scenario, &mut random);
+        reduce_randomly(&mut scenario, &mut random);
         // Skip scenarios that would fail validation if loaded from a file.
         if Store::is_fair(&scenario) && Scenario::parse(&scenario.text()).is_ok() {
             run += 1;
@@ -55,7 +55,7 @@ fn a_part_of_a_scenario_that_is_fair_holds_too() {
 
 /// The shrinker must not spend its budget on settings and fault times while hundreds of operations remain.
 #[test]
-fn operations_that_have_no_part_in_a_failure_go_within_the_first_runs() {
+fn shrinker_removes_irrelevant_operations_first() {
     let mut all = (0..).map(|seed| generate::scenario(seed, &generate::Fixed::default()));
     let large = all.find(|it| it.operations.len() > 500 && it.faults.len() > 5).unwrap();
     let written = large.operations[300..].iter().find(|it| it.action.written().flatten().is_some());
@@ -66,7 +66,7 @@ fn operations_that_have_no_part_in_a_failure_go_within_the_first_runs() {
         Verdict { violation, ..Verdict::default() }
     };
     let runs = OnceLock::new();
-    let small = shrink::<Store>(&large, PLENTY, run, |best| {
+    let small = shrink::<Store>(&large, AMPLE_BUDGET, run, |best| {
         if best.scenario.operations.len() == 1 {
             runs.get_or_init(|| best.runs);
         }
@@ -76,7 +76,7 @@ fn operations_that_have_no_part_in_a_failure_go_within_the_first_runs() {
 }
 
 #[test]
-fn keys_and_values_become_short_and_deadlines_go() {
+fn shrinker_shortens_keys_and_values_and_drops_ttls() {
     let mut scenario = generate::scenario(0, &generate::Fixed::default());
     let (key, value) = ("{tag}a long key".to_string(), format!("culprit{}", ".".repeat(99)));
     scenario.operations[0].action = Action::PutFor(key, value, 7, Level::Quorum);
@@ -86,14 +86,14 @@ fn keys_and_values_become_short_and_deadlines_go() {
         let violation = fails.then(|| Violation::new("P0", "it was written".to_string()));
         Verdict { violation, ..Verdict::default() }
     };
-    let small = shrink::<Store>(&scenario, PLENTY, run, |_| {}).unwrap().scenario;
+    let small = shrink::<Store>(&scenario, AMPLE_BUDGET, run, |_| {}).unwrap().scenario;
     let actions: Vec<Action> = small.operations.into_iter().map(|it| it.action).collect();
     assert_eq!(actions, [Action::Put("a".into(), "culprit".into(), Level::Quorum)]);
 }
 
 /// Checks real runs against two properties that the store does not guarantee. The snapshots change with the protocol.
 #[test]
-fn the_story_of_a_shrunk_run_fits_a_screen() {
+fn shrunk_trace_fits_a_screen() {
     for (name, event) in
         [("stale_read", "stale read at one"), ("lost_update", "lost update between coordinators")]
     {
@@ -108,7 +108,7 @@ fn the_story_of_a_shrunk_run_fits_a_screen() {
         };
         let mut all = (0..1_000).map(generate::focus::scenario);
         let large = all.find(|it| it.changes.is_empty() && run(it, false).violation.is_some());
-        let small = shrink::<Store>(&large.unwrap(), PLENTY, run, |_| {}).unwrap();
+        let small = shrink::<Store>(&large.unwrap(), AMPLE_BUDGET, run, |_| {}).unwrap();
         let told = story::<Store>(&small.scenario, &run(&small.scenario, true), 100);
         assert!(small.is_done && told.lines().count() <= 50, "{told}");
         insta::assert_snapshot!(name, told);

@@ -163,7 +163,7 @@ fn a_story_of_a_run_that_held_names_the_keys() {
 }
 
 #[test]
-fn what_happens_to_processes_that_nobody_has_started_is_not_told() {
+fn trace_omits_faults_of_unstarted_processes() {
     let (scenario, mut verdict) = missed_write();
     (verdict.violation, verdict.held) = (None, Vec::new());
     let pause = FaultKind::Pause;
@@ -183,7 +183,7 @@ fn what_happens_to_processes_that_nobody_has_started_is_not_told() {
 }
 
 #[test]
-fn a_program_is_told_of_what_was_asked_and_answered_as_data() {
+fn json_trace_has_structured_requests_and_outcomes() {
     let scenario = generate::scenario(7, &Fixed::default());
     let verdict = run(&scenario, true);
     let told = json::<Store>(&scenario, &verdict);
@@ -216,7 +216,7 @@ fn moments(text: &str) -> Vec<f64> {
 }
 
 #[test]
-fn a_story_of_any_run_fits_is_in_order_and_has_no_notation_of_ours() {
+fn trace_is_bounded_ordered_and_free_of_debug_output() {
     let mut with_faults = 0;
     for seed in 0..20 {
         let scenario = generate::scenario(seed, &Fixed::default());

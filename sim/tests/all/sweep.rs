@@ -8,7 +8,7 @@ use sim::{
     runner::nodes::run,
 };
 
-fn holds_and_passes_every_gate(level: Option<Level>) {
+fn assert_sweep_passes_with_coverage(level: Option<Level>) {
     let fixed = Fixed { level, ..Fixed::default() };
     let what = Sweep { from: 0, seeds: 400, jobs: 2, stop_at_first: false, logs: None };
     let swept =
@@ -19,19 +19,19 @@ fn holds_and_passes_every_gate(level: Option<Level>) {
 }
 
 #[test]
-fn four_hundred_seeds_hold_and_pass_every_gate() {
-    holds_and_passes_every_gate(None);
+fn sweep_passes_and_meets_coverage_assertions() {
+    assert_sweep_passes_with_coverage(None);
 }
 
 #[test]
-fn four_hundred_seeds_at_each_level_hold_and_pass_its_gates() {
+fn sweep_at_each_level_meets_its_coverage_assertions() {
     for level in Level::EVERY {
-        holds_and_passes_every_gate(Some(level));
+        assert_sweep_passes_with_coverage(Some(level));
     }
 }
 
 #[test]
-fn odd_sizes_hold_too() {
+fn extreme_cluster_sizes_pass() {
     for (nodes, replication) in [(1, 1), (2, 1), (2, 2), (7, 7), (100, 3), (100, 100)] {
         let operations = Some(if nodes == 100 { 20 } else { 60 });
         let fixed = Fixed {

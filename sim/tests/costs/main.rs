@@ -27,14 +27,14 @@ const SEEDS: u64 = 400;
 const IDLE: u32 = 10;
 /// Single-event scenarios: cluster size, time of the event, number of clients, and keys per client.
 const MEMBERS: u32 = 5;
-const HAPPENS_MS: u64 = 12_000;
+const EVENT_AT_MS: u64 = 12_000;
 const CLIENTS: u32 = 20;
 const KEYS: u32 = 10;
 
 type Counts = BTreeMap<String, u64>;
 
 /// Runs a scenario and counts the messages of each kind from `from_us` on.
-fn counted(scenario: &Scenario, from_us: u64) -> (Verdict, Counts) {
+fn run_counting_messages(scenario: &Scenario, from_us: u64) -> (Verdict, Counts) {
     let meter = Rc::new(RefCell::new(Meter::new(from_us)));
     let counting = meter.clone();
     let verdict =
@@ -49,7 +49,7 @@ fn counted(scenario: &Scenario, from_us: u64) -> (Verdict, Counts) {
 
 /// Compares `counts` with the committed baseline. `tolerance` maps a baseline count to the deviation allowed for random
 /// effects.
-fn is_as_before(name: &str, counts: &Counts, may_differ: impl Fn(f64) -> f64) {
+fn assert_matches_baseline(name: &str, counts: &Counts, tolerance: impl Fn(f64) -> f64) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/costs/{name}.txt"));
     if std::env::var_os("RENEW_COSTS").is_some() {
         let mut text = String::new();
@@ -64,7 +64,7 @@ fn is_as_before(name: &str, counts: &Counts, may_differ: impl Fn(f64) -> f64) {
     for what in before.keys().chain(counts.keys().filter(|what| !before.contains_key(*what))) {
         let of = |counts: &Counts| counts.get(what).copied().unwrap_or_default() as f64;
         let (was, is) = (of(&before), of(counts));
-        if (is - was).abs() > may_differ(was) {
+        if (is - was).abs() > tolerance(was) {
             writeln!(changed, "{what}: {was} before, {is} now").unwrap();
         }
     }
@@ -100,7 +100,7 @@ fn small(later: impl Fn(String) -> Action) -> Scenario {
         let key = format!("{client}/{}", number % KEYS);
         let after_us = match number {
             0 => 5_000_000,
-            KEYS => HAPPENS_MS * 1_000 - 5_000_000,
+            KEYS => EVENT_AT_MS * 1_000 - 5_000_000,
             _ => 10_000,
         };
         let first = || Action::Put(key.clone(), "first".into(), Level::All);
@@ -113,13 +113,13 @@ fn small(later: impl Fn(String) -> Action) -> Scenario {
 }
 
 /// Returns named scenarios that each isolate one event, with no randomness.
-fn happenings() -> Vec<(&'static str, Scenario)> {
+fn single_event_scenarios() -> Vec<(&'static str, Scenario)> {
     let writes = || small(|key| Action::Put(key, "second".into(), Level::Quorum));
     let reads = || small(|key| Action::Get(key, Level::Quorum));
     let changes =
-        |kind| Scenario { changes: vec![ChangeAsked { at_ms: HAPPENS_MS, kind }], ..reads() };
+        |kind| Scenario { changes: vec![ChangeAsked { at_ms: EVENT_AT_MS, kind }], ..reads() };
     let breaks = |kind| {
-        let fault = Fault { at_ms: HAPPENS_MS, for_ms: 5_000, kind };
+        let fault = Fault { at_ms: EVENT_AT_MS, for_ms: 5_000, kind };
         Scenario { faults: vec![fault], ..writes() }
     };
     vec![
@@ -140,10 +140,10 @@ fn happenings() -> Vec<(&'static str, Scenario)> {
 }
 
 #[test]
-fn what_happens_by_itself_costs_what_it_did() {
+fn single_event_costs_match_baseline() {
     let mut all = Counts::new();
-    for (name, scenario) in happenings() {
-        let (verdict, counts) = counted(&scenario, HAPPENS_MS * 1_000);
+    for (name, scenario) in single_event_scenarios() {
+        let (verdict, counts) = run_counting_messages(&scenario, EVENT_AT_MS * 1_000);
         assert!(verdict.violation.is_none(), "{name}: {:?}", verdict.violation);
         let notes =
             verdict.tally.of(Topic::Note).map(|(note, count)| (format!("times {note}"), count));
@@ -151,15 +151,15 @@ fn what_happens_by_itself_costs_what_it_did() {
             counts.into_iter().chain(notes).map(|(what, count)| (format!("{name}: {what}"), count)),
         );
     }
-    is_as_before("alone", &all, |_| 0.0);
+    assert_matches_baseline("alone", &all, |_| 0.0);
 }
 
 #[test]
-fn clusters_under_load_and_faults_do_no_more_than_before() {
+fn costs_under_load_and_faults_match_baseline() {
     let (all, fixed) = (Mutex::new(Counts::new()), Fixed::default());
     let what = Sweep { from: 0, seeds: SEEDS, jobs: 2, stop_at_first: false, logs: None };
     let run = |seed, _| {
-        let (verdict, mut counts) = counted(&generate::scenario(seed, &fixed), 0);
+        let (verdict, mut counts) = run_counting_messages(&generate::scenario(seed, &fixed), 0);
         let converged = verdict.converged_us.unwrap_or_default() / 1_000;
         counts.insert("milliseconds until all had converged".into(), converged);
         let mut all = all.lock().unwrap();
@@ -173,7 +173,7 @@ fn clusters_under_load_and_faults_do_no_more_than_before() {
         counts.insert(format!("times {what}"), count);
     }
     // 2% plus six standard deviations.
-    is_as_before("busy", &counts, |was| was / 50.0 + 6.0 * was.sqrt());
+    assert_matches_baseline("busy", &counts, |was| was / 50.0 + 6.0 * was.sqrt());
 }
 
 /// Keys expire eight times as fast as the base pace of GC, which is one record a round here, would purge them.
@@ -195,7 +195,7 @@ fn tombstone_gc_keeps_up_with_a_burst_of_short_lived_keys() {
     let last = Operation { client: CLIENTS, after_us: 16_000_000, node: 1, action };
     scenario.operations = (0..BURST).map(write).chain([last]).collect();
     // The writes end after about 6 s. At the base pace, GC would take until after 14 s.
-    let (verdict, late) = counted(&scenario, 11_000_000);
+    let (verdict, late) = run_counting_messages(&scenario, 11_000_000);
     assert!(verdict.violation.is_none(), "{:?}", verdict.violation);
     assert!(verdict.tally.count(Topic::Note, "TombstonesCollected") > 0);
     assert_eq!(late.get("messages of collect"), None);

@@ -13,9 +13,9 @@ use redis::Commands as _;
 use rustix::process::Signal;
 use tests::{
     cluster::Cluster,
-    kills::start_again,
+    kills::restart_nodes,
     process::eventually,
-    rings::{fill, serves},
+    rings::{fill, wait_until_ready},
 };
 
 #[derive(Parser)]
@@ -40,10 +40,12 @@ fn main() -> ExitCode {
         assert!(node.wait().success(), "{}", node.log());
     }
     cluster.start_with(&[]);
-    start_again(&mut cluster);
+    restart_nodes(&mut cluster);
     let mut joiner = cluster.joiner(3, 0);
-    let joined = serves(&mut joiner);
-    say(format_args!("wrote {keys} keys with clocks {ahead} ms ahead; then {joined} joined"));
+    let joined = wait_until_ready(&mut joiner);
+    print_line(format_args!(
+        "wrote {keys} keys with clocks {ahead} ms ahead; then {joined} joined"
+    ));
     let mut lost = 0;
     for write in 0..writes {
         let node = u16::try_from(write % 4).expect("four nodes");
@@ -53,11 +55,11 @@ fn main() -> ExitCode {
         let found: Option<u32> = eventually("a read", || connection.get(&key).ok());
         lost += u32::from(found != Some(write));
     }
-    say(format_args!("{writes} writes acknowledged after the correction: lost {lost}"));
+    print_line(format_args!("{writes} writes acknowledged after the correction: lost {lost}"));
     ExitCode::from(u8::from(lost > 0))
 }
 
 /// Prints a line, ignoring write errors: the exit code also carries the result.
-fn say(line: Arguments<'_>) {
+fn print_line(line: Arguments<'_>) {
     let _ = writeln!(io::stdout(), "{line}");
 }

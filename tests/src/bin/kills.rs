@@ -11,7 +11,7 @@ use std::{
 use clap::Parser;
 use tests::{
     cluster::Cluster,
-    kills::{Written, missing, start_again, write_and_kill},
+    kills::{Written, missing, restart_nodes, write_and_kill},
 };
 
 #[derive(Parser)]
@@ -35,19 +35,21 @@ fn main() -> ExitCode {
         // Vary the time of the kill from round to round.
         let load = Duration::from_millis(50 + u64::from(round * 37 % 400));
         acknowledged += write_and_kill(&mut cluster, &mut keys, load);
-        let began = Instant::now();
-        start_again(&mut cluster);
-        let took = began.elapsed().as_secs_f64();
+        let start = Instant::now();
+        restart_nodes(&mut cluster);
+        let elapsed = start.elapsed().as_secs_f64();
         let missing = missing(&cluster, &keys);
-        missing.iter().for_each(|what| say(format_args!("round {round}: {what}")));
+        missing.iter().for_each(|problem| print_line(format_args!("round {round}: {problem}")));
         lost += missing.len();
-        say(format_args!("round {round}: {acknowledged} writes so far, started in {took:.1} s"));
+        print_line(format_args!(
+            "round {round}: {acknowledged} writes so far, started in {elapsed:.1} s"
+        ));
     }
-    say(format_args!("{rounds} rounds, {acknowledged} writes acknowledged: lost {lost}"));
+    print_line(format_args!("{rounds} rounds, {acknowledged} writes acknowledged: lost {lost}"));
     ExitCode::from(u8::from(lost > 0 || acknowledged == 0))
 }
 
 /// Prints a line, ignoring write errors: the exit code also carries the result.
-fn say(line: Arguments<'_>) {
+fn print_line(line: Arguments<'_>) {
     let _ = writeln!(io::stdout(), "{line}");
 }

@@ -41,16 +41,19 @@ fn main() -> ExitCode {
     let start = if data { Cluster::start_with_data } else { Cluster::start };
     let mut cluster = start(nodes, &[]);
     let trial = Trial { rounds, writers, records, timeout_s: timeout };
-    let outcome = restart_all(&mut cluster, trial, |round, took, why| {
-        let took = took.as_secs_f64();
-        match why {
-            None => say(format_args!("round {}: settled after {took:.1} s", round + 1)),
-            Some(why) => {
-                say(format_args!("round {}: not settled after {took:.1} s: {why}", round + 1));
+    let outcome = restart_all(&mut cluster, trial, |round, elapsed, error| {
+        let elapsed = elapsed.as_secs_f64();
+        match error {
+            None => print_line(format_args!("round {}: settled after {elapsed:.1} s", round + 1)),
+            Some(error) => {
+                print_line(format_args!(
+                    "round {}: not settled after {elapsed:.1} s: {error}",
+                    round + 1
+                ));
             }
         }
     });
-    say(format_args!(
+    print_line(format_args!(
         "{rounds} rounds, {} writes acknowledged: lost {}, wedged {}, slots moved {}; errors: {:?}",
         outcome.acknowledged, outcome.lost, outcome.wedged, outcome.moved, outcome.refused
     ));
@@ -60,6 +63,6 @@ fn main() -> ExitCode {
 }
 
 /// Prints a line, ignoring write errors: the exit code also carries the result.
-fn say(line: Arguments<'_>) {
+fn print_line(line: Arguments<'_>) {
     let _ = writeln!(io::stdout(), "{line}");
 }

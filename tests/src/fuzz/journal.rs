@@ -21,14 +21,14 @@ use kv::{
 
 use super::memory::{Bytes, Memory};
 
-const FOLDER: u64 = 0xf0;
+const DIRECTORY_ID: u64 = 0xf0;
 /// Keeps each run short, so that the fuzzer covers more inputs.
-const MOST_STEPS: usize = 64;
+const MAX_STEPS: usize = 64;
 
 /// The fuzzer's input, consumed byte by byte. Yields zeros once exhausted.
-struct Says<'a>(&'a [u8]);
+struct FuzzInput<'a>(&'a [u8]);
 
-impl Says<'_> {
+impl FuzzInput<'_> {
     fn byte(&mut self) -> u8 {
         let (first, rest) = self.0.split_first().unwrap_or((&0, &[]));
         self.0 = rest;
@@ -46,29 +46,29 @@ fn settings(pages: u8) -> Settings {
 
 fn open(disk: &Memory, settings: Settings) -> (Result<Log<Memory>, Error>, Vec<Entry>) {
     let mut found = Vec::new();
-    let log = Log::open(disk.clone(), settings, FOLDER, |entry| found.push(entry));
+    let log = Log::open(disk.clone(), settings, DIRECTORY_ID, |entry| found.push(entry));
     (log, found)
 }
 
 /// Fuzzes journal recovery. The input encodes a sequence of writes, then a sequence of corruptions.
 pub fn journal(data: &[u8]) {
-    let mut says = Says(data);
-    let (disk, settings) = (Memory::default(), settings(says.byte()));
-    let mut written = write(&disk, settings, &mut says);
+    let mut input = FuzzInput(data);
+    let (disk, settings) = (Memory::default(), settings(input.byte()));
+    let mut written = write(&disk, settings, &mut input);
     let mut is_forged = false;
-    for _ in 0..says.below(MOST_STEPS) {
-        is_forged |= damage(&disk, &mut says);
+    for _ in 0..input.below(MAX_STEPS) {
+        is_forged |= corrupt(&disk, &mut input);
     }
     let (first, found) = open(&disk, settings);
     if !is_forged {
         assert!(found.iter().all(|entry| written.contains(&format!("{entry:?}"))));
     }
-    let is_refused = first.is_err();
+    let is_rejected = first.is_err();
     drop(first);
     let (second, again) = open(&disk, settings);
     assert_eq!(
         (second.is_err(), &again),
-        (is_refused, &found),
+        (is_rejected, &found),
         "the second recovery differs from the first"
     );
     // A forged batch may lie inside another batch, and surface when that one is truncated.
@@ -100,12 +100,12 @@ fn record(written: &mut BTreeSet<String>) -> Entry {
 }
 
 /// Writes a journal, reopening it at times. Returns every entry that was appended.
-fn write(disk: &Memory, settings: Settings, says: &mut Says<'_>) -> BTreeSet<String> {
+fn write(disk: &Memory, settings: Settings, input: &mut FuzzInput<'_>) -> BTreeSet<String> {
     let (mut written, mut pending) = (BTreeSet::new(), Pending::default());
     let mut log = open(disk, settings).0.expect("an empty directory can be opened");
-    for _ in 0..says.below(MOST_STEPS) {
-        match says.byte() % 8 {
-            0..=2 => (0..says.byte() % 40).for_each(|_| pending.push(&record(&mut written))),
+    for _ in 0..input.below(MAX_STEPS) {
+        match input.byte() % 8 {
+            0..=2 => (0..input.byte() % 40).for_each(|_| pending.push(&record(&mut written))),
             3 => log.write(&mut pending).expect("a disk that does not fail"),
             4 | 5 => {
                 log.write(&mut pending).expect("a disk that does not fail");
@@ -114,12 +114,12 @@ fn write(disk: &Memory, settings: Settings, says: &mut Says<'_>) -> BTreeSet<Str
             6 => {
                 // Treat every entry of the segment as live.
                 let mut entries = Vec::new();
-                match log.clean(|entry| entries.push(entry)).expect("nothing is corrupt yet") {
+                match log.compact(|entry| entries.push(entry)).expect("nothing is corrupt yet") {
                     None => {}
                     Some(is_last) => {
                         entries.iter().for_each(|entry| pending.push(entry));
                         if is_last {
-                            log.cleaned(&mut pending);
+                            log.finish_compaction(&mut pending);
                         }
                     }
                 }
@@ -134,49 +134,49 @@ fn write(disk: &Memory, settings: Settings, says: &mut Says<'_>) -> BTreeSet<Str
 }
 
 /// Applies one corruption. Returns whether it forged a batch with a valid checksum.
-fn damage(disk: &Memory, says: &mut Says<'_>) -> bool {
+fn corrupt(disk: &Memory, input: &mut FuzzInput<'_>) -> bool {
     let names: Vec<String> = disk.0.borrow().keys().cloned().collect();
-    let kind = says.byte() % 8;
+    let kind = input.byte() % 8;
     let mut any = || -> Option<(String, Bytes)> {
-        let name = names.get(says.below(names.len()))?.clone();
+        let name = names.get(input.below(names.len()))?.clone();
         let bytes = disk.0.borrow()[&name].clone();
         Some((name, bytes))
     };
-    let (Some((name, one)), Some((_, other))) = (any(), any()) else { return false };
-    let mut one = one.borrow_mut();
-    let page = |bytes: &[u8], says: &mut Says<'_>| says.below(bytes.len() / PAGE) * PAGE;
+    let (Some((name, target)), Some((_, other))) = (any(), any()) else { return false };
+    let mut target = target.borrow_mut();
+    let page = |bytes: &[u8], input: &mut FuzzInput<'_>| input.below(bytes.len() / PAGE) * PAGE;
     match kind {
         0 | 1 => {
-            let at = says.below(one.len());
-            if let Some(byte) = one.get_mut(at) {
-                *byte ^= says.byte() | 1;
+            let at = input.below(target.len());
+            if let Some(byte) = target.get_mut(at) {
+                *byte ^= input.byte() | 1;
             }
         }
         2 => {
-            let from = page(&one, says);
-            one.iter_mut().skip(from).take(PAGE).for_each(|byte| *byte = 0);
+            let from = page(&target, input);
+            target.iter_mut().skip(from).take(PAGE).for_each(|byte| *byte = 0);
         }
         3 => {
             // A misdirected page write.
-            let other = other.try_borrow().map_or_else(|_| one.clone(), |other| other.clone());
-            let (from, to) = (page(&other, says), page(&one, says));
+            let other = other.try_borrow().map_or_else(|_| target.clone(), |other| other.clone());
+            let (from, to) = (page(&other, input), page(&target, input));
             let moved = other.iter().skip(from).take(PAGE);
-            one.iter_mut().skip(to).zip(moved).for_each(|(byte, new)| *byte = *new);
+            target.iter_mut().skip(to).zip(moved).for_each(|(byte, new)| *byte = *new);
         }
         4 => {
-            let length = says.below(one.len() + 1);
-            one.truncate(length);
+            let length = input.below(target.len() + 1);
+            target.truncate(length);
         }
         5 => drop(disk.0.borrow_mut().remove(&name)),
         6 => {
-            let number = u32::MAX >> (says.byte() % 32);
-            let copy = Bytes::new(one.clone().into());
+            let number = u32::MAX >> (input.byte() % 32);
+            let copy = Bytes::new(target.clone().into());
             disk.0.borrow_mut().insert(format!("segment-{number:08}"), copy);
         }
         _ => {
-            let at = page(&one, says);
-            let forged = forged(&name, at, says);
-            one.iter_mut().skip(at).zip(forged).for_each(|(byte, new)| *byte = new);
+            let at = page(&target, input);
+            let forged = forged(&name, at, input);
+            target.iter_mut().skip(at).zip(forged).for_each(|(byte, new)| *byte = new);
             return true;
         }
     }
@@ -184,15 +184,15 @@ fn damage(disk: &Memory, says: &mut Says<'_>) -> bool {
 }
 
 /// Encodes a forged batch whose header fields may be inconsistent.
-fn forged(name: &str, at: usize, says: &mut Says<'_>) -> Vec<u8> {
-    let mut number = || match says.byte() {
+fn forged(name: &str, at: usize, input: &mut FuzzInput<'_>) -> Vec<u8> {
+    let mut number = || match input.byte() {
         small @ 0..=99 => u64::from(small),
         shift @ 100..=199 => 1 << (shift % 64),
         near => u64::MAX - u64::from(255 - near),
     };
     let segment = name.trim_start_matches("segment-").parse().unwrap_or(0);
     let mut head = BatchHead {
-        folder: FOLDER,
+        folder: DIRECTORY_ID,
         segment,
         page: u32::try_from(at / PAGE).expect("files are short"),
         number: number(),

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_keeps_what_every_disk_must_keep() {
-        kv::journal::contract::keeps(&Memory::default());
+    fn memory_disk_satisfies_the_disk_contract() {
+        kv::journal::contract::check(&Memory::default());
     }
 }

@@ -56,8 +56,8 @@ fn commands(pieces: &[&[u8]]) -> Vec<String> {
                     found.push(format!("{command:?}"));
                     buffer.drain(..used);
                 }
-                Ok(Parsed::Skipped(used, why)) => {
-                    found.push(why.to_string());
+                Ok(Parsed::Skipped(used, reason)) => {
+                    found.push(reason.to_string());
                     buffer.drain(..used);
                 }
                 Ok(Parsed::Nothing(used)) => drop(buffer.drain(..used)),
@@ -74,9 +74,9 @@ fn commands(pieces: &[&[u8]]) -> Vec<String> {
 
 /// Fuzzes the peer codec: any input that decodes as a handshake, messages or a ring must re-encode to the same bytes.
 pub fn wire(data: &[u8]) {
-    if let Ok(greeting) = wire::decode_greeting(data) {
+    if let Ok(handshake) = wire::decode_greeting(data) {
         let mut bytes = Vec::new();
-        wire::encode(&greeting, &mut bytes);
+        wire::encode(&handshake, &mut bytes);
         assert_eq!(contents(&bytes), data);
     }
     if let Ok(messages) = wire::messages(data) {
@@ -127,7 +127,7 @@ pub fn store(data: &[u8]) {
         let text = format!("{version}{}", "v".repeat(usize::from(step[1])));
         let value = (!is_tombstone).then(|| Value::trusted(&text));
         let record = Record { version, value };
-        let wins = model.get(&key).is_none_or(|held| version > held.version);
+        let wins = model.get(&key).is_none_or(|stored| version > stored.version);
         assert_eq!(store.merge(slot_of(&key, SIZE), &key, &record), wins);
         if wins {
             model.insert(key.clone(), record);

@@ -11,7 +11,7 @@ use kv::{
     wire,
 };
 
-const MOST_STEPS: usize = 60;
+const MAX_STEPS: usize = 60;
 
 /// Takes the next input byte, or zero once the input is exhausted.
 fn next(data: &mut &[u8]) -> u8 {
@@ -28,7 +28,7 @@ pub fn ring(mut data: &[u8]) {
     let addresses: Vec<String> = (0..members).map(|n| format!("h{n}:1")).collect();
     let mut ring = Ring::form(&addresses, replication, size).expect("the parameters are valid");
     check(&ring);
-    for step in 0..MOST_STEPS {
+    for step in 0..MAX_STEPS {
         if data.is_empty() {
             return;
         }
@@ -36,7 +36,7 @@ pub fn ring(mut data: &[u8]) {
             7 => force(&ring, data).unwrap_or(ring),
             count => {
                 let changes = (0..count % 4).map(|_| change(&ring, step, data)).collect();
-                follow(&ring, &changes, next(data).is_multiple_of(2)).unwrap_or(ring)
+                advance(&ring, &changes, next(data).is_multiple_of(2)).unwrap_or(ring)
             }
         };
     }
@@ -63,7 +63,7 @@ fn change(ring: &Ring, step: usize, data: &mut &[u8]) -> Change {
 }
 
 /// Returns the next ring, if one is due.
-fn follow(ring: &Ring, changes: &BTreeSet<Change>, is_synced: bool) -> Option<Ring> {
+fn advance(ring: &Ring, changes: &BTreeSet<Change>, is_synced: bool) -> Option<Ring> {
     let next = ring.after(changes, is_synced);
     assert_eq!(ring.is_due(changes, is_synced), next.is_some(), "{ring:?}\n{changes:?}");
     let next = next?;
@@ -74,11 +74,11 @@ fn follow(ring: &Ring, changes: &BTreeSet<Change>, is_synced: bool) -> Option<Ri
 
 /// Forces a ring without some permanently failed members.
 fn force(ring: &Ring, data: &mut &[u8]) -> Option<Ring> {
-    let gone: BTreeSet<NodeId> = (0..next(data) % 4).map(|_| node(ring, data)).collect();
-    let me = ring.members().keys().find(|member| !gone.contains(member))?;
-    let next = ring.forced(*me, &gone).ok()?;
+    let failed: BTreeSet<NodeId> = (0..next(data) % 4).map(|_| node(ring, data)).collect();
+    let me = ring.members().keys().find(|member| !failed.contains(member))?;
+    let next = ring.forced(*me, &failed).ok()?;
     assert!(next.epoch() > ring.epoch() && !next.is_joint());
-    assert!(next.members().keys().all(|member| !gone.contains(member)));
+    assert!(next.members().keys().all(|member| !failed.contains(member)));
     check(&next);
     Some(next)
 }
@@ -86,8 +86,8 @@ fn force(ring: &Ring, data: &mut &[u8]) -> Option<Ring> {
 /// Asserts that each slot has the right number of distinct old and new replicas, and that the ring survives a wire
 /// round trip.
 fn check(ring: &Ring) {
-    let count = |is: fn(&Member) -> bool| {
-        ring.members().values().filter(|member| is(member)).count().min(ring.replication())
+    let count = |predicate: fn(&Member) -> bool| {
+        ring.members().values().filter(|member| predicate(member)).count().min(ring.replication())
     };
     let (old, new) = (count(|m| m.state.is_old()), count(|m| m.state.is_new()));
     for slot in 0..ring.size() {

@@ -10,7 +10,7 @@ use kv::{
     core::time::Micros,
     node::config::NodeConfig,
     resp::codec::reply::{self, Dialect},
-    server::Alone,
+    server::SocketlessNode,
 };
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -20,7 +20,7 @@ use tokio::{
 };
 
 /// Generous, because test machines are shared.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maps a number to a key. Most commands use the first few, so that they conflict.
 fn key(number: u16) -> String {
@@ -32,7 +32,7 @@ fn key(number: u16) -> String {
 }
 
 #[derive(Clone, Debug)]
-enum Asked {
+enum ModelCommand {
     Set(u16, String),
     Get(u16),
     Strlen(u16),
@@ -43,13 +43,13 @@ enum Asked {
     Ping,
     Echo(String),
     /// An unknown command.
-    Wrong,
+    Unknown,
 }
 
 /// The fuzzer's input, consumed byte by byte. Yields zeros once exhausted.
-struct Bytes<'a>(&'a [u8]);
+struct FuzzInput<'a>(&'a [u8]);
 
-impl Bytes<'_> {
+impl FuzzInput<'_> {
     fn next(&mut self) -> u8 {
         let (first, rest) = self.0.split_first().unwrap_or((&0, &[]));
         self.0 = rest;
@@ -83,25 +83,25 @@ impl Bytes<'_> {
         }
     }
 
-    fn asked(&mut self) -> Asked {
+    fn command(&mut self) -> ModelCommand {
         match self.next() % 18 {
-            0..=3 => Asked::Set(self.key(), self.value()),
-            4..=7 => Asked::Get(self.key()),
-            8 => Asked::Strlen(self.key()),
-            9 | 10 => Asked::Del(self.keys()),
-            11 => Asked::Exists(self.keys()),
-            12 | 13 => Asked::Mget(self.keys()),
-            14 => Asked::Mset(self.keys(), self.value()),
-            15 => Asked::Ping,
-            16 => Asked::Echo(self.value()),
-            _ => Asked::Wrong,
+            0..=3 => ModelCommand::Set(self.key(), self.value()),
+            4..=7 => ModelCommand::Get(self.key()),
+            8 => ModelCommand::Strlen(self.key()),
+            9 | 10 => ModelCommand::Del(self.keys()),
+            11 => ModelCommand::Exists(self.keys()),
+            12 | 13 => ModelCommand::Mget(self.keys()),
+            14 => ModelCommand::Mset(self.keys(), self.value()),
+            15 => ModelCommand::Ping,
+            16 => ModelCommand::Echo(self.value()),
+            _ => ModelCommand::Unknown,
         }
     }
 }
 
-impl Asked {
+impl ModelCommand {
     /// Returns the command's arguments as a client sends them.
-    fn words(&self) -> Vec<String> {
+    fn args(&self) -> Vec<String> {
         let with = |name: &str, keys: &[u16]| {
             [name.to_string()].into_iter().chain(keys.iter().map(|n| key(*n))).collect()
         };
@@ -118,7 +118,7 @@ impl Asked {
             }
             Self::Ping => vec!["PING".into()],
             Self::Echo(text) => vec!["ECHO".into(), text.clone()],
-            Self::Wrong => vec!["NOPE".into(), "a".into()],
+            Self::Unknown => vec!["NOPE".into(), "a".into()],
         }
     }
 
@@ -157,7 +157,7 @@ impl Asked {
             }
             Self::Ping => reply::simple(out, "PONG"),
             Self::Echo(text) => reply::bulk(out, text.as_bytes()),
-            Self::Wrong => {
+            Self::Unknown => {
                 reply::error(out, "ERR unknown command 'NOPE', with args beginning with: 'a' ")
             }
         }
@@ -166,26 +166,26 @@ impl Asked {
 
 /// Fuzzes a client session. The input encodes two chunk sizes, then a pipeline of commands.
 pub fn session(data: &[u8]) {
-    let mut bytes = Bytes(data);
+    let mut bytes = FuzzInput(data);
     let pieces = [1 + usize::from(bytes.next()), 1 + usize::from(bytes.next()) * 80];
     let (mut sent, mut expected, mut map) = (Vec::new(), Vec::new(), BTreeMap::new());
     while !bytes.0.is_empty() {
-        let asked = bytes.asked();
-        reply::command(&mut sent, &asked.words());
-        asked.run(&mut map, &mut expected);
+        let command = bytes.command();
+        reply::command(&mut sent, &command.args());
+        command.run(&mut map, &mut expected);
     }
     let runtime = Builder::new_current_thread().enable_time().build().expect("a runtime");
-    let found = runtime.block_on(answers(&sent, &pieces));
-    let shown = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    assert_eq!(shown(&found), shown(&expected));
+    let found = runtime.block_on(exchange(&sent, &pieces));
+    let to_text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    assert_eq!(to_text(&found), to_text(&expected));
 }
 
 /// Sends the bytes in chunks of these lengths, and returns all replies.
-async fn answers(sent: &[u8], pieces: &[usize]) -> Vec<u8> {
+async fn exchange(sent: &[u8], pieces: &[usize]) -> Vec<u8> {
     // Disable pause detection: a node closes its connections after a pause, and a busy machine can pause any process.
     let never = Micros::from_millis(3_600_000);
     let config = NodeConfig { request_timeout: never, pause_after: never, ..NodeConfig::default() };
-    let node = Alone::start(config).expect("the node starts");
+    let node = SocketlessNode::start(config).expect("the node starts");
     let (mut reader, mut writer) = tokio::io::split(node.connect());
     let mut found = Vec::new();
     let write = async {
@@ -199,6 +199,6 @@ async fn answers(sent: &[u8], pieces: &[usize]) -> Vec<u8> {
         writer.shutdown().await
     };
     let both = async { tokio::try_join!(write, reader.read_to_end(&mut found)).expect("no error") };
-    timeout(PATIENCE, both).await.expect("all replies arrive");
+    timeout(TEST_TIMEOUT, both).await.expect("all replies arrive");
     found
 }

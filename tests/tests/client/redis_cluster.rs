@@ -9,7 +9,7 @@ use redis::{Commands as _, cluster::ClusterClient};
 use tests::{cluster::Cluster, process::eventually};
 
 /// Returns a node's CLUSTER NODES reply, one line per available node.
-fn told(cluster: &Cluster, node: u16) -> Vec<String> {
+fn cluster_nodes(cluster: &Cluster, node: u16) -> Vec<String> {
     let mut connection = cluster.connect(node);
     let text: String = redis::cmd("CLUSTER").arg("NODES").query(&mut connection).unwrap();
     text.lines().map(ToString::to_string).collect()
@@ -21,10 +21,10 @@ fn client(cluster: &Cluster, node: u16) -> redis::cluster::ClusterConnection {
 }
 
 #[test]
-fn a_client_of_redis_cluster_finds_each_node_and_misses_none_that_is_dead() {
+fn cluster_client_discovers_nodes_and_avoids_a_dead_one() {
     let mut cluster = Cluster::start(3, &["--evict-after", "0"]);
     // Wait for the initial members to advertise their client addresses.
-    eventually("all nodes are listed", || (told(&cluster, 0).len() == 3).then_some(()));
+    eventually("all nodes are listed", || (cluster_nodes(&cluster, 0).len() == 3).then_some(()));
     let mut connection = client(&cluster, 0);
     for key in 0..100 {
         let () = connection.set(format!("k{key}"), key).unwrap();
@@ -39,7 +39,7 @@ fn a_client_of_redis_cluster_finds_each_node_and_misses_none_that_is_dead() {
     }
     cluster.nodes[2].kill();
     eventually("the dead node is no longer listed", || {
-        (told(&cluster, 0).len() == 2).then_some(())
+        (cluster_nodes(&cluster, 0).len() == 2).then_some(())
     });
     let mut connection = client(&cluster, 0);
     for key in 0..100 {
@@ -47,16 +47,16 @@ fn a_client_of_redis_cluster_finds_each_node_and_misses_none_that_is_dead() {
         assert_eq!(found, key);
     }
     assert!(
-        told(&cluster, 1)
+        cluster_nodes(&cluster, 1)
             .iter()
             .all(|line| line.contains(" master - ") || line.contains(" myself,master - "))
     );
 }
 
 #[test]
-fn the_sizes_of_all_nodes_of_a_cluster_add_up() {
+fn dbsize_sums_to_the_key_count_across_nodes() {
     let cluster = Cluster::start(3, &["--evict-after", "0", "--cluster-clients"]);
-    eventually("all nodes are listed", || (told(&cluster, 0).len() == 3).then_some(()));
+    eventually("all nodes are listed", || (cluster_nodes(&cluster, 0).len() == 3).then_some(()));
     let mut connection = cluster.connect(0);
     let () = redis::cmd("CONSISTENCY").arg("WRITE").arg("ALL").query(&mut connection).unwrap();
     for key in 0..100 {
@@ -68,9 +68,9 @@ fn the_sizes_of_all_nodes_of_a_cluster_add_up() {
 }
 
 #[test]
-fn shards_have_each_slot_once_and_name_all_nodes() {
+fn cluster_shards_lists_each_slot_once_and_every_node() {
     let cluster = Cluster::start(3, &["--evict-after", "0"]);
-    eventually("all nodes are listed", || (told(&cluster, 0).len() == 3).then_some(()));
+    eventually("all nodes are listed", || (cluster_nodes(&cluster, 0).len() == 3).then_some(()));
     // A `CLUSTER SHARDS` entry in RESP2: alternating field names and values.
     type Shard = (String, Vec<u32>, String, Vec<Vec<redis::Value>>);
     let shards: Vec<Shard> =
@@ -87,30 +87,30 @@ fn shards_have_each_slot_once_and_name_all_nodes() {
             members[0].chunks(2).map(|pair| (text(&pair[0]), text(&pair[1]))).collect();
         assert_eq!((&*fields["role"], &*fields["health"]), ("master", "online"));
         let line = format!("{} {}:{}@0 ", fields["id"], fields["ip"], fields["port"]);
-        assert!(told(&cluster, 0).iter().any(|entry| entry.starts_with(&line)), "{line}");
+        assert!(cluster_nodes(&cluster, 0).iter().any(|entry| entry.starts_with(&line)), "{line}");
     }
     assert!(seen.iter().all(|times| *times == 1));
 }
 
 #[test]
-fn a_node_tells_the_time_its_id_and_what_it_can_be_asked() {
+fn time_cluster_myid_and_client_help_reply() {
     let cluster = Cluster::start(1, &[]);
     let mut connection = cluster.connect(0);
     let (seconds, micros): (u64, u32) = redis::cmd("TIME").query(&mut connection).unwrap();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     assert!(now.abs_diff(seconds) < 60 && micros < 1_000_000);
     let id: String = redis::cmd("CLUSTER").arg("MYID").query(&mut connection).unwrap();
-    assert!(id.len() == 40 && told(&cluster, 0)[0].starts_with(&id), "{id}");
+    assert!(id.len() == 40 && cluster_nodes(&cluster, 0)[0].starts_with(&id), "{id}");
     let help: Vec<String> = redis::cmd("CLIENT").arg("HELP").query(&mut connection).unwrap();
     assert!(help[0].starts_with("CLIENT <subcommand>"), "{help:?}");
 }
 
 #[test]
-fn a_node_says_that_it_is_a_cluster_where_it_is_told_to() {
-    for (more, mode, is_enabled) in
+fn cluster_clients_flag_enables_cluster_mode() {
+    for (extra_args, mode, is_enabled) in
         [(&[][..], "standalone", "0"), (&["--cluster-clients"], "cluster", "1")]
     {
-        let cluster = Cluster::start(1, more);
+        let cluster = Cluster::start(1, extra_args);
         let mut connection = cluster.connect(0);
         let info: String = redis::cmd("INFO").query(&mut connection).unwrap();
         assert!(info.contains(&format!("redis_mode:{mode}\r\n")), "{info}");

@@ -6,7 +6,7 @@ use serde_json::Value;
 use tests::{
     cluster::Cluster,
     process::{Process, eventually},
-    rings::{ring, serves},
+    rings::{ring, wait_until_ready},
 };
 
 const HOUR_US: i64 = 3_600_000_000;
@@ -17,33 +17,35 @@ fn is_about(found: Option<i64>, expected: i64) -> Option<()> {
 }
 
 /// Returns the clock offset that a ring reports for a member, in microseconds.
-fn shown(ring: &Value, id: &str) -> Option<i64> {
+fn clock_offset(ring: &Value, id: &str) -> Option<i64> {
     let members = ring["members"].as_array()?;
     members.iter().find(|member| member["id"] == id)?["clock_offset_us"].as_i64()
 }
 
 #[test]
-fn a_node_whose_clock_is_an_hour_off_says_so_everywhere() {
+fn clock_skew_is_reported_in_errors_logs_ring_and_info() {
     let cluster = Cluster::start(3, &[]);
     let mut args = cluster.joiner_args(3, 0);
     args.extend(["--clock-offset-ms", "3600000"].map(String::from));
-    let mut off = Process::start("n4", &args);
-    assert_eq!(serves(&mut off), "n4");
-    let why = cluster.connect(3).set::<_, _, ()>("key", "value").unwrap_err();
-    assert_eq!(why.code(), Some("CLOCK"));
-    let why = why.to_string();
-    assert!(why.contains("off by 3600.") || why.contains("off by 3599."), "{why}");
-    assert!(why.contains("ahead of its peers' (more than 0.5 s)"), "{why}");
-    off.logs("local clock is skewed; rejecting writes until corrected node=n4 skew=3");
+    let mut skewed = Process::start("n4", &args);
+    assert_eq!(wait_until_ready(&mut skewed), "n4");
+    let error = cluster.connect(3).set::<_, _, ()>("key", "value").unwrap_err();
+    assert_eq!(error.code(), Some("CLOCK"));
+    let error = error.to_string();
+    assert!(error.contains("off by 3600.") || error.contains("off by 3599."), "{error}");
+    assert!(error.contains("ahead of its peers' (more than 0.5 s)"), "{error}");
+    skewed.logs("local clock is skewed; rejecting writes until corrected node=n4 skew=3");
     for node in &cluster.nodes {
         node.logs("peer clock is skewed; it rejects writes until corrected node=n4 skew=3");
         assert!(!node.log().contains("local clock is skewed"), "{}", node.log());
     }
     for node in [1, 3] {
         eventually("RING shows the skew", || {
-            is_about(shown(&ring(node, &cluster)?, "n4"), HOUR_US)
+            is_about(clock_offset(&ring(node, &cluster)?, "n4"), HOUR_US)
         });
-        eventually("RING shows no skew on n1", || is_about(shown(&ring(node, &cluster)?, "n1"), 0));
+        eventually("RING shows no skew on n1", || {
+            is_about(clock_offset(&ring(node, &cluster)?, "n1"), 0)
+        });
     }
     let own = ring(3, &cluster).unwrap()["clock_offset_us"].as_i64();
     assert_eq!(is_about(own, HOUR_US), Some(()), "{own:?}");
@@ -77,26 +79,26 @@ fn clock_behind_its_journal_refuses_writes_and_its_peer_serves() {
     restart(&mut cluster, 0, &[]);
     restart(&mut cluster, 2, &["--clock-offset-ms", "-34560000000"]);
     for node in [0, 2] {
-        serves(&mut cluster.nodes[node]);
+        wait_until_ready(&mut cluster.nodes[node]);
     }
     eventually("a write", || cluster.connect(0).set::<_, _, ()>("key", "new").ok());
     // A restarted node rejects writes for the first second regardless of skew.
     eventually("the skew is detected", || {
-        let why = cluster.connect(2).set::<_, _, ()>("key", "wrong").unwrap_err();
-        why.to_string().contains("behind its peers'").then_some(())
+        let error = cluster.connect(2).set::<_, _, ()>("key", "wrong").unwrap_err();
+        error.to_string().contains("behind its peers'").then_some(())
     });
     cluster.nodes[2].logs("wall clock is behind the journal");
     cluster.nodes[0].logs("peer clock is skewed; it rejects writes until corrected node=n3");
 }
 
 #[test]
-fn clocks_that_were_all_ahead_serve_once_set_right() {
+fn cluster_serves_after_all_clocks_are_stepped_back() {
     let mut cluster = stopped_cluster(&["--clock-offset-ms", "3600000"]);
     for node in [0, 2] {
         restart(&mut cluster, node, &[]);
     }
     for node in [0, 2] {
-        serves(&mut cluster.nodes[usize::from(node)]);
+        wait_until_ready(&mut cluster.nodes[usize::from(node)]);
         eventually("a write", || cluster.connect(node).set::<_, _, ()>("key", node).ok());
         let found: u16 = eventually("a read", || cluster.connect(2 - node).get("key").ok());
         assert_eq!(found, node);

@@ -8,12 +8,12 @@ use tests::{
     cluster::Cluster,
     load::{Load, under_load},
     process::{Process, eventually, orrery},
-    rings::{ask, fill, has_all, has_members, members, ring, serves},
+    rings::{ask, assert_filled, fill, members, ring, wait_for_members, wait_until_ready},
     rolling::{Trial, restart_all},
 };
 
 #[test]
-fn five_processes_join_through_the_only_member_at_once() {
+fn five_concurrent_joins_through_one_member_are_serialized() {
     let cluster = Cluster::start(1, &["--replication", "3"]);
     fill(&cluster, 0, 2_000);
     let mut joiners: Vec<_> = (1..=5).map(|number| cluster.joiner(number, 0)).collect();
@@ -23,20 +23,20 @@ fn five_processes_join_through_the_only_member_at_once() {
         assert!(joining <= 1, "concurrent joins: {members:?}");
         (members.len() == 6).then_some(())
     });
-    let mut ids: Vec<String> = joiners.iter_mut().map(serves).collect();
+    let mut ids: Vec<String> = joiners.iter_mut().map(wait_until_ready).collect();
     ids.sort_unstable();
     assert_eq!(ids, ["n2", "n3", "n4", "n5", "n6"]);
     for node in 0..=5 {
-        has_members(&cluster, node, &["n1", "n2", "n3", "n4", "n5", "n6"]);
-        has_all(&mut cluster.connect(node), 2_000);
+        wait_for_members(&cluster, node, &["n1", "n2", "n3", "n4", "n5", "n6"]);
+        assert_filled(&mut cluster.connect(node), 2_000);
     }
 }
 
 #[test]
-fn operators_that_contradict_each_other_are_each_told_what_came_of_it() {
+fn conflicting_operator_commands_each_report_their_outcome() {
     let cluster = Cluster::start(5, &[]);
     fill(&cluster, 0, 2_000);
-    let asked: [(u16, &[&str]); 6] = [
+    let commands: [(u16, &[&str]); 6] = [
         (0, &["leave", "n5"]),
         (1, &["evict", "n5", "--force"]),
         (2, &["leave", "n4"]),
@@ -45,14 +45,14 @@ fn operators_that_contradict_each_other_are_each_told_what_came_of_it() {
         (2, &["cancel"]),
     ];
     thread::scope(|scope| {
-        for (node, words) in asked {
-            let at = cluster.address(node).to_string();
+        for (node, args) in commands {
+            let address = cluster.address(node).to_string();
             scope.spawn(move || {
-                let (code, out, why) = orrery(&[words, &["--connect", &at]].concat());
+                let (code, out, stderr) = orrery(&[args, &["--connect", &address]].concat());
                 match code {
-                    Some(0) => assert!(!out.is_empty(), "{words:?} succeeded without output"),
-                    Some(1) => assert!(!why.is_empty(), "{words:?} failed without an error"),
-                    other => panic!("{words:?} exited with {other:?}: {out}{why}"),
+                    Some(0) => assert!(!out.is_empty(), "{args:?} succeeded without output"),
+                    Some(1) => assert!(!stderr.is_empty(), "{args:?} failed without an error"),
+                    other => panic!("{args:?} exited with {other:?}: {out}{stderr}"),
                 }
             });
         }
@@ -69,12 +69,12 @@ fn operators_that_contradict_each_other_are_each_told_what_came_of_it() {
     let ids: Vec<String> = members(&agreed).into_iter().map(|(id, _)| id).collect();
     assert!(ids.starts_with(&["n1".into(), "n2".into(), "n3".into()]), "{ids:?}");
     for node in 0..3 {
-        has_all(&mut cluster.connect(node), 2_000);
+        assert_filled(&mut cluster.connect(node), 2_000);
     }
 }
 
 #[test]
-fn first_members_that_start_again_and_again_join_anew_and_form_no_second_cluster() {
+fn restarted_initial_members_rejoin_without_forming_a_second_cluster() {
     let mut cluster = Cluster::start(3, &[]);
     fill(&cluster, 0, 1_000);
     let mut latest = 3;
@@ -84,41 +84,41 @@ fn first_members_that_start_again_and_again_join_anew_and_form_no_second_cluster
         cluster.nodes[usize::from(node)].wait();
         cluster.nodes[usize::from(node)] = cluster.process(node);
         latest += 1;
-        assert_eq!(serves(&mut cluster.nodes[usize::from(node)]), format!("n{latest}"));
+        assert_eq!(wait_until_ready(&mut cluster.nodes[usize::from(node)]), format!("n{latest}"));
         eventually("a final ring", || ring(node, &cluster).filter(|ring| ring["joint"] == false));
-        has_all(&mut cluster.connect(node), 1_000);
+        assert_filled(&mut cluster.connect(node), 1_000);
     }
-    has_members(&cluster, 2, &["n6", "n7", "n8"]);
+    wait_for_members(&cluster, 2, &["n6", "n7", "n8"]);
 }
 
 #[test]
-fn where_too_many_owners_of_some_keys_are_gone_an_operator_forces_the_ring() {
+fn accept_loss_unblocks_eviction_when_most_replicas_are_lost() {
     let mut cluster = Cluster::start(5, &["--evict-after", "0"]);
     fill(&cluster, 0, 1_000);
     for node in 3..5 {
         cluster.nodes[node].signal(Signal::KILL);
         cluster.nodes[node].wait();
     }
-    let names_the_remedy = || {
+    let assert_remedy_is_shown = || {
         let command = "orrery evict n4 n5 --accept-loss";
         let blocked = eventually("the cause", || {
-            Some(ring(0, &cluster)?["blocked"].take()).filter(|it| it["command"] == command)
+            Some(ring(0, &cluster)?["blocked"].take()).filter(|status| status["command"] == command)
         });
         assert_eq!(blocked["cause"], "owners_down");
-        let shown = ask(&cluster, 0, &["ring"]);
+        let table = ask(&cluster, 0, &["ring"]);
         assert!(
-            shown.contains("blocked: most replicas of some slots") && shown.contains(command),
-            "{shown}"
+            table.contains("blocked: most replicas of some slots") && table.contains(command),
+            "{table}"
         );
     };
-    names_the_remedy();
+    assert_remedy_is_shown();
     // A majority of the members commits the eviction, but it cannot finish: some slots lost two of three replicas.
     ask(&cluster, 0, &["evict", "n4", "n5", "--no-wait"]);
     eventually("a joint ring", || ring(0, &cluster).filter(|ring| ring["joint"] == true));
-    names_the_remedy();
-    let told = ask(&cluster, 0, &["evict", "n4", "n5", "--accept-loss"]);
-    assert!(told.contains("n4, n5") && told.contains("is lost"), "{told}");
-    has_members(&cluster, 2, &["n1", "n2", "n3"]);
+    assert_remedy_is_shown();
+    let output = ask(&cluster, 0, &["evict", "n4", "n5", "--accept-loss"]);
+    assert!(output.contains("n4, n5") && output.contains("is lost"), "{output}");
+    wait_for_members(&cluster, 2, &["n1", "n2", "n3"]);
     assert!(ring(2, &cluster).unwrap()["blocked"].is_null());
     // The data of the surviving replicas is intact.
     let mut connection = cluster.connect(1);
@@ -131,7 +131,7 @@ fn where_too_many_owners_of_some_keys_are_gone_an_operator_forces_the_ring() {
 }
 
 #[test]
-fn a_single_member_refuses_nothing_while_another_joins() {
+fn single_member_accepts_all_writes_during_a_join() {
     let cluster = Cluster::start(1, &[]);
     let mut connection = cluster.connect(0);
     let mut joiner = cluster.joiner(1, 0);
@@ -143,52 +143,52 @@ fn a_single_member_refuses_nothing_while_another_joins() {
         }
         joined = joiner.printed("ready ").is_some();
     }
-    has_members(&cluster, 1, &["n1", "n2"]);
+    wait_for_members(&cluster, 1, &["n1", "n2"]);
 }
 
 #[test]
-fn a_cluster_grows_from_one_under_load_and_loses_nothing() {
+fn growth_from_one_node_under_load_loses_no_write() {
     let cluster = Cluster::start(1, &[]);
     let load = Load::new(&cluster, &[0]);
     let mut joiners = Vec::new();
     under_load(&cluster, &load, &[0, 3], || {
         for number in 1..4 {
             let mut joiner = cluster.joiner(number, 0);
-            serves(&mut joiner);
+            wait_until_ready(&mut joiner);
             load.joined(number);
-            load.goes_on(100);
+            load.wait_for_operations(100);
             joiners.push(joiner);
         }
     });
-    has_members(&cluster, 3, &["n1", "n2", "n3", "n4"]);
+    wait_for_members(&cluster, 3, &["n1", "n2", "n3", "n4"]);
 }
 
 #[test]
-fn a_leave_is_done_only_when_who_leaves_said_so() {
+fn leave_fails_if_the_leaver_dies_before_handover() {
     let mut cluster = Cluster::start(5, &["--replication", "4", "--evict-after", "0"]);
     fill(&cluster, 0, 1_000);
     // Every remaining member gains slots, so the leave cannot finish while one is paused.
     cluster.nodes[4].signal(Signal::STOP);
-    let at = cluster.address(0).to_string();
-    let operator = thread::spawn(move || orrery(&["leave", "--connect", &at]));
+    let address = cluster.address(0).to_string();
+    let operator = thread::spawn(move || orrery(&["leave", "--connect", &address]));
     eventually("n1 is leaving", || {
         let ring = ring(1, &cluster)?;
         members(&ring).contains(&("n1".into(), "Leaving".into())).then_some(())
     });
     cluster.nodes[0].signal(Signal::KILL);
     cluster.nodes[0].wait();
-    let (code, out, why) = operator.join().unwrap();
-    assert_eq!((code, out.as_str()), (Some(1), ""), "{why}");
-    assert!(why.contains("before it confirmed the handover of its data"), "{why}");
+    let (code, out, stderr) = operator.join().unwrap();
+    assert_eq!((code, out.as_str()), (Some(1), ""), "{stderr}");
+    assert!(stderr.contains("before it confirmed the handover of its data"), "{stderr}");
 
     cluster.nodes[4].signal(Signal::CONT);
     ask(&cluster, 1, &["evict", "n1"]);
-    has_members(&cluster, 4, &["n2", "n3", "n4", "n5"]);
-    has_all(&mut cluster.connect(4), 1_000);
+    wait_for_members(&cluster, 4, &["n2", "n3", "n4", "n5"]);
+    assert_filled(&mut cluster.connect(4), 1_000);
 }
 
 #[test]
-fn who_leaves_by_its_own_word_says_so_before_it_ends() {
+fn leave_of_the_connected_node_replies_before_it_exits() {
     let mut cluster = Cluster::start(4, &[]);
     fill(&cluster, 0, 1_000);
     // The output can name another member only once the initial members have advertised their client addresses.
@@ -197,58 +197,61 @@ fn who_leaves_by_its_own_word_says_so_before_it_ends() {
         let members = ring["members"].as_array()?;
         members.iter().all(|member| member["client"].is_string()).then_some(())
     });
-    let told = ask(&cluster, 1, &["leave"]);
-    assert!(told.contains("n2 has left the ring: epoch"), "{told}");
+    let output = ask(&cluster, 1, &["leave"]);
+    assert!(output.contains("n2 has left the ring: epoch"), "{output}");
     let other = cluster.address(0);
-    assert!(told.contains(&format!("has 3 members; from now on use --connect {other}")), "{told}");
+    assert!(
+        output.contains(&format!("has 3 members; from now on use --connect {other}")),
+        "{output}"
+    );
     assert!(cluster.nodes[1].wait().success());
-    has_members(&cluster, 2, &["n1", "n3", "n4"]);
-    has_all(&mut cluster.connect(2), 1_000);
+    wait_for_members(&cluster, 2, &["n1", "n3", "n4"]);
+    assert_filled(&mut cluster.connect(2), 1_000);
 }
 
 #[test]
-fn somebody_has_to_stay_and_programs_are_told_why_too() {
+fn evicting_all_members_fails_with_a_json_error() {
     let cluster = Cluster::start(3, &[]);
-    let at = cluster.address(0).to_string();
-    let (code, out, why) = orrery(&["evict", "n1", "n2", "n3", "--json", "--connect", &at]);
-    assert_eq!((code, why.as_str()), (Some(1), ""));
-    let told: serde_json::Value = serde_json::from_str(&out).unwrap();
-    assert!(told["error"].as_str().unwrap().contains("cannot evict every member"), "{out}");
-    has_members(&cluster, 0, &["n1", "n2", "n3"]);
+    let address = cluster.address(0).to_string();
+    let (code, out, stderr) = orrery(&["evict", "n1", "n2", "n3", "--json", "--connect", &address]);
+    assert_eq!((code, stderr.as_str()), (Some(1), ""));
+    let output: serde_json::Value = serde_json::from_str(&out).unwrap();
+    assert!(output["error"].as_str().unwrap().contains("cannot evict every member"), "{out}");
+    wait_for_members(&cluster, 0, &["n1", "n2", "n3"]);
 }
 
 #[test]
-fn nodes_of_a_loaded_cluster_are_started_again_one_after_the_other_and_nothing_is_lost() {
+fn rolling_restart_under_load_loses_no_write() {
     let mut cluster = Cluster::start(3, &[]);
     let trial = Trial { rounds: 5, writers: 3, records: 10_000, timeout_s: 120 };
     let mut failed = Vec::new();
-    let outcome = restart_all(&mut cluster, trial, |round, _, why| {
-        failed.extend(why.map(|why| format!("round {round}: {why}")));
+    let outcome = restart_all(&mut cluster, trial, |round, _, stderr| {
+        failed.extend(stderr.map(|stderr| format!("round {round}: {stderr}")));
     });
     assert_eq!((outcome.lost, outcome.wedged), (0, 0), "{failed:?}");
     assert!(outcome.acknowledged > 0);
 }
 
 #[test]
-fn who_waits_for_a_node_that_does_not_listen_yet_waits_until_it_has_everything() {
+fn ring_wait_blocks_until_a_starting_node_has_all_records() {
     let mut cluster = Cluster::start(3, &[]);
     fill(&cluster, 0, 10_000);
     cluster.nodes[2].kill();
-    let at = cluster.address(2).to_string();
+    let address = cluster.address(2).to_string();
     // With no node listening, the command times out and reports the cause.
-    let (code, out, why) = orrery(&["ring", "--wait", "--timeout", "1", "--connect", &at]);
-    assert_eq!((code, out.as_str()), (Some(1), ""), "{why}");
-    assert!(why.contains("is not settled after 1 s (--timeout)"), "{why}");
-    assert!(why.contains("is the node running?"), "{why}");
+    let (code, out, stderr) = orrery(&["ring", "--wait", "--timeout", "1", "--connect", &address]);
+    assert_eq!((code, out.as_str()), (Some(1), ""), "{stderr}");
+    assert!(stderr.contains("is not settled after 1 s (--timeout)"), "{stderr}");
+    assert!(stderr.contains("is the node running?"), "{stderr}");
     // Start waiting before the node starts.
-    let args = ["ring", "--wait", "--json", "--connect", &at].map(String::from);
+    let args = ["ring", "--wait", "--json", "--connect", &address].map(String::from);
     let mut wait = Process::start("wait", &args);
     wait.logs("is the node running?");
     cluster.nodes[2] = cluster.process(2);
     assert_eq!(wait.wait().code(), Some(0), "{}", wait.log());
     eventually("the end of the output", || wait.printed("}"));
-    let told = wait.all_printed().join("\n");
-    let ring: serde_json::Value = serde_json::from_str(&told).unwrap();
+    let output = wait.all_printed().join("\n");
+    let ring: serde_json::Value = serde_json::from_str(&output).unwrap();
     assert_eq!((&ring["node"], &ring["joint"]), (&"n4".into(), &false.into()), "{ring}");
     assert_eq!(
         (&ring["peers_to_compare"], &ring["records_behind"]),
@@ -259,17 +262,17 @@ fn who_waits_for_a_node_that_does_not_listen_yet_waits_until_it_has_everything()
 
 /// Returns the number of live records that a node reports.
 fn records(cluster: &Cluster, node: u16) -> u64 {
-    let at = cluster.address(node).to_string();
+    let address = cluster.address(node).to_string();
     // Retry, because a node closes its connections after a pause.
     eventually("the node's status", || {
-        let (_, text, _) = orrery(&["status", "--json", "--connect", &at]);
+        let (_, text, _) = orrery(&["status", "--json", "--connect", &address]);
         serde_json::from_str::<serde_json::Value>(&text).ok()?["live_records"].as_u64()
     })
 }
 
 /// Writes more than the paused process's socket buffers can hold.
 #[test]
-fn who_waits_for_a_node_that_stood_still_waits_until_it_has_what_was_written_meanwhile() {
+fn ring_wait_blocks_until_a_paused_node_catches_up() {
     const WRITTEN: usize = 100_000;
     let cluster = Cluster::start(3, &["--evict-after", "0"]);
     fill(&cluster, 0, 1_000);

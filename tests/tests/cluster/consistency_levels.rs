@@ -5,9 +5,9 @@ use rustix::process::Signal;
 use tests::{cluster::Cluster, process::eventually};
 
 /// Connects to a node, and sends CONSISTENCY with these arguments.
-fn connect(cluster: &Cluster, node: u16, words: &[&str]) -> Connection {
+fn connect(cluster: &Cluster, node: u16, args: &[&str]) -> Connection {
     let mut connection = cluster.connect(node);
-    let () = redis::cmd("CONSISTENCY").arg(words).query(&mut connection).unwrap();
+    let () = redis::cmd("CONSISTENCY").arg(args).query(&mut connection).unwrap();
     connection
 }
 
@@ -16,15 +16,15 @@ fn info(connection: &mut Connection) -> String {
 }
 
 /// Returns the error code of a command that must fail.
-fn code<T: FromRedisValue>(done: RedisResult<T>) -> String {
-    let why = done.err().expect("the command fails");
-    why.code().unwrap_or_default().to_string()
+fn code<T: FromRedisValue>(result: RedisResult<T>) -> String {
+    let error = result.err().expect("the command fails");
+    error.code().unwrap_or_default().to_string()
 }
 
 const LINEARIZABLE: [&str; 4] = ["READ", "linearizable", "WRITE", "linearizable"];
 
 #[test]
-fn linearizable_goes_on_with_a_majority_and_writes_nothing_without_one() {
+fn linearizable_needs_a_majority_and_applies_nothing_without_one() {
     let cluster = Cluster::start(3, &[]);
     let mut connections: Vec<Connection> =
         (0..3).map(|node| connect(&cluster, node, &LINEARIZABLE)).collect();
@@ -60,7 +60,7 @@ fn linearizable_goes_on_with_a_majority_and_writes_nothing_without_one() {
 }
 
 #[test]
-fn a_session_reads_its_own_writes_at_once_through_a_node_that_owns_few_of_them() {
+fn session_level_reads_own_writes_through_a_non_replica() {
     for (nodes, replication) in [(4, "1"), (5, "2")] {
         let args = ["--replication", replication, "--default-read", "session"];
         let cluster = Cluster::start(nodes, &args);

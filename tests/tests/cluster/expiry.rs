@@ -9,7 +9,7 @@ use tests::{
 };
 
 /// Returns the value of an INFO field.
-fn said(cluster: &Cluster, node: u16, name: &str) -> String {
+fn info_field(cluster: &Cluster, node: u16, name: &str) -> String {
     let info: String = cmd("INFO").query(&mut cluster.connect(node)).unwrap();
     let line = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     line.unwrap_or_else(|| panic!("no {name} in {info}")).to_string()
@@ -19,17 +19,17 @@ fn set(connection: &mut Connection, key: &str, options: &[&str]) {
     cmd("SET").arg(key).arg("v").arg(options).exec(connection).unwrap();
 }
 
-fn ask(connection: &mut Connection, command: &str, key: &str) -> i64 {
+fn query_integer(connection: &mut Connection, command: &str, key: &str) -> i64 {
     cmd(command).arg(key).query(connection).unwrap()
 }
 
 #[test]
-fn a_value_is_gone_after_its_deadline_on_every_node_and_its_memory_is_used_again() {
+fn expired_values_are_hidden_and_purged_on_every_node() {
     const COUNT: usize = 2_000;
     let cluster = Cluster::start(3, &["--gc-grace", "1"]);
     let mut connection = cluster.connect(0);
     set(&mut connection, "stays", &[]);
-    let begun = Instant::now();
+    let start = Instant::now();
     let mut all = redis::pipe();
     for key in 0..COUNT {
         all.cmd("PSETEX").arg(format!("k{key}")).arg(2_000).arg("v").ignore();
@@ -37,7 +37,7 @@ fn a_value_is_gone_after_its_deadline_on_every_node_and_its_memory_is_used_again
     all.exec(&mut connection).unwrap();
     let found: Option<String> = connection.get("k7").unwrap();
     // On a busy machine the TTL may already have passed.
-    if begun.elapsed() < Duration::from_secs(2) {
+    if start.elapsed() < Duration::from_secs(2) {
         assert_eq!(found.as_deref(), Some("v"));
     }
     for node in 0..3 {
@@ -47,26 +47,26 @@ fn a_value_is_gone_after_its_deadline_on_every_node_and_its_memory_is_used_again
             let left: usize = cmd("EXISTS").arg(keys).query(&mut connection).unwrap();
             (left == 0).then_some(())
         });
-        assert!(begun.elapsed() >= Duration::from_secs(2), "the keys expired too early");
+        assert!(start.elapsed() >= Duration::from_secs(2), "the keys expired too early");
         eventually("the expired keys are purged", || {
-            (said(&cluster, node, "records") == "1").then_some(())
+            (info_field(&cluster, node, "records") == "1").then_some(())
         });
-        assert_ne!(said(&cluster, node, "expired_keys"), "0");
+        assert_ne!(info_field(&cluster, node, "expired_keys"), "0");
         assert_eq!(connection.get::<_, String>("stays").unwrap(), "v");
     }
 }
 
 #[test]
-fn a_deadline_survives_a_crash_a_join_and_a_backup() {
+fn ttl_survives_crash_join_and_backup() {
     let mut cluster = Cluster::start_with_data(3, &[]);
     let mut connection = cluster.connect(1);
     set(&mut connection, "ends", &["EX", "1000"]);
     set(&mut connection, "over", &["PX", "1"]);
     set(&mut connection, "stays", &["EX", "1000"]);
     set(&mut connection, "stays", &[]);
-    let ends = ask(&mut connection, "PEXPIRETIME", "ends");
+    let expires_at = query_integer(&mut connection, "PEXPIRETIME", "ends");
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_millis();
-    assert!((0..=1_000_000).contains(&(i128::from(ends) - i128::try_from(now).unwrap())));
+    assert!((0..=1_000_000).contains(&(i128::from(expires_at) - i128::try_from(now).unwrap())));
 
     cluster.nodes.iter_mut().for_each(tests::process::Process::kill);
     cluster.nodes = (0..3).map(|node| cluster.process(node)).collect();
@@ -74,30 +74,30 @@ fn a_deadline_survives_a_crash_a_join_and_a_backup() {
     let mut joiner = cluster.joiner(3, 0);
     assert!(joiner.line("ready ").is_some());
     let joined = cluster.address(3).to_string();
-    let (code, _, why) = orrery(&["ring", "--wait", "--connect", &joined]);
-    assert_eq!(code, Some(0), "{why}");
+    let (code, _, stderr) = orrery(&["ring", "--wait", "--connect", &joined]);
+    assert_eq!(code, Some(0), "{stderr}");
 
-    let folder = tempfile::tempdir().unwrap();
-    let backup = folder.path().join("backup").display().to_string();
-    let (code, _, why) = orrery(&["backup", &backup, "--connect", &joined]);
-    assert_eq!(code, Some(0), "{why}");
+    let directory = tempfile::tempdir().unwrap();
+    let backup = directory.path().join("backup").display().to_string();
+    let (code, _, stderr) = orrery(&["backup", &backup, "--connect", &joined]);
+    assert_eq!(code, Some(0), "{stderr}");
     let another = Cluster::start(1, &[]);
-    let (code, _, why) =
+    let (code, _, stderr) =
         orrery(&["restore", &backup, "--connect", &another.address(0).to_string()]);
-    assert_eq!(code, Some(0), "{why}");
+    assert_eq!(code, Some(0), "{stderr}");
 
     for mut connection in [cluster.connect(0), cluster.connect(3), another.connect(0)] {
-        assert_eq!(ask(&mut connection, "PEXPIRETIME", "ends"), ends);
-        assert!((1..=1_000).contains(&ask(&mut connection, "TTL", "ends")));
-        assert_eq!(ask(&mut connection, "PTTL", "over"), -2);
+        assert_eq!(query_integer(&mut connection, "PEXPIRETIME", "ends"), expires_at);
+        assert!((1..=1_000).contains(&query_integer(&mut connection, "TTL", "ends")));
+        assert_eq!(query_integer(&mut connection, "PTTL", "over"), -2);
         assert_eq!(connection.get::<_, Option<String>>("over").unwrap(), None);
-        assert_eq!(ask(&mut connection, "TTL", "stays"), -1);
+        assert_eq!(query_integer(&mut connection, "TTL", "stays"), -1);
     }
 }
 
 /// For two keys in three the coordinator is not a replica, and forwards the value.
 #[test]
-fn a_deadline_goes_with_its_value_to_the_owner_of_the_key() {
+fn ttl_is_forwarded_with_the_value() {
     let cluster = Cluster::start(3, &["--replication", "1"]);
     for key in 0..30 {
         set(&mut cluster.connect(key % 3), &key.to_string(), &["EX", "1000"]);
@@ -105,19 +105,19 @@ fn a_deadline_goes_with_its_value_to_the_owner_of_the_key() {
     for node in 0..3 {
         let mut connection = cluster.connect(node);
         for key in 0..30 {
-            let left = ask(&mut connection, "TTL", &key.to_string());
+            let left = query_integer(&mut connection, "TTL", &key.to_string());
             assert!((1..=1_000).contains(&left), "n{node}, {key}: {left}");
         }
     }
 }
 
 #[test]
-fn the_command_line_stores_a_value_for_a_while() {
+fn put_ttl_flag_sets_an_expiry() {
     let cluster = Cluster::start(1, &[]);
     let address = cluster.address(0).to_string();
     let put = |ttl: &str| orrery(&["put", "k", "v", "--ttl", ttl, "--connect", &address]);
     assert_eq!(put("100").0, Some(0));
-    assert!((1..=100).contains(&ask(&mut cluster.connect(0), "TTL", "k")));
-    let (code, _, why) = put("0");
-    assert!(code == Some(2) && why.contains("0 is not in 1.."), "{code:?}: {why}");
+    assert!((1..=100).contains(&query_integer(&mut cluster.connect(0), "TTL", "k")));
+    let (code, _, stderr) = put("0");
+    assert!(code == Some(2) && stderr.contains("0 is not in 1.."), "{code:?}: {stderr}");
 }

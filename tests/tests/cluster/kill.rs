@@ -32,7 +32,7 @@ struct Load {
 /// A client that writes its own keys through one node, and reads them through another, surviving node.
 struct Client {
     name: String,
-    through: u16,
+    coordinator: u16,
     writer: Connection,
     reader: Connection,
     histories: Vec<History>,
@@ -40,12 +40,12 @@ struct Client {
 
 impl Client {
     fn new(cluster: &Cluster, number: u16) -> Self {
-        let through = number % 3;
+        let coordinator = number % 3;
         Self {
             name: format!("c{number}"),
-            through,
-            writer: cluster.connect(through),
-            reader: cluster.connect((through + 1) % 2),
+            coordinator,
+            writer: cluster.connect(coordinator),
+            reader: cluster.connect((coordinator + 1) % 2),
             histories: vec![History::default(); KEYS],
         }
     }
@@ -69,19 +69,19 @@ impl Client {
     fn write(&mut self, value: u64, load: &Load) -> bool {
         let key = self.key(value as usize % KEYS);
         let history = &mut self.histories[value as usize % KEYS];
-        let answer: RedisResult<()> = self.writer.set(key, value);
-        match answer {
+        let reply: RedisResult<()> = self.writer.set(key, value);
+        match reply {
             Ok(()) => {
                 history.written(value);
-                let stays = u64::from(self.through != KILLED);
-                load.written.fetch_add(stays, Ordering::Relaxed);
+                let survives = u64::from(self.coordinator != KILLED);
+                load.written.fetch_add(survives, Ordering::Relaxed);
             }
-            Err(why) if why.code() == Some("TIMEOUT") => history.perhaps_written(value),
+            Err(error) if error.code() == Some("TIMEOUT") => history.perhaps_written(value),
             // Not applied.
-            Err(why) if why.code() == Some("BUSY") => {}
-            Err(why) => {
-                let was_killed = self.through == KILLED && load.killed.load(Ordering::Relaxed);
-                assert!(was_killed, "{}: {why}", self.name);
+            Err(error) if error.code() == Some("BUSY") => {}
+            Err(error) => {
+                let was_killed = self.coordinator == KILLED && load.killed.load(Ordering::Relaxed);
+                assert!(was_killed, "{}: {error}", self.name);
                 history.perhaps_written(value);
                 return false;
             }
@@ -90,25 +90,25 @@ impl Client {
     }
 
     fn read(&mut self, key: usize, load: &Load) {
-        let answer: RedisResult<Option<u64>> = self.reader.get(self.key(key));
-        match answer {
+        let reply: RedisResult<Option<u64>> = self.reader.get(self.key(key));
+        match reply {
             Ok(found) => {
                 self.check(key, found);
                 load.read.fetch_add(1, Ordering::Relaxed);
             }
-            Err(why) => assert!(matches!(why.code(), Some("TIMEOUT" | "BUSY")), "{why}"),
+            Err(error) => assert!(matches!(error.code(), Some("TIMEOUT" | "BUSY")), "{error}"),
         }
     }
 
     fn check(&mut self, key: usize, found: Option<u64>) {
-        if let Err(why) = self.histories[key].read(found) {
-            panic!("{}: {why}", self.key(key));
+        if let Err(error) = self.histories[key].read(found) {
+            panic!("{}: {error}", self.key(key));
         }
     }
 }
 
 #[test]
-fn quorum_goes_on_when_a_node_is_killed_and_no_ok_write_is_lost() {
+fn quorum_survives_a_killed_node_without_losing_writes() {
     let mut cluster = Cluster::start(3, &[]);
     let load = Load::default();
     let mut clients: Vec<Client> = thread::scope(|scope| {
@@ -120,7 +120,9 @@ fn quorum_goes_on_when_a_node_is_killed_and_no_ok_write_is_lost() {
                 || load.written.load(Ordering::Relaxed).min(load.read.load(Ordering::Relaxed));
             let goal = count() + by;
             // Fail at once if a client panics, rather than at the timeout.
-            eventually(what, || (count() >= goal || load_ended(&clients, &load)).then_some(()));
+            eventually(what, || {
+                (count() >= goal || has_client_exited(&clients, &load)).then_some(())
+            });
         };
         progress("operations before the kill", 1_000);
         load.killed.store(true, Ordering::Relaxed);
@@ -141,22 +143,22 @@ fn quorum_goes_on_when_a_node_is_killed_and_no_ok_write_is_lost() {
 }
 
 /// Returns whether a client has exited unexpectedly.
-fn load_ended(clients: &[thread::ScopedJoinHandle<'_, Client>], load: &Load) -> bool {
-    let of_killed = |number: usize| number % 3 == usize::from(KILLED);
-    let may_have_ended = |number| of_killed(number) && load.killed.load(Ordering::Relaxed);
+fn has_client_exited(clients: &[thread::ScopedJoinHandle<'_, Client>], load: &Load) -> bool {
+    let uses_killed_node = |number: usize| number % 3 == usize::from(KILLED);
+    let may_have_ended = |number| uses_killed_node(number) && load.killed.load(Ordering::Relaxed);
     clients.iter().enumerate().any(|(n, client)| client.is_finished() && !may_have_ended(n))
 }
 
 #[test]
-fn without_a_majority_quorum_fails_honestly_and_one_goes_on() {
+fn without_a_majority_quorum_times_out_and_one_succeeds() {
     let mut cluster = Cluster::start(3, &[]);
     let mut connection = cluster.connect(0);
     let () = connection.set("a", "before").unwrap();
     cluster.nodes[1].kill();
     cluster.nodes[2].kill();
-    let why = connection.set::<_, _, ()>("a", "after").unwrap_err();
-    assert_eq!(why.code(), Some("TIMEOUT"));
-    assert!(why.to_string().contains("may or may not take effect"), "{why}");
+    let error = connection.set::<_, _, ()>("a", "after").unwrap_err();
+    assert_eq!(error.code(), Some("TIMEOUT"));
+    assert!(error.to_string().contains("may or may not take effect"), "{error}");
     assert_eq!(connection.get::<_, String>("a").unwrap_err().code(), Some("TIMEOUT"));
     let one = ["READ", "one", "WRITE", "one"];
     let () = redis::cmd("CONSISTENCY").arg(&one).query(&mut connection).unwrap();
@@ -167,14 +169,14 @@ fn without_a_majority_quorum_fails_honestly_and_one_goes_on() {
 }
 
 #[test]
-fn a_node_that_is_asked_to_end_answers_the_request_that_waits_for_its_peers() {
+fn sigterm_drains_a_request_that_waits_for_peers() {
     let mut cluster = Cluster::start(3, &[]);
     let mut observer = cluster.connect(0);
     let mut stream = cluster.stream(0);
-    let peers = |cluster: &Cluster, signal| {
+    let signal_peers = |cluster: &Cluster, signal| {
         cluster.nodes[1..].iter().for_each(|peer| peer.signal(signal));
     };
-    peers(&cluster, Signal::STOP);
+    signal_peers(&cluster, Signal::STOP);
     stream.write_all(b"SET a b\r\n").unwrap();
     eventually("a request in flight", || {
         let info: String = redis::cmd("INFO").query(&mut observer).unwrap();
@@ -182,15 +184,15 @@ fn a_node_that_is_asked_to_end_answers_the_request_that_waits_for_its_peers() {
     });
     cluster.nodes[0].signal(Signal::TERM);
     cluster.nodes[0].logs("draining client connections");
-    peers(&cluster, Signal::CONT);
-    let answer = String::from_utf8(read_all(&stream)).unwrap();
+    signal_peers(&cluster, Signal::CONT);
+    let reply = String::from_utf8(read_all(&stream)).unwrap();
     assert_eq!(cluster.nodes[0].wait().code(), Some(0));
     // On a very busy machine the peers resume too late, and TIMEOUT is correct.
-    assert!(answer == "+OK\r\n" || answer.starts_with("-TIMEOUT "), "{answer:?}");
+    assert!(reply == "+OK\r\n" || reply.starts_with("-TIMEOUT "), "{reply:?}");
 }
 
 #[test]
-fn a_node_that_is_asked_to_end_under_load_answers_what_it_took_and_exits_with_0() {
+fn sigterm_under_load_replies_to_accepted_commands_and_exits_0() {
     let mut cluster = Cluster::start(3, &[]);
     let mut stream = cluster.stream(0);
     let mut bytes = Vec::new();
@@ -203,13 +205,13 @@ fn a_node_that_is_asked_to_end_under_load_answers_what_it_took_and_exits_with_0(
     let mut first = [0; 5];
     stream.read_exact(&mut first).unwrap();
     cluster.nodes[0].signal(Signal::TERM);
-    let answers = [&first[..], &read_all(&stream)].concat();
+    let replies = [&first[..], &read_all(&stream)].concat();
     writing.join().unwrap();
     assert_eq!(cluster.nodes[0].wait().code(), Some(0));
 
-    let answers = String::from_utf8(answers).unwrap();
-    let count = answers.len() / 5;
-    assert_eq!(answers, "+OK\r\n".repeat(count), "every reply is a complete OK");
+    let replies = String::from_utf8(replies).unwrap();
+    let count = replies.len() / 5;
+    assert_eq!(replies, "+OK\r\n".repeat(count), "every reply is a complete OK");
     // Every acknowledged write is readable.
     let keys: Vec<String> = (0..count).map(|number| format!("k{number}")).collect();
     let mut connection = cluster.connect(1);

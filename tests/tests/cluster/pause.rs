@@ -20,18 +20,22 @@ use tests::{
 const PAUSE: Duration = Duration::from_millis(2_500);
 
 /// Writes increasing values to a key, at least once and while `keep_going` holds. Returns the last acknowledged value.
-fn write_on(connection: &mut Connection, key: &str, mut more: impl FnMut(u64) -> bool) -> u64 {
+fn write_while(
+    connection: &mut Connection,
+    key: &str,
+    mut keep_going: impl FnMut(u64) -> bool,
+) -> u64 {
     let mut last = 0;
-    while last == 0 || more(last) {
+    while last == 0 || keep_going(last) {
         let () = connection.set(key, last + 1).expect("the other nodes keep serving");
         last += 1;
     }
     last
 }
 
-fn send(mut stream: &TcpStream, words: &[&str]) {
+fn send(mut stream: &TcpStream, args: &[&str]) {
     let mut bytes = Vec::new();
-    kv::resp::codec::reply::command(&mut bytes, words);
+    kv::resp::codec::reply::command(&mut bytes, args);
     stream.write_all(&bytes).expect("the kernel buffers the request");
 }
 
@@ -40,8 +44,8 @@ fn set_eventually(cluster: &Cluster, node: u16, key: &str) {
     eventually("the node serves again", || {
         let client = redis::Client::open(format!("redis://{}", cluster.address(node))).ok()?;
         let mut connection = client.get_connection_with_timeout(PAUSE).ok()?;
-        let answer: RedisResult<()> = connection.set(key, "served");
-        answer.ok()
+        let reply: RedisResult<()> = connection.set(key, "served");
+        reply.ok()
     });
 }
 
@@ -52,37 +56,37 @@ fn info(cluster: &Cluster, node: u16, name: &str) -> u64 {
 }
 
 #[test]
-fn what_lay_in_the_sockets_of_a_stopped_node_is_not_run_when_it_wakes() {
+fn requests_buffered_during_a_pause_are_not_run() {
     let cluster = Cluster::start(4, &[]);
     let mut others = cluster.connect(1);
     let () = others.set("early", 0).unwrap();
     // One round trip ensures that the node has accepted these connections.
     let old = cluster.stream(0);
-    let mut taken = cluster.connect(0);
-    let () = taken.set("taken", "before").unwrap();
+    let mut accepted = cluster.connect(0);
+    let () = accepted.set("taken", "before").unwrap();
     cluster.nodes[0].signal(Signal::STOP);
     // The kernel accepts connections and buffers data for a stopped process.
-    let meanwhile = cluster.stream(0);
+    let queued = cluster.stream(0);
     let operator = cluster.stream(0);
     send(&old, &["SET", "early", "zombie"]);
-    send(&meanwhile, &["SET", "late", "zombie"]);
+    send(&queued, &["SET", "late", "zombie"]);
     send(&operator, &["RING", "LEAVE", "n3"]);
-    let begun = Instant::now();
-    let last = write_on(&mut others, "early", |_| begun.elapsed() < PAUSE);
+    let start = Instant::now();
+    let last = write_while(&mut others, "early", |_| start.elapsed() < PAUSE);
     let () = others.set("late", last).unwrap();
     cluster.nodes[0].signal(Signal::CONT);
-    let answers = [&old, &meanwhile, &operator]
-        .map(|stream| String::from_utf8(read_all_or_answer(stream)).expect("UTF-8"));
+    let replies = [&old, &queued, &operator]
+        .map(|stream| String::from_utf8(read_reply_or_close(stream)).expect("UTF-8"));
     set_eventually(&cluster, 0, "new");
     for node in 0..4 {
         let mut connection = cluster.connect(node);
         let found = ["early", "late"].map(|key| connection.get::<_, String>(key).unwrap());
-        assert_eq!(found, [last.to_string(), last.to_string()], "replies: {answers:?}");
+        assert_eq!(found, [last.to_string(), last.to_string()], "replies: {replies:?}");
     }
-    assert_eq!(answers, ["", "", ""], "the connections are closed without a reply");
+    assert_eq!(replies, ["", "", ""], "the connections are closed without a reply");
     let ring = ring(1, &cluster).expect("a ring");
     assert!(members(&ring).iter().all(|(_, state)| state == "Active"), "{ring}");
-    assert!(taken.get::<_, String>("taken").is_err(), "this connection is closed too");
+    assert!(accepted.get::<_, String>("taken").is_err(), "this connection is closed too");
     cluster.nodes[0].logs("process was paused");
     cluster.nodes[0].logs("ring confirmed after the pause");
     assert!(info(&cluster, 0, "pauses") >= 1);
@@ -90,60 +94,60 @@ fn what_lay_in_the_sockets_of_a_stopped_node_is_not_run_when_it_wakes() {
 }
 
 /// Returns the first reply, or nothing if the node closes the connection without one.
-fn read_all_or_answer(stream: &TcpStream) -> Vec<u8> {
+fn read_reply_or_close(stream: &TcpStream) -> Vec<u8> {
     let mut first = [0; 1];
-    let there = eventually("a close or a reply", || match stream.peek(&mut first) {
+    let available = eventually("a close or a reply", || match stream.peek(&mut first) {
         Ok(size) => Some(size),
-        Err(why) => (why.kind() == ErrorKind::ConnectionReset).then_some(0),
+        Err(error) => (error.kind() == ErrorKind::ConnectionReset).then_some(0),
     });
-    match there {
+    match available {
         0 => read_all(stream),
         _ => {
-            let mut answer = vec![0; 256];
-            let size = stream.peek(&mut answer).expect("the reply is buffered");
-            answer.truncate(size);
-            answer
+            let mut reply = vec![0; 256];
+            let size = stream.peek(&mut reply).expect("the reply is buffered");
+            reply.truncate(size);
+            reply
         }
     }
 }
 
 #[test]
-fn a_node_that_was_evicted_while_it_was_stopped_does_not_run_what_lay_in_its_sockets() {
+fn node_evicted_while_paused_drops_buffered_requests() {
     let mut cluster = Cluster::start(4, &["--evict-after", "2"]);
     let mut others = cluster.connect(1);
     let old = cluster.stream(0);
     let () = others.set("key", 0).unwrap();
     cluster.nodes[0].signal(Signal::STOP);
-    let meanwhile = cluster.stream(0);
+    let queued = cluster.stream(0);
     send(&old, &["SET", "key", "zombie"]);
-    send(&meanwhile, &["SET", "key", "zombie"]);
+    send(&queued, &["SET", "key", "zombie"]);
     let is_evicted = || {
         let ring = ring(1, &cluster).expect("the other nodes keep serving");
         ring["joint"] == false && members(&ring).iter().all(|(id, _)| id != "n1")
     };
-    let begun = Instant::now();
-    let last = write_on(&mut others, "key", |_| {
-        assert!(begun.elapsed() < tests::process::PATIENCE, "n1 was not evicted in time");
+    let start = Instant::now();
+    let last = write_while(&mut others, "key", |_| {
+        assert!(start.elapsed() < tests::process::TEST_TIMEOUT, "n1 was not evicted in time");
         !is_evicted()
     });
     cluster.nodes[0].signal(Signal::CONT);
-    let answers =
-        [&old, &meanwhile].map(|stream| String::from_utf8(read_all_or_answer(stream)).unwrap());
+    let replies =
+        [&old, &queued].map(|stream| String::from_utf8(read_reply_or_close(stream)).unwrap());
     eventually("the node rejoins", || {
         let ring = ring(1, &cluster)?;
         (ring["joint"] == false && members(&ring).len() == 4).then_some(())
     });
     for node in 0..4 {
         let found: String = cluster.connect(node).get("key").unwrap();
-        assert_eq!(found, last.to_string(), "replies: {answers:?}");
+        assert_eq!(found, last.to_string(), "replies: {replies:?}");
     }
-    assert_eq!(answers, ["", ""]);
+    assert_eq!(replies, ["", ""]);
     assert!(!cluster.nodes[0].has_ended());
 }
 
 /// The node closes queued connections when it detects the pause, not when the next client connects.
 #[test]
-fn who_connects_first_after_a_pause_that_was_noticed_is_served() {
+fn first_connection_after_a_detected_pause_is_served() {
     let cluster = Cluster::start(1, &[]);
     // A very busy machine can pause the process again, which makes an attempt inconclusive.
     let is_served = (1..=5).any(|pauses| {

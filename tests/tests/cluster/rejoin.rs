@@ -16,9 +16,9 @@ use kv::{
 };
 use redis::Commands as _;
 use tests::{
-    cluster::{Cluster, local, ports_in_a_row, stream},
-    process::{PATIENCE, Process, eventually},
-    rings::{ask, fill, has_all, has_members, serves},
+    cluster::{Cluster, consecutive_ports, local, stream},
+    process::{Process, TEST_TIMEOUT, eventually},
+    rings::{ask, assert_filled, fill, wait_for_members, wait_until_ready},
 };
 
 /// The client address that mock peers advertise.
@@ -31,7 +31,7 @@ fn write(mut to: &TcpStream, encode: impl FnOnce(&mut Vec<u8>)) {
     to.write_all(&bytes).unwrap();
 }
 
-fn greet(to: &TcpStream, purpose: Purpose) {
+fn send_handshake(to: &TcpStream, purpose: Purpose) {
     write(to, |bytes| wire::encode(&Greeting::new(purpose), bytes));
 }
 
@@ -54,18 +54,21 @@ fn purpose(from: &TcpStream) -> Purpose {
 }
 
 /// Reads the reply to a handshake.
-fn answer(from: &TcpStream) -> Welcome {
+fn read_welcome(from: &TcpStream) -> Welcome {
     wire::decode(&frame(from)).unwrap()
 }
 
 /// Sends a member a join request for a process at `address`. Returns the member's decision.
-fn ask_for_a_place(member: SocketAddr, address: &str, instance: u64) -> Welcome {
+fn request_join(member: SocketAddr, address: &str, instance: u64) -> Welcome {
     let link = stream(member);
     let address = address.to_string();
-    greet(&link, Purpose::Join(Join { cluster: None, address, client: CLIENT.into(), instance }));
-    let heard = answer(&link);
-    assert!(matches!(heard, Welcome::Accepted(_)), "{heard:?}");
-    answer(&link)
+    send_handshake(
+        &link,
+        Purpose::Join(Join { cluster: None, address, client: CLIENT.into(), instance }),
+    );
+    let reply = read_welcome(&link);
+    assert!(matches!(reply, Welcome::Accepted(_)), "{reply:?}");
+    read_welcome(&link)
 }
 
 /// Waits for the next connection.
@@ -73,11 +76,11 @@ fn accept(listener: &TcpListener) -> TcpStream {
     listener.set_nonblocking(true).unwrap();
     let (stream, _) = eventually("a connection", || match listener.accept() {
         Ok(accepted) => Some(accepted),
-        Err(why) if why.kind() == ErrorKind::WouldBlock => None,
-        Err(why) => panic!("{why}"),
+        Err(reason) if reason.kind() == ErrorKind::WouldBlock => None,
+        Err(reason) => panic!("{reason}"),
     });
     stream.set_nonblocking(false).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     stream
 }
 
@@ -101,56 +104,59 @@ fn listen_again(address: &str) -> TcpListener {
 }
 
 #[test]
-fn the_only_first_member_of_a_cluster_that_grew_joins_anew_when_it_is_started_again() {
+fn restarted_sole_initial_member_rejoins_the_grown_cluster() {
     let mut cluster = Cluster::start(1, &[]);
     let mut others: Vec<Process> = (1..3).map(|number| cluster.joiner(number, 0)).collect();
-    others.iter_mut().for_each(|process| drop(serves(process)));
-    has_members(&cluster, 0, &["n1", "n2", "n3"]);
+    others.iter_mut().for_each(|process| drop(wait_until_ready(process)));
+    wait_for_members(&cluster, 0, &["n1", "n2", "n3"]);
     fill(&cluster, 0, 1_000);
     cluster.nodes[0].kill();
-    let mut again = cluster.process(0);
+    let mut restarted = cluster.process(0);
     // A process that joins via the restarted node must end up in the real cluster, not in a new ring of the two.
     let mut late = cluster.joiner(3, 0);
-    let mut ids = [serves(&mut again), serves(&mut late)];
+    let mut ids = [wait_until_ready(&mut restarted), wait_until_ready(&mut late)];
     ids.sort_unstable();
     assert_eq!(ids, ["n4", "n5"], "the restarted node must not serve as n1");
-    let log = again.log();
+    let log = restarted.log();
     assert!(log.contains("n1 is alone in its first ring"), "{log}");
     assert!(!log.contains("serving clients node=n1 "), "{log}");
     for node in 0..4 {
-        has_members(&cluster, node, &["n2", "n3", "n4", "n5"]);
-        has_all(&mut cluster.connect(node), 1_000);
+        wait_for_members(&cluster, node, &["n2", "n3", "n4", "n5"]);
+        assert_filled(&mut cluster.connect(node), 1_000);
     }
 }
 
 #[test]
-fn an_address_that_a_member_cannot_reach_now_is_refused_for_now_and_one_of_its_own_for_good() {
+fn unreachable_joiner_is_rejected_temporarily_and_own_address_permanently() {
     let cluster = Cluster::start(1, &[]);
     let member = cluster.peer_address(0);
-    let address = local(ports_in_a_row(1)).to_string();
-    let Welcome::Refused(refusal) = ask_for_a_place(member, &address, 7) else {
+    let address = local(consecutive_ports(1)).to_string();
+    let Welcome::Refused(refusal) = request_join(member, &address, 7) else {
         panic!("an address with no listener was accepted");
     };
-    assert!(matches!(&refusal, Refusal::Unreachable(why) if why.contains(&address)), "{refusal:?}");
+    assert!(
+        matches!(&refusal, Refusal::Unreachable(reason) if reason.contains(&address)),
+        "{refusal:?}"
+    );
     assert!(!refusal.is_final());
-    let Welcome::Refused(refusal) = ask_for_a_place(member, &member.to_string(), 7) else {
+    let Welcome::Refused(refusal) = request_join(member, &member.to_string(), 7) else {
         panic!("the member's own address was accepted");
     };
     assert!(matches!(refusal, Refusal::Address(_)) && refusal.is_final(), "{refusal:?}");
-    let _here = listen_again(&address);
-    let Welcome::Member(ring) = ask_for_a_place(member, &address, 7) else {
+    let _listener = listen_again(&address);
+    let Welcome::Member(ring) = request_join(member, &address, 7) else {
         panic!("a reachable address was rejected");
     };
     assert!(ring.members().values().any(|member| member.address == address));
 }
 
 #[test]
-fn a_process_that_a_member_cannot_reach_asks_on_until_somebody_refuses_it_for_good() {
+fn joiner_retries_until_a_final_refusal() {
     let member = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = ports_in_a_row(1);
+    let port = consecutive_ports(1);
     let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
-    let through = member.local_addr().unwrap().to_string();
-    let args = ["serve", "--client", &client, "--peer", &peer, "--join", &through];
+    let seed = member.local_addr().unwrap().to_string();
+    let args = ["serve", "--client", &client, "--peer", &peer, "--join", &seed];
     let mut process = Process::start("joiner", &args.map(String::from));
     let refuse = |refusal| {
         let link = accept(&member);
@@ -165,9 +171,9 @@ fn a_process_that_a_member_cannot_reach_asks_on_until_somebody_refuses_it_for_go
 }
 
 #[test]
-fn who_joins_asks_all_at_the_same_time_and_waits_for_none_that_is_paused() {
+fn joiner_contacts_all_seeds_concurrently() {
     let members = [0, 1].map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
-    let port = ports_in_a_row(1);
+    let port = consecutive_ports(1);
     let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
     let all = members.each_ref().map(|member| member.local_addr().unwrap().to_string()).join(",");
     let args = ["serve", "--client", &client, "--peer", &peer, "--join", &all];
@@ -178,27 +184,28 @@ fn who_joins_asks_all_at_the_same_time_and_waits_for_none_that_is_paused() {
     let link = accept(&members[1]);
     assert!(matches!(purpose(&link), Purpose::Join(_)));
     paused.set_nonblocking(true).unwrap();
-    let more = (&paused).read(&mut [0; 64]);
-    let is_asked = more.as_ref().is_err_and(|why| why.kind() == ErrorKind::WouldBlock);
-    assert!(is_asked, "the joiner had already abandoned the first member: {more:?}");
+    let read_result = (&paused).read(&mut [0; 64]);
+    let is_still_open =
+        read_result.as_ref().is_err_and(|reason| reason.kind() == ErrorKind::WouldBlock);
+    assert!(is_still_open, "the joiner had already abandoned the first member: {read_result:?}");
     welcome(&link, &Welcome::Refused(Refusal::Full("there is no place".into())));
     assert_eq!(process.wait().code(), Some(1));
     assert!(process.log().contains("there is no place"), "{}", process.log());
 }
 
 /// Sends a ring request, which a member answers even for non-members.
-fn ask_for_the_ring(link: &TcpStream) {
+fn request_ring(link: &TcpStream) {
     let message = Message { epoch: Epoch(0), body: TopologyBody::RingRequest.into() };
     write(link, |bytes| wire::encode_messages([&message], bytes));
 }
 
 #[test]
-fn one_who_is_no_member_and_could_not_be_reached_is_answered_when_it_speaks_again() {
+fn unreachable_non_member_is_redialed_on_its_next_message() {
     const INSTANCE: u64 = 7;
     let cluster = Cluster::start(2, &[]);
     let addresses: Vec<String> = (0..2).map(|n| cluster.peer_address(n).to_string()).collect();
     let first = Ring::form(&addresses, 3, RING_SIZE).unwrap();
-    let address = local(ports_in_a_row(1)).to_string();
+    let address = local(consecutive_ports(1)).to_string();
     let listener = listen_again(&address);
     // The non-member sends over this link throughout.
     let link = stream(cluster.peer_address(0));
@@ -210,47 +217,47 @@ fn one_who_is_no_member_and_could_not_be_reached_is_answered_when_it_speaks_agai
         address: address.clone(),
         client: CLIENT.into(),
     };
-    greet(&link, Purpose::Link(hello));
-    assert!(matches!(answer(&link), Welcome::Accepted(_)));
-    let is_answered = |listener: &TcpListener| {
-        ask_for_the_ring(&link);
-        let answers = accept_link(listener);
-        welcome(&answers, &Welcome::Accepted(INSTANCE));
-        answers.set_read_timeout(Some(PATIENCE / 100)).unwrap();
+    send_handshake(&link, Purpose::Link(hello));
+    assert!(matches!(read_welcome(&link), Welcome::Accepted(_)));
+    let assert_gets_reply = |listener: &TcpListener| {
+        request_ring(&link);
+        let reply_link = accept_link(listener);
+        welcome(&reply_link, &Welcome::Accepted(INSTANCE));
+        reply_link.set_read_timeout(Some(TEST_TIMEOUT / 100)).unwrap();
         // Keep sending: messages queued before the connection was up may be dropped as stale.
         eventually("a reply", || {
-            ask_for_the_ring(&link);
-            answers.peek(&mut [0]).ok()
+            request_ring(&link);
+            reply_link.peek(&mut [0]).ok()
         });
-        answers.set_read_timeout(Some(PATIENCE)).unwrap();
-        let messages = wire::decode_messages(&frame(&answers)).unwrap();
+        reply_link.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
+        let messages = wire::decode_messages(&frame(&reply_link)).unwrap();
         assert!(
             messages
                 .iter()
                 .any(|message| matches!(message.body, Body::Topology(TopologyBody::Ring(_))))
         );
     };
-    is_answered(&listener);
+    assert_gets_reply(&listener);
     drop(listener);
     cluster.nodes[0].logs("non-member is unreachable; not reconnecting");
-    is_answered(&listen_again(&address));
+    assert_gets_reply(&listen_again(&address));
 }
 
 #[test]
-fn nobody_is_taken_into_the_ring_of_a_node_that_is_about_to_join_another_cluster() {
+fn node_joining_another_cluster_admits_no_joiner() {
     let alone = Cluster::start(1, &[]);
     let elsewhere = TcpListener::bind("127.0.0.1:0").unwrap();
     ask(&alone, 0, &["join", &elsewhere.local_addr().unwrap().to_string(), "--no-wait"]);
-    let asked = accept(&elsewhere);
+    let join_link = accept(&elsewhere);
     let own = alone.peer_address(0).to_string();
-    assert!(matches!(purpose(&asked), Purpose::Join(join) if join.address == own));
-    welcome(&asked, &Welcome::Accepted(1));
+    assert!(matches!(purpose(&join_link), Purpose::Join(join) if join.address == own));
+    welcome(&join_link, &Welcome::Accepted(1));
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let late = || ask_for_a_place(alone.peer_address(0), &address, 7);
+    let late = || request_join(alone.peer_address(0), &address, 7);
     assert_eq!(late(), Welcome::Wait);
     // The other cluster rejects the node, so it stays in its own ring.
-    welcome(&asked, &Welcome::Refused(Refusal::Full("there is no place".into())));
+    welcome(&join_link, &Welcome::Refused(Refusal::Full("there is no place".into())));
     alone.nodes[0].logs("there is no place");
     let () = alone.connect(0).set("a", "b").unwrap();
     eventually("the join is accepted", || matches!(late(), Welcome::Member(_)).then_some(()));

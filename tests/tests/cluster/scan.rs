@@ -6,7 +6,7 @@ use redis::{Commands as _, Connection};
 use tests::{
     cluster::Cluster,
     process::{Process, eventually},
-    rings::{ask, fill, serves},
+    rings::{ask, fill, wait_until_ready},
 };
 
 /// Runs one SCAN call, retrying on errors. Returns the next cursor and the keys.
@@ -17,7 +17,7 @@ fn scan(connection: &mut Connection, cursor: u64, options: &[&str]) -> (u64, Vec
 }
 
 /// Runs a full scan. Returns the keys and the number of calls.
-fn all(connection: &mut Connection, options: &[&str]) -> (BTreeSet<String>, usize) {
+fn scan_all(connection: &mut Connection, options: &[&str]) -> (BTreeSet<String>, usize) {
     let (mut found, mut cursor, mut calls) = (BTreeSet::new(), 0, 0);
     loop {
         let (next, keys) = scan(connection, cursor, options);
@@ -30,7 +30,7 @@ fn all(connection: &mut Connection, options: &[&str]) -> (BTreeSet<String>, usiz
 }
 
 #[test]
-fn every_key_is_told_by_any_node_and_options_choose_among_them() {
+fn scan_returns_all_keys_from_any_node_and_applies_filters() {
     const KEYS: usize = 2_000;
     let cluster = Cluster::start(5, &[]);
     fill(&cluster, 0, KEYS);
@@ -43,20 +43,20 @@ fn every_key_is_told_by_any_node_and_options_choose_among_them() {
     expected.extend(tagged.into_iter().map(|(key, _)| key));
     expected.remove("k7");
     for node in 0..5 {
-        let (found, calls) = all(&mut cluster.connect(node), &["COUNT", "200"]);
+        let (found, calls) = scan_all(&mut cluster.connect(node), &["COUNT", "200"]);
         assert_eq!(found, expected, "n{}", node + 1);
         assert!((5..100).contains(&calls), "{calls} calls");
     }
-    let (found, _) = all(&mut connection, &["MATCH", "k199?", "COUNT", "5000"]);
+    let (found, _) = scan_all(&mut connection, &["MATCH", "k199?", "COUNT", "5000"]);
     assert_eq!(found.len(), 10);
-    assert_eq!(all(&mut connection, &["TYPE", "list", "COUNT", "5000"]).0.len(), 0);
+    assert_eq!(scan_all(&mut connection, &["TYPE", "list", "COUNT", "5000"]).0.len(), 0);
 }
 
 #[test]
-fn all_keys_are_listed_at_once_and_deleted_where_that_is_allowed() {
+fn keys_lists_everything_and_flushall_requires_allow_flush() {
     const KEYS: usize = 2_000;
-    for (more, is_allowed) in [(&[][..], false), (&["--allow-flush"], true)] {
-        let cluster = Cluster::start(3, more);
+    for (extra_args, is_allowed) in [(&[][..], false), (&["--allow-flush"], true)] {
+        let cluster = Cluster::start(3, extra_args);
         fill(&cluster, 0, KEYS);
         let mut connection = cluster.connect(1);
         let keys: BTreeSet<String> = connection.keys("*").unwrap();
@@ -64,8 +64,8 @@ fn all_keys_are_listed_at_once_and_deleted_where_that_is_allowed() {
         assert_eq!(connection.keys::<_, Vec<String>>("k199?").unwrap().len(), 10);
         let flushed = redis::cmd("FLUSHALL").query::<String>(&mut connection);
         assert_eq!(flushed.is_ok(), is_allowed, "{flushed:?}");
-        if let Err(why) = flushed {
-            assert!(why.to_string().contains("--allow-flush"), "{why}");
+        if let Err(error) = flushed {
+            assert!(error.to_string().contains("--allow-flush"), "{error}");
         }
         let left: Vec<String> = cluster.connect(2).keys("*").unwrap();
         assert_eq!(left.len(), if is_allowed { 0 } else { KEYS });
@@ -73,7 +73,7 @@ fn all_keys_are_listed_at_once_and_deleted_where_that_is_allowed() {
 }
 
 #[test]
-fn keys_that_are_there_throughout_are_told_though_the_ring_changes() {
+fn scan_is_complete_across_ring_changes() {
     const KEYS: usize = 3_000;
     let cluster = Cluster::start(3, &["--replication", "2"]);
     fill(&cluster, 0, KEYS);
@@ -81,7 +81,7 @@ fn keys_that_are_there_throughout_are_told_though_the_ring_changes() {
     let (mut cursor, mut found) = scan(&mut connection, 0, &["COUNT", "100"]);
     // Both ring changes happen in the middle of the scan.
     let mut joiner = Process::start("joiner", &cluster.joiner_args(3, 0));
-    serves(&mut joiner);
+    wait_until_ready(&mut joiner);
     for _ in 0..8 {
         let (next, keys) = scan(&mut connection, cursor, &["COUNT", "100"]);
         (cursor, found) = (next, [found, keys].concat());

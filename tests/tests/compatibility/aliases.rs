@@ -20,14 +20,14 @@ fn old_paths_name_the_same_types() {
         config => node::config: [NodeConfig];
         delivery => node::io::delivery: [Peer, Peers, Answers, SessionRequest, Directory, Delivery, Sessions];
         detector => core::detector: [DetectorConfig, DetectorInput, Health, Detector];
-        env => core::env: [Entry, Request, Reply, Failure, Note];
-        message => core::message: [Message, Body, Offer, Want, Part];
+        env => core::env: [Entry, Request, Reply, Failure, Counter];
+        message => core::message: [Message, Body, Offer, Want, PulledPage];
         quorum => core::quorum: [Level, UnknownLevel, Tally];
         quorum => core::ring: [NodeSet];
         record => core::record: [Version, Record];
         recover => node::durability::recovery: [Recovered];
         ring => core::ring: [Acceptor, Change, ChangeError, MemberState, Member, ClusterId, RingError, Owners, Ring];
-        seen => core::session: [Seen];
+        seen => core::session: [SeenVersions];
         shard => core::shard: [ShardConfig, Input, Shard];
         store => core::store: [Store];
         topology => core::topology: [TopologyConfig, TopologyInput, Topology];

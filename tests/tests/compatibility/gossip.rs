@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use kv::core::{
     detector::{Advise, Detector, DetectorConfig, DetectorInput},
-    env::{Clock, DetectorTimer, Network, Note, Timers, Trace},
+    env::{Clock, Counter, DetectorTimer, Network, Timers, Trace},
     message::{Body, Message},
     ring::{RING_SIZE, Ring},
     time::{Micros, Timestamp},
@@ -39,8 +39,8 @@ impl Network for Recorder {
 }
 
 impl Trace for Recorder {
-    fn note(&mut self, note: Note) {
-        assert_ne!(note, Note::GossipRefused);
+    fn note(&mut self, note: Counter) {
+        assert_ne!(note, Counter::GossipRefused);
     }
 }
 

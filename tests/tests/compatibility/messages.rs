@@ -3,8 +3,8 @@
 use kv::{
     core::{
         message::{
-            Body, Compared, KeyAnswer, KeyRequest, Lack, Message, Offer, Part, Paxos, Range,
-            ShardBody, SlotsAnswer, SlotsRequest, TopologyBody, Want,
+            Body, KeyAnswer, KeyRequest, Message, Offer, Paxos, PulledPage, Range, RangeDiff,
+            ShardBody, SlotPull, SlotsAnswer, SlotsRequest, TopologyBody, Want,
         },
         record::{Listed, Version},
         ring::ClusterId,
@@ -66,7 +66,7 @@ fn offers() -> Samples<Offer> {
 
 fn slots_requests() -> Samples<SlotsRequest> {
     let unbounded = Range { slot: Slot(1), after: None, upto: None, versions: Vec::new() };
-    let lack = Lack { slot: SLOT, after: Some(key("a")), digest: DIGEST, begun: 133 };
+    let lack = SlotPull { slot: SLOT, after: Some(key("a")), digest: DIGEST, begun: 133 };
     samples!(SlotsRequest {
         Compare => [SlotsRequest::Compare { shards: 131, pass: 132 }],
         Groups => [SlotsRequest::Groups {
@@ -84,7 +84,7 @@ fn slots_requests() -> Samples<SlotsRequest> {
 
 fn slots_answers() -> Samples<SlotsAnswer> {
     let Range { slot, after, upto, .. } = range();
-    let compared = Compared {
+    let compared = RangeDiff {
         slot,
         after: after.clone(),
         upto: upto.clone(),
@@ -94,7 +94,7 @@ fn slots_answers() -> Samples<SlotsAnswer> {
     };
     let want = Want { slot, after: after.clone(), upto, differs: true, keys: keys() };
     let part =
-        Part { slot, after, records: records(), is_last: true, horizon: HORIZON, begun: 133 };
+        PulledPage { slot, after, records: records(), is_last: true, horizon: HORIZON, begun: 133 };
     let listed = Listed {
         keys: vec![(key("a"), VERSION, true), (key("b"), VERSION, false)],
         next: Some(70_000),

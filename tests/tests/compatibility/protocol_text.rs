@@ -4,10 +4,10 @@ use kv::{
     core::{
         env::Failure,
         ring::MemberState,
-        time::{ClockDoubt, Micros},
+        time::{ClockError, Micros},
     },
-    resp::error::TOO_MANY,
-    server::NO_PLACE_YET,
+    resp::error::MAX_CLIENTS_REACHED,
+    server::NOT_A_MEMBER_YET,
 };
 use tests::cluster::Cluster;
 
@@ -42,8 +42,11 @@ fn member_states_keep_their_names_in_ring_and_info() {
 /// These errors have no code of their own, so the released command line recognizes them by their text.
 #[test]
 fn errors_without_a_code_keep_their_released_text() {
-    let ahead = Failure::Clock(ClockDoubt::RecordAhead(Micros(1))).to_string();
+    let ahead = Failure::Clock(ClockError::RecordAhead(Micros(1))).to_string();
     assert!(ahead.starts_with("CLOCK the record is"), "{ahead}");
-    assert!(TOO_MANY.contains("max number of clients"));
-    assert_eq!(NO_PLACE_YET, "this process is not a member of a ring yet; ask a member, or retry");
+    assert!(MAX_CLIENTS_REACHED.contains("max number of clients"));
+    assert_eq!(
+        NOT_A_MEMBER_YET,
+        "this process is not a member of a ring yet; ask a member, or retry"
+    );
 }

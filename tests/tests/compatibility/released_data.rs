@@ -10,7 +10,7 @@ use std::{
 
 use kv::{
     core::env::Entry,
-    journal::{directory::Folder, scan::scan},
+    journal::{directory::Directory, scan::scan},
 };
 use redis::{Commands as _, Connection, RedisResult};
 use serde_json::Value;
@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use tests::{
     cluster::{Cluster, connect, local},
     process::{Process, eventually, orrery},
-    rings::serves,
+    rings::wait_until_ready,
 };
 
 use crate::{golden::unhex, journal::entries};
@@ -128,7 +128,7 @@ fn released_journals_are_intact_and_hold_every_kind_of_entry() {
     for member in MEMBERS {
         let data = released.path(&format!("n{member}"));
         succeeds(&["check", &data]);
-        let journal = Folder::open_to_read(&Path::new(&data).join("member-0001")).unwrap();
+        let journal = Directory::open_to_read(&Path::new(&data).join("member-0001")).unwrap();
         scan(&journal).unwrap().entries(|entry| found.push(entry)).unwrap();
     }
     let kinds = found.iter().map(discriminant).collect::<Vec<_>>();
@@ -153,7 +153,7 @@ fn released_data_directories_serve_every_key_and_give_the_same_backup() {
     lock.lock().unwrap();
     let released = Released::unpack();
     let mut nodes = MEMBERS.map(|member| released.start(member));
-    assert_eq!(nodes.each_mut().map(serves), ["n1", "n2", "n3", "n4"]);
+    assert_eq!(nodes.each_mut().map(wait_until_ready), ["n1", "n2", "n3", "n4"]);
     // n3 lacks the last writes.
     released.assert_served(|| connect(local(CLIENT_PORTS + 3)), "quorum");
     released.assert_served(|| connect(local(CLIENT_PORTS + 4)), "all");

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use tests::{
     cluster::Cluster,
     process::{binary, eventually},
-    rings::{ask, fill, has_members, serves},
+    rings::{ask, fill, wait_for_members, wait_until_ready},
     rolling::{Progress, with_writers},
 };
 
@@ -41,13 +41,13 @@ fn write_through_each_node(cluster: &Cluster, step: usize, expected: &mut Expect
 
 /// Restarts a node on its data directory with another build.
 fn replace(cluster: &mut Cluster, node: u16, program: &Path, progress: &Progress) {
-    let place = usize::from(node);
-    cluster.nodes[place].signal(Signal::TERM);
-    assert!(cluster.nodes[place].wait().success());
+    let index = usize::from(node);
+    cluster.nodes[index].signal(Signal::TERM);
+    assert!(cluster.nodes[index].wait().success());
     progress.wait_for(WRITES_PER_STEP);
     cluster.use_program(program);
-    cluster.nodes[place] = cluster.process(node);
-    assert_eq!(serves(&mut cluster.nodes[place]), MEMBERS[place]);
+    cluster.nodes[index] = cluster.process(node);
+    assert_eq!(wait_until_ready(&mut cluster.nodes[index]), MEMBERS[index]);
     ask(cluster, node, &["ring", "--wait"]);
     progress.wait_for(WRITES_PER_STEP);
 }
@@ -92,7 +92,7 @@ fn rolling_upgrade_and_rollback_lose_no_acknowledged_write() {
     // Each member is a replica of every key, and answers a read at ONE from its own store. This comes first, because QUORUM
     // reads would repair what replication missed.
     for node in 0..3 {
-        has_members(&cluster, node, &MEMBERS);
+        wait_for_members(&cluster, node, &MEMBERS);
         let wrong = || wrong_keys(&cluster, node, "one", &expected).ok();
         eventually("every write on every replica", || wrong().filter(Vec::is_empty));
     }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use kv::core::{
-    record::{Record, Version, place_of},
+    record::{Record, Version, scan_position},
     ring::{MemberState, RING_SIZE, Ring, slot_of},
     store::Store,
     time::Timestamp,
@@ -82,7 +82,7 @@ pub fn ring() -> Arc<Ring> {
 #[test]
 fn key_hashes_match_the_release() {
     let hashes = ["clé", "{tag}a", "{tag}b", ""]
-        .map(|key| (slot_of(key, RING_SIZE).0, place_of(key.as_bytes())));
+        .map(|key| (slot_of(key, RING_SIZE).0, scan_position(key.as_bytes())));
     assert_eq!(hashes, [(3008, 102479639), (8338, 2821678527), (8338, 2241435471), (0, 755400709)]);
 }
 

@@ -27,11 +27,11 @@ use harness::{
 use tempfile::TempDir;
 
 /// The path separator in the disk's file names.
-const IN: char = '>';
+const SEPARATOR: char = '>';
 /// The common sector size, and large enough to keep the simulation fast.
 const SECTOR_BYTES: usize = 4_096;
 /// Disables the kernel's entry and attribute caches, which a power failure would make stale.
-const KNOWN_FOR: Duration = Duration::ZERO;
+const CACHE_TTL: Duration = Duration::ZERO;
 
 /// A closure to run on the thread that owns the files.
 type Job = Box<dyn FnOnce(&mut Files) + Send>;
@@ -40,7 +40,7 @@ type Job = Box<dyn FnOnce(&mut Files) + Send>;
 pub struct Machine {
     // Drop order matters: unmount before the directory is removed.
     session: Option<BackgroundSession>,
-    place: TempDir,
+    mount_point: TempDir,
     files: Handle,
 }
 
@@ -51,26 +51,28 @@ impl Machine {
     ///
     /// This machine does not allow FUSE mounts.
     pub fn new(seed: u64) -> io::Result<Self> {
-        let (jobs, to_do) = mpsc::channel::<Job>();
+        let (jobs, receiver) = mpsc::channel::<Job>();
         std::thread::spawn(move || {
             // The simulated disk is not `Send`, so one thread owns it.
             let mut files = Files::new(seed);
-            to_do.into_iter().for_each(|job| job(&mut files));
+            receiver.into_iter().for_each(|job| job(&mut files));
         });
-        let mut machine = Self { session: None, place: tempfile::tempdir()?, files: Handle(jobs) };
+        let mut machine =
+            Self { session: None, mount_point: tempfile::tempdir()?, files: Handle(jobs) };
         machine.mount()?;
         Ok(machine)
     }
 
     /// Returns the mount point.
     pub fn path(&self) -> &Path {
-        self.place.path()
+        self.mount_point.path()
     }
 
     fn mount(&mut self) -> io::Result<()> {
         let mut config = Config::default();
         config.mount_options = vec![MountOption::FSName("orrery-tests".into())];
-        self.session = Some(fuser::spawn_mount(self.files.clone(), self.place.path(), &config)?);
+        self.session =
+            Some(fuser::spawn_mount(self.files.clone(), self.mount_point.path(), &config)?);
         Ok(())
     }
 
@@ -116,9 +118,9 @@ impl Files {
         }
     }
 
-    fn path(&self, number: INodeNo) -> io::Result<&str> {
-        let place = usize::try_from(number.0 - 1).expect("few files");
-        self.paths.get(place).and_then(Option::as_deref).ok_or(ErrorKind::NotFound.into())
+    fn path(&self, inode: INodeNo) -> io::Result<&str> {
+        let index = usize::try_from(inode.0 - 1).expect("few files");
+        self.paths.get(index).and_then(Option::as_deref).ok_or(ErrorKind::NotFound.into())
     }
 
     /// Returns the disk file name of an entry of the directory `parent`.
@@ -128,19 +130,19 @@ impl Files {
 
     /// Returns a path's attributes, assigning it an inode number on first use.
     fn attributes(&mut self, path: &str) -> io::Result<FileAttr> {
-        let is_folder = path.is_empty() || path.ends_with(IN);
+        let is_directory = path.is_empty() || path.ends_with(SEPARATOR);
         let size = if path.is_empty() { 0 } else { self.disk.open(path)?.length()? };
         let known = self.paths.iter().position(|known| known.as_deref() == Some(path));
-        let place = known.unwrap_or_else(|| {
+        let index = known.unwrap_or_else(|| {
             self.paths.push(Some(path.to_string()));
             self.paths.len() - 1
         });
-        let (kind, perm) = match is_folder {
+        let (kind, perm) = match is_directory {
             true => (FileType::Directory, 0o755),
             false => (FileType::RegularFile, 0o644),
         };
         Ok(FileAttr {
-            ino: INodeNo(place as u64 + 1),
+            ino: INodeNo(index as u64 + 1),
             size,
             blocks: size.div_ceil(512),
             atime: UNIX_EPOCH,
@@ -160,7 +162,7 @@ impl Files {
 
     fn look_up(&mut self, parent: INodeNo, name: &str) -> io::Result<FileAttr> {
         let path = self.name(parent, name)?;
-        self.attributes(&path).or_else(|_| self.attributes(&format!("{path}{IN}")))
+        self.attributes(&path).or_else(|_| self.attributes(&format!("{path}{SEPARATOR}")))
     }
 
     fn opened(&mut self, file: File) -> FileHandle {
@@ -174,21 +176,24 @@ impl Files {
     }
 
     /// Lists the names in a directory, and whether each is a directory.
-    fn list(&self, folder: INodeNo) -> io::Result<Vec<(String, bool)>> {
-        let within = self.path(folder)?;
+    fn list(&self, directory: INodeNo) -> io::Result<Vec<(String, bool)>> {
+        let prefix = self.path(directory)?;
         let names = self.disk.names()?.into_iter();
-        let names = names.filter_map(|name| name.strip_prefix(within).map(String::from));
-        let entry = |name: String| match name.strip_suffix(IN) {
-            Some(folder) => (folder.to_string(), true),
+        let names = names.filter_map(|name| name.strip_prefix(prefix).map(String::from));
+        let entry = |name: String| match name.strip_suffix(SEPARATOR) {
+            Some(directory) => (directory.to_string(), true),
             None => (name, false),
         };
-        Ok(names.map(entry).filter(|(name, _)| !name.is_empty() && !name.contains(IN)).collect())
+        Ok(names
+            .map(entry)
+            .filter(|(name, _)| !name.is_empty() && !name.contains(SEPARATOR))
+            .collect())
     }
 
-    fn remove(&mut self, parent: INodeNo, name: &str, is_folder: bool) -> io::Result<()> {
+    fn remove(&mut self, parent: INodeNo, name: &str, is_directory: bool) -> io::Result<()> {
         let mut path = self.name(parent, name)?;
-        if is_folder {
-            path.push(IN);
+        if is_directory {
+            path.push(SEPARATOR);
             let is_within = |name: &String| name.starts_with(&path) && *name != path;
             if self.disk.names()?.iter().any(is_within) {
                 return Err(ErrorKind::DirectoryNotEmpty.into());
@@ -223,18 +228,18 @@ struct Handle(mpsc::Sender<Job>);
 
 impl Handle {
     fn run<T: Send + 'static>(&self, act: impl FnOnce(&mut Files) -> T + Send + 'static) -> T {
-        let (done, answer) = mpsc::channel();
+        let (done, result) = mpsc::channel();
         let job: Job = Box::new(move |files| done.send(act(files)).expect("the caller is waiting"));
         self.0.send(job).expect("the thread outlives all handles");
-        answer.recv().expect("no job panics")
+        result.recv().expect("no job panics")
     }
 
-    fn ask<T: Send + 'static>(
+    fn try_run<T: Send + 'static>(
         &self,
         act: impl FnOnce(&mut Files) -> io::Result<T> + Send + 'static,
     ) -> Result<T, Errno> {
         // fuser converts an error without an OS code to EIO, whatever its kind, and a lookup must return ENOENT.
-        self.run(act).map_err(|why| match why.kind() {
+        self.run(act).map_err(|error| match error.kind() {
             ErrorKind::NotFound => Errno::ENOENT,
             ErrorKind::AlreadyExists => Errno::EEXIST,
             ErrorKind::DirectoryNotEmpty => Errno::ENOTEMPTY,
@@ -243,14 +248,14 @@ impl Handle {
         })
     }
 
-    fn answer(
+    fn run_and_reply(
         &self,
         reply: ReplyEmpty,
         act: impl FnOnce(&mut Files) -> io::Result<()> + Send + 'static,
     ) {
-        match self.ask(act) {
+        match self.try_run(act) {
             Ok(()) => reply.ok(),
-            Err(why) => reply.error(why),
+            Err(error) => reply.error(error),
         }
     }
 }
@@ -262,20 +267,20 @@ fn text(name: &OsStr) -> String {
 impl Filesystem for Handle {
     fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let name = text(name);
-        match self.ask(move |files| files.look_up(parent, &name)) {
-            Ok(found) => reply.entry(&KNOWN_FOR, &found, Generation(0)),
-            Err(why) => reply.error(why),
+        match self.try_run(move |files| files.look_up(parent, &name)) {
+            Ok(found) => reply.entry(&CACHE_TTL, &found, Generation(0)),
+            Err(error) => reply.error(error),
         }
     }
 
-    fn getattr(&self, _: &Request, number: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        let look = move |files: &mut Files| {
-            let path = files.path(number)?.to_string();
+    fn getattr(&self, _: &Request, inode: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
+        let get_attributes = move |files: &mut Files| {
+            let path = files.path(inode)?.to_string();
             files.attributes(&path)
         };
-        match self.ask(look) {
-            Ok(found) => reply.attr(&KNOWN_FOR, &found),
-            Err(why) => reply.error(why),
+        match self.try_run(get_attributes) {
+            Ok(found) => reply.attr(&CACHE_TTL, &found),
+            Err(error) => reply.error(error),
         }
     }
 
@@ -283,7 +288,7 @@ impl Filesystem for Handle {
     fn setattr(
         &self,
         request: &Request,
-        number: INodeNo,
+        inode: INodeNo,
         _: Option<u32>,
         _: Option<u32>,
         _: Option<u32>,
@@ -301,7 +306,7 @@ impl Filesystem for Handle {
     ) {
         match size {
             Some(_) => reply.error(Errno::ENOSYS),
-            None => self.getattr(request, number, handle, reply),
+            None => self.getattr(request, inode, handle, reply),
         }
     }
 
@@ -317,24 +322,24 @@ impl Filesystem for Handle {
     ) {
         let name = text(name);
         let make = move |files: &mut Files| {
-            let path = format!("{}{IN}", files.name(parent, &name)?);
+            let path = format!("{}{SEPARATOR}", files.name(parent, &name)?);
             files.disk.create(&path)?;
             files.attributes(&path)
         };
-        match self.ask(make) {
-            Ok(made) => reply.entry(&KNOWN_FOR, &made, Generation(0)),
-            Err(why) => reply.error(why),
+        match self.try_run(make) {
+            Ok(attributes) => reply.entry(&CACHE_TTL, &attributes, Generation(0)),
+            Err(error) => reply.error(error),
         }
     }
 
     fn unlink(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         let name = text(name);
-        self.answer(reply, move |files| files.remove(parent, &name, false));
+        self.run_and_reply(reply, move |files| files.remove(parent, &name, false));
     }
 
     fn rmdir(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         let name = text(name);
-        self.answer(reply, move |files| files.remove(parent, &name, true));
+        self.run_and_reply(reply, move |files| files.remove(parent, &name, true));
     }
 
     fn rename(
@@ -349,7 +354,7 @@ impl Filesystem for Handle {
         reply: ReplyEmpty,
     ) {
         let (name, new_name) = (text(name), text(new_name));
-        self.answer(reply, move |files| {
+        self.run_and_reply(reply, move |files| {
             let (from, to) = (files.name(parent, &name)?, files.name(new_parent, &new_name)?);
             files.rename(&from, &to)
         });
@@ -373,29 +378,29 @@ impl Filesystem for Handle {
             let file = files.disk.create(&path)?;
             Ok((files.attributes(&path)?, files.opened(file)))
         };
-        match self.ask(make) {
-            Ok((made, handle)) => {
+        match self.try_run(make) {
+            Ok((attributes, handle)) => {
                 reply.created(
-                    &KNOWN_FOR,
-                    &made,
+                    &CACHE_TTL,
+                    &attributes,
                     Generation(0),
                     handle,
                     FopenFlags::FOPEN_DIRECT_IO,
                 );
             }
-            Err(why) => reply.error(why),
+            Err(error) => reply.error(error),
         }
     }
 
-    fn open(&self, _: &Request, number: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
+    fn open(&self, _: &Request, inode: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
         let open = move |files: &mut Files| {
-            let file = files.disk.open(files.path(number)?)?;
+            let file = files.disk.open(files.path(inode)?)?;
             Ok(files.opened(file))
         };
-        match self.ask(open) {
+        match self.try_run(open) {
             // Bypass the page cache, which would survive a simulated power failure.
             Ok(handle) => reply.opened(handle, FopenFlags::FOPEN_DIRECT_IO),
-            Err(why) => reply.error(why),
+            Err(error) => reply.error(error),
         }
     }
 
@@ -416,9 +421,9 @@ impl Filesystem for Handle {
             bytes.truncate(count);
             Ok(bytes)
         };
-        match self.ask(read) {
+        match self.try_run(read) {
             Ok(bytes) => reply.data(&bytes),
-            Err(why) => reply.error(why),
+            Err(error) => reply.error(error),
         }
     }
 
@@ -435,9 +440,9 @@ impl Filesystem for Handle {
         reply: ReplyWrite,
     ) {
         let (bytes, length) = (bytes.to_vec(), bytes.len());
-        match self.ask(move |files| files.file(handle)?.write_at(at, &bytes)) {
+        match self.try_run(move |files| files.file(handle)?.write_at(at, &bytes)) {
             Ok(()) => reply.written(u32::try_from(length).expect("a FUSE write fits in u32")),
-            Err(why) => reply.error(why),
+            Err(error) => reply.error(error),
         }
     }
 
@@ -455,37 +460,37 @@ impl Filesystem for Handle {
         _: bool,
         reply: ReplyEmpty,
     ) {
-        self.answer(reply, move |files| {
+        self.run_and_reply(reply, move |files| {
             files.open.remove(&handle.0);
             Ok(())
         });
     }
 
     fn fsync(&self, _: &Request, _: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
-        self.answer(reply, move |files| files.file(handle)?.sync());
+        self.run_and_reply(reply, move |files| files.file(handle)?.sync());
     }
 
     fn fsyncdir(&self, _: &Request, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        self.answer(reply, |files| files.disk.sync_names());
+        self.run_and_reply(reply, |files| files.disk.sync_names());
     }
 
     fn readdir(
         &self,
         _: &Request,
-        folder: INodeNo,
+        directory: INodeNo,
         _: FileHandle,
         from: u64,
         mut reply: ReplyDirectory,
     ) {
-        let entries = match self.ask(move |files| files.list(folder)) {
+        let entries = match self.try_run(move |files| files.list(directory)) {
             Ok(entries) => entries,
-            Err(why) => return reply.error(why),
+            Err(error) => return reply.error(error),
         };
         let own = [".", ".."].map(|name| (name.to_string(), true));
-        for (place, (name, is_folder)) in (1_u64..).zip(own.into_iter().chain(entries)) {
-            let kind = if is_folder { FileType::Directory } else { FileType::RegularFile };
+        for (offset, (name, is_directory)) in (1_u64..).zip(own.into_iter().chain(entries)) {
+            let kind = if is_directory { FileType::Directory } else { FileType::RegularFile };
             // The inode number is a placeholder: the kernel looks up each name.
-            if place > from && reply.add(INodeNo(u64::MAX), place, kind, name) {
+            if offset > from && reply.add(INodeNo(u64::MAX), offset, kind, name) {
                 break;
             }
         }

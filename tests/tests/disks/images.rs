@@ -10,7 +10,7 @@ use std::{
 use tempfile::TempDir;
 
 /// The image size: enough for every file system tested here.
-const BYTES: u64 = 320 << 20;
+const IMAGE_BYTES: u64 = 320 << 20;
 
 /// A file system type.
 #[derive(Clone, Copy, Debug)]
@@ -18,7 +18,7 @@ pub struct Kind {
     /// The file system's name.
     pub name: &'static str,
     /// The quiet `mkfs` command.
-    make: &'static [&'static str],
+    mkfs: &'static [&'static str],
     /// The command that makes the file system fail all writes while files are open, or `None` if there is none. The
     /// mount point is appended to it.
     stop: Option<&'static [&'static str]>,
@@ -28,33 +28,35 @@ pub struct Kind {
 pub const KINDS: [Kind; 3] = [
     Kind {
         name: "ext4",
-        make: &["mkfs.ext4", "-q"],
+        mkfs: &["mkfs.ext4", "-q"],
         // Abort as after a disk error. A plain read-only remount fails while a file is open for writing.
         stop: Some(&["mount", "-o", "remount,abort"]),
     },
     Kind {
         name: "xfs",
-        make: &["mkfs.xfs", "-q"],
+        mkfs: &["mkfs.xfs", "-q"],
         stop: Some(&["xfs_io", "-x", "-c", "shutdown"]),
     },
-    Kind { name: "btrfs", make: &["mkfs.btrfs", "-q"], stop: None },
+    Kind { name: "btrfs", mkfs: &["mkfs.btrfs", "-q"], stop: None },
 ];
 
 /// A mounted file system image.
 pub struct Image {
     kind: Kind,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 /// Runs a command with `last` as its last argument, and returns any error as text.
 fn run(command: &[&str], last: &Path) -> Result<(), String> {
     let (program, args) = command.split_first().expect("a program");
-    let done = Command::new(program).args(args).arg(last).output();
-    match done {
-        Ok(done) if done.status.success() => Ok(()),
-        Ok(done) => Err(format!("{program}: {}", String::from_utf8_lossy(&done.stderr).trim())),
-        Err(why) if why.kind() == ErrorKind::NotFound => Err(format!("{program} is not installed")),
-        Err(why) => Err(format!("{program}: {why}")),
+    let output = Command::new(program).args(args).arg(last).output();
+    match output {
+        Ok(output) if output.status.success() => Ok(()),
+        Ok(output) => Err(format!("{program}: {}", String::from_utf8_lossy(&output.stderr).trim())),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            Err(format!("{program} is not installed"))
+        }
+        Err(error) => Err(format!("{program}: {error}")),
     }
 }
 
@@ -65,24 +67,25 @@ impl Image {
     ///
     /// This machine cannot create or mount it.
     pub fn new(kind: Kind) -> Result<Self, String> {
-        let image = Self { kind, folder: tempfile::tempdir().map_err(|why| why.to_string())? };
-        let file = image.folder.path().join("image");
-        let made = File::create(&file).and_then(|file| file.set_len(BYTES));
-        made.map_err(|why| why.to_string())?;
-        std::fs::create_dir(image.path()).map_err(|why| why.to_string())?;
-        run(kind.make, &file)?;
+        let image =
+            Self { kind, directory: tempfile::tempdir().map_err(|error| error.to_string())? };
+        let file = image.directory.path().join("image");
+        let made = File::create(&file).and_then(|file| file.set_len(IMAGE_BYTES));
+        made.map_err(|error| error.to_string())?;
+        std::fs::create_dir(image.path()).map_err(|error| error.to_string())?;
+        run(kind.mkfs, &file)?;
         image.mount()?;
         Ok(image)
     }
 
     fn mount(&self) -> Result<(), String> {
-        let file = self.folder.path().join("image").display().to_string();
+        let file = self.directory.path().join("image").display().to_string();
         run(&["mount", "-o", "loop", &file], &self.path())
     }
 
     /// Returns the mount point.
     pub fn path(&self) -> PathBuf {
-        self.folder.path().join("mounted")
+        self.directory.path().join("mounted")
     }
 
     /// Returns a closure that makes the file system fail all writes, even to open files.
@@ -90,14 +93,14 @@ impl Image {
     /// # Errors
     ///
     /// The file system has no such command.
-    pub fn to_stop(&self) -> Result<impl FnOnce() + Send + use<>, String> {
+    pub fn shutdown_fn(&self) -> Result<impl FnOnce() + Send + use<>, String> {
         let stop = self.kind.stop.ok_or("no command forces it to fail while files are open")?;
         let path = self.path();
         Ok(move || run(stop, &path).expect("the shutdown command succeeds"))
     }
 
     /// Remounts the file system, so that it accepts writes again.
-    pub fn repair(&self) {
+    pub fn remount(&self) {
         run(&["umount"], &self.path()).expect("no file is open");
         self.mount().expect("the remount succeeds");
     }

@@ -13,7 +13,7 @@ use super::{installed::INSTALLED, page};
 
 /// The results for one framework, as its test program prints them.
 #[derive(Deserialize)]
-struct Came {
+struct FrameworkResult {
     version: String,
     /// A short description of the framework.
     is: String,
@@ -22,7 +22,7 @@ struct Came {
 }
 
 /// Extracts the rejected command or option from an error.
-fn refused(error: &str) -> String {
+fn rejected_command(error: &str) -> String {
     let quoted = |before: &str| error.split_once(before)?.1.split('\'').next();
     match (quoted("unknown command '"), quoted("does not support option '")) {
         (Some(command), _) => command.to_uppercase(),
@@ -33,31 +33,33 @@ fn refused(error: &str) -> String {
 }
 
 #[test]
-fn the_document_says_what_frameworks_do_and_where_they_stop() {
+fn frameworks_table_matches_observed_behavior() {
     // Session keys exceed 50 characters, and cached pages are large.
-    let more = ["--max-key", "512", "--max-value", "1048576", "--allow-flush"];
-    let cluster = Cluster::start(1, &more);
+    let extra_args = ["--max-key", "512", "--max-value", "1048576", "--allow-flush"];
+    let cluster = Cluster::start(1, &extra_args);
     let mut rows = Vec::new();
     // No Rust session or cache framework is tested.
     for runtime in INSTALLED.runtimes().iter().filter(|runtime| **runtime != "rust") {
         let mut running = INSTALLED.run(runtime, "frameworks", &[], cluster.address(0));
         let lines = BufReader::new(running.0.stdout.take().expect("an output")).lines();
-        let told = lines.map_while(Result::ok).last().expect("a line");
-        let told: BTreeMap<String, Came> =
-            serde_json::from_str(&told).expect("results by framework");
-        for (name, Came { version, is, steps }) in told {
+        let report = lines.map_while(Result::ok).last().expect("a line");
+        let report: BTreeMap<String, FrameworkResult> =
+            serde_json::from_str(&report).expect("results by framework");
+        for (name, FrameworkResult { version, is, steps }) in report {
             let (works, fails): (Vec<_>, Vec<_>) =
-                steps.iter().partition(|(_, came)| *came == "ok");
+                steps.iter().partition(|(_, outcome)| *outcome == "ok");
             let works: Vec<&str> = works.into_iter().map(|(step, _)| step.as_str()).collect();
-            let fails = fails.into_iter().map(|(step, why)| format!("{step}: {}", refused(why)));
+            let fails = fails
+                .into_iter()
+                .map(|(step, error)| format!("{step}: {}", rejected_command(error)));
             let fails: Vec<String> = fails.collect();
             let (works, fails) = (works.join(", "), fails.join(", "));
             rows.push(format!("| {name} {version} | {is} | {works} | {fails} |"));
         }
     }
     if INSTALLED.is_complete() {
-        let heads =
+        let header =
             "| framework | what it is | what works | what asks for something that is refused |";
-        page::compare("frameworks", heads, &rows);
+        page::compare("frameworks", header, &rows);
     }
 }

@@ -36,7 +36,7 @@ const ALL: [(&str, &str, &[u8]); 11] = [
 ];
 
 /// For each runtime: the files that specify its clients, and the command that installs them.
-const LISTS: [(&str, &[&str], &str); 3] = [
+const INSTALLERS: [(&str, &[&str], &str); 3] = [
     (
         "python",
         &["requirements.txt"],
@@ -53,7 +53,7 @@ const LISTS: [(&str, &[&str], &str); 3] = [
 
 /// The clients that could be installed.
 pub struct Installed {
-    folder: PathBuf,
+    directory: PathBuf,
     runtimes: Vec<&'static str>,
 }
 
@@ -62,35 +62,36 @@ pub static INSTALLED: LazyLock<Installed> = LazyLock::new(Installed::new);
 
 impl Installed {
     fn new() -> Self {
-        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients");
-        fs::create_dir_all(&folder).expect("a directory");
+        let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients");
+        fs::create_dir_all(&directory).expect("a directory");
         let from = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients");
         for file in fs::read_dir(from).expect("the clients' directory") {
             let file = file.expect("a file").path();
-            fs::copy(&file, folder.join(file.file_name().expect("a name"))).expect("a copy");
+            fs::copy(&file, directory.join(file.file_name().expect("a name"))).expect("a copy");
         }
-        let there = LISTS.into_iter().filter(|(runtime, files, command)| {
-            let installed = install(&folder, runtime, files, command);
-            if let Err(why) = &installed {
+        let available = INSTALLERS.into_iter().filter(|(runtime, files, command)| {
+            let installed = install(&directory, runtime, files, command);
+            if let Err(error) = &installed {
                 // Write to stderr directly, because the test runner captures the output of passing tests.
-                let said = format!("SKIPPED: no clients of {runtime} can be installed here: {why}");
-                writeln!(std::io::stderr(), "{said}").expect("an output");
+                let message =
+                    format!("SKIPPED: no clients of {runtime} can be installed here: {error}");
+                writeln!(std::io::stderr(), "{message}").expect("an output");
             }
             installed.is_ok()
         });
-        let runtimes = there.map(|(runtime, ..)| runtime).collect();
-        Self { folder, runtimes }
+        let runtimes = available.map(|(runtime, ..)| runtime).collect();
+        Self { directory, runtimes }
     }
 
     /// Returns whether all clients are installed.
     pub fn is_complete(&self) -> bool {
-        self.runtimes.len() == LISTS.len()
+        self.runtimes.len() == INSTALLERS.len()
     }
 
     /// Returns each installed client once per RESP version that it supports, newest first.
     pub fn clients(&self) -> impl Iterator<Item = Client> {
-        let there = ALL.into_iter().filter(|(runtime, ..)| self.runtimes.contains(runtime));
-        there.flat_map(|(runtime, name, resps)| {
+        let available = ALL.into_iter().filter(|(runtime, ..)| self.runtimes.contains(runtime));
+        available.flat_map(|(runtime, name, resps)| {
             resps.iter().map(move |resp| Client { runtime, name, resp: *resp })
         })
     }
@@ -101,17 +102,17 @@ impl Installed {
     }
 
     /// Starts a client that runs the workload `mode` against an address.
-    pub fn start(&self, client: Client, what: &str, at: SocketAddr) -> Running {
+    pub fn start(&self, client: Client, mode: &str, address: SocketAddr) -> Running {
         let resp = client.resp.to_string();
-        self.run(client.runtime, "clients", &[client.name, &resp, what], at)
+        self.run(client.runtime, "clients", &[client.name, &resp, mode], address)
     }
 
     /// Starts a runtime's version of a test program.
-    pub fn run(&self, runtime: &str, program: &str, args: &[&str], at: SocketAddr) -> Running {
+    pub fn run(&self, runtime: &str, program: &str, args: &[&str], address: SocketAddr) -> Running {
         let mut command = match runtime {
-            "python" => Command::new(self.folder.join("python/bin/python")),
+            "python" => Command::new(self.directory.join("python/bin/python")),
             "node" => Command::new("node"),
-            _ => Command::new(self.folder.join("rust/target/debug").join(program)),
+            _ => Command::new(self.directory.join("rust/target/debug").join(program)),
         };
         match runtime {
             "python" => _ = command.arg(format!("{program}.py")),
@@ -119,7 +120,9 @@ impl Installed {
             _ => {}
         }
         command.args(args);
-        command.args([at.ip().to_string(), at.port().to_string()]).current_dir(&self.folder);
+        command
+            .args([address.ip().to_string(), address.port().to_string()])
+            .current_dir(&self.directory);
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         Running(command.spawn().expect("the client starts"))
     }
@@ -136,19 +139,19 @@ impl Drop for Running {
 }
 
 /// Installs the clients that these files specify, unless the files are unchanged since the last install.
-fn install(folder: &Path, runtime: &str, files: &[&str], command: &str) -> Result<(), String> {
-    let done = folder.join(format!("{runtime}.installed"));
-    let read = |file: &&str| fs::read(folder.join(file)).expect("a list of clients");
+fn install(directory: &Path, runtime: &str, files: &[&str], command: &str) -> Result<(), String> {
+    let stamp = directory.join(format!("{runtime}.installed"));
+    let read = |file: &&str| fs::read(directory.join(file)).expect("a list of clients");
     let wanted: Vec<u8> = files.iter().flat_map(read).collect();
-    if fs::read(&done).is_ok_and(|there| there == wanted) {
+    if fs::read(&stamp).is_ok_and(|stamped| stamped == wanted) {
         return Ok(());
     }
-    let ran = Command::new("sh").args(["-c", command]).current_dir(folder).output();
-    let ran = ran.expect("a shell");
-    if !ran.status.success() {
-        let why = String::from_utf8_lossy(&ran.stderr);
-        return Err(why.trim().lines().last().unwrap_or("no error message").to_string());
+    let output = Command::new("sh").args(["-c", command]).current_dir(directory).output();
+    let output = output.expect("a shell");
+    if !output.status.success() {
+        let error = String::from_utf8_lossy(&output.stderr);
+        return Err(error.trim().lines().last().unwrap_or("no error message").to_string());
     }
-    fs::write(done, wanted).expect("a stamp file");
+    fs::write(stamp, wanted).expect("a stamp file");
     Ok(())
 }

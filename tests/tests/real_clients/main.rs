@@ -20,13 +20,13 @@ use serde_json::Value;
 use tests::{
     cluster::Cluster,
     process::Process,
-    rings::{ask, has_members, serves},
+    rings::{ask, wait_for_members, wait_until_ready},
 };
 
 use self::installed::{Client, INSTALLED, Running};
 
 /// How long the clients keep writing after each change, so that it affects them.
-const BETWEEN: Duration = Duration::from_secs(2);
+const WRITE_PERIOD: Duration = Duration::from_secs(2);
 
 impl Client {
     /// Returns the client's programming language.
@@ -73,23 +73,23 @@ impl Writer {
 
 /// Has all clients write to a cluster while one node is replaced and another is killed.
 fn write_through_changes(kind: &str, size: u16) -> Vec<(Writer, String)> {
-    let more: &[&str] = if kind == "cluster" { &["--cluster-clients"] } else { &[] };
-    let mut cluster = Cluster::start(size, more);
+    let extra_args: &[&str] = if kind == "cluster" { &["--cluster-clients"] } else { &[] };
+    let mut cluster = Cluster::start(size, extra_args);
     let start = |client| Writer::start(client, kind, &cluster);
     let mut writers: Vec<Writer> = INSTALLED.clients().map(start).collect();
     for writer in &mut writers {
         writer.tried = serde_json::from_value(writer.line()).expect("outcomes by name");
     }
     let mut joiner = Process::start("joiner", &cluster.joiner_args(size, 0));
-    let new = serves(&mut joiner);
+    let new = wait_until_ready(&mut joiner);
     ask(&cluster, 1, &["leave"]);
     cluster.nodes[1].wait();
     let old = (1..=size).filter(|node| *node != 2).map(|node| format!("n{node}"));
     let members: Vec<String> = old.chain([new]).collect();
-    has_members(&cluster, 0, &members.iter().map(String::as_str).collect::<Vec<_>>());
-    thread::sleep(BETWEEN);
+    wait_for_members(&cluster, 0, &members.iter().map(String::as_str).collect::<Vec<_>>());
+    thread::sleep(WRITE_PERIOD);
     cluster.nodes[2].kill();
-    thread::sleep(BETWEEN);
+    thread::sleep(WRITE_PERIOD);
     let ended = writers.into_iter().map(|mut writer| {
         let version = writer.end();
         (writer, version)
@@ -98,19 +98,20 @@ fn write_through_changes(kind: &str, size: u16) -> Vec<(Writer, String)> {
 }
 
 #[test]
-fn clients_lose_nothing_while_a_node_is_replaced_and_another_one_dies() {
+fn clients_lose_no_write_across_node_replacement_and_failure() {
     // The results by client and version: in standalone mode, and in cluster mode.
     let mut table: BTreeMap<(&str, &str, String), [Vec<String>; 2]> = BTreeMap::new();
     for (column, kind, size) in [(0, "plain", 3), (1, "cluster", 3), (1, "cluster", 5)] {
         for (Writer { client, tried, .. }, version) in write_through_changes(kind, size) {
-            let fails = tried.into_iter().filter(|(_, came)| came != "ok");
-            let fails: Vec<String> = fails.map(|(name, came)| format!("{name}: {came}")).collect();
-            let came = if fails.is_empty() { "works".into() } else { fails.join("; ") };
-            let came = format!("RESP{}: {came}", client.resp);
+            let fails = tried.into_iter().filter(|(_, outcome)| outcome != "ok");
+            let fails: Vec<String> =
+                fails.map(|(name, outcome)| format!("{name}: {outcome}")).collect();
+            let outcome = if fails.is_empty() { "works".into() } else { fails.join("; ") };
+            let outcome = format!("RESP{}: {outcome}", client.resp);
             let key = (client.language(), client.name, version);
             let cell = &mut table.entry(key).or_default()[column];
-            if !cell.contains(&came) {
-                cell.push(came);
+            if !cell.contains(&outcome) {
+                cell.push(outcome);
             }
         }
     }

@@ -3,22 +3,22 @@
 use std::{fs, path::Path, sync::Mutex};
 
 /// Serializes the tests that rewrite the page.
-static TURN: Mutex<()> = Mutex::new(());
+static PAGE_LOCK: Mutex<()> = Mutex::new(());
 
 /// Asserts that the page's table `name` has these rows, or rewrites it if `RENEW_DOCS` is set.
-pub fn compare(name: &str, heads: &str, rows: &[String]) {
-    let turn = TURN.lock();
+pub fn compare(name: &str, header: &str, rows: &[String]) {
+    let guard = PAGE_LOCK.lock();
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/clients.md");
     let document = fs::read_to_string(&path).expect("the document");
     let (begin, end) = (format!("<!-- {name}: begin -->\n"), format!("<!-- {name}: end -->\n"));
     let (before, rest) = document.split_once(&begin).expect("where the table begins");
     let (old, after) = rest.split_once(&end).expect("where the table ends");
-    let line = "| --- ".repeat(heads.split('|').count() - 2) + "|";
-    let text = format!("{heads}\n{line}\n{}\n", rows.join("\n"));
+    let line = "| --- ".repeat(header.split('|').count() - 2) + "|";
+    let text = format!("{header}\n{line}\n{}\n", rows.join("\n"));
     if std::env::var_os("RENEW_DOCS").is_some() {
         let new = format!("{before}{begin}{text}{end}{after}");
         return fs::write(path, new).expect("a file");
     }
-    drop(turn);
+    drop(guard);
     assert_eq!(old, text, "stale table: run RENEW_DOCS=1 cargo test -p tests --test real_clients");
 }

@@ -19,42 +19,42 @@ use super::{
 };
 
 /// The replies that the proxy gives to a write. An empty one closes the connection instead.
-const ANSWERS: [&str; 3] = ["", "-LOADING it will serve soon\r\n", "-TIMEOUT it may be done\r\n"];
+const REPLIES: [&str; 3] = ["", "-LOADING it will serve soon\r\n", "-TIMEOUT it may be done\r\n"];
 
 /// The key that clients write. It appears in none of their other commands.
 const KEY: &[u8] = b"once";
 
 /// A client that sends the write more often is taken to retry forever.
-const MOST: u32 = 20;
+const MAX_SENDS: u32 = 20;
 
 /// A proxy between clients and a node that intercepts writes and replies to them itself.
-struct StandIn {
-    at: SocketAddr,
+struct Proxy {
+    address: SocketAddr,
     /// The number of writes intercepted.
     writes: Arc<AtomicU32>,
 }
 
-impl StandIn {
-    fn new(node: SocketAddr, answer: &'static str) -> Self {
+impl Proxy {
+    fn new(node: SocketAddr, reply: &'static str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let at = listener.local_addr().expect("a local address");
+        let address = listener.local_addr().expect("a local address");
         let writes = Arc::new(AtomicU32::new(0));
         let counted = writes.clone();
         thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
                 let counted = counted.clone();
                 // Ignore errors: a client may disconnect at any time.
-                thread::spawn(move || drop(stand_between(&client, node, answer, &counted)));
+                thread::spawn(move || drop(relay(&client, node, reply, &counted)));
             }
         });
-        Self { at, writes }
+        Self { address, writes }
     }
 }
 
-fn stand_between(
+fn relay(
     mut client: &TcpStream,
     node: SocketAddr,
-    answer: &str,
+    reply: &str,
     writes: &AtomicU32,
 ) -> io::Result<()> {
     let mut node = TcpStream::connect(node)?;
@@ -67,25 +67,25 @@ fn stand_between(
         if is_write {
             writes.fetch_add(1, Relaxed);
         }
-        if size == 0 || is_write && answer.is_empty() {
+        if size == 0 || is_write && reply.is_empty() {
             node.shutdown(Shutdown::Both)?;
             return client.shutdown(Shutdown::Both);
         }
         match is_write {
-            true => client.write_all(answer.as_bytes())?,
+            true => client.write_all(reply.as_bytes())?,
             false => node.write_all(&chunk[..size])?,
         }
     }
 }
 
 /// Returns how many times a client sent its write, as text for the table.
-fn sent(mut running: Running, stand_in: &StandIn) -> String {
+fn describe_sends(mut running: Running, proxy: &Proxy) -> String {
     let ended = eventually("the client exits or exceeds the retry limit", || {
         let has_ended = running.0.try_wait().expect("the child can be polled").is_some();
-        let goes_on = stand_in.writes.load(Relaxed) > MOST;
-        (has_ended || goes_on).then_some(has_ended)
+        let retries_forever = proxy.writes.load(Relaxed) > MAX_SENDS;
+        (has_ended || retries_forever).then_some(has_ended)
     });
-    match (ended, stand_in.writes.load(Relaxed)) {
+    match (ended, proxy.writes.load(Relaxed)) {
         (true, 1) => "once".into(),
         (true, count) => format!("{count} times"),
         (false, _) => "as long as it can connect".into(),
@@ -93,23 +93,24 @@ fn sent(mut running: Running, stand_in: &StandIn) -> String {
 }
 
 #[test]
-fn the_document_says_which_clients_send_a_write_again() {
+fn resend_table_matches_observed_behavior() {
     let cluster = Cluster::start(1, &[]);
     let mut clients: Vec<Client> = INSTALLED.clients().collect();
     // Keep only each client's newest RESP version.
     clients.dedup_by_key(|client| (client.runtime, client.name));
     let row = |client: &Client| {
-        let tried = ANSWERS.map(|answer| {
-            let stand_in = StandIn::new(cluster.address(0), answer);
-            (INSTALLED.start(*client, "once", stand_in.at), stand_in)
+        let tried = REPLIES.map(|reply| {
+            let proxy = Proxy::new(cluster.address(0), reply);
+            (INSTALLED.start(*client, "once", proxy.address), proxy)
         });
-        let [lost, loading, timeout] = tried.map(|(running, stand_in)| sent(running, &stand_in));
+        let [lost, loading, timeout] =
+            tried.map(|(running, proxy)| describe_sends(running, &proxy));
         let (name, language) = (client.name, client.language());
         format!("| {name} ({language}) | {lost} | {loading} | {timeout} |")
     };
     let rows: Vec<String> = clients.iter().map(row).collect();
     if INSTALLED.is_complete() {
-        let heads = "| client | the connection ends before the answer | LOADING | TIMEOUT |";
-        page::compare("resends", heads, &rows);
+        let header = "| client | the connection ends before the answer | LOADING | TIMEOUT |";
+        page::compare("resends", header, &rows);
     }
 }

@@ -14,9 +14,9 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use kv::resp::codec::{inline, reply_parser::Answer};
+use kv::resp::codec::{inline, reply_parser::RespValue};
 use tests::{
-    cluster::{Cluster, local, ports_in_a_row, stream},
+    cluster::{Cluster, consecutive_ports, local, stream},
     process::eventually,
 };
 
@@ -24,7 +24,7 @@ use tests::{
 const VERSION: &str = "v=7.0.15";
 
 /// The minimum percentage of replies that must equal those of Redis.
-const LEAST_EQUAL: usize = 95;
+const MIN_EQUAL_PERCENT: usize = 95;
 
 /// A line of the table.
 struct Case {
@@ -33,35 +33,35 @@ struct Case {
     /// The reply of Redis.
     answer: String,
     /// The node's reply and the reason for it, if it differs.
-    other: Option<(String, String)>,
+    difference: Option<(String, String)>,
 }
 
 impl Case {
     fn read(line: &str) -> Self {
         let mut parts = line.split('\t').map(str::to_string);
         let (sent, answer) = (parts.next().expect("a case"), parts.next().unwrap_or_default());
-        let other = parts.next().map(|ours| (ours, parts.next().unwrap_or_default()));
-        Self { sent, answer, other }
+        let difference = parts.next().map(|ours| (ours, parts.next().unwrap_or_default()));
+        Self { sent, answer, difference }
     }
 
     fn line(&self) -> String {
         let mut line = format!("{}\t{}", self.sent, self.answer);
-        if let Some((ours, why)) = &self.other {
-            write!(line, "\t{ours}\t{why}").expect("text");
+        if let Some((ours, reason)) = &self.difference {
+            write!(line, "\t{ours}\t{reason}").expect("text");
         }
         line
     }
 
     /// Returns the reply expected from a node.
     fn ours(&self) -> &str {
-        self.other.as_ref().map_or(&self.answer, |(ours, _)| ours)
+        self.difference.as_ref().map_or(&self.answer, |(ours, _)| ours)
     }
 }
 
 /// An empty redis-server without persistence.
 struct Redis {
     process: Child,
-    at: SocketAddr,
+    address: SocketAddr,
 }
 
 impl Redis {
@@ -69,12 +69,12 @@ impl Redis {
     fn start() -> Option<Self> {
         let version = Command::new("redis-server").arg("--version").output().ok()?;
         let is_known = String::from_utf8_lossy(&version.stdout).contains(VERSION);
-        let port = is_known.then(|| ports_in_a_row(1))?;
+        let port = is_known.then(|| consecutive_ports(1))?;
         let mut command = Command::new("redis-server");
         command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", ""]);
         let process = command.stdout(Stdio::null()).spawn().ok()?;
         eventually("redis-server", || TcpStream::connect(local(port)).ok());
-        Some(Self { process, at: local(port) })
+        Some(Self { process, address: local(port) })
     }
 }
 
@@ -86,7 +86,7 @@ impl Drop for Redis {
 }
 
 /// Appends one raw reply to `bytes`. The reply is truncated if the connection closes.
-fn read_answer(from: &mut impl BufRead, bytes: &mut Vec<u8>) -> io::Result<()> {
+fn read_reply(from: &mut impl BufRead, bytes: &mut Vec<u8>) -> io::Result<()> {
     let start = bytes.len();
     from.read_until(b'\n', bytes)?;
     let line = String::from_utf8_lossy(&bytes[start..]).into_owned();
@@ -97,14 +97,14 @@ fn read_answer(from: &mut impl BufRead, bytes: &mut Vec<u8>) -> io::Result<()> {
             while bytes.len() < end && from.read_until(b'\n', bytes)? > 0 {}
             Ok(())
         }
-        (Some(b'*' | b'~'), Some(size)) => (0..size).try_for_each(|_| read_answer(from, bytes)),
-        (Some(b'%'), Some(size)) => (0..2 * size).try_for_each(|_| read_answer(from, bytes)),
+        (Some(b'*' | b'~'), Some(size)) => (0..size).try_for_each(|_| read_reply(from, bytes)),
+        (Some(b'%'), Some(size)) => (0..2 * size).try_for_each(|_| read_reply(from, bytes)),
         _ => Ok(()),
     }
 }
 
 /// Sends a command, and returns the raw reply.
-fn ask(mut connection: &TcpStream, command: &str) -> Vec<u8> {
+fn send_command(mut connection: &TcpStream, command: &str) -> Vec<u8> {
     let (mut text, mut words) = (Vec::new(), Vec::new());
     let sent = match inline::split(command.as_bytes(), &mut text, &mut words) {
         Ok(()) => {
@@ -121,24 +121,24 @@ fn ask(mut connection: &TcpStream, command: &str) -> Vec<u8> {
     };
     connection.write_all(&sent).expect("the server accepts input");
     let mut bytes = Vec::new();
-    read_answer(&mut BufReader::new(connection), &mut bytes).expect("the server replies");
+    read_reply(&mut BufReader::new(connection), &mut bytes).expect("the server replies");
     bytes
 }
 
 /// Returns all keys from KEYS or from a full SCAN. They are sorted, because the order is up to the server.
-fn whole(connection: &TcpStream, command: &str) -> Vec<u8> {
+fn all_keys(connection: &TcpStream, command: &str) -> Vec<u8> {
     let (mut keys, mut cursor) = (BTreeSet::new(), "0".to_string());
     loop {
-        let bytes = ask(connection, &command.replacen(" 0", &format!(" {cursor}"), 1));
-        let (told, next) = match Answer::read(&bytes) {
-            Ok(Some((Answer::All(parts), _))) => match <[Answer; 2]>::try_from(parts) {
-                Ok([Answer::Bytes(next), Answer::All(told)]) => (told, next),
+        let bytes = send_command(connection, &command.replacen(" 0", &format!(" {cursor}"), 1));
+        let (page, next) = match RespValue::read(&bytes) {
+            Ok(Some((RespValue::All(parts), _))) => match <[RespValue; 2]>::try_from(parts) {
+                Ok([RespValue::Bytes(next), RespValue::All(page)]) => (page, next),
                 Ok(two) => (two.to_vec(), b"0".to_vec()),
                 Err(parts) => (parts, b"0".to_vec()),
             },
             _ => return bytes,
         };
-        keys.extend(told.into_iter().filter_map(Answer::text));
+        keys.extend(page.into_iter().filter_map(RespValue::text));
         cursor = String::from_utf8(next).expect("a number");
         if cursor == "0" {
             return keys.into_iter().collect::<Vec<_>>().join(" ").into_bytes();
@@ -148,23 +148,23 @@ fn whole(connection: &TcpStream, command: &str) -> Vec<u8> {
 
 /// Returns a server's replies to all cases. Commands share a connection until the server closes it; each `raw:` case
 /// gets its own.
-fn answers(at: SocketAddr, cases: &[Case]) -> Vec<String> {
-    let mut connection = stream(at);
+fn replies(address: SocketAddr, cases: &[Case]) -> Vec<String> {
+    let mut connection = stream(address);
     let answer = |case: &Case| {
         let mut bytes = Vec::new();
         if let Some(raw) = case.sent.strip_prefix("raw:") {
-            let own = stream(at);
+            let own = stream(address);
             (&own).write_all(&unescaped(raw)).expect("the server accepts input");
             own.shutdown(Shutdown::Write).expect("the connection is open");
             // Closing a socket with unread input resets the connection.
             let _ = io::copy(&mut &own, &mut bytes);
         } else {
             bytes = match case.sent.strip_prefix("whole:") {
-                Some(sent) => whole(&connection, sent),
-                None => ask(&connection, &case.sent),
+                Some(sent) => all_keys(&connection, sent),
+                None => send_command(&connection, &case.sent),
             };
             if bytes.starts_with(b"-ERR Protocol error") || case.sent.starts_with("QUIT") {
-                connection = stream(at);
+                connection = stream(address);
             }
         }
         bytes.escape_ascii().to_string()
@@ -187,23 +187,23 @@ fn table() -> PathBuf {
 }
 
 #[test]
-fn a_node_answers_what_redis_answers_but_where_the_table_says_why_not() {
+fn replies_match_redis_except_for_documented_differences() {
     let text = fs::read_to_string(table()).expect("the table");
     let mut cases: Vec<Case> = text.lines().filter(is_case).map(Case::read).collect();
     let cluster = Cluster::start(1, &["--max-value", "1048576", "--max-key", "512"]);
-    let ours = answers(cluster.address(0), &cases);
+    let ours = replies(cluster.address(0), &cases);
     let renews = std::env::var_os("RENEW_ANSWERS").is_some();
     if let Some(redis) = Redis::start() {
-        let answers = answers(redis.at, &cases);
-        for (case, answer) in cases.iter_mut().zip(answers) {
+        let replies = replies(redis.address, &cases);
+        for (case, answer) in cases.iter_mut().zip(replies) {
             assert!(renews || case.answer == answer, "Redis replies {answer} to {}", case.sent);
             case.answer = answer;
         }
     }
     if renews {
         for (case, ours) in cases.iter_mut().zip(&ours) {
-            let why = case.other.take().map(|(_, why)| why).unwrap_or_default();
-            case.other = (case.answer != *ours).then(|| (ours.clone(), why));
+            let reason = case.difference.take().map(|(_, reason)| reason).unwrap_or_default();
+            case.difference = (case.answer != *ours).then(|| (ours.clone(), reason));
         }
         let mut lines = cases.iter().map(Case::line);
         let new = text.lines().map(|line| match is_case(&line) {
@@ -214,9 +214,13 @@ fn a_node_answers_what_redis_answers_but_where_the_table_says_why_not() {
     }
     for (case, ours) in cases.iter().zip(&ours) {
         assert_eq!(case.ours(), ours, "reply to {}", case.sent);
-        let says_why = case.other.as_ref().is_none_or(|(_, why)| !why.is_empty());
-        assert!(says_why, "{}: the table gives no reason for differing from Redis", case.sent);
+        let has_reason = case.difference.as_ref().is_none_or(|(_, reason)| !reason.is_empty());
+        assert!(has_reason, "{}: the table gives no reason for differing from Redis", case.sent);
     }
-    let equal = cases.iter().filter(|case| case.other.is_none()).count();
-    assert!(100 * equal >= LEAST_EQUAL * cases.len(), "only {equal} of {} are equal", cases.len());
+    let equal = cases.iter().filter(|case| case.difference.is_none()).count();
+    assert!(
+        100 * equal >= MIN_EQUAL_PERCENT * cases.len(),
+        "only {equal} of {} are equal",
+        cases.len()
+    );
 }

@@ -12,11 +12,11 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Starts n3 from a directory, listening on the ports of node index `index`.
-fn start_n3(cluster: &Cluster, data: &Path, place: u16) -> Process {
+fn start_n3(cluster: &Cluster, data: &Path, index: u16) -> Process {
     let args = format!(
         "serve --client {} --peer {} --advertise-peer {} --data",
-        cluster.address(place),
-        cluster.peer_address(place),
+        cluster.address(index),
+        cluster.peer_address(index),
         cluster.peer_address(2),
     );
     let args: Vec<String> =

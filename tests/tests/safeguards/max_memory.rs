@@ -89,6 +89,6 @@ fn coordinator_rejects_only_writes_whose_owner_is_full() {
 fn limit_has_a_default_and_rejects_a_number_in_another_unit() {
     let cluster = Cluster::start(1, &[]);
     assert_ne!(field(&mut cluster.connect(0), &["INFO"], "maxmemory"), "0");
-    let (code, _, why) = orrery(&["serve", "--max-memory", "512"]);
-    assert!(code == Some(2) && why.contains("at least 1048576"), "{why}");
+    let (code, _, stderr) = orrery(&["serve", "--max-memory", "512"]);
+    assert!(code == Some(2) && stderr.contains("at least 1048576"), "{stderr}");
 }

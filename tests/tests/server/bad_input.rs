@@ -25,21 +25,21 @@ use tests::{
 const SLACK: u64 = 64 * 1024 * 1024;
 
 /// A well-behaved client that checks that the node keeps serving and that its memory stays flat.
-struct Witness<'a> {
+struct Canary<'a> {
     cluster: &'a Cluster,
     connection: Connection,
     before: u64,
 }
 
-impl<'a> Witness<'a> {
+impl<'a> Canary<'a> {
     /// Connects a canary to n1.
-    fn of(cluster: &'a Cluster) -> Self {
+    fn new(cluster: &'a Cluster) -> Self {
         let mut connection = cluster.connect(0);
         let () = connection.set("witness", "w".repeat(200)).unwrap();
         Self { cluster, connection, before: cluster.nodes[0].memory() }
     }
 
-    fn all_is_well(&mut self) {
+    fn assert_healthy(&mut self) {
         let found: String = self.connection.get("witness").unwrap();
         assert_eq!(found, "w".repeat(200));
         let () = self.connection.set("witness", found).unwrap();
@@ -56,16 +56,16 @@ fn garbage() -> Vec<u8> {
 
 /// Sends bytes, and returns all that the node replies until it closes the connection, which it may do before the end of
 /// the input.
-fn answer_to(mut stream: TcpStream, bytes: &[u8]) -> Vec<u8> {
+fn reply_to(mut stream: TcpStream, bytes: &[u8]) -> Vec<u8> {
     let _ = stream.write_all(bytes);
     read_all(&stream)
 }
 
 #[test]
-fn a_length_that_is_declared_is_not_believed() {
+fn invalid_declared_lengths_are_protocol_errors() {
     let cluster = Cluster::start(3, &[]);
-    let mut witness = Witness::of(&cluster);
-    for (bytes, why) in [
+    let mut canary = Canary::new(&cluster);
+    for (bytes, expected) in [
         (
             &b"*2\r\n$3\r\nGET\r\n$1073741824\r\n"[..],
             "-ERR Protocol error: bulk length 1073741824 is over the limit of 536870912\r\n",
@@ -77,52 +77,52 @@ fn a_length_that_is_declared_is_not_believed() {
         (b"*1\r\n$-5\r\n", "-ERR Protocol error: invalid bulk length\r\n"),
         (b"*1\r\n:5\r\n", "-ERR Protocol error: expected '$', got ':'\r\n"),
     ] {
-        let answer = answer_to(cluster.stream(0), bytes);
-        assert_eq!(String::from_utf8_lossy(&answer), why);
+        let response = reply_to(cluster.stream(0), bytes);
+        assert_eq!(String::from_utf8_lossy(&response), expected);
     }
-    witness.all_is_well();
+    canary.assert_healthy();
 }
 
 #[test]
-fn a_command_that_is_cut_in_the_middle_is_not_done() {
+fn truncated_command_is_not_executed() {
     let cluster = Cluster::start(3, &[]);
-    let mut witness = Witness::of(&cluster);
-    let mut whole = Vec::new();
-    reply::command(&mut whole, &["SET", "cut", "value"]);
-    for cut in 1..whole.len() {
+    let mut canary = Canary::new(&cluster);
+    let mut command = Vec::new();
+    reply::command(&mut command, &["SET", "cut", "value"]);
+    for cut in 1..command.len() {
         let mut stream = cluster.stream(0);
-        stream.write_all(&whole[..cut]).unwrap();
+        stream.write_all(&command[..cut]).unwrap();
         stream.shutdown(std::net::Shutdown::Write).unwrap();
         assert_eq!(read_all(&stream), b"", "got a reply to {cut} bytes of a command");
     }
     assert_eq!(cluster.connect(1).get::<_, Option<String>>("cut").unwrap(), None);
-    witness.all_is_well();
+    canary.assert_healthy();
 }
 
 #[test]
 fn garbage_from_a_client_gets_an_error() {
     let cluster = Cluster::start(3, &[]);
-    let mut witness = Witness::of(&cluster);
-    let answer = answer_to(cluster.stream(0), &garbage());
-    let answer = String::from_utf8_lossy(&answer);
-    assert!(answer.starts_with("-ERR Protocol error: inline length "), "{answer}");
-    assert!(answer.ends_with(" is over the limit of 65536\r\n"), "{answer}");
-    witness.all_is_well();
+    let mut canary = Canary::new(&cluster);
+    let response = reply_to(cluster.stream(0), &garbage());
+    let response = String::from_utf8_lossy(&response);
+    assert!(response.starts_with("-ERR Protocol error: inline length "), "{response}");
+    assert!(response.ends_with(" is over the limit of 65536\r\n"), "{response}");
+    canary.assert_healthy();
 }
 
 #[test]
-fn garbage_from_a_peer_is_refused_with_a_reason_in_the_log() {
+fn garbage_from_a_peer_is_rejected_and_logged() {
     let cluster = Cluster::start(3, &[]);
-    let mut witness = Witness::of(&cluster);
+    let mut canary = Canary::new(&cluster);
     // Generate it before connecting: the handshake must arrive within two seconds.
     let garbage = garbage();
-    assert_eq!(answer_to(stream(cluster.peer_address(0)), &garbage), b"");
+    assert_eq!(reply_to(stream(cluster.peer_address(0)), &garbage), b"");
     cluster.nodes[0].logs("is over the limit of");
     // A frame with a valid length.
     let mut bytes = 16u32.to_le_bytes().to_vec();
     bytes.extend_from_slice(b"GET / HTTP/1.1\r\n");
-    let answer = answer_to(stream(cluster.peer_address(0)), &bytes);
-    assert_eq!(welcome(&answer), Welcome::Refused(Refusal::NotOrrery));
+    let response = reply_to(stream(cluster.peer_address(0)), &bytes);
+    assert_eq!(welcome(&response), Welcome::Refused(Refusal::NotOrrery));
     cluster.nodes[0].logs("refused: the remote end does not speak Orrery's peer protocol");
     // A truncated frame.
     let mut stream = stream(cluster.peer_address(0));
@@ -130,7 +130,7 @@ fn garbage_from_a_peer_is_refused_with_a_reason_in_the_log() {
     stream.shutdown(std::net::Shutdown::Write).unwrap();
     assert_eq!(read_all(&stream), b"");
     cluster.nodes[0].logs("connection closed in the middle of a frame");
-    witness.all_is_well();
+    canary.assert_healthy();
 }
 
 fn welcome(bytes: &[u8]) -> Welcome {
@@ -140,9 +140,9 @@ fn welcome(bytes: &[u8]) -> Welcome {
 }
 
 #[test]
-fn a_peer_that_is_older_or_not_who_it_says_is_refused_with_a_reason() {
+fn handshake_with_old_protocol_or_wrong_identity_is_rejected() {
     let cluster = Cluster::start(2, &[]);
-    let mut witness = Witness::of(&cluster);
+    let mut canary = Canary::new(&cluster);
     let addresses: Vec<String> = (0..2).map(|n| cluster.peer_address(n).to_string()).collect();
     let ours = Ring::form(&addresses, 3, RING_SIZE).unwrap().cluster();
     let theirs = Ring::form(&addresses, 1, RING_SIZE).unwrap().cluster();
@@ -176,30 +176,30 @@ fn a_peer_that_is_older_or_not_who_it_says_is_refused_with_a_reason() {
     ] {
         let mut bytes = Vec::new();
         wire::encode(&greeting, &mut bytes);
-        let answer = answer_to(stream(cluster.peer_address(0)), &bytes);
+        let response = reply_to(stream(cluster.peer_address(0)), &bytes);
         let logged = format!("refused: {refusal}");
-        assert_eq!(welcome(&answer), Welcome::Refused(refusal), "{greeting:?}");
+        assert_eq!(welcome(&response), Welcome::Refused(refusal), "{greeting:?}");
         cluster.nodes[0].logs(&logged);
     }
-    witness.all_is_well();
+    canary.assert_healthy();
 }
 
 #[test]
-fn peers_that_say_nothing_are_closed() {
+fn silent_peer_connections_time_out() {
     let cluster = Cluster::start(1, &[]);
-    let mut witness = Witness::of(&cluster);
+    let mut canary = Canary::new(&cluster);
     let silent: Vec<TcpStream> = (0..100).map(|_| stream(cluster.peer_address(0))).collect();
     for stream in silent {
         assert_eq!(read_all(&stream), b"");
     }
     cluster.nodes[0].logs("handshake timed out");
-    witness.all_is_well();
+    canary.assert_healthy();
 }
 
 #[test]
 fn ten_thousand_pipelined_commands_are_answered_in_order() {
     let cluster = Cluster::start(3, &[]);
-    let mut witness = Witness::of(&cluster);
+    let mut canary = Canary::new(&cluster);
     let (mut bytes, mut expected) = (Vec::new(), String::new());
     for number in 0..5_000 {
         let (key, value) = (format!("k{}", number % 7), format!("v{number}"));
@@ -214,13 +214,13 @@ fn ten_thousand_pipelined_commands_are_answered_in_order() {
     stream.read_exact(&mut found).unwrap();
     writing.join().unwrap();
     assert!(String::from_utf8(found).unwrap() == expected, "each GET sees the SET before it");
-    witness.all_is_well();
+    canary.assert_healthy();
 }
 
 #[test]
 fn two_thousand_connections_at_once_are_served() {
     let cluster = Cluster::start(3, &[]);
-    let mut witness = Witness::of(&cluster);
+    let mut canary = Canary::new(&cluster);
     raise_file_limit();
     let mut streams: Vec<TcpStream> = (0..2_000).map(|_| cluster.stream(0)).collect();
     for (number, stream) in streams.iter_mut().enumerate() {
@@ -232,23 +232,23 @@ fn two_thousand_connections_at_once_are_served() {
         stream.read_exact(&mut found).unwrap();
         assert_eq!(String::from_utf8_lossy(&found), expected);
     }
-    witness.all_is_well();
+    canary.assert_healthy();
 }
 
 #[test]
-fn more_connections_than_allowed_are_told_so() {
+fn connection_beyond_max_clients_gets_an_error() {
     let cluster = Cluster::start(1, &["--max-clients", "1"]);
     let mut first = cluster.connect(0);
     assert_eq!(redis::cmd("PING").query::<String>(&mut first).unwrap(), "PONG");
-    let answer = read_all(&cluster.stream(0));
-    let why = "-ERR max number of clients reached\r\n";
-    assert_eq!(String::from_utf8_lossy(&answer), why);
+    let response = read_all(&cluster.stream(0));
+    let expected = "-ERR max number of clients reached\r\n";
+    assert_eq!(String::from_utf8_lossy(&response), expected);
     drop(first);
     eventually("a free connection slot", || {
         let mut stream = cluster.stream(0);
         stream.write_all(b"PING\r\n").ok()?;
-        let mut answer = [0; 7];
-        stream.read_exact(&mut answer).ok()?;
-        (&answer == b"+PONG\r\n").then_some(())
+        let mut response = [0; 7];
+        stream.read_exact(&mut response).ok()?;
+        (&response == b"+PONG\r\n").then_some(())
     });
 }

@@ -9,25 +9,30 @@ use kv::resp::codec::reply;
 use redis::{Commands as _, Connection, RedisResult};
 use tests::{
     cluster::{Cluster, write_until_stuck},
-    process::{PATIENCE, eventually, raise_file_limit},
+    process::{TEST_TIMEOUT, eventually, raise_file_limit},
 };
 
 const MIB: u64 = 1024 * 1024;
 /// The limit on the memory of all connections together.
-const BOUND: u64 = 64 * MIB;
+const LIMIT: u64 = 64 * MIB;
 const KEYS: usize = 4_000;
 const CLIENTS: usize = 400;
 
 /// Runs a query on a new connection, retrying until it succeeds. A node closes its connections after a pause, which can
 /// happen on a busy machine.
-fn ask<T>(cluster: &Cluster, question: impl Fn(&mut Connection) -> RedisResult<T>) -> T {
+fn query_with_retry<T>(
+    cluster: &Cluster,
+    request: impl Fn(&mut Connection) -> RedisResult<T>,
+) -> T {
     let client = redis::Client::open(format!("redis://{}", cluster.address(0))).unwrap();
-    eventually("a reply", || question(&mut client.get_connection_with_timeout(PATIENCE).ok()?).ok())
+    eventually("a reply", || {
+        request(&mut client.get_connection_with_timeout(TEST_TIMEOUT).ok()?).ok()
+    })
 }
 
 /// Returns a numeric INFO field.
-fn told(cluster: &Cluster, name: &str) -> u64 {
-    let info: String = ask(cluster, |connection| redis::cmd("INFO").query(connection));
+fn info_number(cluster: &Cluster, name: &str) -> u64 {
+    let info: String = query_with_retry(cluster, |connection| redis::cmd("INFO").query(connection));
     let line = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     line.expect("a line").parse().expect("a number")
 }
@@ -38,83 +43,87 @@ fn send_some(mut stream: &TcpStream, bytes: &[u8]) {
     match stream.write(bytes) {
         Ok(_) => {}
         // The node closes the connections that use the most memory.
-        Err(why) if matches!(why.kind(), ErrorKind::WouldBlock | ErrorKind::ConnectionReset) => {}
-        Err(why) => panic!("{why}"),
+        Err(error)
+            if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::ConnectionReset) => {}
+        Err(error) => panic!("{error}"),
     }
 }
 
 /// Without the limit, 400 clients that do not read their replies grow a node to 523 MB, of which 435 MB remain after
 /// they disconnect.
 #[test]
-fn answers_that_nobody_takes_are_bounded_and_their_memory_is_given_back() {
+fn unread_replies_are_bounded_and_their_memory_is_released() {
     raise_file_limit();
-    let cluster = Cluster::start(1, &["--max-client-memory", &BOUND.to_string()]);
+    let cluster = Cluster::start(1, &["--max-client-memory", &LIMIT.to_string()]);
     let node = &cluster.nodes[0];
     let pairs: Vec<(String, String)> =
         (0..KEYS).map(|key| (format!("k{key}"), "v".repeat(200))).collect();
-    let () = ask(&cluster, |connection| connection.mset(&pairs));
+    let () = query_with_retry(&cluster, |connection| connection.mset(&pairs));
     let before = node.memory();
     let words: Vec<&str> =
         ["MGET"].into_iter().chain(pairs.iter().map(|(key, _)| key.as_str())).collect();
-    let mut question = Vec::new();
-    reply::command(&mut question, &words);
-    let questions = question.repeat(5);
+    let mut request = Vec::new();
+    reply::command(&mut request, &words);
+    let requests = request.repeat(5);
 
     let clients: Vec<TcpStream> = (0..CLIENTS)
         .map(|_| {
             let stream = cluster.stream(0);
-            send_some(&stream, &questions);
+            send_some(&stream, &requests);
             stream
         })
         .collect();
     eventually("clients that do not read are closed", || {
         // Clients that do read are served throughout.
-        let value: String = ask(&cluster, |connection| connection.get("k1"));
+        let value: String = query_with_retry(&cluster, |connection| connection.get("k1"));
         assert_eq!(value.len(), 200);
-        (told(&cluster, "evicted_clients") > 0).then_some(())
+        (info_number(&cluster, "evicted_clients") > 0).then_some(())
     });
     // Wait until the node has run all commands that it will, so that only our own INFO moves the counter.
     eventually("the node stops running commands", || {
-        let commands = || told(&cluster, "total_commands_processed");
+        let commands = || info_number(&cluster, "total_commands_processed");
         let (before, after) = (commands(), commands());
         // The client library sends two extra commands on each new connection.
         (after <= before + 3).then_some(())
     });
-    let held = told(&cluster, "client_memory");
-    assert!(held <= BOUND, "{held} bytes are held");
+    let held = info_number(&cluster, "client_memory");
+    assert!(held <= LIMIT, "{held} bytes are held");
     node.logs("client buffers exceed --max-client-memory");
     // Leave a margin for allocator overhead, and for replies in flight when the limit is reached.
     let peak = node.peak_memory();
-    assert!(peak < before + 3 * BOUND, "memory went from {before} to {peak} bytes");
+    assert!(peak < before + 3 * LIMIT, "memory went from {before} to {peak} bytes");
 
     drop(clients);
-    eventually("all clients are gone", || (told(&cluster, "connected_clients") == 1).then_some(()));
+    eventually("all clients are gone", || {
+        (info_number(&cluster, "connected_clients") == 1).then_some(())
+    });
     // The allocator returns memory to the OS only while it is allocating.
     eventually("memory is released under light load", || {
         for _ in 0..20 {
-            let _: Vec<String> = ask(&cluster, |connection| connection.mget(&words[1..100]));
+            let _: Vec<String> =
+                query_with_retry(&cluster, |connection| connection.mget(&words[1..100]));
         }
-        (node.memory() < before + BOUND / 2).then_some(())
+        (node.memory() < before + LIMIT / 2).then_some(())
     });
-    assert!(told(&cluster, "client_memory") < MIB);
+    assert!(info_number(&cluster, "client_memory") < MIB);
 }
 
 /// redis-py sends an entire pipeline before it reads, so a node that stopped reading would deadlock with it.
 #[test]
-fn of_a_client_that_does_not_read_yet_the_questions_are_kept_and_not_the_answers() {
-    const MANY: usize = 1_000_000;
+fn unread_pipeline_buffers_requests_instead_of_replies() {
+    const COMMANDS: usize = 1_000_000;
     let cluster = Cluster::start(1, &[]);
     let value = "v".repeat(200);
-    let () = ask(&cluster, |connection| connection.set("k", &value));
-    let questions = b"GET k\r\n".repeat(MANY);
+    let () = query_with_retry(&cluster, |connection| connection.set("k", &value));
+    let requests = b"GET k\r\n".repeat(COMMANDS);
     let mut stream = cluster.stream(0);
-    assert_eq!(write_until_stuck(&stream, &questions), questions.len());
+    assert_eq!(write_until_stuck(&stream, &requests), requests.len());
     // Buffers double as they grow. The replies would be thirty times as large.
-    let held = told(&cluster, "client_memory");
-    assert!(held < 4 * questions.len() as u64, "{held} bytes are held");
-    let (mut left, mut some) = (MANY * (value.len() + "$200\r\n\r\n".len()), vec![0; 1 << 20]);
+    let held = info_number(&cluster, "client_memory");
+    assert!(held < 4 * requests.len() as u64, "{held} bytes are held");
+    let (mut left, mut chunk) = (COMMANDS * (value.len() + "$200\r\n\r\n".len()), vec![0; 1 << 20]);
     while left > 0 {
-        let size = stream.read(&mut some).unwrap();
+        let size = stream.read(&mut chunk).unwrap();
         assert!(size > 0, "{left} bytes are missing");
         left -= size;
     }

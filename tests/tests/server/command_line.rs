@@ -9,9 +9,9 @@ use std::{
 use redis::Commands as _;
 use rustix::process::Signal;
 use tests::{
-    cluster::{Cluster, connect, local, ports_in_a_row},
+    cluster::{Cluster, connect, consecutive_ports, local},
     process::{Process, binary, eventually, orrery},
-    rings::{ask, fill, serves},
+    rings::{ask, fill, wait_until_ready},
 };
 
 #[test]
@@ -38,9 +38,9 @@ fn help_says_what_there_is() {
 }
 
 #[test]
-fn a_plan_of_the_ring_says_how_even_the_slots_are_and_what_a_join_moves() {
-    let folder = tempfile::tempdir().unwrap();
-    let plot = folder.path().join("plan.svg");
+fn ring_plan_reports_balance_and_data_movement() {
+    let directory = tempfile::tempdir().unwrap();
+    let plot = directory.path().join("plan.svg");
     let plot_name = plot.to_str().unwrap();
     let plan = ["ring", "plan", "--nodes", "3..5", "--replication", "3"];
     let (code, text, _) = orrery(&[&plan[..], &["--svg", plot_name]].concat());
@@ -59,9 +59,9 @@ fn a_plan_of_the_ring_says_how_even_the_slots_are_and_what_a_join_moves() {
         assert!(row["random_max_over_mean"]["16"].as_f64().unwrap() > 1.05, "{row}");
     }
     for bad in ["5..3", "0..3", "3..101", "3"] {
-        let (code, _, why) = orrery(&["ring", "plan", "--nodes", bad]);
+        let (code, _, message) = orrery(&["ring", "plan", "--nodes", bad]);
         assert_eq!(code, Some(2));
-        assert!(why.contains("from 1 to 100"), "{why}");
+        assert!(message.contains("from 1 to 100"), "{message}");
     }
     assert_eq!(orrery(&["ring", "plan", "--replication", "0"]).0, Some(2));
     assert_eq!(
@@ -71,11 +71,11 @@ fn a_plan_of_the_ring_says_how_even_the_slots_are_and_what_a_join_moves() {
 }
 
 #[test]
-fn the_command_line_says_with_its_exit_code_how_it_went() {
+fn exit_codes_reflect_the_outcome() {
     let cluster = Cluster::start(1, &[]);
-    let at = cluster.address(0).to_string();
+    let address = cluster.address(0).to_string();
     let run = |words: &[&str]| {
-        let (code, out, _) = orrery(&[words, &["--connect", &at]].concat());
+        let (code, out, _) = orrery(&[words, &["--connect", &address]].concat());
         (code, out.trim().to_string())
     };
     assert_eq!(run(&["put", "a", "b", "--level", "all"]), (Some(0), "OK".into()));
@@ -91,8 +91,8 @@ fn the_command_line_says_with_its_exit_code_how_it_went() {
     assert_eq!(run(&["put", "", "", "--json"]), (Some(0), r#"{"key":"","written":true}"#.into()));
     assert_eq!(run(&["get", "", "--json"]), (Some(0), r#"{"key":"","value":""}"#.into()));
     assert_eq!(run(&["get", "none", "--json"]), (Some(1), r#"{"key":"none","value":null}"#.into()));
-    let why = r#"{"error":"ERR the key has 51 characters, the limit is 50; nothing was done"}"#;
-    assert_eq!(run(&["get", &"k".repeat(51), "--json"]), (Some(1), why.into()));
+    let message = r#"{"error":"ERR the key has 51 characters, the limit is 50; nothing was done"}"#;
+    assert_eq!(run(&["get", &"k".repeat(51), "--json"]), (Some(1), message.into()));
     let (code, status) = run(&["status", "--json"]);
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
     assert_eq!(
@@ -102,36 +102,36 @@ fn the_command_line_says_with_its_exit_code_how_it_went() {
     assert_eq!(orrery(&["get"]).0, Some(2));
     assert_eq!(orrery(&["get", "a", "--level", "two"]).0, Some(2));
     assert_eq!(orrery(&["serve", "--unknown"]).0, Some(2));
-    let nobody = local(ports_in_a_row(1)).to_string();
-    let (code, _, why) = orrery(&["get", "a", "--connect", &nobody]);
+    let unreachable = local(consecutive_ports(1)).to_string();
+    let (code, _, message) = orrery(&["get", "a", "--connect", &unreachable]);
     assert_eq!(code, Some(1));
-    assert!(why.contains("is the node running?"), "{why}");
+    assert!(message.contains("is the node running?"), "{message}");
 }
 
 #[test]
-fn a_peer_address_that_is_no_member_is_refused() {
+fn peer_address_outside_the_initial_cluster_is_rejected() {
     let args = ["serve", "--peer", "127.0.0.1:1", "--initial-cluster", "127.0.0.1:2"];
-    let (code, _, why) = orrery(&args);
+    let (code, _, message) = orrery(&args);
     assert_eq!(code, Some(1));
-    assert!(why.contains("--peer 127.0.0.1:1 is not one of --initial-cluster"), "{why}");
+    assert!(message.contains("--peer 127.0.0.1:1 is not one of --initial-cluster"), "{message}");
 }
 
 #[test]
-fn a_peer_address_that_nobody_can_connect_to_is_refused() {
+fn wildcard_peer_address_and_self_join_are_rejected() {
     for any in ["0.0.0.0:1", "[::]:1"] {
-        let (code, _, why) = orrery(&["serve", "--peer", any]);
+        let (code, _, message) = orrery(&["serve", "--peer", any]);
         assert_eq!(code, Some(2));
-        assert!(why.contains("add --advertise-peer HOST:PORT"), "{why}");
+        assert!(message.contains("add --advertise-peer HOST:PORT"), "{message}");
     }
-    let (code, _, why) = orrery(&["serve", "--peer", "127.0.0.1:1", "--join", "127.0.0.1:1"]);
+    let (code, _, message) = orrery(&["serve", "--peer", "127.0.0.1:1", "--join", "127.0.0.1:1"]);
     assert_eq!(code, Some(1));
-    assert!(why.contains("--join lists only this node's own address 127.0.0.1:1"), "{why}");
+    assert!(message.contains("--join lists only this node's own address 127.0.0.1:1"), "{message}");
 }
 
 /// Starts a three-node cluster with `dev`. Returns the process and its first port.
 fn start_dev() -> (Process, u16) {
     loop {
-        let port = ports_in_a_row(3);
+        let port = consecutive_ports(3);
         let args = ["dev", "--nodes", "3", "--port", &port.to_string()].map(String::from);
         let mut dev = Process::start("dev", &args);
         if dev.line("3 nodes").is_some() {
@@ -142,14 +142,14 @@ fn start_dev() -> (Process, u16) {
     }
 }
 
-fn nobody_listens(first: u16) {
+fn wait_until_ports_close(first: u16) {
     for port in (first..first + 3).chain(first + 10_000..first + 10_003) {
         eventually("all nodes stop listening", || TcpStream::connect(local(port)).err());
     }
 }
 
 #[test]
-fn dev_runs_a_cluster_and_ctrl_c_ends_all_of_it() {
+fn dev_runs_a_cluster_and_ctrl_c_stops_all_nodes() {
     let (mut dev, port) = start_dev();
     for node in 0..3 {
         let line = format!("n{}  {}", node + 1, local(port + node));
@@ -157,52 +157,52 @@ fn dev_runs_a_cluster_and_ctrl_c_ends_all_of_it() {
     }
     let () = connect(local(port)).set("a", "b").unwrap();
     assert_eq!(connect(local(port + 2)).get::<_, String>("a").unwrap(), "b");
-    let (code, _, why) = orrery(&["dev", "--port", &port.to_string()]);
+    let (code, _, message) = orrery(&["dev", "--port", &port.to_string()]);
     assert_eq!(code, Some(1));
-    assert!(why.contains(&format!("port {port} is in use")), "{why}");
+    assert!(message.contains(&format!("port {port} is in use")), "{message}");
     dev.signal(Signal::INT);
     assert_eq!(dev.wait().code(), Some(0));
     let last = dev.line("all nodes stopped");
     assert!(last.is_some(), "dev exited without its final message");
-    nobody_listens(port);
+    wait_until_ports_close(port);
 }
 
 #[test]
-fn dev_goes_on_with_the_nodes_that_its_folder_has() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().display().to_string();
-    let port = ports_in_a_row(3).to_string();
-    let start = |more: &[&str]| {
-        let args = [&["dev", "--port", &port, "--data", &data], more].concat();
+fn dev_restarts_the_cluster_in_its_data_directory() {
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().display().to_string();
+    let port = consecutive_ports(3).to_string();
+    let start = |extra_args: &[&str]| {
+        let args = [&["dev", "--port", &port, "--data", &data], extra_args].concat();
         let mut dev =
             Process::start("dev", &args.into_iter().map(String::from).collect::<Vec<_>>());
         assert!(dev.line("1 node, R = 3").is_some(), "{}", dev.log());
         dev
     };
-    let end = |mut dev: Process| {
+    let stop = |mut dev: Process| {
         dev.signal(Signal::INT);
         assert_eq!(dev.wait().code(), Some(0));
     };
     let client = || connect(local(port.parse().unwrap()));
     let dev = start(&["--nodes", "1"]);
     let () = client().set("a", "b").unwrap();
-    end(dev);
-    let (code, _, why) = orrery(&["dev", "--nodes", "3", "--port", &port, "--data", &data]);
+    stop(dev);
+    let (code, _, message) = orrery(&["dev", "--nodes", "3", "--port", &port, "--data", &data]);
     assert_eq!(code, Some(1));
-    assert!(why.contains("holds a 1-node cluster, but --nodes is 3"), "{why}");
+    assert!(message.contains("holds a 1-node cluster, but --nodes is 3"), "{message}");
     let dev = start(&["--replication", "1"]);
     assert_eq!(client().get::<_, String>("a").unwrap(), "b");
     dev.logs("--replication 1 is ignored");
-    end(dev);
-    let (code, _, why) = orrery(&["dev", "--port", "30001", "--data", &data]);
+    stop(dev);
+    let (code, _, message) = orrery(&["dev", "--port", "30001", "--data", &data]);
     assert_eq!(code, Some(1));
-    assert!(why.contains("start the cluster with its original --port"), "{why}");
+    assert!(message.contains("start the cluster with its original --port"), "{message}");
 }
 
 #[test]
-fn dev_replaces_a_node_whose_folder_is_gone() {
-    let folder = tempfile::tempdir().unwrap();
-    let (data, port) = (folder.path().display().to_string(), ports_in_a_row(3));
+fn dev_replaces_a_node_whose_directory_was_removed() {
+    let directory = tempfile::tempdir().unwrap();
+    let (data, port) = (directory.path().display().to_string(), consecutive_ports(3));
     let args = ["dev", "--port", &port.to_string(), "--data", &data].map(String::from);
     for last in ["n3", "n4"] {
         let mut dev = Process::start("dev", &args);
@@ -212,46 +212,48 @@ fn dev_replaces_a_node_whose_folder_is_gone() {
         assert_eq!(connect(local(port + 2)).get::<_, String>("n3").unwrap(), "v");
         dev.signal(Signal::INT);
         assert_eq!(dev.wait().code(), Some(0));
-        std::fs::remove_dir_all(folder.path().join("n3")).unwrap();
+        std::fs::remove_dir_all(directory.path().join("n3")).unwrap();
     }
 }
 
 #[test]
-fn dev_that_is_killed_leaves_no_node_behind() {
+fn killing_dev_leaves_no_orphan_nodes() {
     let (mut dev, port) = start_dev();
     dev.kill();
-    nobody_listens(port);
+    wait_until_ports_close(port);
 }
 
 #[test]
-fn status_that_watches_shows_a_change_under_way_and_ends_with_0_at_ctrl_c() {
+fn status_watch_follows_membership_changes_and_exits_0_on_sigint() {
     let cluster = Cluster::start(5, &["--evict-after", "0"]);
     fill(&cluster, 0, 500);
     // Some slots have two of three replicas paused, so a majority commits the join but it cannot finish.
     cluster.nodes[3].signal(Signal::STOP);
     cluster.nodes[4].signal(Signal::STOP);
     let mut joiner = cluster.joiner(5, 0);
-    assert_eq!(serves(&mut joiner), "n6");
-    let at = cluster.address(5).to_string();
-    let args = ["status", "--watch", "--connect", &at].map(String::from);
+    assert_eq!(wait_until_ready(&mut joiner), "n6");
+    let address = cluster.address(5).to_string();
+    let args = ["status", "--watch", "--connect", &address].map(String::from);
     let mut watch = Process::start("watch", &args);
-    let shown = |name: &str, value: &str| format!("  {name:<28} {value}");
-    let mut shows = |name: &str, value: &str| {
-        watch.line(&shown(name, value)).expect("the watch keeps running");
+    let format_row = |name: &str, value: &str| format!("  {name:<28} {value}");
+    let mut wait_for_row = |name: &str, value: &str| {
+        watch.line(&format_row(name, value)).expect("the watch keeps running");
     };
-    shows("state", "Joining");
-    shows("ring", "joint");
-    assert!(moving(&at, "slots_to_pull") > 0);
+    wait_for_row("state", "Joining");
+    wait_for_row("ring", "joint");
+    assert!(status_number(&address, "slots_to_pull") > 0);
     cluster.nodes[3].signal(Signal::CONT);
     cluster.nodes[4].signal(Signal::CONT);
-    shows("ring", "final");
-    shows("slots_to_pull", "0");
-    shows("state", "Active");
+    wait_for_row("ring", "final");
+    wait_for_row("slots_to_pull", "0");
+    wait_for_row("state", "Active");
     // One of the new replicas is paused, so its slots cannot be handed over yet.
     cluster.nodes[0].signal(Signal::STOP);
     ask(&cluster, 1, &["leave", "n6", "--no-wait"]);
-    shows("state", "Leaving");
-    eventually("slots to hand over", || (moving(&at, "slots_to_hand_over") > 0).then_some(()));
+    wait_for_row("state", "Leaving");
+    eventually("slots to hand over", || {
+        (status_number(&address, "slots_to_hand_over") > 0).then_some(())
+    });
     watch.signal(Signal::INT);
     assert_eq!(watch.wait().code(), Some(0));
     cluster.nodes[0].signal(Signal::CONT);
@@ -259,17 +261,17 @@ fn status_that_watches_shows_a_change_under_way_and_ends_with_0_at_ctrl_c() {
 }
 
 /// Returns a numeric field of `orrery status`.
-fn moving(at: &str, name: &str) -> u64 {
-    let (code, text, why) = orrery(&["status", "--json", "--connect", at]);
-    assert_eq!(code, Some(0), "{why}");
+fn status_number(address: &str, name: &str) -> u64 {
+    let (code, text, message) = orrery(&["status", "--json", "--connect", address]);
+    assert_eq!(code, Some(0), "{message}");
     let status: serde_json::Value = serde_json::from_str(&text).unwrap();
     status[name].as_u64().expect("a number")
 }
 
 #[test]
-fn status_that_watches_ends_with_whoever_reads_it_and_goes_on_without_its_node() {
-    let nobody = local(ports_in_a_row(1)).to_string();
-    let args = ["status", "--watch", "--connect", &nobody].map(String::from);
+fn status_watch_survives_a_down_node_and_exits_on_epipe() {
+    let unreachable = local(consecutive_ports(1)).to_string();
+    let args = ["status", "--watch", "--connect", &unreachable].map(String::from);
     let mut watch = Process::start("watch", &args);
     watch.logs("is the node running?");
     assert!(!watch.has_ended());
@@ -288,34 +290,35 @@ fn status_that_watches_ends_with_whoever_reads_it_and_goes_on_without_its_node()
 }
 
 #[test]
-fn status_that_watches_shows_a_few_lines_and_not_all_of_info() {
+fn status_watch_prints_a_short_summary() {
     let cluster = Cluster::start(3, &[]);
-    let at = cluster.address(0).to_string();
-    let args = ["status", "--watch", "--connect", &at].map(String::from);
+    let address = cluster.address(0).to_string();
+    let args = ["status", "--watch", "--connect", &address].map(String::from);
     let mut watch = Process::start("watch", &args);
     eventually("two refreshes", || (watch.all_printed().len() >= 2 * 12).then_some(()));
     let lines = watch.all_printed();
-    let begins = |line: &&String| line.starts_with("  node ");
-    let first = lines.iter().position(|line| begins(&line)).expect("a first refresh");
-    let look = lines[first + 1..].iter().position(|line| begins(&line)).expect("a second refresh");
-    assert!(look <= 20, "{look} lines per refresh: {lines:#?}");
+    let is_first_row = |line: &&String| line.starts_with("  node ");
+    let first = lines.iter().position(|line| is_first_row(&line)).expect("a first refresh");
+    let refresh_lines =
+        lines[first + 1..].iter().position(|line| is_first_row(&line)).expect("a second refresh");
+    assert!(refresh_lines <= 20, "{refresh_lines} lines per refresh: {lines:#?}");
     assert!(lines[first..].iter().any(|line| line.starts_with("  peers ")), "{lines:#?}");
     watch.signal(Signal::INT);
     assert_eq!(watch.wait().code(), Some(0));
 }
 
 #[test]
-fn numbers_below_zero_are_refused_with_their_bounds_and_are_keys_and_values() {
-    for (args, wanted) in [
+fn negative_numbers_are_invalid_options_but_valid_keys() {
+    for (args, expected) in [
         (&["serve", "--evict-after", "-1"][..], "-1 is not in 0..=86400"),
         (&["serve", "--shards", "-8"], "-8 is not in 1..=256"),
         (&["dev", "--nodes", "-3"], "-3 is not in 1..=100"),
         (&["ring", "--wait", "--timeout", "-5"], "-5 is not in 1..=604800"),
         (&["leave", "-4"], "ids are written n4 or 4"),
     ] {
-        let (code, _, why) = orrery(args);
-        assert_eq!(code, Some(2), "{args:?}: {why}");
-        assert!(why.contains(wanted), "{args:?}: {why}");
+        let (code, _, message) = orrery(args);
+        assert_eq!(code, Some(2), "{args:?}: {message}");
+        assert!(message.contains(expected), "{args:?}: {message}");
     }
     let cluster = Cluster::start(1, &[]);
     ask(&cluster, 0, &["put", "-1", "-2"]);
@@ -323,8 +326,8 @@ fn numbers_below_zero_are_refused_with_their_bounds_and_are_keys_and_values() {
 }
 
 #[test]
-fn every_command_says_that_a_refusal_is_an_error() {
-    let (peers, client) = (ports_in_a_row(2), ports_in_a_row(1));
+fn error_replies_go_to_stderr_with_exit_code_1() {
+    let (peers, client) = (consecutive_ports(2), consecutive_ports(1));
     let (client, peer) = (local(client).to_string(), local(peers + 10_000).to_string());
     let absent = local(peers + 10_001).to_string();
     let list = format!("{peer},{absent}");
@@ -332,45 +335,47 @@ fn every_command_says_that_a_refusal_is_an_error() {
     let node = Process::start("lonely", &args.map(String::from));
     node.logs("1 of 2 members are reachable, 2 are needed");
     for command in [&["get", "a"][..], &["put", "a", "b"], &["del", "a"], &["leave"]] {
-        let (code, out, why) = orrery(&[command, &["--connect", &client]].concat());
-        assert_eq!((code, out.as_str()), (Some(1), ""), "{command:?}: {why}");
-        assert!(why.starts_with("error: LOADING "), "{command:?}: {why}");
+        let (code, out, message) = orrery(&[command, &["--connect", &client]].concat());
+        assert_eq!((code, out.as_str()), (Some(1), ""), "{command:?}: {message}");
+        assert!(message.starts_with("error: LOADING "), "{command:?}: {message}");
     }
 }
 
 #[test]
-fn news_that_nobody_reads_is_no_panic() {
-    let nobody = local(ports_in_a_row(1)).to_string();
+fn closed_stderr_does_not_cause_a_panic() {
+    let unreachable = local(consecutive_ports(1)).to_string();
     let (unread, errors) = std::io::pipe().unwrap();
     drop(unread);
-    let done =
-        Command::new(binary()).args(["get", "a", "--connect", &nobody]).stderr(errors).status();
-    assert_eq!(done.unwrap().code(), Some(1));
+    let status = Command::new(binary())
+        .args(["get", "a", "--connect", &unreachable])
+        .stderr(errors)
+        .status();
+    assert_eq!(status.unwrap().code(), Some(1));
 }
 
 #[test]
-fn addresses_that_are_none_are_refused_with_what_is_wanted() {
-    let (no_client, no_peer) = ("such as 127.0.0.1:7001", "such as 10.0.0.1:17001");
-    for (args, wanted) in [
-        (&["status", "--connect", ""][..], no_client),
-        (&["status", "--watch", "--connect", ""], no_client),
-        (&["ring", "--connect", "here"], no_client),
-        (&["leave", "--connect", "127.0.0.1:0"], no_client),
-        (&["get", "a", "--connect", "127.0.0.1:99999"], no_client),
-        (&["serve", "--client", ""], no_client),
-        (&["serve", "--client", ":0"], no_client),
-        (&["serve", "--client", "a\x07:0"], no_client),
+fn invalid_arguments_are_rejected_with_the_expected_form() {
+    let (client_hint, peer_hint) = ("such as 127.0.0.1:7001", "such as 10.0.0.1:17001");
+    for (args, expected) in [
+        (&["status", "--connect", ""][..], client_hint),
+        (&["status", "--watch", "--connect", ""], client_hint),
+        (&["ring", "--connect", "here"], client_hint),
+        (&["leave", "--connect", "127.0.0.1:0"], client_hint),
+        (&["get", "a", "--connect", "127.0.0.1:99999"], client_hint),
+        (&["serve", "--client", ""], client_hint),
+        (&["serve", "--client", ":0"], client_hint),
+        (&["serve", "--client", "a\x07:0"], client_hint),
         (&["serve", "--advertise-client", "a\x1b[31m:7"], "expected a host and a port"),
-        (&["serve", "--peer", ""], no_peer),
-        (&["serve", "--join", ""], no_peer),
-        (&["serve", "--join", "127.0.0.1:1,"], no_peer),
-        (&["serve", "--initial-cluster", ""], no_peer),
+        (&["serve", "--peer", ""], peer_hint),
+        (&["serve", "--join", ""], peer_hint),
+        (&["serve", "--join", "127.0.0.1:1,"], peer_hint),
+        (&["serve", "--initial-cluster", ""], peer_hint),
     ] {
-        let (code, _, why) = orrery(args);
-        assert_eq!(code, Some(2), "{args:?}: {why}");
-        assert!(why.contains(wanted), "{args:?}: {why}");
+        let (code, _, message) = orrery(args);
+        assert_eq!(code, Some(2), "{args:?}: {message}");
+        assert!(message.contains(expected), "{args:?}: {message}");
     }
-    for (args, wanted) in [
+    for (args, expected) in [
         (&["evict", ""][..], "ids are written n4 or 4"),
         (&["leave", ""], "ids are written n4 or 4"),
         (&["leave", "n99999999999"], "ids are written n4 or 4"),
@@ -379,28 +384,32 @@ fn addresses_that_are_none_are_refused_with_what_is_wanted() {
         (&["ring", "plan", "--nodes", ""], "from 1 to 100"),
         (&["ring", "plan", "--svg", ""], "--svg <FILE>"),
     ] {
-        let (code, _, why) = orrery(args);
-        assert_eq!(code, Some(2), "{args:?}: {why}");
-        assert!(why.contains(wanted), "{args:?}: {why}");
+        let (code, _, message) = orrery(args);
+        assert_eq!(code, Some(2), "{args:?}: {message}");
+        assert!(message.contains(expected), "{args:?}: {message}");
     }
-    let (code, _, why) = orrery(&["ring", "plan", "--svg", "/nonexistent/x", "--nodes", "1..2"]);
+    let (code, _, message) =
+        orrery(&["ring", "plan", "--svg", "/nonexistent/x", "--nodes", "1..2"]);
     assert_eq!(code, Some(1));
-    assert!(why.contains("cannot write /nonexistent/x"), "{why}");
+    assert!(message.contains("cannot write /nonexistent/x"), "{message}");
     // A port that listens, but for peers.
     let cluster = Cluster::start(1, &[]);
     let peer = cluster.peer_address(0).to_string();
     for command in ["status", "ring", "leave"] {
-        let (code, _, why) = orrery(&[command, "--connect", &peer]);
+        let (code, _, message) = orrery(&[command, "--connect", &peer]);
         assert_eq!(code, Some(1));
-        assert!(why.contains("needs a node's client address, not its peer address"), "{why}");
+        assert!(
+            message.contains("needs a node's client address, not its peer address"),
+            "{message}"
+        );
     }
 }
 
 #[test]
 fn command_that_is_suspended_and_resumed_still_gets_its_reply() {
     let mock = TcpListener::bind("127.0.0.1:0").unwrap();
-    let at = mock.local_addr().unwrap().to_string();
-    let mut get = Process::start("get", &["get", "k", "--connect", &at].map(String::from));
+    let address = mock.local_addr().unwrap().to_string();
+    let mut get = Process::start("get", &["get", "k", "--connect", &address].map(String::from));
     let (mut stream, _) = mock.accept().unwrap();
     stream.read_exact(&mut [0; b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n".len()]).unwrap();
     let stat = format!("/proc/{}/stat", get.id().as_raw_nonzero());
@@ -415,10 +424,10 @@ fn command_that_is_suspended_and_resumed_still_gets_its_reply() {
 #[test]
 fn large_value_passes_through_non_blocking_standard_streams() {
     let cluster = Cluster::start(1, &["--max-value", "1048576"]);
-    let (at, value) = (cluster.address(0).to_string(), vec![b'v'; 1 << 20]);
+    let (address, value) = (cluster.address(0).to_string(), vec![b'v'; 1 << 20]);
     let (input, mut feed) = std::io::pipe().unwrap();
     rustix::io::ioctl_fionbio(&input, true).unwrap();
-    let put = ["put", "k", "--connect", &at];
+    let put = ["put", "k", "--connect", &address];
     let mut put =
         Command::new(binary()).args(put).stdin(input).stdout(Stdio::null()).spawn().unwrap();
     feed.write_all(&value).unwrap();
@@ -427,7 +436,7 @@ fn large_value_passes_through_non_blocking_standard_streams() {
 
     let (mut drain, output) = std::io::pipe().unwrap();
     rustix::io::ioctl_fionbio(&output, true).unwrap();
-    let get = ["get", "k", "--raw", "--connect", &at];
+    let get = ["get", "k", "--raw", "--connect", &address];
     let mut get = Command::new(binary()).args(get).stdout(output).spawn().unwrap();
     let mut read = Vec::new();
     drain.read_to_end(&mut read).unwrap();

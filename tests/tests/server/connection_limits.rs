@@ -8,38 +8,38 @@ use std::{
 use redis::Commands as _;
 use rustix::process::{Resource, Rlimit, Signal, prlimit};
 use tests::{
-    cluster::{Cluster, ask, local, ports_in_a_row, read_all, stream},
+    cluster::{Cluster, ask, consecutive_ports, local, read_all, stream},
     process::{Process, eventually, orrery},
-    rings::serves,
+    rings::wait_until_ready,
 };
 
 /// Connects to a node, waiting until it listens.
-fn come_to(cluster: &Cluster, node: u16) -> TcpStream {
+fn connect_when_listening(cluster: &Cluster, node: u16) -> TcpStream {
     eventually("the node listens", || TcpStream::connect(cluster.address(node)).ok());
     stream(cluster.address(node))
 }
 
 /// Connection setup commands, which work while the node is loading, and requests that do not.
-const OPENING: &str =
+const SETUP_COMMANDS: &str =
     "CLIENT SETINFO LIB-NAME x\r\nCLIENT SETNAME me\r\nSELECT 0\r\nECHO hi\r\nCLIENT GETNAME\r\n";
 const REQUESTS: &str =
     "PING\r\nSET a 1\r\nGET a\r\nDEL a\r\nMGET a b\r\nDBSIZE\r\nRING EVICT n2\r\n";
 
-fn waits(client: &TcpStream) {
-    assert_eq!(ask(client, OPENING), ["+OK", "+OK", "+OK", "hi", "me"]);
-    for answer in ask(client, REQUESTS) {
-        assert!(answer.starts_with("-LOADING ") && answer.contains("nothing was done"), "{answer}");
+fn assert_loading(client: &TcpStream) {
+    assert_eq!(ask(client, SETUP_COMMANDS), ["+OK", "+OK", "+OK", "hi", "me"]);
+    for reply in ask(client, REQUESTS) {
+        assert!(reply.starts_with("-LOADING ") && reply.contains("nothing was done"), "{reply}");
     }
     let info = ask(client, "INFO\r\n").remove(0);
     assert!(info.lines().any(|line| line == "loading:1"), "{info}");
 }
 
 /// Asserts that this same connection is served once its node is ready.
-fn is_served(client: &TcpStream) {
+fn assert_served(client: &TcpStream) {
     eventually("the connection is served", || {
-        let answer = ask(client, "SET a 2\r\n").remove(0);
-        assert!(answer == "+OK" || answer.starts_with("-LOADING "), "{answer}");
-        (answer == "+OK").then_some(())
+        let reply = ask(client, "SET a 2\r\n").remove(0);
+        assert!(reply == "+OK" || reply.starts_with("-LOADING "), "{reply}");
+        (reply == "+OK").then_some(())
     });
     assert_eq!(ask(client, "GET a\r\nCLIENT GETNAME\r\n"), ["2", "me"]);
     let info = ask(client, "INFO\r\n").remove(0);
@@ -47,23 +47,23 @@ fn is_served(client: &TcpStream) {
 }
 
 #[test]
-fn a_client_of_a_process_that_has_no_place_in_a_ring_yet_is_kept_and_served_once_it_has() {
+fn connection_opened_before_the_join_is_served_afterwards() {
     let cluster = Cluster::start(1, &[]);
     let mut joiner = cluster.joiner(1, 5);
-    let client = come_to(&cluster, 1);
-    waits(&client);
+    let client = connect_when_listening(&cluster, 1);
+    assert_loading(&client);
     let ring = ask(&client, "RING\r\n").remove(0);
     assert!(ring.starts_with("-ERR this process is not a member of a ring yet"), "{ring}");
     // Start the joiner's only seed.
-    let mut hope = cluster.joiner(5, 0);
-    serves(&mut hope);
-    serves(&mut joiner);
-    is_served(&client);
+    let mut seed = cluster.joiner(5, 0);
+    wait_until_ready(&mut seed);
+    wait_until_ready(&mut joiner);
+    assert_served(&client);
 }
 
 #[test]
-fn a_client_of_a_node_whose_cluster_is_not_there_yet_is_kept_and_served_once_it_is() {
-    let first = ports_in_a_row(3);
+fn connection_opened_before_bootstrap_is_served_afterwards() {
+    let first = consecutive_ports(3);
     let peers: Vec<String> = (0..3).map(|n| local(first + 10_000 + n).to_string()).collect();
     let start = |node: u16| {
         let (client, peer) = (local(first + node).to_string(), &peers[usize::from(node)]);
@@ -75,35 +75,35 @@ fn a_client_of_a_node_whose_cluster_is_not_there_yet_is_kept_and_served_once_it_
     let client = eventually("the node listens", || TcpStream::connect(local(first)).ok());
     drop(client);
     let client = stream(local(first));
-    waits(&client);
+    assert_loading(&client);
     // The node listens shortly before it has a ring.
     eventually("the node reports its ring", || {
         let ring = ask(&client, "RING\r\n").remove(0);
         assert!(!ring.contains("\"serves\": true"), "{ring}");
         ring.contains("\"serves\": false").then_some(())
     });
-    let mut stock = tests::cluster::connect(local(first));
-    let refused = stock.set::<_, _, ()>("b", 1).unwrap_err();
+    let mut library_client = tests::cluster::connect(local(first));
+    let refused = library_client.set::<_, _, ()>("b", 1).unwrap_err();
     assert!(refused.to_string().contains("nothing was done"), "{refused}");
     let _two = start(1);
-    is_served(&client);
+    assert_served(&client);
     // An off-the-shelf client keeps its connection too.
-    let () = stock.set("b", 1).unwrap();
+    let () = library_client.set("b", 1).unwrap();
 }
 
 /// Starts a single node with a low limit on open files. Returns it and its client port.
-fn short_of_files(files: u32) -> (Process, u16) {
-    let port = ports_in_a_row(2);
+fn start_with_file_limit(files: u32) -> (Process, u16) {
+    let port = consecutive_ports(2);
     let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
     let args = ["serve", "--client", &client, "--peer", &peer].map(String::from);
     let mut node = Process::start_with_files("short of files", files, &args);
-    serves(&mut node);
+    wait_until_ready(&mut node);
     (node, port)
 }
 
 #[test]
-fn clients_beyond_the_limit_of_open_files_are_told_so_and_operators_and_peers_come_in() {
-    let (node, port) = short_of_files(96);
+fn file_limit_rejects_clients_but_admits_operators_and_peers() {
+    let (node, port) = start_with_file_limit(96);
     let address = local(port);
     node.logs("open_file_limit=96");
     // Of 200 clients, only some are admitted.
@@ -126,20 +126,20 @@ fn clients_beyond_the_limit_of_open_files_are_told_so_and_operators_and_peers_co
     assert_eq!(read_all(&stream(address)), b"-ERR max number of clients reached\r\n");
     // Operator commands still get through.
     let at = address.to_string();
-    let (code, status, why) = orrery(&["status", "--connect", &at]);
-    assert_eq!(code, Some(0), "{why}");
+    let (code, status, stderr) = orrery(&["status", "--connect", &at]);
+    assert_eq!(code, Some(0), "{stderr}");
     assert!(status.contains("rejected_connections"), "{status}");
-    let (code, _, why) = orrery(&["ring", "--connect", &at]);
-    assert_eq!(code, Some(0), "{why}");
-    let (code, _, why) = orrery(&["get", "k", "--connect", &at]);
+    let (code, _, stderr) = orrery(&["ring", "--connect", &at]);
+    assert_eq!(code, Some(0), "{stderr}");
+    let (code, _, stderr) = orrery(&["get", "k", "--connect", &at]);
     assert_eq!(code, Some(1));
-    assert!(why.contains("max number of clients reached"), "{why}");
+    assert!(stderr.contains("max number of clients reached"), "{stderr}");
     // So does a peer.
     let (client, peer) = (local(port + 1).to_string(), local(port + 10_001).to_string());
     let join = local(port + 10_000).to_string();
     let args = ["serve", "--client", &client, "--peer", &peer, "--join", &join];
     let mut joiner = Process::start("joiner", &args.map(String::from));
-    assert_eq!(serves(&mut joiner), "n2");
+    assert_eq!(wait_until_ready(&mut joiner), "n2");
     // Admitted clients are still served.
     for client in &served {
         let mut client = client.try_clone().unwrap();
@@ -152,24 +152,24 @@ fn clients_beyond_the_limit_of_open_files_are_told_so_and_operators_and_peers_co
 }
 
 #[test]
-fn a_process_that_is_out_of_file_descriptors_says_so_and_recovers() {
-    let (mut node, port) = short_of_files(256);
+fn descriptor_exhaustion_is_logged_and_the_node_recovers() {
+    let (mut node, port) = start_with_file_limit(256);
     let client = stream(local(port));
     assert_eq!(ask(&client, "SET a 1\r\n"), ["+OK"]);
     // Lower the limit below the 256 that the node planned for at startup.
     let limit = |current| Rlimit { current: Some(current), maximum: Some(256) };
     prlimit(Some(node.id()), Resource::Nofile, limit(64)).unwrap();
-    let (mut served, mut told) = (Vec::new(), 0);
-    while told < 20 {
+    let (mut served, mut rejected) = (Vec::new(), 0);
+    while rejected < 20 {
         let mut client = stream(local(port));
         let _ = client.write_all(b"PING\r\n");
-        let mut answer = [0; 7];
-        client.read_exact(&mut answer).expect("a reply");
-        match &answer {
+        let mut reply = [0; 7];
+        client.read_exact(&mut reply).expect("a reply");
+        match &reply {
             b"+PONG\r\n" => served.push(client),
             _ => {
                 assert_eq!(read_all(&client), b"x number of clients reached\r\n");
-                told += 1;
+                rejected += 1;
             }
         }
         assert!(served.len() < 200, "the limit had no effect");
@@ -180,17 +180,17 @@ fn a_process_that_is_out_of_file_descriptors_says_so_and_recovers() {
     eventually("new clients are admitted again", || {
         let mut stream = stream(local(port));
         stream.write_all(b"PING\r\n").ok()?;
-        let mut answer = [0; 7];
-        stream.read_exact(&mut answer).ok()?;
-        (&answer == b"+PONG\r\n").then_some(())
+        let mut reply = [0; 7];
+        stream.read_exact(&mut reply).ok()?;
+        (&reply == b"+PONG\r\n").then_some(())
     });
     node.signal(Signal::TERM);
     assert!(node.wait().success());
 }
 
 #[test]
-fn too_few_open_files_are_refused_with_a_reason() {
-    let port = ports_in_a_row(1);
+fn too_low_a_file_limit_is_rejected_at_startup() {
+    let port = consecutive_ports(1);
     let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
     let args = ["serve", "--client", &client, "--peer", &peer].map(String::from);
     let mut node = Process::start_with_files("without files", 32, &args);
@@ -200,8 +200,8 @@ fn too_few_open_files_are_refused_with_a_reason() {
 }
 
 #[test]
-fn strangers_at_the_port_for_peers_do_not_take_the_places_of_clients() {
-    let (node, port) = short_of_files(96);
+fn silent_peer_connections_do_not_starve_clients() {
+    let (node, port) = start_with_file_limit(96);
     let silent: Vec<TcpStream> = (0..300).map(|_| stream(local(port + 10_000))).collect();
     node.logs("too many pending handshakes");
     let mut client = tests::cluster::connect(local(port));

@@ -10,7 +10,7 @@ use tests::{
 };
 
 /// Sends bytes, and returns all replies until the connection closes.
-fn answer(cluster: &Cluster, bytes: &[u8]) -> String {
+fn exchange(cluster: &Cluster, bytes: &[u8]) -> String {
     let stream = cluster.stream(0);
     let mut writer = &stream;
     std::thread::scope(|scope| {
@@ -28,13 +28,13 @@ fn info(connection: &mut Connection, sections: &[&str]) -> String {
 }
 
 /// Returns the value of an INFO field.
-fn told(info: &str, name: &str) -> Option<String> {
+fn info_field(info: &str, name: &str) -> Option<String> {
     let line = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     line.map(ToString::to_string)
 }
 
 #[test]
-fn nothing_of_a_http_request_is_done_whatever_its_method_and_however_it_is_cut() {
+fn http_requests_run_no_commands_for_any_method_or_split() {
     let cluster = Cluster::start(3, &[]);
     let body = "SET page-1 x\r\nRING EVICT n2 n3\r\n*3\r\n$3\r\nSET\r\n$6\r\npage-2\r\n$1\r\nx\r\n";
     let methods = [
@@ -48,16 +48,16 @@ fn nothing_of_a_http_request_is_done_whatever_its_method_and_however_it_is_cut()
              Content-Length: {}\r\n\r\n{body}",
             body.len()
         );
-        assert_eq!(answer(&cluster, request.as_bytes()), "", "got a reply to {method}");
+        assert_eq!(exchange(&cluster, request.as_bytes()), "", "got a reply to {method}");
         sent += 1;
     }
-    let whole = format!("POST / HTTP/1.1\r\nHost: a\r\n\r\n{body}");
-    for cut in 1..whole.len() {
+    let post = format!("POST / HTTP/1.1\r\nHost: a\r\n\r\n{body}");
+    for cut in 1..post.len() {
         let stream = cluster.stream(0);
         stream.set_nodelay(true).unwrap();
         // The node may close the connection before the second write.
-        let _ = (&stream).write_all(&whole.as_bytes()[..cut]);
-        let _ = (&stream).write_all(&whole.as_bytes()[cut..]);
+        let _ = (&stream).write_all(&post.as_bytes()[..cut]);
+        let _ = (&stream).write_all(&post.as_bytes()[cut..]);
         assert_eq!(read_all(&stream), b"", "got a reply when split at {cut}");
         sent += 1;
     }
@@ -68,14 +68,14 @@ fn nothing_of_a_http_request_is_done_whatever_its_method_and_however_it_is_cut()
         ("*1\r\n$4\r\nPOST\r\nSET page-5 x\r\n", ""),
         ("GET /\r\nhost: a\r\nSET page-5 x\r\n", "$-1\r\n"),
     ] {
-        assert_eq!(answer(&cluster, bytes.as_bytes()), before);
+        assert_eq!(exchange(&cluster, bytes.as_bytes()), before);
         sent += 1;
     }
     let mut connection = cluster.connect(0);
     let info = info(&mut connection, &[]);
-    assert_eq!(told(&info, "http_connections_closed"), Some(sent.to_string()));
+    assert_eq!(info_field(&info, "http_connections_closed"), Some(sent.to_string()));
     // Not the epoch: publishing the client addresses raises it too.
-    let ring = ["ring", "members"].map(|field| told(&info, field));
+    let ring = ["ring", "members"].map(|field| info_field(&info, field));
     assert_eq!(ring, [Some("final".into()), Some("3".into())], "an eviction began");
     cluster.nodes[0].logs("closed an HTTP connection");
     let keys = ["page-1", "page-2", "/page-3", "page-4", "page-5"];
@@ -83,7 +83,7 @@ fn nothing_of_a_http_request_is_done_whatever_its_method_and_however_it_is_cut()
 }
 
 #[test]
-fn inline_commands_take_quotes_as_redis_does() {
+fn inline_commands_parse_quotes_as_redis_does() {
     let cluster = Cluster::start(1, &[]);
     for (line, expected) in [
         (r#"SET "a" b"#, "+OK\r\n"),
@@ -98,7 +98,7 @@ fn inline_commands_take_quotes_as_redis_does() {
         ("SET 'a' 'v\r\nPING", "-ERR Protocol error: unbalanced quotes in request\r\n"),
         ("ECHO \"a\"b\r\nPING", "-ERR Protocol error: unbalanced quotes in request\r\n"),
     ] {
-        assert_eq!(answer(&cluster, format!("{line}\r\n").as_bytes()), expected, "{line}");
+        assert_eq!(exchange(&cluster, format!("{line}\r\n").as_bytes()), expected, "{line}");
     }
     let mut connection = cluster.connect(0);
     assert_eq!(redis::cmd("DBSIZE").query::<usize>(&mut connection).unwrap(), 3);
@@ -108,7 +108,7 @@ fn inline_commands_take_quotes_as_redis_does() {
 /// If MULTI alone were rejected, the commands after it would run while the Python, Node.js and Rust clients report that
 /// nothing was applied.
 #[test]
-fn nothing_between_multi_and_exec_is_done_and_the_client_is_told_so() {
+fn commands_inside_multi_are_rejected_and_not_applied() {
     let cluster = Cluster::start(1, &[]);
     let mut connection = cluster.connect(0);
     let mut pipeline = redis::pipe();
@@ -159,13 +159,13 @@ fn nothing_between_multi_and_exec_is_done_and_the_client_is_told_so() {
         ),
     ] {
         let lines = format!("{}\r\n", sent.replace('|', "\r\n"));
-        assert_eq!(answer(&cluster, lines.as_bytes()), expected.concat(), "{sent}");
+        assert_eq!(exchange(&cluster, lines.as_bytes()), expected.concat(), "{sent}");
     }
     assert_eq!(redis::cmd("DBSIZE").query::<usize>(&mut connection).unwrap(), 0);
 }
 
 #[test]
-fn commands_of_many_arguments_are_done_and_those_of_too_many_leave_the_connection_as_it_is() {
+fn large_commands_run_and_oversized_ones_keep_the_connection() {
     let cluster = Cluster::start(3, &[]);
     let mut connection = cluster.connect(0);
     for count in [2_048, 20_000] {
@@ -185,14 +185,14 @@ fn commands_of_many_arguments_are_done_and_those_of_too_many_leave_the_connectio
         reply::command(&mut command, &["SET", "a", &"v".repeat(length)]);
         command
     };
-    for (command, why) in [
+    for (command, reason) in [
         (many, "command with 1048577 arguments exceeds the limit of 1048576"),
         (set(100_000), "the value has 100000 characters, the limit is 200"),
         (set(2_000_000), "argument of 2000000 bytes exceeds the limit of 1048576"),
     ] {
         let sent = [command.as_slice(), b"PING\r\n"].concat();
-        let expected = format!("-ERR {why}; nothing was done\r\n+PONG\r\n");
-        assert_eq!(answer(&cluster, &sent), expected);
+        let expected = format!("-ERR {reason}; nothing was done\r\n+PONG\r\n");
+        assert_eq!(exchange(&cluster, &sent), expected);
     }
     assert_eq!(connection.exists::<_, usize>("a").unwrap(), 0);
 }
@@ -200,7 +200,7 @@ fn commands_of_many_arguments_are_done_and_those_of_too_many_leave_the_connectio
 /// A command with 100,000 keys is fanned out in batches. All at once, its requests would overflow the shards, and other
 /// clients would get BUSY.
 #[test]
-fn a_large_command_leaves_room_for_others() {
+fn large_command_does_not_starve_other_clients() {
     let cluster = Cluster::start(3, &[]);
     let keys = (0..100_000).map(|n| format!("k{}", n % 1_000));
     let words: Vec<String> = ["EXISTS".to_string()].into_iter().chain(keys).collect();
@@ -212,11 +212,11 @@ fn a_large_command_leaves_room_for_others() {
     stream.shutdown(Shutdown::Write).unwrap();
     assert_eq!(read_all(&stream), b":0\r\n".repeat(4));
     let stats = info(&mut other, &["stats"]);
-    assert_eq!(told(&stats, "requests_busy").as_deref(), Some("0"));
+    assert_eq!(info_field(&stats, "requests_busy").as_deref(), Some("0"));
 }
 
 #[test]
-fn info_tells_the_sections_that_it_is_asked_for() {
+fn info_returns_the_requested_sections() {
     let cluster = Cluster::start(2, &[]);
     let mut connection = cluster.connect(0);
     let () = connection.mset(&[("a", "1"), ("b", "2")]).unwrap();
@@ -242,9 +242,9 @@ fn info_tells_the_sections_that_it_is_asked_for() {
         ("maxclients", "10000"),
         ("db0", "keys=2,expires=0,avg_ttl=0"),
     ] {
-        assert_eq!(told(&all, name).as_deref(), Some(value), "{name}");
+        assert_eq!(info_field(&all, name).as_deref(), Some(value), "{name}");
     }
-    let number = |info: &str, name| told(info, name).unwrap().parse::<u64>().unwrap();
+    let number = |info: &str, name| info_field(info, name).unwrap().parse::<u64>().unwrap();
     assert!(number(&all, "used_memory") > 1_000_000);
     assert_eq!(number(&all, "used_memory"), number(&all, "used_memory_rss"));
     // Each INFO is counted only after it has replied.
@@ -261,7 +261,7 @@ fn info_tells_the_sections_that_it_is_asked_for() {
 }
 
 #[test]
-fn clients_are_told_which_arguments_are_keys_and_what_commands_do() {
+fn command_reports_key_positions_and_docs() {
     let cluster = Cluster::start(1, &[]);
     let mut connection = cluster.connect(0);
     let all: Vec<Vec<Value>> = redis::cmd("COMMAND").query(&mut connection).unwrap();
@@ -270,20 +270,20 @@ fn clients_are_told_which_arguments_are_keys_and_what_commands_do() {
     let commands = names.iter().filter(|name| !name.contains('|')).count();
     assert_eq!((all.len(), commands), (count, count));
     assert!(names.contains(&"client|kill".into()));
-    let mut of_strings = redis::cmd("COMMAND");
-    of_strings.arg(&["LIST", "FILTERBY", "ACLCAT", "STRING"]);
-    let of_strings: Vec<String> = of_strings.query(&mut connection).unwrap();
-    assert!(of_strings.contains(&"get".into()) && !of_strings.contains(&"del".into()));
-    let places = |name: &str| -> (i64, i64, i64, i64) {
-        let is_it = |entry: &&Vec<Value>| entry[0] == Value::BulkString(name.into());
-        let entry = all.iter().find(is_it).unwrap();
+    let mut string_commands = redis::cmd("COMMAND");
+    string_commands.arg(&["LIST", "FILTERBY", "ACLCAT", "STRING"]);
+    let string_commands: Vec<String> = string_commands.query(&mut connection).unwrap();
+    assert!(string_commands.contains(&"get".into()) && !string_commands.contains(&"del".into()));
+    let key_spec = |name: &str| -> (i64, i64, i64, i64) {
+        let has_name = |entry: &&Vec<Value>| entry[0] == Value::BulkString(name.into());
+        let entry = all.iter().find(has_name).unwrap();
         let number = |at: usize| redis::from_redis_value::<i64>(entry[at].clone()).unwrap();
         (number(1), number(3), number(4), number(5))
     };
-    assert_eq!(places("get"), (2, 1, 1, 1));
-    assert_eq!(places("mset"), (-3, 1, -1, 2));
-    assert_eq!(places("mget"), (-2, 1, -1, 1));
-    assert_eq!(places("ring"), (-1, 0, 0, 0));
+    assert_eq!(key_spec("get"), (2, 1, 1, 1));
+    assert_eq!(key_spec("mset"), (-3, 1, -1, 2));
+    assert_eq!(key_spec("mget"), (-2, 1, -1, 1));
+    assert_eq!(key_spec("ring"), (-1, 0, 0, 0));
     let mut docs = redis::cmd("COMMAND");
     let docs: Vec<(String, Vec<Value>)> =
         docs.arg("DOCS").arg(&["mset", "nope"]).query(&mut connection).unwrap();
@@ -293,7 +293,7 @@ fn clients_are_told_which_arguments_are_keys_and_what_commands_do() {
         .query(&mut connection)
         .unwrap();
     assert_eq!(keys, ["a", "b"]);
-    let hello = answer(&cluster, b"HELLO 3\r\n");
+    let hello = exchange(&cluster, b"HELLO 3\r\n");
     assert!(
         hello.starts_with("%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.0.0\r\n")
     );

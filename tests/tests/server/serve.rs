@@ -3,12 +3,12 @@
 use redis::{Commands as _, Connection};
 use rustix::process::Signal;
 use tests::{
-    cluster::{Cluster, local, ports_in_a_row, stream},
+    cluster::{Cluster, consecutive_ports, local, stream},
     process::Process,
 };
 
 /// Returns the error reply to a command.
-fn error(connection: &mut Connection, words: &[&[u8]]) -> String {
+fn error_reply(connection: &mut Connection, words: &[&[u8]]) -> String {
     let mut command = redis::cmd(std::str::from_utf8(words[0]).unwrap());
     for word in &words[1..] {
         command.arg(*word);
@@ -17,7 +17,7 @@ fn error(connection: &mut Connection, words: &[&[u8]]) -> String {
 }
 
 #[test]
-fn what_is_written_through_one_node_is_read_through_any() {
+fn write_through_one_node_is_readable_through_any() {
     let cluster = Cluster::start(3, &[]);
     let mut connections: Vec<Connection> = (0..3).map(|node| cluster.connect(node)).collect();
     for round in 0..30 {
@@ -81,9 +81,10 @@ fn bad_input_gets_an_error_that_names_the_limit_and_nothing_is_written() {
     ];
     let mut report = String::new();
     for words in bad {
-        let shown = |word: &&[u8]| String::from_utf8_lossy(&word[..word.len().min(8)]).into_owned();
-        let line = words.iter().map(shown).collect::<Vec<_>>().join(" ");
-        report.push_str(&format!("{line}\n    {}\n", error(&mut connection, words)));
+        let abbreviate =
+            |word: &&[u8]| String::from_utf8_lossy(&word[..word.len().min(8)]).into_owned();
+        let line = words.iter().map(abbreviate).collect::<Vec<_>>().join(" ");
+        report.push_str(&format!("{line}\n    {}\n", error_reply(&mut connection, words)));
     }
     insta::assert_snapshot!(report);
     assert_eq!(redis::cmd("DBSIZE").query::<usize>(&mut connection).unwrap(), 0);
@@ -107,15 +108,15 @@ fn levels_are_chosen_per_connection_and_reset() {
 }
 
 #[test]
-fn a_node_of_another_cluster_is_refused_with_a_reason() {
+fn node_of_another_cluster_is_rejected_with_a_reason() {
     let cluster = Cluster::start(2, &[]);
-    let port = ports_in_a_row(1);
+    let port = consecutive_ports(1);
     let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
     let list = format!("{},{},{peer}", cluster.peer_address(0), cluster.peer_address(1));
     let args = ["serve", "--client", &client, "--peer", &peer, "--initial-cluster", &list];
-    let mut stranger = Process::start("stranger", &args.map(String::from));
-    assert_eq!(stranger.wait().code(), Some(1));
-    let log = stranger.log();
+    let mut foreign_node = Process::start("stranger", &args.map(String::from));
+    assert_eq!(foreign_node.wait().code(), Some(1));
+    let log = foreign_node.log();
     assert!(log.contains("belongs to another cluster"), "{log}");
     assert!(!log.contains('\u{1b}'), "a log file has no color codes");
     let () = cluster.connect(0).set("a", "b").unwrap();

@@ -26,8 +26,8 @@ type Bytes = Vec<u8>;
 /// Returns random binary records: many small ones, and some up to the size limits.
 fn random_records() -> BTreeMap<Bytes, Bytes> {
     let mut random = ChaCha8Rng::seed_from_u64(7);
-    let mut bytes = |most: usize| {
-        let mut bytes = vec![0; random.random_range(0..=most)];
+    let mut bytes = |max_len: usize| {
+        let mut bytes = vec![0; random.random_range(0..=max_len)];
         random.fill(&mut bytes[..]);
         bytes
     };
@@ -45,7 +45,7 @@ fn check(connection: &mut Connection, records: &BTreeMap<Bytes, Bytes>) {
 }
 
 #[test]
-fn large_values_of_any_bytes_survive_a_crash_a_join_and_a_backup() {
+fn large_binary_values_survive_crash_join_and_backup() {
     let mut cluster = Cluster::start_with_data(3, &LARGE);
     let records = random_records();
     let mut connection = cluster.connect(0);
@@ -59,37 +59,37 @@ fn large_values_of_any_bytes_survive_a_crash_a_join_and_a_backup() {
 
     let mut joiner = cluster.joiner(3, 0);
     assert!(joiner.line("ready ").is_some());
-    let through = |node: u16| cluster.address(node).to_string();
-    let (code, _, why) = orrery(&["ring", "--wait", "--connect", &through(3)]);
-    assert_eq!(code, Some(0), "{why}");
+    let address_of = |node: u16| cluster.address(node).to_string();
+    let (code, _, error) = orrery(&["ring", "--wait", "--connect", &address_of(3)]);
+    assert_eq!(code, Some(0), "{error}");
     check(&mut cluster.connect(3), &records);
 
-    let folder = tempdir().unwrap();
-    let backup = folder.path().join("backup").display().to_string();
-    let (code, _, why) = orrery(&["backup", &backup, "--connect", &through(0)]);
-    assert_eq!(code, Some(0), "{why}");
+    let directory = tempdir().unwrap();
+    let backup = directory.path().join("backup").display().to_string();
+    let (code, _, error) = orrery(&["backup", &backup, "--connect", &address_of(0)]);
+    assert_eq!(code, Some(0), "{error}");
     // A cluster whose limits are too low for some records restores none.
-    let lesser = Cluster::start(1, &["--max-value", "300"]);
-    let why = refused(&["restore", &backup, "--connect", &lesser.address(0).to_string()]);
-    assert!(why.contains("records exceed this cluster's limits (--max-key 50"), "{why}");
-    assert!(why.contains("created with --max-key 512 --max-value 1048576"), "{why}");
-    assert_eq!(redis::cmd("DBSIZE").query::<usize>(&mut lesser.connect(0)).unwrap(), 0);
+    let low_limits = Cluster::start(1, &["--max-value", "300"]);
+    let error = refused(&["restore", &backup, "--connect", &low_limits.address(0).to_string()]);
+    assert!(error.contains("records exceed this cluster's limits (--max-key 50"), "{error}");
+    assert!(error.contains("created with --max-key 512 --max-value 1048576"), "{error}");
+    assert_eq!(redis::cmd("DBSIZE").query::<usize>(&mut low_limits.connect(0)).unwrap(), 0);
     let another = Cluster::start(1, &LARGE);
-    let (code, _, why) =
+    let (code, _, error) =
         orrery(&["restore", &backup, "--connect", &another.address(0).to_string()]);
-    assert_eq!(code, Some(0), "{why}");
+    assert_eq!(code, Some(0), "{error}");
     check(&mut another.connect(0), &records);
 }
 
 /// Returns the number of bytes that a process has written to storage.
-fn written(process: &Process) -> u64 {
+fn bytes_written(process: &Process) -> u64 {
     let io = std::fs::read_to_string(format!("/proc/{}/io", process.id())).unwrap();
     let line = io.lines().find_map(|line| line.strip_prefix("write_bytes: "));
     line.unwrap().parse().unwrap()
 }
 
 #[test]
-fn a_node_that_nobody_writes_to_leaves_its_disk_alone() {
+fn idle_node_stops_writing_to_disk() {
     let mut cluster = Cluster::start_with_data(1, &LARGE);
     let mut connection = cluster.connect(0);
     for key in 0..40 {
@@ -98,7 +98,7 @@ fn a_node_that_nobody_writes_to_leaves_its_disk_alone() {
     let mut before = 0;
     eventually("an idle disk", || {
         thread::sleep(Duration::from_millis(500));
-        let now = written(&cluster.nodes[0]);
+        let now = bytes_written(&cluster.nodes[0]);
         (std::mem::replace(&mut before, now) == now).then_some(())
     });
     cluster.nodes[0].signal(Signal::TERM);
@@ -107,7 +107,7 @@ fn a_node_that_nobody_writes_to_leaves_its_disk_alone() {
 
 /// Each read fetches the value from at least two nodes, and no node may buffer all of those reads at once.
 #[test]
-fn many_large_values_that_are_read_at_once_take_little_memory_on_any_node() {
+fn concurrent_reads_of_large_values_use_bounded_memory() {
     const READERS: usize = 8;
     const READS: usize = 100;
     let cluster = Cluster::start(3, &LARGE);
@@ -117,28 +117,31 @@ fn many_large_values_that_are_read_at_once_take_little_memory_on_any_node() {
         reader.write_all(&b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n".repeat(READS)).unwrap();
         reader.shutdown(Shutdown::Write).unwrap();
     }
-    let answers: usize = readers
+    let reply_bytes: usize = readers
         .iter()
         .map(|mut reader| {
             std::io::copy(&mut reader, &mut std::io::sink()).map(|bytes| bytes as usize).unwrap()
         })
         .sum();
-    assert!(answers > 1 << 20, "no reader got a value");
+    assert!(reply_bytes > 1 << 20, "no reader got a value");
     for node in &cluster.nodes {
-        let most = node.peak_memory();
-        assert!(most < 600 << 20, "{} MiB", most >> 20);
+        let peak = node.peak_memory();
+        assert!(peak < 600 << 20, "{} MiB", peak >> 20);
     }
 }
 
 #[test]
-fn a_cluster_keeps_the_limits_that_it_was_formed_with() {
+fn size_limits_are_fixed_at_bootstrap() {
     let mut cluster = Cluster::start_with_data(1, &["--max-value", "300"]);
     let set = |cluster: &Cluster, length: usize| {
-        cluster.connect(0).set::<_, _, ()>("k", "v".repeat(length)).map_err(|why| why.to_string())
+        cluster
+            .connect(0)
+            .set::<_, _, ()>("k", "v".repeat(length))
+            .map_err(|error| error.to_string())
     };
     set(&cluster, 300).unwrap();
-    let why = set(&cluster, 301).unwrap_err();
-    assert!(why.contains("the value has 301 characters, the limit is 300"), "{why}");
+    let error = set(&cluster, 301).unwrap_err();
+    assert!(error.contains("the value has 301 characters, the limit is 300"), "{error}");
     let bytes = cluster.connect(0).set::<_, _, ()>("k", vec![0xff; 301]).unwrap_err().to_string();
     assert!(bytes.contains("the value has 301 bytes, the limit is 300"), "{bytes}");
     // A restart with other limits logs that it ignores them, and keeps the cluster's.
@@ -149,12 +152,12 @@ fn a_cluster_keeps_the_limits_that_it_was_formed_with() {
     cluster.nodes[0].logs("max_value=400 cluster_max_key=");
     assert!(set(&cluster, 301).is_err());
     let joins = ["serve", "--join", "127.0.0.1:1", "--max-value", "400"];
-    let (code, _, why) = orrery(&joins);
-    assert!(code == Some(2) && why.contains("cannot be used with"), "{code:?}: {why}");
+    let (code, _, error) = orrery(&joins);
+    assert!(code == Some(2) && error.contains("cannot be used with"), "{code:?}: {error}");
 }
 
 #[test]
-fn a_value_is_taken_from_the_standard_input_and_given_back_as_it_is() {
+fn binary_value_round_trips_through_stdin_and_raw_output() {
     let cluster = Cluster::start(1, &["--max-value", "1000"]);
     let address = cluster.address(0).to_string();
     let value: Bytes = (0..=255).chain(*b"\r\n").collect();
@@ -168,13 +171,13 @@ fn a_value_is_taken_from_the_standard_input_and_given_back_as_it_is() {
 }
 
 #[test]
-fn bytes_that_are_no_text_are_shown_so_that_they_can_be_read() {
+fn get_escapes_bytes_that_are_not_utf8() {
     let cluster = Cluster::start(1, &[]);
     let address = cluster.address(0).to_string();
     cluster.connect(0).set::<_, _, ()>("k", &b"a\xff\0b"[..]).unwrap();
-    let (code, shown, _) = orrery(&["get", "k", "--connect", &address]);
-    assert!(code == Some(0) && !shown.contains('\u{fffd}'), "{shown:?}");
-    assert!(shown.contains("\\xff"), "{shown:?}");
+    let (code, output, _) = orrery(&["get", "k", "--connect", &address]);
+    assert!(code == Some(0) && !output.contains('\u{fffd}'), "{output:?}");
+    assert!(output.contains("\\xff"), "{output:?}");
     let too_long = refused(&["put", "k", &"v".repeat(201), "--connect", &address]);
     assert!(too_long.contains("the value has 201 characters, the limit is 200"), "{too_long}");
 }

@@ -9,15 +9,15 @@ use std::{
 use redis::{Commands as _, Connection};
 use serde_json::Value;
 use tests::{
-    cluster::{Cluster, connect, local, ports_in_a_row},
+    cluster::{Cluster, connect, consecutive_ports, local},
     process::{Process, eventually, orrery, refused},
-    rings::{fill, has_all, serves},
+    rings::{assert_filled, fill, wait_until_ready},
 };
 
 /// Runs `orrery` against the first node, asserts success, and returns its standard output.
-fn done(cluster: &Cluster, args: &[&str]) -> String {
-    let (code, text, why) = orrery(&with_node(cluster, args));
-    assert_eq!(code, Some(0), "{text}{why}");
+fn run_ok(cluster: &Cluster, args: &[&str]) -> String {
+    let (code, text, error) = orrery(&with_node(cluster, args));
+    assert_eq!(code, Some(0), "{text}{error}");
     text
 }
 
@@ -26,9 +26,9 @@ fn with_node<'a>(cluster: &Cluster, args: &[&'a str]) -> Vec<&'a str> {
     [args, &["--connect", address]].concat()
 }
 
-fn parts(folder: &Path) -> Vec<PathBuf> {
+fn parts(directory: &Path) -> Vec<PathBuf> {
     let mut parts: Vec<PathBuf> =
-        fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+        fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     parts.sort();
     parts
 }
@@ -57,19 +57,19 @@ fn write_all_kinds(cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
-fn a_backup_is_restored_into_clusters_of_any_size_and_what_is_newer_stays() {
+fn restore_works_at_any_cluster_size_and_keeps_newer_writes() {
     let cluster = Cluster::start(3, &[]);
     let keys = write_all_kinds(&cluster);
     let before = values(&mut cluster.connect(2), &keys);
-    let folder = tempfile::tempdir().unwrap();
-    let shown = folder.path().join("new/folder").display().to_string();
-    let text = done(&cluster, &["backup", &shown]);
+    let directory = tempfile::tempdir().unwrap();
+    let backup_path = directory.path().join("new/folder").display().to_string();
+    let text = run_ok(&cluster, &["backup", &backup_path]);
     assert!(text.ends_with("2203 records (2200 values)\n"), "{text}");
-    assert_eq!(parts(Path::new(&shown)).len(), 64);
+    assert_eq!(parts(Path::new(&backup_path)).len(), 64);
     for nodes in [1, 5] {
         let other = Cluster::start(nodes, &[]);
         for _ in 0..2 {
-            let text = done(&other, &["restore", &shown, "--json"]);
+            let text = run_ok(&other, &["restore", &backup_path, "--json"]);
             let json: Value = serde_json::from_str(&text).unwrap();
             assert_eq!((&json["records"], &json["values"]), (&2_203.into(), &2_200.into()));
             assert_eq!(values(&mut other.connect(nodes - 1), &keys), before);
@@ -81,127 +81,129 @@ fn a_backup_is_restored_into_clusters_of_any_size_and_what_is_newer_stays() {
     connection.set::<_, _, ()>("k7", "again").unwrap();
     connection.del::<_, ()>("k2").unwrap();
     let later = values(&mut connection, &keys);
-    done(&cluster, &["restore", &shown]);
+    run_ok(&cluster, &["restore", &backup_path]);
     assert_eq!(values(&mut cluster.connect(1), &keys), later);
     assert_eq!(later["k1"].as_deref(), Some("newer"));
 }
 
 #[test]
-fn a_backup_is_gone_on_with_and_one_that_is_whole_or_another_clusters_is_left_alone() {
+fn backup_resumes_but_never_overwrites_a_complete_or_foreign_one() {
     let (cluster, other) = (Cluster::start(1, &[]), Cluster::start(1, &[]));
     fill(&cluster, 0, 1_000);
-    let folder = tempfile::tempdir().unwrap();
-    let shown = folder.path().display().to_string();
-    let why = refused(&with_node(&cluster, &["restore", &shown]));
-    assert!(why.contains("contains no backup"), "{why}");
-    done(&cluster, &["backup", &shown]);
-    let whole = parts(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let backup_path = directory.path().display().to_string();
+    let error = refused(&with_node(&cluster, &["restore", &backup_path]));
+    assert!(error.contains("contains no backup"), "{error}");
+    run_ok(&cluster, &["backup", &backup_path]);
+    let all_parts = parts(directory.path());
     let contents = |path: &PathBuf| fs::read(path).unwrap();
-    let before: Vec<Vec<u8>> = whole.iter().map(contents).collect();
-    let why = refused(&with_node(&cluster, &["backup", &shown]));
-    assert!(why.contains("already holds a complete backup; choose another directory"), "{why}");
-    fs::rename(&whole[9], whole[9].with_extension("unfinished")).unwrap();
-    fs::remove_file(&whole[40]).unwrap();
-    let why = refused(&with_node(&other, &["restore", &shown]));
-    assert!(why.contains("holds an incomplete backup (62 of 64 files)"), "{why}");
-    let why = refused(&with_node(&other, &["backup", &shown]));
-    assert!(why.contains("holds a backup of cluster"), "{why}");
-    let text = done(&cluster, &["backup", &shown]);
+    let before: Vec<Vec<u8>> = all_parts.iter().map(contents).collect();
+    let error = refused(&with_node(&cluster, &["backup", &backup_path]));
+    assert!(error.contains("already holds a complete backup; choose another directory"), "{error}");
+    fs::rename(&all_parts[9], all_parts[9].with_extension("unfinished")).unwrap();
+    fs::remove_file(&all_parts[40]).unwrap();
+    let error = refused(&with_node(&other, &["restore", &backup_path]));
+    assert!(error.contains("holds an incomplete backup (62 of 64 files)"), "{error}");
+    let error = refused(&with_node(&other, &["backup", &backup_path]));
+    assert!(error.contains("holds a backup of cluster"), "{error}");
+    let text = run_ok(&cluster, &["backup", &backup_path]);
     assert!(text.contains("; resumed with 62 of 64 files complete"), "{text}");
-    assert_eq!(parts(folder.path()), whole);
-    assert!(whole.iter().map(contents).eq(before.iter().cloned()));
+    assert_eq!(parts(directory.path()), all_parts);
+    assert!(all_parts.iter().map(contents).eq(before.iter().cloned()));
     // A corrupt backup restores nothing, even if only its last part is corrupt.
-    let mut bytes = contents(&whole[63]);
+    let mut bytes = contents(&all_parts[63]);
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
-    fs::write(&whole[63], bytes).unwrap();
-    let why = refused(&with_node(&other, &["restore", &shown]));
-    assert!(why.contains("slots-16128-16383.jsonl is corrupt"), "{why}");
-    fs::remove_file(&whole[3]).unwrap();
-    let why = refused(&with_node(&cluster, &["backup", &shown]));
-    assert!(why.contains("delete that file and run the backup again"), "{why}");
-    fs::write(&whole[3], &before[3]).unwrap();
+    fs::write(&all_parts[63], bytes).unwrap();
+    let error = refused(&with_node(&other, &["restore", &backup_path]));
+    assert!(error.contains("slots-16128-16383.jsonl is corrupt"), "{error}");
+    fs::remove_file(&all_parts[3]).unwrap();
+    let error = refused(&with_node(&cluster, &["backup", &backup_path]));
+    assert!(error.contains("delete that file and run the backup again"), "{error}");
+    fs::write(&all_parts[3], &before[3]).unwrap();
     let count: usize = redis::cmd("DBSIZE").query(&mut other.connect(0)).unwrap();
     assert_eq!(count, 0);
-    fs::write(&whole[63], &before[63]).unwrap();
-    done(&other, &["restore", &shown]);
-    has_all(&mut other.connect(0), 1_000);
+    fs::write(&all_parts[63], &before[63]).unwrap();
+    run_ok(&other, &["restore", &backup_path]);
+    assert_filled(&mut other.connect(0), 1_000);
 }
 
 #[test]
-fn a_backup_does_without_as_many_members_as_a_majority_can() {
+fn backup_tolerates_a_minority_of_down_members() {
     let mut cluster = Cluster::start(3, &["--evict-after", "0"]);
     fill(&cluster, 0, 1_000);
-    let folder = tempfile::tempdir().unwrap();
-    let shown = |name: &str| folder.path().join(name).display().to_string();
+    let directory = tempfile::tempdir().unwrap();
+    let backup_path = |name: &str| directory.path().join(name).display().to_string();
     cluster.nodes[2].kill();
-    let text = done(&cluster, &["backup", &shown("two")]);
+    let text = run_ok(&cluster, &["backup", &backup_path("two")]);
     assert!(text.contains("1000 records"), "{text}");
     assert!(text.contains("n3 unreachable, but a quorum was read"), "{text}");
     cluster.nodes[1].kill();
-    let why = refused(&with_node(&cluster, &["backup", &shown("one"), "--timeout", "1"]));
-    assert!(why.contains("2 of 3 members could not be read"), "{why}");
-    assert!(why.contains("at most 1 may be unreachable"), "{why}");
+    let error = refused(&with_node(&cluster, &["backup", &backup_path("one"), "--timeout", "1"]));
+    assert!(error.contains("2 of 3 members could not be read"), "{error}");
+    assert!(error.contains("at most 1 may be unreachable"), "{error}");
 }
 
 #[test]
-fn who_is_at_the_address_of_a_member_that_is_gone_is_not_taken_for_it() {
+fn backup_ignores_a_foreign_node_at_a_members_address() {
     let mut cluster = Cluster::start(3, &["--evict-after", "0"]);
     fill(&cluster, 0, 300);
     cluster.nodes[2].kill();
-    let (client, peer) = (cluster.address(2).to_string(), ports_in_a_row(1) + 10_000);
+    let (client, peer) = (cluster.address(2).to_string(), consecutive_ports(1) + 10_000);
     let args = ["serve", "--client", &client, "--peer", &local(peer).to_string()];
-    let mut stranger = Process::start("stranger", &args.map(String::from));
-    serves(&mut stranger);
+    let mut foreign_node = Process::start("stranger", &args.map(String::from));
+    wait_until_ready(&mut foreign_node);
     let mut connection = connect(cluster.address(2));
     connection.set::<_, _, ()>("k1", "foreign").unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let shown = folder.path().display().to_string();
-    let text = done(&cluster, &["backup", &shown]);
+    let directory = tempfile::tempdir().unwrap();
+    let backup_path = directory.path().display().to_string();
+    let text = run_ok(&cluster, &["backup", &backup_path]);
     assert!(text.contains("300 records"), "{text}");
     assert!(text.contains("n3 unreachable, but a quorum was read"), "{text}");
 }
 
 #[test]
-fn a_restore_waits_for_a_majority_whatever_the_node_does_otherwise() {
+fn restore_writes_at_quorum_regardless_of_the_default_level() {
     let mut cluster = Cluster::start(3, &["--default-write", "one", "--evict-after", "0"]);
     fill(&cluster, 0, 100);
-    let folder = tempfile::tempdir().unwrap();
-    let shown = folder.path().display().to_string();
-    done(&cluster, &["backup", &shown]);
+    let directory = tempfile::tempdir().unwrap();
+    let backup_path = directory.path().display().to_string();
+    run_ok(&cluster, &["backup", &backup_path]);
     cluster.nodes[1].kill();
     cluster.nodes[2].kill();
-    let why = refused(&with_node(&cluster, &["restore", &shown, "--timeout", "1"]));
-    assert!(why.contains("TIMEOUT"), "{why}");
-    done(&cluster, &["restore", &shown, "--level", "one"]);
+    let error = refused(&with_node(&cluster, &["restore", &backup_path, "--timeout", "1"]));
+    assert!(error.contains("TIMEOUT"), "{error}");
+    run_ok(&cluster, &["restore", &backup_path, "--level", "one"]);
 }
 
 #[test]
-fn records_from_the_future_and_commands_that_make_no_sense_are_refused() {
+fn records_command_rejects_future_versions_and_invalid_arguments() {
     let cluster = Cluster::start(1, &[]);
     let mut connection = cluster.connect(0);
-    let mut ask = |words: &[&str]| -> String {
+    let mut records_command = |words: &[&str]| -> String {
         let mut command = redis::cmd("RECORDS");
         command.arg(words);
         match command.query::<redis::Value>(&mut connection) {
             Ok(value) => format!("{value:?}"),
-            Err(why) => why.to_string(),
+            Err(error) => error.to_string(),
         }
     };
     let ahead = u64::MAX.to_string();
-    let why = ask(&["RESTORE", "k", &ahead, "n1", "v"]);
-    assert!(why.contains("ahead of this node's clock"), "{why}");
-    assert!(ask(&["RESTORE", "k", "-1", "n1", "v"]).contains("is not a number"));
-    assert!(ask(&["RESTORE", "k", "1", "n0", "v"]).contains("n0"));
-    assert!(ask(&["LIST", "0", "16384", "9"]).contains("is not a number from 0 to 16383"));
-    assert!(ask(&["LIST", "9", "8", "9"]).contains("is not a number from 9 to 16383"));
-    assert!(ask(&["LIST", "0", "1", "0"]).contains("is not a number from 1 to 256"));
-    assert!(ask(&["LIST", "0", "16383", "256"]).ends_with("int(1)])"));
-    assert_eq!(ask(&["RESTORE", "k", "5", "n9", "v"]), "ok");
-    assert_eq!(ask(&["RESTORE", "k", "4", "n9"]), "ok");
-    let all = ask(&["LIST", "0", "16383", "256"]);
-    let of = |text: &str| format!("bulk-string('{text:?}')");
-    let record = ["k", "5", "n9", "v"].map(of).join(", ");
+    let error = records_command(&["RESTORE", "k", &ahead, "n1", "v"]);
+    assert!(error.contains("ahead of this node's clock"), "{error}");
+    assert!(records_command(&["RESTORE", "k", "-1", "n1", "v"]).contains("is not a number"));
+    assert!(records_command(&["RESTORE", "k", "1", "n0", "v"]).contains("n0"));
+    assert!(
+        records_command(&["LIST", "0", "16384", "9"]).contains("is not a number from 0 to 16383")
+    );
+    assert!(records_command(&["LIST", "9", "8", "9"]).contains("is not a number from 9 to 16383"));
+    assert!(records_command(&["LIST", "0", "1", "0"]).contains("is not a number from 1 to 256"));
+    assert!(records_command(&["LIST", "0", "16383", "256"]).ends_with("int(1)])"));
+    assert_eq!(records_command(&["RESTORE", "k", "5", "n9", "v"]), "ok");
+    assert_eq!(records_command(&["RESTORE", "k", "4", "n9"]), "ok");
+    let all = records_command(&["LIST", "0", "16383", "256"]);
+    let bulk = |text: &str| format!("bulk-string('{text:?}')");
+    let record = ["k", "5", "n9", "v"].map(bulk).join(", ");
     assert!(all.contains(&record), "{all}");
 }
 
@@ -215,18 +217,18 @@ fn restore_counts_superseded_records_and_flags_bring_them_back() {
     let keys: Vec<String> = (0..600).map(|n| format!("k{n}")).chain(["expires".into()]).collect();
     let mut expected = values(&mut connection, &keys);
     let expiry: u64 = connection.pexpire_time("expires").unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let shown = folder.path().display().to_string();
-    done(&cluster, &["backup", &shown]);
+    let directory = tempfile::tempdir().unwrap();
+    let backup_path = directory.path().display().to_string();
+    run_ok(&cluster, &["backup", &backup_path]);
     redis::cmd("FLUSHALL").exec(&mut connection).unwrap();
     connection.mset::<_, _, ()>(&[("k1", "newer"), ("k9", "newer")]).unwrap();
 
-    let text = done(&cluster, &["restore", &shown]);
+    let text = run_ok(&cluster, &["restore", &backup_path]);
     assert!(text.starts_with("0 records restored ("), "{text}");
     assert!(text.contains("\n599 records NOT restored: their keys were deleted"), "{text}");
     assert!(text.contains("\n2 records NOT restored: their keys have newer values"), "{text}");
     let counts = |flag: &str| {
-        let json = done(&cluster, &["restore", &shown, "--json", flag]);
+        let json = run_ok(&cluster, &["restore", &backup_path, "--json", flag]);
         let json: Value = serde_json::from_str(&json).unwrap();
         ["records", "restored", "rewritten", "superseded", "superseded_by_delete"]
             .map(|field| json[field].as_u64().unwrap())
@@ -251,15 +253,15 @@ fn restore_counts_superseded_records_and_flags_bring_them_back() {
 fn restore_does_not_count_expired_values_as_restored() {
     let cluster = Cluster::start(1, &[]);
     let mut connection = cluster.connect(0);
-    let json = |args: &[&str]| -> Value { serde_json::from_str(&done(&cluster, args)).unwrap() };
+    let json = |args: &[&str]| -> Value { serde_json::from_str(&run_ok(&cluster, args)).unwrap() };
     // On a busy machine the value may expire before the backup reads it.
-    let folder = eventually("a backup with the value", || {
-        let folder = tempfile::tempdir().unwrap();
+    let directory = eventually("a backup with the value", || {
+        let directory = tempfile::tempdir().unwrap();
         connection.set_ex::<_, _, ()>("", "v", 2).unwrap();
-        let backup = json(&["backup", folder.path().to_str().unwrap(), "--json"]);
-        (backup["values"] == 1).then_some(folder)
+        let backup = json(&["backup", directory.path().to_str().unwrap(), "--json"]);
+        (backup["values"] == 1).then_some(directory)
     });
     eventually("expiry", || (!connection.exists::<_, bool>("").unwrap()).then_some(()));
-    let report = json(&["restore", folder.path().to_str().unwrap(), "--json", "--overwrite"]);
+    let report = json(&["restore", directory.path().to_str().unwrap(), "--json", "--overwrite"]);
     assert_eq!((&report["restored"], &report["expired"]), (&0.into(), &1.into()), "{report}");
 }

@@ -12,10 +12,10 @@ use redis::Commands as _;
 use rustix::process::Signal;
 use serde_json::Value;
 use tests::{
-    cluster::{Cluster, ask, connect, local, ports_in_a_row},
+    cluster::{Cluster, ask, connect, consecutive_ports, local},
     damage::segments,
     process::{Process, binary, eventually, orrery, refused},
-    rings::{fill, has_all, serves},
+    rings::{assert_filled, fill, wait_until_ready},
 };
 
 /// Builds an `orrery serve` command with this client port.
@@ -47,8 +47,8 @@ fn sole_owner_without_its_directory_rejects_writes_and_allows_a_backup() {
         let reply = ask(&cluster.stream(0), "SET k0 lost\r\n").remove(0);
         assert!(reply.starts_with('-'), "{durability}: {reply}");
         let (backup, at) = (aside.path().join("backup"), cluster.address(0).to_string());
-        let (code, text, why) = orrery(&["backup", backup.to_str().unwrap(), "--connect", &at]);
-        assert!(code == Some(0) && text.contains(": 100 records"), "{text}{why}");
+        let (code, text, stderr) = orrery(&["backup", backup.to_str().unwrap(), "--connect", &at]);
+        assert!(code == Some(0) && text.contains(": 100 records"), "{text}{stderr}");
         cluster.nodes[0].signal(Signal::TERM);
         assert_eq!(cluster.nodes[0].wait().code(), Some(1));
     }
@@ -58,18 +58,18 @@ fn sole_owner_without_its_directory_rejects_writes_and_allows_a_backup() {
 fn removed_lock_file_neither_admits_a_second_node_nor_prevents_a_restart() {
     let mut cluster = Cluster::start_with_data(1, &[]);
     fill(&cluster, 0, 100);
-    let (data, port) = (cluster.data(0), ports_in_a_row(1));
+    let (data, port) = (cluster.data(0), consecutive_ports(1));
     fs::remove_file(data.join("lock")).unwrap();
     let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
-    let why =
+    let stderr =
         refused(&["serve", "--client", &client, "--peer", &peer, "--data", data.to_str().unwrap()]);
-    assert!(why.contains("another process is using the data directory"), "{why}");
+    assert!(stderr.contains("another process is using the data directory"), "{stderr}");
     eventually("a new lock file", || data.join("lock").exists().then_some(()));
     cluster.nodes[0].kill();
     fs::remove_file(data.join("lock")).unwrap();
     cluster.nodes[0] = cluster.process(0);
-    assert_eq!(serves(&mut cluster.nodes[0]), "n1");
-    has_all(&mut cluster.connect(0), 100);
+    assert_eq!(wait_until_ready(&mut cluster.nodes[0]), "n1");
+    assert_filled(&mut cluster.connect(0), 100);
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn foreign_directory_named_like_a_member_is_left_alone() {
     let file = data.path().join("member-7/photo");
     fs::create_dir(file.parent().unwrap()).unwrap();
     fs::write(&file, "mine").unwrap();
-    let mut command = serve(ports_in_a_row(1));
+    let mut command = serve(consecutive_ports(1));
     command.arg("--data").arg(data.path());
     let mut node = Process::run("n1", command);
     assert_eq!(node.wait().code(), Some(1));
@@ -90,19 +90,20 @@ fn unusual_paths_work_for_every_command_and_stay_private() {
     let parent = tempfile::tempdir().unwrap();
     let path = |name: &[u8]| parent.path().join(OsStr::from_bytes(name));
     let (data, backup) = (path(b"data \xff\r\nrole:slave"), path(b"backup \xfe"));
-    let port = ports_in_a_row(1);
+    let port = consecutive_ports(1);
     let mut command = serve(port);
     command.arg("--data").arg(&data);
     let mut node = Process::run("n1", command);
-    serves(&mut node);
+    wait_until_ready(&mut node);
     let () = connect(local(port)).set("k", "v").unwrap();
     let info: String = redis::cmd("INFO").query(&mut connect(local(port))).unwrap();
     assert!(info.contains(r"\r\nrole:slave") && !info.contains("\nrole:slave"), "{info}");
-    let json = |command: &str, dir: &Path, more: &[&str]| -> Value {
-        let done = Command::new(binary()).arg(command).arg(dir).arg("--json").args(more).output();
-        let done = done.unwrap();
-        assert!(done.status.success(), "{command}: {done:?}");
-        serde_json::from_slice(&done.stdout).unwrap()
+    let json = |command: &str, dir: &Path, extra_args: &[&str]| -> Value {
+        let output =
+            Command::new(binary()).arg(command).arg(dir).arg("--json").args(extra_args).output();
+        let output = output.unwrap();
+        assert!(output.status.success(), "{command}: {output:?}");
+        serde_json::from_slice(&output.stdout).unwrap()
     };
     let at = ["--connect", &local(port).to_string()];
     assert_eq!(json("backup", &backup, &at)["values"], 1);
@@ -119,7 +120,7 @@ fn file_size_limit_is_an_error_and_no_fatal_signal() {
     let data = tempfile::tempdir().unwrap();
     let mut command = Command::new("sh");
     command.args(["-c", "ulimit -f 64 && exec \"$@\"", "sh"]).arg(binary());
-    command.args(serve(ports_in_a_row(1)).get_args()).arg("--data").arg(data.path());
+    command.args(serve(consecutive_ports(1)).get_args()).arg("--data").arg(data.path());
     let mut node = Process::run("n1", command);
     assert_eq!(node.wait().code(), Some(1));
     assert!(node.log().contains("File too large"), "{}", node.log());
@@ -132,25 +133,25 @@ fn require_data_refuses_a_missing_or_empty_volume_and_creates_nothing() {
     cluster.nodes[0].kill();
     cluster.start_with(&["--require-data"]);
     let (data, volume) = (cluster.data(0), cluster.data(0).with_extension("volume"));
-    let is_refused = || {
+    let assert_refused = || {
         let mut node = cluster.process(0);
         assert_eq!(node.wait().code(), Some(1));
         assert!(node.log().contains("holds no member's data"), "{}", node.log());
     };
     fs::rename(&data, &volume).unwrap();
-    is_refused();
+    assert_refused();
     // Both calls fail if the node has created anything.
     fs::create_dir(&data).unwrap();
-    is_refused();
+    assert_refused();
     fs::rename(&volume, &data).unwrap();
     cluster.nodes[0] = cluster.process(0);
-    assert_eq!(serves(&mut cluster.nodes[0]), "n1");
-    has_all(&mut cluster.connect(0), 10);
+    assert_eq!(wait_until_ready(&mut cluster.nodes[0]), "n1");
+    assert_filled(&mut cluster.connect(0), 10);
 }
 
 #[test]
 fn nodes_sharing_a_working_directory_find_their_data_in_any_order() {
-    let (cwd, first) = (tempfile::tempdir().unwrap(), ports_in_a_row(3));
+    let (cwd, first) = (tempfile::tempdir().unwrap(), consecutive_ports(3));
     let ports = [first, first + 1, first + 2];
     let start = |port: u16| {
         let mut command = serve(port);
@@ -159,7 +160,7 @@ fn nodes_sharing_a_working_directory_find_their_data_in_any_order() {
     };
     let mut nodes = ports.map(start);
     for (node, port) in nodes.iter_mut().zip(ports) {
-        serves(node);
+        wait_until_ready(node);
         let () = connect(local(port)).set("port", port).unwrap();
     }
     let mut duplicate = start(first);
@@ -174,12 +175,12 @@ fn nodes_sharing_a_working_directory_find_their_data_in_any_order() {
 
     // The previous release writes no address file. The directory's member starts last, even after a new node.
     fs::remove_file(shared.join("member-0001/address")).unwrap();
-    let newcomer = ports_in_a_row(1);
-    serves(&mut start(newcomer));
+    let newcomer = consecutive_ports(1);
+    wait_until_ready(&mut start(newcomer));
     assert!(has_own(&newcomer));
     for port in order {
         let mut node = start(port);
-        serves(&mut node);
+        wait_until_ready(&mut node);
         assert_eq!(connect(local(port)).get::<_, u16>("port").unwrap(), port);
     }
     assert_eq!(fs::read_dir(cwd.path()).unwrap().count(), 4);

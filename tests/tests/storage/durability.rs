@@ -11,41 +11,41 @@ use redis::Commands as _;
 use rustix::process::Signal;
 use serde_json::Value;
 use tests::{
-    cluster::{Cluster, connect, local, ports_in_a_row},
+    cluster::{Cluster, connect, consecutive_ports, local},
     damage::{damage, last_written, middle, segments},
-    kills::{Written, missing, start_again, write_and_kill},
+    kills::{Written, missing, restart_nodes, write_and_kill},
     process::{Process, eventually, orrery, refused},
-    rings::{ask, fill, has_all, has_members, ring, serves},
+    rings::{ask, assert_filled, fill, ring, wait_for_members, wait_until_ready},
     rolling::{Trial, restart_all},
 };
 
 /// Longer than the two seconds during which a node that started without data still steps down if a peer reports that it
 /// lost some.
-const HEARS: Duration = Duration::from_secs(3);
+const STEP_DOWN_WINDOW: Duration = Duration::from_secs(3);
 
 #[test]
-fn what_was_acknowledged_outlives_the_end_of_every_process() {
+fn acknowledged_writes_survive_killing_all_nodes() {
     let mut cluster = Cluster::start_with_data(3, &[]);
     let mut keys = Written::keys(6);
     for round in 0..4 {
         let count =
             write_and_kill(&mut cluster, &mut keys, Duration::from_millis(200 + 50 * round));
         assert!(count > 0, "nothing was written in round {round}");
-        start_again(&mut cluster);
+        restart_nodes(&mut cluster);
         assert_eq!(missing(&cluster, &keys), [""; 0], "in round {round}");
     }
     // The members keep their ids, so no slot moved.
-    has_members(&cluster, 0, &["n1", "n2", "n3"]);
+    wait_for_members(&cluster, 0, &["n1", "n2", "n3"]);
     assert!(cluster.nodes[0].log().contains("restarting as the same member node=n1"));
 }
 
 #[test]
-fn members_that_are_started_again_one_after_the_other_move_no_slot() {
+fn rolling_restart_of_durable_members_moves_no_slot() {
     let mut cluster = Cluster::start_with_data(5, &[]);
     let trial = Trial { rounds: 5, writers: 3, records: 5_000, timeout_s: 120 };
     let mut failed = Vec::new();
-    let outcome = restart_all(&mut cluster, trial, |round, _, why| {
-        failed.extend(why.map(|why| format!("round {round}: {why}")));
+    let outcome = restart_all(&mut cluster, trial, |round, _, message| {
+        failed.extend(message.map(|message| format!("round {round}: {message}")));
     });
     assert_eq!((outcome.lost, outcome.wedged, outcome.moved), (0, 0, 0), "{failed:?}");
     assert!(outcome.acknowledged > 0);
@@ -55,21 +55,21 @@ fn members_that_are_started_again_one_after_the_other_move_no_slot() {
 }
 
 #[test]
-fn a_member_that_was_away_gets_what_it_missed() {
+fn restarted_member_catches_up_on_missed_writes() {
     let mut cluster = Cluster::start_with_data(3, &[]);
     fill(&cluster, 0, 500);
     cluster.nodes[2].signal(Signal::TERM);
     assert!(cluster.nodes[2].wait().success());
     fill(&cluster, 0, 1_500);
-    let again = cluster.process(2);
-    cluster.nodes[2] = again;
-    assert_eq!(serves(&mut cluster.nodes[2]), "n3");
-    has_all(&mut cluster.connect(2), 1_500);
-    has_members(&cluster, 2, &["n1", "n2", "n3"]);
+    let restarted = cluster.process(2);
+    cluster.nodes[2] = restarted;
+    assert_eq!(wait_until_ready(&mut cluster.nodes[2]), "n3");
+    assert_filled(&mut cluster.connect(2), 1_500);
+    wait_for_members(&cluster, 2, &["n1", "n2", "n3"]);
 }
 
 #[test]
-fn the_folder_of_an_earlier_cluster_at_the_same_addresses_is_refused_and_kept() {
+fn directory_of_an_earlier_cluster_is_rejected_and_kept() {
     let mut cluster = Cluster::start_with_data(3, &[]);
     fill(&cluster, 0, 300);
     let stop = |node: &mut Process| {
@@ -81,15 +81,15 @@ fn the_folder_of_an_earlier_cluster_at_the_same_addresses_is_refused_and_kept() 
     let aside = data.with_extension("aside");
     fs::rename(&data, &aside).unwrap();
     (1..3).for_each(|node| fs::remove_dir_all(cluster.data(node)).unwrap());
-    start_again(&mut cluster);
+    restart_nodes(&mut cluster);
     fill(&cluster, 0, 5);
-    thread::sleep(HEARS);
+    thread::sleep(STEP_DOWN_WINDOW);
     stop(&mut cluster.nodes[0]);
     fs::remove_dir_all(&data).unwrap();
     fs::rename(&aside, &data).unwrap();
-    let mut earlier = cluster.process(0);
-    assert_eq!(earlier.wait().code(), Some(1));
-    let log = earlier.log();
+    let mut old_member = cluster.process(0);
+    assert_eq!(old_member.wait().code(), Some(1));
+    let log = old_member.log();
     assert!(
         log.contains("peers know another process as n1: this data directory belongs to"),
         "{log}"
@@ -98,11 +98,11 @@ fn the_folder_of_an_earlier_cluster_at_the_same_addresses_is_refused_and_kept() 
     let found: Value = serde_json::from_str(&found).unwrap();
     assert_eq!((code, &found["values"]), (Some(0), &300.into()), "{found}");
     // The members of the new cluster lose nothing.
-    (1..3).for_each(|node| has_all(&mut cluster.connect(node), 5));
+    (1..3).for_each(|node| assert_filled(&mut cluster.connect(node), 5));
 }
 
 #[test]
-fn one_member_with_the_folder_of_before_does_not_end_those_that_serve_without_theirs() {
+fn member_with_old_data_does_not_stop_a_wiped_majority() {
     let mut cluster = Cluster::start_with_data(3, &[]);
     fill(&cluster, 0, 300);
     for node in &mut cluster.nodes {
@@ -113,28 +113,28 @@ fn one_member_with_the_folder_of_before_does_not_end_those_that_serve_without_th
     for node in 0..2 {
         cluster.nodes[node] = cluster.process(node as u16);
     }
-    cluster.nodes[..2].iter_mut().for_each(|node| drop(serves(node)));
+    cluster.nodes[..2].iter_mut().for_each(|node| drop(wait_until_ready(node)));
     fill(&cluster, 0, 50);
-    thread::sleep(HEARS);
-    let earlier = cluster.process(2);
-    earlier.logs("restarted without the earlier data");
+    thread::sleep(STEP_DOWN_WINDOW);
+    let old_member = cluster.process(2);
+    old_member.logs("restarted without the earlier data");
     cluster.nodes[0].logs("peer rejected this process peer=n3");
     cluster.nodes[1].logs("peer rejected this process peer=n3");
-    (0..2).for_each(|node| has_all(&mut cluster.connect(node), 50));
+    (0..2).for_each(|node| assert_filled(&mut cluster.connect(node), 50));
     // A new member that restarts does not exit either.
     cluster.nodes[0].kill();
     cluster.nodes[0] = cluster.process(0);
-    assert_eq!(serves(&mut cluster.nodes[0]), "n1");
+    assert_eq!(wait_until_ready(&mut cluster.nodes[0]), "n1");
     // Follow the advice in the log.
-    drop(earlier);
+    drop(old_member);
     fs::rename(cluster.data(2), cluster.data(2).with_extension("aside")).unwrap();
     cluster.nodes[2] = cluster.process(2);
-    serves(&mut cluster.nodes[2]);
-    (0..3).for_each(|node| has_all(&mut cluster.connect(node), 50));
+    wait_until_ready(&mut cluster.nodes[2]);
+    (0..3).for_each(|node| assert_filled(&mut cluster.connect(node), 50));
 }
 
 #[test]
-fn a_cluster_with_another_name_refuses_the_folder_of_before_from_the_first_moment() {
+fn new_cluster_name_rejects_an_old_directory_at_once() {
     let mut cluster = Cluster::start_with_data(3, &["--cluster-name", "first"]);
     fill(&cluster, 0, 300);
     for node in &mut cluster.nodes {
@@ -146,43 +146,43 @@ fn a_cluster_with_another_name_refuses_the_folder_of_before_from_the_first_momen
     for node in 0..2 {
         cluster.nodes[node] = cluster.process(node as u16);
     }
-    cluster.nodes[..2].iter_mut().for_each(|node| drop(serves(node)));
+    cluster.nodes[..2].iter_mut().for_each(|node| drop(wait_until_ready(node)));
     cluster.start_with(&["--cluster-name", "first"]);
-    let earlier = cluster.process(2);
-    earlier.logs("rejected by the peer: the nodes belong to different clusters");
+    let old_member = cluster.process(2);
+    old_member.logs("rejected by the peer: the nodes belong to different clusters");
     fill(&cluster, 0, 50);
-    (0..2).for_each(|node| has_all(&mut cluster.connect(node), 50));
+    (0..2).for_each(|node| assert_filled(&mut cluster.connect(node), 50));
 }
 
 /// The two new nodes are a majority of their initial list, and could bootstrap a second cluster.
 #[test]
-fn no_cluster_is_formed_with_a_member_of_another_one() {
+fn bootstrap_fails_if_a_peer_belongs_to_another_cluster() {
     let mut cluster = Cluster::start_with_data(1, &[]);
     fill(&cluster, 0, 20);
     for node in 1..3 {
         let mut second = cluster.process_of(0..3, node);
         assert_eq!(second.wait().code(), Some(1));
-        let why = format!(
+        let message = format!(
             "join that cluster, start this process with --join {}",
             cluster.peer_address(0)
         );
-        assert!(second.log().contains(&why), "{}", second.log());
+        assert!(second.log().contains(&message), "{}", second.log());
     }
     // The existing node restarts with the full list, and then with a list that omits it.
     for list in [0..3, 1..3] {
         cluster.nodes[0].kill();
         cluster.nodes[0] = cluster.process_of(list, 0);
-        serves(&mut cluster.nodes[0]);
-        has_all(&mut cluster.connect(0), 20);
+        wait_until_ready(&mut cluster.nodes[0]);
+        assert_filled(&mut cluster.connect(0), 20);
     }
     // The advice in the log works.
     let mut second = cluster.joiner(1, 0);
-    serves(&mut second);
+    wait_until_ready(&mut second);
 }
 
 /// A node that started empty must not discard the writes that it has acknowledged since.
 #[test]
-fn who_is_refused_by_all_keeps_what_it_acknowledged() {
+fn node_rejected_by_all_peers_keeps_its_acknowledged_writes() {
     let mut cluster = Cluster::start_with_data(3, &[]);
     // Give every member data, because an empty member would step down.
     let mut client = cluster.connect(0);
@@ -194,9 +194,9 @@ fn who_is_refused_by_all_keeps_what_it_acknowledged() {
     (0..3).for_each(|node| fs::rename(cluster.data(node), &asides[usize::from(node)]).unwrap());
     // Restart as if the disks were not mounted.
     cluster.nodes = (0..3).map(|node| cluster.process(node)).collect();
-    cluster.nodes.iter_mut().for_each(|node| drop(serves(node)));
+    cluster.nodes.iter_mut().for_each(|node| drop(wait_until_ready(node)));
     fill(&cluster, 0, 500);
-    thread::sleep(HEARS);
+    thread::sleep(STEP_DOWN_WINDOW);
     for node in 1..3 {
         cluster.nodes[usize::from(node)].kill();
         fs::remove_dir_all(cluster.data(node)).unwrap();
@@ -208,14 +208,14 @@ fn who_is_refused_by_all_keeps_what_it_acknowledged() {
     assert_eq!(cluster.nodes[0].wait().code(), Some(1));
     let log = cluster.nodes[0].log();
     assert!(log.contains("Its records were kept"), "{log}");
-    let folder = cluster.data(0).display().to_string();
-    let held: Value = serde_json::from_str(&orrery(&["check", &folder, "--json"]).1).unwrap();
-    assert_eq!(held["values"], 500);
+    let directory = cluster.data(0).display().to_string();
+    let report: Value = serde_json::from_str(&orrery(&["check", &directory, "--json"]).1).unwrap();
+    assert_eq!(report["values"], 500);
 }
 
 /// The node must not try forever to rejoin via members that have left.
 #[test]
-fn the_last_member_that_is_damaged_goes_on_at_an_operators_word() {
+fn accept_loss_restarts_a_corrupt_last_member() {
     let mut cluster = Cluster::start_with_data(2, &[]);
     fill(&cluster, 0, 3_000);
     ask(&cluster, 0, &["leave", "n2"]);
@@ -224,14 +224,14 @@ fn the_last_member_that_is_damaged_goes_on_at_an_operators_word() {
     damage(&cluster.data(0));
     cluster.start_with(&["--accept-loss"]);
     cluster.nodes[0] = cluster.process(0);
-    assert_eq!(serves(&mut cluster.nodes[0]), "n1");
+    assert_eq!(wait_until_ready(&mut cluster.nodes[0]), "n1");
     let found: usize = redis::cmd("DBSIZE").query(&mut cluster.connect(0)).unwrap();
     assert!((1..3_000).contains(&found), "{found} of 3000 can be read");
 }
 
 /// The next join attempt must not start empty and remove the only copy.
 #[test]
-fn what_a_damaged_member_brings_outlives_a_join_that_is_given_up() {
+fn salvaged_records_survive_a_cancelled_join() {
     let mut cluster = Cluster::start_with_data(3, &["--replication", "1"]);
     fill(&cluster, 0, 3_000);
     let keys = |cluster: &Cluster, node: u16| -> usize {
@@ -241,14 +241,14 @@ fn what_a_damaged_member_brings_outlives_a_join_that_is_given_up() {
     cluster.nodes[2].kill();
     damage(&cluster.data(2));
     cluster.start_with(&["--replication", "1", "--accept-loss"]);
-    let mut joins = cluster.process(2);
+    let mut joiner = cluster.process(2);
     eventually("a joint ring", || ring(0, &cluster).filter(|ring| ring["joint"] == true));
     ask(&cluster, 0, &["cancel"]);
-    assert_eq!(joins.wait().code(), Some(1), "{}", joins.log());
-    let mut joins = cluster.process(2);
+    assert_eq!(joiner.wait().code(), Some(1), "{}", joiner.log());
+    let mut joiner = cluster.process(2);
     eventually("a joint ring", || ring(0, &cluster).filter(|ring| ring["joint"] == true));
     ask(&cluster, 0, &["evict", "n3", "--accept-loss"]);
-    serves(&mut joins);
+    wait_until_ready(&mut joiner);
     eventually("the salvaged records are served", || {
         let all: usize = (0..3).map(|node| keys(&cluster, node)).sum();
         (all > others).then_some(())
@@ -256,51 +256,52 @@ fn what_a_damaged_member_brings_outlives_a_join_that_is_given_up() {
 }
 
 #[test]
-fn a_folder_says_that_its_member_has_left() {
+fn check_reports_that_the_member_has_left() {
     let mut cluster = Cluster::start_with_data(2, &[]);
-    let checked = |cluster: &Cluster| orrery(&["check", &cluster.data(1).display().to_string()]).1;
+    let check_output =
+        |cluster: &Cluster| orrery(&["check", &cluster.data(1).display().to_string()]).1;
     // `check` rejects a running node's directory, where a write in progress would look corrupt.
-    let why = refused(&["check", &cluster.data(1).display().to_string()]);
-    assert!(why.contains(" is in use by a running node"), "{why}");
+    let message = refused(&["check", &cluster.data(1).display().to_string()]);
+    assert!(message.contains(" is in use by a running node"), "{message}");
     cluster.nodes[1].kill();
-    assert!(checked(&cluster).contains(", a member at epoch "));
-    let mut again = cluster.process(1);
-    serves(&mut again);
-    cluster.nodes[1] = again;
+    assert!(check_output(&cluster).contains(", a member at epoch "));
+    let mut restarted = cluster.process(1);
+    wait_until_ready(&mut restarted);
+    cluster.nodes[1] = restarted;
     ask(&cluster, 0, &["leave", "n2"]);
     assert_eq!(cluster.nodes[1].wait().code(), Some(0));
-    let text = checked(&cluster);
+    let text = check_output(&cluster);
     assert!(text.contains(", removed at epoch "), "{text}");
 }
 
 #[test]
-fn an_evicted_member_that_is_killed_hands_over_what_only_it_has_and_joins_anew() {
+fn evicted_member_hands_over_sole_copies_after_a_crash() {
     let mut cluster = Cluster::start_with_data(3, &["--replication", "1"]);
     fill(&cluster, 0, 20_000);
-    let evicted = ["evict", "n3", "--force", "--no-wait"];
-    ask(&cluster, 0, &evicted);
+    let evict_args = ["evict", "n3", "--force", "--no-wait"];
+    ask(&cluster, 0, &evict_args);
     cluster.nodes[2].logs("no longer a member node=n3");
     cluster.nodes[2].kill();
-    let mut again = cluster.process(2);
-    assert_eq!(serves(&mut again), "n4");
-    let log = again.log();
+    let mut restarted = cluster.process(2);
+    assert_eq!(wait_until_ready(&mut restarted), "n4");
+    let log = restarted.log();
     assert!(log.contains("restarting as a former member; handing over its records"), "{log}");
-    has_members(&cluster, 0, &["n1", "n2", "n4"]);
-    has_all(&mut cluster.connect(0), 20_000);
+    wait_for_members(&cluster, 0, &["n1", "n2", "n4"]);
+    assert_filled(&mut cluster.connect(0), 20_000);
 }
 
 #[test]
-fn a_node_alone_keeps_its_records_and_the_levels_of_durability_are_there() {
+fn single_node_keeps_its_records_at_every_durability_level() {
     let data = tempfile::tempdir().unwrap();
     let data = data.path().join("not/there/yet").display().to_string();
-    let port = ports_in_a_row(1);
+    let port = consecutive_ports(1);
     let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
     let args = ["serve", "--client", &client, "--peer", &peer, "--data", &data, "--durability"];
     for (round, level) in ["always", "interval", "none", "always"].into_iter().enumerate() {
         let args: Vec<String> =
             [&args[..], &[level]].concat().iter().map(ToString::to_string).collect();
         let mut node = Process::start("n1", &args);
-        assert_eq!(serves(&mut node), "n1");
+        assert_eq!(wait_until_ready(&mut node), "n1");
         let mut connection = connect(local(port));
         for before in 0..round {
             let found: String = connection.get(format!("round {before}")).unwrap();
@@ -316,58 +317,61 @@ fn a_node_alone_keeps_its_records_and_the_levels_of_durability_are_there() {
 }
 
 #[test]
-fn a_node_that_was_started_alone_says_why_it_stays_so() {
+fn single_node_logs_why_it_ignores_a_new_initial_cluster() {
     let data = tempfile::tempdir().unwrap();
     let path = data.path().display().to_string();
-    let port = ports_in_a_row(1);
+    let port = consecutive_ports(1);
     let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
-    let start = |more: &[&str]| {
+    let start = |extra_args: &[&str]| {
         let args = ["serve", "--client", &client, "--peer", &peer, "--data", &path];
-        let args: Vec<String> = args.iter().chain(more).map(ToString::to_string).collect();
+        let args: Vec<String> = args.iter().chain(extra_args).map(ToString::to_string).collect();
         Process::start("n1", &args)
     };
     let mut node = start(&[]);
-    assert_eq!(serves(&mut node), "n1");
+    assert_eq!(wait_until_ready(&mut node), "n1");
     connect(local(port)).set::<_, _, ()>("key", "value").unwrap();
     node.kill();
     // The leftover of a process that was killed while rejoining as a new member.
     fs::create_dir(data.path().join("member-0002")).unwrap();
-    let (code, found, why) = orrery(&["check", &path, "--json"]);
+    let (code, found, message) = orrery(&["check", &path, "--json"]);
     let found: Value = serde_json::from_str(&found).unwrap();
-    assert_eq!((code, &found["values"]), (Some(0), &1.into()), "{found}{why}");
+    assert_eq!((code, &found["values"]), (Some(0), &1.into()), "{found}{message}");
     let mut node = start(&["--initial-cluster", &format!("{peer},127.0.0.1:1")]);
     node.logs("staying a cluster of one node=n1");
-    assert_eq!(serves(&mut node), "n1");
+    assert_eq!(wait_until_ready(&mut node), "n1");
 }
 
 #[test]
-fn folders_that_are_no_nodes_or_another_ones_are_refused_and_left_alone() {
+fn unusable_or_foreign_directories_are_rejected_and_left_unchanged() {
     let mut cluster = Cluster::start_with_data(2, &[]);
     let (first, second) = (cluster.data(0), cluster.data(1));
-    let port = ports_in_a_row(1);
+    let port = consecutive_ports(1);
     let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
     let start = |data: &Path| {
         let data = data.display().to_string();
         refused(&["serve", "--client", &client, "--peer", &peer, "--data", &data])
     };
-    let why = start(&first);
-    assert!(why.contains("another process is using the data directory"), "{why}");
+    let message = start(&first);
+    assert!(message.contains("another process is using the data directory"), "{message}");
     let other = tempfile::tempdir().unwrap();
     let file = other.path().join("file");
     fs::write(&file, "mine").unwrap();
     // Not even root can create a directory in `/sys`.
     for bad in [&file, &file.join("below"), Path::new("/sys/orrery")] {
-        let why = start(bad);
+        let message = start(bad);
         let named = format!("cannot use data directory {}: ", bad.display());
         assert!(
-            why.contains(&named) && why.contains("choose another directory with --data"),
-            "{why}"
+            message.contains(&named) && message.contains("choose another directory with --data"),
+            "{message}"
         );
-        assert_eq!(why.lines().count(), 1, "{why}");
+        assert_eq!(message.lines().count(), 1, "{message}");
     }
     assert_eq!(fs::read(&file).unwrap(), b"mine");
-    let why = start(other.path());
-    assert!(why.contains("is not empty, and is not a data directory: it contains file"), "{why}");
+    let message = start(other.path());
+    assert!(
+        message.contains("is not empty, and is not a data directory: it contains file"),
+        "{message}"
+    );
     assert_eq!(fs::read_dir(other.path()).unwrap().count(), 1, "nothing was changed");
     // Swap two nodes' directories: each journal identifies its member.
     for node in &mut cluster.nodes {
@@ -390,59 +394,59 @@ fn folders_that_are_no_nodes_or_another_ones_are_refused_and_left_alone() {
     }
     // A newer format version.
     let newer = other.path().join("newer");
-    let folder = newer.join("member-0001");
-    fs::create_dir_all(&folder).unwrap();
+    let directory = newer.join("member-0001");
+    fs::create_dir_all(&directory).unwrap();
     fs::write(newer.join("lock"), "").unwrap();
     let head = kv::journal::format::SegmentHead { version: 9, folder: 1, segment: 1 };
-    fs::write(folder.join("segment-00000001"), kv::journal::format::segment_head(head)).unwrap();
-    let why = start(&newer);
-    assert!(why.contains("has format version 9"), "{why}");
+    fs::write(directory.join("segment-00000001"), kv::journal::format::segment_head(head)).unwrap();
+    let message = start(&newer);
+    assert!(message.contains("has format version 9"), "{message}");
     cluster.nodes = (0..2).map(|node| cluster.process(node)).collect();
-    cluster.nodes.iter_mut().for_each(|node| drop(serves(node)));
+    cluster.nodes.iter_mut().for_each(|node| drop(wait_until_ready(node)));
 }
 
 #[test]
-fn a_folder_is_checked_offline_and_left_as_it_is() {
+fn check_verifies_a_directory_without_changing_it() {
     let mut cluster = Cluster::start_with_data(1, &[]);
     fill(&cluster, 0, 3_000);
     cluster.nodes[0].kill();
     let data = cluster.data(0);
-    let shown = data.display().to_string();
+    let data_path = data.display().to_string();
     let contents =
         || -> Vec<Vec<u8>> { segments(&data).iter().map(|path| fs::read(path).unwrap()).collect() };
     let before = contents();
-    let (code, text, why) = orrery(&["check", &shown]);
-    assert_eq!(code, Some(0), "{text}{why}");
+    let (code, text, message) = orrery(&["check", &data_path]);
+    assert_eq!(code, Some(0), "{text}{message}");
     assert!(text.contains("  3000 records (3000 values); "), "{text}");
     assert!(text.ends_with("intact: all acknowledged writes are present\n"), "{text}");
     let mark = data.join("member-0001/mark");
     fs::rename(&mark, data.join("aside")).unwrap();
-    let (code, text, _) = orrery(&["check", &shown]);
+    let (code, text, _) = orrery(&["check", &data_path]);
     assert!(code == Some(0) && text.contains("no corruption found, but a lost tail"), "{text}");
     fs::rename(data.join("aside"), &mark).unwrap();
     let json =
-        || -> Value { serde_json::from_str(&orrery(&["check", "--json", &shown]).1).unwrap() };
-    let said = json();
-    assert_eq!((&said["records"], &said["member"]), (&3_000.into(), &"n1".into()));
-    assert_eq!((&said["is_whole"], &said["damage"]), (&true.into(), &Value::Array(Vec::new())));
+        || -> Value { serde_json::from_str(&orrery(&["check", "--json", &data_path]).1).unwrap() };
+    let report = json();
+    assert_eq!((&report["records"], &report["member"]), (&3_000.into(), &"n1".into()));
+    assert_eq!((&report["is_whole"], &report["damage"]), (&true.into(), &Value::Array(Vec::new())));
     assert!(before == contents());
     damage(&data);
     let before = contents();
-    let (code, text, _) = orrery(&["check", &shown]);
+    let (code, text, _) = orrery(&["check", &data_path]);
     assert_eq!(code, Some(1));
     assert!(text.contains("  corrupt: segment-00000001: "), "{text}");
     assert_eq!(json()["is_whole"], false);
     assert!(before == contents());
     let empty = tempfile::tempdir().unwrap();
     let file = tempfile::NamedTempFile::new().unwrap();
-    let why = refused(&["check", &file.path().display().to_string()]);
-    assert!(why.contains("is a file; expected the directory"), "{why}");
-    let why = refused(&["check", &empty.path().display().to_string()]);
-    assert!(why.contains("is not a data directory"), "{why}");
+    let message = refused(&["check", &file.path().display().to_string()]);
+    assert!(message.contains("is a file; expected the directory"), "{message}");
+    let message = refused(&["check", &empty.path().display().to_string()]);
+    assert!(message.contains("is not a data directory"), "{message}");
 }
 
 #[test]
-fn a_folder_stays_short_however_often_its_keys_are_written() {
+fn compaction_bounds_the_journal_under_overwrites() {
     let mut cluster = Cluster::start_with_data(1, &["--durability", "none"]);
     let mut connection = cluster.connect(0);
     let value = |round: u32| format!("{round:0200}");
@@ -464,7 +468,7 @@ fn a_folder_stays_short_however_often_its_keys_are_written() {
     });
     cluster.nodes[0].signal(Signal::TERM);
     assert!(cluster.nodes[0].wait().success());
-    start_again(&mut cluster);
+    restart_nodes(&mut cluster);
     let mut connection = cluster.connect(0);
     for n in 0..100 {
         let found: String = connection.get(format!("key {n}")).unwrap();
@@ -473,41 +477,41 @@ fn a_folder_stays_short_however_often_its_keys_are_written() {
 }
 
 #[test]
-fn a_damaged_member_comes_back_as_another_one_and_serves_nothing_that_is_damaged() {
+fn corrupt_member_rejoins_with_a_new_id_and_intact_data() {
     let mut cluster = Cluster::start_with_data(3, &[]);
     fill(&cluster, 0, 3_000);
     cluster.nodes[2].kill();
     damage(&cluster.data(2));
-    let again = cluster.process(2);
-    cluster.nodes[2] = again;
-    assert_eq!(serves(&mut cluster.nodes[2]), "n4");
+    let restarted = cluster.process(2);
+    cluster.nodes[2] = restarted;
+    assert_eq!(wait_until_ready(&mut cluster.nodes[2]), "n4");
     let log = cluster.nodes[2].log();
     assert!(
         log.contains("acknowledged data is corrupt or missing in 1 place: segment-00000001:"),
         "{log}"
     );
     assert!(log.contains("journal is corrupt; rejoining as a new member node=n3"), "{log}");
-    has_members(&cluster, 0, &["n1", "n2", "n4"]);
-    has_all(&mut cluster.connect(2), 3_000);
+    wait_for_members(&cluster, 0, &["n1", "n2", "n4"]);
+    assert_filled(&mut cluster.connect(2), 3_000);
     // The new id persists across restarts.
     cluster.nodes[2].kill();
-    let again = cluster.process(2);
-    cluster.nodes[2] = again;
-    assert_eq!(serves(&mut cluster.nodes[2]), "n4");
-    has_all(&mut cluster.connect(2), 3_000);
+    let restarted = cluster.process(2);
+    cluster.nodes[2] = restarted;
+    assert_eq!(wait_until_ready(&mut cluster.nodes[2]), "n4");
+    assert_filled(&mut cluster.connect(2), 3_000);
 }
 
 #[test]
-fn damage_of_the_only_copy_waits_for_the_operator() {
+fn corruption_of_the_only_copy_requires_accept_loss() {
     let mut cluster = Cluster::start_with_data(1, &[]);
     fill(&cluster, 0, 3_000);
     cluster.nodes[0].kill();
     let data = cluster.data(0);
     damage(&data);
     let before: Vec<Vec<u8>> = segments(&data).iter().map(|path| fs::read(path).unwrap()).collect();
-    let mut again = cluster.process(0);
-    assert_eq!(again.wait().code(), Some(1));
-    let log = again.log();
+    let mut restarted = cluster.process(0);
+    assert_eq!(restarted.wait().code(), Some(1));
+    let log = restarted.log();
     assert!(log.contains("n1 is the only replica of 16384 of 16384 slots"), "{log}");
     assert!(log.contains("start with --accept-loss to continue with the "), "{log}");
     let after: Vec<Vec<u8>> = segments(&data).iter().map(|path| fs::read(path).unwrap()).collect();
@@ -515,8 +519,8 @@ fn damage_of_the_only_copy_waits_for_the_operator() {
     let (client, peer) = (cluster.address(0).to_string(), cluster.peer_address(0).to_string());
     let data = data.display().to_string();
     let args = ["serve", "--client", &client, "--peer", &peer, "--data", &data, "--accept-loss"];
-    let mut again = Process::start("n1", &args.map(String::from));
-    assert_eq!(serves(&mut again), "n1");
+    let mut restarted = Process::start("n1", &args.map(String::from));
+    assert_eq!(wait_until_ready(&mut restarted), "n1");
     let mut connection = cluster.connect(0);
     let found: usize = redis::cmd("DBSIZE").query(&mut connection).unwrap();
     assert!((1..3_000).contains(&found), "{found} of 3000 can be read");
@@ -524,7 +528,7 @@ fn damage_of_the_only_copy_waits_for_the_operator() {
 
 /// The node must not serve without the segment's writes, and `check` must not report the directory as intact.
 #[test]
-fn a_journal_without_its_last_segment_is_not_served() {
+fn journal_without_its_last_segment_is_not_served() {
     let mut cluster = Cluster::start_with_data(1, &[]);
     fill(&cluster, 0, 60_000);
     cluster.nodes[0].signal(Signal::TERM);
@@ -535,17 +539,17 @@ fn a_journal_without_its_last_segment_is_not_served() {
     let (code, text, _) = orrery(&["check", &data.display().to_string()]);
     assert_eq!(code, Some(1));
     assert!(text.contains(" are missing, near segment-"), "{text}");
-    let mut again = cluster.process(0);
-    assert_eq!(again.wait().code(), Some(1));
+    let mut restarted = cluster.process(0);
+    assert_eq!(restarted.wait().code(), Some(1));
     assert!(
-        again.log().contains("n1 is the only replica of 16384 of 16384 slots"),
+        restarted.log().contains("n1 is the only replica of 16384 of 16384 slots"),
         "{}",
-        again.log()
+        restarted.log()
     );
 }
 
 #[test]
-fn a_journal_that_was_cut_off_is_told_and_left_alone() {
+fn truncated_journal_is_reported_and_left_unchanged() {
     let mut cluster = Cluster::start_with_data(1, &[]);
     fill(&cluster, 0, 3_000);
     cluster.nodes[0].kill();
@@ -555,9 +559,9 @@ fn a_journal_that_was_cut_off_is_told_and_left_alone() {
     let contents =
         || -> Vec<Vec<u8>> { segments(&data).iter().map(|path| fs::read(path).unwrap()).collect() };
     let before = contents();
-    let mut again = cluster.process(0);
-    assert_eq!(again.wait().code(), Some(1));
-    let log = again.log();
+    let mut restarted = cluster.process(0);
+    assert_eq!(restarted.wait().code(), Some(1));
+    let log = restarted.log();
     assert!(log.contains(&format!("segment-00000001 was truncated at byte {middle}")), "{log}");
     assert!(
         log.contains("nothing was changed; restore a copy of the directory, or start with"),
@@ -568,7 +572,7 @@ fn a_journal_that_was_cut_off_is_told_and_left_alone() {
 
 /// The directory must not be mistaken for that of an unfinished join, and removed.
 #[test]
-fn a_journal_of_a_later_member_that_lost_its_first_segment_is_left_alone() {
+fn later_members_journal_without_its_first_segment_is_kept() {
     let mut cluster = Cluster::start_with_data(1, &[]);
     fill(&cluster, 0, 3_000);
     cluster.nodes[0].kill();
@@ -576,9 +580,9 @@ fn a_journal_of_a_later_member_that_lost_its_first_segment_is_left_alone() {
     let later = data.join("member-0002");
     fs::rename(data.join("member-0001"), &later).unwrap();
     fs::remove_file(later.join("segment-00000001")).unwrap();
-    let mut again = cluster.process(0);
-    assert_eq!(again.wait().code(), Some(1));
-    let log = again.log();
+    let mut restarted = cluster.process(0);
+    assert_eq!(restarted.wait().code(), Some(1));
+    let log = restarted.log();
     assert!(log.contains("Start with an empty data directory and --join"), "{log}");
     assert!(later.join("mark").exists());
 }

@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::{MADSIM, OVERRIDES, say};
+use crate::{MADSIM, OVERRIDES, log};
 
 /// The source directory that is measured.
 const SOURCES: &str = "kv/src/";
@@ -78,22 +78,23 @@ pub fn run(root: &Path) -> Result<()> {
     let _ = fs::remove_dir_all(&profiles);
     fs::create_dir_all(&profiles).with_context(|| profiles.display().to_string())?;
     let tools = tools()?;
-    let counting = Counting { root, target: &target, wrapper: wrapper(&target)? };
-    let orrery = counting.programs(&["build", "-p", "kv", "--bin", "orrery"], false, "build")?;
+    let instrumented = InstrumentedBuild { root, target: &target, wrapper: wrapper(&target)? };
+    let orrery =
+        instrumented.programs(&["build", "-p", "kv", "--bin", "orrery"], false, "build")?;
     let orrery = orrery.first().context("cargo reported no executable")?.clone();
     let (mut all, mut objects) = (Lines::new(), BTreeSet::from([orrery.clone()]));
     let mut rows = Vec::new();
     for (at, engine) in ENGINES.iter().enumerate() {
-        say(&format!("{}: compiling", engine.name));
-        objects.extend(counting.programs(engine.build, engine.is_simulated, "build")?);
-        say(&format!("{}: running", engine.name));
+        log(&format!("{}: compiling", engine.name));
+        objects.extend(instrumented.programs(engine.build, engine.is_simulated, "build")?);
+        log(&format!("{}: running", engine.name));
         let name = format!("engine{at}");
-        let mut command = counting.cargo(engine.run, engine.is_simulated, &name);
-        let ended = command.env("ORRERY_BIN", &orrery).stdout(Stdio::null()).status()?;
-        if !ended.success() {
-            say(&format!("{}: failed; its coverage is still counted", engine.name));
+        let mut command = instrumented.cargo(engine.run, engine.is_simulated, &name);
+        let status = command.env("ORRERY_BIN", &orrery).stdout(Stdio::null()).status()?;
+        if !status.success() {
+            log(&format!("{}: failed; its coverage is still counted", engine.name));
         }
-        let lines = counting.lines(&tools, &name, &objects)?;
+        let lines = instrumented.lines(&tools, &name, &objects)?;
         rows.push((engine.name, count(&lines)));
         for (file, lines) in lines {
             let of_file = all.entry(file).or_default();
@@ -110,18 +111,18 @@ pub fn run(root: &Path) -> Result<()> {
 
 /// Returns the directory of the toolchain's LLVM tools, installing them if needed.
 fn tools() -> Result<PathBuf> {
-    let said = |of: &str| -> Result<String> {
+    let rustc_print = |of: &str| -> Result<String> {
         let out = Command::new("rustc").args(["--print", of]).output().context("rustc")?;
         Ok(String::from_utf8_lossy(&out.stdout).trim().to_string())
     };
-    let host = said("host-tuple")?;
-    let folder = Path::new(&said("sysroot")?).join("lib/rustlib").join(host).join("bin");
-    if !folder.join("llvm-cov").exists() {
+    let host = rustc_print("host-tuple")?;
+    let directory = Path::new(&rustc_print("sysroot")?).join("lib/rustlib").join(host).join("bin");
+    if !directory.join("llvm-cov").exists() {
         let added = Command::new("rustup").args(["component", "add", "llvm-tools"]).status();
         let is_added = added.is_ok_and(|status| status.success());
         ensure!(is_added, "llvm-cov is missing: run `rustup component add llvm-tools`");
     }
-    Ok(folder)
+    Ok(directory)
 }
 
 /// Writes a rustc wrapper that instruments only the workspace's packages, and returns its path.
@@ -130,26 +131,26 @@ fn wrapper(target: &Path) -> Result<PathBuf> {
     // Memory-map the counters, so that they survive a killed process.
     let flags = "-Cinstrument-coverage -Cllvm-args=-runtime-counter-relocation";
     fs::write(&path, format!("#!/bin/sh\nexec \"$@\" {flags}\n"))?;
-    let ended = Command::new("chmod").arg("+x").arg(&path).status().context("chmod")?;
-    ensure!(ended.success(), "failed to make {} executable", path.display());
+    let status = Command::new("chmod").arg("+x").arg(&path).status().context("chmod")?;
+    ensure!(status.success(), "failed to make {} executable", path.display());
     Ok(path)
 }
 
-struct Counting<'a> {
+struct InstrumentedBuild<'a> {
     root: &'a Path,
     target: &'a Path,
     wrapper: PathBuf,
 }
 
-impl Counting<'_> {
+impl InstrumentedBuild<'_> {
     fn cargo(&self, args: &[&str], is_simulated: bool, profile: &str) -> Command {
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let mut command = Command::new(cargo);
         command.current_dir(self.root).stdin(Stdio::null()).arg(args[0]);
         if is_simulated {
             // Favor build time: this run is not a benchmark.
-            let sooner = ["--release", "--config", "profile.release.opt-level=1"];
-            command.args(["--config", MADSIM[1]]).args(sooner);
+            let fast_build = ["--release", "--config", "profile.release.opt-level=1"];
+            command.args(["--config", MADSIM[1]]).args(fast_build);
             for package in ["kv", "harness", "sim"] {
                 command.args([
                     "--config",
@@ -160,9 +161,10 @@ impl Counting<'_> {
         for name in OVERRIDES {
             command.env_remove(name);
         }
-        let folder = if is_simulated { self.target.join("sim") } else { self.target.to_path_buf() };
+        let directory =
+            if is_simulated { self.target.join("sim") } else { self.target.to_path_buf() };
         let profile = self.target.join("profiles").join(format!("{profile}-%m%c.profraw"));
-        command.args(&args[1..]).env("CARGO_TARGET_DIR", folder);
+        command.args(&args[1..]).env("CARGO_TARGET_DIR", directory);
         command.env("RUSTC_WORKSPACE_WRAPPER", &self.wrapper).env("LLVM_PROFILE_FILE", profile);
         command
     }
@@ -172,12 +174,12 @@ impl Counting<'_> {
         let args = [args, &["--message-format=json"]].concat();
         let built = self.cargo(&args, is_simulated, profile).stderr(Stdio::inherit()).output()?;
         ensure!(built.status.success(), "cargo {} failed", args.join(" "));
-        let said = String::from_utf8_lossy(&built.stdout);
+        let messages = String::from_utf8_lossy(&built.stdout);
         let program = |line: &str| {
-            let said: serde_json::Value = serde_json::from_str(line).ok()?;
-            said["executable"].as_str().map(PathBuf::from)
+            let messages: serde_json::Value = serde_json::from_str(line).ok()?;
+            messages["executable"].as_str().map(PathBuf::from)
         };
-        Ok(said.lines().filter_map(program).collect())
+        Ok(messages.lines().filter_map(program).collect())
     }
 
     /// Returns the store's lines, and whether `engine` ran each.
@@ -264,8 +266,8 @@ fn page(all: &Lines, rows: &[(&str, (usize, usize))]) -> String {
     for (file, lines) in all {
         let missing: Vec<usize> = lines.iter().filter(|(_, ran)| !**ran).map(|(n, _)| *n).collect();
         if !missing.is_empty() {
-            let why = reasons.get(file.as_str()).copied().unwrap_or("");
-            let _ = writeln!(page, "| {file} | {} | {why} |", ranges(&missing));
+            let reason = reasons.get(file.as_str()).copied().unwrap_or("");
+            let _ = writeln!(page, "| {file} | {} | {reason} |", ranges(&missing));
         }
     }
     page
@@ -280,11 +282,11 @@ fn ranges(lines: &[usize]) -> String {
             _ => ranges.push((*line, *line)),
         }
     }
-    let shown = ranges.iter().map(|(from, to)| match from == to {
+    let formatted = ranges.iter().map(|(from, to)| match from == to {
         true => from.to_string(),
         false => format!("{from}-{to}"),
     });
-    shown.collect::<Vec<_>>().join(", ")
+    formatted.collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]
@@ -292,12 +294,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_told_as_ranges() {
+    fn line_numbers_are_formatted_as_ranges() {
         assert_eq!(ranges(&[3, 4, 5, 9]), "3-5, 9");
     }
 
     #[test]
-    fn what_stands_behind_the_beginning_of_the_tests_does_not_count() {
+    fn test_module_is_excluded_from_coverage() {
         assert_eq!(before_tests("a\nb\n#[cfg(test)]\nmod tests {\n}\n"), 2);
         assert_eq!(before_tests("a\n"), usize::MAX);
     }

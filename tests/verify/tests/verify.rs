@@ -8,8 +8,8 @@ use std::{
 
 /// Runs verify with a shell script as cargo. Returns the exit code, standard output and standard error.
 fn verify(script: &str, args: &[&str], env: &[(&str, &str)]) -> (Option<i32>, String, String) {
-    let folder = tempfile::tempdir().unwrap();
-    let cargo = folder.path().join("cargo");
+    let directory = tempfile::tempdir().unwrap();
+    let cargo = directory.path().join("cargo");
     // Write the script from a child process. If this process had it open for writing while another thread forked,
     // running it would fail with ETXTBSY.
     let made = Command::new("sh")
@@ -21,7 +21,7 @@ fn verify(script: &str, args: &[&str], env: &[(&str, &str)]) -> (Option<i32>, St
         .status();
     assert!(made.unwrap().success());
     fs::set_permissions(&cargo, fs::Permissions::from_mode(0o755)).unwrap();
-    let done = Command::new(env!("CARGO_BIN_EXE_verify"))
+    let output = Command::new(env!("CARGO_BIN_EXE_verify"))
         .args(args)
         .env("CARGO", &cargo)
         .envs(env.iter().copied())
@@ -29,7 +29,7 @@ fn verify(script: &str, args: &[&str], env: &[(&str, &str)]) -> (Option<i32>, St
         .output()
         .unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    (done.status.code(), text(&done.stdout), text(&done.stderr))
+    (output.status.code(), text(&output.stdout), text(&output.stderr))
 }
 
 fn last_line(text: &str) -> &str {
@@ -43,49 +43,49 @@ fn steps() -> usize {
 }
 
 #[test]
-fn a_step_that_fails_is_named_and_does_not_stop_the_others() {
+fn failed_step_is_reported_and_later_steps_still_run() {
     let all = steps();
     let script = r#"case "$*" in *--doc*) printf 'why \377\n' >&2; exit 101;; esac"#;
-    let (code, out, news) = verify(script, &[], &[]);
+    let (code, out, stderr) = verify(script, &[], &[]);
     assert_eq!(code, Some(1));
     assert_eq!(last_line(&out), format!("{} passed, 1 failed", all - 1));
-    assert!(news.contains("why \u{fffd}"), "the step's output is shown: {news}");
-    let how = "doctest failed; to rerun it: cargo test --quiet --no-fail-fast --doc";
-    assert!(out.lines().any(|line| line == how), "{out}");
+    assert!(stderr.contains("why \u{fffd}"), "the step's output is shown: {stderr}");
+    let rerun_hint = "doctest failed; to rerun it: cargo test --quiet --no-fail-fast --doc";
+    assert!(out.lines().any(|line| line == rerun_hint), "{out}");
 }
 
 #[test]
-fn all_steps_pass_without_variables_that_override_their_flags_and_without_input() {
+fn steps_run_without_overriding_variables_or_stdin() {
     let all = steps();
     let script = "[ -z \"${RUSTFLAGS+set}\" ] && ! read -r line && [ -f Cargo.lock ]";
-    let (code, out, news) = verify(script, &[], &[("RUSTFLAGS", "--cfg nothing")]);
-    assert_eq!((code, last_line(&out)), (Some(0), &*format!("{all} passed, 0 failed")), "{news}");
-    assert!(news.contains("RUSTFLAGS is set; the steps run without it"), "{news}");
+    let (code, out, stderr) = verify(script, &[], &[("RUSTFLAGS", "--cfg nothing")]);
+    assert_eq!((code, last_line(&out)), (Some(0), &*format!("{all} passed, 0 failed")), "{stderr}");
+    assert!(stderr.contains("RUSTFLAGS is set; the steps run without it"), "{stderr}");
 }
 
 /// User flags can override ours, so that no test is built and none can fail.
 #[test]
-fn a_step_that_does_nothing_fails() {
+fn step_that_runs_no_test_fails() {
     let (code, ..) = verify("true", &["--only", "loom"], &[]);
     assert_eq!(code, Some(0));
-    let (code, _, news) = verify("true", &["--only", "loom"], &[("EXPLORES", "nothing")]);
+    let (code, _, stderr) = verify("true", &["--only", "loom"], &[("EXPLORES", "nothing")]);
     assert_eq!(code, Some(1));
-    assert!(news.contains("the step did nothing"), "{news}");
+    assert!(stderr.contains("the step did nothing"), "{stderr}");
 }
 
 #[test]
 fn one_step_can_be_run_alone() {
     let (code, out, _) = verify("[ \"$1\" = fmt ]", &["--only", "format"], &[]);
     assert_eq!((code, last_line(&out)), (Some(0), "1 passed, 0 failed"));
-    let (code, _, why) = verify("exit 0", &["--only", "nothing"], &[]);
+    let (code, _, stderr) = verify("exit 0", &["--only", "nothing"], &[]);
     assert_eq!(code, Some(2));
-    assert!(why.contains("unknown step \"nothing\""), "{why}");
+    assert!(stderr.contains("unknown step \"nothing\""), "{stderr}");
 }
 
 #[test]
-fn the_result_can_be_json() {
-    let (code, out, news) = verify("exit 3", &["--only", "format", "--json"], &[]);
-    assert_eq!((code, last_line(&news)), (Some(1), "0 passed, 1 failed"));
+fn json_flag_prints_the_result_as_json() {
+    let (code, out, stderr) = verify("exit 3", &["--only", "format", "--json"], &[]);
+    assert_eq!((code, last_line(&stderr)), (Some(1), "0 passed, 1 failed"));
     let result: serde_json::Value = serde_json::from_str(&out).unwrap();
     assert_eq!(result["failed"], 1);
     let step = &result["steps"][0];
@@ -94,14 +94,14 @@ fn the_result_can_be_json() {
 }
 
 #[test]
-fn what_a_step_that_passes_skipped_is_told_and_is_no_failure() {
+fn skipped_checks_are_reported_and_do_not_fail() {
     let script = r#"case "$*" in *"--test [n-z]*") printf '..SKIPPED: no network\n.\n' >&2;; esac"#;
     let (code, out, _) = verify(script, &[], &[]);
     assert_eq!(code, Some(0));
     assert_eq!(last_line(&out), format!("{} passed, 0 failed, 1 skipped", steps()));
     assert!(out.lines().any(|line| line == "processes: SKIPPED: no network"), "{out}");
-    let (code, out, news) = verify(script, &["--only", "processes", "--json"], &[]);
-    assert_eq!((code, last_line(&news)), (Some(0), "2 passed, 0 failed, 1 skipped"));
+    let (code, out, stderr) = verify(script, &["--only", "processes", "--json"], &[]);
+    assert_eq!((code, last_line(&stderr)), (Some(0), "2 passed, 0 failed, 1 skipped"));
     let result: serde_json::Value = serde_json::from_str(&out).unwrap();
     assert_eq!(result["skipped"], 1);
     assert_eq!(result["steps"][1]["skipped"][0], "SKIPPED: no network");
@@ -113,10 +113,10 @@ const LONG_STEPS_PASS: &str =
 
 #[test]
 fn long_adds_the_upgrade_and_semver_steps_at_the_end() {
-    let (code, out, news) = verify(LONG_STEPS_PASS, &["--long"], &[]);
+    let (code, out, stderr) = verify(LONG_STEPS_PASS, &["--long"], &[]);
     assert_eq!((code, last_line(&out)), (Some(0), &*format!("{} passed, 0 failed", steps() + 2)));
-    let last: Vec<&str> = news.lines().rev().take(2).collect();
-    assert!(last[1].contains(" upgrade ") && last[0].contains(" semver "), "{news}");
+    let last: Vec<&str> = stderr.lines().rev().take(2).collect();
+    assert!(last[1].contains(" upgrade ") && last[0].contains(" semver "), "{stderr}");
     let (_, short, _) = verify(LONG_STEPS_PASS, &["--verbose"], &[]);
     assert!(!short.contains("--ignored"), "{short}");
 }
@@ -126,8 +126,8 @@ fn long_step_runs_alone_and_fails_if_no_test_ran() {
     for step in ["upgrade", "semver"] {
         let (code, out, _) = verify(LONG_STEPS_PASS, &["--only", step], &[]);
         assert_eq!((code, last_line(&out)), (Some(0), "1 passed, 0 failed"));
-        let (code, _, news) = verify("echo 'test result: ok. 0 passed'", &["--only", step], &[]);
-        assert_eq!(code, Some(1), "{news}");
+        let (code, _, stderr) = verify("echo 'test result: ok. 0 passed'", &["--only", step], &[]);
+        assert_eq!(code, Some(1), "{stderr}");
     }
 }
 

@@ -15,7 +15,7 @@ use clap::Args;
 use kv::{
     core::{
         env::{
-            Clients, Clock, Entry, Journal, Network, Note, Progress, Reply, ShardTimer, Timers,
+            Clients, Clock, Counter, Entry, Journal, Network, Progress, Reply, ShardTimer, Timers,
             Trace,
         },
         message::{Body, Message},
@@ -100,7 +100,7 @@ impl Clients for World {
 }
 
 impl Trace for World {
-    fn note(&mut self, _: Note) {}
+    fn note(&mut self, _: Counter) {}
 }
 
 impl Progress for World {
@@ -155,7 +155,7 @@ impl Cluster {
     /// Installs a ring, and runs until no shard has slots left to pull or hand over.
     fn adopt(&mut self, ring: &Arc<Ring>) {
         (1..=4).for_each(|node| self.step(node, Input::Ring(ring.clone())));
-        while self.shards.iter().any(|shard| shard.moving() != (0, 0))
+        while self.shards.iter().any(|shard| shard.pending_transfers() != (0, 0))
             && let Some(((at, _), (node, input))) = self.world.due.pop_first()
         {
             self.world.now_us = at;

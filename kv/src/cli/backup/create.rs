@@ -16,11 +16,11 @@ use clap::Args;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::format::Parts;
+use super::format::BackupDir;
 use crate::{
     cli::{
         args::NodeArgs,
-        client::{Connection, Progress, reason, say, tell},
+        client::{Connection, Progress, error_message, print_diagnostic, print_line},
     },
     core::{
         record::{Record, Version},
@@ -29,14 +29,14 @@ use crate::{
         types::{Key, Slot, Value},
     },
     log::Escaped,
-    resp::{codec::reply_parser::Answer, command::MOST_LISTED},
+    resp::{codec::reply_parser::RespValue, command::MAX_LISTED_RECORDS},
 };
 
 /// After retrying for this long, the command prints the cause.
-const TOLD_AFTER: Duration = Duration::from_secs(3);
-const PAUSE: Duration = Duration::from_millis(500);
+const REPORT_RETRY_AFTER: Duration = Duration::from_secs(3);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Time for a new ring to reach every member that is not partitioned.
-const SETTLED: Duration = Duration::from_secs(10);
+const RING_SETTLE_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Args)]
 pub struct BackupArgs {
@@ -75,7 +75,7 @@ struct Member {
 
 impl Ring {
     /// Returns how many members may be unreachable while every slot still has a majority of its replicas.
-    fn may_be_silent(&self) -> usize {
+    fn max_unreachable(&self) -> usize {
         let count = |other: &str| self.members.iter().filter(|m| m.state != other).count();
         let stay = |m: &&Member| m.state != "Leaving" && m.state != "Evicted";
         // During a membership change, use the smaller of the old and the new member sets.
@@ -85,7 +85,7 @@ impl Ring {
 }
 
 /// The newest record of each key in a range of slots.
-type Found = BTreeMap<(Slot, Key), Record>;
+type NewestRecords = BTreeMap<(Slot, Key), Record>;
 
 struct Backup<'a> {
     args: &'a BackupArgs,
@@ -95,15 +95,15 @@ struct Backup<'a> {
     /// Members that were unreachable during the last read. They are skipped for as long as the others suffice.
     skipped: BTreeSet<String>,
     /// Members that were unreachable during any read, for the final report.
-    silent: BTreeSet<String>,
+    unreachable: BTreeSet<String>,
     /// Slots per read, adapted to the amount of data in them.
-    at_once: u16,
+    slots_per_read: u16,
 }
 
 /// After a read of at least this many bytes, the next one covers fewer slots.
-const AT_ONCE: usize = 32 * 1024 * 1024;
+const LARGE_READ_BYTES: usize = 32 * 1024 * 1024;
 /// After a read of at most this many bytes, the next one covers more slots.
-const LITTLE: usize = AT_ONCE / 8;
+const SMALL_READ_BYTES: usize = LARGE_READ_BYTES / 8;
 
 /// Takes a backup.
 pub fn run(args: &BackupArgs) -> Result<bool> {
@@ -112,61 +112,65 @@ pub fn run(args: &BackupArgs) -> Result<bool> {
         cluster: String::new(),
         connections: BTreeMap::new(),
         skipped: BTreeSet::new(),
-        silent: BTreeSet::new(),
-        at_once: 1,
+        unreachable: BTreeSet::new(),
+        slots_per_read: 1,
     };
     backup.cluster = backup.ring()?.cluster;
-    let (parts, shown) = (Parts::make(&args.dir)?, Escaped(args.dir.display()));
-    let all = Parts::all().count();
-    let (before, mut records, mut values) = backup.before(&parts)?;
-    ensure!(before < all, "{shown} already holds a complete backup; choose another directory");
+    let (parts, dir_name) = (BackupDir::create(&args.dir)?, Escaped(args.dir.display()));
+    let total_parts = BackupDir::all().count();
+    let (existing_parts, mut records, mut values) = backup.verify_existing(&parts)?;
+    ensure!(
+        existing_parts < total_parts,
+        "{dir_name} already holds a complete backup; choose another directory"
+    );
     let mut progress = Progress::default();
-    for (at, slots) in Parts::all().enumerate() {
+    for (index, slots) in BackupDir::all().enumerate() {
         if parts.has(&slots) {
             continue;
         }
         let (cluster, mut next) = (backup.cluster.clone(), Some(*slots.start()));
-        let some = std::iter::from_fn(|| {
+        let chunks = std::iter::from_fn(|| {
             let first = next.filter(|first| first <= slots.end())?;
-            let last = (first + (backup.at_once - 1)).min(*slots.end());
+            let last = (first + (backup.slots_per_read - 1)).min(*slots.end());
             next = last.checked_add(1);
-            let found = backup.slots(&(first..=last));
-            Some(found.inspect(|found| {
-                records += found.len();
-                values += found.iter().filter(|(_, record)| record.value.is_some()).count();
+            let newest_records = backup.slots(&(first..=last));
+            Some(newest_records.inspect(|newest_records| {
+                records += newest_records.len();
+                values +=
+                    newest_records.iter().filter(|(_, record)| record.value.is_some()).count();
             }))
         });
-        parts.write(&cluster, &slots, some)?;
-        progress.show(&format_args!("file {} of {all}, {records} records", at + 1));
+        parts.write(&cluster, &slots, chunks)?;
+        progress.show(&format_args!("file {} of {total_parts}, {records} records", index + 1));
     }
     progress.end();
-    let (cluster, silent) = (&backup.cluster, &backup.silent);
+    let (cluster, unreachable) = (&backup.cluster, &backup.unreachable);
     if args.node.json {
-        say(&json!({
-            "folder": args.dir.to_string_lossy(), "cluster": cluster, "parts": all - before, "parts_before": before,
-            "records": records, "values": values, "silent": silent,
+        print_line(&json!({
+            "folder": args.dir.to_string_lossy(), "cluster": cluster, "parts": total_parts - existing_parts, "parts_before": existing_parts,
+            "records": records, "values": values, "silent": unreachable,
         }))?;
         return Ok(true);
     }
-    let mut text = format!("{shown}: {records} records ({values} values)");
-    if before > 0 {
-        text += &format!("; resumed with {before} of {all} files complete");
+    let mut text = format!("{dir_name}: {records} records ({values} values)");
+    if existing_parts > 0 {
+        text += &format!("; resumed with {existing_parts} of {total_parts} files complete");
     }
-    if !silent.is_empty() {
-        let silent: Vec<&str> = silent.iter().map(String::as_str).collect();
-        text += &format!("; {} unreachable, but a quorum was read", silent.join(", "));
+    if !unreachable.is_empty() {
+        let unreachable: Vec<&str> = unreachable.iter().map(String::as_str).collect();
+        text += &format!("; {} unreachable, but a quorum was read", unreachable.join(", "));
     }
-    say(&text)?;
+    print_line(&text)?;
     Ok(true)
 }
 
 impl Backup<'_> {
     /// Verifies the files of an interrupted backup. Returns the numbers of files, records and values.
-    fn before(&self, parts: &Parts) -> Result<(usize, usize, usize)> {
+    fn verify_existing(&self, parts: &BackupDir) -> Result<(usize, usize, usize)> {
         let (mut count, mut records, mut values) = (0, 0, 0);
-        for slots in Parts::all().filter(|slots| parts.has(slots)) {
-            let again = "delete that file and run the backup again";
-            let mut part = parts.read(&slots).context(again)?;
+        for slots in BackupDir::all().filter(|slots| parts.has(slots)) {
+            let advice = "delete that file and run the backup again";
+            let mut part = parts.read(&slots).context(advice)?;
             ensure!(
                 part.cluster == self.cluster,
                 "{} holds a backup of cluster {}, but this is cluster {}; choose another directory",
@@ -174,7 +178,7 @@ impl Backup<'_> {
                 part.cluster,
                 self.cluster
             );
-            while let Some((_, record)) = part.next().context(again)? {
+            while let Some((_, record)) = part.next().context(advice)? {
                 records += 1;
                 values += usize::from(record.value.is_some());
             }
@@ -185,58 +189,61 @@ impl Backup<'_> {
 
     fn ring(&mut self) -> Result<Ring> {
         let connect = self.args.node.connect.clone();
-        match self.ask(&connect, &[b"RING".to_vec()])? {
-            Answer::Bytes(text) => Ok(serde_json::from_slice(&text)?),
-            other => Err(anyhow!(reason(other))),
+        match self.request(&connect, &[b"RING".to_vec()])? {
+            RespValue::Bytes(text) => Ok(serde_json::from_slice(&text)?),
+            other => Err(anyhow!(error_message(other))),
         }
     }
 
     /// Sends a command to a node. Drops the connection if it fails.
-    fn ask(&mut self, address: &str, words: &[Vec<u8>]) -> Result<Answer> {
+    fn request(&mut self, address: &str, command: &[Vec<u8>]) -> Result<RespValue> {
         let mut connection = match self.connections.remove(address) {
             Some(connection) => connection,
-            None => Connection::to(address)?,
+            None => Connection::connect(address)?,
         };
-        let answer = connection.ask(words)?;
+        let reply = connection.request(command)?;
         self.connections.insert(address.to_string(), connection);
-        Ok(answer)
+        Ok(reply)
     }
 
     /// Reads a range of slots, and adapts the size of the next range.
     fn slots(&mut self, slots: &RangeInclusive<u16>) -> Result<Vec<(Key, Record)>> {
-        let found = self.read_all(slots)?;
-        let found: Vec<(Key, Record)> =
-            found.into_iter().map(|((_, key), record)| (key, record)).collect();
-        let bytes: usize = found.iter().map(|(key, record)| record.bytes(key)).sum();
+        let newest_records = self.read_with_retries(slots)?;
+        let newest_records: Vec<(Key, Record)> =
+            newest_records.into_iter().map(|((_, key), record)| (key, record)).collect();
+        let bytes: usize = newest_records.iter().map(|(key, record)| record.bytes(key)).sum();
         match bytes {
             // Four times as many such slots still stay below the limit.
-            0..=LITTLE => self.at_once = (4 * self.at_once).min(256),
-            AT_ONCE.. => self.at_once = (self.at_once / 4).max(1),
+            0..=SMALL_READ_BYTES => self.slots_per_read = (4 * self.slots_per_read).min(256),
+            LARGE_READ_BYTES.. => self.slots_per_read = (self.slots_per_read / 4).max(1),
             _ => {}
         }
-        Ok(found)
+        Ok(newest_records)
     }
 
     /// Reads a range of slots, retrying until the timeout while the ring changes or too many members are unreachable.
-    fn read_all(&mut self, slots: &RangeInclusive<u16>) -> Result<Found> {
-        let (begun, patience) = (Instant::now(), Duration::from_secs(self.args.timeout.into()));
-        let mut is_told = false;
+    fn read_with_retries(&mut self, slots: &RangeInclusive<u16>) -> Result<NewestRecords> {
+        let (started, timeout) = (Instant::now(), Duration::from_secs(self.args.timeout.into()));
+        let mut is_reported = false;
         loop {
-            match self.try_part(slots, begun.elapsed() < SETTLED.min(patience / 2)) {
-                Ok(found) => return Ok(found),
-                Err(why) if begun.elapsed() > patience => {
-                    return Err(why.context(format!(
+            match self.try_read(slots, started.elapsed() < RING_SETTLE_TIME.min(timeout / 2)) {
+                Ok(newest_records) => return Ok(newest_records),
+                Err(error) if started.elapsed() > timeout => {
+                    return Err(error.context(format!(
                         "cannot read slots {} to {}; completed files are kept; run the command again to resume",
                         slots.start(),
                         slots.end()
                     )));
                 }
-                Err(why) => {
-                    if !is_told && begun.elapsed() > TOLD_AFTER {
-                        is_told = true;
-                        tell(&format_args!("retrying for up to {} s: {why:#}", patience.as_secs()));
+                Err(error) => {
+                    if !is_reported && started.elapsed() > REPORT_RETRY_AFTER {
+                        is_reported = true;
+                        print_diagnostic(&format_args!(
+                            "retrying for up to {} s: {error:#}",
+                            timeout.as_secs()
+                        ));
                     }
-                    std::thread::sleep(PAUSE);
+                    std::thread::sleep(RETRY_DELAY);
                 }
             }
         }
@@ -244,7 +251,7 @@ impl Backup<'_> {
 
     /// Reads a range of slots from all reachable members. While `may_settle` holds, a member at another epoch fails the
     /// attempt instead of counting as unreachable, so that records held only by that member are not missed.
-    fn try_part(&mut self, slots: &RangeInclusive<u16>, may_settle: bool) -> Result<Found> {
+    fn try_read(&mut self, slots: &RangeInclusive<u16>, may_settle: bool) -> Result<NewestRecords> {
         let ring = self.ring()?;
         ensure!(
             ring.cluster == self.cluster,
@@ -252,35 +259,37 @@ impl Backup<'_> {
             ring.cluster,
             self.cluster
         );
-        let (mut found, mut silent) = (Found::new(), Vec::new());
+        let (mut newest_records, mut unreachable) = (NewestRecords::new(), Vec::new());
         // A joining member has no records that the others lack.
         for member in ring.members.iter().filter(|member| member.state != "Joining") {
             let read = match &member.client {
                 _ if self.skipped.contains(&member.id) => {
                     Err(anyhow!("unreachable in the last read"))
                 }
-                Some(client) => self.read(client, (&member.id, ring.epoch), slots, &mut found),
+                Some(client) => {
+                    self.read(client, (&member.id, ring.epoch), slots, &mut newest_records)
+                }
                 None => Err(anyhow!("its client address is unknown")),
             };
             match read {
                 Ok(()) => {}
-                Err(why) if may_settle && why.is::<RingMoves>() => return Err(why),
-                Err(why) => silent.push((member.id.clone(), why)),
+                Err(error) if may_settle && error.is::<RingChanged>() => return Err(error),
+                Err(error) => unreachable.push((member.id.clone(), error)),
             }
         }
-        let (count, most) = (silent.len(), ring.may_be_silent());
-        if count > most {
+        let (count, limit) = (unreachable.len(), ring.max_unreachable());
+        if count > limit {
             // The next attempt contacts every member again.
             self.skipped.clear();
-            let (id, why) = silent.pop().expect("count is nonzero");
-            return Err(why.context(format!(
-                "{count} of {} members could not be read, including {id}; at most {most} may be unreachable",
+            let (id, error) = unreachable.pop().expect("count is nonzero");
+            return Err(error.context(format!(
+                "{count} of {} members could not be read, including {id}; at most {limit} may be unreachable",
                 ring.members.len()
             )));
         }
-        self.skipped = silent.into_iter().map(|(id, _)| id).collect();
-        self.silent.extend(self.skipped.iter().cloned());
-        Ok(found)
+        self.skipped = unreachable.into_iter().map(|(id, _)| id).collect();
+        self.unreachable.extend(self.skipped.iter().cloned());
+        Ok(newest_records)
     }
 
     /// Merges one member's records of these slots into `newest_records`.
@@ -289,30 +298,37 @@ impl Backup<'_> {
         client: &str,
         (id, epoch): (&str, u64),
         slots: &RangeInclusive<u16>,
-        found: &mut Found,
+        newest_records: &mut NewestRecords,
     ) -> Result<()> {
         let numbers = [slots.start(), slots.end()].map(ToString::to_string);
-        let mut words: Vec<Vec<u8>> = [b"RECORDS", &b"LIST"[..]].map(<[u8]>::to_vec).to_vec();
-        words.extend(numbers.into_iter().chain([MOST_LISTED.to_string()]).map(String::into_bytes));
+        let mut command: Vec<Vec<u8>> = [b"RECORDS", &b"LIST"[..]].map(<[u8]>::to_vec).to_vec();
+        command.extend(
+            numbers.into_iter().chain([MAX_LISTED_RECORDS.to_string()]).map(String::into_bytes),
+        );
         loop {
-            let page = match self.ask(client, &words)? {
-                Answer::All(answers) => {
-                    Page::of(answers).context("invalid reply to RECORDS LIST")?
+            let page = match self.request(client, &command)? {
+                RespValue::All(answers) => {
+                    Page::parse(answers).context("invalid reply to RECORDS LIST")?
                 }
-                Answer::Error(why) if why.starts_with("TRYAGAIN") => bail!(RingMoves),
-                other => bail!(reason(other)),
+                RespValue::Error(error) if error.starts_with("TRYAGAIN") => bail!(RingChanged),
+                other => bail!(error_message(other)),
             };
             // Another process may have taken over the address of a failed member.
-            let is_it = page.cluster == self.cluster && page.id == id;
-            ensure!(is_it, "its address is used by {} of cluster {}", page.id, page.cluster);
-            ensure!(page.epoch == epoch, RingMoves);
+            let is_expected_node = page.cluster == self.cluster && page.id == id;
+            ensure!(
+                is_expected_node,
+                "its address is used by {} of cluster {}",
+                page.id,
+                page.cluster
+            );
+            ensure!(page.epoch == epoch, RingChanged);
             if let Some((key, _)) = page.records.last() {
-                words.truncate(5);
-                words.push(key.as_bytes().to_vec());
+                command.truncate(5);
+                command.push(key.as_bytes().to_vec());
             }
             for (key, record) in page.records {
                 let slot = slot_of(key.as_bytes(), RING_SIZE);
-                let newest = found.entry((slot, key)).or_insert_with(|| record.clone());
+                let newest = newest_records.entry((slot, key)).or_insert_with(|| record.clone());
                 if record.version > newest.version {
                     *newest = record;
                 }
@@ -327,7 +343,7 @@ impl Backup<'_> {
 /// A member's epoch differs from that of the connected node.
 #[derive(Debug, thiserror::Error)]
 #[error("the ring changed during the read")]
-struct RingMoves;
+struct RingChanged;
 
 /// A reply to RECORDS LIST.
 struct Page {
@@ -339,23 +355,23 @@ struct Page {
 }
 
 impl Page {
-    fn of(answers: Vec<Answer>) -> Option<Self> {
+    fn parse(answers: Vec<RespValue>) -> Option<Self> {
         let mut answers = answers.into_iter();
         let mut text = || answers.next()?.text();
         let (cluster, id, epoch) = (text()?, text()?, text()?);
-        let Answer::Number(is_last) = answers.next()? else { return None };
+        let RespValue::Number(is_last) = answers.next()? else { return None };
         let mut records = Vec::new();
         while let Some(key) = answers.next() {
-            let Answer::Bytes(key) = key else { return None };
+            let RespValue::Bytes(key) = key else { return None };
             let (time, node) = (answers.next()?.text()?, answers.next()?.text()?);
             let value = match answers.next()? {
-                Answer::Bytes(value) => Some(Value::trusted(&value)),
-                Answer::Nothing => None,
+                RespValue::Bytes(value) => Some(Value::trusted(&value)),
+                RespValue::Nothing => None,
                 _ => return None,
             };
             let deadline = match answers.next()? {
-                Answer::Bytes(ms) => Some(std::str::from_utf8(&ms).ok()?.parse::<u64>().ok()?),
-                Answer::Nothing => None,
+                RespValue::Bytes(ms) => Some(std::str::from_utf8(&ms).ok()?.parse::<u64>().ok()?),
+                RespValue::Nothing => None,
                 _ => return None,
             };
             let deadline = deadline.map(Deadline::try_from).transpose().ok()?;

@@ -14,7 +14,7 @@ use crc32c::crc32c_append;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    cli::client::escape::Written,
+    cli::client::escape::JsonBytes,
     core::{
         record::{Record, Version},
         ring::RING_SIZE,
@@ -25,15 +25,15 @@ use crate::{
 };
 
 /// The format version. Version 1 had only UTF-8 data and version 2 had no expiry times; both are still readable.
-const FORMAT: u32 = 3;
-const SLOTS: u16 = 256;
+const FORMAT_VERSION: u32 = 3;
+const SLOTS_PER_PART: u16 = 256;
 /// Maximum line length: enough for the largest key and value that any node accepts, escaped.
-const MOST: u64 = 8 * 1024 * 1024;
+const MAX_LINE_BYTES: u64 = 8 * 1024 * 1024;
 
 /// The first line of a file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Head {
+pub struct Header {
     orrery_backup: u32,
     /// The id of the source cluster.
     pub cluster: String,
@@ -44,11 +44,11 @@ pub struct Head {
 /// The line of one record.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Line {
-    key: Written,
+struct RecordLine {
+    key: JsonBytes,
     time: u64,
     node: u32,
-    value: Option<Written>,
+    value: Option<JsonBytes>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     until: Option<Deadline>,
 }
@@ -56,23 +56,25 @@ struct Line {
 /// The last line of a file. The checksum covers all preceding lines.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct End {
+struct Trailer {
     records: u64,
     crc32c: String,
 }
 
 /// A backup directory.
 #[derive(Debug)]
-pub struct Parts {
+pub struct BackupDir {
     path: PathBuf,
     /// A handle to the directory, locked while a backup writes to it.
-    this: File,
+    handle: File,
 }
 
-impl Parts {
+impl BackupDir {
     /// Returns the slot range of each part.
     pub fn all() -> impl Iterator<Item = RangeInclusive<u16>> {
-        (0..RING_SIZE).step_by(SLOTS.into()).map(|first| first..=first + (SLOTS - 1))
+        (0..RING_SIZE)
+            .step_by(SLOTS_PER_PART.into())
+            .map(|first| first..=first + (SLOTS_PER_PART - 1))
     }
 
     /// Creates the directory if it is missing, and locks it for writing.
@@ -80,18 +82,20 @@ impl Parts {
     /// # Errors
     ///
     /// The directory cannot be created, or another process holds its lock.
-    pub fn make(folder: &Path) -> Result<Self> {
-        let shown = folder.display();
-        create_private_dir(folder).with_context(|| format!("cannot create {shown}"))?;
-        let this = File::open(folder).with_context(|| format!("cannot read {shown}"))?;
-        match this.try_lock() {
-            Ok(()) => Ok(Self { path: folder.to_path_buf(), this }),
+    pub fn create(dir: &Path) -> Result<Self> {
+        let display_path = dir.display();
+        create_private_dir(dir).with_context(|| format!("cannot create {display_path}"))?;
+        let handle = File::open(dir).with_context(|| format!("cannot read {display_path}"))?;
+        match handle.try_lock() {
+            Ok(()) => Ok(Self { path: dir.to_path_buf(), handle }),
             Err(TryLockError::WouldBlock) => {
                 bail!(
-                    "{shown} is locked by another backup or a node; wait, or choose another directory"
+                    "{display_path} is locked by another backup or a node; wait, or choose another directory"
                 )
             }
-            Err(TryLockError::Error(why)) => Err(why).context(format!("cannot lock {shown}")),
+            Err(TryLockError::Error(error)) => {
+                Err(error).context(format!("cannot lock {display_path}"))
+            }
         }
     }
 
@@ -100,20 +104,20 @@ impl Parts {
     /// # Errors
     ///
     /// The directory is unreadable, or files are missing.
-    pub fn open(folder: &Path) -> Result<Self> {
-        let shown = folder.display();
-        let unreadable = || format!("cannot read {shown}");
+    pub fn open(dir: &Path) -> Result<Self> {
+        let display_path = dir.display();
+        let read_error = || format!("cannot read {display_path}");
         // Check the type first: opening a named pipe blocks.
-        let is_dir = fs::metadata(folder).with_context(unreadable)?.is_dir();
-        ensure!(is_dir, "{shown} is a file; a backup is a directory");
-        let this = File::open(folder).with_context(unreadable)?;
-        let parts = Self { path: folder.to_path_buf(), this };
+        let is_dir = fs::metadata(dir).with_context(read_error)?.is_dir();
+        ensure!(is_dir, "{display_path} is a file; a backup is a directory");
+        let handle = File::open(dir).with_context(read_error)?;
+        let parts = Self { path: dir.to_path_buf(), handle };
         let all = Self::all().count();
         let missing = Self::all().filter(|slots| !parts.path(slots).is_file()).count();
-        ensure!(missing < all, "{shown} contains no backup");
+        ensure!(missing < all, "{display_path} contains no backup");
         ensure!(
             missing == 0,
-            "{shown} holds an incomplete backup ({} of {all} files); resume it with orrery backup {shown}",
+            "{display_path} holds an incomplete backup ({} of {all} files); resume it with orrery backup {display_path}",
             all - missing
         );
         Ok(parts)
@@ -133,30 +137,30 @@ impl Parts {
     /// # Errors
     ///
     /// The file is missing, or its header is invalid.
-    pub fn read(&self, slots: &RangeInclusive<u16>) -> Result<Part> {
+    pub fn read(&self, slots: &RangeInclusive<u16>) -> Result<PartReader> {
         let path = self.path(slots);
-        let shown = path.display().to_string();
-        let file = File::open(&path).with_context(|| format!("cannot read {shown}"))?;
-        let mut part = Part {
-            shown,
+        let display_path = path.display().to_string();
+        let file = File::open(&path).with_context(|| format!("cannot read {display_path}"))?;
+        let mut part = PartReader {
+            display_path,
             reader: BufReader::new(file),
             checksum: 0,
             records: 0,
             cluster: String::new(),
         };
         let line = part.line()?;
-        let Ok(head) = serde_json::from_slice::<Head>(&line) else {
-            bail!("{} has no valid backup header", part.shown);
+        let Ok(header) = serde_json::from_slice::<Header>(&line) else {
+            bail!("{} has no valid backup header", part.display_path);
         };
         ensure!(
-            (1..=FORMAT).contains(&head.orrery_backup),
-            "{} has format version {}; this program reads versions 1 to {FORMAT}",
-            part.shown,
-            head.orrery_backup
+            (1..=FORMAT_VERSION).contains(&header.orrery_backup),
+            "{} has format version {}; this program reads versions 1 to {FORMAT_VERSION}",
+            part.display_path,
+            header.orrery_backup
         );
-        let is_here = (head.first_slot, head.last_slot) == (*slots.start(), *slots.end());
-        ensure!(is_here, "{} holds other slots than its name indicates", part.shown);
-        part.cluster = head.cluster;
+        let matches_name = (header.first_slot, header.last_slot) == (*slots.start(), *slots.end());
+        ensure!(matches_name, "{} holds other slots than its name indicates", part.display_path);
+        part.cluster = header.cluster;
         part.checksum = crc32c_append(part.checksum, &line);
         Ok(part)
     }
@@ -174,31 +178,36 @@ impl Parts {
     ) -> Result<()> {
         let path = self.path(slots);
         let unfinished = path.with_extension("unfinished");
-        let unwritten = || format!("cannot write {}", path.display());
-        let mut writer = BufWriter::new(create_private(&unfinished).with_context(unwritten)?);
+        let write_error = || format!("cannot write {}", path.display());
+        let mut writer = BufWriter::new(create_private(&unfinished).with_context(write_error)?);
         let (mut checksum, mut count) = (0, 0);
         let mut add = |line: &[u8], writer: &mut BufWriter<File>| {
             checksum = crc32c_append(crc32c_append(checksum, line), b"\n");
-            writer.write_all(line).and_then(|()| writer.write_all(b"\n")).with_context(unwritten)
+            writer.write_all(line).and_then(|()| writer.write_all(b"\n")).with_context(write_error)
         };
         let (first_slot, last_slot) = (*slots.start(), *slots.end());
-        let head = Head { orrery_backup: FORMAT, cluster: cluster.into(), first_slot, last_slot };
-        add(&serde_json::to_vec(&head)?, &mut writer)?;
-        for some in records {
-            for (key, record) in some? {
-                add(&serde_json::to_vec(&Line::of(&key, &record))?, &mut writer)?;
+        let header = Header {
+            orrery_backup: FORMAT_VERSION,
+            cluster: cluster.into(),
+            first_slot,
+            last_slot,
+        };
+        add(&serde_json::to_vec(&header)?, &mut writer)?;
+        for chunk in records {
+            for (key, record) in chunk? {
+                add(&serde_json::to_vec(&RecordLine::new(&key, &record))?, &mut writer)?;
                 count += 1;
             }
         }
-        let end = End { records: count, crc32c: format!("{:08x}", checksum) };
+        let trailer = Trailer { records: count, crc32c: format!("{:08x}", checksum) };
         let finish = || -> Result<()> {
-            writer.write_all(&serde_json::to_vec(&end)?)?;
+            writer.write_all(&serde_json::to_vec(&trailer)?)?;
             writer.write_all(b"\n")?;
             writer.into_inner()?.sync_all()?;
             fs::rename(&unfinished, &path)?;
-            Ok(self.this.sync_all()?)
+            Ok(self.handle.sync_all()?)
         };
-        finish().with_context(unwritten)
+        finish().with_context(write_error)
     }
 }
 
@@ -210,21 +219,21 @@ fn create_private(path: &Path) -> std::io::Result<File> {
     File::options().write(true).create_new(true).mode(0o600).open(path)
 }
 
-impl Line {
-    fn of(key: &Key, Record { version, value }: &Record) -> Self {
+impl RecordLine {
+    fn new(key: &Key, Record { version, value }: &Record) -> Self {
         Self {
-            key: Written::of(key.as_bytes()),
+            key: JsonBytes::new(key.as_bytes()),
             time: version.timestamp.0,
             node: version.node.0,
-            value: value.as_ref().map(|value| Written::of(value.as_bytes())),
+            value: value.as_ref().map(|value| JsonBytes::new(value.as_bytes())),
             until: value.as_ref().and_then(Value::deadline),
         }
     }
 }
 
 /// A streaming reader of one part, which verifies its checksum.
-pub struct Part {
-    shown: String,
+pub struct PartReader {
+    display_path: String,
     reader: BufReader<File>,
     /// The checksum of the lines read so far.
     checksum: u32,
@@ -233,13 +242,13 @@ pub struct Part {
     pub cluster: String,
 }
 
-impl Part {
+impl PartReader {
     /// Reads one line, including its newline.
     fn line(&mut self) -> Result<Vec<u8>> {
         let mut line = Vec::new();
-        let read = (&mut self.reader).take(MOST).read_until(b'\n', &mut line);
-        read.with_context(|| format!("cannot read {}", self.shown))?;
-        ensure!(line.ends_with(b"\n"), "{} is truncated", self.shown);
+        let read = (&mut self.reader).take(MAX_LINE_BYTES).read_until(b'\n', &mut line);
+        read.with_context(|| format!("cannot read {}", self.display_path))?;
+        ensure!(line.ends_with(b"\n"), "{} is truncated", self.display_path);
         Ok(line)
     }
 
@@ -256,16 +265,21 @@ impl Part {
             return Ok(Some(record));
         }
         let crc32c = format!("{:08x}", self.checksum);
-        let end: Option<End> = serde_json::from_slice(&line).ok();
-        let is_whole = end.is_some_and(|end| end.records == self.records && end.crc32c == crc32c);
-        let is_end = self.reader.fill_buf().is_ok_and(<[u8]>::is_empty);
-        ensure!(is_whole && is_end, "{} is corrupt: its contents fail verification", self.shown);
+        let trailer: Option<Trailer> = serde_json::from_slice(&line).ok();
+        let is_intact = trailer
+            .is_some_and(|trailer| trailer.records == self.records && trailer.crc32c == crc32c);
+        let is_at_eof = self.reader.fill_buf().is_ok_and(<[u8]>::is_empty);
+        ensure!(
+            is_intact && is_at_eof,
+            "{} is corrupt: its contents fail verification",
+            self.display_path
+        );
         Ok(None)
     }
 }
 
 /// Decodes a record line. Returns `None` if its base64 is invalid.
-fn record(Line { key, time, node, value, until }: Line) -> Option<(Key, Record)> {
+fn record(RecordLine { key, time, node, value, until }: RecordLine) -> Option<(Key, Record)> {
     let version = Version { timestamp: Timestamp(time), node: NodeId(node) };
     let value = match value {
         Some(value) => Some(Value::trusted(&value.into_bytes()?).until(until)),
@@ -278,12 +292,12 @@ fn record(Line { key, time, node, value, until }: Line) -> Option<(Key, Record)>
 mod tests {
     use super::*;
 
-    fn written(time: u64, value: Option<&str>) -> Record {
+    fn versioned(time: u64, value: Option<&str>) -> Record {
         let version = Version { timestamp: Timestamp(time), node: NodeId(3) };
         Record { version, value: value.map(Value::trusted) }
     }
 
-    fn read_all(parts: &Parts) -> Result<Vec<(Key, Record)>> {
+    fn read_all(parts: &BackupDir) -> Result<Vec<(Key, Record)>> {
         let mut part = parts.read(&(0..=255))?;
         assert_eq!(part.cluster, "c1");
         let mut found = Vec::new();
@@ -294,21 +308,21 @@ mod tests {
     }
 
     #[test]
-    fn a_part_is_read_as_it_was_written_and_refused_after_any_change() {
-        let folder = tempfile::tempdir().unwrap();
-        let parts = Parts::make(folder.path()).unwrap();
-        let mut ends = written(3, Some("v"));
-        ends.value = ends.value.map(|value| value.until(Deadline::try_from(5).ok()));
+    fn part_round_trips_and_rejects_any_corruption() {
+        let dir = tempfile::tempdir().unwrap();
+        let parts = BackupDir::create(dir.path()).unwrap();
+        let mut expiring = versioned(3, Some("v"));
+        expiring.value = expiring.value.map(|value| value.until(Deadline::try_from(5).ok()));
         let records = [
-            (Key::trusted(""), written(u64::MAX, Some(""))),
-            (Key::trusted("ends"), ends),
-            (Key::trusted("two\nlines"), written(1, Some("\"\u{0}\u{1f980}"))),
-            (Key::trusted(b"\xff"), written(2, None)),
-            (Key::trusted("z"), written(0, None)),
+            (Key::trusted(""), versioned(u64::MAX, Some(""))),
+            (Key::trusted("ends"), expiring),
+            (Key::trusted("two\nlines"), versioned(1, Some("\"\u{0}\u{1f980}"))),
+            (Key::trusted(b"\xff"), versioned(2, None)),
+            (Key::trusted("z"), versioned(0, None)),
         ];
-        let (some, others) = records.split_at(2);
-        let some = [some, &[], others].map(|some| Ok(some.to_vec()));
-        parts.write("c1", &(0..=255), some.into_iter()).unwrap();
+        let (chunk, others) = records.split_at(2);
+        let chunk = [chunk, &[], others].map(|chunk| Ok(chunk.to_vec()));
+        parts.write("c1", &(0..=255), chunk.into_iter()).unwrap();
         assert_eq!(read_all(&parts).unwrap(), records);
         let path = parts.path(&(0..=255));
         let bytes = fs::read(&path).unwrap();
@@ -319,12 +333,12 @@ mod tests {
                 bytes
             }] {
                 // Skip changes to the cluster id, which `read_all` checks with an assertion.
-                let is_name = changed.len() == bytes.len()
+                let is_cluster_id = changed.len() == bytes.len()
                     && (0..bytes.len()).contains(&at)
                     && bytes[at..].starts_with(b"c1")
                         | bytes[at.saturating_sub(1)..].starts_with(b"c1");
                 fs::write(&path, &changed).unwrap();
-                if !is_name {
+                if !is_cluster_id {
                     assert!(read_all(&parts).is_err(), "byte {at}");
                 }
             }
@@ -334,18 +348,18 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_without_all_parts_says_so() {
-        let folder = tempfile::tempdir().unwrap();
-        let why = |parts: Result<Parts>| parts.unwrap_err().to_string();
-        assert!(why(Parts::open(&folder.path().join("nowhere"))).contains("cannot read"));
-        assert!(why(Parts::open(folder.path())).contains("contains no backup"));
-        let parts = Parts::make(folder.path()).unwrap();
-        assert!(why(Parts::make(folder.path())).contains("is locked by another backup"));
+    fn incomplete_or_locked_backup_reports_the_cause() {
+        let dir = tempfile::tempdir().unwrap();
+        let error_of = |parts: Result<BackupDir>| parts.unwrap_err().to_string();
+        assert!(error_of(BackupDir::open(&dir.path().join("nowhere"))).contains("cannot read"));
+        assert!(error_of(BackupDir::open(dir.path())).contains("contains no backup"));
+        let parts = BackupDir::create(dir.path()).unwrap();
+        assert!(error_of(BackupDir::create(dir.path())).contains("is locked by another backup"));
         let fails = parts.write("c1", &(0..=255), [Err(anyhow::anyhow!("injected"))].into_iter());
         assert_eq!(fails.unwrap_err().to_string(), "injected");
-        assert!(why(Parts::open(folder.path())).contains("contains no backup"));
+        assert!(error_of(BackupDir::open(dir.path())).contains("contains no backup"));
         parts.write("c1", &(0..=255), [].into_iter()).unwrap();
-        assert!(why(Parts::open(folder.path())).contains("(1 of 64 files)"));
+        assert!(error_of(BackupDir::open(dir.path())).contains("(1 of 64 files)"));
     }
 
     #[test]
@@ -353,7 +367,7 @@ mod tests {
         use std::os::unix::fs::{MetadataExt as _, symlink};
         let parent = tempfile::tempdir().unwrap();
         let (dir, other) = (parent.path().join("new/backup"), parent.path().join("other"));
-        let parts = Parts::make(&dir).unwrap();
+        let parts = BackupDir::create(&dir).unwrap();
         let part = parts.path(&(0..=255));
         fs::write(&other, "untouched").unwrap();
         symlink(&other, part.with_extension("unfinished")).unwrap();
@@ -369,7 +383,7 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         let pipe = parent.path().join("pipe");
         mkfifoat(CWD, &pipe, Mode::RUSR | Mode::WUSR).unwrap();
-        assert!(Parts::open(&pipe).unwrap_err().to_string().contains("is a file"));
-        assert!(Parts::make(&pipe).unwrap_err().to_string().contains("cannot create"));
+        assert!(BackupDir::open(&pipe).unwrap_err().to_string().contains("is a file"));
+        assert!(BackupDir::create(&pipe).unwrap_err().to_string().contains("cannot create"));
     }
 }

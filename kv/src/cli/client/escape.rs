@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// A byte string in JSON: a plain string if it is UTF-8, otherwise `{"base64": …}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
-pub enum Written {
+pub enum JsonBytes {
     /// UTF-8.
     Text(String),
     /// Bytes that are not UTF-8.
@@ -17,9 +17,9 @@ pub enum Written {
     },
 }
 
-impl Written {
+impl JsonBytes {
     /// Encodes a byte string.
-    pub fn of(bytes: &[u8]) -> Self {
+    pub fn new(bytes: &[u8]) -> Self {
         match std::str::from_utf8(bytes) {
             Ok(text) => Self::Text(text.to_string()),
             Err(_) => Self::Other { base64: BASE64.encode(bytes) },
@@ -36,10 +36,10 @@ impl Written {
 }
 
 /// Formats bytes for a terminal, escaping control characters and anything that is not UTF-8.
-pub fn shown(bytes: &[u8]) -> String {
-    let escape = |letter: char| match letter.is_control() && !matches!(letter, '\n' | '\t') {
-        true => letter.escape_default().to_string(),
-        false => letter.to_string(),
+pub fn printable(bytes: &[u8]) -> String {
+    let escape = |ch: char| match ch.is_control() && !matches!(ch, '\n' | '\t') {
+        true => ch.escape_default().to_string(),
+        false => ch.to_string(),
     };
     match std::str::from_utf8(bytes) {
         Ok(text) => text.chars().map(escape).collect(),
@@ -52,20 +52,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_bytes_are_read_as_they_were_written() {
+    fn json_encoding_round_trips_arbitrary_bytes() {
         for (bytes, json) in [
             (&b"a\"\xc3\xa9"[..], r#""a\"é""#),
             (b"\xff\0", r#"{"base64":"/wA="}"#),
             (b"", r#""""#),
         ] {
-            let written = serde_json::to_string(&Written::of(bytes)).unwrap();
+            let written = serde_json::to_string(&JsonBytes::new(bytes)).unwrap();
             assert_eq!(written, json);
-            let read: Written = serde_json::from_str(&written).unwrap();
+            let read: JsonBytes = serde_json::from_str(&written).unwrap();
             assert_eq!(read.into_bytes().unwrap(), bytes);
         }
-        assert_eq!(Written::Other { base64: "?".into() }.into_bytes(), None);
-        assert_eq!(shown(b"\xff\n"), "\\xff\\n");
-        assert_eq!(shown("é\n".as_bytes()), "é\n");
-        assert_eq!(shown("é\x1b[31m".as_bytes()), "é\\u{1b}[31m");
+        assert_eq!(JsonBytes::Other { base64: "?".into() }.into_bytes(), None);
+        assert_eq!(printable(b"\xff\n"), "\\xff\\n");
+        assert_eq!(printable("é\n".as_bytes()), "é\n");
+        assert_eq!(printable("é\x1b[31m".as_bytes()), "é\\u{1b}[31m");
     }
 }

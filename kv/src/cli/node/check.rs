@@ -10,11 +10,11 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use crate::{
-    cli::client::say,
+    cli::client::print_line,
     journal::{
         corruption::Damage,
-        directory::Folder,
-        log::{Settings, is_there},
+        directory::Directory,
+        log::{Settings, exists},
         scan::scan,
     },
     log::Escaped,
@@ -39,16 +39,16 @@ impl CheckArgs {
 }
 
 /// The result of scanning a journal.
-struct Checked {
-    folder: PathBuf,
+struct JournalReport {
+    dir: PathBuf,
     recovered: Recovered,
     batches: usize,
     entries: u64,
     bytes: u64,
     /// Pages after the end of the journal that hold a torn write.
-    cut: u64,
+    torn_pages: u64,
     /// Segments with a corrupt header page. No data is lost, because each batch records its own position.
-    headless: Vec<u32>,
+    corrupt_headers: Vec<u32>,
     has_mark: bool,
     damage: Vec<Damage>,
 }
@@ -56,15 +56,15 @@ struct Checked {
 /// Verifies a data directory. Returns false if its journal is corrupt.
 pub fn run(args: &CheckArgs) -> Result<bool> {
     check_unused(&args.dir)?;
-    let checked = newest(&args.dir);
+    let report = newest(&args.dir);
     // Check again: a node may have started during the scan, and its writes would look like corruption.
     check_unused(&args.dir)?;
-    let checked = checked?;
+    let report = report?;
     match args.json {
-        true => say(&checked.json())?,
-        false => say(&checked.text())?,
+        true => print_line(&report.json())?,
+        false => print_line(&report.text())?,
     }
-    Ok(checked.damage.is_empty())
+    Ok(report.damage.is_empty())
 }
 
 fn check_unused(dir: &Path) -> Result<()> {
@@ -85,60 +85,60 @@ pub fn last_member(dir: &Path) -> Result<Recovered> {
     Ok(newest(dir)?.recovered)
 }
 
-fn newest(dir: &Path) -> Result<Checked> {
-    let shown = dir.display();
-    ensure!(!dir.is_file(), "{shown} is a file; expected the directory given to `serve --data`");
-    let members = server::members_in(dir)?;
+fn newest(dir: &Path) -> Result<JournalReport> {
+    let dir_name = dir.display();
+    ensure!(!dir.is_file(), "{dir_name} is a file; expected the directory given to `serve --data`");
+    let members = server::member_dirs(dir)?;
     // A process that exited while rejoining leaves a directory without a journal; the previous one is then the latest.
     let has_journal =
-        |path: &Path| Folder::open_to_read(path).is_ok_and(|f| is_there(&f).unwrap_or(true));
+        |path: &Path| Directory::open_to_read(path).is_ok_and(|f| exists(&f).unwrap_or(true));
     let newest = members.iter().rev().find(|(_, path)| has_journal(path));
     let (_, newest) = newest.or(members.last()).with_context(|| {
-        format!("{shown} is not a data directory, or its node never joined a cluster")
+        format!("{dir_name} is not a data directory, or its node never joined a cluster")
     })?;
     check(newest)
 }
 
-fn check(path: &Path) -> Result<Checked> {
-    let shown = || path.display().to_string();
-    let folder = Folder::open_to_read(path).with_context(shown)?;
-    let mut scan = scan(&folder).with_context(shown)?;
-    scan.look_for_cuts(Settings::default().segment_bytes);
-    ensure!(scan.folder.is_some(), "{} has no journal", shown());
+fn check(path: &Path) -> Result<JournalReport> {
+    let dir_name = || path.display().to_string();
+    let dir = Directory::open_to_read(path).with_context(dir_name)?;
+    let mut scan = scan(&dir).with_context(dir_name)?;
+    scan.detect_truncation(Settings::default().segment_bytes);
+    ensure!(scan.folder.is_some(), "{} has no journal", dir_name());
     let (mut recovered, mut entries) = (Recovered::default(), 0);
     scan.entries(|entry| {
         entries += 1;
         recovered.take(entry);
     })
-    .with_context(shown)?;
-    let headless = scan.segments.values().filter(|segment| segment.version.is_none());
-    Ok(Checked {
-        folder: path.to_path_buf(),
+    .with_context(dir_name)?;
+    let corrupt_headers = scan.segments.values().filter(|segment| segment.version.is_none());
+    Ok(JournalReport {
+        dir: path.to_path_buf(),
         recovered,
         batches: scan.batches.len(),
         entries,
         bytes: scan.segments.values().map(|segment| segment.length).sum(),
-        cut: scan.cut,
-        headless: headless.map(|segment| segment.number).collect(),
+        torn_pages: scan.cut,
+        corrupt_headers: corrupt_headers.map(|segment| segment.number).collect(),
         has_mark: scan.has_mark,
         damage: scan.damage,
     })
 }
 
-impl Checked {
+impl JournalReport {
     /// Returns whether this member is the only replica of some slots.
-    fn is_alone(&self) -> bool {
+    fn is_sole_replica(&self) -> bool {
         let (member, ring) = (self.recovered.member(), self.recovered.ring());
-        member.zip(ring).is_some_and(|(me, ring)| server::only_owner(ring, me) > 0)
+        member.zip(ring).is_some_and(|(me, ring)| server::sole_replica_slots(ring, me) > 0)
     }
 
-    fn numbers(&self) -> BTreeMap<&'static str, u64> {
+    fn counts(&self) -> BTreeMap<&'static str, u64> {
         let (records, live) = self.recovered.counts();
         BTreeMap::from([
             ("batches", self.batches as u64),
             ("bytes", self.bytes),
             ("entries", self.entries),
-            ("pages_cut", self.cut),
+            ("pages_cut", self.torn_pages),
             ("records", records as u64),
             ("values", live as u64),
         ])
@@ -146,24 +146,24 @@ impl Checked {
 
     fn json(&self) -> Value {
         let ring = self.recovered.ring();
-        let mut all = json!({
-            "folder": self.folder.to_string_lossy(),
+        let mut object = json!({
+            "folder": self.dir.to_string_lossy(),
             "member": self.recovered.member().map(|member| member.to_string()),
             "cluster": ring.map(|ring| ring.cluster().to_string()),
             "epoch": ring.map(|ring| ring.epoch().0),
             "damage": self.damage.iter().map(Damage::to_string).collect::<Vec<_>>(),
-            "segments_without_head": self.headless,
+            "segments_without_head": self.corrupt_headers,
             "has_mark": self.has_mark,
             "is_whole": self.damage.is_empty(),
         });
-        for (name, number) in self.numbers() {
-            all[name] = number.into();
+        for (name, number) in self.counts() {
+            object[name] = number.into();
         }
-        all
+        object
     }
 
     fn text(&self) -> String {
-        let mut lines = vec![Escaped(self.folder.display()).to_string()];
+        let mut lines = vec![Escaped(self.dir.display()).to_string()];
         match (self.recovered.member(), self.recovered.ring()) {
             (Some(member), Some(ring)) => lines.push(format!(
                 "  {member} of cluster {}, {} at epoch {}",
@@ -173,18 +173,18 @@ impl Checked {
             )),
             (_, None) | (None, _) => lines.push("  member id unknown".into()),
         }
-        let numbers = self.numbers();
+        let counts = self.counts();
         lines.push(format!(
             "  {} records ({} values); {} entries in {} batches; {} bytes",
-            numbers["records"], numbers["values"], self.entries, self.batches, self.bytes
+            counts["records"], counts["values"], self.entries, self.batches, self.bytes
         ));
-        if self.cut > 0 {
+        if self.torn_pages > 0 {
             lines.push(format!(
                 "  {} pages of torn writes after the end of the journal; none of them was acknowledged",
-                self.cut
+                self.torn_pages
             ));
         }
-        for segment in &self.headless {
+        for segment in &self.corrupt_headers {
             lines.push(format!(
                 "  the header page of segment {segment} is corrupt; this alone loses no data"
             ));
@@ -193,7 +193,7 @@ impl Checked {
             lines.push("  the file `mark` is missing or corrupt; this alone loses no data".into());
         }
         lines.extend(self.damage.iter().map(|damage| format!("  corrupt: {damage}")));
-        lines.push(match (self.damage.is_empty(), self.is_alone()) {
+        lines.push(match (self.damage.is_empty(), self.is_sole_replica()) {
             (true, _) if !self.has_mark => {
                 "no corruption found, but a lost tail cannot be detected without `mark`".into()
             }

@@ -21,17 +21,17 @@ use tempfile::TempDir;
 
 use super::{check::last_member, serve::LimitArgs};
 use crate::{
-    cli::{client::tell, signals::on_signal},
+    cli::{client::print_diagnostic, signals::on_signal},
     core::ring::{Member, MemberState, Ring},
-    log::{Escaped, Lines},
-    server::USUAL_REPLICATION,
+    log::{Escaped, NonBlockingWriter},
+    server::DEFAULT_REPLICATION,
 };
 
-const USUAL_NODES: u16 = 3;
+const DEFAULT_NODES: u16 = 3;
 /// The highest node number.
-const MOST_NODES: u16 = 200;
+const MAX_NODES: u16 = 200;
 /// A node's peer port is its client port plus this offset.
-const PEERS_ABOVE: u16 = 10_000;
+const PEER_PORT_OFFSET: u16 = 10_000;
 
 #[derive(Args)]
 pub struct DevArgs {
@@ -56,34 +56,34 @@ pub struct DevArgs {
 }
 
 /// How long to wait for the last lines of output to be written.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the nodes may take to stop before they are killed.
-const FAREWELL: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for the next node to become ready.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 
-enum News {
+enum Event {
     /// The node with this number is ready, and has this member id.
     Ready(u16, String),
     /// The node with this number has exited.
-    Ended(u16),
+    Exited(u16),
     Stop,
 }
 
 /// The cluster that an earlier run left in `--data`.
 #[derive(Default)]
-struct Before {
+struct ExistingCluster {
     /// The newest ring in any node's journal.
     ring: Option<Arc<Ring>>,
     /// The node numbers of that ring's members.
     numbers: Vec<u16>,
     /// The numbers of the nodes that have a data directory.
-    kept: BTreeSet<u16>,
+    with_data: BTreeSet<u16>,
 }
 
-impl Before {
+impl ExistingCluster {
     /// Reads the nodes' data directories under `data`. `port` is the client port of the first node.
-    fn in_folder(data: &Path, port: u16) -> Result<Self> {
+    fn load(data: &Path, port: u16) -> Result<Self> {
         let mut found = Self::default();
         let Ok(entries) = fs::read_dir(data) else { return Ok(found) };
         for entry in entries {
@@ -92,7 +92,7 @@ impl Before {
             let Some((number, last)) = number.zip(last_member(&data.join(name)).ok()) else {
                 continue;
             };
-            found.kept.insert(number);
+            found.with_data.insert(number);
             let (Some(ring), Some(me)) = (last.ring(), last.member()) else { continue };
             let address = ring.members().get(&me).map(|member| &member.address);
             if let Some(address) = address.filter(|at| number_at(at, port) != Some(number)) {
@@ -113,17 +113,17 @@ impl Before {
         let members = || found.ring.iter().flat_map(|ring| ring.members().values());
         let number = |member: &Member| number_at(&member.address, port);
         // Skip evicted members: another node may have taken over the address.
-        let there = members().filter(|member| member.state != MemberState::Evicted);
-        let numbers: BTreeSet<u16> = there.filter_map(number).collect();
-        let deciding: Vec<u16> =
+        let remaining = members().filter(|member| member.state != MemberState::Evicted);
+        let numbers: BTreeSet<u16> = remaining.filter_map(number).collect();
+        let voters: Vec<u16> =
             members().filter(|member| member.state.is_old()).filter_map(number).collect();
-        let kept = deciding.iter().filter(|number| found.kept.contains(number)).count();
-        if !deciding.is_empty() && 2 * kept <= deciding.len() {
+        let with_data = voters.iter().filter(|number| found.with_data.contains(number)).count();
+        if !voters.is_empty() && 2 * with_data <= voters.len() {
             bail!(
-                "{} holds the data of only {kept} of {} nodes, and the others cannot rejoin without a majority; \
+                "{} holds the data of only {with_data} of {} nodes, and the others cannot rejoin without a majority; \
                  restore the missing directories, or choose another --data",
                 data.display(),
-                deciding.len()
+                voters.len()
             );
         }
         found.numbers = numbers.into_iter().collect();
@@ -133,7 +133,7 @@ impl Before {
     /// Returns the numbers of the nodes to start: those of the existing cluster, or `wanted` new ones.
     fn to_start(&self, wanted: Option<u16>) -> Result<Vec<u16>> {
         match (wanted, self.numbers.len()) {
-            (wanted, 0) => Ok((1..=wanted.unwrap_or(USUAL_NODES)).collect()),
+            (wanted, 0) => Ok((1..=wanted.unwrap_or(DEFAULT_NODES)).collect()),
             (Some(wanted), count) if usize::from(wanted) != count => bail!(
                 "--data holds a {count}-node cluster, but --nodes is {wanted}; omit --nodes, and add nodes with \
                  the command that is printed at startup"
@@ -146,8 +146,8 @@ impl Before {
 /// Returns the number of the node with this peer address. `port` is the client port of the first node.
 fn number_at(address: &str, port: u16) -> Option<u16> {
     let at: u16 = address.strip_prefix("127.0.0.1:")?.parse().ok()?;
-    let above = at.checked_sub(port + PEERS_ABOVE)?;
-    (above < MOST_NODES).then_some(above + 1)
+    let offset = at.checked_sub(port + PEER_PORT_OFFSET)?;
+    (offset < MAX_NODES).then_some(offset + 1)
 }
 
 /// The child processes. They exit when their standard input closes, so they stop even if this process is killed.
@@ -158,7 +158,7 @@ impl Drop for Nodes {
         for child in &mut self.0 {
             drop(child.stdin.take());
         }
-        let until = Instant::now() + FAREWELL;
+        let until = Instant::now() + SHUTDOWN_TIMEOUT;
         for child in &mut self.0 {
             // A node that is replaying a long journal, or whose disk is stalled, does not stop in time. Killing it
             // leaves its journal intact.
@@ -174,20 +174,20 @@ impl Drop for Nodes {
 
 /// Starts the nodes and supervises them until a termination signal arrives.
 pub fn run(args: &DevArgs) -> Result<bool> {
-    let before = match &args.data {
-        Some(data) => Before::in_folder(data, args.port)?,
-        None => Before::default(),
+    let existing = match &args.data {
+        Some(data) => ExistingCluster::load(data, args.port)?,
+        None => ExistingCluster::default(),
     };
-    let numbers = before.to_start(args.nodes)?;
-    let wanted = args.replication.map_or(USUAL_REPLICATION, usize::from);
-    let replication = before.ring.as_ref().map_or(wanted, |ring| ring.replication());
+    let numbers = existing.to_start(args.nodes)?;
+    let wanted = args.replication.map_or(DEFAULT_REPLICATION, usize::from);
+    let replication = existing.ring.as_ref().map_or(wanted, |ring| ring.replication());
     if args.replication.is_some() && wanted != replication {
-        tell(&format_args!(
+        print_diagnostic(&format_args!(
             "--replication {wanted} is ignored: this cluster has R = {replication}"
         ));
     }
     let clients: Vec<u16> = numbers.iter().map(|number| args.port + number - 1).collect();
-    for port in clients.iter().flat_map(|port| [*port, port + PEERS_ABOVE]) {
+    for port in clients.iter().flat_map(|port| [*port, port + PEER_PORT_OFFSET]) {
         TcpListener::bind(("127.0.0.1", port)).with_context(|| {
             format!("port {port} is in use; free it, or choose other ports with --port")
         })?;
@@ -198,68 +198,70 @@ pub fn run(args: &DevArgs) -> Result<bool> {
     };
     // `None` with `--in-memory`.
     let data = args.data.as_deref().or(temporary.as_ref().map(TempDir::path));
-    let (sender, news) = mpsc::channel();
+    let (sender, events) = mpsc::channel();
     // Before the first node starts, so that an early Ctrl-C still removes the temporary directory.
     let stop = sender.clone();
     on_signal(move || {
-        let _ = stop.send(News::Stop);
+        let _ = stop.send(Event::Stop);
     })?;
     let mut nodes = Nodes(Vec::new());
     for number in &numbers {
-        nodes.0.push(start(args, (&clients, &before), *number, data, &sender)?);
+        nodes.0.push(start(args, (&clients, &existing), *number, data, &sender)?);
     }
     drop(sender);
 
     // Non-blocking, so that a stalled reader cannot hold up supervision.
-    let output = Lines::to_standard_output()?;
+    let output = NonBlockingWriter::to_standard_output()?;
     let mut ready = BTreeMap::new();
     while ready.len() < clients.len() {
-        match news.recv_timeout(PATIENCE) {
-            Ok(News::Ready(number, id)) => drop(ready.insert(number, id)),
-            Ok(News::Ended(number)) => bail!("node {number} exited before it was ready"),
-            Ok(News::Stop) => return Ok(end(nodes, args, &output)),
+        match events.recv_timeout(STARTUP_TIMEOUT) {
+            Ok(Event::Ready(number, id)) => drop(ready.insert(number, id)),
+            Ok(Event::Exited(number)) => bail!("node {number} exited before it was ready"),
+            Ok(Event::Stop) => return Ok(shut_down(nodes, args, &output)),
             // No time limit with existing data: a node that fails exits and logs the cause.
             Err(_) if args.data.is_some() => {
-                tell(&format_args!("nodes are not ready yet; they may be replaying journals"));
+                print_diagnostic(&format_args!(
+                    "nodes are not ready yet; they may be replaying journals"
+                ));
             }
-            Err(_) => bail!("the nodes are not ready after {PATIENCE:?}"),
+            Err(_) => bail!("the nodes are not ready after {STARTUP_TIMEOUT:?}"),
         }
     }
     for (id, port) in ready.values().zip(&clients) {
         output.line(format!("{id}  127.0.0.1:{port}").as_bytes());
     }
-    let next = before.kept.iter().chain(&numbers).max().map_or(1, |last| last + 1);
-    output.line(what_to_do(args, &clients, replication, next).as_bytes());
+    let next = existing.with_data.iter().chain(&numbers).max().map_or(1, |last| last + 1);
+    output.line(banner(args, &clients, replication, next).as_bytes());
     let mut left = clients.len();
     loop {
-        match news.recv() {
-            Ok(News::Ended(number)) => {
+        match events.recv() {
+            Ok(Event::Exited(number)) => {
                 left -= 1;
                 if left == 0 {
                     bail!("node {number} exited; no nodes are left");
                 }
-                tell(&format_args!("node {number} exited; {left} still running"));
+                print_diagnostic(&format_args!("node {number} exited; {left} still running"));
             }
-            Ok(News::Ready(..)) => {}
-            Ok(News::Stop) | Err(_) => return Ok(end(nodes, args, &output)),
+            Ok(Event::Ready(..)) => {}
+            Ok(Event::Stop) | Err(_) => return Ok(shut_down(nodes, args, &output)),
         }
     }
 }
 
 /// Returns the banner: the cluster's size, how to connect, and the command that adds node number `next`.
-fn what_to_do(args: &DevArgs, clients: &[u16], replication: usize, next: u16) -> String {
-    let keeps = match &args.data {
+fn banner(args: &DevArgs, clients: &[u16], replication: usize, next: u16) -> String {
+    let storage_flag = match &args.data {
         Some(data) => format!("--data {}", shell_word(&node_dir(data, next))),
         None => "--in-memory".into(),
     };
     let (count, port) = (clients.len(), clients[0]);
     format!(
         "{count} {}, R = {replication}. Try: redis-cli -p {port}. Ctrl-C stops the cluster.\n\
-         To add a node: orrery serve --join 127.0.0.1:{} --client 127.0.0.1:{} --peer 127.0.0.1:{} {keeps}",
+         To add a node: orrery serve --join 127.0.0.1:{} --client 127.0.0.1:{} --peer 127.0.0.1:{} {storage_flag}",
         if count == 1 { "node" } else { "nodes" },
-        port + PEERS_ABOVE,
+        port + PEER_PORT_OFFSET,
         args.port + next - 1,
-        args.port + next - 1 + PEERS_ABOVE,
+        args.port + next - 1 + PEER_PORT_OFFSET,
     )
 }
 
@@ -272,48 +274,48 @@ fn node_dir(data: &Path, number: u16) -> PathBuf {
 /// Quotes a path as one word of a shell command.
 fn shell_word(path: &Path) -> String {
     let text = Escaped(path.display()).to_string();
-    match text.chars().all(|letter| letter.is_alphanumeric() || "/._-".contains(letter)) {
+    match text.chars().all(|ch| ch.is_alphanumeric() || "/._-".contains(ch)) {
         true => text,
         false => format!("'{}'", text.replace('\'', r"'\''")),
     }
 }
 
 /// Stops the nodes and reports where their data is.
-fn end(nodes: Nodes, args: &DevArgs, output: &Lines) -> bool {
+fn shut_down(nodes: Nodes, args: &DevArgs, output: &NonBlockingWriter) -> bool {
     output.line(b"stopping all nodes");
     drop(nodes);
-    let kept = match &args.data {
+    let data_location = match &args.data {
         Some(data) => format!("their data is in {}", Escaped(data.display())),
         None => "their data is discarded".into(),
     };
-    output.line(format!("all nodes stopped; {kept}").as_bytes());
-    output.flush(LAST_WORDS);
+    output.line(format!("all nodes stopped; {data_location}").as_bytes());
+    output.flush(FLUSH_TIMEOUT);
     true
 }
 
 fn start(
     args: &DevArgs,
-    (clients, before): (&[u16], &Before),
+    (clients, existing): (&[u16], &ExistingCluster),
     number: u16,
     data: Option<&Path>,
-    news: &Sender<News>,
+    events: &Sender<Event>,
 ) -> Result<Child> {
     let peers: Vec<String> =
-        clients.iter().map(|port| format!("127.0.0.1:{}", port + PEERS_ABOVE)).collect();
+        clients.iter().map(|port| format!("127.0.0.1:{}", port + PEER_PORT_OFFSET)).collect();
     let client = args.port + number - 1;
     let program = std::env::current_exe().context("cannot locate the orrery executable")?;
     let mut command = Command::new(program);
     command
         .args(["serve", "--exit-with-stdin", "--allow-flush"])
         .args(["--client", &format!("127.0.0.1:{client}")])
-        .args(["--peer", &format!("127.0.0.1:{}", client + PEERS_ABOVE)])
+        .args(["--peer", &format!("127.0.0.1:{}", client + PEER_PORT_OFFSET)])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped());
     // A member that lost its data directory must rejoin.
-    if before.ring.is_some() && !before.kept.contains(&number) {
+    if existing.ring.is_some() && !existing.with_data.contains(&number) {
         command.args(["--join", &peers.join(",")]);
     } else {
-        let replication = args.replication.map_or(USUAL_REPLICATION, usize::from);
+        let replication = args.replication.map_or(DEFAULT_REPLICATION, usize::from);
         command
             .args(["--initial-cluster", &peers.join(",")])
             .args(["--replication", &replication.to_string()])
@@ -330,20 +332,20 @@ fn start(
     std::os::unix::process::CommandExt::process_group(&mut command, 0);
     let mut child = command.spawn().context("cannot start a node")?;
     let output = child.stdout.take().context("stdout is piped")?;
-    let news = news.clone();
+    let events = events.clone();
     thread::spawn(move || {
         for line in BufReader::new(output).lines() {
-            if let Some(id) = line.ok().as_deref().and_then(id_of_ready) {
-                let _ = news.send(News::Ready(number, id.to_string()));
+            if let Some(id) = line.ok().as_deref().and_then(parse_ready_line) {
+                let _ = events.send(Event::Ready(number, id.to_string()));
             }
         }
-        let _ = news.send(News::Ended(number));
+        let _ = events.send(Event::Exited(number));
     });
     Ok(child)
 }
 
 /// Extracts the member id from a node's `ready` line.
-fn id_of_ready(line: &str) -> Option<&str> {
+fn parse_ready_line(line: &str) -> Option<&str> {
     line.strip_prefix("ready ")?.split_once("node=").map(|(_, id)| id)
 }
 
@@ -352,7 +354,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn node_directory_is_one_shell_word_and_no_option() {
+    fn node_dir_is_one_shell_word_and_not_an_option() {
         let word = |data: &str| shell_word(&node_dir(Path::new(data), 4));
         assert_eq!(word("/tmp/dev"), "/tmp/dev/n4");
         assert_eq!(word("-dev"), "./-dev/n4");

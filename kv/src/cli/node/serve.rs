@@ -14,18 +14,18 @@ use crate::{
         time::Micros,
         types::{Limits, MAX_KEY_BYTES, MAX_VALUE_BYTES, is_address},
     },
-    log::{self, Lines, Lost},
+    log::{self, DroppedLines, NonBlockingWriter},
     node::config::NodeConfig,
     server::{
-        self, Durability, Ended, Options, Settings, Start, USUAL_REPLICATION,
-        config::connection_limits::Places,
+        self, DEFAULT_REPLICATION, Durability, Ended, Options, Settings, Start,
+        config::connection_limits::ConnectionLimits,
     },
 };
 
 /// Tokio's `global_queue_interval`. When more sessions are ready than a worker's local queue holds (256), the rest wait
 /// in the global queue. By default a worker polls that queue about every tenth tick, and with a thousand busy clients
 /// some waited thirty times as long as others.
-const TURNS_OF_THE_OVERFLOW: u32 = 2;
+const GLOBAL_QUEUE_INTERVAL: u32 = 2;
 
 /// Relative to the working directory.
 const DEFAULT_DATA_DIR: &str = "orrery-data";
@@ -142,7 +142,7 @@ impl LimitArgs {
     }
 
     /// Returns the maximum size of a value, in bytes.
-    fn value_bytes(&self) -> u64 {
+    fn max_value_bytes(&self) -> u64 {
         // A UTF-8 character takes up to four bytes.
         (4 * u64::from(self.max_value)).min(MAX_VALUE_BYTES as u64)
     }
@@ -161,7 +161,7 @@ fn max_memory(text: &str) -> Result<u64, &'static str> {
 fn peer_address(text: &str) -> Result<String, AddressError> {
     match is_address(text) {
         true => Ok(text.to_string()),
-        false => Err(AddressError::OfPeers),
+        false => Err(AddressError::InvalidPeer),
     }
 }
 
@@ -181,14 +181,21 @@ fn is_wildcard(address: &str) -> bool {
 }
 
 /// Returns the address to advertise: the configured one, or else the listen address. Exits if that is a wildcard.
-fn advertised(said: Option<String>, listens: &str, name: &str, who: &str) -> String {
-    match said {
-        Some(said) => said,
-        None if is_wildcard(listens) => crate::cli::args::wrong_usage(format_args!(
-            "--{name} {listens} is a wildcard address, which {who} cannot connect to; \
+fn advertised(
+    configured: Option<String>,
+    listen_address: &str,
+    name: &str,
+    audience: &str,
+) -> String {
+    match configured {
+        Some(configured) => configured,
+        None if is_wildcard(listen_address) => {
+            crate::cli::args::exit_with_usage_error(format_args!(
+                "--{name} {listen_address} is a wildcard address, which {audience} cannot connect to; \
              add --advertise-{name} HOST:PORT"
-        )),
-        None => listens.to_string(),
+            ))
+        }
+        None => listen_address.to_string(),
     }
 }
 
@@ -204,21 +211,21 @@ fn listening_address(text: &str) -> Result<String, AddressError> {
 pub fn run(mut args: ServeArgs) -> Result<bool> {
     let peer = advertised(args.advertise_peer.clone(), &args.peer, "peer", "peers");
     let client = advertised(args.advertise_client.clone(), &args.client, "client", "clients");
-    let lost_lines = log::start()?.lost();
+    let lost_lines = log::start()?.dropped();
     log::abort_on_panic();
     // All nodes may share one `--join` list, which then includes this node.
-    let is_to_join = !args.join.is_empty();
+    let is_joining = !args.join.is_empty();
     args.join.retain(|member| *member != peer);
-    if is_to_join && args.join.is_empty() {
+    if is_joining && args.join.is_empty() {
         bail!("--join lists only this node's own address {peer}; give a member's peer address");
     }
     if args.client == args.peer {
         bail!("--client and --peer are both {}; they must use different ports", args.peer);
     }
     // A command may use an eighth of the client memory, and must fit the largest value plus some overhead.
-    let needed = 8 * (args.limits.value_bytes() + 64 * 1024);
+    let needed = 8 * (args.limits.max_value_bytes() + 64 * 1024);
     if args.max_client_memory < needed {
-        crate::cli::args::wrong_usage(format_args!(
+        crate::cli::args::exit_with_usage_error(format_args!(
             "--max-client-memory {} is too small for --max-value {}; at least {needed} is required",
             args.max_client_memory, args.limits.max_value
         ));
@@ -228,19 +235,19 @@ pub fn run(mut args: ServeArgs) -> Result<bool> {
     if args.data.is_none() && !args.in_memory {
         args.data = Some(options.pick_data_dir(DEFAULT_DATA_DIR.as_ref(), &peer)?);
     }
-    let segments = args.data.as_deref().map_or(0, server::files_in);
-    let places = Places::in_this_process(args.max_clients as usize, segments)?;
+    let segments = args.data.as_deref().map_or(0, server::count_journal_files);
+    let connection_limits = ConnectionLimits::in_this_process(args.max_clients as usize, segments)?;
     let workers = workers(&args);
     let exit_with_stdin = args.exit_with_stdin;
-    let settings = settings(args, (client, peer.clone()), places, lost_lines);
-    let output = Lines::to_standard_output()?;
+    let settings = settings(args, (client, peer.clone()), connection_limits, lost_lines);
+    let output = NonBlockingWriter::to_standard_output()?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(workers)
-        .global_queue_interval(TURNS_OF_THE_OVERFLOW)
+        .global_queue_interval(GLOBAL_QUEUE_INTERVAL)
         .enable_all()
         .build()
         .context("cannot start the async runtime")?;
-    let ended = runtime.block_on(async {
+    let exit = runtime.block_on(async {
         survive_signals().context("cannot install signal handlers")?;
         let stop = stop(exit_with_stdin)?;
         server::serve_with(settings, options, stop, |address, node| {
@@ -250,7 +257,7 @@ pub fn run(mut args: ServeArgs) -> Result<bool> {
     });
     // Do not wait for threads that are blocked on standard input or a DNS lookup.
     runtime.shutdown_background();
-    Ok(match ended? {
+    Ok(match exit? {
         Ended::Drained | Ended::Left => true,
         Ended::Cancelled => false,
     })
@@ -264,8 +271,8 @@ fn workers(args: &ServeArgs) -> usize {
 fn settings(
     args: ServeArgs,
     (advertise_client, advertise_peer): (String, String),
-    places: Places,
-    lost_lines: Lost,
+    connection_limits: ConnectionLimits,
+    lost_lines: DroppedLines,
 ) -> Settings {
     // More shards mean fewer commands per lock acquisition, so the default is capped.
     let shards = (2 * workers(&args)).min(64) as u16;
@@ -273,12 +280,12 @@ fn settings(
         true => vec![advertise_peer.clone()],
         false => args.initial_cluster,
     };
-    let replication = args.replication.map_or(USUAL_REPLICATION, usize::from);
+    let replication = args.replication.map_or(DEFAULT_REPLICATION, usize::from);
     let start = match args.join.is_empty() {
         true => Start::Form { members, replication, name: args.cluster_name },
         false => Start::Join { members: args.join },
     };
-    let usual = NodeConfig::default();
+    let defaults = NodeConfig::default();
     let gc_grace = Micros::from_millis(u64::from(args.gc_grace) * 1_000);
     let node = NodeConfig {
         shards: args.shards.unwrap_or(shards),
@@ -288,10 +295,10 @@ fn settings(
         gc_grace,
         // Replicas reject records below their GC horizon, so an older hint would be useless.
         hint_for: match gc_grace {
-            Micros(0) => usual.hint_for,
-            gc_grace => usual.hint_for.min(gc_grace),
+            Micros(0) => defaults.hint_for,
+            gc_grace => defaults.hint_for.min(gc_grace),
         },
-        ..usual
+        ..defaults
     };
     Settings {
         client: args.client,
@@ -302,7 +309,7 @@ fn settings(
         data: args.data,
         durability: args.durability,
         accept_loss: args.accept_loss,
-        places,
+        places: connection_limits,
         most_client_memory: usize::try_from(args.max_client_memory).unwrap_or(usize::MAX),
         lost_lines,
         default_read: args.default_read,
@@ -335,15 +342,15 @@ fn stop(exit_with_stdin: bool) -> Result<impl Future<Output = ()>> {
         signal(SignalKind::terminate()).context("cannot install signal handlers")?;
     let mut interrupt =
         signal(SignalKind::interrupt()).context("cannot install signal handlers")?;
-    let (gone, mut parent_gone) = tokio::sync::mpsc::channel::<()>(1);
+    let (parent_alive, mut parent_gone) = tokio::sync::mpsc::channel::<()>(1);
     if exit_with_stdin {
         std::thread::spawn(move || {
-            let _gone = gone;
+            let _parent_alive = parent_alive;
             let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
         });
     } else {
         // Leak the sender, so that the channel never closes.
-        std::mem::forget(gone);
+        std::mem::forget(parent_alive);
     }
     let (stop, stopped) = tokio::sync::oneshot::channel();
     tokio::spawn(async move {
@@ -355,14 +362,14 @@ fn stop(exit_with_stdin: bool) -> Result<impl Future<Output = ()>> {
         }
         let _ = stop.send(());
         // An immediate second signal is a duplicate: the terminal and the parent process may each send one.
-        let begun = std::time::Instant::now();
+        let first_signal = std::time::Instant::now();
         loop {
             tokio::select! {
                 biased;
                 _ = terminate.recv() => {}
                 _ = interrupt.recv() => {}
             }
-            if begun.elapsed() >= IMPATIENT {
+            if first_signal.elapsed() >= FORCE_EXIT_AFTER {
                 tracing::warn!("received a second signal; exiting immediately");
                 crate::log::flush();
                 std::process::exit(1);
@@ -376,4 +383,4 @@ fn stop(exit_with_stdin: bool) -> Result<impl Future<Output = ()>> {
 
 /// A second signal forces an exit if it arrives at least this long after the first. A graceful stop may have to wait
 /// minutes for journal replay.
-const IMPATIENT: std::time::Duration = std::time::Duration::from_secs(2);
+const FORCE_EXIT_AFTER: std::time::Duration = std::time::Duration::from_secs(2);

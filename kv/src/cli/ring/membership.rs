@@ -14,61 +14,61 @@ use super::status::{MemberView, View};
 use crate::{
     cli::{
         args::{ChangeArgs, NodeArgs},
-        client::{Connection, reason, say, tell},
+        client::{Connection, error_message, print_diagnostic, print_line},
     },
     core::types::NodeId,
-    resp::codec::reply_parser::Answer,
-    resp::error::TOO_MANY,
-    server::NO_PLACE_YET,
+    resp::codec::reply_parser::RespValue,
+    resp::error::MAX_CLIENTS_REACHED,
+    server::NOT_A_MEMBER_YET,
 };
 
 /// How often the ring is polled, and how often a change is requested again: the node that received the request may have
 /// died.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// A change that makes no progress for this long may be waiting for a failed member, so a hint is printed.
 const HINT_AFTER: Duration = Duration::from_secs(10);
 /// How long a node may be unreachable while it joins another cluster.
-const ABSENCE: Duration = Duration::from_secs(60);
+const JOIN_UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A connection to a node, reopened after an error.
-struct Node<'a> {
+struct AdminClient<'a> {
     args: &'a NodeArgs,
     connection: Option<Connection>,
 }
 
-impl<'a> Node<'a> {
+impl<'a> AdminClient<'a> {
     fn new(args: &'a NodeArgs) -> Self {
         Self { args, connection: None }
     }
 
-    fn ask(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Answer> {
+    fn request(&mut self, command: &[impl AsRef<[u8]>]) -> Result<RespValue> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
-            None => Connection::to(&self.args.connect)?,
+            None => Connection::connect(&self.args.connect)?,
         };
-        let answer = connection.ask(words)?;
+        let reply = connection.request(command)?;
         self.connection = Some(connection);
-        Ok(answer)
+        Ok(reply)
     }
 
     fn json(&mut self) -> Result<Value> {
-        match self.ask(&["RING"])? {
-            Answer::Bytes(text) => Ok(serde_json::from_slice(&text)?),
-            other => Err(anyhow!(reason(other))),
+        match self.request(&["RING"])? {
+            RespValue::Bytes(text) => Ok(serde_json::from_slice(&text)?),
+            other => Err(anyhow!(error_message(other))),
         }
     }
 
     /// Polls a node that may not be up yet. Fails only if waiting longer cannot help.
-    fn look(&mut self) -> Result<Look> {
-        Ok(match self.ask(&["RING"]) {
-            Ok(Answer::Bytes(text)) => Look::View(serde_json::from_slice(&text)?),
-            Ok(Answer::Error(why)) if is_for_now(&why) => {
+    fn poll(&mut self) -> Result<PollResult> {
+        Ok(match self.request(&["RING"]) {
+            Ok(RespValue::Bytes(text)) => PollResult::View(serde_json::from_slice(&text)?),
+            Ok(RespValue::Error(error)) if is_transient(&error) => {
                 self.connection = None;
-                Look::NotYet(why)
+                PollResult::NotReady(error)
             }
-            Ok(other) => bail!(reason(other)),
-            Err(why) => Look::NotYet(format!("{why:#}")),
+            Ok(other) => bail!(error_message(other)),
+            Err(error) => PollResult::NotReady(format!("{error:#}")),
         })
     }
 
@@ -77,53 +77,53 @@ impl<'a> Node<'a> {
     }
 
     /// Requests a membership change and returns the node's reply.
-    fn change(&mut self, words: &[impl AsRef<[u8]>]) -> Result<String> {
-        match self.ask(words)? {
-            Answer::Text(text) => Ok(text),
-            other => Err(anyhow!(reason(other))),
+    fn change(&mut self, command: &[impl AsRef<[u8]>]) -> Result<String> {
+        match self.request(command)? {
+            RespValue::Text(text) => Ok(text),
+            other => Err(anyhow!(error_message(other))),
         }
     }
 
     /// Prints the command's final result.
-    fn done(&mut self, text: &str) -> Result<bool> {
+    fn finish(&mut self, text: &str) -> Result<bool> {
         match self.args.json {
-            true => say(&json!({ "done": text }))?,
-            false => say(&text)?,
+            true => print_line(&json!({ "done": text }))?,
+            false => print_line(&text)?,
         }
         Ok(true)
     }
 }
 
 /// The result of polling a node.
-enum Look {
+enum PollResult {
     View(View),
     /// The node is unreachable or not serving yet, for this reason.
-    NotYet(String),
+    NotReady(String),
 }
 
 /// Returns whether an error reply means that the node is not ready or is out of connections, so that a retry may
 /// succeed.
-fn is_for_now(why: &str) -> bool {
-    let reasons = ["LOADING ", TOO_MANY.trim_start_matches("ERR "), NO_PLACE_YET];
-    reasons.iter().any(|reason| why.contains(reason))
+fn is_transient(error: &str) -> bool {
+    let reasons = ["LOADING ", MAX_CLIENTS_REACHED.trim_start_matches("ERR "), NOT_A_MEMBER_YET];
+    reasons.iter().any(|reason| error.contains(reason))
 }
 
 /// `orrery ring`.
 pub fn show(args: &NodeArgs, wait: Option<Duration>) -> Result<bool> {
-    let mut node = Node::new(args);
+    let mut node = AdminClient::new(args);
     if let Some(timeout) = wait {
         wait_until_settled(&mut node, timeout)?;
     }
     if args.json {
-        say(&format_args!("{:#}", node.json()?))?;
+        print_line(&format_args!("{:#}", node.json()?))?;
         return Ok(true);
     }
     let view = node.view()?;
-    say(&format_args!(
+    print_line(&format_args!(
         "cluster {}, epoch {} ({}), R = {}, reported by {}",
         view.cluster,
         view.epoch,
-        view.kind(),
+        view.phase(),
         view.replication,
         view.node
     ))?;
@@ -147,55 +147,60 @@ pub fn show(args: &NodeArgs, wait: Option<Duration>) -> Result<bool> {
     for column in table.column_iter_mut().skip(5) {
         column.set_cell_alignment(CellAlignment::Right);
     }
-    say(&table)?;
+    print_line(&table)?;
     if !view.is_settled() {
-        say(&view.progress())?;
+        print_line(&view.progress())?;
     }
     if let Some(blocker) = view.blocker() {
-        say(&format_args!("blocked: {blocker}"))?;
+        print_line(&format_args!("blocked: {blocker}"))?;
     }
     Ok(true)
 }
 
 /// `orrery leave`.
 pub fn leave(leaver: Option<NodeId>, args: &ChangeArgs) -> Result<bool> {
-    let mut node = Node::new(&args.node);
+    let mut node = AdminClient::new(&args.node);
     let before = node.view()?;
-    let asked: NodeId = before.node.parse()?;
-    let leaver = leaver.unwrap_or(asked);
+    let connected: NodeId = before.node.parse()?;
+    let leaver = leaver.unwrap_or(connected);
     let name = leaver.to_string();
-    let words = ["RING", "LEAVE", &name].map(String::from);
-    node.change(&words)?;
+    let command = ["RING", "LEAVE", &name].map(String::from);
+    node.change(&command)?;
     // Stop repeating the request once the member is out of the ring.
-    let again = |view: &View| if view.has(leaver) { words.to_vec() } else { Vec::new() };
-    let goes = |m: &MemberView| m.id == name && (m.state == "Leaving" || m.state == "Evicted");
-    if before.joint && !before.members.iter().any(goes) {
-        tell(&format_args!("another change is in progress; {name} will leave after it"));
+    let retry_command =
+        |view: &View| if view.has_member(leaver) { command.to_vec() } else { Vec::new() };
+    let is_departing =
+        |m: &MemberView| m.id == name && (m.state == "Leaving" || m.state == "Evicted");
+    if before.joint && !before.members.iter().any(is_departing) {
+        print_diagnostic(&format_args!(
+            "another change is in progress; {name} will leave after it"
+        ));
     }
     if args.no_wait {
-        return node.done(&format!("requested that {name} leave"));
+        return node.finish(&format!("requested that {name} leave"));
     }
     // A leaving node exits soon after it reports that it is released. If it disappears without that report, it may have
     // exited for another reason.
-    let is_itself = leaver == asked;
-    let is_over = |view: &View| {
-        !view.has(leaver) && (!is_itself || view.released || view.node != before.node)
+    let is_connected_node = leaver == connected;
+    let is_complete = |view: &View| {
+        !view.has_member(leaver)
+            && (!is_connected_node || view.released || view.node != before.node)
     };
-    let view = follow(&mut node, &[leaver], again, is_over).map_err(|lost| match lost {
-        Lost::Connection(why) if is_itself => why.context(format!(
+    let view = follow(&mut node, &[leaver], retry_command, is_complete).map_err(|lost| match lost {
+        FollowError::Connection(error) if is_connected_node => error.context(format!(
             "lost contact with {name} before it confirmed the handover of its data; run orrery ring at another \
              member to see whether it has left"
         )),
-        lost => lost.why(),
+        lost => lost.into_error(),
     })?;
-    let (epoch, stay) = (view.epoch, members(view.members.len()));
+    let (epoch, remaining) = (view.epoch, members(view.members.len()));
     // If the connected node is the one that left, it is about to exit: suggest another.
     let other = view.members.iter().find_map(|member| member.client.as_ref());
-    let next = match other.filter(|_| is_itself) {
+    let next = match other.filter(|_| is_connected_node) {
         Some(other) => format!("; from now on use --connect {other}"),
         None => String::new(),
     };
-    node.done(&format!("{name} has left the ring: epoch {epoch} has {stay}{next}"))
+    node.finish(&format!("{name} has left the ring: epoch {epoch} has {remaining}{next}"))
 }
 
 /// Formats a member count.
@@ -208,151 +213,152 @@ fn members(count: usize) -> String {
 
 /// `orrery evict`.
 pub fn evict(nodes: &[NodeId], force: bool, accept_loss: bool, args: &ChangeArgs) -> Result<bool> {
-    let mut node = Node::new(&args.node);
-    let gone: BTreeSet<NodeId> = nodes.iter().copied().collect();
-    let names: Vec<String> = gone.iter().map(ToString::to_string).collect();
-    let words = |names: Vec<&'_ str>| {
-        let mut words = [vec!["RING", "EVICT"], names].concat();
-        words.extend(force.then_some("FORCE"));
-        words.extend(accept_loss.then_some("ACCEPT-LOSS"));
-        words.into_iter().map(String::from).collect::<Vec<String>>()
+    let mut node = AdminClient::new(&args.node);
+    let targets: BTreeSet<NodeId> = nodes.iter().copied().collect();
+    let names: Vec<String> = targets.iter().map(ToString::to_string).collect();
+    let command = |names: Vec<&'_ str>| {
+        let mut command = [vec!["RING", "EVICT"], names].concat();
+        command.extend(force.then_some("FORCE"));
+        command.extend(accept_loss.then_some("ACCEPT-LOSS"));
+        command.into_iter().map(String::from).collect::<Vec<String>>()
     };
-    let told = node.change(&words(names.iter().map(String::as_str).collect()))?;
+    let reply = node.change(&command(names.iter().map(String::as_str).collect()))?;
     let list = names.join(", ");
     match (accept_loss, args.no_wait) {
-        (true, _) => return node.done(&told),
-        (false, true) => return node.done(&format!("requested eviction of {list}")),
+        (true, _) => return node.finish(&reply),
+        (false, true) => return node.finish(&format!("requested eviction of {list}")),
         (false, false) => {}
     }
-    let is_over = |view: &View| !gone.iter().any(|node| view.has(*node));
+    let is_complete = |view: &View| !targets.iter().any(|node| view.has_member(*node));
     // Repeat the request only for those that are still in the ring.
-    let again = |view: &View| {
-        let rest = gone.iter().zip(&names).filter(|(node, _)| view.has(**node));
+    let retry_command = |view: &View| {
+        let rest = targets.iter().zip(&names).filter(|(node, _)| view.has_member(**node));
         let rest: Vec<&str> = rest.map(|(_, name)| name.as_str()).collect();
-        if rest.is_empty() { Vec::new() } else { words(rest) }
+        if rest.is_empty() { Vec::new() } else { command(rest) }
     };
-    let view = follow(&mut node, nodes, again, is_over).map_err(Lost::why)?;
-    let (epoch, stay) = (view.epoch, members(view.members.len()));
-    node.done(&format!("{list} evicted: epoch {epoch} has {stay}"))
+    let view =
+        follow(&mut node, nodes, retry_command, is_complete).map_err(FollowError::into_error)?;
+    let (epoch, remaining) = (view.epoch, members(view.members.len()));
+    node.finish(&format!("{list} evicted: epoch {epoch} has {remaining}"))
 }
 
 /// `orrery cancel`.
 pub fn cancel(args: &ChangeArgs) -> Result<bool> {
-    let mut node = Node::new(&args.node);
+    let mut node = AdminClient::new(&args.node);
     let before = node.view()?;
     let View { epoch, joint, .. } = before;
-    let told = node.change(&["RING", "CANCEL"])?;
-    let told = told.strip_prefix("OK, ").unwrap_or(&told).to_string();
+    let reply = node.change(&["RING", "CANCEL"])?;
+    let reply = reply.strip_prefix("OK, ").unwrap_or(&reply).to_string();
     // Queued joins are rejected immediately, so there is nothing to wait for unless the ring is joint.
     if args.no_wait || !joint {
-        return node.done(&told);
+        return node.finish(&reply);
     }
     // Never repeat the request: it could cancel a later change.
-    let view =
-        follow(&mut node, &[], |_| Vec::new(), |view| view.epoch > epoch).map_err(Lost::why)?;
+    let view = follow(&mut node, &[], |_| Vec::new(), |view| view.epoch > epoch)
+        .map_err(FollowError::into_error)?;
     ensure!(
-        !before.became(&view),
+        !before.change_completed_by(&view),
         "too late: the change has already completed; {}",
         view.progress()
     );
-    node.done(&format!("{told}; {}", view.progress()))
+    node.finish(&format!("{reply}; {}", view.progress()))
 }
 
 /// `orrery join`.
 pub fn join(member: &str, args: &ChangeArgs) -> Result<bool> {
-    let mut node = Node::new(&args.node);
+    let mut node = AdminClient::new(&args.node);
     let before = node.view()?;
     node.change(&["RING", "JOIN", member])?;
     if args.no_wait {
-        return node.done("requested to join");
+        return node.finish("requested to join");
     }
     let mut absent_since = Instant::now();
     loop {
-        sleep(LOOK_EVERY);
+        sleep(POLL_INTERVAL);
         match node.view() {
             Ok(view) if view.cluster != before.cluster => {
-                return node.done(&format!("joined as {}: {}", view.node, view.progress()));
+                return node.finish(&format!("joined as {}: {}", view.node, view.progress()));
             }
-            Ok(View { join_error: Some(why), .. }) => bail!(why),
+            Ok(View { join_error: Some(error), .. }) => bail!(error),
             Ok(_) => absent_since = Instant::now(),
             // The node disconnects its clients before it joins.
-            Err(why) => ensure!(absent_since.elapsed() < ABSENCE, "{why:#}"),
+            Err(error) => ensure!(absent_since.elapsed() < JOIN_UNREACHABLE_TIMEOUT, "{error:#}"),
         }
     }
 }
 
 /// The reason why a change could not be followed to completion.
-enum Lost {
+enum FollowError {
     /// The node stopped responding.
     Connection(anyhow::Error),
     /// The change was rejected or cancelled.
     Change(anyhow::Error),
 }
 
-impl Lost {
-    fn why(self) -> anyhow::Error {
+impl FollowError {
+    fn into_error(self) -> anyhow::Error {
         match self {
-            Lost::Connection(error) => {
+            FollowError::Connection(error) => {
                 error.context("lost contact with the node; run orrery ring at another member")
             }
-            Lost::Change(error) => error,
+            FollowError::Change(error) => error,
         }
     }
 }
 
 /// Prints the progress of a change whenever it advances, and a hint when it stalls.
-struct Teller {
-    told: String,
+struct ProgressReporter {
+    last_line: String,
     hint_at: Instant,
-    hinted: String,
+    last_hint: String,
 }
 
-impl Teller {
+impl ProgressReporter {
     fn new() -> Self {
-        let (told, hinted) = (String::new(), String::new());
-        Self { told, hint_at: Instant::now() + HINT_AFTER, hinted }
+        let (last_line, last_hint) = (String::new(), String::new());
+        Self { last_line, hint_at: Instant::now() + HINT_AFTER, last_hint }
     }
 
     /// Prints a line unless it repeats the previous one.
-    fn tell(&mut self, news: String) {
-        if news != self.told {
-            tell(&news);
-            self.told = news;
+    fn report(&mut self, line: String) {
+        if line != self.last_line {
+            print_diagnostic(&line);
+            self.last_line = line;
             self.hint_at = Instant::now() + HINT_AFTER;
         }
     }
 
-    fn tell_view(&mut self, view: &View) {
-        self.tell(view.progress());
+    fn report_view(&mut self, view: &View) {
+        self.report(view.progress());
         // Print each distinct hint once. Hints change, because failures are detected with a delay.
-        if Instant::now() >= self.hint_at && view.hint() != self.hinted {
-            self.hinted = view.hint();
-            tell(&self.hinted);
+        if Instant::now() >= self.hint_at && view.hint() != self.last_hint {
+            self.last_hint = view.hint();
+            print_diagnostic(&self.last_hint);
         }
     }
 }
 
 /// Waits until the node responds and [`View::is_settled`] holds. A node that was just started may not listen or serve
 /// yet, and may disconnect again to rejoin; none of these ends the wait.
-fn wait_until_settled(node: &mut Node<'_>, timeout: Duration) -> Result<()> {
-    let (until, mut teller) = (Instant::now() + timeout, Teller::new());
+fn wait_until_settled(node: &mut AdminClient<'_>, timeout: Duration) -> Result<()> {
+    let (until, mut reporter) = (Instant::now() + timeout, ProgressReporter::new());
     loop {
-        match node.look()? {
-            Look::View(view) if view.is_settled() => {
-                teller.tell(format!("{} is settled", view.node));
+        match node.poll()? {
+            PollResult::View(view) if view.is_settled() => {
+                reporter.report(format!("{} is settled", view.node));
                 return Ok(());
             }
-            Look::View(view) => teller.tell_view(&view),
-            Look::NotYet(why) => teller.tell(format!("waiting: {why}")),
+            PollResult::View(view) => reporter.report_view(&view),
+            PollResult::NotReady(error) => reporter.report(format!("waiting: {error}")),
         }
         ensure!(
             Instant::now() < until,
             "{} is not settled after {} s (--timeout); last status: {}",
             node.args.connect,
             timeout.as_secs(),
-            teller.told
+            reporter.last_line
         );
-        sleep(LOOK_EVERY);
+        sleep(POLL_INTERVAL);
     }
 }
 
@@ -360,41 +366,46 @@ fn wait_until_settled(node: &mut Node<'_>, timeout: Duration) -> Result<()> {
 /// returns. Fails if a member of `departing` starts to leave and then becomes active again, which means that the change
 /// was cancelled.
 fn follow(
-    node: &mut Node<'_>,
-    to_go: &[NodeId],
-    again: impl Fn(&View) -> Vec<String>,
-    is_over: impl Fn(&View) -> bool,
-) -> Result<View, Lost> {
-    let (mut teller, mut asked) = (Teller::new(), Instant::now());
-    let mut going = BTreeSet::new();
+    node: &mut AdminClient<'_>,
+    departing: &[NodeId],
+    retry_command: impl Fn(&View) -> Vec<String>,
+    is_complete: impl Fn(&View) -> bool,
+) -> Result<View, FollowError> {
+    let (mut reporter, mut last_request) = (ProgressReporter::new(), Instant::now());
+    let mut seen_departing = BTreeSet::new();
     loop {
         // Retry once: a broken connection does not mean that the node is gone.
-        let view = node.view().or_else(|_| node.view()).map_err(Lost::Connection)?;
-        teller.tell_view(&view);
-        if is_over(&view) {
+        let view = node.view().or_else(|_| node.view()).map_err(FollowError::Connection)?;
+        reporter.report_view(&view);
+        if is_complete(&view) {
             return Ok(view);
         }
-        for member in
-            view.members.iter().filter(|member| to_go.iter().any(|id| member.id == id.to_string()))
+        for member in view
+            .members
+            .iter()
+            .filter(|member| departing.iter().any(|id| member.id == id.to_string()))
         {
             if matches!(&*member.state, "Leaving" | "Evicted") {
-                going.insert(member.id.clone());
-            } else if going.contains(&member.id) {
+                seen_departing.insert(member.id.clone());
+            } else if seen_departing.contains(&member.id) {
                 let id = &member.id;
-                return Err(Lost::Change(anyhow!("{id} remains a member: change cancelled")));
+                return Err(FollowError::Change(anyhow!(
+                    "{id} remains a member: change cancelled"
+                )));
             }
         }
-        if asked.elapsed() >= ASK_EVERY {
-            asked = Instant::now();
-            let words = again(&view);
+        if last_request.elapsed() >= RETRY_INTERVAL {
+            last_request = Instant::now();
+            let command = retry_command(&view);
             // The retry may be rejected because the change has just completed. Fail only if it is still needed.
-            if !words.is_empty()
-                && let Answer::Error(why) = node.ask(&words).map_err(Lost::Connection)?
-                && again(&node.view().map_err(Lost::Connection)?) == words
+            if !command.is_empty()
+                && let RespValue::Error(error) =
+                    node.request(&command).map_err(FollowError::Connection)?
+                && retry_command(&node.view().map_err(FollowError::Connection)?) == command
             {
-                return Err(Lost::Change(anyhow!(why)));
+                return Err(FollowError::Change(anyhow!(error)));
             }
         }
-        sleep(LOOK_EVERY);
+        sleep(POLL_INTERVAL);
     }
 }

@@ -12,7 +12,7 @@ use super::{
     svg::{self, Axis, Curve, Panel},
 };
 use crate::{
-    cli::{args::NodeArgs, client::say},
+    cli::{args::NodeArgs, client::print_line},
     core::ring::{
         RING_SIZE,
         plan::{self, PlanStep},
@@ -64,7 +64,7 @@ enum RingCommand {
 struct PlanArgs {
     /// Range of cluster sizes.
     #[arg(long, value_name = "FROM..TO", default_value = "1..100")]
-    nodes: Nodes,
+    nodes: NodeRange,
     /// Comma-separated replication factors.
     #[arg(
         long,
@@ -84,7 +84,7 @@ struct PlanArgs {
 
 /// An inclusive range of cluster sizes.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Nodes {
+struct NodeRange {
     from: usize,
     to: usize,
 }
@@ -92,18 +92,18 @@ struct Nodes {
 /// An invalid `--nodes` argument.
 #[derive(Debug, PartialEq, thiserror::Error)]
 #[error("expected two ascending numbers from 1 to 100, such as 1..100")]
-struct NotNodes;
+struct InvalidNodeRange;
 
-impl FromStr for Nodes {
-    type Err = NotNodes;
+impl FromStr for NodeRange {
+    type Err = InvalidNodeRange;
 
-    fn from_str(text: &str) -> Result<Self, NotNodes> {
-        let (from, to) = text.split_once("..").ok_or(NotNodes)?;
-        let number = |text: &str| text.parse::<usize>().map_err(|_| NotNodes);
+    fn from_str(text: &str) -> Result<Self, InvalidNodeRange> {
+        let (from, to) = text.split_once("..").ok_or(InvalidNodeRange)?;
+        let number = |text: &str| text.parse::<usize>().map_err(|_| InvalidNodeRange);
         let (from, to) = (number(from)?, number(to)?);
         match 1 <= from && from <= to && to <= 100 {
             true => Ok(Self { from, to }),
-            false => Err(NotNodes),
+            false => Err(InvalidNodeRange),
         }
     }
 }
@@ -137,33 +137,33 @@ fn plan(args: &PlanArgs) -> Result<bool> {
         fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))?;
     }
     if args.json {
-        let rows: Vec<Value> = plans.iter().flat_map(in_json).collect();
-        say(&format_args!("{:#}", Value::Array(rows)))?;
+        let rows: Vec<Value> = plans.iter().flat_map(json_rows).collect();
+        print_line(&format_args!("{:#}", Value::Array(rows)))?;
         return Ok(true);
     }
     for plan in &plans {
-        say(&format_args!("R = {}, {RING_SIZE} slots", plan.replication))?;
-        say(&table(plan))?;
-        say(&summary(plan))?;
+        print_line(&format_args!("R = {}, {RING_SIZE} slots", plan.replication))?;
+        print_line(&table(plan))?;
+        print_line(&summary(plan))?;
     }
     Ok(true)
 }
 
 fn measure(args: &PlanArgs) -> Result<Vec<Plan>> {
-    let Nodes { from, to } = args.nodes;
+    let NodeRange { from, to } = args.nodes;
     let replications: Vec<usize> = args.replication.iter().copied().map(usize::from).collect();
     // The same random tokens serve all replication factors.
     let random: Vec<Vec<Vec<f64>>> = (from..=to)
         .map(|nodes| {
             let each = RANDOM_TOKENS.iter();
-            each.map(|tokens| plan::random_most_over_mean(nodes, *tokens, &replications)).collect()
+            each.map(|tokens| plan::random_max_over_mean(nodes, *tokens, &replications)).collect()
         })
         .collect();
     let mut plans = Vec::new();
-    for (place, replication) in replications.into_iter().enumerate() {
+    for (index, replication) in replications.into_iter().enumerate() {
         let steps = plan::grow(replication, from, to, RING_SIZE)?;
         let rows = steps.into_iter().zip(&random).map(|(step, random)| {
-            let random = std::array::from_fn(|tokens| random[tokens][place]);
+            let random = std::array::from_fn(|tokens| random[tokens][index]);
             Row { step, random }
         });
         plans.push(Plan { replication, rows: rows.collect() });
@@ -183,7 +183,7 @@ fn table(plan: &Plan) -> String {
             step.shares.first().map_or("-".into(), ToString::to_string),
             format!("{:.1}", step.mean()),
             step.shares.last().map_or("-".into(), ToString::to_string),
-            format!("{:.3}", step.most_over_mean()),
+            format!("{:.3}", step.max_over_mean()),
             step.moved.map_or("-".into(), |moved| moved.to_string()),
             step.moved_over_fair().map_or("-".into(), |ratio| format!("{ratio:.3}")),
         ];
@@ -198,27 +198,27 @@ fn table(plan: &Plan) -> String {
 
 /// Summarizes the worst balance and the worst data movement of a plan.
 fn summary(plan: &Plan) -> String {
-    let worst = |figure: &dyn Fn(&Row) -> Option<f64>| {
-        let figures = plan.rows.iter().filter_map(|row| Some((figure(row)?, row.step.nodes)));
-        figures.max_by(|one, other| one.0.total_cmp(&other.0))
+    let worst = |metric: &dyn Fn(&Row) -> Option<f64>| {
+        let values = plan.rows.iter().filter_map(|row| Some((metric(row)?, row.step.nodes)));
+        values.max_by(|one, other| one.0.total_cmp(&other.0))
     };
-    let told = |worst: Option<(f64, usize)>| {
+    let describe = |worst: Option<(f64, usize)>| {
         worst.map_or("-".into(), |(ratio, nodes)| format!("{ratio:.3} (N = {nodes})"))
     };
     let random: Vec<String> = (RANDOM_TOKENS.iter().enumerate())
-        .map(|(place, tokens)| {
-            format!("{} with {tokens}", told(worst(&|row| Some(row.random[place]))))
+        .map(|(index, tokens)| {
+            format!("{} with {tokens}", describe(worst(&|row| Some(row.random[index]))))
         })
         .collect();
     format!(
         "worst max/mean {}; worst join moves {} of its fair share\nworst max/mean of random tokens: {}\n",
-        told(worst(&|row| Some(row.step.most_over_mean()))),
-        told(worst(&|row| row.step.moved_over_fair())),
+        describe(worst(&|row| Some(row.step.max_over_mean()))),
+        describe(worst(&|row| row.step.moved_over_fair())),
         random.join(", "),
     )
 }
 
-fn in_json(plan: &Plan) -> impl Iterator<Item = Value> + '_ {
+fn json_rows(plan: &Plan) -> impl Iterator<Item = Value> + '_ {
     plan.rows.iter().map(|Row { step, random }| {
         let random: serde_json::Map<String, Value> = (RANDOM_TOKENS.iter().zip(random))
             .map(|(tokens, ratio)| (tokens.to_string(), json!(ratio)))
@@ -229,7 +229,7 @@ fn in_json(plan: &Plan) -> impl Iterator<Item = Value> + '_ {
             "min": step.shares.first(),
             "mean": step.mean(),
             "max": step.shares.last(),
-            "max_over_mean": step.most_over_mean(),
+            "max_over_mean": step.max_over_mean(),
             "moved": step.moved,
             "moved_over_fair": step.moved_over_fair(),
             "random_max_over_mean": random,
@@ -241,26 +241,26 @@ fn in_json(plan: &Plan) -> impl Iterator<Item = Value> + '_ {
 fn panels(plans: &[Plan]) -> Vec<Panel> {
     let curves: Vec<Vec<Curve>> = plans.iter().map(curves).collect();
     let points = || curves.iter().flatten().flat_map(|curve| &curve.points);
-    let most = |axis: fn(&(f64, f64)) -> f64| points().map(axis).fold(0.0, f64::max);
-    let (to_right, up) = (most(|point| point.0).max(1.0), most(|point| point.1).max(1.1));
+    let max_of = |axis: fn(&(f64, f64)) -> f64| points().map(axis).fold(0.0, f64::max);
+    let (max_x, max_y) = (max_of(|point| point.0).max(1.0), max_of(|point| point.1).max(1.1));
     let axis = |name: &str, from, to| Axis { name: name.into(), from, to, is_log: false };
     let panel = |(plan, curves): (&Plan, Vec<Curve>)| Panel {
         title: format!("R = {}", plan.replication),
-        x: axis("members", 0.0, to_right),
-        y: axis("largest share / mean", 1.0, up),
+        x: axis("members", 0.0, max_x),
+        y: axis("largest share / mean", 1.0, max_y),
         curves,
     };
     plans.iter().zip(curves).map(panel).collect()
 }
 
 fn curves(plan: &Plan) -> Vec<Curve> {
-    let curve = |name: String, figure: &dyn Fn(&Row) -> f64| Curve {
+    let curve = |name: String, metric: &dyn Fn(&Row) -> f64| Curve {
         name,
-        points: plan.rows.iter().map(|row| (row.step.nodes as f64, figure(row))).collect(),
+        points: plan.rows.iter().map(|row| (row.step.nodes as f64, metric(row))).collect(),
     };
-    let mut curves = vec![curve("allocated".into(), &|row| row.step.most_over_mean())];
-    for (place, tokens) in RANDOM_TOKENS.iter().enumerate() {
-        curves.push(curve(format!("random {tokens}"), &|row| row.random[place]));
+    let mut curves = vec![curve("allocated".into(), &|row| row.step.max_over_mean())];
+    for (index, tokens) in RANDOM_TOKENS.iter().enumerate() {
+        curves.push(curve(format!("random {tokens}"), &|row| row.random[index]));
     }
     curves
 }
@@ -270,11 +270,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_are_two_numbers_in_order() {
-        assert_eq!("3..100".parse(), Ok(Nodes { from: 3, to: 100 }));
-        assert_eq!("1..1".parse(), Ok(Nodes { from: 1, to: 1 }));
+    fn node_range_parses_two_ascending_numbers() {
+        assert_eq!("3..100".parse(), Ok(NodeRange { from: 3, to: 100 }));
+        assert_eq!("1..1".parse(), Ok(NodeRange { from: 1, to: 1 }));
         for bad in ["", "3", "3..", "..3", "0..3", "5..3", "1..101", "a..b", "1..=3", "-1..3"] {
-            assert!(bad.parse::<Nodes>().is_err(), "{bad}");
+            assert!(bad.parse::<NodeRange>().is_err(), "{bad}");
         }
     }
 }

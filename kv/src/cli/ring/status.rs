@@ -52,18 +52,18 @@ impl MemberView {
 impl View {
     /// Returns whether the change in progress in this view has completed by `later`: a joining member is still in the
     /// ring, or a departing one is gone.
-    pub fn became(&self, later: &View) -> bool {
-        let is_there =
+    pub fn change_completed_by(&self, later: &View) -> bool {
+        let is_member =
             |member: &MemberView| later.members.iter().any(|other| other.id == member.id);
         let is_done = |member: &MemberView| match member.state.as_str() {
-            "Joining" => is_there(member),
+            "Joining" => is_member(member),
             "Active" => false,
-            _ => !is_there(member),
+            _ => !is_member(member),
         };
         self.members.iter().any(is_done)
     }
 
-    pub fn has(&self, node: NodeId) -> bool {
+    pub fn has_member(&self, node: NodeId) -> bool {
         self.members.iter().any(|member| member.id == node.to_string())
     }
 
@@ -71,9 +71,9 @@ impl View {
     /// over or repair. A node that is not serving may have a stale ring and be about to rejoin.
     pub fn is_settled(&self) -> bool {
         let is_active = |member: &MemberView| member.id == self.node && member.state == "Active";
-        let is_there = self.members.iter().any(is_active);
+        let is_member = self.members.iter().any(is_active);
         let moves_nothing = self.slots_to_pull + self.slots_to_hand_over == 0;
-        is_there && self.serves && !self.joint && moves_nothing && !self.is_behind()
+        is_member && self.serves && !self.joint && moves_nothing && !self.is_behind()
     }
 
     /// Returns whether the node may lack records that its peers have.
@@ -81,27 +81,27 @@ impl View {
         self.records_behind > 0 || !self.peers_to_compare.is_empty()
     }
 
-    pub fn kind(&self) -> &'static str {
+    pub fn phase(&self) -> &'static str {
         if self.joint { "membership change in progress" } else { "stable" }
     }
 
     /// Returns the space-separated ids of the members that match.
-    fn ids(&self, is: impl Fn(&&MemberView) -> bool) -> String {
-        let ids = self.members.iter().filter(is).map(|member| member.id.as_str());
+    fn ids(&self, filter: impl Fn(&&MemberView) -> bool) -> String {
+        let ids = self.members.iter().filter(filter).map(|member| member.id.as_str());
         ids.collect::<Vec<_>>().join(" ")
     }
 
     /// Returns advice if no majority of the members appears to be alive.
     fn no_majority(&self) -> Option<String> {
-        let decides = |member: &&MemberView| member.state != "Joining";
-        let deciding = self.members.iter().filter(decides).count();
-        let alive = self.members.iter().filter(|m| decides(m) && !m.is_down()).count();
-        let silent = self.ids(|member| member.is_down());
-        (deciding > 0 && alive <= deciding / 2).then(|| {
+        let is_voter = |member: &&MemberView| member.state != "Joining";
+        let voters = self.members.iter().filter(is_voter).count();
+        let alive = self.members.iter().filter(|m| is_voter(m) && !m.is_down()).count();
+        let down = self.ids(|member| member.is_down());
+        (voters > 0 && alive <= voters / 2).then(|| {
             format!(
-                "only {alive} of {deciding} members are reachable, and changes need a majority. Down: {silent}. If they \
+                "only {alive} of {voters} members are reachable, and changes need a majority. Down: {down}. If they \
                  are still running, this node's log shows why it cannot reach them; do not evict them while they serve \
-                 clients. If they failed permanently or restarted without their data, run orrery evict {silent} \
+                 clients. If they failed permanently or restarted without their data, run orrery evict {down} \
                  --accept-loss at one member only; data held only by them is lost"
             )
         })
@@ -109,9 +109,10 @@ impl View {
 
     /// Returns advice if a joining member appears to be down.
     fn dead_joiner(&self) -> Option<String> {
-        let silent = self.ids(|member| member.is_down() && member.state == "Joining");
-        let what = "went down while joining; wait for the join to be aborted, or run orrery cancel";
-        (!silent.is_empty()).then(|| format!("{silent} {what}"))
+        let down = self.ids(|member| member.is_down() && member.state == "Joining");
+        let advice =
+            "went down while joining; wait for the join to be aborted, or run orrery cancel";
+        (!down.is_empty()).then(|| format!("{down} {advice}"))
     }
 
     /// Returns the known cause that blocks membership changes, with its remedy.
@@ -125,8 +126,8 @@ impl View {
         let down = self.ids(|member| member.is_down() && member.state != "Evicted");
         let gone = self.ids(|member| member.is_down() || member.state == "Evicted");
         let mut hint = "no recent progress".to_string();
-        if let Some(why) = self.blocker() {
-            return format!("{hint}; {why}");
+        if let Some(blocker) = self.blocker() {
+            return format!("{hint}; {blocker}");
         }
         if self.joint {
             hint += "; orrery cancel cancels the change in progress";
@@ -144,7 +145,7 @@ impl View {
     }
 
     /// Describes the node's replication lag. Empty if there is none.
-    fn behind(&self) -> String {
+    fn lag(&self) -> String {
         let peers = self.peers_to_compare.join(", ");
         match (self.peers_to_compare.is_empty(), self.records_behind) {
             (true, 0) => String::new(),
@@ -158,21 +159,22 @@ impl View {
     /// Describes the state of the ring and the node's remaining work, in one line.
     pub fn progress(&self) -> String {
         let View { epoch, node, slots_to_pull, slots_to_hand_over, .. } = self;
-        let busy = self.members.iter().filter(|member| member.state != "Active");
-        let mut busy: Vec<String> =
-            busy.map(|m| format!("{} {}", m.id, m.state.to_lowercase())).collect();
+        let details = self.members.iter().filter(|member| member.state != "Active");
+        let mut details: Vec<String> =
+            details.map(|m| format!("{} {}", m.id, m.state.to_lowercase())).collect();
         if !self.members.iter().any(|member| member.id == *node) {
-            busy.push(format!("{node} is not a member"));
+            details.push(format!("{node} is not a member"));
         }
         if !self.serves {
-            busy.push(format!("{node} is not serving yet"));
+            details.push(format!("{node} is not serving yet"));
         }
-        let busy = if busy.is_empty() { "all members active".into() } else { busy.join(", ") };
+        let details =
+            if details.is_empty() { "all members active".into() } else { details.join(", ") };
         format!(
-            "epoch {epoch}: {} ({busy}); {node}: {slots_to_pull} slots to pull, \
+            "epoch {epoch}: {} ({details}); {node}: {slots_to_pull} slots to pull, \
              {slots_to_hand_over} to hand over{}",
-            self.kind(),
-            self.behind()
+            self.phase(),
+            self.lag()
         )
     }
 }

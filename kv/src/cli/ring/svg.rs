@@ -37,32 +37,32 @@ pub struct Panel {
 const COLOURS: [&str; 6] = ["#0b6e4f", "#c1440e", "#d9a441", "#5b7db1", "#7a4e8a", "#777777"];
 /// In pixels: the size of a panel, the size of its plot area, and its left and top margins.
 const PANEL: (f64, f64) = (420.0, 360.0);
-const INSIDE: (f64, f64) = (340.0, 260.0);
-const BEFORE: (f64, f64) = (60.0, 40.0);
+const PLOT_AREA: (f64, f64) = (340.0, 260.0);
+const MARGIN: (f64, f64) = (60.0, 40.0);
 /// The height of a line of the legend.
-const LINE: f64 = 18.0;
+const LINE_HEIGHT: f64 = 18.0;
 
 /// Renders the panels in a grid with `columns` columns, above a shared legend.
-pub fn svg(panels: &[Panel], in_a_row: usize) -> String {
-    let in_a_row = in_a_row.clamp(1, panels.len().max(1));
-    let rows = panels.len().div_ceil(in_a_row).max(1);
-    let (width, below) = (PANEL.0 * in_a_row as f64, PANEL.1 * rows as f64);
+pub fn svg(panels: &[Panel], columns: usize) -> String {
+    let columns = columns.clamp(1, panels.len().max(1));
+    let rows = panels.len().div_ceil(columns).max(1);
+    let (width, below) = (PANEL.0 * columns as f64, PANEL.1 * rows as f64);
     let (legend, lines) = legend(&names(panels), (width, below));
-    let height = below + LINE * lines as f64;
+    let height = below + LINE_HEIGHT * lines as f64;
     let mut out = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" \
          width=\"{width}\" height=\"{height}\" font-family=\"sans-serif\" font-size=\"12\">\n\
          <rect width=\"{width}\" height=\"{height}\" fill=\"white\"/>\n"
     );
     let names = names(panels);
-    for (place, panel) in panels.iter().enumerate() {
-        let left = PANEL.0 * (place % in_a_row) as f64 + BEFORE.0;
-        let above = PANEL.1 * (place / in_a_row) as f64 + BEFORE.1;
+    for (index, panel) in panels.iter().enumerate() {
+        let left = PANEL.0 * (index % columns) as f64 + MARGIN.0;
+        let above = PANEL.1 * (index / columns) as f64 + MARGIN.1;
         let _ = writeln!(out, "<g transform=\"translate({left} {above})\">");
         panel.draw(&mut out);
         for curve in &panel.curves {
-            let place = names.iter().position(|name| *name == curve.name).unwrap_or_default();
-            panel.curve(&mut out, curve, COLOURS[place % COLOURS.len()]);
+            let index = names.iter().position(|name| *name == curve.name).unwrap_or_default();
+            panel.curve(&mut out, curve, COLOURS[index % COLOURS.len()]);
         }
         out.push_str("</g>\n");
     }
@@ -73,16 +73,16 @@ pub fn svg(panels: &[Panel], in_a_row: usize) -> String {
 
 impl Axis {
     /// Maps a value to its position on the axis, from 0 to 1.
-    fn place(&self, value: f64) -> f64 {
+    fn position(&self, value: f64) -> f64 {
         let scale = |value: f64| if self.is_log { value.log10() } else { value };
-        let room = scale(self.to) - scale(self.from);
-        if room > 0.0 { (scale(value) - scale(self.from)) / room } else { 0.5 }
+        let span = scale(self.to) - scale(self.from);
+        if span > 0.0 { (scale(value) - scale(self.from)) / span } else { 0.5 }
     }
 
     /// Returns the values to label.
     fn ticks(&self) -> Vec<f64> {
         match self.is_log {
-            true => powers(self.from, self.to),
+            true => log_ticks(self.from, self.to),
             false => ticks(self.from, self.to),
         }
     }
@@ -90,15 +90,15 @@ impl Axis {
 
 impl Panel {
     fn x(&self, value: f64) -> f64 {
-        INSIDE.0 * self.x.place(value)
+        PLOT_AREA.0 * self.x.position(value)
     }
 
     fn y(&self, value: f64) -> f64 {
-        INSIDE.1 * (1.0 - self.y.place(value))
+        PLOT_AREA.1 * (1.0 - self.y.position(value))
     }
 
     fn draw(&self, out: &mut String) {
-        let (width, height) = INSIDE;
+        let (width, height) = PLOT_AREA;
         let _ = writeln!(
             out,
             "<text x=\"{}\" y=\"-14\" text-anchor=\"middle\" font-size=\"15\">{}</text>\n\
@@ -118,7 +118,7 @@ impl Panel {
                 out,
                 "<text x=\"{x:.1}\" y=\"{}\" text-anchor=\"middle\">{}</text>",
                 height + 18.0,
-                short(value)
+                format_compact(value)
             );
         }
         for value in self.y.ticks() {
@@ -128,7 +128,7 @@ impl Panel {
                 "<path d=\"M0 {y:.1}H{width}\" stroke=\"#ddd\"/>\
                  <text x=\"-8\" y=\"{:.1}\" text-anchor=\"end\">{}</text>",
                 y + 4.0,
-                short(value)
+                format_compact(value)
             );
         }
         let _ = writeln!(out, "<path d=\"M0 0V{height}H{width}\" fill=\"none\" stroke=\"#333\"/>");
@@ -159,28 +159,28 @@ fn names(panels: &[Panel]) -> Vec<&str> {
 
 /// Renders the legend, wrapped to `width`. Returns it with its number of lines.
 fn legend(names: &[&str], (width, below): (f64, f64)) -> (String, usize) {
-    let (mut out, mut x, mut lines) = (String::new(), BEFORE.0, 1);
-    for (place, name) in names.iter().enumerate() {
-        let room = 26.0 + 6.0 * name.len() as f64;
-        if x + room > width && x > BEFORE.0 {
-            (x, lines) = (BEFORE.0, lines + 1);
+    let (mut out, mut x, mut lines) = (String::new(), MARGIN.0, 1);
+    for (index, name) in names.iter().enumerate() {
+        let entry_width = 26.0 + 6.0 * name.len() as f64;
+        if x + entry_width > width && x > MARGIN.0 {
+            (x, lines) = (MARGIN.0, lines + 1);
         }
-        let y = below + LINE * (lines as f64 - 0.6);
+        let y = below + LINE_HEIGHT * (lines as f64 - 0.6);
         let _ = writeln!(
             out,
             "<path d=\"M{x} {y}h14\" stroke=\"{}\" stroke-width=\"3\"/>\
              <text x=\"{}\" y=\"{}\" font-size=\"10\">{name}</text>",
-            COLOURS[place % COLOURS.len()],
+            COLOURS[index % COLOURS.len()],
             x + 18.0,
             y + 3.5,
         );
-        x += room;
+        x += entry_width;
     }
     (out, lines)
 }
 
 /// Formats a number compactly: `2.5`, `30`, `100k`, `1M`.
-fn short(value: f64) -> String {
+fn format_compact(value: f64) -> String {
     let (value, unit) = match value.abs() {
         1e6.. => (value / 1e6, "M"),
         1e4.. => (value / 1e3, "k"),
@@ -191,7 +191,7 @@ fn short(value: f64) -> String {
 
 /// Returns the ticks of a logarithmic axis: the powers of ten in range, and their multiples by 2 and 5 if there are
 /// few.
-fn powers(from: f64, to: f64) -> Vec<f64> {
+fn log_ticks(from: f64, to: f64) -> Vec<f64> {
     let (first, last) = (from.log10().floor() as i32, to.log10().floor() as i32);
     let times: &[f64] = if last - first < 3 { &[1.0, 2.0, 5.0] } else { &[1.0] };
     let all = (first..=last).flat_map(|power| times.iter().map(move |n| n * 10f64.powi(power)));
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plot_has_a_curve_for_each_of_each_panel_and_one_legend() {
+    fn svg_has_every_curve_and_one_shared_legend() {
         let panel = |title: &str| {
             let curve =
                 |name: &str| Curve { name: name.into(), points: vec![(1.0, 1.0), (9.0, 2.0)] };
@@ -241,16 +241,19 @@ mod tests {
         assert_eq!(ticks(0.0, 100.0), [0.0, 20.0, 40.0, 60.0, 80.0, 100.0]);
         assert_eq!(ticks(1.0, 3.1), [1.0, 1.5, 2.0, 2.5, 3.0]);
         assert_eq!(ticks(1.0, 1.0), [1.0]);
-        assert_eq!(powers(1.0, 1_000.0), [1.0, 10.0, 100.0, 1_000.0]);
-        assert_eq!(powers(8.0, 120.0), [10.0, 20.0, 50.0, 100.0]);
-        assert_eq!([0.0, 2.5, 30.0, 20_000.0, 1.5e6].map(short), ["0", "2.5", "30", "20k", "1.5M"]);
+        assert_eq!(log_ticks(1.0, 1_000.0), [1.0, 10.0, 100.0, 1_000.0]);
+        assert_eq!(log_ticks(8.0, 120.0), [10.0, 20.0, 50.0, 100.0]);
+        assert_eq!(
+            [0.0, 2.5, 30.0, 20_000.0, 1.5e6].map(format_compact),
+            ["0", "2.5", "30", "20k", "1.5M"]
+        );
     }
 
     /// An axis whose range is a single value must not divide by zero.
     #[test]
-    fn an_axis_of_one_value_has_it_in_the_middle() {
+    fn single_value_axis_centers_the_value() {
         assert_eq!(
-            [axis(3.0, 3.0, false).place(3.0), axis(1.0, 100.0, true).place(10.0)],
+            [axis(3.0, 3.0, false).position(3.0), axis(1.0, 100.0, true).position(10.0)],
             [0.5; 2]
         );
     }

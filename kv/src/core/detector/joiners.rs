@@ -3,16 +3,16 @@
 
 use std::collections::BTreeSet;
 
-use super::{Detector, DetectorEnv, Health, TICKS};
+use super::{Detector, DetectorEnv, Health, TICKS_PER_PERIOD};
 use crate::core::{ring::MemberState, types::NodeId};
 
 /// The number of ticks for which a joiner must be failing. A broken link is retried within one period.
-const GRACE_TICKS: u64 = 2 * TICKS;
+const GRACE_TICKS: u64 = 2 * TICKS_PER_PERIOD;
 
 impl Detector {
     /// Counts one tick against each failing joiner, and reports the dead ones when they change. Ticks are counted in place of
     /// time, so a pause of this node counts against no joiner.
-    pub(super) fn judge_joiners(&mut self, env: &mut impl DetectorEnv) {
+    pub(super) fn report_dead_joiners(&mut self, env: &mut impl DetectorEnv) {
         let states = self.ring.states().iter();
         let responsive =
             states.clone().filter(|(id, state)| state.is_old() && !self.silent.contains(id));
@@ -36,7 +36,7 @@ impl Detector {
     /// Returns whether a member appears down. If its link is down too, as when its process exits, a suspicion is
     /// enough.
     fn is_failing(&self, node: NodeId) -> bool {
-        match self.seems(node) {
+        match self.liveness(node) {
             Health::Alive => false,
             Health::Suspect | Health::Unknown => self.cut.contains(&node),
             Health::Down => true,

@@ -21,11 +21,11 @@ use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
 use self::{
-    suspects::Doubts,
-    swim::{Effects, Life, addressee_and_updates, suspicion, swim_config},
+    suspects::SuspectIndex,
+    swim::{Effects, SwimIdentity, addressee_and_updates, suspicion_periods, swim_config},
 };
 use crate::core::{
-    env::{Clock, DetectorTimer, Network, Note, Timers, Trace},
+    env::{Clock, Counter, DetectorTimer, Network, Timers, Trace},
     message::{Body, Message},
     ring::{MemberState, Ring},
     time::Micros,
@@ -33,11 +33,11 @@ use crate::core::{
 };
 
 /// The number of detector ticks per probe period.
-const TICKS: u64 = 5;
+const TICKS_PER_PERIOD: u64 = 5;
 /// A joiner is evicted after `evict_after` divided by this, unless `joiners.rs` has had it dropped sooner.
-const JOINERS_SHARE: u64 = 4;
+const JOINER_EVICT_DIVISOR: u64 = 4;
 /// The number of down members to which this node announces itself in each period.
-const GREETED: usize = 3;
+const ANNOUNCE_FANOUT: usize = 3;
 
 /// The immutable configuration of a failure detector.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -111,22 +111,22 @@ impl Health {
     }
 }
 
-type Swim = Foca<Life, PostcardCodec, ChaCha8Rng, NoCustomBroadcast>;
+type Swim = Foca<SwimIdentity, PostcardCodec, ChaCha8Rng, NoCustomBroadcast>;
 
 /// SWIM's timers, ordered by their monotonic due time and then by sequence number.
-type Due = BTreeMap<(Micros, u64), foca::Timer<Life>>;
+type SwimTimers = BTreeMap<(Micros, u64), foca::Timer<SwimIdentity>>;
 
 /// The failure detector's state machine.
 pub struct Detector {
     config: DetectorConfig,
     ring: Arc<Ring>,
     swim: Swim,
-    doubts: Doubts,
-    due: Due,
+    suspects: SuspectIndex,
+    due: SwimTimers,
     /// The number of timers ever armed, which orders those that are due at the same time.
-    armed: u64,
+    timer_sequence: u64,
     /// The time of the last tick.
-    looked: Micros,
+    last_tick: Micros,
     /// When each suspect was first suspected; `down_since` is the same for down members.
     suspect_since: BTreeMap<NodeId, Micros>,
     down_since: BTreeMap<NodeId, Micros>,
@@ -143,26 +143,26 @@ pub struct Detector {
     /// The joiners that were last reported as dead.
     dead_joiners: BTreeSet<NodeId>,
     /// The tick count, which selects the down members to announce to.
-    turn: usize,
+    tick_count: usize,
 }
 
 impl Detector {
     /// Creates a detector that has not heard from any peer.
     pub fn new(config: DetectorConfig, ring: Arc<Ring>, incarnation: Incarnation) -> Self {
-        let id = Life { node: config.node, incarnation: incarnation.0, revivals: 0 };
+        let id = SwimIdentity { node: config.node, incarnation: incarnation.0, revivals: 0 };
         let seed = config.seed ^ u64::from(config.node.0) << 32 ^ u64::from(incarnation.0);
         let random = ChaCha8Rng::seed_from_u64(seed);
         let swim = Foca::new(id, swim_config(config.period, &ring), random, PostcardCodec);
-        let mut doubts = Doubts::default();
-        doubts.adopt(&ring, config.node);
+        let mut suspects = SuspectIndex::default();
+        suspects.rebuild(&ring, config.node);
         Self {
             config,
             ring,
             swim,
-            doubts,
+            suspects,
             due: BTreeMap::new(),
-            armed: 0,
-            looked: Micros(0),
+            timer_sequence: 0,
+            last_tick: Micros(0),
             suspect_since: BTreeMap::new(),
             down_since: BTreeMap::new(),
             expected: BTreeMap::new(),
@@ -171,18 +171,18 @@ impl Detector {
             gone: BTreeSet::new(),
             failing_joiners: BTreeMap::new(),
             dead_joiners: BTreeSet::new(),
-            turn: 0,
+            tick_count: 0,
         }
     }
 
     /// Returns the liveness of each other member.
     pub fn health(&self) -> BTreeMap<NodeId, Health> {
-        self.others().map(|node| (node, self.seems(node))).collect()
+        self.others().map(|node| (node, self.liveness(node))).collect()
     }
 
-    fn seems(&self, node: NodeId) -> Health {
+    fn liveness(&self, node: NodeId) -> Health {
         match self.health_of(node) {
-            Health::Down if self.known(node).is_none() && self.may_still_come(node) => {
+            Health::Down if self.swim_state(node).is_none() && self.is_in_grace_period(node) => {
                 Health::Unknown
             }
             health => health,
@@ -190,22 +190,22 @@ impl Detector {
     }
 
     /// Returns whether a member that SWIM has not heard of is too new for its silence to mean anything.
-    fn may_still_come(&self, node: NodeId) -> bool {
-        let patience = 2 * suspicion(&self.ring) * self.config.period.0;
+    fn is_in_grace_period(&self, node: NodeId) -> bool {
+        let timeout = 2 * suspicion_periods(&self.ring) * self.config.period.0;
         let since = self.expected.get(&node);
-        since.is_none_or(|since| self.looked.0.saturating_sub(since.0) <= patience)
+        since.is_none_or(|since| self.last_tick.0.saturating_sub(since.0) <= timeout)
     }
 
     fn others(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.ring.members().keys().copied().filter(|node| *node != self.config.node)
     }
 
-    fn known(&self, node: NodeId) -> Option<State> {
-        self.doubts.state(node)
+    fn swim_state(&self, node: NodeId) -> Option<State> {
+        self.suspects.state(node)
     }
 
     fn health_of(&self, node: NodeId) -> Health {
-        match self.known(node) {
+        match self.swim_state(node) {
             Some(State::Alive) => Health::Alive,
             Some(State::Suspect) => Health::Suspect,
             Some(State::Down) | None => Health::Down,
@@ -220,13 +220,13 @@ impl Detector {
     /// Starts the state machine.
     pub fn start(&mut self, env: &mut impl DetectorEnv) {
         if self.is_on() {
-            self.looked = env.uptime();
-            env.set_timer(DetectorTimer, self.tick());
+            self.last_tick = env.uptime();
+            env.set_timer(DetectorTimer, self.tick_interval());
         }
     }
 
-    fn tick(&self) -> Micros {
-        Micros((self.config.period.0 / TICKS).max(1))
+    fn tick_interval(&self) -> Micros {
+        Micros((self.config.period.0 / TICKS_PER_PERIOD).max(1))
     }
 
     /// Handles one input.
@@ -236,7 +236,7 @@ impl Detector {
         }
         match input {
             DetectorInput::Gossip(from, bytes) => self.gossip(from, &bytes, env),
-            DetectorInput::Timer => self.look(env),
+            DetectorInput::Timer => self.on_tick(env),
             // Two threads may deliver rings out of order.
             DetectorInput::Ring(ring) if ring.epoch() <= self.ring.epoch() => {}
             DetectorInput::Ring(ring) => {
@@ -245,7 +245,7 @@ impl Detector {
                 // Only settings that foca allows to change at runtime depend on the ring.
                 let changed = self.swim.set_config(swim_config(self.config.period, ring));
                 debug_assert!(changed.is_ok(), "the periodic settings do not change");
-                self.doubts.adopt(ring, self.config.node);
+                self.suspects.rebuild(ring, self.config.node);
                 self.down_since.retain(|node, _| ring.members().contains_key(node));
                 self.gone.retain(|node| ring.members().contains_key(node));
                 self.cut.retain(|node| ring.members().contains_key(node));
@@ -256,7 +256,7 @@ impl Detector {
                     false => self.cut.remove(&peer),
                 };
                 if changed {
-                    self.tell_silent(env);
+                    self.report_silent(env);
                 }
             }
         }
@@ -268,63 +268,63 @@ impl Detector {
             return;
         }
         let Some((to, _)) = addressee_and_updates(bytes) else {
-            return env.note(Note::GossipRefused);
+            return env.note(Counter::GossipRefused);
         };
-        self.catch_up(to, env);
+        self.renew_if_superseded(to, env);
         self.drive(env, |swim, runtime| swim.handle_data(bytes, runtime));
     }
 
     /// Renews this node's identity if a message is addressed to a later one, because peers ignore earlier identities.
     /// This happens after a restore from a snapshot, or when a peer has wrong information.
-    fn catch_up(&mut self, to: Life, env: &mut impl DetectorEnv) {
+    fn renew_if_superseded(&mut self, to: SwimIdentity, env: &mut impl DetectorEnv) {
         let ours = *self.swim.identity();
         if to.node == ours.node && to.win_addr_conflict(&ours) {
-            env.note(Note::TakenForDead);
+            env.note(Counter::TakenForDead);
             let later = to.renew().expect("renewing an identity cannot fail");
             self.drive(env, |swim, runtime| swim.change_identity(later, runtime));
         }
     }
 
     /// Handles a tick: fires SWIM's due timers, and checks for members that have been silent too long.
-    fn look(&mut self, env: &mut impl DetectorEnv) {
+    fn on_tick(&mut self, env: &mut impl DetectorEnv) {
         let now = env.uptime();
         self.notice_own_pause(now, env);
-        self.looked = now;
+        self.last_tick = now;
         while let Some(entry) = self.due.first_entry()
             && entry.key().0 <= now
         {
             let timer = entry.remove();
             self.drive(env, |swim, runtime| swim.handle_timer(timer, runtime));
         }
-        if self.is_all_well() {
-            self.turn = self.turn.wrapping_add(1);
-            return env.set_timer(DetectorTimer, self.tick());
+        if self.is_all_alive() {
+            self.tick_count = self.tick_count.wrapping_add(1);
+            return env.set_timer(DetectorTimer, self.tick_interval());
         }
-        self.expect(now);
-        self.greet(env);
+        self.track_unseen(now);
+        self.announce_to_down(env);
         self.end_suspicions(now, env);
-        self.tell_silent(env);
-        self.judge(now, env);
-        self.judge_joiners(env);
-        env.set_timer(DetectorTimer, self.tick());
+        self.report_silent(env);
+        self.report_gone(now, env);
+        self.report_dead_joiners(env);
+        env.set_timer(DetectorTimer, self.tick_interval());
     }
 
     /// Returns whether all members are alive, as they were at the last tick. In this common case a tick has nothing to
     /// do.
-    fn is_all_well(&self) -> bool {
-        self.doubts.members().next().is_none()
-            && !self.doubts.has_suspects()
+    fn is_all_alive(&self) -> bool {
+        self.suspects.members().next().is_none()
+            && !self.suspects.has_suspects()
             && [&self.expected, &self.suspect_since, &self.down_since]
                 .iter()
-                .all(|of| of.is_empty())
-            && [&self.cut, &self.silent, &self.gone].iter().all(|of| of.is_empty())
+                .all(|members| members.is_empty())
+            && [&self.cut, &self.silent, &self.gone].iter().all(|members| members.is_empty())
             && self.failing_joiners.is_empty()
     }
 
     /// Records since when each member that SWIM has not heard of has been expected.
-    fn expect(&mut self, now: Micros) {
+    fn track_unseen(&mut self, now: Micros) {
         let others: Vec<NodeId> =
-            self.doubts.members().filter(|id| self.known(*id).is_none()).collect();
+            self.suspects.members().filter(|id| self.swim_state(*id).is_none()).collect();
         self.expected.retain(|node, _| others.contains(node));
         for node in others {
             // A member that SWIM dropped after a long downtime gets no new grace period.
@@ -336,50 +336,50 @@ impl Detector {
     /// Detects a pause of this node, and postpones all timers by its length. A paused node hears nothing, which must
     /// not count against its peers.
     fn notice_own_pause(&mut self, now: Micros, env: &mut impl DetectorEnv) {
-        let late = now.0.saturating_sub(self.looked.0 + self.tick().0);
+        let late = now.0.saturating_sub(self.last_tick.0 + self.tick_interval().0);
         if late < self.config.period.0 {
             return;
         }
-        env.note(Note::OwnPauseNoticed);
-        let put_off = |at: Micros| Micros(at.0 + late);
+        env.note(Counter::OwnPauseNoticed);
+        let postpone = |at: Micros| Micros(at.0 + late);
         let due = std::mem::take(&mut self.due);
-        self.due = due.into_iter().map(|((at, n), timer)| ((put_off(at), n), timer)).collect();
+        self.due = due.into_iter().map(|((at, n), timer)| ((postpone(at), n), timer)).collect();
         let since = self.down_since.values_mut().chain(self.suspect_since.values_mut());
         let since = since.chain(self.expected.values_mut());
-        since.for_each(|since| *since = put_off(*since));
+        since.for_each(|since| *since = postpone(*since));
     }
 
     /// Announces this node, once per period, to a few members that SWIM considers dead or does not know. Otherwise
     /// members that all consider each other dead would stay silent forever.
-    fn greet(&mut self, env: &mut impl DetectorEnv) {
-        let turn = self.turn;
-        self.turn = turn.wrapping_add(1);
-        let (ticks, greeted) = (usize::try_from(TICKS).unwrap_or(1), GREETED);
-        if !turn.is_multiple_of(ticks) {
+    fn announce_to_down(&mut self, env: &mut impl DetectorEnv) {
+        let tick_count = self.tick_count;
+        self.tick_count = tick_count.wrapping_add(1);
+        let (ticks, fanout) = (usize::try_from(TICKS_PER_PERIOD).unwrap_or(1), ANNOUNCE_FANOUT);
+        if !tick_count.is_multiple_of(ticks) {
             return;
         }
         let is_down = |node: &NodeId| self.health_of(*node) == Health::Down;
-        let down: Vec<NodeId> = self.doubts.members().filter(is_down).collect();
-        for place in 0..greeted.min(down.len()) {
-            let node = down[(turn / ticks * greeted + place) % down.len()];
-            let life = Life { node, incarnation: 0, revivals: 0 };
-            self.drive(env, |swim, runtime| swim.announce(life, runtime));
+        let down: Vec<NodeId> = self.suspects.members().filter(is_down).collect();
+        for offset in 0..fanout.min(down.len()) {
+            let node = down[(tick_count / ticks * fanout + offset) % down.len()];
+            let identity = SwimIdentity { node, incarnation: 0, revivals: 0 };
+            self.drive(env, |swim, runtime| swim.announce(identity, runtime));
         }
     }
 
     /// Marks overdue suspects as down. SWIM loses its suspicion timers when this node is declared dead, so a suspicion
     /// might otherwise never end. A live member learns that it was marked down, and refutes it.
     fn end_suspicions(&mut self, now: Micros, env: &mut impl DetectorEnv) {
-        let suspects: Vec<Member<Life>> = (self.swim.iter_membership_state())
+        let suspects: Vec<Member<SwimIdentity>> = (self.swim.iter_membership_state())
             .filter(|member| member.state() == State::Suspect)
             .cloned()
             .collect();
-        let patience = 2 * suspicion(&self.ring) * self.config.period.0;
+        let timeout = 2 * suspicion_periods(&self.ring) * self.config.period.0;
         let is_suspect = |node: &NodeId| suspects.iter().any(|member| member.id().node == *node);
         self.suspect_since.retain(|node, _| is_suspect(node));
         for suspect in suspects {
             let since = *self.suspect_since.entry(suspect.id().node).or_insert(now);
-            if now.0.saturating_sub(since.0) > patience {
+            if now.0.saturating_sub(since.0) > timeout {
                 let down = Member::new(*suspect.id(), suspect.incarnation(), State::Down);
                 self.drive(env, |swim, runtime| swim.apply_many([down].into_iter(), true, runtime));
             }
@@ -388,10 +388,11 @@ impl Detector {
 
     /// Reports the unresponsive members to the shards when the set changes. A member whose link is down counts at once,
     /// without waiting for probes.
-    fn tell_silent(&mut self, env: &mut impl DetectorEnv) {
-        let is_silent = |node: &NodeId| matches!(self.seems(*node), Health::Suspect | Health::Down);
+    fn report_silent(&mut self, env: &mut impl DetectorEnv) {
+        let is_silent =
+            |node: &NodeId| matches!(self.liveness(*node), Health::Suspect | Health::Down);
         let mut silent = self.cut.clone();
-        silent.extend(self.doubts.members().filter(is_silent));
+        silent.extend(self.suspects.members().filter(is_silent));
         if silent != self.silent {
             self.silent.clone_from(&silent);
             env.silent(silent);
@@ -399,37 +400,37 @@ impl Detector {
     }
 
     /// Updates `down_since`, and returns the members that are down.
-    fn note_down(&mut self, now: Micros) -> BTreeSet<NodeId> {
+    fn track_down(&mut self, now: Micros) -> BTreeSet<NodeId> {
         let down: BTreeSet<NodeId> =
-            self.doubts.members().filter(|node| self.health_of(*node) == Health::Down).collect();
+            self.suspects.members().filter(|node| self.health_of(*node) == Health::Down).collect();
         self.down_since.retain(|node, _| down.contains(node));
         for node in &down {
             self.down_since.entry(*node).or_insert(now);
         }
         // If no majority is up, this node may be the one that is partitioned, so the others' downtime does not count.
-        let decides = |node: &&NodeId| self.ring.members()[*node].state.is_old();
-        if 2 * down.iter().filter(decides).count() >= self.ring.old_members() {
+        let is_voter = |node: &&NodeId| self.ring.members()[*node].state.is_old();
+        if 2 * down.iter().filter(is_voter).count() >= self.ring.old_members() {
             self.down_since.values_mut().for_each(|since| *since = now);
         }
         down
     }
 
     /// Reports the members that have been down too long to the topology, when the set changes.
-    fn judge(&mut self, now: Micros, env: &mut impl DetectorEnv) {
-        let down = self.note_down(now);
-        let Micros(patience) = self.config.evict_after;
-        if patience == 0 || self.down_since.is_empty() && self.gone.is_empty() {
+    fn report_gone(&mut self, now: Micros, env: &mut impl DetectorEnv) {
+        let down = self.track_down(now);
+        let Micros(timeout) = self.config.evict_after;
+        if timeout == 0 || self.down_since.is_empty() && self.gone.is_empty() {
             return;
         }
         // Stagger by rank, so that two members seldom propose the same eviction at once.
         let before = self.ring.members().range(..self.config.node);
         let rank = before.filter(|(node, _)| !down.contains(node));
-        let turn = rank.count() as u64 * (self.config.period.0 / 4);
+        let stagger = rank.count() as u64 * (self.config.period.0 / 4);
         let members = self.ring.members();
         let is_gone = |(node, since): &(&NodeId, &Micros)| {
             let is_joining = members[*node].state == MemberState::Joining;
-            let patience = if is_joining { patience / JOINERS_SHARE } else { patience };
-            now.0.saturating_sub(since.0) >= patience + turn
+            let timeout = if is_joining { timeout / JOINER_EVICT_DIVISOR } else { timeout };
+            now.0.saturating_sub(since.0) >= timeout + stagger
         };
         let gone: BTreeSet<NodeId> =
             self.down_since.iter().filter(is_gone).map(|(node, _)| *node).collect();
@@ -447,14 +448,14 @@ impl Detector {
     ) {
         let mut effects = Effects::default();
         if act(&mut self.swim, &mut effects).is_err() {
-            env.note(Note::GossipRefused);
+            env.note(Counter::GossipRefused);
         }
-        self.doubts.look(self.swim.iter_membership_state(), (&self.ring, self.config.node));
+        self.suspects.refresh(self.swim.iter_membership_state(), (&self.ring, self.config.node));
         let now = env.uptime();
         for (timer, after) in effects.timers {
-            self.armed += 1;
+            self.timer_sequence += 1;
             let after = u64::try_from(after.as_micros()).unwrap_or(u64::MAX / 2);
-            self.due.insert((Micros(now.0 + after), self.armed), timer);
+            self.due.insert((Micros(now.0 + after), self.timer_sequence), timer);
         }
         for note in effects.notes {
             env.note(note);

@@ -5,12 +5,12 @@
 
 use foca::{Member, State};
 
-use super::swim::Life;
+use super::swim::SwimIdentity;
 use crate::core::{node_map::NodeMap, ring::Ring, types::NodeId};
 
 /// SWIM's view of the other members of a ring.
 #[derive(Debug, Default)]
-pub(super) struct Doubts {
+pub(super) struct SuspectIndex {
     /// SWIM's member list at the last refresh.
     listed: Vec<(NodeId, State)>,
     /// The other members that are not alive. `None` means that SWIM does not know the member.
@@ -19,11 +19,11 @@ pub(super) struct Doubts {
     has_suspects: bool,
 }
 
-impl Doubts {
+impl SuspectIndex {
     /// Rebuilds the index if SWIM's member list has changed.
-    pub(super) fn look<'a>(
+    pub(super) fn refresh<'a>(
         &mut self,
-        listed: impl ExactSizeIterator<Item = &'a Member<Life>>,
+        listed: impl ExactSizeIterator<Item = &'a Member<SwimIdentity>>,
         (ring, me): (&Ring, NodeId),
     ) {
         let mut has_changed = self.listed.len() != listed.len();
@@ -33,12 +33,12 @@ impl Doubts {
             has_changed |= std::mem::replace(before, now) != now;
         }
         if has_changed {
-            self.adopt(ring, me);
+            self.rebuild(ring, me);
         }
     }
 
     /// Rebuilds the index for a ring.
-    pub(super) fn adopt(&mut self, ring: &Ring, me: NodeId) {
+    pub(super) fn rebuild(&mut self, ring: &Ring, me: NodeId) {
         let others = ring.states().keys().filter(|node| *node != me);
         self.members.clear();
         self.members.extend(others.map(|node| (node, None)));

@@ -19,7 +19,7 @@ struct World {
     gone: Option<BTreeSet<NodeId>>,
     silent: Vec<BTreeSet<NodeId>>,
     dead_joiners: Vec<BTreeSet<NodeId>>,
-    notes: Vec<Note>,
+    notes: Vec<Counter>,
 }
 
 impl Clock for World {
@@ -44,7 +44,7 @@ impl Network for World {
 }
 
 impl Trace for World {
-    fn note(&mut self, note: Note) {
+    fn note(&mut self, note: Counter) {
         self.notes.push(note);
     }
 }
@@ -103,10 +103,10 @@ impl Cluster {
     }
 
     /// Advances time for the nodes in `awake`, whose messages to each other arrive at once.
-    fn pass(&mut self, time: Micros, awake: &[u32]) {
+    fn advance(&mut self, time: Micros, awake: &[u32]) {
         let until = self.world.now + time.0;
         while self.world.now < until {
-            self.world.now += PERIOD.0 / TICKS;
+            self.world.now += PERIOD.0 / TICKS_PER_PERIOD;
             for node in awake {
                 self.step(*node, DetectorInput::Timer);
                 self.deliver(*node, awake);
@@ -134,7 +134,7 @@ impl Cluster {
         self.detectors[by as usize - 1].health()[&NodeId(of)]
     }
 
-    fn count(&self, note: Note) -> usize {
+    fn count(&self, note: Counter) -> usize {
         self.world.notes.iter().filter(|n| **n == note).count()
     }
 }
@@ -142,52 +142,52 @@ impl Cluster {
 const LONG: Micros = Micros(2 * EVICT_AFTER.0);
 
 #[test]
-fn members_find_each_other_and_who_is_silent_is_gone_after_its_time() {
+fn silent_member_is_reported_gone_after_evict_after() {
     let mut cluster = Cluster::new(4);
-    cluster.pass(Micros(10_000), &[1, 2, 3, 4]);
+    cluster.advance(Micros(10_000), &[1, 2, 3, 4]);
     for by in 1..=4 {
         assert!((1..=4).filter(|of| *of != by).all(|of| cluster.health(of, by) == Health::Alive));
     }
-    cluster.pass(Micros(12_000), &[1, 2, 3]);
+    cluster.advance(Micros(12_000), &[1, 2, 3]);
     assert_eq!(cluster.health(4, 1), Health::Down);
     assert!(cluster.gone[0].is_empty(), "not yet");
-    cluster.pass(LONG, &[1, 2, 3]);
+    cluster.advance(LONG, &[1, 2, 3]);
     assert!(cluster.gone[..3].iter().all(|gone| *gone == BTreeSet::from([NodeId(4)])));
     // n4 returns before it is evicted, so the eviction is withdrawn.
-    cluster.pass(Micros(10_000), &[1, 2, 3, 4]);
+    cluster.advance(Micros(10_000), &[1, 2, 3, 4]);
     assert!(cluster.gone[..3].iter().all(BTreeSet::is_empty));
     assert_eq!(cluster.health(4, 1), Health::Alive);
 }
 
 #[test]
-fn the_shards_are_told_who_does_not_answer_and_when_that_is_over() {
+fn silent_set_is_reported_when_it_changes() {
     let mut cluster = Cluster::new(3);
-    cluster.pass(Micros(10_000), &[1, 2, 3]);
+    cluster.advance(Micros(10_000), &[1, 2, 3]);
     assert!(cluster.world.silent.is_empty(), "new members are not reported as silent");
-    cluster.pass(Micros(10_000), &[1]);
+    cluster.advance(Micros(10_000), &[1]);
     assert_eq!(cluster.world.silent.pop(), Some([2, 3].map(NodeId).into()));
     cluster.world.silent.clear();
-    cluster.pass(Micros(10_000), &[1, 2, 3]);
-    let told = std::mem::take(&mut cluster.world.silent);
-    assert!(told.last().is_some_and(BTreeSet::is_empty), "{told:?}");
-    cluster.pass(Micros(10_000), &[1, 2, 3]);
+    cluster.advance(Micros(10_000), &[1, 2, 3]);
+    let reported = std::mem::take(&mut cluster.world.silent);
+    assert!(reported.last().is_some_and(BTreeSet::is_empty), "{reported:?}");
+    cluster.advance(Micros(10_000), &[1, 2, 3]);
     assert!(cluster.world.silent.is_empty(), "nothing changes");
 }
 
 #[test]
-fn the_shards_are_told_at_once_to_whom_the_way_is_cut() {
+fn broken_link_is_reported_as_silent_immediately() {
     let mut cluster = Cluster::new(3);
-    cluster.pass(Micros(10_000), &[1, 2, 3]);
-    let mut told = |peer, is_cut| {
+    cluster.advance(Micros(10_000), &[1, 2, 3]);
+    let mut reported = |peer, is_cut| {
         cluster.step(1, DetectorInput::Cut(NodeId(peer), is_cut));
         cluster.world.silent.pop()
     };
-    assert_eq!(told(2, true), Some([NodeId(2)].into()));
-    assert_eq!(told(2, true), None, "the set is unchanged");
-    assert_eq!(told(9, true), None, "n9 is not a member");
-    assert_eq!(told(3, true), Some([2, 3].map(NodeId).into()));
-    assert_eq!(told(2, false), Some([NodeId(3)].into()));
-    assert_eq!(told(3, false), Some([].into()));
+    assert_eq!(reported(2, true), Some([NodeId(2)].into()));
+    assert_eq!(reported(2, true), None, "the set is unchanged");
+    assert_eq!(reported(9, true), None, "n9 is not a member");
+    assert_eq!(reported(3, true), Some([2, 3].map(NodeId).into()));
+    assert_eq!(reported(2, false), Some([NodeId(3)].into()));
+    assert_eq!(reported(3, false), Some([].into()));
     // Only SWIM decides liveness, because other members may still reach the peer.
     assert_eq!(cluster.health(2, 1), Health::Alive);
     // A member that has left is no longer reported.
@@ -203,20 +203,20 @@ fn the_shards_are_told_at_once_to_whom_the_way_is_cut() {
 }
 
 #[test]
-fn members_say_one_after_the_other_who_is_gone() {
+fn eviction_reports_are_staggered_by_rank() {
     let mut cluster = Cluster::new(4);
-    cluster.pass(Micros(10_000), &[1, 2, 3, 4]);
+    cluster.advance(Micros(10_000), &[1, 2, 3, 4]);
     let mut order: Vec<usize> = Vec::new();
     let mut first = 0;
     while order.len() < 3 {
         if order.is_empty() {
             first = cluster.world.now;
         }
-        cluster.pass(Micros(PERIOD.0 / TICKS), &[1, 2, 3]);
-        let says = |by: &usize| !cluster.gone[by - 1].is_empty() && !order.contains(by);
-        let said: Vec<usize> = (1..=3).filter(says).collect();
-        assert!(said.len() <= 1, "{said:?} reported in the same tick");
-        order.extend(said);
+        cluster.advance(Micros(PERIOD.0 / TICKS_PER_PERIOD), &[1, 2, 3]);
+        let has_reported = |by: &usize| !cluster.gone[by - 1].is_empty() && !order.contains(by);
+        let reporters: Vec<usize> = (1..=3).filter(has_reported).collect();
+        assert!(reporters.len() <= 1, "{reporters:?} reported in the same tick");
+        order.extend(reporters);
         assert!(cluster.world.now < 10 * EVICT_AFTER.0, "only {order:?} reported");
     }
     assert_eq!(order, [1, 2, 3]);
@@ -225,7 +225,7 @@ fn members_say_one_after_the_other_who_is_gone() {
 }
 
 #[test]
-fn members_are_probed_once_in_a_period() {
+fn probe_period_follows_configuration() {
     let ring = ring(3);
     let config = swim_config(PERIOD, &ring);
     assert_eq!(config.probe_period, Duration::from_micros(PERIOD.0));
@@ -233,30 +233,30 @@ fn members_are_probed_once_in_a_period() {
 }
 
 #[test]
-fn members_seldom_greet_each_other_and_remember_the_dead_for_an_hour() {
+fn swim_announces_rarely_and_keeps_down_members_an_hour() {
     let config = swim_config(PERIOD, &ring(3));
-    let greets = config.periodic_announce.unwrap().frequency;
-    assert_eq!(greets, 30 * config.probe_period);
+    let announce_interval = config.periodic_announce.unwrap().frequency;
+    assert_eq!(announce_interval, 30 * config.probe_period);
     assert_eq!(config.remove_down_after, Some(Duration::from_secs(60 * 60)));
 }
 
 #[test]
-fn who_never_came_is_expected_for_twice_as_long_as_members_are_suspected() {
-    let (mut cluster, tick) = (Cluster::new(2), PERIOD.0 / TICKS);
-    cluster.pass(Micros(tick), &[1]);
+fn unseen_member_is_down_after_twice_the_suspicion_timeout() {
+    let (mut cluster, tick) = (Cluster::new(2), PERIOD.0 / TICKS_PER_PERIOD);
+    cluster.advance(Micros(tick), &[1]);
     let since = cluster.world.now;
     while cluster.health(2, 1) == Health::Unknown {
-        cluster.pass(Micros(tick), &[1]);
+        cluster.advance(Micros(tick), &[1]);
     }
-    let patience = 2 * suspicion(&ring(2)) * PERIOD.0;
-    assert_eq!(cluster.world.now - since, patience + tick);
+    let grace_period = 2 * suspicion_periods(&ring(2)) * PERIOD.0;
+    assert_eq!(cluster.world.now - since, grace_period + tick);
 }
 
 #[test]
-fn nothing_is_remembered_of_who_has_left() {
+fn departed_members_leave_no_detector_state() {
     let mut cluster = Cluster::new(5);
-    cluster.pass(Micros(10_000), &[1, 2, 3, 4]);
-    cluster.pass(LONG, &[1, 2, 3]);
+    cluster.advance(Micros(10_000), &[1, 2, 3, 4]);
+    cluster.advance(LONG, &[1, 2, 3]);
     assert_eq!(cluster.gone[0], [4, 5].map(NodeId).into(), "n5 was never heard of");
     let evicted = [4, 5].map(|node| Change::Evict(NodeId(node))).into();
     for (changes, is_synced) in [(evicted, false), (BTreeSet::new(), true)] {
@@ -272,35 +272,35 @@ fn nothing_is_remembered_of_who_has_left() {
 
 /// Members that all consider each other dead must not stop contacting each other.
 #[test]
-fn members_that_lost_each_other_find_each_other_again() {
+fn members_reconnect_after_full_partition() {
     let mut cluster = Cluster::new(3);
-    cluster.pass(Micros(10_000), &[1, 2, 3]);
+    cluster.advance(Micros(10_000), &[1, 2, 3]);
     for _ in 0..100 {
         // Each node is isolated.
-        cluster.pass(Micros(200), &[1]);
+        cluster.advance(Micros(200), &[1]);
         cluster.world.now -= 200;
-        cluster.pass(Micros(200), &[2]);
+        cluster.advance(Micros(200), &[2]);
         cluster.world.now -= 200;
-        cluster.pass(Micros(200), &[3]);
+        cluster.advance(Micros(200), &[3]);
     }
     let all = [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)];
     assert!(all.iter().all(|(of, by)| cluster.health(*of, *by) == Health::Down));
-    cluster.pass(Micros(20_000), &[1, 2, 3]);
+    cluster.advance(Micros(20_000), &[1, 2, 3]);
     assert!(all.iter().all(|(of, by)| cluster.health(*of, *by) == Health::Alive));
     assert!(cluster.gone.iter().all(BTreeSet::is_empty));
 }
 
 #[test]
-fn who_was_never_heard_of_is_gone_as_well() {
+fn member_that_never_appears_is_reported_gone() {
     let mut cluster = Cluster::new(3);
-    cluster.pass(LONG, &[1, 2]);
+    cluster.advance(LONG, &[1, 2]);
     assert_eq!(cluster.gone[0], BTreeSet::from([NodeId(3)]));
 }
 
 #[test]
-fn who_dies_while_it_joins_is_gone_sooner_than_a_member() {
+fn dead_joiner_is_gone_sooner_than_dead_member() {
     let mut cluster = Cluster::new(4);
-    cluster.pass(Micros(20_000), &[1, 2, 3, 4]);
+    cluster.advance(Micros(20_000), &[1, 2, 3, 4]);
     let mut members = ring(4).members().clone();
     members.get_mut(&NodeId(4)).unwrap().state = MemberState::Joining;
     let joint = Arc::new(ring(4).next(members).unwrap());
@@ -309,7 +309,7 @@ fn who_dies_while_it_joins_is_gone_sooner_than_a_member() {
         let died = cluster.world.now;
         while !cluster.gone[0].contains(&NodeId(node)) {
             assert!(cluster.world.now - died < 2 * LONG.0, "n{node} is never gone");
-            cluster.pass(PERIOD, &[1, 2]);
+            cluster.advance(PERIOD, &[1, 2]);
         }
         cluster.world.now - died
     };
@@ -321,10 +321,10 @@ fn who_dies_while_it_joins_is_gone_sooner_than_a_member() {
 }
 
 #[test]
-fn a_member_that_is_new_seems_unknown_until_it_is_heard_of_or_for_long_is_not() {
+fn new_member_is_unknown_until_heard_or_timed_out() {
     let mut cluster = Cluster::new(2);
     assert_eq!(cluster.health(2, 1), Health::Unknown, "at the start");
-    cluster.pass(Micros(10_000), &[1, 2]);
+    cluster.advance(Micros(10_000), &[1, 2]);
     assert_eq!(cluster.health(2, 1), Health::Alive);
     // Two members are added, and only one of them runs.
     let grown = Arc::new(ring(4).next(ring(4).members().clone()).unwrap());
@@ -334,131 +334,132 @@ fn a_member_that_is_new_seems_unknown_until_it_is_heard_of_or_for_long_is_not() 
     cluster.gone.push(BTreeSet::new());
     cluster.detectors[2].start(&mut cluster.world);
     assert_eq!([3, 4].map(|of| cluster.health(of, 1)), [Health::Unknown; 2]);
-    cluster.pass(Micros(20_000), &[1, 2, 3]);
+    cluster.advance(Micros(20_000), &[1, 2, 3]);
     assert_eq!([3, 4].map(|of| cluster.health(of, 1)), [Health::Alive, Health::Down]);
 }
 
 #[test]
-fn who_paused_does_not_hold_it_against_others() {
+fn own_pause_does_not_count_against_peers() {
     let mut cluster = Cluster::new(4);
     let all = [1, 2, 3, 4];
-    cluster.pass(Micros(10_000), &all);
+    cluster.advance(Micros(10_000), &all);
     // n1 pauses for longer than `evict_after`.
-    cluster.pass(LONG, &[2, 3, 4]);
+    cluster.advance(LONG, &[2, 3, 4]);
     assert_eq!(cluster.gone[1], BTreeSet::from([NodeId(1)]), "the others cannot know");
-    let before = cluster.count(Note::SeemsDown);
-    cluster.pass(Micros(200), &all);
-    assert_eq!(cluster.count(Note::OwnPauseNoticed), 1);
-    cluster.pass(Micros(10_000), &all);
+    let before = cluster.count(Counter::SeemsDown);
+    cluster.advance(Micros(200), &all);
+    assert_eq!(cluster.count(Counter::OwnPauseNoticed), 1);
+    cluster.advance(Micros(10_000), &all);
     assert!(cluster.gone.iter().all(BTreeSet::is_empty), "{:?}", cluster.gone);
-    assert_eq!(cluster.count(Note::SeemsDown), before, "no member was marked down");
+    assert_eq!(cluster.count(Counter::SeemsDown), before, "no member was marked down");
     assert!(all[1..].iter().all(|of| cluster.health(*of, 1) == Health::Alive));
 }
 
 #[test]
-fn who_paused_goes_on_to_look_after_the_others() {
+fn probing_resumes_after_short_pause() {
     let mut cluster = Cluster::new(4);
-    cluster.pass(Micros(10_000), &[1, 2, 3, 4]);
+    cluster.advance(Micros(10_000), &[1, 2, 3, 4]);
     // The pause is too short for n1 to be declared dead, so n1 keeps its identity.
-    cluster.pass(Micros(5 * PERIOD.0 / 2), &[2, 3, 4]);
-    cluster.pass(Micros(PERIOD.0 / TICKS), &[1, 2, 3, 4]);
-    assert_eq!(cluster.count(Note::OwnPauseNoticed), 1);
-    cluster.pass(LONG, &[1]);
+    cluster.advance(Micros(5 * PERIOD.0 / 2), &[2, 3, 4]);
+    cluster.advance(Micros(PERIOD.0 / TICKS_PER_PERIOD), &[1, 2, 3, 4]);
+    assert_eq!(cluster.count(Counter::OwnPauseNoticed), 1);
+    cluster.advance(LONG, &[1]);
     assert!((2..=4).all(|of| cluster.health(of, 1) == Health::Down));
 }
 
 #[test]
-fn all_that_seem_down_are_greeted_in_turn() {
+fn announcements_rotate_through_all_down_members() {
     let mut cluster = Cluster::new(6);
-    let mut greeted = BTreeSet::new();
-    for _ in 0..2 * TICKS {
-        cluster.world.now += PERIOD.0 / TICKS;
+    let mut contacted = BTreeSet::new();
+    for _ in 0..2 * TICKS_PER_PERIOD {
+        cluster.world.now += PERIOD.0 / TICKS_PER_PERIOD;
         cluster.step(1, DetectorInput::Timer);
-        greeted.extend(cluster.take_sent(1).into_iter().map(|(_, to, _)| to.0));
+        contacted.extend(cluster.take_sent(1).into_iter().map(|(_, to, _)| to.0));
     }
-    assert_eq!(greeted, (2..=6).collect());
+    assert_eq!(contacted, (2..=6).collect());
 }
 
 /// n4 returns while n1 is paused. n1 cannot know that, and must give n4 time to respond.
 #[test]
-fn who_was_down_before_a_pause_is_not_gone_at_its_end() {
+fn own_pause_does_not_turn_down_member_into_gone() {
     let mut cluster = Cluster::new(4);
-    cluster.pass(Micros(10_000), &[1, 2, 3, 4]);
-    cluster.pass(Micros(10_000), &[1, 2, 3]);
+    cluster.advance(Micros(10_000), &[1, 2, 3, 4]);
+    cluster.advance(Micros(10_000), &[1, 2, 3]);
     assert_eq!(cluster.health(4, 1), Health::Down);
-    cluster.pass(LONG, &[2, 3, 4]);
+    cluster.advance(LONG, &[2, 3, 4]);
     assert_eq!(cluster.health(4, 2), Health::Alive);
-    let before = cluster.count(Note::OwnPauseNoticed);
+    let before = cluster.count(Counter::OwnPauseNoticed);
     // The first tick, before any message arrives.
     cluster.step(1, DetectorInput::Timer);
-    assert_eq!(cluster.count(Note::OwnPauseNoticed), before + 1);
+    assert_eq!(cluster.count(Counter::OwnPauseNoticed), before + 1);
     assert_eq!(cluster.health(4, 1), Health::Down, "n1 has not heard from n4 yet");
     assert!(cluster.gone[0].is_empty(), "{:?}", cluster.gone[0]);
-    cluster.pass(Micros(10_000), &[1, 2, 3, 4]);
+    cluster.advance(Micros(10_000), &[1, 2, 3, 4]);
     assert_eq!(cluster.health(4, 1), Health::Alive);
     assert!(cluster.gone.iter().all(BTreeSet::is_empty), "{:?}", cluster.gone);
 }
 
 #[test]
-fn who_was_suspected_before_a_pause_does_not_seem_down_at_its_end() {
+fn own_pause_does_not_turn_suspect_into_down() {
     let mut cluster = Cluster::new(4);
-    cluster.pass(Micros(10_000), &[1, 2, 3, 4]);
+    cluster.advance(Micros(10_000), &[1, 2, 3, 4]);
     while cluster.health(4, 1) == Health::Alive {
-        cluster.pass(Micros(PERIOD.0 / TICKS), &[1, 2, 3]);
+        cluster.advance(Micros(PERIOD.0 / TICKS_PER_PERIOD), &[1, 2, 3]);
     }
     assert_eq!(cluster.health(4, 1), Health::Suspect);
-    cluster.pass(LONG, &[2, 3, 4]);
-    let before = cluster.count(Note::OwnPauseNoticed);
+    cluster.advance(LONG, &[2, 3, 4]);
+    let before = cluster.count(Counter::OwnPauseNoticed);
     // The first tick, before any message arrives.
     cluster.step(1, DetectorInput::Timer);
-    assert_eq!(cluster.count(Note::OwnPauseNoticed), before + 1);
+    assert_eq!(cluster.count(Counter::OwnPauseNoticed), before + 1);
     assert_eq!(cluster.health(4, 1), Health::Suspect);
-    cluster.pass(Micros(10_000), &[1, 2, 3, 4]);
+    cluster.advance(Micros(10_000), &[1, 2, 3, 4]);
     assert_eq!(cluster.health(4, 1), Health::Alive);
 }
 
 /// SWIM loses its suspicion timers when peers declare this node dead.
 #[test]
-fn a_suspicion_whose_timer_was_forgotten_ends_too() {
+fn suspicion_ends_even_if_its_timer_is_lost() {
     let mut cluster = Cluster::new(4);
-    cluster.pass(Micros(10_000), &[1, 2, 3, 4]);
-    let ends_one =
-        |timer: &foca::Timer<Life>| matches!(timer, foca::Timer::ChangeSuspectToDown { .. });
-    let mut forgotten = 0;
-    for _ in 0..2 * EVICT_AFTER.0 / (PERIOD.0 / TICKS) {
-        cluster.pass(Micros(PERIOD.0 / TICKS), &[1]);
+    cluster.advance(Micros(10_000), &[1, 2, 3, 4]);
+    let is_suspicion_timer = |timer: &foca::Timer<SwimIdentity>| {
+        matches!(timer, foca::Timer::ChangeSuspectToDown { .. })
+    };
+    let mut dropped = 0;
+    for _ in 0..2 * EVICT_AFTER.0 / (PERIOD.0 / TICKS_PER_PERIOD) {
+        cluster.advance(Micros(PERIOD.0 / TICKS_PER_PERIOD), &[1]);
         let before = cluster.detectors[0].due.len();
-        cluster.detectors[0].due.retain(|_, timer| !ends_one(timer));
-        forgotten += before - cluster.detectors[0].due.len();
+        cluster.detectors[0].due.retain(|_, timer| !is_suspicion_timer(timer));
+        dropped += before - cluster.detectors[0].due.len();
     }
-    assert!(forgotten > 0);
+    assert!(dropped > 0);
     assert!((2..=4).all(|of| cluster.health(of, 1) == Health::Down));
 }
 
 #[test]
-fn who_goes_and_comes_is_never_gone() {
+fn flapping_member_is_never_reported_gone() {
     let mut cluster = Cluster::new(4);
     for _ in 0..10 {
-        cluster.pass(Micros(EVICT_AFTER.0 / 2), &[1, 2, 3]);
-        cluster.pass(Micros(EVICT_AFTER.0 / 2), &[1, 2, 3, 4]);
+        cluster.advance(Micros(EVICT_AFTER.0 / 2), &[1, 2, 3]);
+        cluster.advance(Micros(EVICT_AFTER.0 / 2), &[1, 2, 3, 4]);
         assert!(cluster.gone[..3].iter().all(BTreeSet::is_empty));
     }
-    assert!(cluster.count(Note::SeemsDown) > 0, "n4 was marked down");
+    assert!(cluster.count(Counter::SeemsDown) > 0, "n4 was marked down");
 }
 
 #[test]
-fn what_was_said_of_an_earlier_life_does_not_count() {
+fn gossip_about_earlier_incarnation_is_ignored() {
     let mut cluster = Cluster::new(3);
-    cluster.pass(Micros(10_000), &[1, 2, 3]);
+    cluster.advance(Micros(10_000), &[1, 2, 3]);
     // n3 dies, and the others gossip about it.
-    cluster.pass(Micros(15_000), &[1, 2]);
+    cluster.advance(Micros(15_000), &[1, 2]);
     assert_eq!(cluster.health(3, 1), Health::Down);
     let late = cluster.delivered.clone();
     // n3 restarts, and all earlier gossip is replayed.
     let ring = cluster.detectors[2].ring.clone();
     cluster.detectors[2] = detector(3, 2, &ring);
     cluster.detectors[2].start(&mut cluster.world);
-    cluster.pass(Micros(10_000), &[1, 2, 3]);
+    cluster.advance(Micros(10_000), &[1, 2, 3]);
     assert_eq!(cluster.health(3, 1), Health::Alive);
     for (from, to, message) in late {
         cluster.step(to.0, DetectorInput::Gossip(from, message));
@@ -468,59 +469,62 @@ fn what_was_said_of_an_earlier_life_does_not_count() {
 }
 
 #[test]
-fn who_is_no_member_and_what_is_no_gossip_are_not_heard() {
+fn malformed_and_non_member_gossip_is_ignored() {
     let mut cluster = Cluster::new(2);
     for bytes in [&b""[..], b"x", &[0xff; 64], &[0; 5_000]] {
         cluster.step(1, DetectorInput::Gossip(NodeId(2), bytes.to_vec()));
     }
-    assert_eq!(cluster.count(Note::GossipRefused), 4);
+    assert_eq!(cluster.count(Counter::GossipRefused), 4);
     cluster.step(1, DetectorInput::Gossip(NodeId(9), b"x".to_vec()));
-    assert_eq!(cluster.count(Note::GossipRefused), 4, "gossip from a non-member is not decoded");
+    assert_eq!(cluster.count(Counter::GossipRefused), 4, "gossip from a non-member is not decoded");
 }
 
 #[test]
-fn gossip_is_heard_only_as_it_is_encoded() {
+fn non_canonical_gossip_is_rejected() {
     let mut cluster = Cluster::new(3);
-    cluster.pass(Micros(10_000), &[1, 2, 3]);
-    let (mut heard, mut with_updates) = (0, 0);
+    cluster.advance(Micros(10_000), &[1, 2, 3]);
+    let (mut accepted, mut with_updates) = (0, 0);
     for (from, to, bytes) in cluster.delivered.clone() {
-        let refused = cluster.count(Note::GossipRefused);
+        let refused = cluster.count(Counter::GossipRefused);
         cluster.step(to.0, DetectorInput::Gossip(from, bytes.clone()));
-        assert_eq!(cluster.count(Note::GossipRefused), refused, "{bytes:?}");
-        heard += 1;
+        assert_eq!(cluster.count(Counter::GossipRefused), refused, "{bytes:?}");
+        accepted += 1;
         with_updates +=
             usize::from(addressee_and_updates(&bytes).is_some_and(|(_, count)| count > 0));
         // The first byte is a node id. Corrupt the message with an overlong varint, and with a trailing byte.
         let longer = [&[bytes[0] | 0x80, 0], &bytes[1..]].concat();
-        for spoilt in [longer, [&bytes[..], &[0]].concat()] {
-            cluster.step(to.0, DetectorInput::Gossip(from, spoilt));
+        for corrupt in [longer, [&bytes[..], &[0]].concat()] {
+            cluster.step(to.0, DetectorInput::Gossip(from, corrupt));
         }
-        assert_eq!(cluster.count(Note::GossipRefused), refused + 2, "{bytes:?}");
+        assert_eq!(cluster.count(Counter::GossipRefused), refused + 2, "{bytes:?}");
     }
-    assert!(heard > 20 && with_updates > 5, "{heard} were accepted, {with_updates} with updates");
+    assert!(
+        accepted > 20 && with_updates > 5,
+        "{accepted} were accepted, {with_updates} with updates"
+    );
 }
 
 /// A node that returns from a partition must not cancel a healthy join.
 #[test]
-fn who_hears_of_no_majority_calls_nobody_gone() {
+fn node_without_majority_reports_no_member_gone() {
     let mut cluster = Cluster::new(4);
-    cluster.pass(Micros(20_000), &[1, 2, 3, 4]);
+    cluster.advance(Micros(20_000), &[1, 2, 3, 4]);
     let mut members = ring(4).members().clone();
     members.get_mut(&NodeId(4)).unwrap().state = MemberState::Joining;
     let joint = Arc::new(ring(4).next(members).unwrap());
     (1..=4).for_each(|node| cluster.step(node, DetectorInput::Ring(joint.clone())));
-    cluster.pass(LONG, &[1]);
+    cluster.advance(LONG, &[1]);
     assert_eq!(cluster.gone[0], BTreeSet::new());
     // The partition heals, and the others get their full timeout.
-    cluster.pass(Micros(EVICT_AFTER.0 / 8), &[1, 2, 3]);
+    cluster.advance(Micros(EVICT_AFTER.0 / 8), &[1, 2, 3]);
     assert_eq!(cluster.gone[0], BTreeSet::new());
-    cluster.pass(LONG, &[1, 2, 3]);
+    cluster.advance(LONG, &[1, 2, 3]);
     assert_eq!(cluster.gone[0], BTreeSet::from([NodeId(4)]));
 }
 
 /// Otherwise its messages lose against the later identity, and it resends them in a tight loop for an hour.
 #[test]
-fn who_comes_back_as_an_earlier_life_is_heard() {
+fn node_restored_to_earlier_incarnation_renews_its_identity() {
     let mut cluster = Cluster::new(3);
     let ring = cluster.detectors[2].ring.clone();
     let begin = |cluster: &mut Cluster, incarnation| {
@@ -528,48 +532,48 @@ fn who_comes_back_as_an_earlier_life_is_heard() {
         cluster.detectors[2].start(&mut cluster.world);
     };
     begin(&mut cluster, 69);
-    cluster.pass(Micros(10_000), &[1, 2, 3]);
-    let usual = cluster.delivered.len();
+    cluster.advance(Micros(10_000), &[1, 2, 3]);
+    let baseline = cluster.delivered.len();
     begin(&mut cluster, 5);
-    cluster.pass(Micros(20_000), &[1, 2, 3]);
+    cluster.advance(Micros(20_000), &[1, 2, 3]);
     assert_eq!([1, 2].map(|by| cluster.health(3, by)), [Health::Alive; 2]);
-    assert!(cluster.delivered.len() < 5 * usual, "{} and {usual}", cluster.delivered.len());
+    assert!(cluster.delivered.len() < 5 * baseline, "{} and {baseline}", cluster.delivered.len());
 }
 
 /// Either half could be the partitioned one.
 #[test]
-fn exactly_half_of_the_members_call_nobody_gone() {
+fn even_split_reports_no_member_gone() {
     let mut cluster = Cluster::new(4);
-    cluster.pass(Micros(10_000), &[1, 2, 3, 4]);
-    cluster.pass(LONG, &[1, 2]);
+    cluster.advance(Micros(10_000), &[1, 2, 3, 4]);
+    cluster.advance(LONG, &[1, 2]);
     assert_eq!([3, 4].map(|of| cluster.health(of, 1)), [Health::Down; 2]);
     assert!(cluster.gone.iter().all(BTreeSet::is_empty), "{:?}", cluster.gone);
 }
 
 #[test]
-fn only_a_few_members_are_greeted_in_a_period() {
+fn announcements_per_period_are_bounded() {
     let mut cluster = Cluster::new(9);
-    for _ in 0..TICKS {
-        cluster.world.now += PERIOD.0 / TICKS;
+    for _ in 0..TICKS_PER_PERIOD {
+        cluster.world.now += PERIOD.0 / TICKS_PER_PERIOD;
         cluster.step(1, DetectorInput::Timer);
     }
-    assert_eq!(cluster.world.sent.len(), GREETED);
+    assert_eq!(cluster.world.sent.len(), ANNOUNCE_FANOUT);
 }
 
 #[test]
-fn a_timer_that_is_late_by_less_than_a_period_is_no_pause() {
+fn tick_late_by_under_a_period_is_not_a_pause() {
     for (late, pauses) in [(PERIOD.0 - 1, 0), (PERIOD.0, 1)] {
         let mut cluster = Cluster::new(2);
-        cluster.pass(Micros(10_000), &[1, 2]);
-        cluster.world.now += PERIOD.0 / TICKS + late;
+        cluster.advance(Micros(10_000), &[1, 2]);
+        cluster.world.now += PERIOD.0 / TICKS_PER_PERIOD + late;
         cluster.step(1, DetectorInput::Timer);
-        assert_eq!(cluster.count(Note::OwnPauseNoticed), pauses, "{late} us late");
+        assert_eq!(cluster.count(Counter::OwnPauseNoticed), pauses, "{late} us late");
     }
 }
 
 /// An indirect probe travels twice as far, and must return before the period ends.
 #[test]
-fn probes_through_other_members_have_more_time_than_the_direct_one() {
+fn indirect_probes_get_more_time_than_direct_ones() {
     let config = swim_config(PERIOD, &ring(3));
     assert!(config.probe_period - config.probe_rtt > config.probe_rtt);
 }
@@ -579,7 +583,7 @@ impl Cluster {
     fn with_joiner() -> Self {
         let mut cluster = Cluster::new(4);
         cluster.detectors.iter_mut().for_each(|detector| detector.config.evict_after = Micros(0));
-        cluster.pass(LONG, &[1, 2, 3, 4]);
+        cluster.advance(LONG, &[1, 2, 3, 4]);
         let mut members = ring(4).members().clone();
         members.get_mut(&NodeId(4)).unwrap().state = MemberState::Joining;
         let joint = Arc::new(ring(4).next(members).unwrap());
@@ -593,11 +597,11 @@ fn dead_joiner_is_reported_within_periods_without_evict_after() {
     for (is_cut, periods) in [(false, 9), (true, 5)] {
         let mut cluster = Cluster::with_joiner();
         (1..=3).for_each(|node| cluster.step(node, DetectorInput::Cut(NodeId(4), is_cut)));
-        cluster.pass(Micros(2 * PERIOD.0), &[1, 2, 3]);
+        cluster.advance(Micros(2 * PERIOD.0), &[1, 2, 3]);
         assert_eq!(cluster.world.dead_joiners, []);
-        cluster.pass(Micros((periods - 2) * PERIOD.0), &[1, 2, 3]);
+        cluster.advance(Micros((periods - 2) * PERIOD.0), &[1, 2, 3]);
         assert_eq!(cluster.world.dead_joiners.last(), Some(&[NodeId(4)].into()), "{is_cut}");
-        cluster.pass(LONG, &[1, 2, 3, 4]);
+        cluster.advance(LONG, &[1, 2, 3, 4]);
         assert_eq!(cluster.world.dead_joiners.last(), Some(&[].into()), "the joiner has recovered");
     }
 }
@@ -606,7 +610,7 @@ fn dead_joiner_is_reported_within_periods_without_evict_after() {
 fn joiner_that_answers_is_not_dead_despite_a_broken_link() {
     let mut cluster = Cluster::with_joiner();
     cluster.step(1, DetectorInput::Cut(NodeId(4), true));
-    cluster.pass(LONG, &[1, 2, 3, 4]);
+    cluster.advance(LONG, &[1, 2, 3, 4]);
     assert_eq!(cluster.world.dead_joiners, []);
 }
 
@@ -614,6 +618,6 @@ fn joiner_that_answers_is_not_dead_despite_a_broken_link() {
 fn isolated_member_reports_no_joiner_as_dead() {
     let mut cluster = Cluster::with_joiner();
     (2..=4).for_each(|peer| cluster.step(1, DetectorInput::Cut(NodeId(peer), true)));
-    cluster.pass(LONG, &[1]);
+    cluster.advance(LONG, &[1]);
     assert_eq!(cluster.world.dead_joiners, []);
 }

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     shard::{
-        Compared, KeyAnswer, KeyRequest, Lack, Offer, Part, Range, ShardBody, SlotsAnswer,
-        SlotsRequest, Want,
+        KeyAnswer, KeyRequest, Offer, PulledPage, Range, RangeDiff, ShardBody, SlotPull,
+        SlotsAnswer, SlotsRequest, Want,
     },
     topology::{Paxos, TopologyBody},
 };
@@ -63,7 +63,7 @@ impl Body {
 
     /// Returns whether the message may leave before the sender's records are durable. This holds for single-key
     /// requests and for clock probes.
-    pub fn rests_on_no_record(&self) -> bool {
+    pub fn is_independent_of_records(&self) -> bool {
         matches!(
             self,
             Body::KeyRequest(_)
@@ -117,3 +117,5 @@ impl fmt::Display for Body {
         }
     }
 }
+
+released_names!(core::message);

@@ -157,7 +157,7 @@ pub enum SlotsRequest {
     /// New replica to old replica: requests the records of these slots.
     Pull {
         /// The slots to pull, each with its cursor.
-        lacks: Vec<Lack>,
+        lacks: Vec<SlotPull>,
     },
     /// Former replica to current replica: describes the sender's records in a handover, and requests the keys that the
     /// receiver lacks.
@@ -228,14 +228,14 @@ pub enum SlotsAnswer {
         /// The id of the anti-entropy pass.
         pass: u64,
         /// The result for each range.
-        parts: Vec<Compared>,
+        parts: Vec<RangeDiff>,
     },
     /// The response to `Pull`: pages of the old replica's records.
     Pulled {
         /// The responding shard, and the responder's number of shards.
         of: (u16, u16),
         /// The pages.
-        parts: Vec<Part>,
+        parts: Vec<PulledPage>,
     },
     /// The response to `Offer`: the keys that the responder lacks.
     Wanted {
@@ -278,7 +278,7 @@ pub struct Range {
 
 /// The difference between two replicas in a key range.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Compared {
+pub struct RangeDiff {
     /// The slot.
     pub slot: Slot,
     /// The exclusive start of the range.
@@ -293,7 +293,7 @@ pub struct Compared {
     pub want: Vec<Key>,
 }
 
-impl Compared {
+impl RangeDiff {
     /// Returns an empty result, which makes the requester retry the range, or skip the slot if `is_last` is set.
     pub fn nothing(range: Range, is_last: bool) -> Self {
         let Range { slot, after, .. } = range;
@@ -304,7 +304,7 @@ impl Compared {
 
 /// A new replica's request for the next page of a slot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Lack {
+pub struct SlotPull {
     /// The slot.
     pub slot: Slot,
     /// The last key pulled so far. `None` starts at the first key.
@@ -341,7 +341,7 @@ pub struct Want {
 
 /// A page of a pulled slot: as many records as fit in a message.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Part {
+pub struct PulledPage {
     /// The slot.
     pub slot: Slot,
     /// The exclusive start of the page.
@@ -359,7 +359,7 @@ pub struct Part {
 impl ShardBody {
     /// Returns the size of the records in the message, in bytes.
     pub fn bytes(&self) -> usize {
-        let all = |records: &[(Key, Record)]| -> usize {
+        let total_bytes = |records: &[(Key, Record)]| -> usize {
             records.iter().map(|(key, record)| record.bytes(key)).sum()
         };
         match self {
@@ -368,13 +368,13 @@ impl ShardBody {
             }
             ShardBody::Delta { records, .. }
             | ShardBody::SlotsRequest { request: SlotsRequest::Hints { records }, .. } => {
-                all(records)
+                total_bytes(records)
             }
             ShardBody::SlotsAnswer { answer: SlotsAnswer::Newer { parts, .. }, .. } => {
-                parts.iter().map(|part| all(&part.records)).sum()
+                parts.iter().map(|part| total_bytes(&part.records)).sum()
             }
             ShardBody::SlotsAnswer { answer: SlotsAnswer::Pulled { parts, .. }, .. } => {
-                parts.iter().map(|part| all(&part.records)).sum()
+                parts.iter().map(|part| total_bytes(&part.records)).sum()
             }
             ShardBody::SlotsAnswer { answer: SlotsAnswer::Listed { listed, .. }, .. } => {
                 listed.keys.iter().map(|(key, ..)| key.as_bytes().len()).sum()

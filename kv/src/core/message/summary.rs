@@ -20,9 +20,9 @@ impl fmt::Display for ShardBody {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())?;
         match self {
-            ShardBody::KeyAnswer(answer) => answer.say_more(f),
-            ShardBody::SlotsRequest { shard, request } => request.say_more(*shard, f),
-            ShardBody::SlotsAnswer { shard, answer } => answer.say_more(*shard, f),
+            ShardBody::KeyAnswer(answer) => answer.fmt_details(f),
+            ShardBody::SlotsRequest { shard, request } => request.fmt_details(*shard, f),
+            ShardBody::SlotsAnswer { shard, answer } => answer.fmt_details(*shard, f),
             ShardBody::Delta { slot, records } => write!(f, " {slot} {records:?}"),
             ShardBody::Probe { sent, .. } => write!(f, " {}", sent.0),
             ShardBody::ProbeReply { sent, now, .. } => write!(f, " {} {now}", sent.0),
@@ -31,7 +31,7 @@ impl fmt::Display for ShardBody {
 }
 
 impl KeyAnswer {
-    fn say_more(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn fmt_details(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, " {}.{}", self.op().shard, self.op().sequence)?;
         match self {
             KeyAnswer::Written { again, newer, .. } => {
@@ -46,7 +46,7 @@ impl KeyAnswer {
 }
 
 impl SlotsRequest {
-    fn say_more(&self, shard: u16, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn fmt_details(&self, shard: u16, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             SlotsRequest::Compare { shards, .. } => write!(f, " with shard {shard}/{shards}"),
             SlotsRequest::Groups { shards, part, parts, groups, .. } => {
@@ -76,7 +76,7 @@ impl SlotsRequest {
 }
 
 impl SlotsAnswer {
-    fn say_more(&self, shard: u16, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn fmt_details(&self, shard: u16, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             SlotsAnswer::Digest { part, parts, digest, .. } => {
                 write!(f, " of shard {part}/{parts} for {shard}: {digest:x}")

@@ -121,7 +121,7 @@ impl fmt::Display for TopologyBody {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())?;
         match self {
-            TopologyBody::Paxos(paxos) => paxos.say_more(f),
+            TopologyBody::Paxos(paxos) => paxos.fmt_details(f),
             TopologyBody::RingRequest | TopologyBody::Synced => Ok(()),
             TopologyBody::IsNewest { era } | TopologyBody::Newest { era } => {
                 write!(f, " era {era}")
@@ -132,7 +132,7 @@ impl fmt::Display for TopologyBody {
 }
 
 impl Paxos {
-    fn say_more(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn fmt_details(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, " {}", self.ballot())?;
         match self {
             Paxos::Prepare { .. } | Paxos::Accepted { .. } => Ok(()),

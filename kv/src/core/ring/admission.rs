@@ -29,7 +29,7 @@ impl Ring {
         let departs = |(id, member): &(&NodeId, &Member)| {
             changes.iter().any(|change| match change {
                 Change::Leave(node) | Change::Evict(node) => node == *id,
-                Change::Join(joiner) => joiner.takes_over(**id, member),
+                Change::Join(joiner) => joiner.displaces(**id, member),
                 Change::Cancel(_) | Change::Client(..) => false,
             })
         };

@@ -8,41 +8,41 @@ use std::collections::BTreeMap;
 use super::{
     MAX_MEMBERS, Member, MemberState, RingError,
     layout::Layout,
-    placement::{Choice, Weights},
+    placement::{TokenSearch, Weights},
 };
 use crate::core::types::{NodeId, Slot};
 
 /// The number of tokens per member, if the ring has enough slots.
-const TOKENS: usize = 16;
+const TOKENS_PER_MEMBER: usize = 16;
 
 /// The largest initial ring in which one extra slot per token is a negligible part of a member's share.
-const MOST_UNSKEWED: usize = 32;
+const MAX_UNSKEWED_MEMBERS: usize = 32;
 
 /// Pairs of a joiner's token count and the weight of even gaps, tried in order until one is good enough. The first
 /// nearly always is. More tokens take load from more members at once.
-const TRIES: [(usize, f64); 8] =
+const ATTEMPTS: [(usize, f64); 8] =
     [(16, 1.0), (16, 2.0), (16, 4.0), (16, 0.5), (24, 1.0), (24, 2.0), (24, 4.0), (24, 0.5)];
 
 /// The target for the largest share, as a multiple of the mean. It is stricter than the documented bound, because the
 /// next join builds on this one.
-const GOAL: f64 = 1.03;
+const TARGET_IMBALANCE: f64 = 1.03;
 
 /// Returns the tokens of an initial ring's members: evenly spaced and assigned round-robin, so that every member
 /// replicates the same number of slots.
 pub fn initial(members: usize, size: u16) -> Vec<Vec<Slot>> {
-    let each = TOKENS.min(usize::from(size) / members);
-    let count = each * members;
+    let per_member = TOKENS_PER_MEMBER.min(usize::from(size) / members);
+    let count = per_member * members;
     // Every round has the same rounding error, so the same members always get an extra slot. With many members that is
     // a large part of a share, so each round is then offset differently.
-    let skewed = members > MOST_UNSKEWED;
+    let skewed = members > MAX_UNSKEWED_MEMBERS;
     // A token owns the slots up to itself, so it is the last slot of its interval.
     let token = |round: usize, member: usize| {
-        let skew = if skewed { members * round / each } else { 0 };
+        let skew = if skewed { members * round / per_member } else { 0 };
         let turn = round * members + member + 1;
-        let end = (turn * usize::from(size) + skew * each) / count;
+        let end = (turn * usize::from(size) + skew * per_member) / count;
         Slot(u16::try_from(end.min(usize::from(size)) - 1).expect("below the ring's size"))
     };
-    (0..members).map(|member| (0..each).map(|round| token(round, member)).collect()).collect()
+    (0..members).map(|member| (0..per_member).map(|round| token(round, member)).collect()).collect()
 }
 
 /// Allocates tokens for `joining` new members, each list in ascending order. Leaving members do not count toward the
@@ -63,9 +63,9 @@ pub fn join(
     check_room(members, joining, replication, size)?;
     let mut layout = layout(members, size)?;
     let mut allocated = Vec::with_capacity(joining);
-    for left in (1..=joining).rev() {
-        let room = layout.free() / left;
-        layout = with_joiner(&layout, replication, room);
+    for remaining in (1..=joining).rev() {
+        let max_tokens = layout.free() / remaining;
+        layout = with_joiner(&layout, replication, max_tokens);
         allocated.push(layout.tokens_of(layout.members() - 1));
     }
     Ok(allocated)
@@ -116,20 +116,21 @@ fn layout(members: &BTreeMap<NodeId, Member>, size: u16) -> Result<Layout, RingE
 }
 
 /// Returns the layout with one more member, which gets between one and `max_tokens` tokens.
-fn with_joiner(layout: &Layout, replication: usize, room: usize) -> Layout {
+fn with_joiner(layout: &Layout, replication: usize, max_tokens: usize) -> Layout {
     let mut best: Option<(f64, Layout)> = None;
     // Without capacity for more tokens, the later attempts would repeat the earlier ones.
-    for (tokens, evenness) in
-        TRIES.into_iter().filter(|(tokens, _)| *tokens == TOKENS || room > TOKENS)
+    for (tokens, evenness) in ATTEMPTS
+        .into_iter()
+        .filter(|(tokens, _)| *tokens == TOKENS_PER_MEMBER || max_tokens > TOKENS_PER_MEMBER)
     {
-        let tried = try_joiner(layout, replication, tokens.min(room), evenness);
-        let shares = tried.shares(replication.min(tried.members()));
+        let candidate = try_joiner(layout, replication, tokens.min(max_tokens), evenness);
+        let shares = candidate.shares(replication.min(candidate.members()));
         let mean = shares.iter().sum::<usize>() as f64 / shares.len() as f64;
-        let most = shares.into_iter().max().unwrap_or_default() as f64 / mean;
-        if best.as_ref().is_none_or(|(least, _)| most <= *least) {
-            best = Some((most, tried));
+        let imbalance = shares.into_iter().max().unwrap_or_default() as f64 / mean;
+        if best.as_ref().is_none_or(|(best_imbalance, _)| imbalance <= *best_imbalance) {
+            best = Some((imbalance, candidate));
         }
-        if best.as_ref().is_some_and(|(least, _)| *least <= GOAL) {
+        if best.as_ref().is_some_and(|(best_imbalance, _)| *best_imbalance <= TARGET_IMBALANCE) {
             break;
         }
     }
@@ -152,11 +153,11 @@ fn try_joiner(layout: &Layout, replication: usize, tokens: usize, evenness: f64)
         let steps = layout.free_near(0, last, layout.size()).unwrap_or(0);
         layout.insert(steps, joiner);
     }
-    for own in layout.tokens_of(joiner).len()..tokens {
+    for placed in layout.tokens_of(joiner).len()..tokens {
         // The target grows with each token up to the full share, so that no early token takes so much that later ones
         // have nothing to balance.
-        let part = (own + 1) as f64 / tokens as f64;
-        let found = Choice::new(&layout, joiner, depth, part, weights).best();
+        let fraction = (placed + 1) as f64 / tokens as f64;
+        let found = TokenSearch::new(&layout, joiner, depth, fraction, weights).best();
         let Some(slot) = found else { break };
         layout.insert(slot, joiner);
     }
@@ -182,7 +183,7 @@ mod tests {
 
     /// Each initial member computes all tokens by itself, and members may run different releases.
     #[test]
-    fn a_ring_has_the_tokens_that_it_always_had() {
+    fn token_allocation_is_stable_across_releases() {
         let hash = |tokens: &[Vec<Slot>]| {
             let slots = tokens.iter().flatten().flat_map(|slot| slot.0.to_le_bytes());
             xxh3_64(&slots.collect::<Vec<u8>>())
@@ -209,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_refused_with_its_reason() {
+    fn invalid_allocation_fails_with_specific_error() {
         let active = |tokens| members(tokens, MemberState::Active);
         let three = active(initial(3, 8));
         let full = RingError::Full { size: 8, free: 2, joining: 3 };
@@ -223,14 +224,14 @@ mod tests {
     }
 
     #[test]
-    fn joiners_share_the_room_that_there_is() {
+    fn joiners_share_the_free_slots() {
         let three = members(initial(3, 8), MemberState::Active);
         let tokens = join(&three, 2, 3, 8).unwrap();
         assert_eq!(tokens.iter().map(Vec::len).collect::<Vec<_>>(), [1, 1]);
     }
 
     #[test]
-    fn members_can_replace_all_that_leave() {
+    fn joiners_can_replace_all_leaving_members() {
         for size in [8, 16_384] {
             let leaving = members(initial(3, size), MemberState::Leaving);
             let tokens = join(&leaving, 2, 2, size).unwrap();
@@ -241,15 +242,15 @@ mod tests {
     }
 
     #[test]
-    fn a_token_whose_slot_is_taken_goes_to_the_nearest_free_one() {
+    fn occupied_token_slot_falls_back_to_nearest_free() {
         let mut layout = Layout::new(32);
         assert!((10..=14).all(|slot| layout.take(Slot(slot))));
-        let found = [10, 11, 13, 14].map(|wish| layout.free_near(0, wish, 32));
+        let found = [10, 11, 13, 14].map(|target| layout.free_near(0, target, 32));
         assert_eq!(found, [9, 9, 15, 15].map(Some));
     }
 
     #[test]
-    fn a_joiner_displaces_nobody_while_there_are_fewer_members_than_replicas() {
+    fn joiner_displaces_no_replica_below_r_members() {
         let mut layout = layout(&members(initial(2, 8), MemberState::Active), 8).unwrap();
         let joiner = layout.add_member();
         assert!(layout.losers(2, joiner).iter().all(Option::is_some));

@@ -51,7 +51,7 @@ impl Joiner {
     }
 
     /// Returns whether the joiner replaces a member, which is a different process at the same address.
-    pub(super) fn takes_over(&self, id: NodeId, member: &Member) -> bool {
+    pub(super) fn displaces(&self, id: NodeId, member: &Member) -> bool {
         let is_same = member.address == self.address || self.replaces.contains(&id);
         is_same && member.instance != self.instance
     }
@@ -129,9 +129,12 @@ impl Ring {
     pub fn allows(&self, change: &Change) -> Result<(), ChangeError> {
         let stay = self.members().values().filter(|member| member.state.is_new()).count();
         let is_leave = matches!(change, Change::Leave(_));
-        let is_left = || self.members().values().any(|of| of.state == MemberState::Leaving);
+        let any_leaving =
+            || self.members().values().any(|member| member.state == MemberState::Leaving);
         match change {
-            Change::Join(joiner) if self.gave_up(joiner.instance) => Err(ChangeError::GivenUp),
+            Change::Join(joiner) if self.is_join_cancelled(joiner.instance) => {
+                Err(ChangeError::GivenUp)
+            }
             Change::Join(_) if self.reflects(change) => Ok(()),
             Change::Join(_) => {
                 allocate::check_room(self.members(), 1, self.replication(), self.size())?;
@@ -149,7 +152,9 @@ impl Ring {
                 None => Err(ChangeError::NoMember(*node)),
                 Some(member) if !member.state.is_new() => Ok(()),
                 // The last staying member may be evicted if a leaving member can stay in its place.
-                Some(_) if stay == 1 && (is_leave || !is_left()) => Err(ChangeError::Last(*node)),
+                Some(_) if stay == 1 && (is_leave || !any_leaving()) => {
+                    Err(ChangeError::Last(*node))
+                }
                 Some(_) => {
                     let (stay, replication) = (stay - 1, self.replication());
                     // With fewer than R members, every member already holds every key.
@@ -175,8 +180,8 @@ impl Ring {
     pub fn after(&self, changes: &BTreeSet<Change>, is_synced: bool) -> Option<Ring> {
         let members = match self.is_joint() {
             // Ownership changes take priority over client addresses.
-            false => self.begin(changes).or_else(|| self.with_clients(changes)),
-            true => self.go_on(changes, is_synced),
+            false => self.begin_change(changes).or_else(|| self.with_clients(changes)),
+            true => self.advance_change(changes, is_synced),
         };
         // A change that exceeds the ring's capacity is rejected when it is requested, not here.
         members.and_then(|members| self.next(members).ok())
@@ -196,15 +201,15 @@ impl Ring {
                     || !clients.is_empty() && self.with_clients(changes).is_some()
             }
             true => {
-                let is_given_up = changes.contains(&Change::Cancel(self.epoch()));
-                let mut gone = self.gone_by(changes).into_iter().map(Change::Evict);
-                is_synced || is_given_up || gone.any(|change| begins(&change))
+                let is_cancelled = changes.contains(&Change::Cancel(self.epoch()));
+                let mut gone = self.evicted_by(changes).into_iter().map(Change::Evict);
+                is_synced || is_cancelled || gone.any(|change| begins(&change))
             }
         }
     }
 
     /// Returns the members of the joint ring that follows this final ring.
-    fn begin(&self, changes: &BTreeSet<Change>) -> Option<Members> {
+    fn begin_change(&self, changes: &BTreeSet<Change>) -> Option<Members> {
         let mut ring = Cow::Borrowed(self);
         for change in changes {
             if ring.reflects(change) || ring.allows(change).is_err() {
@@ -214,9 +219,9 @@ impl Ring {
             match change {
                 Change::Join(joiner) => {
                     // The joiner replaces any other process at its address.
-                    let same = members.iter().filter(|(id, m)| joiner.takes_over(**id, m));
-                    for id in same.map(|(id, _)| *id).collect::<Vec<_>>() {
-                        go(&mut members, id, MemberState::Evicted);
+                    let displaced = members.iter().filter(|(id, m)| joiner.displaces(**id, m));
+                    for id in displaced.map(|(id, _)| *id).collect::<Vec<_>>() {
+                        mark_departing(&mut members, id, MemberState::Evicted);
                     }
                     let (replication, size) = (ring.replication(), ring.size());
                     let tokens = allocate::join(&members, 1, replication, size).ok()?.pop()?;
@@ -225,10 +230,10 @@ impl Ring {
                     let member = Member { address, client, instance, state, tokens };
                     members.insert(ring.value.next_id, member);
                 }
-                Change::Leave(node) => go(&mut members, *node, MemberState::Leaving),
+                Change::Leave(node) => mark_departing(&mut members, *node, MemberState::Leaving),
                 Change::Evict(node) => {
-                    go(&mut members, *node, MemberState::Evicted);
-                    self.keep_enough(ring.members(), &mut members);
+                    mark_departing(&mut members, *node, MemberState::Evicted);
+                    self.revert_leaves(ring.members(), &mut members);
                 }
                 Change::Cancel(_) | Change::Client(..) => {}
             }
@@ -254,19 +259,19 @@ impl Ring {
     }
 
     /// Returns the members of the ring that follows this joint ring.
-    fn go_on(&self, changes: &BTreeSet<Change>, is_synced: bool) -> Option<Members> {
+    fn advance_change(&self, changes: &BTreeSet<Change>, is_synced: bool) -> Option<Members> {
         if changes.contains(&Change::Cancel(self.epoch())) {
             return Some(self.settled(MemberState::is_old));
         }
         // Apply evictions one by one: each may be allowed alone, but not all together.
         let mut ring = Cow::Borrowed(self);
-        for gone in self.gone_by(changes) {
+        for gone in self.evicted_by(changes) {
             if ring.reflects(&Change::Evict(gone)) || ring.allows(&Change::Evict(gone)).is_err() {
                 continue;
             }
             let mut members = ring.members().clone();
-            go(&mut members, gone, MemberState::Evicted);
-            self.keep_enough(ring.members(), &mut members);
+            mark_departing(&mut members, gone, MemberState::Evicted);
+            self.revert_leaves(ring.members(), &mut members);
             if let Ok(next) = ring.next(members) {
                 ring = Cow::Owned(next);
             }
@@ -279,13 +284,13 @@ impl Ring {
 
     /// Reverts leaves as needed to keep R members. A leave was allowed because other members stay or join, and one of
     /// those may now be gone.
-    fn keep_enough(&self, before: &Members, members: &mut Members) {
+    fn revert_leaves(&self, before: &Members, members: &mut Members) {
         let count = |of: &Members| of.values().filter(|member| member.state.is_new()).count();
         let (stay, replication) = (count(members), self.replication());
         // If there were already fewer than R members, all of them hold every key, so leaves proceed unless no member
         // would remain.
-        let counts = count(before) >= replication || members.len() < before.len() || stay == 0;
-        let missing = match stay < count(before) && counts {
+        let must_revert = count(before) >= replication || members.len() < before.len() || stay == 0;
+        let missing = match stay < count(before) && must_revert {
             true => replication.saturating_sub(stay),
             false => 0,
         };
@@ -295,7 +300,7 @@ impl Ring {
 
     /// Returns the members that `changes` evict, either directly or because another process at their address requests
     /// to join. That joiner must wait until the ring is final.
-    fn gone_by(&self, changes: &BTreeSet<Change>) -> BTreeSet<NodeId> {
+    fn evicted_by(&self, changes: &BTreeSet<Change>) -> BTreeSet<NodeId> {
         let mut gone = BTreeSet::new();
         for change in changes {
             match change {
@@ -303,10 +308,10 @@ impl Ring {
                     gone.insert(*node);
                 }
                 // A cancelled joiner replaces no member.
-                Change::Join(joiner) if self.gave_up(joiner.instance) => {}
+                Change::Join(joiner) if self.is_join_cancelled(joiner.instance) => {}
                 Change::Join(joiner) => {
                     let members = self.members().iter();
-                    let before = members.filter(|(id, member)| joiner.takes_over(**id, member));
+                    let before = members.filter(|(id, member)| joiner.displaces(**id, member));
                     gone.extend(before.map(|(id, _)| *id));
                 }
                 Change::Leave(_) | Change::Cancel(_) | Change::Client(..) => {}
@@ -331,7 +336,7 @@ impl Ring {
             let members = ring.members().iter().filter(move |(_, member)| stays(member.state));
             members.map(|(id, Member { address, client, instance, state: _, tokens })| {
                 // Many client addresses are empty, and `None` compares faster than an empty string.
-                (id, address, Some(client).filter(|it| !it.is_empty()), instance, tokens)
+                (id, address, Some(client).filter(|client| !client.is_empty()), instance, tokens)
             })
         });
         ours.eq(theirs)
@@ -341,8 +346,8 @@ impl Ring {
     /// not, no change that replaces them can complete.
     pub fn can_lose(&self, gone: &BTreeSet<NodeId>) -> bool {
         self.owner_sets().all(|owners| {
-            let left = owners.members(owners.old()).filter(|node| !gone.contains(node));
-            left.count() >= owners.needed()
+            let remaining = owners.members(owners.old()).filter(|node| !gone.contains(node));
+            remaining.count() >= owners.pull_quorum()
         })
     }
 
@@ -366,7 +371,7 @@ impl Ring {
             return Err(ChangeError::NoNeed);
         }
         let epoch = Epoch(self.epoch().0 + FORCED_AHEAD);
-        let given_up = self.given_up_with(&members);
+        let given_up = self.cancelled_joins_with(&members);
         Ok(RingValue { epoch, members, given_up, ..self.value.clone() }.try_into()?)
     }
 
@@ -375,12 +380,12 @@ impl Ring {
         let (ours, theirs) = (&self.value, &next.value);
         let constant = |ring: &RingValue| (ring.cluster, ring.size, ring.replication, ring.limits);
         let same_cluster = constant(ours) == constant(theirs);
-        let is_fresh = |id: &NodeId| !ours.members.contains_key(id) && *id < ours.next_id;
+        let is_reused = |id: &NodeId| !ours.members.contains_key(id) && *id < ours.next_id;
         if !same_cluster
             || theirs.epoch.0 != ours.epoch.0 + 1
             || theirs.next_id < ours.next_id
-            || theirs.members.keys().any(is_fresh)
-            || theirs.given_up != self.given_up_with(&theirs.members)
+            || theirs.members.keys().any(is_reused)
+            || theirs.given_up != self.cancelled_joins_with(&theirs.members)
         {
             return false;
         }
@@ -394,11 +399,11 @@ impl Ring {
 
     /// Returns whether two rings have the same members, and differ in at least one client address.
     fn differs_in_clients_from(&self, next: &Ring) -> bool {
-        let without = |ring: &Ring| -> Members {
+        let without_clients = |ring: &Ring| -> Members {
             let members = ring.members().iter();
             members.map(|(id, m)| (*id, Member { client: String::new(), ..m.clone() })).collect()
         };
-        self.members() != next.members() && without(self) == without(next)
+        self.members() != next.members() && without_clients(self) == without_clients(next)
     }
 
     /// Returns whether `nodes` can decide the next ring, which takes a majority of the old members. Agreement needs
@@ -406,10 +411,10 @@ impl Ring {
     /// members die could not even be cancelled.
     pub fn is_majority(&self, nodes: &BTreeSet<NodeId>) -> bool {
         let old = self.members().iter().filter(|(_, member)| member.state.is_old());
-        let (count, has) = old.fold((0, 0), |(count, has), (id, _)| {
-            (count + 1, has + usize::from(nodes.contains(id)))
+        let (count, votes) = old.fold((0, 0), |(count, votes), (id, _)| {
+            (count + 1, votes + usize::from(nodes.contains(id)))
         });
-        has > count / 2
+        votes > count / 2
     }
 
     /// Returns the members that must report before a joint ring may become final: those that pull slots, and those that
@@ -459,13 +464,13 @@ impl Owners {
 
     /// Returns how many old replicas a puller must read from, to intersect every majority of them.
     #[inline]
-    pub fn needed(&self) -> usize {
+    pub fn pull_quorum(&self) -> usize {
         self.old.len() - self.old.len() / 2
     }
 }
 
 /// Marks a member as Leaving or Evicted. A member that is still joining is removed at once.
-fn go(members: &mut Members, node: NodeId, state: MemberState) {
+fn mark_departing(members: &mut Members, node: NodeId, state: MemberState) {
     match members.get_mut(&node) {
         Some(member) if member.state == MemberState::Joining => drop(members.remove(&node)),
         Some(member) => member.state = state,

@@ -40,8 +40,8 @@ impl Layout {
     /// Adds a member's token at a slot that the caller has taken, or knows to be free.
     pub fn insert(&mut self, at: usize, member: usize) {
         self.taken[at] = true;
-        let place = self.tokens.partition_point(|token| token.at < at);
-        self.tokens.insert(place, Token { at, member });
+        let index = self.tokens.partition_point(|token| token.at < at);
+        self.tokens.insert(index, Token { at, member });
     }
 
     pub fn size(&self) -> usize {

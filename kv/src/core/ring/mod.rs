@@ -36,10 +36,10 @@ use crate::core::{
 /// The maximum number of members in a ring, including joining and leaving ones.
 pub const MAX_MEMBERS: usize = 200;
 /// The maximum number of tokens per member. The allocator never assigns this many.
-const MOST_TOKENS: usize = 64;
+const MAX_TOKENS: usize = 64;
 /// The number of cancelled joins that a ring remembers, to reject joiners that keep retrying. The oldest is dropped
 /// first.
-const MOST_GIVEN_UP: usize = 64;
+const MAX_CANCELLED_JOINS: usize = 64;
 /// The highest valid epoch.
 const MAX_EPOCH: Epoch = Epoch(1 << 62);
 
@@ -122,13 +122,13 @@ pub enum RingError {
     #[error("the tokens of member {0} are missing, out of range or duplicated")]
     Tokens(NodeId),
     /// A member has too many tokens.
-    #[error("member {0} has more than {MOST_TOKENS} tokens")]
+    #[error("member {0} has more than {MAX_TOKENS} tokens")]
     TooManyTokens(NodeId),
     /// The epoch is higher than any real cluster reaches.
     #[error("epoch {} exceeds the maximum of {}", .0.0, MAX_EPOCH.0)]
     Epoch(Epoch),
     /// The list of cancelled joins is too long.
-    #[error("the ring lists more than {MOST_GIVEN_UP} cancelled joins")]
+    #[error("the ring lists more than {MAX_CANCELLED_JOINS} cancelled joins")]
     GivenUp,
     /// A member has an id that the ring has not yet assigned.
     #[error("the ring has not yet assigned the member id {0}")]
@@ -147,7 +147,7 @@ pub enum RingError {
     #[error("duplicate member address {0:?}")]
     Address(String),
     /// The key or value limit exceeds the hard limit.
-    #[error("the key and value limits may be at most {} and {}, not {} and {}", Limits::MOST.key, Limits::MOST.value, .0.key, .0.value)]
+    #[error("the key and value limits may be at most {} and {}, not {} and {}", Limits::MAX.key, Limits::MAX.value, .0.key, .0.value)]
     Limits(Limits),
 }
 
@@ -251,8 +251,8 @@ impl Ring {
             return Err(RingError::Replication { replication, members: count });
         }
         let mut seen = BTreeSet::new();
-        if let Some(twice) = addresses.iter().find(|address| !seen.insert(*address)) {
-            return Err(RingError::Address(twice.clone()));
+        if let Some(duplicate) = addresses.iter().find(|address| !seen.insert(*address)) {
+            return Err(RingError::Address(duplicate.clone()));
         }
         let mut members = BTreeMap::new();
         for (index, (address, tokens)) in
@@ -294,25 +294,26 @@ impl Ring {
     /// Creates the ring of the next epoch, with these members.
     pub fn next(&self, members: BTreeMap<NodeId, Member>) -> Result<Self, RingError> {
         let epoch = Epoch(self.value.epoch.0 + 1);
-        let above = members.keys().max().map_or(NodeId(1), |id| NodeId(id.0.saturating_add(1)));
-        let next_id = self.value.next_id.max(above);
-        let given_up = self.given_up_with(&members);
+        let after_highest =
+            members.keys().max().map_or(NodeId(1), |id| NodeId(id.0.saturating_add(1)));
+        let next_id = self.value.next_id.max(after_highest);
+        let given_up = self.cancelled_joins_with(&members);
         RingValue { epoch, next_id, members, given_up, ..self.value.clone() }.try_into()
     }
 
     /// Returns whether a process's join was cancelled, by an operator or because the process stopped responding.
-    pub fn gave_up(&self, instance: u64) -> bool {
+    pub fn is_join_cancelled(&self, instance: u64) -> bool {
         self.value.given_up.contains(&instance)
     }
 
     /// Returns the cancelled joins of a successor ring that has these members.
-    fn given_up_with(&self, members: &BTreeMap<NodeId, Member>) -> Vec<u64> {
+    fn cancelled_joins_with(&self, members: &BTreeMap<NodeId, Member>) -> Vec<u64> {
         let dropped = self.members().iter().filter(|(id, member)| {
             member.state == MemberState::Joining && !members.contains_key(id)
         });
         let mut all = self.value.given_up.clone();
         all.extend(dropped.map(|(_, member)| member.instance));
-        all.drain(..all.len().saturating_sub(MOST_GIVEN_UP));
+        all.drain(..all.len().saturating_sub(MAX_CANCELLED_JOINS));
         all
     }
 
@@ -404,13 +405,13 @@ impl RingValue {
         if self.epoch > MAX_EPOCH {
             return Err(RingError::Epoch(self.epoch));
         }
-        if self.limits.key > Limits::MOST.key || self.limits.value > Limits::MOST.value {
+        if self.limits.key > Limits::MAX.key || self.limits.value > Limits::MAX.value {
             return Err(RingError::Limits(self.limits));
         }
-        if self.given_up.len() > MOST_GIVEN_UP {
+        if self.given_up.len() > MAX_CANCELLED_JOINS {
             return Err(RingError::GivenUp);
         }
-        let has = |is: fn(MemberState) -> bool| self.members.values().any(|m| is(m.state));
+        let has = |in_set: fn(MemberState) -> bool| self.members.values().any(|m| in_set(m.state));
         if !has(MemberState::is_old) || !has(MemberState::is_new) {
             return Err(RingError::NoMembers);
         }
@@ -428,11 +429,11 @@ impl RingValue {
         };
         for (id, member) in &self.members {
             // Each token costs a replica lookup, so an unbounded number would let a peer's ring keep this node busy.
-            if member.tokens.len() > MOST_TOKENS {
+            if member.tokens.len() > MAX_TOKENS {
                 return Err(RingError::TooManyTokens(*id));
             }
-            let all_good = member.tokens.iter().all(&mut take);
-            if member.tokens.is_empty() || !all_good {
+            let all_valid = member.tokens.iter().all(&mut take);
+            if member.tokens.is_empty() || !all_valid {
                 return Err(RingError::Tokens(*id));
             }
         }
@@ -453,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn each_slot_has_as_many_distinct_owners_as_replicas() {
+    fn each_slot_has_r_distinct_replicas() {
         for (count, replication) in
             [(1, 1), (1, 3), (2, 1), (2, 2), (3, 3), (3, 5), (5, 3), (100, 5), (100, 100)]
         {
@@ -468,14 +469,14 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_with_another_name_is_another_one() {
+    fn cluster_name_changes_cluster_id() {
         let named = |name| ring(3, 3).named(name).unwrap().cluster();
         assert_eq!(named(""), ring(3, 3).cluster());
         assert!(named("a") != named("") && named("a") != named("b"));
     }
 
     #[test]
-    fn members_come_and_go_by_a_joint_ring_only() {
+    fn membership_changes_require_a_joint_ring() {
         let ring = ring(3, 3);
         let mut fewer = ring.members().clone();
         fewer.remove(&NodeId(3));
@@ -487,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn owners_are_the_successors_of_the_slot_and_wrap_past_the_end() {
+    fn replicas_are_clockwise_successors_and_wrap_around() {
         let ring = ring(3, 2);
         let mut tokens: Vec<(Slot, NodeId)> = Vec::new();
         for (id, member) in ring.members() {
@@ -507,7 +508,7 @@ mod tests {
     }
 
     #[test]
-    fn the_slots_are_shared_evenly() {
+    fn initial_ring_balances_slots() {
         for count in [1, 3, 7, 100] {
             let ring = ring(count, 1);
             let mut shares: BTreeMap<NodeId, usize> = BTreeMap::new();
@@ -515,13 +516,13 @@ mod tests {
                 *shares.entry(ring.owners(Slot(slot)).all()[0]).or_default() += 1;
             }
             let mean = f64::from(RING_SIZE) / count as f64;
-            let most = *shares.values().max().unwrap() as f64;
-            assert!(most / mean < 1.1, "{count} members: {most} against {mean}");
+            let max_share = *shares.values().max().unwrap() as f64;
+            assert!(max_share / mean < 1.1, "{count} members: {max_share} against {mean}");
         }
     }
 
     #[test]
-    fn the_sets_of_a_joint_ring_leave_out_the_joining_or_the_leaving() {
+    fn joint_replica_sets_exclude_joining_or_leaving_members() {
         let base = ring(4, 3);
         let mut members = base.members().clone();
         members.get_mut(&NodeId(3)).unwrap().state = MemberState::Leaving;
@@ -540,23 +541,23 @@ mod tests {
     }
 
     #[test]
-    fn bad_sizes_are_refused() {
+    fn invalid_bootstrap_parameters_are_rejected() {
         let form = |count, replication| Ring::form(&addresses(count), replication, RING_SIZE);
         assert!(matches!(form(0, 1), Err(RingError::NoMembers)));
         assert!(matches!(form(3, 0), Err(RingError::Replication { .. })));
         assert!(matches!(form(3, MAX_MEMBERS + 1), Err(RingError::Replication { .. })));
         assert!(matches!(form(201, 3), Err(RingError::TooManyMembers { .. })));
-        let twice = ["a:1".to_string(), "a:1".to_string()];
-        assert!(matches!(Ring::form(&twice, 1, RING_SIZE), Err(RingError::Address(_))));
+        let duplicate = ["a:1".to_string(), "a:1".to_string()];
+        assert!(matches!(Ring::form(&duplicate, 1, RING_SIZE), Err(RingError::Address(_))));
     }
 
     #[test]
-    fn a_ring_that_differs_in_what_no_change_changes_does_not_follow() {
+    fn successor_ring_with_altered_invariant_field_is_rejected() {
         let first = ring(3, 3);
         let join = Change::Join(Joiner::new("host4:7", 4));
         let next = first.after(&BTreeSet::from([join]), false).unwrap();
         assert!(first.may_be_followed_by(&next));
-        let differences: [fn(&mut RingValue); 6] = [
+        let mutations: [fn(&mut RingValue); 6] = [
             |value| value.cluster.0 ^= 1,
             |value| value.replication = 2,
             |value| value.limits.key += 1,
@@ -564,16 +565,16 @@ mod tests {
             |value| value.epoch.0 -= 1,
             |value| value.given_up.push(7),
         ];
-        for differ in differences {
+        for mutate in mutations {
             let mut value = next.value.clone();
-            differ(&mut value);
+            mutate(&mut value);
             let other = Ring::try_from(value).unwrap();
             assert!(!first.may_be_followed_by(&other), "{:?}", other.value);
         }
     }
 
     #[test]
-    fn a_forced_ring_is_final_without_those_who_are_gone_and_is_far_ahead() {
+    fn forced_ring_is_final_drops_lost_members_and_skips_epochs() {
         let base = ring(3, 3);
         let forced = |gone: &[u32]| {
             let gone = gone.iter().copied().map(NodeId).collect();
@@ -589,7 +590,7 @@ mod tests {
 
     /// The surviving member must not be left out of its own forced ring, which would then be empty.
     #[test]
-    fn a_member_goes_on_alone_though_those_that_are_gone_had_evicted_it() {
+    fn forced_ring_keeps_survivor_that_was_evicted() {
         let (me, gone) = (NodeId(1), [2, 3, 4].map(NodeId).into());
         let evicted = ring(4, 3).after(&[Change::Evict(me)].into(), false).unwrap();
         let alone = evicted.forced(me, &gone).unwrap();
@@ -598,13 +599,14 @@ mod tests {
 
     /// If one of four members left while another was evicted, each key would have two replicas instead of three.
     #[test]
-    fn who_was_to_leave_stays_when_another_one_is_evicted() {
+    fn eviction_reverts_leave_that_would_break_replication() {
         let changes = [Change::Leave(NodeId(1)), Change::Evict(NodeId(2))];
         let both = ring(4, 3).after(&changes.clone().into(), false).unwrap();
         let [leave, evict] = changes.map(|change| BTreeSet::from([change]));
         let one_by_one = ring(4, 3).after(&leave, false).unwrap().after(&evict, false).unwrap();
         for ring in [both, one_by_one] {
-            let states: Vec<MemberState> = ring.members().values().map(|of| of.state).collect();
+            let states: Vec<MemberState> =
+                ring.members().values().map(|member| member.state).collect();
             let active = MemberState::Active;
             assert_eq!(states, [active, MemberState::Evicted, active, active]);
         }
@@ -612,15 +614,15 @@ mod tests {
 
     /// Two members may leave because two join. If a joiner then dies, fewer than R members would remain.
     #[test]
-    fn as_many_stay_as_each_key_needs_when_one_that_joined_for_them_is_gone() {
+    fn dead_joiner_reverts_leaves_to_keep_r_members() {
         let join = |name: &str, instance| Change::Join(Joiner::new(name, instance));
         let leave = |node| Change::Leave(NodeId(node));
         for (replication, joins, leaves) in [(3, 2, 2), (1, 1, 3)] {
             let mut changes: BTreeSet<Change> = (1..=leaves).map(leave).collect();
             changes.extend((0..joins).map(|at| join(&format!("new{at}:1"), 7 + at)));
             let joint = ring(3, replication).after(&changes, false).unwrap();
-            let states = |ring: &Ring, of: MemberState| {
-                ring.members().values().filter(|member| member.state == of).count()
+            let states = |ring: &Ring, state: MemberState| {
+                ring.members().values().filter(|member| member.state == state).count()
             };
             assert_eq!(states(&joint, MemberState::Leaving), leaves as usize);
             let died = [Change::Evict(NodeId(4))].into();
@@ -633,7 +635,7 @@ mod tests {
     }
 
     #[test]
-    fn with_fewer_members_than_replicas_a_leave_goes_on_unless_nobody_else_stays() {
+    fn leave_below_r_members_proceeds_unless_none_would_remain() {
         let after = |ring: &Ring, change| ring.after(&[change].into(), false).unwrap();
         let leaver = |ring: &Ring| ring.members()[&NodeId(1)].state;
         let leaving = after(&ring(3, 5), Change::Leave(NodeId(1)));
@@ -643,7 +645,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ring_survives_its_encoding_and_a_bad_one_does_not() {
+    fn ring_round_trips_and_invalid_ring_fails_to_decode() {
         let ring = ring(3, 2);
         let bytes = postcard::to_stdvec(&ring).unwrap();
         assert_eq!(postcard::from_bytes::<Ring>(&bytes).unwrap(), ring);

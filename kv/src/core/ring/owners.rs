@@ -15,12 +15,12 @@ impl NodeSet {
     #[inline]
     fn of(at: usize) -> Self {
         #[cold]
-        fn far(at: usize) -> NodeSet {
+        fn beyond_first_word(at: usize) -> NodeSet {
             let mut set = NodeSet::EMPTY;
             set.0[at / 64] = 1 << (at % 64);
             set
         }
-        if at < 64 { Self([1 << at, 0, 0, 0]) } else { far(at) }
+        if at < 64 { Self([1 << at, 0, 0, 0]) } else { beyond_first_word(at) }
     }
 
     /// Adds a position. Returns false if it was already present.
@@ -121,8 +121,8 @@ impl Owners {
     }
 
     /// Returns the positions of the replicas that satisfy `predicate`.
-    pub fn positions(&self, is_meant: impl Fn(&NodeId) -> bool) -> NodeSet {
-        (0..self.all.len()).filter(|at| is_meant(&self.all[*at])).collect()
+    pub fn positions(&self, predicate: impl Fn(&NodeId) -> bool) -> NodeSet {
+        (0..self.all.len()).filter(|at| predicate(&self.all[*at])).collect()
     }
 
     /// Returns whether `node` is the sole replica in both the old and the new set.
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_the_only_owner_may_not_stay_it() {
+    fn sole_replica_must_be_in_both_sets() {
         let only = |new: &[usize]| {
             let (all, old) = (vec![NodeId(1)], NodeSet::from_iter([0]));
             Owners { all, old, new: new.iter().copied().collect() }.are_only(NodeId(1))
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_has_positions_in_all_its_words() {
+    fn node_set_operations_span_all_words() {
         let set: NodeSet = [3, 70, 200].into_iter().collect();
         assert_eq!((set.len(), set.is_empty()), (3, false));
         assert_eq!(set.and([70, 71].into_iter().collect()).len(), 1);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn any_position_is_removed_and_no_other_with_it() {
+    fn node_set_remove_clears_exactly_one_position() {
         for at in 0..256 {
             let mut set: NodeSet = (0..256).collect();
             set.remove(at);
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn positions_are_counted_wherever_they_are() {
+    fn node_set_len_counts_all_words() {
         for step in 1..256 {
             let positions = (0..256).step_by(step);
             assert_eq!(positions.clone().collect::<NodeSet>().len(), positions.len(), "{step}");

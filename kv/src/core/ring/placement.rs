@@ -18,7 +18,7 @@ pub struct Weights {
 }
 
 /// The state of the ring while one token is being placed.
-pub struct Choice<'a> {
+pub struct TokenSearch<'a> {
     layout: &'a Layout,
     joiner: usize,
     depth: usize,
@@ -31,28 +31,28 @@ pub struct Choice<'a> {
 }
 
 /// The slots that a token takes from the gaps before its own.
-struct Behind {
+struct Takeover {
     lost: Vec<f64>,
     losers: Vec<usize>,
     /// For each member, the gap whose walk last encountered it.
-    met: Vec<usize>,
+    last_seen_in: Vec<usize>,
 }
 
-impl<'a> Choice<'a> {
+impl<'a> TokenSearch<'a> {
     /// Prepares to place a token that brings `joiner` to `fraction` of its fair share. `depth` is R, capped below the
     /// number of members.
     pub fn new(
         layout: &'a Layout,
         joiner: usize,
         depth: usize,
-        part: f64,
+        fraction: f64,
         weights: Weights,
     ) -> Self {
         let excess = |depth: usize| {
             let fair = (layout.size() * depth) as f64 / layout.members() as f64;
             let mut excess: Vec<f64> =
                 layout.shares(depth).into_iter().map(|share| share as f64 - fair).collect();
-            excess[joiner] += fair * (1.0 - part);
+            excess[joiner] += fair * (1.0 - fraction);
             excess
         };
         let (excess, excess_firsts) = (excess(depth), excess(1));
@@ -63,29 +63,32 @@ impl<'a> Choice<'a> {
     /// Returns the free slot with the lowest cost, preferring slots by which the joiner gains any load.
     pub fn best(&self) -> Option<usize> {
         let members = self.layout.members();
-        let mut behind =
-            Behind { lost: vec![0.0; members], losers: Vec::new(), met: vec![usize::MAX; members] };
+        let mut takeover = Takeover {
+            lost: vec![0.0; members],
+            losers: Vec::new(),
+            last_seen_in: vec![usize::MAX; members],
+        };
         let mut best: Option<(bool, f64, usize)> = None;
         for gap in 0..self.layout.tokens().len() {
             if self.layout.gap(gap) < 2 {
                 continue;
             }
-            self.walk_back(gap, &mut behind);
-            let gains = self.losers[gap].is_some() || !behind.losers.is_empty();
-            if let Some((cost, slot)) = self.in_gap(gap, &behind)
-                && best.is_none_or(|(gained, least, _)| (!gains, cost) < (!gained, least))
+            self.walk_back(gap, &mut takeover);
+            let gains = self.losers[gap].is_some() || !takeover.losers.is_empty();
+            if let Some((cost, slot)) = self.in_gap(gap, &takeover)
+                && best.is_none_or(|(gained, min_cost, _)| (!gains, cost) < (!gained, min_cost))
             {
                 best = Some((gains, cost, slot));
             }
-            for loser in behind.losers.drain(..) {
-                behind.lost[loser] = 0.0;
+            for loser in takeover.losers.drain(..) {
+                takeover.lost[loser] = 0.0;
             }
         }
         best.map(|(_, _, slot)| slot)
     }
 
     /// Computes how many slots a token in `gap` takes from each member, excluding the gap itself.
-    fn walk_back(&self, gap: usize, behind: &mut Behind) {
+    fn walk_back(&self, gap: usize, takeover: &mut Takeover) {
         let mut others = 0;
         let mut index = gap;
         for _ in 0..self.layout.tokens().len() {
@@ -94,50 +97,50 @@ impl<'a> Choice<'a> {
             if member == self.joiner {
                 return;
             }
-            if behind.met[member] != gap {
-                behind.met[member] = gap;
+            if takeover.last_seen_in[member] != gap {
+                takeover.last_seen_in[member] = gap;
                 others += 1;
             }
             if others == self.depth {
                 return;
             }
             if let Some(loser) = self.losers[index] {
-                if behind.lost[loser] == 0.0 {
-                    behind.losers.push(loser);
+                if takeover.lost[loser] == 0.0 {
+                    takeover.losers.push(loser);
                 }
-                behind.lost[loser] += self.layout.gap(index) as f64;
+                takeover.lost[loser] += self.layout.gap(index) as f64;
             }
         }
     }
 
     /// Returns the best free slot of a gap, and the change in cost. The cost is the sum of the squares of each member's
     /// excess as a replica, its weighted excess as first replica, and the weighted gaps.
-    fn in_gap(&self, gap: usize, behind: &Behind) -> Option<(f64, usize)> {
+    fn in_gap(&self, gap: usize, takeover: &Takeover) -> Option<(f64, usize)> {
         let width = self.layout.gap(gap);
         let owner = self.layout.tokens()[gap].member;
         let loser = self.losers[gap];
-        let gained: f64 = behind.losers.iter().map(|loser| behind.lost[*loser]).sum();
+        let gained: f64 = takeover.losers.iter().map(|loser| takeover.lost[*loser]).sum();
         let joiner = self.excess[self.joiner] + gained;
         // The cost of taking x slots of the gap is square * x² + linear * x + a constant.
         let (mut square, mut linear) =
             (2.0 * self.weights.gaps, -2.0 * self.weights.gaps * width as f64);
         if let Some(loser) = loser {
             square += 2.0;
-            linear += 2.0 * (joiner - self.excess[loser] + behind.lost[loser]);
+            linear += 2.0 * (joiner - self.excess[loser] + takeover.lost[loser]);
         }
         if owner != self.joiner {
             let difference = self.excess_firsts[self.joiner] - self.excess_firsts[owner];
             square += 2.0 * self.weights.firsts;
             linear += 2.0 * self.weights.firsts * difference;
         }
-        let wish = if square > 0.0 { -linear / (2.0 * square) } else { width as f64 / 2.0 };
-        let wish = (wish.clamp(1.0, (width - 1) as f64) + 0.5) as usize;
+        let optimum = if square > 0.0 { -linear / (2.0 * square) } else { width as f64 / 2.0 };
+        let optimum = (optimum.clamp(1.0, (width - 1) as f64) + 0.5) as usize;
         let from = self.layout.tokens()[self.layout.before(gap)].at;
-        let steps = self.layout.free_near(from, wish, width)?;
+        let steps = self.layout.free_near(from, optimum, width)?;
         let x = steps as f64;
         let change = |excess: f64, by: f64| by * (2.0 * excess + by);
-        let others: f64 = (behind.losers.iter())
-            .map(|loser| change(self.excess[*loser], -behind.lost[*loser]))
+        let others: f64 = (takeover.losers.iter())
+            .map(|loser| change(self.excess[*loser], -takeover.lost[*loser]))
             .sum();
         let cost = others + change(self.excess[self.joiner], gained) + x * (square * x + linear);
         Some((cost, self.layout.after(from, steps)))
@@ -152,10 +155,10 @@ mod tests {
     use crate::core::types::Slot;
 
     /// Computes the cost from its definition: the sum of the squares of each member's excess and of the gaps.
-    fn cost(layout: &Layout, joiner: usize, depth: usize, part: f64, weights: Weights) -> f64 {
+    fn cost(layout: &Layout, joiner: usize, depth: usize, fraction: f64, weights: Weights) -> f64 {
         let squares = |depth: usize| -> f64 {
             let fair = (layout.size() * depth) as f64 / layout.members() as f64;
-            let wanted = |member: usize| if member == joiner { fair * part } else { fair };
+            let wanted = |member: usize| if member == joiner { fair * fraction } else { fair };
             let shares = layout.shares(depth).into_iter().enumerate();
             shares.map(|(member, share)| (share as f64 - wanted(member)).powi(2)).sum()
         };
@@ -164,15 +167,15 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::proptest_config::usual())]
+        #![proptest_config(crate::core::proptest_config::default_cases())]
 
         /// Compares the closed-form choice with a brute-force search over all slots.
         #[test]
-        fn no_other_slot_costs_less(
+        fn chosen_slot_has_minimal_cost(
             size in 12u16..60,
             tokens in prop::collection::vec((any::<prop::sample::Index>(), 0usize..5), 4..12),
             depth in 1usize..4,
-            part in 0.1f64..1.0,
+            fraction in 0.1f64..1.0,
             gaps in prop::sample::select(vec![0.0, 0.5, 2.0]),
             firsts in prop::sample::select(vec![1.0, 3.0]),
         ) {
@@ -192,20 +195,20 @@ mod tests {
                     let mut with = layout.clone();
                     with.insert(slot, joiner);
                     let gains = with.shares(depth)[joiner] > own;
-                    (!gains, cost(&with, joiner, depth, part, weights))
+                    (!gains, cost(&with, joiner, depth, fraction, weights))
                 };
                 let mut free = layout.clone();
                 let free: Vec<usize> =
                     (0..size).filter(|slot| free.take(Slot(*slot))).map(usize::from).collect();
-                let Some(best) = Choice::new(&layout, joiner, depth, part, weights).best() else {
+                let Some(best) = TokenSearch::new(&layout, joiner, depth, fraction, weights).best() else {
                     prop_assert!(free.is_empty());
                     break;
                 };
                 prop_assert!(free.contains(&best));
                 let (chosen, others) = (with(best), free.iter().map(|slot| with(*slot)));
-                let least = others.min_by(|a, b| a.partial_cmp(b).unwrap()).unwrap();
-                prop_assert_eq!(chosen.0, least.0);
-                prop_assert!(chosen.1 <= least.1 + 1e-6, "{:?} is chosen, {:?} is possible", chosen, least);
+                let min_cost = others.min_by(|a, b| a.partial_cmp(b).unwrap()).unwrap();
+                prop_assert_eq!(chosen.0, min_cost.0);
+                prop_assert!(chosen.1 <= min_cost.1 + 1e-6, "{:?} is chosen, {:?} is possible", chosen, min_cost);
                 layout.insert(best, joiner);
             }
         }

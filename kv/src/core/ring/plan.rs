@@ -30,8 +30,8 @@ impl PlanStep {
     }
 
     /// Returns the largest share as a multiple of the mean.
-    pub fn most_over_mean(&self) -> f64 {
-        self.shares.last().map_or(0.0, |most| *most as f64 / self.mean())
+    pub fn max_over_mean(&self) -> f64 {
+        self.shares.last().map_or(0.0, |max| *max as f64 / self.mean())
     }
 
     /// Returns the moved slots as a multiple of the joiner's fair share.
@@ -70,7 +70,7 @@ pub fn grow(
 
 /// Returns, for each R, the largest share as a multiple of the mean if each member draws `tokens` random positions out
 /// of 2^64. The result is averaged over several draws.
-pub fn random_most_over_mean(nodes: usize, tokens: usize, replications: &[usize]) -> Vec<f64> {
+pub fn random_max_over_mean(nodes: usize, tokens: usize, replications: &[usize]) -> Vec<f64> {
     let mut sums = vec![0.0; replications.len()];
     for draw in 0..DRAWS {
         let mut points: Vec<(u64, usize)> = Vec::with_capacity(nodes * tokens);
@@ -176,6 +176,8 @@ fn gained(joint: &Ring) -> BTreeMap<NodeId, usize> {
     gained
 }
 
+released_names!(core::ring::plan);
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -184,15 +186,15 @@ mod tests {
     use crate::core::ring::RING_SIZE;
 
     #[test]
-    fn a_member_with_two_points_in_a_row_counts_once() {
+    fn adjacent_tokens_of_one_member_count_once() {
         let points = [(1, 0), (2, 0), (1 << 40, 1)];
         assert!((random_share(&points, 2, 2) - 1.0).abs() < 1e-9, "both members own every slot");
         assert!(
-            (random_most_over_mean(1, 1, &[1])[0] - 1.0).abs() < 1e-9,
+            (random_max_over_mean(1, 1, &[1])[0] - 1.0).abs() < 1e-9,
             "the only member owns every slot"
         );
         // The largest of n random gaps is about ln n times the mean.
-        assert!(random_most_over_mean(100, 1, &[1])[0] > 4.0);
+        assert!(random_max_over_mean(100, 1, &[1])[0] > 4.0);
     }
 
     /// Returns an initial ring of `first_members` members.
@@ -202,9 +204,9 @@ mod tests {
         first(members.collect(), replication, size).unwrap()
     }
 
-    fn most_over_mean(ring: &Ring) -> f64 {
+    fn max_over_mean(ring: &Ring) -> f64 {
         let shares = shares(ring);
-        PlanStep { nodes: shares.len(), shares, moved: None }.most_over_mean()
+        PlanStep { nodes: shares.len(), shares, moved: None }.max_over_mean()
     }
 
     fn without(ring: &Ring, leaver: NodeId) -> Ring {
@@ -214,14 +216,14 @@ mod tests {
     }
 
     #[test]
-    fn joins_keep_the_shares_even_and_move_little_more_than_is_fair() {
+    fn joins_keep_balance_and_move_about_a_fair_share() {
         for replication in [1, 3, 5] {
             for from in [1, 3] {
                 let steps = grow(replication, from, 100, RING_SIZE).unwrap();
                 assert_eq!(steps.len(), 101 - from);
                 for step in steps {
                     let context = format!("R={replication} from {from} at {}", step.nodes);
-                    assert!(step.most_over_mean() <= 1.05, "{context}: {}", step.most_over_mean());
+                    assert!(step.max_over_mean() <= 1.05, "{context}: {}", step.max_over_mean());
                     let moved = step.moved_over_fair().unwrap_or(0.0);
                     assert!(moved <= 1.10, "{context}: moved {moved}");
                     let mean = f64::from(RING_SIZE) * replication.min(step.nodes) as f64
@@ -233,17 +235,17 @@ mod tests {
     }
 
     #[test]
-    fn first_rings_are_even_too() {
+    fn initial_rings_are_balanced() {
         for replication in [1, 3, 5] {
             for nodes in 1..=100 {
-                let most = most_over_mean(&ring(nodes, replication, RING_SIZE));
-                assert!(most <= 1.05, "R={replication} N={nodes}: {most}");
+                let max = max_over_mean(&ring(nodes, replication, RING_SIZE));
+                assert!(max <= 1.05, "R={replication} N={nodes}: {max}");
             }
         }
     }
 
     #[test]
-    fn all_own_all_where_there_are_as_many_replicas_as_members() {
+    fn every_member_owns_every_slot_up_to_r_members() {
         let all = usize::from(RING_SIZE);
         for (replication, from, to) in [(1, 1, 1), (2, 1, 2), (100, 1, 12), (100, 99, 100)] {
             for step in grow(replication, from, to, RING_SIZE).unwrap() {
@@ -254,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tiny_ring_takes_as_many_members_as_it_has_slots() {
+    fn tiny_ring_admits_joiners_until_slots_run_out() {
         for size in [4, 8] {
             for replication in [1, 3, 9] {
                 let mut ring = ring(1, replication, size);
@@ -262,8 +264,8 @@ mod tests {
                 for id in 2..=u32::from(size) {
                     match joined(&ring, NodeId(id)) {
                         Ok(joint) => ring = settled(&joint).unwrap(),
-                        Err(why) => {
-                            assert!(matches!(why, RingError::Full { free: 0, .. }), "{why}");
+                        Err(error) => {
+                            assert!(matches!(error, RingError::Full { free: 0, .. }), "{error}");
                             refused = true;
                         }
                     }
@@ -276,8 +278,8 @@ mod tests {
     }
 
     #[test]
-    fn random_tokens_are_less_even_the_fewer_they_are() {
-        let [few, many] = [16, 256].map(|tokens| random_most_over_mean(50, tokens, &[1])[0]);
+    fn fewer_random_tokens_balance_worse() {
+        let [few, many] = [16, 256].map(|tokens| random_max_over_mean(50, tokens, &[1])[0]);
         assert!(few > many && many > 1.05, "{few} {many}");
     }
 
@@ -285,7 +287,7 @@ mod tests {
         #![proptest_config(crate::core::proptest_config::cases(24))]
 
         #[test]
-        fn only_joiners_gain_and_only_last_owners_lose(
+        fn only_joiners_gain_and_only_last_replicas_lose(
             first_members in 1usize..12,
             replication in 1usize..8,
             joining in 1usize..4,
@@ -325,18 +327,18 @@ mod tests {
         }
 
         #[test]
-        fn several_joiners_at_once_are_even(
+        fn concurrent_joins_are_balanced(
             replication in prop::sample::select(vec![1usize, 3, 5]), joining in 2usize..20,
         ) {
             let mut members = ring(3, replication, RING_SIZE).members().clone();
             let allocated = allocate::join(&members, joining, replication, RING_SIZE).unwrap();
             members.extend((4..).map(NodeId).zip(allocated.into_iter().map(member)));
-            let most = most_over_mean(&first(members, replication, RING_SIZE).unwrap());
-            prop_assert!(most <= 1.05, "{}", most);
+            let max = max_over_mean(&first(members, replication, RING_SIZE).unwrap());
+            prop_assert!(max <= 1.05, "{}", max);
         }
 
         #[test]
-        fn joins_improve_what_leaves_made_uneven(
+        fn joins_restore_balance_after_leaves(
             first_members in 6usize..40,
             replication in prop::sample::select(vec![1usize, 2, 3, 5]),
             leaves in prop::collection::vec(any::<prop::sample::Index>(), 1..20),
@@ -348,12 +350,12 @@ mod tests {
                     ring = without(&ring, ids[leaver.index(ids.len())]);
                 }
             }
-            let before = most_over_mean(&ring);
+            let before = max_over_mean(&ring);
             // A joiner takes slots only from their last replicas, so a first replica loses a slot only after R joins.
             for id in (first_members as u32 + 1..).take(replication) {
                 ring = settled(&joined(&ring, NodeId(id)).unwrap()).unwrap();
             }
-            let after = most_over_mean(&ring);
+            let after = max_over_mean(&ring);
             prop_assert!(after <= 1.05 || after < before, "{} after {}", after, before);
         }
     }

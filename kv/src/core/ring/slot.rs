@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn known_vectors_of_redis_cluster() {
+    fn slots_match_redis_cluster_test_vectors() {
         // `CLUSTER KEYSLOT` of redis-server 7.0.15.
         for (key, slot) in [
             ("123456789", 12_739),
@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hash_tag_is_the_first_non_empty_pair_of_braces() {
+    fn hash_tag_is_first_brace_pair_unless_empty() {
         let slot = |key| slot_of(key, RING_SIZE);
         assert_eq!(slot("{user1000}.following"), slot("user1000"));
         assert_eq!(slot("foo{{bar}}zap"), slot("{bar"));
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_reach_every_slot_of_a_ring_of_any_size() {
+    fn keys_reach_every_slot_at_any_ring_size() {
         for size in [1, 3, 8, 12, 100] {
             let slots = (0..5_000).map(|key| slot_of(&format!("key{key}"), size).0);
             let slots: std::collections::BTreeSet<u16> = slots.collect();

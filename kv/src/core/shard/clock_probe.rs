@@ -5,13 +5,13 @@ use crate::core::{
     clock::ClockGuard,
     env::Env,
     message::ShardBody,
-    time::{ClockDoubt, Micros, Timestamp},
+    time::{ClockError, Micros, Timestamp},
     types::NodeId,
 };
 
 impl Shard {
     /// Returns the number of other members, excluding joining ones, which may not be running yet.
-    pub(super) fn peers(&self) -> usize {
+    pub(super) fn peer_count(&self) -> usize {
         let own = self.ring.states().get(self.config.node);
         self.ring.old_members() - usize::from(own.is_some_and(|state| state.is_old()))
     }
@@ -22,13 +22,13 @@ impl Shard {
     }
 
     /// Checks that this node's clock is trusted for writes.
-    pub(crate) fn check_clock(&self, env: &impl Env) -> Result<(), ClockDoubt> {
-        self.guard.judge(self.peers(), &self.clock, env)
+    pub(crate) fn check_clock(&self, env: &impl Env) -> Result<(), ClockError> {
+        self.guard.check_write(self.peer_count(), &self.clock, env)
     }
 
     /// Returns whether enough peer clocks have been measured to check this node's clock.
     pub fn has_measured_clocks(&self) -> bool {
-        self.guard.has_measured(self.peers())
+        self.guard.has_measured(self.peer_count())
     }
 
     /// Returns how far a wall clock that reads `now` is behind this shard's journal, if that is more than a correct
@@ -40,38 +40,38 @@ impl Shard {
 
     /// Returns the delay until the next probe. Writes are rejected while too few clocks are measured, so probes are
     /// then more frequent. They slow down after a few attempts, since those peers are unlikely to respond soon.
-    pub(super) fn probe_after(&mut self) -> Micros {
-        self.hasty = match self.has_measured_clocks() {
+    pub(super) fn next_probe_delay(&mut self) -> Micros {
+        self.fast_probes = match self.has_measured_clocks() {
             true => 0,
-            false => (self.hasty + 1).min(Self::HASTY + 1),
+            false => (self.fast_probes + 1).min(Self::MAX_FAST_PROBES + 1),
         };
-        let part = match self.hasty {
+        let divisor = match self.fast_probes {
             0 => return self.config.probe_every,
-            1..=Self::HASTY => 20,
+            1..=Self::MAX_FAST_PROBES => 20,
             _ => 4,
         };
-        Micros((self.config.probe_every.0 / part).max(1_000))
+        Micros((self.config.probe_every.0 / divisor).max(1_000))
     }
 
     /// The number of consecutive probes at the fastest rate.
-    const HASTY: u8 = 4;
+    const MAX_FAST_PROBES: u8 = 4;
 
     /// Returns whether this shard should probe. Probe replies reach all shards of a node, so shard 0 always probes, and
     /// the others only while they have too few measurements.
-    pub(super) fn is_to_probe(&self) -> bool {
+    pub(super) fn should_probe(&self) -> bool {
         self.config.shard == 0 || !self.has_measured_clocks()
     }
 
     /// Probes the clocks of the next few peers.
     pub(super) fn probe(&mut self, env: &mut impl Env) {
-        const AT_ONCE: usize = 6;
+        const PEERS_PER_PROBE: usize = 6;
         let me = self.config.node;
-        let peers: Vec<NodeId> = self.ring.states().keys().filter(|node| *node != me).collect();
-        for turn in 0..AT_ONCE.min(peers.len()) {
-            let peer = peers[(self.probe_round + turn) % peers.len()];
+        let others: Vec<NodeId> = self.ring.states().keys().filter(|node| *node != me).collect();
+        for turn in 0..PEERS_PER_PROBE.min(others.len()) {
+            let peer = others[(self.probe_round + turn) % others.len()];
             self.send(peer, self.probe_at(env.uptime()), env);
         }
-        self.probe_round = self.probe_round.wrapping_add(AT_ONCE);
+        self.probe_round = self.probe_round.wrapping_add(PEERS_PER_PROBE);
     }
 
     /// Builds a probe that is sent at the given monotonic time.
@@ -87,7 +87,7 @@ impl Shard {
         u64::from(self.incarnation.0.saturating_sub(1)) << 48 | self.nonce
     }
 
-    pub(super) fn probed(
+    pub(super) fn on_probe_reply(
         &mut self,
         peer: NodeId,
         sent: Micros,
@@ -101,8 +101,8 @@ impl Shard {
             return;
         }
         self.guard.measured(peer, sent, now, env);
-        self.guard.forget_old(self.peers(), env.uptime());
-        self.guard.find_regressions(self.peers(), &self.clock, env);
+        self.guard.drop_stale_measurements(self.peer_count(), env.uptime());
+        self.guard.find_regressions(self.peer_count(), &self.clock, env);
         let round_trip = round_trip.max(1);
         // A peer that is transferring much data replies late regardless of its distance, so the estimate rises slowly.
         self.round_trip = match self.round_trip {

@@ -8,7 +8,7 @@ use crate::core::{time::Micros, types::NodeId};
 /// The replication lag of a shard or node. If every field is empty, then to its knowledge it has every record that the
 /// ring assigns to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Behind {
+pub struct Lag {
     /// Slots still to be pulled from their old replicas.
     pub slots_to_pull: usize,
     /// Slots that belong to other nodes and are still to be handed over or dropped.
@@ -24,14 +24,14 @@ pub struct Behind {
     pub records_behind: u64,
 }
 
-impl Behind {
+impl Lag {
     /// Returns whether there is no known lag.
-    pub fn is_nothing(&self) -> bool {
+    pub fn is_caught_up(&self) -> bool {
         *self == Self::default()
     }
 
     /// Combines the lag of two shards of a node.
-    pub fn and(mut self, other: Self) -> Self {
+    pub fn combine(mut self, other: Self) -> Self {
         self.slots_to_pull += other.slots_to_pull;
         self.slots_to_hand_over += other.slots_to_hand_over;
         self.peers_to_compare.extend(other.peers_to_compare);
@@ -42,13 +42,13 @@ impl Behind {
 
 impl Shard {
     /// Returns this shard's replication lag.
-    pub fn behind(&self, uptime: Micros) -> Behind {
-        let (slots_to_pull, slots_to_hand_over) = self.moving();
-        Behind {
+    pub fn lag(&self, uptime: Micros) -> Lag {
+        let (slots_to_pull, slots_to_hand_over) = self.pending_transfers();
+        Lag {
             slots_to_pull,
             slots_to_hand_over,
             peers_to_compare: self.peers_to_compare(uptime),
-            records_behind: self.sync.behind(),
+            records_behind: self.anti_entropy.records_behind(),
         }
     }
 }

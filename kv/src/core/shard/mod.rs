@@ -17,7 +17,9 @@ mod tests;
 pub(crate) use self::state::anti_entropy::may_share;
 pub use self::{
     config::{Bounds, Input, ShardConfig},
-    coordinator::fast_path::{Done, Local},
-    lag::Behind,
+    coordinator::fast_path::{LocalOutcome, LocalRequest},
+    lag::Lag,
     state::{Shard, pulls::SILENT_ROUNDS},
 };
+
+released_names!(core::shard);

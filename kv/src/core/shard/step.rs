@@ -4,10 +4,10 @@ use std::{ops::RangeInclusive, sync::Arc};
 
 use super::{
     config::Input,
-    state::{Pending, Shard, handovers::Gives, pulls::Pulls},
+    state::{Pending, Shard, handovers::Handovers, pulls::Pulls},
 };
 use crate::core::{
-    env::{Env, Failure, Note, Reply, Request, ShardTimer},
+    env::{Counter, Env, Failure, Reply, Request, ShardTimer},
     message::{KeyAnswer, Message, ShardBody, SlotsAnswer, SlotsRequest},
     ring::{MemberState, Ring},
     time::Micros,
@@ -17,7 +17,7 @@ use crate::core::{
 impl Shard {
     /// Starts the shard: arms its timers and begins any transfers that the ring requires.
     pub fn start(&mut self, env: &mut impl Env) {
-        self.sync.ticked = env.uptime();
+        self.anti_entropy.last_tick = env.uptime();
         self.clock.begin(env.uptime());
         if self.config.sync_every.0 > 0 {
             env.set_timer(ShardTimer::Sync, self.config.sync_every);
@@ -30,23 +30,23 @@ impl Shard {
             if self.config.shard == 0 {
                 self.probe(env);
             }
-            env.set_timer(ShardTimer::Probe, self.probe_after());
+            env.set_timer(ShardTimer::Probe, self.next_probe_delay());
         }
-        self.begin_moves(env);
-        self.arm_hints(env);
-        self.watch_deadlines(env);
+        self.begin_transfers(env);
+        self.arm_hint_timer(env);
+        self.schedule_expiry(env);
     }
 
     /// Prefetches the records that a batch of inputs will access. This affects only performance.
     #[inline]
-    pub fn expect(&self, inputs: &[Input]) {
+    pub fn prefetch(&self, inputs: &[Input]) {
         let key = |input| match input {
             &Input::Request(_, slot, ref request) => Some((slot, request.key().as_bytes())),
             Input::KeyRequest(_, slot, message) => Some((*slot, message.body.key().as_bytes())),
             _ => None,
         };
         if inputs.len() > 1 {
-            self.store.fetch(inputs.iter().filter_map(key));
+            self.store.prefetch(inputs.iter().filter_map(key));
         }
     }
 
@@ -55,36 +55,36 @@ impl Shard {
         match input {
             Input::Request(id, slot, request) => self.request(id, slot, request, env),
             Input::List(id, slot, from) => {
-                if !self.is_busy(id, env) {
-                    self.list((id, slot, from), env);
+                if !self.reject_if_busy(id, env) {
+                    self.scan((id, slot, from), env);
                 }
             }
             Input::KeyRequest(from, slot, Message { epoch, body }) => {
-                if self.same_epoch(from, epoch, Some(body.op()), env) {
-                    self.key_request(from, slot, body, env);
+                if self.check_epoch(from, epoch, Some(body.op()), env) {
+                    self.on_key_request(from, slot, body, env);
                 }
             }
             Input::Message(from, message) => self.message(from, message, env),
             Input::Timer(timer) => self.timer(timer, env),
             Input::Ring(ring) => self.adopt(ring, env),
             Input::Silent(members) => self.silent = members,
-            Input::Paused => self.paused(env),
-            Input::GivenUp(requests) => self.given_up(&requests, env),
+            Input::Paused => self.on_pause(env),
+            Input::GivenUp(requests) => self.on_abandoned(&requests, env),
         }
     }
 
     /// Rejects a request with BUSY if too many are in flight. Returns whether it did.
-    fn is_busy(&self, id: RequestId, env: &mut impl Env) -> bool {
-        let is_busy = self.pending.len() >= self.config.max_in_flight;
-        if is_busy {
-            env.note(Note::Busy);
+    fn reject_if_busy(&self, id: RequestId, env: &mut impl Env) -> bool {
+        let is_full = self.pending.len() >= self.config.max_in_flight;
+        if is_full {
+            env.note(Counter::Busy);
             env.reply(id, Reply::Failed(Failure::Busy));
         }
-        is_busy
+        is_full
     }
 
     fn request(&mut self, id: RequestId, slot: Slot, request: Request, env: &mut impl Env) {
-        if self.is_busy(id, env) {
+        if self.reject_if_busy(id, env) {
             return;
         }
         match request {
@@ -93,7 +93,7 @@ impl Shard {
                 self.get(id, (key, slot), level, at_least, env)
             }
             Request::Restore { key, record, level } => {
-                self.put_back(id, (key, slot), record, level, env);
+                self.put_restored(id, (key, slot), record, level, env);
             }
         }
     }
@@ -106,42 +106,44 @@ impl Shard {
                 let now = env.now();
                 self.send(from, ShardBody::ProbeReply { shard, sent, now }, env);
             }
-            ShardBody::ProbeReply { shard: _, sent, now } => self.probed(from, sent, now, env),
-            ShardBody::Delta { slot, records } => self.delta((from, epoch), slot, records, env),
+            ShardBody::ProbeReply { shard: _, sent, now } => {
+                self.on_probe_reply(from, sent, now, env)
+            }
+            ShardBody::Delta { slot, records } => self.on_delta((from, epoch), slot, records, env),
             // All other messages require equal epochs.
             ShardBody::KeyAnswer(answer) => {
-                if self.same_epoch(from, epoch, None, env) {
-                    self.key_answer(from, answer, env);
+                if self.check_epoch(from, epoch, None, env) {
+                    self.on_key_answer(from, answer, env);
                 }
             }
             ShardBody::SlotsRequest { shard, request } => {
-                if self.same_epoch(from, epoch, None, env) {
-                    self.slots_request(from, shard, request, env);
+                if self.check_epoch(from, epoch, None, env) {
+                    self.on_slots_request(from, shard, request, env);
                 }
             }
             ShardBody::SlotsAnswer { shard: _, answer } => {
-                if self.same_epoch(from, epoch, None, env) {
-                    self.slots_answer(from, answer, env);
+                if self.check_epoch(from, epoch, None, env) {
+                    self.on_slots_answer(from, answer, env);
                 }
             }
         }
     }
 
-    fn key_answer(&mut self, from: NodeId, answer: KeyAnswer, env: &mut impl Env) {
+    fn on_key_answer(&mut self, from: NodeId, answer: KeyAnswer, env: &mut impl Env) {
         match answer {
             KeyAnswer::Written { op, again, newer } => {
-                self.written(from, op, again, newer, env);
+                self.on_write_ack(from, op, again, newer, env);
             }
             KeyAnswer::Found { op, record, horizon } => {
-                self.found(from, op, record, horizon, env);
+                self.on_read_response(from, op, record, horizon, env);
             }
-            KeyAnswer::TooLate { op } => self.too_late(from, op, env),
+            KeyAnswer::TooLate { op } => self.on_write_rejected(from, op, env),
             // A fence at our own epoch is obsolete: the request has already restarted on this ring.
             KeyAnswer::Fenced { op: _ } => {}
         }
     }
 
-    fn slots_request(
+    fn on_slots_request(
         &mut self,
         from: NodeId,
         shard: u16,
@@ -150,7 +152,7 @@ impl Shard {
     ) {
         match request {
             SlotsRequest::Compare { shards, pass } => {
-                self.tell_digest(from, (shard, shards), pass, env);
+                self.send_root_digest(from, (shard, shards), pass, env);
             }
             // The node has already routed the request to the right shard.
             SlotsRequest::Groups { shards, pass, part: _, parts: _, groups } => {
@@ -159,52 +161,52 @@ impl Shard {
             SlotsRequest::Versions { pass, ranges } => {
                 self.compare_versions(from, shard, pass, ranges, env);
             }
-            SlotsRequest::Pull { lacks } => self.pulled_from(from, shard, lacks, env),
-            SlotsRequest::Offer { offers } => self.offered(from, shard, offers, env),
+            SlotsRequest::Pull { lacks } => self.on_pull_request(from, shard, lacks, env),
+            SlotsRequest::Offer { offers } => self.on_offer(from, shard, offers, env),
             SlotsRequest::Tombstones { round, slots } => {
-                self.asked_about(from, (shard, round), slots, env);
+                self.on_gc_query(from, (shard, round), slots, env);
             }
-            SlotsRequest::Collect { slots } => self.collect(from, slots, env),
-            SlotsRequest::Hints { records } => self.hinted(from, shard, records, env),
+            SlotsRequest::Collect { slots } => self.on_purge_request(from, slots, env),
+            SlotsRequest::Hints { records } => self.on_hints(from, shard, records, env),
             SlotsRequest::List { op, slot, from: place } => {
-                self.asked_for_keys(from, shard, (op, slot, place), env);
+                self.on_scan_request(from, shard, (op, slot, place), env);
             }
         }
     }
 
-    fn slots_answer(&mut self, from: NodeId, answer: SlotsAnswer, env: &mut impl Env) {
+    fn on_slots_answer(&mut self, from: NodeId, answer: SlotsAnswer, env: &mut impl Env) {
         match answer {
             SlotsAnswer::Digest { pass, part, parts, digest } => {
-                self.digest_told(from, pass, (part, parts), digest, env);
+                self.on_root_digest(from, pass, (part, parts), digest, env);
             }
             SlotsAnswer::Differ { pass, part, parts, groups, slots } => {
-                self.differ(from, pass, (part, parts), (groups, slots), env);
+                self.on_slot_digests(from, pass, (part, parts), (groups, slots), env);
             }
-            SlotsAnswer::Newer { pass, parts } => self.newer(from, pass, parts, env),
-            SlotsAnswer::Pulled { of, parts } => self.pulled(from, of, parts, env),
-            SlotsAnswer::Wanted { wants } => self.wanted(from, wants, env),
-            SlotsAnswer::Held { round, slots } => self.held(from, round, slots, env),
-            SlotsAnswer::Taken { versions } => self.taken(from, versions, env),
-            SlotsAnswer::Listed { op, listed } => self.keys_told(from, op, listed, env),
+            SlotsAnswer::Newer { pass, parts } => self.on_versions_response(from, pass, parts, env),
+            SlotsAnswer::Pulled { of, parts } => self.on_pull_response(from, of, parts, env),
+            SlotsAnswer::Wanted { wants } => self.on_offer_response(from, wants, env),
+            SlotsAnswer::Held { round, slots } => self.on_gc_response(from, round, slots, env),
+            SlotsAnswer::Taken { versions } => self.on_hints_ack(from, versions, env),
+            SlotsAnswer::Listed { op, listed } => self.on_scan_response(from, op, listed, env),
         }
     }
 
     /// Returns whether a message is from the current epoch. A key request from an earlier epoch is fenced, and other
     /// such messages are ignored. A message from a later epoch is dropped: the topology fetches the ring, and the
     /// sender retries.
-    fn same_epoch(
+    fn check_epoch(
         &self,
         from: NodeId,
         epoch: Epoch,
-        refused: Option<OpId>,
+        op_to_fence: Option<OpId>,
         env: &mut impl Env,
     ) -> bool {
         if epoch > self.ring.epoch() {
-            env.note(Note::Behind);
+            env.note(Counter::Behind);
         } else if epoch < self.ring.epoch()
-            && let Some(op) = refused
+            && let Some(op) = op_to_fence
         {
-            env.note(Note::Fenced);
+            env.note(Counter::Fenced);
             self.send(from, KeyAnswer::Fenced { op }, env);
         }
         epoch == self.ring.epoch()
@@ -215,59 +217,63 @@ impl Shard {
             ShardTimer::Hedge => self.sweep_hedge(env),
             ShardTimer::Timeout => self.sweep_timeout(env),
             ShardTimer::Sync => {
-                self.sync_tick(env);
+                self.anti_entropy_tick(env);
                 env.set_timer(ShardTimer::Sync, self.config.sync_every);
             }
             ShardTimer::Probe => {
                 if self.guard.check_for_jump(env) {
-                    env.note(Note::ClockJumped);
+                    env.note(Counter::ClockJumped);
                 }
-                if self.is_to_probe() {
+                if self.should_probe() {
                     self.probe(env);
                 }
-                env.set_timer(ShardTimer::Probe, self.probe_after());
+                env.set_timer(ShardTimer::Probe, self.next_probe_delay());
             }
-            ShardTimer::Pull => self.move_on(env),
-            ShardTimer::Collect => self.collect_tick(env),
+            ShardTimer::Pull => self.transfer_round(env),
+            ShardTimer::Collect => self.gc_tick(env),
             ShardTimer::Hint => self.hint_tick(env),
             ShardTimer::Expire => self.expire_tick(env),
         }
     }
 
     /// Starts the pulls and handovers that the current ring requires, discarding those of any older ring.
-    fn begin_moves(&mut self, env: &mut impl Env) {
-        self.pulls = Pulls::of(&self.ring, &self.config);
-        self.gives = Gives::of(&self.ring, &self.config, &self.store);
-        self.told = false;
-        if !self.moves {
-            self.move_on(env);
+    fn begin_transfers(&mut self, env: &mut impl Env) {
+        self.pulls = Pulls::for_ring(&self.ring, &self.config);
+        self.handovers = Handovers::for_ring(&self.ring, &self.config, &self.store);
+        self.has_reported_synced = false;
+        if !self.is_transfer_timer_armed {
+            self.transfer_round(env);
         }
         if !self.hints.is_empty() {
             // A leaving node sends its hints without waiting for the timer.
             self.hint_round(env);
         }
-        self.tell_if_synced(env);
+        self.report_if_synced(env);
     }
 
     /// Runs the next round of pulls and handovers.
-    fn move_on(&mut self, env: &mut impl Env) {
+    fn transfer_round(&mut self, env: &mut impl Env) {
         self.pull_round(env);
-        self.give_round(env);
-        self.moves = !self.pulls.is_empty() || self.gives.len() > 0;
-        if self.moves {
-            let is_forgetting = self.pulls.is_empty() && self.gives.is_handed_over();
-            let pause = if is_forgetting { 8 } else { 1 };
-            env.set_timer(ShardTimer::Pull, Micros(self.config.pull_every.0.div_ceil(pause)));
+        self.handover_round(env);
+        self.is_transfer_timer_armed = !self.pulls.is_empty() || self.handovers.len() > 0;
+        if self.is_transfer_timer_armed {
+            let is_only_dropping = self.pulls.is_empty() && self.handovers.is_handed_over();
+            let speedup = if is_only_dropping { 8 } else { 1 };
+            env.set_timer(ShardTimer::Pull, Micros(self.config.pull_every.0.div_ceil(speedup)));
         }
     }
 
     /// Reports to the topology, once per joint ring, that this shard's transfers are complete.
-    pub(super) fn tell_if_synced(&mut self, env: &mut impl Env) {
+    pub(super) fn report_if_synced(&mut self, env: &mut impl Env) {
         let state = self.ring.states().get(self.config.node);
         let is_leaving = state == Some(MemberState::Leaving);
         let has_handed_over = !is_leaving || self.has_handed_over();
-        if self.ring.is_joint() && !self.told && self.pulls.is_empty() && has_handed_over {
-            self.told = true;
+        if self.ring.is_joint()
+            && !self.has_reported_synced
+            && self.pulls.is_empty()
+            && has_handed_over
+        {
+            self.has_reported_synced = true;
             env.synced(self.ring.epoch());
         }
     }
@@ -280,41 +286,41 @@ impl Shard {
         self.ring = ring;
         let ring = &self.ring;
         self.guard.retain(|node| ring.has(node));
-        self.sync.adopt(ring, self.config.node);
-        self.graves.round = None;
+        self.anti_entropy.adopt(ring, self.config.node);
+        self.gc.round = None;
         // Probe now, so that writes are not rejected until the next probe tick.
         if self.guard.is_on() && !self.has_measured_clocks() {
             self.probe(env);
         }
         for (op, pending) in std::mem::take(&mut self.pending) {
-            env.note(Note::Restarted);
+            env.note(Counter::Restarted);
             match pending {
-                Pending::Put(put) => self.begin_put(op, put, env),
-                Pending::Get(get) => self.begin_get(op, get, env),
-                Pending::List(list) => self.begin_list(op, &list, env),
+                Pending::Put(put) => self.restart_put(op, put, env),
+                Pending::Get(get) => self.restart_get(op, get, env),
+                Pending::Scan(list) => self.restart_scan(op, &list, env),
             }
         }
-        self.begin_moves(env);
+        self.begin_transfers(env);
     }
 
     fn sweep_hedge(&mut self, env: &mut impl Env) {
         let Some(before) = self.hedge.fired() else { return };
         let mut pending = std::mem::take(&mut self.pending);
-        let mut over = Vec::new();
+        let mut completed = Vec::new();
         for (op, pending) in pending.range_mut(..before) {
             match pending {
-                Pending::Put(put) => match self.takes_it_after_all(put, env) {
-                    true => over.push(*op),
+                Pending::Put(put) => match self.retry_local_restore(put, env) {
+                    true => completed.push(*op),
                     false => self.hedge_put(*op, put, env),
                 },
                 Pending::Get(get) => self.hedge_get(*op, get, env),
-                Pending::List(list) => self.hedge_list(*op, list, env),
+                Pending::Scan(list) => self.hedge_scan(*op, list, env),
             }
         }
         self.pending = pending;
-        for op in over {
+        for op in completed {
             if let Some(Pending::Put(put)) = self.pending.remove(&op) {
-                self.end_put(op, put, env);
+                self.complete_or_reissue(op, put, env);
             }
         }
         let (next, is_idle, period) = (self.next_op, self.pending.is_empty(), self.hedge_after());
@@ -339,7 +345,7 @@ impl Shard {
 
     /// Fails the puts that have no version yet or may still be reissued. A version assigned now would supersede writes
     /// that were acknowledged during the pause. All other puts keep their earlier version.
-    fn paused(&mut self, env: &mut impl Env) {
+    fn on_pause(&mut self, env: &mut impl Env) {
         let awaits_version =
             |pending: &mut Pending| matches!(pending, Pending::Put(put) if put.awaits_version());
         let awaiting: Vec<_> = self.pending.extract_if(.., |_, p| awaits_version(p)).collect();
@@ -350,22 +356,22 @@ impl Shard {
 
     /// Fails requests that their client has abandoned. A put must not get a new version, which could supersede the
     /// client's later writes: it keeps the version that it has, and without one it is never written.
-    fn given_up(&mut self, requests: &RangeInclusive<RequestId>, env: &mut impl Env) {
+    fn on_abandoned(&mut self, requests: &RangeInclusive<RequestId>, env: &mut impl Env) {
         let is_among = |pending: &mut Pending| requests.contains(&pending.request());
-        let given_up: Vec<_> = self.pending.extract_if(.., |_, p| is_among(p)).collect();
-        for (op, pending) in given_up {
-            pending.give_up(env);
+        let abandoned: Vec<_> = self.pending.extract_if(.., |_, p| is_among(p)).collect();
+        for (op, pending) in abandoned {
+            pending.reply_timed_out(env);
             if let Pending::Put(put) = pending
                 && put.is_writing()
             {
                 // The replicas may be about to acknowledge it.
-                self.trail(op, put, env);
+                self.track_trailing(op, put, env);
             }
         }
     }
 
     fn fail(&mut self, pending: &Pending, env: &mut impl Env) {
-        pending.give_up(env);
+        pending.reply_timed_out(env);
         if let Pending::Put(put) = pending {
             self.hint(put, env);
         }

@@ -2,21 +2,21 @@
 
 /// The remaining budget of a page: a number of records, and an approximate number of key and value bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Room {
+pub struct PageBudget {
     /// The remaining records.
     pub records: usize,
     /// The remaining bytes. The last record may exceed them, or a large record could never be sent.
     pub bytes: usize,
 }
 
-impl Room {
+impl PageBudget {
     /// Creates a budget that limits only the number of records.
     pub fn for_records(records: usize) -> Self {
         Self { records, bytes: usize::MAX }
     }
 
     /// Returns whether the budget is used up.
-    pub fn is_over(self) -> bool {
+    pub fn is_exhausted(self) -> bool {
         self.records == 0 || self.bytes == 0
     }
 

@@ -2,7 +2,7 @@
 //!
 //! A read checks the expiry time itself, so it never depends on the sweep.
 
-use super::{Store, cells::Place, expiry_index::BLOCK_CELLS, leaf::Counts, slot_hash};
+use super::{Store, cells::CellId, expiry_index::BLOCK_CELLS, leaf::Counts, slot_hash};
 use crate::core::{
     record::RecordRef,
     ring::slot_of,
@@ -15,28 +15,29 @@ const BOUNDS_PER_RECORD: usize = 8;
 
 impl Store {
     /// Returns the number of values with a TTL.
-    pub fn mortal(&self) -> usize {
-        self.mortal
+    pub fn expiring(&self) -> usize {
+        self.expiring
     }
 
     /// Returns the number of values with a TTL in a slot.
     pub fn expiring_in(&self, slot: Slot) -> usize {
-        let leaves = self.slot(slot).into_iter().flat_map(|state| state.leaves.behind(None));
+        let leaves = self.slot(slot).into_iter().flat_map(|state| state.leaves.after(None));
         leaves.map(|leaf| usize::from(leaf.counts.expiring)).sum()
     }
 
     /// Continues the sweep for the cost of reading about `limit` records. Expired values become tombstones of the same
     /// version, so that no digest changes. Returns their number, and whether the sweep is complete.
-    pub fn expire(&mut self, most: usize, now: Timestamp) -> (usize, bool) {
-        let (mut gone, mut budget) = (Vec::new(), most.max(1).saturating_mul(BOUNDS_PER_RECORD));
+    pub fn expire(&mut self, limit: usize, now: Timestamp) -> (usize, bool) {
+        let (mut expired, mut budget) =
+            (Vec::new(), limit.max(1).saturating_mul(BOUNDS_PER_RECORD));
         while budget > 0
             && let Some((size, block)) = self.expiries.next_block()
         {
-            let read = self.sweep_block(size, block, now, &mut gone);
+            let read = self.sweep_block(size, block, now, &mut expired);
             budget = budget.saturating_sub(1 + read * BOUNDS_PER_RECORD);
         }
-        gone.iter().for_each(|key| self.end(key.as_bytes()));
-        (gone.len(), !self.expiries.is_sweeping())
+        expired.iter().for_each(|key| self.expire_key(key.as_bytes()));
+        (expired.len(), !self.expiries.is_sweeping())
     }
 
     /// If a block's bound has passed, adds its expired keys to `expired` and recomputes the bound from the other
@@ -46,44 +47,46 @@ impl Store {
         size: usize,
         block: usize,
         now: Timestamp,
-        gone: &mut Vec<Key>,
+        expired: &mut Vec<Key>,
     ) -> usize {
         if !self.expiries.take_due(size, block, now) {
             return 0;
         }
-        let cells = block * BLOCK_CELLS..self.cells.row_len(size).min((block + 1) * BLOCK_CELLS);
-        for place in cells.clone().rev().map(|number| Place::new(size, number)) {
-            let cell = self.cells.get(place);
+        let cells = block * BLOCK_CELLS..self.cells.class_len(size).min((block + 1) * BLOCK_CELLS);
+        for cell_id in cells.clone().rev().map(|number| CellId::new(size, number)) {
+            let cell = self.cells.get(cell_id);
             match cell.deadline {
-                Some(deadline) if deadline.has_passed(now) => gone.push(cell.key()),
-                deadline => self.expiries.note(place, deadline),
+                Some(deadline) if deadline.has_passed(now) => expired.push(cell.key()),
+                deadline => self.expiries.note(cell_id, deadline),
             }
         }
         cells.len()
     }
 
     /// Replaces an expired value with a tombstone of the same version.
-    fn end(&mut self, key: &[u8]) {
-        let (slot, mark) = (slot_of(key, self.size), self.mark(key));
+    fn expire_key(&mut self, key: &[u8]) {
+        let (slot, fingerprint) = (slot_of(key, self.size), self.fingerprint(key));
         let state = self.slots.find_mut(slot_hash(slot), |state| state.slot == slot);
         let state = state.expect("a slot with a record has a state");
-        let leaf = state.leaves.of_mut(key);
-        let seen = |place| self.cells.of_key(place, key).map(|cell| (place, cell.version));
-        let (at, (place, version)) = leaf.find(mark, seen).expect("the sweep just found the key");
+        let leaf = state.leaves.leaf_for_mut(key);
+        let inspect =
+            |cell_id| self.cells.get_if_key(cell_id, key).map(|cell| (cell_id, cell.version));
+        let (at, (cell_id, version)) =
+            leaf.find(fingerprint, inspect).expect("the sweep just found the key");
         let tombstone = RecordRef { key, version, value: None, deadline: None };
-        let is_replaced = self.cells.replace(place, &tombstone);
+        let is_replaced = self.cells.replace(cell_id, &tombstone);
         leaf.counts.subtract(Counts { tombstones: 0, expiring: 1 });
         leaf.counts.add(Counts::of(&tombstone));
         if !is_replaced {
             let new = self.cells.add(&tombstone);
             leaf.put(at, new);
-            self.by_hash.moved(state, key, place, new);
+            self.by_hash.moved(state, key, cell_id, new);
         }
         state.tombstones += 1;
         self.live -= 1;
-        self.mortal -= 1;
+        self.expiring -= 1;
         if !is_replaced {
-            self.free(place);
+            self.free(cell_id);
         }
     }
 }
@@ -132,13 +135,13 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::proptest_config::usual())]
+        #![proptest_config(crate::core::proptest_config::default_cases())]
 
         /// After any inserts and removals, one sweep turns every expired value into a tombstone, and changes no digest.
         #[test]
-        fn all_that_is_over_becomes_a_tombstone_of_its_version(
+        fn sweep_turns_expired_values_into_tombstones_of_same_version(
             steps in prop::collection::vec((0u8..30, 0u64..9, 0usize..300, any::<bool>()), 0..200),
-            most in 1usize..20,
+            limit in 1usize..20,
         ) {
             let mut store = Store::new(1, SIZE);
             for (time, (key, ms, length, is_removed)) in (1..).zip(steps) {
@@ -154,15 +157,15 @@ mod tests {
             }
             let (before, now) = (store.records(), Timestamp::from_micros(5_000));
             let digests: Vec<u64> = (0..SIZE).map(|slot| store.digest(Slot(slot))).collect();
-            while !store.expire(most, now).1 {
+            while !store.expire(limit, now).1 {
                 store.check();
             }
             store.check();
             let after: Vec<_> =
                 before.into_iter().map(|(key, record)| (key, record.at(now))).collect();
             prop_assert_eq!(store.records(), after);
-            let still: Vec<u64> = (0..SIZE).map(|slot| store.digest(Slot(slot))).collect();
-            prop_assert_eq!(still, digests);
+            let digests_after: Vec<u64> = (0..SIZE).map(|slot| store.digest(Slot(slot))).collect();
+            prop_assert_eq!(digests_after, digests);
         }
     }
 }

@@ -3,7 +3,7 @@
 //! A heap of expiry times would cost memory for each value with a TTL. The index instead keeps one lower bound for each
 //! block of cells, and a sweep reads only the blocks whose bound has passed.
 
-use super::cells::Place;
+use super::cells::CellId;
 use crate::core::time::{Deadline, Timestamp};
 
 /// The number of cells that share one bound.
@@ -24,17 +24,17 @@ pub(super) struct ExpiryIndex {
 impl ExpiryIndex {
     /// Records that a cell now holds a record with this expiry time.
     #[inline]
-    pub(super) fn note(&mut self, place: Place, deadline: Option<Deadline>) {
+    pub(super) fn note(&mut self, cell_id: CellId, deadline: Option<Deadline>) {
         if let Some(deadline) = deadline {
-            self.lower(place, deadline);
+            self.lower(cell_id, deadline);
         }
     }
 
-    fn lower(&mut self, place: Place, deadline: Deadline) {
-        if self.bounds.len() <= place.size() {
-            self.bounds.resize_with(place.size() + 1, Vec::new);
+    fn lower(&mut self, cell_id: CellId, deadline: Deadline) {
+        if self.bounds.len() <= cell_id.size() {
+            self.bounds.resize_with(cell_id.size() + 1, Vec::new);
         }
-        let (row, block) = (&mut self.bounds[place.size()], place.number() / BLOCK_CELLS);
+        let (row, block) = (&mut self.bounds[cell_id.size()], cell_id.number() / BLOCK_CELLS);
         if row.len() <= block {
             row.resize(block + 1, None);
         }
@@ -42,9 +42,9 @@ impl ExpiryIndex {
     }
 
     /// Returns whether a sweep reads this cell once `deadline` has passed.
-    pub(super) fn covers(&self, place: Place, deadline: Deadline) -> bool {
-        let row = self.bounds.get(place.size());
-        let bound = row.and_then(|row| *row.get(place.number() / BLOCK_CELLS)?);
+    pub(super) fn covers(&self, cell_id: CellId, deadline: Deadline) -> bool {
+        let row = self.bounds.get(cell_id.size());
+        let bound = row.and_then(|row| *row.get(cell_id.number() / BLOCK_CELLS)?);
         bound.is_some_and(|bound| bound <= deadline)
     }
 

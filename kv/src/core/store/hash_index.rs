@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    cells::{Cells, Place},
+    cells::{CellId, Cells},
     leaf::SlotState,
 };
-use crate::core::{record::place_of, types::Slot};
+use crate::core::{record::scan_position, types::Slot};
 
 /// For each large slot, the hash and the cell of every record. The store calls it after it has changed the slot's leaves.
 #[derive(Clone, Debug, Default)]
@@ -23,30 +23,30 @@ impl HashIndex {
 
     /// Indexes a new record, or the entire slot if that record made it large.
     #[inline]
-    pub(super) fn added(&mut self, state: &SlotState, cells: &Cells, place: Place) {
+    pub(super) fn added(&mut self, state: &SlotState, cells: &Cells, cell_id: CellId) {
         if state.leaves.is_large() {
             let index = self.0.entry(state.slot);
             let index = index.or_insert_with(|| entries(state, cells).collect());
-            index.insert((place_of(cells.get(place).key), place.0));
+            index.insert((scan_position(cells.get(cell_id).key), cell_id.0));
         }
     }
 
     /// Follows a record to another cell.
     #[inline]
-    pub(super) fn moved(&mut self, state: &SlotState, key: &[u8], from: Place, to: Place) {
+    pub(super) fn moved(&mut self, state: &SlotState, key: &[u8], from: CellId, to: CellId) {
         if let Some(index) = self.0.get_mut(&state.slot) {
-            let hash = place_of(key);
+            let hash = scan_position(key);
             index.remove(&(hash, from.0));
             index.insert((hash, to.0));
         }
     }
 
     /// Drops a record, or the slot's index if the slot is no longer large.
-    pub(super) fn removed(&mut self, state: &SlotState, key: &[u8], place: Place) {
+    pub(super) fn removed(&mut self, state: &SlotState, key: &[u8], cell_id: CellId) {
         if !state.leaves.is_large() {
             self.0.remove(&state.slot);
         } else if let Some(index) = self.0.get_mut(&state.slot) {
-            index.remove(&(place_of(key), place.0));
+            index.remove(&(scan_position(key), cell_id.0));
         }
     }
 
@@ -58,18 +58,18 @@ impl HashIndex {
 
     /// Returns the cells to read for a page of `limit` keys from hash `from`. In a large slot, that is `limit` cells
     /// beyond those that share the first hash; in a small slot, all cells.
-    pub(super) fn candidates(&self, state: &SlotState, from: u32, most: usize) -> Vec<Place> {
+    pub(super) fn candidates(&self, state: &SlotState, from: u32, limit: usize) -> Vec<CellId> {
         let Some(index) = self.0.get(&state.slot) else {
-            return state.leaves.behind(None).flat_map(|leaf| leaf.places()).collect();
+            return state.leaves.after(None).flat_map(|leaf| leaf.cell_ids()).collect();
         };
         let rest = index.range((from, 0)..);
         let first = rest.clone().next().map(|(hash, _)| *hash);
         let ties = rest.clone().take_while(|(hash, _)| Some(*hash) == first).count();
-        rest.take(most.saturating_add(ties)).map(|(_, place)| Place(*place)).collect()
+        rest.take(limit.saturating_add(ties)).map(|(_, cell_id)| CellId(*cell_id)).collect()
     }
 }
 
 fn entries(state: &SlotState, cells: &Cells) -> impl Iterator<Item = (u32, u32)> {
-    let places = state.leaves.behind(None).flat_map(|leaf| leaf.places());
-    places.map(|place| (place_of(cells.get(place).key), place.0))
+    let cell_ids = state.leaves.after(None).flat_map(|leaf| leaf.cell_ids());
+    cell_ids.map(|cell_id| (scan_position(cells.get(cell_id).key), cell_id.0))
 }

@@ -23,9 +23,9 @@ use std::{
 use hashbrown::HashTable;
 use xxhash_rust::xxh3::xxh3_64;
 
-pub use self::budget::Room;
+pub use self::budget::PageBudget;
 use self::{
-    cells::{Cells, Place},
+    cells::{CellId, Cells},
     expiry_index::ExpiryIndex,
     hash_index::HashIndex,
     leaf::{Counts, Leaf, Leaves, SlotState},
@@ -42,7 +42,7 @@ pub const GROUP_SLOTS: u16 = 256;
 pub const GROUPS: usize = 64;
 
 /// The number of keys prefetched together, which exceeds the cache misses that a processor can overlap.
-const AT_A_TIME: usize = 16;
+const PREFETCH_BATCH: usize = 16;
 
 /// The records of a shard.
 #[derive(Clone)]
@@ -56,7 +56,7 @@ pub struct Store {
     groups: [u64; GROUPS],
     live: usize,
     /// The number of values with a TTL.
-    mortal: usize,
+    expiring: usize,
     expiries: ExpiryIndex,
     by_hash: HashIndex,
 }
@@ -67,7 +67,7 @@ impl Store {
     pub fn new(seed: u64, size: u16) -> Self {
         let (cells, slots) = (Cells::default(), HashTable::new());
         let (groups, expiries, by_hash) = ([0; GROUPS], Default::default(), Default::default());
-        Self { seed, size, cells, slots, groups, live: 0, mortal: 0, expiries, by_hash }
+        Self { seed, size, cells, slots, groups, live: 0, expiring: 0, expiries, by_hash }
     }
 
     /// Returns the number of records, including tombstones.
@@ -77,7 +77,7 @@ impl Store {
 
     /// Returns the bytes that the records occupy, including tombstones.
     pub fn bytes(&self) -> usize {
-        self.cells.all_bytes()
+        self.cells.total_bytes()
     }
 
     /// Returns whether the store has no records.
@@ -113,14 +113,15 @@ impl Store {
     /// Borrows a key's record, given its slot.
     #[inline]
     pub fn find(&self, slot: Slot, key: &[u8]) -> Option<RecordRef<'_>> {
-        let leaf = self.slot(slot)?.leaves.of(key);
-        leaf.find(self.mark(key), |place| self.cells.of_key(place, key)).map(|(_, cell)| cell)
+        let leaf = self.slot(slot)?.leaves.leaf_for(key);
+        leaf.find(self.fingerprint(key), |cell_id| self.cells.get_if_key(cell_id, key))
+            .map(|(_, cell)| cell)
     }
 
     /// Returns, for each key and version, whether the store holds exactly that version.
     pub fn holds(&self, records: &[(&[u8], Version)]) -> Vec<bool> {
         let slots: Vec<Slot> = records.iter().map(|(key, _)| slot_of(key, self.size)).collect();
-        self.fetch(slots.iter().copied().zip(records.iter().map(|(key, _)| *key)));
+        self.prefetch(slots.iter().copied().zip(records.iter().map(|(key, _)| *key)));
         let is_held = |(slot, (key, version)): (&Slot, &(&[u8], Version))| {
             self.find(*slot, key).is_some_and(|cell| cell.version == *version)
         };
@@ -131,39 +132,40 @@ impl Store {
     ///
     /// Lookups are dominated by cache misses. Loads that do not depend on each other let the processor overlap many
     /// misses, instead of waiting for each in turn.
-    pub fn fetch<'a>(&self, mut keys: impl Iterator<Item = (Slot, &'a [u8])>) {
-        let mut all_read = 0;
+    pub fn prefetch<'a>(&self, mut keys: impl Iterator<Item = (Slot, &'a [u8])>) {
+        let mut sink = 0;
         loop {
-            let mut states = [None; AT_A_TIME];
+            let mut states = [None; PREFETCH_BATCH];
             let mut count = 0;
             // The shorter a loop's body, the more of its iterations overlap their misses.
             for (state, (slot, key)) in states.iter_mut().zip(keys.by_ref()) {
                 *state = self.slot(slot).map(|state| (state, key));
                 count += 1;
             }
-            let leaves = states.iter().flatten().map(|(state, key)| (state.leaves.of(key), *key));
-            all_read ^= leaves.clone().fold(0, |all, (leaf, _)| all ^ leaf.first_word());
-            let mut places = [None; AT_A_TIME];
-            for (place, (leaf, key)) in places.iter_mut().zip(leaves) {
-                *place = leaf.find(self.mark(key), Some).map(|(_, place)| place);
+            let leaves =
+                states.iter().flatten().map(|(state, key)| (state.leaves.leaf_for(key), *key));
+            sink ^= leaves.clone().fold(0, |all, (leaf, _)| all ^ leaf.first_word());
+            let mut cell_ids = [None; PREFETCH_BATCH];
+            for (cell_id, (leaf, key)) in cell_ids.iter_mut().zip(leaves) {
+                *cell_id = leaf.find(self.fingerprint(key), Some).map(|(_, cell_id)| cell_id);
             }
-            let cells = places.iter().flatten();
-            all_read ^= cells.fold(0, |all, place| all ^ self.cells.touch(*place));
-            if count < AT_A_TIME {
+            let cells = cell_ids.iter().flatten();
+            sink ^= cells.fold(0, |all, cell_id| all ^ self.cells.touch(*cell_id));
+            if count < PREFETCH_BATCH {
                 break;
             }
         }
-        std::hint::black_box(all_read);
+        std::hint::black_box(sink);
     }
 
     /// Returns the one-byte fingerprint of a key that its leaf stores.
     #[inline]
-    fn mark(&self, key: &[u8]) -> u8 {
-        self.mark_of(xxh3_64(key))
+    fn fingerprint(&self, key: &[u8]) -> u8 {
+        self.fingerprint_of_hash(xxh3_64(key))
     }
 
     /// Returns the fingerprint for a key's hash.
-    fn mark_of(&self, key_hash: u64) -> u8 {
+    fn fingerprint_of_hash(&self, key_hash: u64) -> u8 {
         ((key_hash ^ self.seed).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56) as u8
     }
 
@@ -182,60 +184,62 @@ impl Store {
     pub fn merge_ref(&mut self, slot: Slot, record: &RecordRef<'_>) -> bool {
         let key = record.key;
         let key_hash = xxh3_64(key);
-        let mark = self.mark_of(key_hash);
-        let is_it = |state: &SlotState| state.slot == slot;
-        let entry = self.slots.entry(slot_hash(slot), is_it, |state| slot_hash(state.slot));
+        let fingerprint = self.fingerprint_of_hash(key_hash);
+        let is_match = |state: &SlotState| state.slot == slot;
+        let entry = self.slots.entry(slot_hash(slot), is_match, |state| slot_hash(state.slot));
         let new = || SlotState { slot, tombstones: 0, digest: 0, leaves: Leaves::default() };
         let state = entry.or_insert_with(new).into_mut();
-        let leaf = state.leaves.of_mut(key);
-        let seen = |place| {
-            let cell = self.cells.of_key(place, key)?;
-            Some((place, cell.version, Counts::of(&cell)))
+        let leaf = state.leaves.leaf_for_mut(key);
+        let inspect = |cell_id| {
+            let cell = self.cells.get_if_key(cell_id, key)?;
+            Some((cell_id, cell.version, Counts::of(&cell)))
         };
-        let (mut change, mut freed) = (mixed(key_hash, record.version), None);
-        let place = if let Some((at, (mut place, before, was))) = leaf.find(mark, seen) {
-            if !record.wins_over(before) {
+        let (mut change, mut freed) = (record_digest(key_hash, record.version), None);
+        let cell_id = if let Some((at, (mut cell_id, old_version, old_counts))) =
+            leaf.find(fingerprint, inspect)
+        {
+            if !record.wins_over(old_version) {
                 return false;
             }
-            change ^= mixed(key_hash, before);
-            self.live -= usize::from(was.tombstones == 0);
-            self.mortal -= usize::from(was.expiring);
-            state.tombstones -= u32::from(was.tombstones);
-            leaf.counts.subtract(was);
+            change ^= record_digest(key_hash, old_version);
+            self.live -= usize::from(old_counts.tombstones == 0);
+            self.expiring -= usize::from(old_counts.expiring);
+            state.tombstones -= u32::from(old_counts.tombstones);
+            leaf.counts.subtract(old_counts);
             leaf.counts.add(Counts::of(record));
-            if !self.cells.replace(place, record) {
-                let old = std::mem::replace(&mut place, self.cells.add(record));
-                leaf.put(at, place);
-                self.by_hash.moved(state, key, old, place);
+            if !self.cells.replace(cell_id, record) {
+                let old = std::mem::replace(&mut cell_id, self.cells.add(record));
+                leaf.put(at, cell_id);
+                self.by_hash.moved(state, key, old, cell_id);
                 freed = Some(old);
             }
-            place
+            cell_id
         } else {
-            let place = self.cells.add(record);
-            state.leaves.add(mark, place, |place| self.cells.get(place));
-            self.by_hash.added(state, &self.cells, place);
-            place
+            let cell_id = self.cells.add(record);
+            state.leaves.add(fingerprint, cell_id, |cell_id| self.cells.get(cell_id));
+            self.by_hash.added(state, &self.cells, cell_id);
+            cell_id
         };
-        self.expiries.note(place, record.deadline);
+        self.expiries.note(cell_id, record.deadline);
         state.tombstones += u32::from(record.value.is_none());
         state.digest ^= change;
         self.groups[group_of(slot)] ^= change;
         self.live += usize::from(record.value.is_some());
-        self.mortal += usize::from(record.deadline.is_some());
-        freed.into_iter().for_each(|place| self.free(place));
+        self.expiring += usize::from(record.deadline.is_some());
+        freed.into_iter().for_each(|cell_id| self.free(cell_id));
         true
     }
 
     /// Frees an unreferenced cell, and updates the references to the cell that moves into its position.
-    fn free(&mut self, place: Place) {
-        let Some(from) = self.cells.remove(place) else { return };
-        let RecordRef { key, deadline, .. } = self.cells.get(place);
+    fn free(&mut self, cell_id: CellId) {
+        let Some(from) = self.cells.remove(cell_id) else { return };
+        let RecordRef { key, deadline, .. } = self.cells.get(cell_id);
         let slot = slot_of(key, self.size);
         let state = self.slots.find_mut(slot_hash(slot), |state| state.slot == slot);
         let state = state.expect("a slot with a record has a state");
-        state.leaves.of_mut(key).moved(from, place);
-        self.by_hash.moved(state, key, from, place);
-        self.expiries.note(place, deadline);
+        state.leaves.leaf_for_mut(key).moved(from, cell_id);
+        self.by_hash.moved(state, key, from, cell_id);
+        self.expiries.note(cell_id, deadline);
     }
 
     /// Returns a slot's digest, which is zero if the slot is empty. Barring a 64-bit hash collision, two replicas have
@@ -253,7 +257,7 @@ impl Store {
     }
 
     /// Returns the nonempty slots that satisfy `predicate`, in ascending order.
-    pub fn slots_that(&self, is_meant: impl Fn(&Slot) -> bool) -> Vec<Slot> {
+    pub fn slots_matching(&self, predicate: impl Fn(&Slot) -> bool) -> Vec<Slot> {
         // A bitmap is faster than sorting thousands of slots, and `predicate` sees them in order.
         let mut words = vec![0_u64; usize::from(self.size).div_ceil(64)];
         for Slot(slot) in self.slots.iter().map(|state| state.slot) {
@@ -266,7 +270,7 @@ impl Store {
                 word &= word - 1;
             }
         }
-        slots.retain(is_meant);
+        slots.retain(predicate);
         slots
     }
 
@@ -276,9 +280,9 @@ impl Store {
     }
 
     /// Returns the group digests over the slots that satisfy `predicate`. Visits every nonempty slot.
-    pub fn groups_of(&self, is_meant: impl Fn(Slot) -> bool) -> [u64; GROUPS] {
+    pub fn groups_of(&self, predicate: impl Fn(Slot) -> bool) -> [u64; GROUPS] {
         let mut groups = [0; GROUPS];
-        for state in self.slots.iter().filter(|state| is_meant(state.slot)) {
+        for state in self.slots.iter().filter(|state| predicate(state.slot)) {
             groups[group_of(state.slot)] ^= state.digest;
         }
         groups
@@ -299,9 +303,9 @@ impl Store {
         &self,
         slot: Slot,
         after: Option<&Key>,
-        most: usize,
+        limit: usize,
     ) -> (Vec<(Key, Version)>, bool) {
-        self.next(slot, after, &mut Room::for_records(most), |cell| cell.version)
+        self.page_with(slot, after, &mut PageBudget::for_records(limit), |cell| cell.version)
     }
 
     /// Returns as many records of a slot after a key as `budget` allows, in key order, and whether they are the last.
@@ -309,31 +313,31 @@ impl Store {
         &self,
         slot: Slot,
         after: Option<&Key>,
-        room: &mut Room,
+        budget: &mut PageBudget,
     ) -> (Vec<(Key, Record)>, bool) {
-        self.next(slot, after, room, |cell| cell.record())
+        self.page_with(slot, after, budget, |cell| cell.record())
     }
 
-    fn next<T>(
+    fn page_with<T>(
         &self,
         slot: Slot,
         after: Option<&Key>,
-        room: &mut Room,
-        of: impl Fn(&RecordRef<'_>) -> T,
+        budget: &mut PageBudget,
+        project: impl Fn(&RecordRef<'_>) -> T,
     ) -> (Vec<(Key, T)>, bool) {
         let Some(state) = self.slot(slot) else { return (Vec::new(), true) };
         let after = after.map(|key| key.as_bytes());
         let mut page = Vec::new();
-        for leaf in state.leaves.behind(after) {
-            let (cells, is_cut) = self.first_of(leaf, after, room.records);
+        for leaf in state.leaves.after(after) {
+            let (cells, is_truncated) = self.first_in_leaf(leaf, after, budget.records);
             for cell in &cells {
-                if room.is_over() {
+                if budget.is_exhausted() {
                     return (page, false);
                 }
-                room.take(cell.bytes());
-                page.push((cell.key(), of(cell)));
+                budget.take(cell.bytes());
+                page.push((cell.key(), project(cell)));
             }
-            if is_cut {
+            if is_truncated {
                 return (page, false);
             }
         }
@@ -341,24 +345,24 @@ impl Store {
     }
 
     /// Returns the first `limit` records of a leaf after a key, in key order, and whether the leaf has more.
-    fn first_of(
+    fn first_in_leaf(
         &self,
         leaf: &Leaf,
         after: Option<&[u8]>,
-        most: usize,
+        limit: usize,
     ) -> (Vec<RecordRef<'_>>, bool) {
         // Prefetch all cells together, as in [`Store::prefetch`].
-        std::hint::black_box(leaf.places().fold(0, |all, at| all ^ self.cells.touch(at)));
-        let cells = leaf.places().map(|place| self.cells.get(place));
-        let is_behind = |cell: &RecordRef<'_>| after.is_none_or(|after| cell.key > after);
-        let mut cells: Vec<RecordRef<'_>> = cells.filter(is_behind).collect();
-        let is_cut = cells.len() > most;
-        if is_cut {
-            cells.select_nth_unstable_by(most, |a, b| a.key.cmp(b.key));
-            cells.truncate(most);
+        std::hint::black_box(leaf.cell_ids().fold(0, |all, at| all ^ self.cells.touch(at)));
+        let cells = leaf.cell_ids().map(|cell_id| self.cells.get(cell_id));
+        let is_after = |cell: &RecordRef<'_>| after.is_none_or(|after| cell.key > after);
+        let mut cells: Vec<RecordRef<'_>> = cells.filter(is_after).collect();
+        let is_truncated = cells.len() > limit;
+        if is_truncated {
+            cells.select_nth_unstable_by(limit, |a, b| a.key.cmp(b.key));
+            cells.truncate(limit);
         }
         cells.sort_unstable_by(|a, b| a.key.cmp(b.key));
-        (cells, is_cut)
+        (cells, is_truncated)
     }
 
     /// Returns the tombstones among the next `limit` records of a slot after a key, in key order, and the last key
@@ -367,11 +371,11 @@ impl Store {
         &self,
         slot: Slot,
         after: Option<&Key>,
-        most: usize,
+        limit: usize,
     ) -> (Vec<(Key, Version)>, Option<Key>) {
-        let room = &mut Room::for_records(most);
+        let budget = &mut PageBudget::for_records(limit);
         let (records, is_last) =
-            self.next(slot, after, room, |cell| (cell.version, cell.is_live()));
+            self.page_with(slot, after, budget, |cell| (cell.version, cell.is_live()));
         let upto = records.last().map(|(key, _)| key.clone()).filter(|_| !is_last);
         let dead = records.into_iter().filter(|(_, (_, is_live))| !is_live);
         (dead.map(|(key, (version, _))| (key, version)).collect(), upto)
@@ -386,11 +390,11 @@ impl Store {
     }
 
     /// Drops up to `limit` records of a slot, and returns their keys in ascending order. Repeated calls empty the slot.
-    pub fn drop_some(&mut self, slot: Slot, most: usize) -> Vec<Key> {
+    pub fn drop_some(&mut self, slot: Slot, limit: usize) -> Vec<Key> {
         let Some(state) = self.slot(slot) else { return Vec::new() };
-        let places = state.leaves.behind(None).flat_map(|leaf| leaf.places());
+        let cell_ids = state.leaves.after(None).flat_map(|leaf| leaf.cell_ids());
         let mut keys: Vec<Key> =
-            places.take(most).map(|place| self.cells.get(place).key()).collect();
+            cell_ids.take(limit).map(|cell_id| self.cells.get(cell_id).key()).collect();
         keys.sort_unstable();
         for key in &keys {
             assert!(self.remove(slot, key.as_bytes()), "{key:?} is not found by its key");
@@ -401,30 +405,30 @@ impl Store {
     /// Removes a key's record, whether value or tombstone. Returns false if there is none.
     pub fn remove(&mut self, slot: Slot, key: &(impl AsRef<[u8]> + ?Sized)) -> bool {
         let key = key.as_ref();
-        let mark = self.mark(key);
+        let fingerprint = self.fingerprint(key);
         let found = self.slots.find_entry(slot_hash(slot), |state| state.slot == slot);
         let Ok(mut entry) = found else { return false };
         let state = entry.get_mut();
-        let leaf = state.leaves.of(key);
-        let found = leaf.find(mark, |place| self.cells.of_key(place, key));
+        let leaf = state.leaves.leaf_for(key);
+        let found = leaf.find(fingerprint, |cell_id| self.cells.get_if_key(cell_id, key));
         let Some((at, cell)) = found else { return false };
-        let place = state.leaves.take(&cell, at);
-        self.by_hash.removed(state, key, place);
-        let part = mixed(xxh3_64(key), cell.version);
+        let cell_id = state.leaves.take(&cell, at);
+        self.by_hash.removed(state, key, cell_id);
+        let part = record_digest(xxh3_64(key), cell.version);
         self.live -= usize::from(cell.is_live());
-        self.mortal -= usize::from(cell.deadline.is_some());
+        self.expiring -= usize::from(cell.deadline.is_some());
         self.groups[group_of(slot)] ^= part;
         state.digest ^= part;
         state.tombstones -= u32::from(!cell.is_live());
         if state.leaves.is_empty() {
             entry.remove();
         }
-        self.free(place);
+        self.free(cell_id);
         true
     }
 
     fn all(&self) -> impl Iterator<Item = RecordRef<'_>> {
-        self.cells.places().map(|place| self.cells.get(place))
+        self.cells.cell_ids().map(|cell_id| self.cells.get(cell_id))
     }
 
     /// Returns all records, in key order.
@@ -450,7 +454,7 @@ fn slot_hash(slot: Slot) -> u64 {
 }
 
 /// Returns a record's contribution to its slot's digest: the SplitMix64 finalizer over the key's hash and the version.
-fn mixed(key_hash: u64, version: Version) -> u64 {
+fn record_digest(key_hash: u64, version: Version) -> u64 {
     let word = u64::from(version.node.0).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let mut z = key_hash ^ version.timestamp.0.rotate_left(32) ^ word;
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -471,8 +475,8 @@ impl Hash for Store {
     /// Hashes the digests. They cover keys and versions, and a version identifies one value or its expiry tombstone.
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.digests().hash(state);
-        if self.mortal > 0 {
-            self.mortal.hash(state);
+        if self.expiring > 0 {
+            self.expiring.hash(state);
         }
     }
 }
@@ -482,6 +486,8 @@ impl fmt::Debug for Store {
         f.debug_map().entries(self.records()).finish()
     }
 }
+
+released_names!(core::store);
 
 #[cfg(test)]
 mod tests {
@@ -508,18 +514,18 @@ mod tests {
 
     /// Nodes of different releases compare digests.
     #[test]
-    fn digests_are_what_they_always_were() {
+    fn digests_are_stable_across_releases() {
         let version = Version { timestamp: Timestamp(2), node: NodeId(3) };
-        assert_eq!(mixed(1, version), 3_250_253_608_604_881_875);
+        assert_eq!(record_digest(1, version), 3_250_253_608_604_881_875);
     }
 
     #[test]
-    fn the_state_of_a_slot_is_one_cache_line() {
+    fn slot_state_fits_one_cache_line() {
         assert_eq!(size_of::<SlotState>(), 64);
     }
 
     #[test]
-    fn a_page_has_bytes_for_some_records_or_for_one_that_is_too_large() {
+    fn page_respects_byte_budget_but_returns_at_least_one() {
         let mut store = Store::new(1, SIZE);
         assert!(store.is_empty());
         for key in ["{a}1", "{a}2", "{a}3"] {
@@ -528,10 +534,10 @@ mod tests {
         assert!(!store.is_empty() && store != Store::new(1, SIZE));
         let slot = slot_of("a", SIZE);
         for (bytes, found) in [(1, 1), (100, 1), (101, 2), (200, 2), (201, 3)] {
-            let mut room = Room { records: 9, bytes };
-            let (page, is_last) = store.page(slot, None, &mut room);
+            let mut budget = PageBudget { records: 9, bytes };
+            let (page, is_last) = store.page(slot, None, &mut budget);
             assert_eq!((page.len(), is_last), (found, found == 3), "{bytes}");
-            assert_eq!(room.records, 9 - found);
+            assert_eq!(budget.records, 9 - found);
         }
         let now = Timestamp::default();
         assert_eq!(store.live_keys(slot, None, 2, now).0, ["{a}1", "{a}2"].map(Key::trusted));
@@ -546,7 +552,7 @@ mod tests {
     }
 
     #[test]
-    fn ten_thousand_keys_of_one_tag_come_out_in_order_and_may_come_back() {
+    fn large_slot_pages_in_order_and_accepts_dropped_keys_again() {
         let mut store = Store::new(3, SIZE);
         let slot = slot_of("{tag}", SIZE);
         let mut model = BTreeMap::new();
@@ -559,12 +565,13 @@ mod tests {
             }
             store.check();
             let (mut all, mut after) = (Vec::new(), None);
-            while let (page, false) = store.page(slot, after.as_ref(), &mut Room::for_records(256))
+            while let (page, false) =
+                store.page(slot, after.as_ref(), &mut PageBudget::for_records(256))
             {
                 after = page.last().map(|(key, _)| key.clone());
                 all.extend(page);
             }
-            all.extend(store.page(slot, after.as_ref(), &mut Room::for_records(256)).0);
+            all.extend(store.page(slot, after.as_ref(), &mut PageBudget::for_records(256)).0);
             assert!(all.iter().map(|(key, record)| (key, record)).eq(&model));
             let dropped = store.drop_some(slot, 3_000);
             assert_eq!(dropped.len(), 3_000);
@@ -574,7 +581,7 @@ mod tests {
     }
 
     #[test]
-    fn deleted_keys_and_values_past_their_deadlines_are_not_listed() {
+    fn live_keys_omits_deleted_and_expired_keys() {
         let mut store = Store::new(1, SIZE);
         let until = |ms: u64| {
             let value = Value::trusted("v").until(ms.try_into().ok());
@@ -590,7 +597,7 @@ mod tests {
 
     /// The table picks a bucket from the low bits of a hash. Slots that share them would be searched linearly.
     #[test]
-    fn no_two_slots_share_a_bucket_of_a_table_that_has_room_for_all() {
+    fn slot_hash_is_collision_free_in_a_full_size_table() {
         let size = crate::core::ring::RING_SIZE;
         let buckets = (0..size).map(|slot| slot_hash(Slot(slot)) % u64::from(size));
         assert_eq!(buckets.collect::<std::collections::BTreeSet<_>>().len(), usize::from(size));
@@ -608,11 +615,11 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::proptest_config::usual())]
+        #![proptest_config(crate::core::proptest_config::default_cases())]
 
         /// Compares the store with a `BTreeMap`, using long and short keys and values.
         #[test]
-        fn it_is_a_map_of_the_newest_records(
+        fn store_behaves_like_last_write_wins_map(
             steps in prop::collection::vec((0usize..12, 0u64..20, 0u32..3, 0usize..60), 0..200),
         ) {
             let mut store = Store::new(7, SIZE);
@@ -635,9 +642,9 @@ mod tests {
         }
 
         #[test]
-        fn pages_one_after_the_other_are_all_records_of_a_slot(
+        fn consecutive_pages_cover_entire_slot(
             keys in prop::collection::btree_set(0u32..1_000, 0..40),
-            most in 1usize..20,
+            limit in 1usize..20,
         ) {
             let mut store = Store::new(1, SIZE);
             let keys: Vec<String> = keys.iter().map(|key| format!("{{tag}}{key}")).collect();
@@ -648,8 +655,8 @@ mod tests {
             let slot = slot_of("{tag}", SIZE);
             let (mut all, mut after) = (Vec::new(), None);
             loop {
-                let (page, is_last) = store.page(slot, after.as_ref(), &mut Room::for_records(most));
-                prop_assert!(page.len() <= most && (is_last || page.len() == most));
+                let (page, is_last) = store.page(slot, after.as_ref(), &mut PageBudget::for_records(limit));
+                prop_assert!(page.len() <= limit && (is_last || page.len() == limit));
                 after = page.last().map(|(key, _)| key.clone());
                 all.extend(page);
                 if is_last {
@@ -661,8 +668,8 @@ mod tests {
                 all.iter().map(|(key, record)| (key.clone(), record.version)).collect();
             for first in 0..=versions.len() {
                 let after = first.checked_sub(1).map(|at| &versions[at].0);
-                let (some, is_last) = store.versions(slot, after, most);
-                let upto = versions.len().min(first + most);
+                let (some, is_last) = store.versions(slot, after, limit);
+                let upto = versions.len().min(first + limit);
                 prop_assert_eq!(&some, &versions[first..upto]);
                 prop_assert_eq!(is_last, upto == versions.len());
             }
@@ -673,10 +680,10 @@ mod tests {
 
         /// Compares the store with a `BTreeMap`, for small and large slots that are dropped in batches.
         #[test]
-        fn a_slot_of_any_size_is_in_order_and_is_dropped_piece_by_piece(
+        fn slot_of_any_size_pages_and_drops_in_batches(
             keys in 0u32..1_500,
             step in prop::sample::select(vec![1u32, 7, 389, 1_499]),
-            (most, dropped) in (1usize..700, 100usize..700),
+            (limit, dropped) in (1usize..700, 100usize..700),
             after in 0u32..1_600,
         ) {
             let mut store = Store::new(u64::from(keys), SIZE);
@@ -695,20 +702,20 @@ mod tests {
             let of_turn = |turn: u64| {
                 some.iter().map(move |key| (key.as_bytes(), record(turn, 1, None).version))
             };
-            let asked: Vec<(&[u8], Version)> = of_turn(1).chain(of_turn(u64::from(keys))).chain(
+            let queries: Vec<(&[u8], Version)> = of_turn(1).chain(of_turn(u64::from(keys))).chain(
                 model.iter().map(|(key, record)| (key.as_bytes(), record.version)),
             ).collect();
             let expected: Vec<bool> =
-                asked.iter().map(|(key, version)| store.version(key) == Some(*version)).collect();
+                queries.iter().map(|(key, version)| store.version(key) == Some(*version)).collect();
             prop_assert!(expected.ends_with(&vec![true; model.len()]));
-            prop_assert_eq!(store.holds(&asked), expected);
+            prop_assert_eq!(store.holds(&queries), expected);
             let after = Key::trusted(&format!("{{tag}}{after}"));
-            let (page, is_last) = store.page(slot, Some(&after), &mut Room::for_records(most));
-            let behind = model.iter().filter(|(key, _)| **key > after);
+            let (page, is_last) = store.page(slot, Some(&after), &mut PageBudget::for_records(limit));
+            let remaining = model.iter().filter(|(key, _)| **key > after);
             let expected: Vec<(Key, Record)> =
-                behind.clone().take(most).map(|(key, record)| (key.clone(), record.clone())).collect();
+                remaining.clone().take(limit).map(|(key, record)| (key.clone(), record.clone())).collect();
             prop_assert_eq!(page, expected);
-            prop_assert_eq!(is_last, behind.count() <= most);
+            prop_assert_eq!(is_last, remaining.count() <= limit);
             let mut all = Vec::new();
             loop {
                 let keys = store.drop_some(slot, dropped);
@@ -727,7 +734,7 @@ mod tests {
 
         /// Compares the store with a `BTreeMap`, for slots of one leaf and of many, removing from any position.
         #[test]
-        fn records_are_removed_one_by_one_from_wherever_they_are(
+        fn remove_works_at_any_position_in_a_slot(
             keys in prop::sample::select(vec![1u32, 2, 40, 700, 1_500]),
             step in prop::sample::select(vec![1u32, 7, 389, 1_499]),
             seed: u64,
@@ -757,7 +764,7 @@ mod tests {
                     store.check();
                     prop_assert_eq!(store.digest(slot), digest_of(&model));
                     let expected: Vec<_> = model.clone().into_iter().collect();
-                    prop_assert_eq!(store.page(slot, None, &mut Room::for_records(2_000)), (expected, true));
+                    prop_assert_eq!(store.page(slot, None, &mut PageBudget::for_records(2_000)), (expected, true));
                 }
             }
             // A removed key can be inserted again.
@@ -767,7 +774,7 @@ mod tests {
         }
 
         #[test]
-        fn digests_depend_on_the_records_and_not_on_their_way_nor_on_the_seed(
+        fn digests_are_independent_of_write_order_and_seed(
             writes in prop::collection::vec((0usize..6, 1u64..9), 0..40),
         ) {
             let (mut one, mut other) = (Store::new(1, SIZE), Store::new(2, SIZE));

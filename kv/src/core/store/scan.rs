@@ -2,13 +2,13 @@
 
 use super::Store;
 use crate::core::{
-    record::{Listed, place_of},
+    record::{Listed, scan_position},
     time::{Deadline, Timestamp},
     types::{Key, Slot},
 };
 
 /// The cap on the page size that a very large slot gets beyond the requested count.
-const MOST_KEYS: usize = 4_096;
+const MAX_PAGE_KEYS: usize = 4_096;
 
 /// The maximum number of leaves that one call of [`Store::live_keys`] reads.
 const MAX_LEAVES_READ: usize = 64;
@@ -20,20 +20,20 @@ impl Store {
         &self,
         slot: Slot,
         after: Option<&Key>,
-        most: usize,
+        limit: usize,
         now: Timestamp,
     ) -> (Vec<Key>, Option<Key>) {
         let Some(state) = self.slot(slot) else { return (Vec::new(), None) };
         let after = after.map(|key| key.as_bytes());
-        let leaves = state.leaves.behind(after);
+        let leaves = state.leaves.after(after);
         let leaves = leaves.filter(|leaf| usize::from(leaf.counts.tombstones) < leaf.len());
         let (mut keys, mut last) = (Vec::new(), None);
         for (read, leaf) in leaves.enumerate() {
             if read == MAX_LEAVES_READ {
                 return (keys, last.map(Key::trusted));
             }
-            for cell in self.first_of(leaf, after, usize::MAX).0 {
-                if keys.len() == most {
+            for cell in self.first_in_leaf(leaf, after, usize::MAX).0 {
+                if keys.len() == limit {
                     return (keys, last.map(Key::trusted));
                 }
                 keys.extend(cell.value_at(now).map(|_| cell.key()));
@@ -47,22 +47,23 @@ impl Store {
     /// and expired values count as tombstones. A page has about `count` keys, or more if the slot is very large.
     pub fn list(&self, slot: Slot, from: u32, count: usize, now: Timestamp) -> Listed {
         let Some(state) = self.slot(slot) else { return Listed::default() };
-        let most = (self.by_hash.count(state) / 64).min(MOST_KEYS).max(count);
-        let places = self.by_hash.candidates(state, from, most).into_iter();
-        let cells = places.map(|place| self.cells.get(place));
+        let limit = (self.by_hash.count(state) / 64).min(MAX_PAGE_KEYS).max(count);
+        let cell_ids = self.by_hash.candidates(state, from, limit).into_iter();
+        let cells = cell_ids.map(|place| self.cells.get(place));
         let mut cells: Vec<_> = cells
-            .map(|cell| (place_of(cell.key), cell))
+            .map(|cell| (scan_position(cell.key), cell))
             .filter(|(place, _)| *place >= from)
             .collect();
-        let next = (cells.len() > most).then(|| {
+        let next = (cells.len() > limit).then(|| {
             let first = cells.iter().map(|(place, _)| *place).min().unwrap_or(from);
-            let (_, (next, _), _) = cells.select_nth_unstable_by_key(most, |(place, _)| *place);
+            let (_, (next, _), _) = cells.select_nth_unstable_by_key(limit, |(place, _)| *place);
             // Keys with the same hash stay on one page.
             (*next).max(first.saturating_add(1))
         });
-        let has_passed = |deadline: Option<Deadline>| deadline.is_some_and(|it| it.has_passed(now));
-        let told = cells.into_iter().filter(|(place, _)| next.is_none_or(|next| *place < next));
-        let keys = told.map(|(_, cell)| {
+        let has_passed =
+            |deadline: Option<Deadline>| deadline.is_some_and(|deadline| deadline.has_passed(now));
+        let page = cells.into_iter().filter(|(place, _)| next.is_none_or(|next| *place < next));
+        let keys = page.map(|(_, cell)| {
             (cell.key(), cell.version, cell.is_live() && !has_passed(cell.deadline))
         });
         Listed { keys: keys.collect(), next, horizon: Timestamp::default() }

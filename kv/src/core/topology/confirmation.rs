@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use super::state::{Asked, Topology};
+use super::state::{Confirmation, Topology};
 use crate::core::{
-    env::{Note, TopologyEnv, TopologyTimer},
+    env::{Counter, TopologyEnv, TopologyTimer},
     message::TopologyBody,
     types::NodeId,
 };
@@ -13,49 +13,54 @@ use crate::core::{
 impl Topology {
     /// Starts a confirmation after a pause.
     pub(super) fn paused(&mut self, era: u64, env: &mut impl TopologyEnv) {
-        self.asked = Some(Asked { era, agree: BTreeSet::new() });
-        self.ask_anew(env);
+        self.confirmation = Some(Confirmation { era, confirmed_by: BTreeSet::new() });
+        self.restart_confirmation(env);
     }
 
     /// Restarts a confirmation in progress, because confirmations of another ring do not count.
-    pub(super) fn ask_anew(&mut self, env: &mut impl TopologyEnv) {
-        if let Some(asked) = &mut self.asked {
-            asked.agree = BTreeSet::from([self.config.node]);
-            self.ask_if_newest(env);
+    pub(super) fn restart_confirmation(&mut self, env: &mut impl TopologyEnv) {
+        if let Some(confirmation) = &mut self.confirmation {
+            confirmation.confirmed_by = BTreeSet::from([self.config.node]);
+            self.request_confirmations(env);
         }
     }
 
     /// Completes the confirmation if a majority has responded, and otherwise queries the remaining members. A member
     /// that knows a newer ring sends it. A node that is no longer a member queries no one, and so never coordinates
     /// again.
-    pub(super) fn ask_if_newest(&mut self, env: &mut impl TopologyEnv) {
-        let Some(asked) = &self.asked else { return };
+    pub(super) fn request_confirmations(&mut self, env: &mut impl TopologyEnv) {
+        let Some(confirmation) = &self.confirmation else { return };
         if !self.is_member() {
             return;
         }
-        let (era, epoch) = (asked.era, self.ring.epoch());
-        if self.ring.is_majority(&asked.agree) {
-            self.asked = None;
-            env.note(Note::RingConfirmed);
+        let (era, epoch) = (confirmation.era, self.ring.epoch());
+        if self.ring.is_majority(&confirmation.confirmed_by) {
+            self.confirmation = None;
+            env.note(Counter::RingConfirmed);
             env.confirmed(era, epoch);
             return;
         }
-        let silent = self.ring.members().keys().filter(|node| !asked.agree.contains(node));
+        let silent =
+            self.ring.members().keys().filter(|node| !confirmation.confirmed_by.contains(node));
         for node in silent {
             self.send(*node, TopologyBody::IsNewest { era }, env);
         }
-        if !self.confirming {
-            self.confirming = true;
+        if !self.confirm_armed {
+            self.confirm_armed = true;
             env.set_timer(TopologyTimer::Confirm, self.config.fetch_every);
         }
     }
 
     /// Handles a member's confirmation, at this node's epoch, that it knows no newer ring.
-    pub(super) fn is_newest(&mut self, from: NodeId, era: u64, env: &mut impl TopologyEnv) {
-        let Some(asked) = self.asked.as_mut().filter(|asked| asked.era == era) else { return };
-        asked.agree.insert(from);
-        if self.ring.is_majority(&asked.agree) {
-            self.ask_if_newest(env);
+    pub(super) fn on_confirmation(&mut self, from: NodeId, era: u64, env: &mut impl TopologyEnv) {
+        let Some(confirmation) =
+            self.confirmation.as_mut().filter(|confirmation| confirmation.era == era)
+        else {
+            return;
+        };
+        confirmation.confirmed_by.insert(from);
+        if self.ring.is_majority(&confirmation.confirmed_by) {
+            self.request_confirmations(env);
         }
     }
 }

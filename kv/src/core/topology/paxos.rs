@@ -11,7 +11,7 @@ use super::{
     state::Topology,
 };
 use crate::core::{
-    env::{Entry, Note, TopologyEnv, TopologyTimer},
+    env::{Counter, Entry, TopologyEnv, TopologyTimer},
     message::{Paxos, TopologyBody},
     ring::{Acceptor, Change, Ring},
     time::Micros,
@@ -21,41 +21,43 @@ use crate::core::{
 impl Topology {
     /// Returns whether there is anything to propose: a change that is due, or a locally accepted proposal that must be
     /// driven to a decision.
-    fn has_goal(&self) -> bool {
+    fn has_proposal(&self) -> bool {
         self.is_member() && (self.acceptor.accepted.is_some() || self.is_due())
     }
 
     fn is_due(&self) -> bool {
-        let (wanted, is_synced) = self.wanted_changes();
-        (!wanted.is_empty() || is_synced) && self.ring.is_due(&wanted, is_synced)
+        let (changes, is_synced) = self.changes_to_propose();
+        (!changes.is_empty() || is_synced) && self.ring.is_due(&changes, is_synced)
     }
 
-    fn wanted_ring(&self) -> Option<Ring> {
-        let (wanted, is_synced) = self.wanted_changes();
-        match wanted.is_empty() && !is_synced {
+    fn proposed_ring(&self) -> Option<Ring> {
+        let (changes, is_synced) = self.changes_to_propose();
+        match changes.is_empty() && !is_synced {
             true => None,
-            false => self.ring.proposal(&wanted, is_synced),
+            false => self.ring.proposal(&changes, is_synced),
         }
     }
 
     /// Returns the changes to propose, and whether the change in progress can complete.
-    fn wanted_changes(&self) -> (BTreeSet<Change>, bool) {
-        let mut wanted = self.evictions();
-        wanted.extend(self.dropped_joiners().map(Change::Evict));
+    fn changes_to_propose(&self) -> (BTreeSet<Change>, bool) {
+        let mut changes = self.evictions();
+        changes.extend(self.dropped_joiners().map(Change::Evict));
         // A join requested before this ring was decided may come from an earlier process at the address of the current
         // joiner.
-        let is_late = |change: &Change, asked: Epoch| {
+        let is_late = |change: &Change, requested_at: Epoch| {
             let joins = matches!(change, Change::Join(_));
-            joins && self.ring.is_joint() && asked < self.ring.epoch()
+            joins && self.ring.is_joint() && requested_at < self.ring.epoch()
         };
-        let others = self.wanted.iter().filter(|(change, asked)| !is_late(change, **asked));
-        wanted.extend(others.map(|(change, _)| change.clone()));
-        (wanted, self.is_synced())
+        let others =
+            self.pending.iter().filter(|(change, requested_at)| !is_late(change, **requested_at));
+        changes.extend(others.map(|(change, _)| change.clone()));
+        (changes, self.is_synced())
     }
 
     /// Starts a proposal if a change is due, unless one is in progress or the proposer must wait for its turn.
     pub(super) fn propose(&mut self, env: &mut impl TopologyEnv) {
-        let Proposer { phase, waits, is_stale, backs_off, .. } = &self.proposer;
+        let Proposer { phase, timer_armed: waits, timer_is_stale: is_stale, backs_off, .. } =
+            &self.proposer;
         let is_idle = *phase == Phase::Idle && !backs_off && (!waits || *is_stale);
         if is_idle && self.is_member() && self.is_due() {
             self.prepare(env);
@@ -65,12 +67,12 @@ impl Topology {
     /// Handles the proposer's timer by retrying with a higher ballot. A proposer that has heard a rival since the timer
     /// was armed skips a turn, so that dueling proposers do not livelock.
     pub(super) fn retry(&mut self, env: &mut impl TopologyEnv) {
-        self.proposer.waits = false;
-        self.proposer.is_stale = false;
-        let waits_again = std::mem::take(&mut self.proposer.backs_off);
-        if !self.has_goal() {
+        self.proposer.timer_armed = false;
+        self.proposer.timer_is_stale = false;
+        let skips_turn = std::mem::take(&mut self.proposer.backs_off);
+        if !self.has_proposal() {
             self.proposer.phase = Phase::Idle;
-        } else if waits_again {
+        } else if skips_turn {
             self.arm_proposer(env);
         } else {
             self.prepare(env);
@@ -81,13 +83,13 @@ impl Topology {
         let promised = self.acceptor.promised.map_or(0, |ballot| ballot.round);
         let round = self.proposer.round.max(promised).saturating_add(1);
         let ballot = Ballot { round, node: self.config.node };
-        env.note(Note::Proposed);
+        env.note(Counter::Proposed);
         self.proposer.round = round;
         self.proposer.phase = Phase::Preparing { ballot, promised: BTreeSet::new(), best: None };
         // A timer that is already armed would fire too early for this proposal.
-        self.proposer.backs_off = self.proposer.waits;
+        self.proposer.backs_off = self.proposer.timer_armed;
         self.arm_proposer(env);
-        self.to_members(|| Paxos::Prepare { ballot }, env);
+        self.broadcast(|| Paxos::Prepare { ballot }, env);
         self.promise(ballot, env);
         let accepted = self.acceptor.accepted.clone();
         self.promised(self.config.node, ballot, accepted, env);
@@ -95,17 +97,17 @@ impl Topology {
 
     /// Arms the retry timer with exponential backoff, and jitter that differs between members.
     fn arm_proposer(&mut self, env: &mut impl TopologyEnv) {
-        if self.proposer.waits {
+        if self.proposer.timer_armed {
             return;
         }
-        self.proposer.waits = true;
+        self.proposer.timer_armed = true;
         self.proposer.attempts = self.proposer.attempts.saturating_add(1);
         let base = self.config.propose_every.0;
-        let longest = base << self.proposer.attempts.min(6);
+        let max_jitter = base << self.proposer.attempts.min(6);
         let id = u64::from(self.config.node.0);
         let word = (id << 32 | u64::from(self.proposer.attempts)) ^ self.ring.epoch().0 << 48;
-        let seeded = xxhash_rust::xxh3::xxh3_64_with_seed(&word.to_le_bytes(), self.config.seed);
-        env.set_timer(TopologyTimer::Propose, Micros(base + seeded % longest.max(1)));
+        let jitter = xxhash_rust::xxh3::xxh3_64_with_seed(&word.to_le_bytes(), self.config.seed);
+        env.set_timer(TopologyTimer::Propose, Micros(base + jitter % max_jitter.max(1)));
     }
 
     /// Promises to accept no proposal below `ballot`. Returns false if a higher ballot has been promised.
@@ -125,12 +127,7 @@ impl Topology {
     }
 
     /// Handles a `Prepare` as an acceptor.
-    pub(super) fn asked_to_promise(
-        &mut self,
-        from: NodeId,
-        ballot: Ballot,
-        env: &mut impl TopologyEnv,
-    ) {
+    pub(super) fn on_prepare(&mut self, from: NodeId, ballot: Ballot, env: &mut impl TopologyEnv) {
         if !self.is_member() {
             return;
         }
@@ -152,7 +149,7 @@ impl Topology {
     }
 
     fn refusal(&self, ballot: Ballot, env: &mut impl TopologyEnv) -> Paxos {
-        env.note(Note::BallotRefused);
+        env.note(Counter::BallotRefused);
         Paxos::Refused { ballot, promised: self.acceptor.promised.unwrap_or(ballot) }
     }
 
@@ -160,12 +157,12 @@ impl Topology {
     pub(super) fn promised(
         &mut self,
         from: NodeId,
-        of: Ballot,
+        response_ballot: Ballot,
         accepted: Option<(Ballot, Arc<Ring>)>,
         env: &mut impl TopologyEnv,
     ) {
         let Phase::Preparing { ballot, promised, best } = &mut self.proposer.phase else { return };
-        if *ballot != of {
+        if *ballot != response_ballot {
             return;
         }
         promised.insert(from);
@@ -178,17 +175,18 @@ impl Topology {
         // An accepted proposal may already be chosen, so it must be proposed in place of any other.
         let best = best.take().map(|(_, ring)| ring);
         if best.is_some() {
-            env.note(Note::ProposalTakenOver);
+            env.note(Counter::ProposalTakenOver);
         }
-        let Some(ring) = best.or_else(|| self.wanted_ring().map(Arc::new)) else {
+        let Some(ring) = best.or_else(|| self.proposed_ring().map(Arc::new)) else {
             self.proposer.phase = Phase::Idle;
             return;
         };
         let accepted = BTreeSet::new();
-        self.proposer.phase = Phase::Accepting { ballot: of, ring: ring.clone(), accepted };
-        self.to_members(|| Paxos::Accept { ballot: of, ring: ring.clone() }, env);
-        if self.accept(of, ring, env) {
-            self.accepted(self.config.node, of, env);
+        self.proposer.phase =
+            Phase::Accepting { ballot: response_ballot, ring: ring.clone(), accepted };
+        self.broadcast(|| Paxos::Accept { ballot: response_ballot, ring: ring.clone() }, env);
+        if self.accept(response_ballot, ring, env) {
+            self.accepted(self.config.node, response_ballot, env);
         }
     }
 
@@ -203,7 +201,7 @@ impl Topology {
     }
 
     /// Handles an `Accept` as an acceptor.
-    pub(super) fn asked_to_accept(
+    pub(super) fn on_accept(
         &mut self,
         from: NodeId,
         ballot: Ballot,
@@ -225,9 +223,14 @@ impl Topology {
     }
 
     /// Handles an `Accepted` as the proposer.
-    pub(super) fn accepted(&mut self, from: NodeId, of: Ballot, env: &mut impl TopologyEnv) {
+    pub(super) fn accepted(
+        &mut self,
+        from: NodeId,
+        response_ballot: Ballot,
+        env: &mut impl TopologyEnv,
+    ) {
         let Phase::Accepting { ballot, ring, accepted } = &mut self.proposer.phase else { return };
-        if *ballot != of {
+        if *ballot != response_ballot {
             return;
         }
         accepted.insert(from);
@@ -239,7 +242,7 @@ impl Topology {
 
     /// Adopts the decided ring, and sends it to all old and new members.
     fn decided(&mut self, ring: Arc<Ring>, env: &mut impl TopologyEnv) {
-        env.note(Note::RingDecided);
+        env.note(Counter::RingDecided);
         let mut all: BTreeSet<NodeId> = self.ring.members().keys().copied().collect();
         all.extend(ring.members().keys());
         all.remove(&self.config.node);
@@ -250,14 +253,19 @@ impl Topology {
     }
 
     /// Handles a `Refused`: an acceptor has promised a higher ballot, so this proposer backs off.
-    pub(super) fn refused(&mut self, of: Ballot, promised: Ballot, env: &mut impl TopologyEnv) {
+    pub(super) fn on_refused(
+        &mut self,
+        response_ballot: Ballot,
+        promised: Ballot,
+        env: &mut impl TopologyEnv,
+    ) {
         self.proposer.round = self.proposer.round.max(promised.round);
-        if self.proposer.ballot() == Some(of) {
+        if self.proposer.ballot() == Some(response_ballot) {
             self.back_off(env);
         }
     }
 
-    fn to_members(&self, body: impl Fn() -> Paxos, env: &mut impl TopologyEnv) {
+    fn broadcast(&self, body: impl Fn() -> Paxos, env: &mut impl TopologyEnv) {
         for member in self.ring.members().keys().filter(|id| **id != self.config.node) {
             self.send(*member, body(), env);
         }

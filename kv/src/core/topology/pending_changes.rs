@@ -9,38 +9,40 @@ use crate::core::{
 };
 
 /// The maximum number of pending joins per node. Further ones are dropped, and their joiners retry.
-pub(super) const MOST_JOINS: usize = 64;
+pub(super) const MAX_PENDING_JOINS: usize = 64;
 
 impl Topology {
     /// Records a requested change.
-    pub(super) fn want(&mut self, change: Change) {
+    pub(super) fn request_change(&mut self, change: Change) {
         if self.ring.reflects(&change) {
             return;
         }
         if let Change::Join(Joiner { address, instance, .. }) = &change {
-            if self.ring.gave_up(*instance) {
+            if self.ring.is_join_cancelled(*instance) {
                 return;
             }
             // Of two processes at one address, the latest to make a request is the live one. Joiners cannot crowd each
             // other out, because the server limits concurrent join requests.
             let is_join = |c: &Change| matches!(c, Change::Join(_));
-            let is_before = |c: &Change| matches!(c, Change::Join(j) if j.address == *address);
-            self.wanted.retain(|wanted, _| !is_before(wanted));
-            if self.wanted.keys().filter(|wanted| is_join(wanted)).count() >= MOST_JOINS {
+            let is_same_address =
+                |c: &Change| matches!(c, Change::Join(j) if j.address == *address);
+            self.pending.retain(|wanted, _| !is_same_address(wanted));
+            if self.pending.keys().filter(|wanted| is_join(wanted)).count() >= MAX_PENDING_JOINS {
                 return;
             }
         }
         if let Change::Client(node, _) = &change {
             // A member announces a new address when it has moved.
-            let is_of_it = |c: &Change| matches!(c, Change::Client(of, _) if of == node);
-            self.wanted.retain(|wanted, _| !is_of_it(wanted));
+            let is_same_member =
+                |c: &Change| matches!(c, Change::Client(member_id, _) if member_id == node);
+            self.pending.retain(|wanted, _| !is_same_member(wanted));
         }
-        self.wanted.insert(change, self.ring.epoch());
+        self.pending.insert(change, self.ring.epoch());
     }
 
     /// Removes a change that is no longer requested.
     pub(super) fn withdraw(&mut self, change: &Change) {
-        self.wanted.remove(change);
+        self.pending.remove(change);
         if let Change::Join(joiner) = change {
             let own = self.ring.members().get(&self.config.node);
             self.has_withdrawn |= own.is_some_and(|own| own.instance == joiner.instance);

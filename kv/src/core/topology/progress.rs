@@ -1,7 +1,7 @@
 //! Progress reports. A member reports that it has completed its part of a change, and a departed node polls the members
 //! until it may exit.
 
-use super::state::{Joint, Standing, Topology};
+use super::state::{Joint, Role, Topology};
 use crate::core::{
     env::{TopologyEnv, TopologyTimer},
     message::TopologyBody,
@@ -9,11 +9,11 @@ use crate::core::{
 };
 
 /// The number of members that each report goes to.
-const REPORTED_TO: usize = 3;
+const REPORT_FANOUT: usize = 3;
 
 impl Topology {
     pub(super) fn shard_synced(&mut self, shard: u16, epoch: Epoch, env: &mut impl TopologyEnv) {
-        let Standing::Joint(joint) = &mut self.standing else { return };
+        let Role::Joint(joint) = &mut self.role else { return };
         if epoch != self.ring.epoch() {
             return;
         }
@@ -33,25 +33,23 @@ impl Topology {
         if self.is_released() {
             return;
         }
-        let (reports, says) = match &mut self.standing {
-            Standing::Joint(Joint { reports: Some(reports), .. }) => {
-                (reports, TopologyBody::Synced)
-            }
-            Standing::Out(out) => (&mut out.reports, TopologyBody::RingRequest),
-            Standing::Joint(Joint { reports: None, .. }) | Standing::Settled => return,
+        let (reports, body) = match &mut self.role {
+            Role::Joint(Joint { reports: Some(reports), .. }) => (reports, TopologyBody::Synced),
+            Role::NonMember(out) => (&mut out.reports, TopologyBody::RingRequest),
+            Role::Joint(Joint { reports: None, .. }) | Role::Stable => return,
         };
-        let first = *reports * REPORTED_TO;
+        let first = *reports * REPORT_FANOUT;
         *reports = reports.wrapping_add(1);
         let me = self.config.node;
         let all: Vec<NodeId> = self.ring.members().keys().copied().collect();
-        for turn in 0..REPORTED_TO.min(all.len()) {
+        for turn in 0..REPORT_FANOUT.min(all.len()) {
             let to = all[(first + turn) % all.len()];
             if to != me {
-                self.send(to, says.clone(), env);
+                self.send(to, body.clone(), env);
             }
         }
-        if !self.reporting {
-            self.reporting = true;
+        if !self.report_armed {
+            self.report_armed = true;
             env.set_timer(TopologyTimer::Report, self.config.report_every);
         }
     }

@@ -28,9 +28,9 @@ pub(super) struct Proposer {
     /// The number of attempts, which determines the backoff.
     pub(super) attempts: u32,
     /// Whether the retry timer is armed.
-    pub(super) waits: bool,
+    pub(super) timer_armed: bool,
     /// Whether the timer was armed on an older ring.
-    pub(super) is_stale: bool,
+    pub(super) timer_is_stale: bool,
     /// Whether a rival or this node has proposed since the timer was armed. If so, the proposer waits for one more
     /// timer.
     pub(super) backs_off: bool,
@@ -46,7 +46,11 @@ impl Proposer {
     }
 
     /// Resets the proposer for the next Paxos instance, once a ring is decided. An armed timer still fires.
-    pub(super) fn over(&mut self) {
-        *self = Self { waits: self.waits, is_stale: self.waits, ..Self::default() };
+    pub(super) fn reset(&mut self) {
+        *self = Self {
+            timer_armed: self.timer_armed,
+            timer_is_stale: self.timer_armed,
+            ..Self::default()
+        };
     }
 }

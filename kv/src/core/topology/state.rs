@@ -19,9 +19,9 @@ pub struct Topology {
     pub(super) config: TopologyConfig,
     pub(super) ring: Arc<Ring>,
     /// The newest epoch seen whose ring this node lacks, and a peer that has it.
-    pub(super) behind: Option<(Epoch, NodeId)>,
+    pub(super) newer_epoch: Option<(Epoch, NodeId)>,
     /// The pending changes requested at this node, each with the epoch at which it was requested.
-    pub(super) wanted: BTreeMap<Change, Epoch>,
+    pub(super) pending: BTreeMap<Change, Epoch>,
     /// The members that the failure detector considers permanently down.
     pub(super) gone: BTreeSet<NodeId>,
     /// The joiners that the failure detector considers dead. One that has since become active is not evicted.
@@ -31,24 +31,24 @@ pub struct Topology {
     pub(super) acceptor: Acceptor,
     pub(super) proposer: Proposer,
     /// This node's role in the current ring.
-    pub(super) standing: Standing,
+    pub(super) role: Role,
     /// Whether the fetch timer is armed. At most one timer of each kind is.
-    pub(super) fetches: bool,
-    pub(super) reporting: bool,
+    pub(super) fetch_armed: bool,
+    pub(super) report_armed: bool,
     /// Set after a pause, until a majority has confirmed the ring.
-    pub(super) asked: Option<Asked>,
-    pub(super) confirming: bool,
+    pub(super) confirmation: Option<Confirmation>,
+    pub(super) confirm_armed: bool,
 }
 
 /// A node's role in its ring, with the state that the role needs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Standing {
+pub(super) enum Role {
     /// A member of a final ring, with nothing to do.
-    Settled,
+    Stable,
     /// A member of a joint ring.
     Joint(Joint),
     /// Not a member.
-    Out(Out),
+    NonMember(NonMember),
 }
 
 /// The progress of the change in a joint ring.
@@ -65,20 +65,20 @@ pub(super) struct Joint {
 
 /// The state of a node that is not a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Out {
+pub(super) struct NonMember {
     /// The members that are known to have this ring.
     pub(super) informed: BTreeSet<NodeId>,
     /// The number of rounds in which this node has requested their rings.
     pub(super) reports: usize,
 }
 
-impl Standing {
+impl Role {
     /// Returns a node's initial role in a newly adopted ring.
-    pub(super) fn on(ring: &Ring, node: NodeId) -> Self {
+    pub(super) fn for_ring(ring: &Ring, node: NodeId) -> Self {
         match (ring.members().contains_key(&node), ring.is_joint()) {
-            (false, _) => Standing::Out(Out::default()),
-            (true, false) => Standing::Settled,
-            (true, true) => Standing::Joint(Joint {
+            (false, _) => Role::NonMember(NonMember::default()),
+            (true, false) => Role::Stable,
+            (true, true) => Role::Joint(Joint {
                 shards_done: BTreeSet::new(),
                 reporters: ring.reporters(),
                 synced: BTreeSet::new(),
@@ -90,31 +90,31 @@ impl Standing {
 
 /// The confirmation of the ring since the last pause.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Asked {
+pub(super) struct Confirmation {
     /// The current era. Responses to requests of an earlier era do not count.
     pub(super) era: u64,
     /// The members that have confirmed the current ring.
-    pub(super) agree: BTreeSet<NodeId>,
+    pub(super) confirmed_by: BTreeSet<NodeId>,
 }
 
 impl Topology {
     /// Creates a topology from a ring and the journaled acceptor state for the next one.
     pub fn new(config: TopologyConfig, ring: Arc<Ring>, acceptor: Acceptor) -> Self {
         Self {
-            standing: Standing::on(&ring, config.node),
+            role: Role::for_ring(&ring, config.node),
             config,
             ring,
-            behind: None,
-            wanted: BTreeMap::new(),
+            newer_epoch: None,
+            pending: BTreeMap::new(),
             gone: BTreeSet::new(),
             dead_joiners: BTreeSet::new(),
             has_withdrawn: false,
             acceptor,
             proposer: Proposer::default(),
-            fetches: false,
-            reporting: false,
-            asked: None,
-            confirming: false,
+            fetch_armed: false,
+            report_armed: false,
+            confirmation: None,
+            confirm_armed: false,
         }
     }
 
@@ -135,9 +135,9 @@ impl Topology {
 
     /// Returns whether this node has received a member's report that its transfers for the joint ring are complete.
     pub fn has_synced(&self, node: NodeId) -> bool {
-        match &self.standing {
-            Standing::Joint(joint) => joint.synced.contains(&node),
-            Standing::Settled | Standing::Out(_) => false,
+        match &self.role {
+            Role::Joint(joint) => joint.synced.contains(&node),
+            Role::Stable | Role::NonMember(_) => false,
         }
     }
 
@@ -149,9 +149,9 @@ impl Topology {
     /// Returns whether this node may exit: it is not a member, and a majority of the members know that. Until then they
     /// may need it as an acceptor for the ring that omits it.
     pub fn is_released(&self) -> bool {
-        match &self.standing {
-            Standing::Out(out) => self.ring.is_majority(&out.informed),
-            Standing::Settled | Standing::Joint(_) => false,
+        match &self.role {
+            Role::NonMember(out) => self.ring.is_majority(&out.informed),
+            Role::Stable | Role::Joint(_) => false,
         }
     }
 
@@ -167,9 +167,9 @@ impl Topology {
 
     /// Returns whether all required members have reported.
     pub(super) fn is_synced(&self) -> bool {
-        match &self.standing {
-            Standing::Joint(joint) => joint.reporters.is_subset(&joint.synced),
-            Standing::Settled | Standing::Out(_) => false,
+        match &self.role {
+            Role::Joint(joint) => joint.reporters.is_subset(&joint.synced),
+            Role::Stable | Role::NonMember(_) => false,
         }
     }
 }

@@ -4,10 +4,10 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     config::TopologyInput,
-    state::{Standing, Topology},
+    state::{Role, Topology},
 };
 use crate::core::{
-    env::{Entry, Note, TopologyEnv, TopologyTimer},
+    env::{Counter, Entry, TopologyEnv, TopologyTimer},
     message::{Message, Paxos, TopologyBody},
     ring::{Acceptor, Ring},
     types::{Epoch, NodeId},
@@ -15,7 +15,7 @@ use crate::core::{
 
 /// The number of further epochs for which a requested change stays pending. After that it may have been made and
 /// cancelled, and its requester is either gone or will retry.
-pub(super) const WANTED_FOR: u64 = 1;
+pub(super) const PENDING_EPOCHS: u64 = 1;
 
 impl Topology {
     /// Starts the state machine.
@@ -31,16 +31,16 @@ impl Topology {
     /// Handles one input.
     pub fn handle(&mut self, input: TopologyInput, env: &mut impl TopologyEnv) {
         match input {
-            TopologyInput::Seen(from, epoch) => self.seen(from, epoch, env),
+            TopologyInput::Seen(from, epoch) => self.on_newer_epoch(from, epoch, env),
             TopologyInput::Message(from, message) => self.message(from, message, env),
             TopologyInput::Timer(timer) => self.timer(timer, env),
             TopologyInput::Synced(shard, epoch) => self.shard_synced(shard, epoch, env),
-            TopologyInput::Change(change) => self.want(change),
+            TopologyInput::Change(change) => self.request_change(change),
             TopologyInput::Withdraw(change) => self.withdraw(&change),
             TopologyInput::Gone(members) => {
                 self.gone = members;
                 if !self.evictions().is_empty() {
-                    env.note(Note::EvictionDue);
+                    env.note(Counter::EvictionDue);
                 }
             }
             TopologyInput::Install(ring) => self.adopt(ring, env),
@@ -62,33 +62,33 @@ impl Topology {
     fn timer(&mut self, timer: TopologyTimer, env: &mut impl TopologyEnv) {
         match timer {
             TopologyTimer::Fetch => {
-                self.fetches = false;
-                if let Some((_, from)) = self.behind {
+                self.fetch_armed = false;
+                if let Some((_, from)) = self.newer_epoch {
                     // The peer did not respond, or lacks the ring. Lower the target, so that any peer with a newer
                     // epoch can take its place.
-                    self.behind = Some((Epoch(self.ring.epoch().0 + 1), from));
+                    self.newer_epoch = Some((Epoch(self.ring.epoch().0 + 1), from));
                     self.fetch(from, env);
                 }
             }
             TopologyTimer::Confirm => {
-                self.confirming = false;
-                self.ask_if_newest(env);
+                self.confirm_armed = false;
+                self.request_confirmations(env);
             }
             TopologyTimer::Propose => self.retry(env),
             TopologyTimer::Report => {
-                self.reporting = false;
+                self.report_armed = false;
                 self.report(env);
             }
         }
     }
 
-    fn seen(&mut self, from: NodeId, epoch: Epoch, env: &mut impl TopologyEnv) {
-        let known = self.behind.map_or(self.ring.epoch(), |(epoch, _)| epoch);
+    fn on_newer_epoch(&mut self, from: NodeId, epoch: Epoch, env: &mut impl TopologyEnv) {
+        let known = self.newer_epoch.map_or(self.ring.epoch(), |(epoch, _)| epoch);
         if epoch < known || epoch == self.ring.epoch() {
             return;
         }
         // The most recent sender is the most likely to be alive.
-        let is_first = self.behind.replace((epoch, from)).is_none();
+        let is_first = self.newer_epoch.replace((epoch, from)).is_none();
         if is_first {
             self.fetch(from, env);
         }
@@ -96,8 +96,8 @@ impl Topology {
 
     fn fetch(&mut self, from: NodeId, env: &mut impl TopologyEnv) {
         self.send(from, TopologyBody::RingRequest, env);
-        if !self.fetches {
-            self.fetches = true;
+        if !self.fetch_armed {
+            self.fetch_armed = true;
             env.set_timer(TopologyTimer::Fetch, self.config.fetch_every);
         }
     }
@@ -109,7 +109,7 @@ impl Topology {
         env: &mut impl TopologyEnv,
     ) {
         let Message { epoch, body } = message;
-        if let Standing::Out(out) = &mut self.standing
+        if let Role::NonMember(out) = &mut self.role
             && epoch >= self.ring.epoch()
         {
             out.informed.insert(from);
@@ -120,15 +120,15 @@ impl Topology {
             }
             TopologyBody::Ring(ring) => {
                 if ring.epoch() > self.ring.epoch() {
-                    env.note(Note::RingLearned);
+                    env.note(Counter::RingLearned);
                 }
                 self.adopt(ring, env);
             }
             // The remaining messages count only at this node's epoch.
             TopologyBody::Paxos(paxos) => {
-                let is_told = !matches!(paxos, Paxos::Refused { .. });
-                if self.same_epoch(from, epoch, is_told, env) {
-                    self.about_next_ring(from, paxos, env);
+                let send_ring = !matches!(paxos, Paxos::Refused { .. });
+                if self.same_epoch(from, epoch, send_ring, env) {
+                    self.on_paxos(from, paxos, env);
                 }
             }
             TopologyBody::IsNewest { era } => {
@@ -138,12 +138,12 @@ impl Topology {
             }
             TopologyBody::Newest { era } => {
                 if self.same_epoch(from, epoch, true, env) {
-                    self.is_newest(from, era, env);
+                    self.on_confirmation(from, era, env);
                 }
             }
             TopologyBody::Synced => {
                 if self.same_epoch(from, epoch, true, env)
-                    && let Standing::Joint(joint) = &mut self.standing
+                    && let Role::Joint(joint) = &mut self.role
                 {
                     joint.synced.insert(from);
                 }
@@ -157,47 +157,48 @@ impl Topology {
         &self,
         from: NodeId,
         epoch: Epoch,
-        is_told: bool,
+        send_ring: bool,
         env: &mut impl TopologyEnv,
     ) -> bool {
-        if epoch < self.ring.epoch() && is_told {
+        if epoch < self.ring.epoch() && send_ring {
             self.send(from, TopologyBody::Ring(self.ring.clone()), env);
         }
         epoch == self.ring.epoch()
     }
 
-    fn about_next_ring(&mut self, from: NodeId, paxos: Paxos, env: &mut impl TopologyEnv) {
+    fn on_paxos(&mut self, from: NodeId, paxos: Paxos, env: &mut impl TopologyEnv) {
         match paxos {
-            Paxos::Prepare { ballot } => self.asked_to_promise(from, ballot, env),
+            Paxos::Prepare { ballot } => self.on_prepare(from, ballot, env),
             Paxos::Promise { ballot, accepted } => self.promised(from, ballot, accepted, env),
-            Paxos::Accept { ballot, ring } => self.asked_to_accept(from, ballot, ring, env),
+            Paxos::Accept { ballot, ring } => self.on_accept(from, ballot, ring, env),
             Paxos::Accepted { ballot } => self.accepted(from, ballot, env),
-            Paxos::Refused { ballot, promised } => self.refused(ballot, promised, env),
+            Paxos::Refused { ballot, promised } => self.on_refused(ballot, promised, env),
         }
     }
 
     /// Adopts a newer ring of this cluster: journals it, then publishes it to the shards.
     pub(super) fn adopt(&mut self, ring: Arc<Ring>, env: &mut impl TopologyEnv) {
-        let of = |ring: &Ring| (ring.cluster(), ring.size(), ring.replication(), ring.limits());
-        if of(&ring) != of(&self.ring) || ring.epoch() <= self.ring.epoch() {
+        let identity =
+            |ring: &Ring| (ring.cluster(), ring.size(), ring.replication(), ring.limits());
+        if identity(&ring) != identity(&self.ring) || ring.epoch() <= self.ring.epoch() {
             return;
         }
-        if self.behind.is_some_and(|(epoch, _)| epoch <= ring.epoch()) {
-            self.behind = None;
+        if self.newer_epoch.is_some_and(|(epoch, _)| epoch <= ring.epoch()) {
+            self.newer_epoch = None;
         }
         self.ring = ring.clone();
-        self.standing = Standing::on(&ring, self.config.node);
-        let is_fresh = |asked: Epoch| ring.epoch().0 <= asked.0 + WANTED_FOR;
-        self.wanted.retain(|change, asked| {
-            is_fresh(*asked) && !ring.reflects(change) && ring.allows(change).is_ok()
+        self.role = Role::for_ring(&ring, self.config.node);
+        let is_fresh = |requested_at: Epoch| ring.epoch().0 <= requested_at.0 + PENDING_EPOCHS;
+        self.pending.retain(|change, requested_at| {
+            is_fresh(*requested_at) && !ring.reflects(change) && ring.allows(change).is_ok()
         });
         self.acceptor = Acceptor::default();
-        self.proposer.over();
+        self.proposer.reset();
         if !self.is_member() {
             self.report(env);
         }
         env.persist(Entry::Ring(ring.clone()));
         env.publish(ring);
-        self.ask_anew(env);
+        self.restart_confirmation(env);
     }
 }

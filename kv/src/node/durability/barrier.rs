@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The outboxes that wait for the journal.
-pub(crate) struct Gate {
+pub(crate) struct DurabilityBarrier {
     /// Two threads that step the same machine may arrive here out of order. That is safe, because each outbox waits for
     /// everything that its machine has written.
     waiting: Mutex<Waiting>,
@@ -26,7 +26,7 @@ pub(crate) struct Gate {
     /// hidden from loom.
     since: std::sync::atomic::AtomicU64,
     /// The disk counts as stalled after making no progress for this long.
-    pub(crate) patience: Micros,
+    pub(crate) stall_timeout: Micros,
     /// The position of this incarnation's `Opened` entry.
     pub(crate) opened: Position,
 }
@@ -40,20 +40,20 @@ struct Waiting {
 
 /// Limit on the bytes of values in held messages, because peers keep retrying their reads while the disk is slow.
 /// Messages beyond it are dropped, which the protocols tolerate.
-const MOST_BYTES: usize = 32 << 20;
+const MAX_HELD_BYTES: usize = 32 << 20;
 
 fn bytes(outbox: &Outbox) -> usize {
     outbox.messages.iter().map(|(_, message)| message.body.bytes()).sum()
 }
 
 /// A lower bound, because the request timeout may be shorter than an fsync on a healthy disk.
-const LEAST: Micros = Micros::from_millis(1_000);
+const MIN_STALL_TIMEOUT: Micros = Micros::from_millis(1_000);
 
-impl Gate {
+impl DurabilityBarrier {
     /// Creates an empty barrier. `opened` is the position of this incarnation's `Opened` entry.
     pub(crate) fn new(request_timeout: Micros, opened: Position) -> Self {
-        let patience = Micros(request_timeout.0.saturating_mul(2)).max(LEAST);
-        Self { waiting: Mutex::default(), since: Default::default(), patience, opened }
+        let stall_timeout = Micros(request_timeout.0.saturating_mul(2)).max(MIN_STALL_TIMEOUT);
+        Self { waiting: Mutex::default(), since: Default::default(), stall_timeout, opened }
     }
 
     /// Returns the monotonic time since which outputs have waited without journal progress, or `None` if none wait.
@@ -77,10 +77,10 @@ impl Gate {
         if waiting.outboxes.is_empty() {
             self.since.store(ports.uptime().0 + 1, Relaxed);
         }
-        let more = bytes(&held);
-        match waiting.bytes + more > MOST_BYTES {
+        let added_bytes = bytes(&held);
+        match waiting.bytes + added_bytes > MAX_HELD_BYTES {
             true => held.messages.retain(|(_, message)| message.body.bytes() == 0),
-            false => waiting.bytes += more,
+            false => waiting.bytes += added_bytes,
         }
         waiting.outboxes.push((upto, held));
         None
@@ -88,20 +88,20 @@ impl Gate {
 
     /// Removes the held client replies and turns the successful ones into timeouts: their requests may still take
     /// effect.
-    pub(crate) fn give_up_answers(&self) -> Vec<(RequestId, Reply)> {
+    pub(crate) fn time_out_replies(&self) -> Vec<(RequestId, Reply)> {
         let mut waiting = self.waiting.lock();
-        let answers = waiting.outboxes.iter_mut().flat_map(|(_, outbox)| outbox.replies.drain(..));
-        let too_late = |reply| match reply {
+        let replies = waiting.outboxes.iter_mut().flat_map(|(_, outbox)| outbox.replies.drain(..));
+        let into_timeout = |reply| match reply {
             Reply::Failed(_) => reply,
             Reply::Written(_) | Reply::Found(_) | Reply::Listed(..) => {
                 Reply::Failed(Failure::Timeout)
             }
         };
-        answers.map(|(id, reply)| (id, too_late(reply))).collect()
+        replies.map(|(id, reply)| (id, into_timeout(reply))).collect()
     }
 
     /// Releases the outboxes that waited for positions up to `upto`, which is now durable.
-    pub(crate) fn open(&self, upto: Position, now: Micros) -> Vec<Outbox> {
+    pub(crate) fn release(&self, upto: Position, now: Micros) -> Vec<Outbox> {
         let mut waiting = self.waiting.lock();
         let ready = waiting.outboxes.extract_if(.., |(at, _)| *at <= upto);
         let ready: Vec<Outbox> = ready.map(|(_, outbox)| outbox).collect();

@@ -37,7 +37,7 @@ pub struct Commit {
 
 /// With durability `interval` or `none`, acknowledgements also wait for the disk once this many bytes are pending.
 /// Otherwise clients that outpace the disk would exhaust the memory.
-const MOST_WAITING: usize = 64 * 1024 * 1024;
+const MAX_PENDING_BYTES: usize = 64 * 1024 * 1024;
 
 /// Returns whether an entry is vital: losing it could give two rings the same epoch, or two operations the same id. The
 /// clock high-water mark is not, because the wall clock makes up for a lost one.
@@ -67,11 +67,11 @@ struct Shared {
 enum Gatherer {
     /// There is no gatherer, so entries are due immediately.
     #[default]
-    Nobody,
+    Absent,
     /// The gatherer is waiting for the next entry.
-    Waits(Waker),
+    Waiting(Waker),
     /// The gatherer is awake and will mark the entries as due.
-    Runs,
+    Running,
 }
 
 /// How long [`Commit::take`] blocks.
@@ -105,7 +105,7 @@ impl Commit {
         shared.pending.push(entry);
         shared.appended += 1;
         let position = Position(shared.appended);
-        if is_vital(entry) || shared.pending.size() > MOST_WAITING {
+        if is_vital(entry) || shared.pending.size() > MAX_PENDING_BYTES {
             shared.last_vital = position.0;
             if self.vital.load(Ordering::Acquire) == 0 {
                 self.vital.store(position.0, Ordering::Release);
@@ -114,14 +114,14 @@ impl Commit {
         if shared.is_due {
             return position;
         }
-        match std::mem::replace(&mut shared.gatherer, Gatherer::Runs) {
-            Gatherer::Waits(waker) => {
+        match std::mem::replace(&mut shared.gatherer, Gatherer::Running) {
+            Gatherer::Waiting(waker) => {
                 drop(shared);
                 waker.wake();
             }
-            Gatherer::Runs => {}
-            Gatherer::Nobody => {
-                shared.gatherer = Gatherer::Nobody;
+            Gatherer::Running => {}
+            Gatherer::Absent => {
+                shared.gatherer = Gatherer::Absent;
                 self.make_due(shared);
             }
         }
@@ -135,10 +135,10 @@ impl Commit {
             return Poll::Ready(false);
         }
         if shared.is_due || shared.pending.is_empty() {
-            shared.gatherer = Gatherer::Waits(cx.waker().clone());
+            shared.gatherer = Gatherer::Waiting(cx.waker().clone());
             return Poll::Pending;
         }
-        shared.gatherer = Gatherer::Runs;
+        shared.gatherer = Gatherer::Running;
         Poll::Ready(true)
     }
 
@@ -153,9 +153,9 @@ impl Commit {
     /// Marks the pending entries as due and wakes the writer.
     fn make_due(&self, mut shared: MutexGuard<'_, Shared>) {
         shared.is_due = true;
-        let (wakes, writer) = (std::mem::take(&mut shared.is_idle), shared.writer.take());
+        let (was_idle, writer) = (std::mem::take(&mut shared.is_idle), shared.writer.take());
         drop(shared);
-        if wakes {
+        if was_idle {
             self.wake.notify_one();
         }
         writer.into_iter().for_each(Waker::wake);
@@ -193,10 +193,10 @@ impl Commit {
             shared = match wait {
                 Wait::Not | Wait::TakeAll => return Taken::Nothing,
                 Wait::ForEver => self.wake.wait(shared),
-                Wait::AtMost(most) => {
+                Wait::AtMost(timeout) => {
                     // A spurious wake-up only ends the wait early: the writer calls again.
                     wait = Wait::TakeAll;
-                    self.wake.wait_for(shared, most)
+                    self.wake.wait_for(shared, timeout)
                 }
             };
         }
@@ -234,7 +234,7 @@ impl Commit {
         drop(shared);
         self.wake.notify_one();
         writer.into_iter().for_each(Waker::wake);
-        if let Gatherer::Waits(waker) = gatherer {
+        if let Gatherer::Waiting(waker) = gatherer {
             waker.wake();
         }
     }

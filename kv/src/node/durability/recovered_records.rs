@@ -15,7 +15,7 @@ pub(crate) enum Records {
     /// One map, ordered by key.
     Sorted(BTreeMap<Key, Record>),
     /// One store per shard, which the shards take over as they are, so that a server starts in a single pass.
-    OfShards(Vec<Store>),
+    Sharded(Vec<Store>),
 }
 
 impl Default for Records {
@@ -26,8 +26,8 @@ impl Default for Records {
 
 impl Records {
     /// Creates an empty store for each shard, for a ring of the standard size.
-    pub(crate) fn of_shards(shards: u16, seed: u64) -> Self {
-        Self::OfShards((0..shards.max(1)).map(|_| Store::new(seed, RING_SIZE)).collect())
+    pub(crate) fn sharded(shards: u16, seed: u64) -> Self {
+        Self::Sharded((0..shards.max(1)).map(|_| Store::new(seed, RING_SIZE)).collect())
     }
 
     pub(crate) fn merge(&mut self, key: Key, record: Record) {
@@ -39,7 +39,7 @@ impl Records {
                 };
                 records.insert(key, merged);
             }
-            Self::OfShards(stores) => {
+            Self::Sharded(stores) => {
                 let slot = slot_of(key.as_bytes(), RING_SIZE);
                 let shard = usize::from(slot.0) % stores.len();
                 stores[shard].merge(slot, key.as_bytes(), &record);
@@ -50,7 +50,7 @@ impl Records {
     pub(crate) fn remove(&mut self, key: &Key) {
         match self {
             Self::Sorted(records) => drop(records.remove(key)),
-            Self::OfShards(stores) => {
+            Self::Sharded(stores) => {
                 let slot = slot_of(key.as_bytes(), RING_SIZE);
                 let shard = usize::from(slot.0) % stores.len();
                 stores[shard].remove(slot, key.as_bytes());
@@ -65,21 +65,21 @@ impl Records {
                 let live = records.values().filter(|record| record.value.is_some());
                 (records.len(), live.count())
             }
-            Self::OfShards(stores) => stores
+            Self::Sharded(stores) => stores
                 .iter()
                 .fold((0, 0), |(all, live), store| (all + store.len(), live + store.live())),
         }
     }
 
     /// Calls `visit` for each record.
-    pub(crate) fn each(&self, mut take: impl FnMut(Key, Record)) {
+    pub(crate) fn for_each(&self, mut visit: impl FnMut(Key, Record)) {
         match self {
             Self::Sorted(records) => {
-                records.iter().for_each(|(key, record)| take(key.clone(), record.clone()));
+                records.iter().for_each(|(key, record)| visit(key.clone(), record.clone()));
             }
-            Self::OfShards(stores) => {
+            Self::Sharded(stores) => {
                 let records = stores.iter().flat_map(Store::records);
-                records.for_each(|(key, record)| take(key, record));
+                records.for_each(|(key, record)| visit(key, record));
             }
         }
     }

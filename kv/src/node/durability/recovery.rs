@@ -23,7 +23,7 @@ pub struct Recovered {
     incarnation: Incarnation,
     nonce: u64,
     member: Option<NodeId>,
-    floor: Timestamp,
+    clock_floor: Timestamp,
     ring: Option<Arc<Ring>>,
     /// The Paxos acceptor state for the next ring, and the epoch of the ring that it follows.
     acceptor: (Epoch, Acceptor),
@@ -32,13 +32,13 @@ pub struct Recovered {
     horizons: BTreeMap<Slot, Timestamp>,
     hints: BTreeMap<(NodeId, Key), Hint>,
     /// The hints, partitioned by shard when the first shard is built.
-    hints_of_shards: Vec<Vec<(NodeId, Key, Hint)>>,
+    hints_by_shard: Vec<Vec<(NodeId, Key, Hint)>>,
 }
 
 impl Recovered {
     /// Creates an empty state that replays records directly into the shard stores of a node with this configuration.
     pub fn of_server(config: &NodeConfig) -> Self {
-        Self { records: Records::of_shards(config.shards, config.seed), ..Self::default() }
+        Self { records: Records::sharded(config.shards, config.seed), ..Self::default() }
     }
 
     /// Replays the entries of a journal, in order.
@@ -53,19 +53,19 @@ impl Recovered {
         match entry {
             Entry::Opened(incarnation) => self.incarnation = incarnation,
             Entry::Member(member) => self.member = Some(member),
-            Entry::ClockFloor(floor) => self.floor = self.floor.max(floor),
+            Entry::ClockFloor(clock_floor) => self.clock_floor = self.clock_floor.max(clock_floor),
             // After compaction, an older ring may follow a newer one.
             Entry::Ring(ring)
                 if self.ring.as_ref().is_some_and(|known| known.epoch() > ring.epoch()) => {}
             Entry::Ring(ring) => self.ring = Some(ring),
             Entry::Acceptor(epoch, acceptor) => self.acceptor = (epoch, acceptor),
-            Entry::Dropped(_, keys) => self.forget(&keys),
+            Entry::Dropped(_, keys) => self.remove_records(&keys),
             Entry::Hint(owner, key, hint) => drop(self.hints.insert((owner, key), hint)),
             Entry::HintsOver(owner, keys) => {
                 keys.into_iter().for_each(|key| drop(self.hints.remove(&(owner, key))));
             }
             Entry::Collected(slot, horizon, keys) => {
-                self.forget(&keys);
+                self.remove_records(&keys);
                 let before = self.horizons.entry(slot).or_default();
                 *before = horizon.max(*before);
             }
@@ -73,7 +73,7 @@ impl Recovered {
         }
     }
 
-    fn forget(&mut self, keys: &[Key]) {
+    fn remove_records(&mut self, keys: &[Key]) {
         keys.iter().for_each(|key| self.records.remove(key));
     }
 
@@ -97,10 +97,12 @@ impl Recovered {
     /// GC horizons are kept only if the member continues alone. Peers would compare them with their own, and records
     /// below a horizon may have been lost instead of purged.
     pub fn without_identity(self, is_alone: bool) -> Self {
-        let mut floor = self.floor;
-        self.records.each(|_, record| floor = floor.max(record.version.timestamp.successor()));
+        let mut clock_floor = self.clock_floor;
+        self.records.for_each(|_, record| {
+            clock_floor = clock_floor.max(record.version.timestamp.successor())
+        });
         Self {
-            floor,
+            clock_floor,
             records: self.records,
             horizons: if is_alone { self.horizons } else { BTreeMap::new() },
             ..Self::default()
@@ -110,13 +112,13 @@ impl Recovered {
     /// Emits the entries that start the journal of a new member that inherits this state: the clock high-water mark,
     /// the records and the GC horizons. Without the mark, an early restart would leave the clock behind the member's
     /// own records. Entries are streamed, because there may be very many.
-    pub fn head_start(&self, mut take: impl FnMut(Entry)) {
-        if self.floor > Timestamp::default() {
-            take(Entry::ClockFloor(self.floor));
+    pub fn salvaged_entries(&self, mut emit: impl FnMut(Entry)) {
+        if self.clock_floor > Timestamp::default() {
+            emit(Entry::ClockFloor(self.clock_floor));
         }
-        self.records.each(|key, record| take(Entry::Record(key, record)));
+        self.records.for_each(|key, record| emit(Entry::Record(key, record)));
         for (slot, to) in &self.horizons {
-            take(Entry::Collected(*slot, *to, Vec::new()));
+            emit(Entry::Collected(*slot, *to, Vec::new()));
         }
     }
 
@@ -133,9 +135,9 @@ impl Recovered {
     /// Builds the topology on `ring`, with the recovered acceptor state if that belongs to this ring.
     pub fn topology(&self, config: TopologyConfig, ring: Arc<Ring>) -> Topology {
         let (epoch, acceptor) = &self.acceptor;
-        let is_of_ring = *epoch == ring.epoch();
+        let is_for_this_ring = *epoch == ring.epoch();
         let acceptor = acceptor.clone();
-        Topology::new(config, ring, if is_of_ring { acceptor } else { Acceptor::default() })
+        Topology::new(config, ring, if is_for_this_ring { acceptor } else { Acceptor::default() })
     }
 
     /// Returns the number of records, with and without tombstones.
@@ -147,7 +149,7 @@ impl Recovered {
     /// copied.
     pub fn shard(&mut self, config: ShardConfig, ring: Arc<Ring>) -> Shard {
         let (node_shard, shards) = (config.shard, config.shards);
-        let mut shard = Shard::new(config, ring.clone(), self.floor, self.next_incarnation());
+        let mut shard = Shard::new(config, ring.clone(), self.clock_floor, self.next_incarnation());
         shard.set_nonce(self.nonce);
         for (slot, horizon) in &self.horizons {
             if slot.0 % shards == node_shard {
@@ -162,21 +164,21 @@ impl Recovered {
                     }
                 }
             }
-            Records::OfShards(stores) => {
+            Records::Sharded(stores) => {
                 assert_eq!(usize::from(shards), stores.len(), "replayed for this shard count");
                 assert_eq!(ring.size(), RING_SIZE, "servers use the standard ring size");
                 let store = &mut stores[usize::from(node_shard)];
                 shard.restore_all(std::mem::replace(store, Store::new(0, RING_SIZE)));
             }
         }
-        if self.hints_of_shards.is_empty() {
-            self.hints_of_shards.resize(shards.into(), Vec::new());
+        if self.hints_by_shard.is_empty() {
+            self.hints_by_shard.resize(shards.into(), Vec::new());
             for ((owner, key), hint) in std::mem::take(&mut self.hints) {
-                let of = usize::from(ring.slot_of(key.as_bytes()).0 % shards);
-                self.hints_of_shards[of].push((owner, key, hint));
+                let index = usize::from(ring.slot_of(key.as_bytes()).0 % shards);
+                self.hints_by_shard[index].push((owner, key, hint));
             }
         }
-        for (owner, key, hint) in self.hints_of_shards[usize::from(node_shard)].drain(..) {
+        for (owner, key, hint) in self.hints_by_shard[usize::from(node_shard)].drain(..) {
             shard.restore_hint(owner, &key, &hint);
         }
         shard

@@ -6,8 +6,8 @@
 //! feeds the node, and one that detects a pause starts the next era first.
 
 use super::{
-    env::{OfShard, OfTopology},
-    step::Leaving,
+    env::{ShardTag, TopologyTag},
+    step::StepOutputs,
 };
 use crate::{
     core::{shard::Input, time::Micros, topology::TopologyInput, types::Epoch},
@@ -30,7 +30,7 @@ impl<P: Ports> Node<P> {
 
     /// Checks the clocks for a pause, and returns the current era. Must be called several times per
     /// [`crate::node::config::NodeConfig::pause_after`] even on an idle node, or idleness is mistaken for a pause.
-    pub fn look(&self) -> Era {
+    pub fn check_for_pause(&self) -> Era {
         self.times();
         self.era()
     }
@@ -38,16 +38,17 @@ impl<P: Ports> Node<P> {
     /// Returns whether the node coordinates requests: no pause was detected, or a majority has confirmed since then
     /// that its ring is current.
     pub fn is_confirmed(&self) -> bool {
-        self.pauses.lets_through(self.era(), Epoch(u64::MAX))
+        self.pauses.admits(self.era(), Epoch(u64::MAX))
     }
 
     /// Reads the clocks. Any pause is handled before this returns.
     #[inline]
     pub(crate) fn times(&self) -> Times {
         let read = || (self.ports.now(), self.ports.uptime());
-        let mut noticed = None;
-        let times = self.pauses.pulse.look(read, |length| noticed = Some(self.begin_era(length)));
-        if let Some((pause, mut outbox)) = noticed {
+        let mut detected = None;
+        let times =
+            self.pauses.detector.check(read, |length| detected = Some(self.begin_era(length)));
+        if let Some((pause, mut outbox)) = detected {
             self.ports.paused(pause);
             self.flush(&mut outbox);
         }
@@ -60,21 +61,21 @@ impl<P: Ports> Node<P> {
         let times = (self.ports.now(), self.ports.uptime());
         let era = Era(self.pauses.era.fetch_add(1, Ordering::AcqRel) + 1);
         let mut outbox = Outbox::default();
-        let mut leaving = Leaving::new(&mut outbox);
+        let mut outputs = StepOutputs::new(&mut outbox);
         for (shard, machine) in (0..).zip(&self.shards) {
-            let name = OfShard(shard);
-            self.step(name, times, machine, &mut leaving, |s, env| s.handle(Input::Paused, env));
+            let name = ShardTag(shard);
+            self.step(name, times, machine, &mut outputs, |s, env| s.handle(Input::Paused, env));
         }
-        self.step(OfTopology, times, &self.topology, &mut leaving, |topology, env| {
+        self.step(TopologyTag, times, &self.topology, &mut outputs, |topology, env| {
             topology.handle(TopologyInput::Paused(era.0), env);
         });
-        self.pass(leaving);
+        self.submit(outputs);
         (Pause { era, length }, outbox)
     }
 
     /// Records that a majority confirmed, in `era`, that the ring of `epoch` is current.
     pub(crate) fn confirm(&self, era: Era, epoch: Epoch) {
-        self.pauses.confirmed_at.fetch_max(epoch.0, Ordering::AcqRel);
+        self.pauses.confirmed_epoch.fetch_max(epoch.0, Ordering::AcqRel);
         self.pauses.confirmed.fetch_max(era.0, Ordering::AcqRel);
         self.ports.confirmed(era, epoch);
     }
@@ -90,7 +91,7 @@ mod tests {
     use super::*;
     use crate::{
         core::{
-            env::{Entry, Failure, Note, Reply, Request},
+            env::{Counter, Entry, Failure, Reply, Request},
             message::{Body, Message, TopologyBody},
             quorum::Level,
             ring::{RING_SIZE, Ring},
@@ -102,7 +103,7 @@ mod tests {
 
     /// An environment whose clocks the test sets.
     #[derive(Default)]
-    struct World {
+    struct FakePorts {
         wall: Cell<u64>,
         uptime: Cell<u64>,
         messages: RefCell<Vec<(NodeId, Message)>>,
@@ -110,14 +111,14 @@ mod tests {
         paused: RefCell<Vec<Micros>>,
     }
 
-    impl World {
-        fn pass(&self, ms: u64) {
+    impl FakePorts {
+        fn advance(&self, ms: u64) {
             self.wall.set(self.wall.get() + ms * 1_000);
             self.uptime.set(self.uptime.get() + ms * 1_000);
         }
     }
 
-    impl Ports for &World {
+    impl Ports for &FakePorts {
         type Lock<T> = RefCell<T>;
 
         fn now(&self) -> Timestamp {
@@ -138,7 +139,7 @@ mod tests {
             Position(u64::MAX)
         }
 
-        fn note(&self, _note: Note) {}
+        fn note(&self, _note: Counter) {}
 
         fn send(&self, outbox: &mut Outbox) {
             self.messages.borrow_mut().append(&mut outbox.messages);
@@ -151,16 +152,16 @@ mod tests {
     }
 
     /// Starts n1 of a cluster of `members` nodes, with a pause threshold of one second.
-    fn node(world: &World, members: usize) -> Node<&World> {
-        world.wall.set(1_000_000_000);
+    fn node(ports: &FakePorts, members: usize) -> Node<&FakePorts> {
+        ports.wall.set(1_000_000_000);
         let addresses: Vec<String> = (1..=members).map(|n| format!("h{n}:1")).collect();
         let ring = Arc::new(Ring::form(&addresses, members, RING_SIZE).unwrap());
         let config = NodeConfig { shards: 2, max_clock_drift: Micros(0), ..NodeConfig::default() };
-        Node::start(NodeId(1), &config, ring, Recovered::default(), world)
+        Node::start(NodeId(1), &config, ring, Recovered::default(), ports)
     }
 
     /// Writes on a connection accepted in `era`, and returns the immediate reply, if any.
-    fn put(node: &Node<&World>, era: Era, level: Level) -> Option<Reply> {
+    fn put(node: &Node<&FakePorts>, era: Era, level: Level) -> Option<Reply> {
         let mut batch = node.batch();
         batch.set_era(era);
         let (key, value) = (Key::trusted("k"), Some(Value::trusted("v")));
@@ -169,71 +170,79 @@ mod tests {
         node.ports().replies.borrow_mut().pop()
     }
 
-    const REFUSED: Option<Reply> = Some(Reply::Failed(Failure::Paused));
+    const REJECTED: Option<Reply> = Some(Reply::Failed(Failure::Paused));
 
     #[test]
-    fn after_a_pause_nothing_is_run_that_is_older_and_nothing_before_a_majority_confirmed() {
-        let world = World::default();
-        let node = node(&world, 3);
+    fn pause_rejects_stale_requests_and_awaits_majority_confirmation() {
+        let ports = FakePorts::default();
+        let node = node(&ports, 3);
         let before = node.era();
         assert!(matches!(put(&node, before, Level::One), Some(Reply::Written(_))));
-        world.messages.borrow_mut().clear();
-        world.pass(1_001);
-        assert_eq!(put(&node, before, Level::One), REFUSED);
-        assert_eq!(world.paused.borrow()[..], [Micros(1_001_000)]);
+        ports.messages.borrow_mut().clear();
+        ports.advance(1_001);
+        assert_eq!(put(&node, before, Level::One), REJECTED);
+        assert_eq!(ports.paused.borrow()[..], [Micros(1_001_000)]);
         let after = node.era();
         assert!(after > before && !node.is_confirmed());
-        assert_eq!(put(&node, after, Level::One), REFUSED);
-        let asked = |message: &(NodeId, Message)| {
+        assert_eq!(put(&node, after, Level::One), REJECTED);
+        let is_confirmation_request = |message: &(NodeId, Message)| {
             matches!(message.1.body, Body::Topology(TopologyBody::IsNewest { .. }))
         };
-        assert_eq!(world.messages.borrow().iter().filter(|message| asked(message)).count(), 2);
+        assert_eq!(
+            ports
+                .messages
+                .borrow()
+                .iter()
+                .filter(|message| is_confirmation_request(message))
+                .count(),
+            2
+        );
         let mut batch = node.batch();
         let body = TopologyBody::Newest { era: after.0 }.into();
         node.message(&mut batch, NodeId(2), Message { epoch: Epoch(1), body });
         node.run_and_flush(&mut batch);
         assert!(matches!(put(&node, after, Level::One), Some(Reply::Written(_))));
-        assert_eq!(put(&node, before, Level::One), REFUSED, "a stale connection stays stale");
-        assert_eq!((node.era().pauses(), world.messages.borrow().is_empty()), (1, false));
+        assert_eq!(put(&node, before, Level::One), REJECTED, "a stale connection stays stale");
+        assert_eq!((node.era().pauses(), ports.messages.borrow().is_empty()), (1, false));
     }
 
     #[test]
-    fn a_node_that_looks_at_the_clocks_now_and_then_is_not_paused_however_idle() {
-        let world = World::default();
-        let node = node(&world, 1);
+    fn idle_node_with_regular_checks_detects_no_pause() {
+        let ports = FakePorts::default();
+        let node = node(&ports, 1);
         let first = node.era();
         for _ in 0..50 {
-            world.pass(900);
-            assert_eq!(node.look(), first);
+            ports.advance(900);
+            assert_eq!(node.check_for_pause(), first);
         }
         assert!(matches!(put(&node, first, Level::One), Some(Reply::Written(_))));
-        assert!(world.paused.borrow().is_empty());
+        assert!(ports.paused.borrow().is_empty());
     }
 
     #[test]
-    fn a_leap_of_the_wall_clock_against_the_other_is_a_pause_too_and_a_step_back_is_not() {
-        let world = World::default();
-        let node = node(&world, 1);
+    fn wall_clock_jump_is_a_pause_only_when_forward() {
+        let ports = FakePorts::default();
+        let node = node(&ports, 1);
         let first = node.era();
-        world.pass(5);
-        world.wall.set(world.wall.get() - 60_000_000);
-        assert_eq!(node.look(), first);
-        world.pass(20);
-        assert_eq!(node.look(), first);
-        world.wall.set(world.wall.get() + 1_500_000);
-        assert!(node.look() > first, "a suspension stops the monotonic clock");
-        assert_eq!(world.paused.borrow()[..], [Micros(1_500_000)]);
+        ports.advance(5);
+        ports.wall.set(ports.wall.get() - 60_000_000);
+        assert_eq!(node.check_for_pause(), first);
+        ports.advance(20);
+        assert_eq!(node.check_for_pause(), first);
+        ports.wall.set(ports.wall.get() + 1_500_000);
+        assert!(node.check_for_pause() > first, "a suspension stops the monotonic clock");
+        assert_eq!(ports.paused.borrow()[..], [Micros(1_500_000)]);
         assert!(node.is_confirmed(), "a sole member confirms its own ring");
     }
 
     #[test]
-    fn a_write_that_has_no_version_yet_is_given_up_after_a_pause() {
-        let world = World::default();
-        let node = node(&world, 3);
+    fn pause_aborts_write_that_has_no_version_yet() {
+        let ports = FakePorts::default();
+        let node = node(&ports, 3);
         assert_eq!(put(&node, node.era(), Level::Linearizable), None);
-        world.pass(3_000);
-        node.look();
-        let given_up = Reply::Failed(Failure::Unavailable);
-        assert_eq!(world.replies.borrow_mut().pop(), Some(given_up));
+        ports.advance(3_000);
+        node.check_for_pause();
+        let aborted = Reply::Failed(Failure::Unavailable);
+        assert_eq!(ports.replies.borrow_mut().pop(), Some(aborted));
     }
 }

@@ -12,7 +12,7 @@ use crate::{
     },
     node::{
         io::ports::Ports,
-        state::{HINT_ON_DISK, MORE_ON_DISK, Node},
+        state::{HINT_OVERHEAD_BYTES, Node, RECORD_OVERHEAD_BYTES},
         sync::locks::Lock as _,
     },
 };
@@ -21,25 +21,25 @@ impl<P: Ports> Node<P> {
     /// Returns, for each key and version, whether this node holds it. The entries of the others are dead: a record that
     /// comes back is journaled again. Locks each shard once.
     pub fn holds(&self, records: &[(&[u8], Version)]) -> Vec<bool> {
-        let mut of_shards: Vec<Vec<usize>> = self.shards.iter().map(|_| Vec::new()).collect();
+        let mut by_shard: Vec<Vec<usize>> = self.shards.iter().map(|_| Vec::new()).collect();
         for (at, (key, _)) in records.iter().enumerate() {
             let slot = slot_of(key, self.ring_size);
-            of_shards[self.shard_of(slot)].push(at);
+            by_shard[self.shard_of(slot)].push(at);
         }
         let mut held = vec![false; records.len()];
-        for (shard, places) in of_shards.iter().enumerate().filter(|(_, all)| !all.is_empty()) {
-            let records: Vec<(&[u8], Version)> = places.iter().map(|at| records[*at]).collect();
+        for (shard, indices) in by_shard.iter().enumerate().filter(|(_, all)| !all.is_empty()) {
+            let records: Vec<(&[u8], Version)> = indices.iter().map(|at| records[*at]).collect();
             let found = self.inspect(shard, |shard| shard.holds(&records));
-            places.iter().zip(found).for_each(|(at, is_held)| held[*at] = is_held);
+            indices.iter().zip(found).for_each(|(at, is_held)| held[*at] = is_held);
         }
         held
     }
 
     /// Re-appends the entries that are still live, and returns their approximate size in bytes. Each is checked and
     /// appended under its shard's lock; otherwise a record dropped in between would reappear after a restart.
-    pub fn append_again(&self, entries: impl IntoIterator<Item = Entry>) -> usize {
+    pub fn rewrite_live(&self, entries: impl IntoIterator<Item = Entry>) -> usize {
         let mut bytes = 0;
-        let mut of_shards: Vec<Vec<Entry>> = self.shards.iter().map(|_| Vec::new()).collect();
+        let mut by_shard: Vec<Vec<Entry>> = self.shards.iter().map(|_| Vec::new()).collect();
         // Many entries of a slot may have the same GC horizon; one is enough.
         let mut horizons = BTreeSet::new();
         for entry in entries {
@@ -49,17 +49,17 @@ impl<P: Ports> Node<P> {
                 continue;
             }
             if let Some(slot) = self.slot_of_entry(&entry) {
-                of_shards[self.shard_of(slot)].push(entry);
+                by_shard[self.shard_of(slot)].push(entry);
             }
         }
-        for (shard, entries) in self.shards.iter().zip(of_shards) {
+        for (shard, entries) in self.shards.iter().zip(by_shard) {
             if entries.is_empty() {
                 continue;
             }
             let guarded = shard.lock();
             // No output waits for these entries, because their originals are already durable.
             for entry in entries {
-                if let Some(entry) = needed(&guarded.machine, entry) {
+                if let Some(entry) = live_part(&guarded.machine, entry) {
                     bytes += size(&entry);
                     self.ports.append(entry);
                 }
@@ -91,15 +91,15 @@ impl<P: Ports> Node<P> {
 /// Estimates the journal bytes of a re-appended entry.
 fn size(entry: &Entry) -> usize {
     match entry {
-        Entry::Record(key, record) => record.bytes(key) + MORE_ON_DISK,
-        Entry::Hint(_, key, Hint::Kept(record)) => record.bytes(key) + HINT_ON_DISK,
-        _ => HINT_ON_DISK,
+        Entry::Record(key, record) => record.bytes(key) + RECORD_OVERHEAD_BYTES,
+        Entry::Hint(_, key, Hint::Kept(record)) => record.bytes(key) + HINT_OVERHEAD_BYTES,
+        _ => HINT_OVERHEAD_BYTES,
     }
 }
 
 /// Returns the live part of an entry: a record or hint that the shard still holds, or the current GC horizon without
 /// the purged keys.
-fn needed(shard: &Shard, entry: Entry) -> Option<Entry> {
+fn live_part(shard: &Shard, entry: Entry) -> Option<Entry> {
     if let Entry::Collected(slot, horizon, _) = entry {
         let collected = Entry::Collected(slot, horizon, Vec::<Key>::new());
         return (shard.horizon(slot) == horizon).then_some(collected);
@@ -112,7 +112,7 @@ fn needed(shard: &Shard, entry: Entry) -> Option<Entry> {
         return held.map(|held| Entry::Record(key.clone(), held));
     }
     let is_held = |key: &Key, record| shard.version(key.as_bytes()) == Some(record);
-    let counts = match &entry {
+    let is_live = match &entry {
         Entry::Record(key, record) => is_held(key, record.version),
         Entry::Hint(owner, key, hint) => shard.hint_for(*owner, key) == Some(hint),
         Entry::Collected(..)
@@ -124,5 +124,5 @@ fn needed(shard: &Shard, entry: Entry) -> Option<Entry> {
         | Entry::Ring(_)
         | Entry::Acceptor(..) => false,
     };
-    counts.then_some(entry)
+    is_live.then_some(entry)
 }

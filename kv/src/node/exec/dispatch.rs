@@ -3,13 +3,13 @@
 use std::{ops::RangeInclusive, sync::Arc};
 
 use super::{
-    env::{OfDetector, OfShard, OfTopology, Step},
-    step::Leaving,
+    env::{DetectorTag, ShardTag, StepEnv, TopologyTag},
+    step::StepOutputs,
 };
 use crate::{
     core::{
         detector::{Detector, DetectorInput},
-        env::{Clients as _, Entry, Failure, Note, Reply, Request, Trace as _},
+        env::{Clients as _, Counter, Entry, Failure, Reply, Request, Trace as _},
         message::{Body, Message},
         ring::{Change, Ring},
         shard::{Input, Shard},
@@ -18,13 +18,13 @@ use crate::{
     },
     node::{
         config::NodeConfig,
-        durability::{barrier::Gate, recovery::Recovered},
+        durability::{barrier::DurabilityBarrier, recovery::Recovered},
         io::{
             outbox::{Batch, Outbox},
             ports::{Alarm, Ports},
         },
         pause::era::{Era, Pauses},
-        state::{Guarded, Node, Wrote},
+        state::{Guarded, JournalPositions, Node},
         sync::locks::{
             Lock,
             atomic::{AtomicU64, Ordering},
@@ -49,8 +49,8 @@ impl<P: Ports> Node<P> {
         // Every machine's outputs wait for this entry, so nothing is sent under an incarnation that a restart could
         // reuse.
         let opened = ports.append(Entry::Opened(incarnation));
-        let wrote = Wrote::upto(opened);
-        let guard = |machine| Lock::new(Guarded { machine, wrote });
+        let positions = JournalPositions::upto(opened);
+        let guard = |machine| Lock::new(Guarded { machine, positions });
         let topology = recovered.topology(config.topology(id), ring.clone());
         let detector = Detector::new(config.detector(id), ring.clone(), incarnation);
         let times = (ports.now(), ports.uptime());
@@ -59,25 +59,25 @@ impl<P: Ports> Node<P> {
             ring_size: ring.size(),
             epoch: AtomicU64::new(ring.epoch().0),
             shards: machines.into_iter().map(guard).collect(),
-            topology: Lock::new(Guarded { machine: topology, wrote }),
+            topology: Lock::new(Guarded { machine: topology, positions }),
             ring: Lock::new(ring.clone()),
-            detector: Lock::new(Guarded { machine: detector, wrote }),
-            gate: Gate::new(config.request_timeout, opened),
+            detector: Lock::new(Guarded { machine: detector, positions }),
+            barrier: DurabilityBarrier::new(config.request_timeout, opened),
             pauses: Pauses::new(config.pause_after, incarnation, times),
             ports,
         };
         node.ports.adopted(&ring);
         let mut outbox = Outbox::default();
-        let mut leaving = Leaving::new(&mut outbox);
-        node.step(OfTopology, times, &node.topology, &mut leaving, |t, env| t.start(env));
-        node.step(OfDetector, times, &node.detector, &mut leaving, |d, env| d.start(env));
-        node.pass(leaving);
+        let mut outputs = StepOutputs::new(&mut outbox);
+        node.step(TopologyTag, times, &node.topology, &mut outputs, |t, env| t.start(env));
+        node.step(DetectorTag, times, &node.detector, &mut outputs, |d, env| d.start(env));
+        node.submit(outputs);
         node.flush(&mut outbox);
-        let mut leaving = Leaving::new(&mut outbox);
+        let mut outputs = StepOutputs::new(&mut outbox);
         for (shard, machine) in (0..).zip(&node.shards) {
-            node.step(OfShard(shard), times, machine, &mut leaving, |s, env| s.start(env));
+            node.step(ShardTag(shard), times, machine, &mut outputs, |s, env| s.start(env));
         }
-        node.pass(leaving);
+        node.submit(outputs);
         node.flush(&mut outbox);
         node
     }
@@ -102,7 +102,7 @@ impl<P: Ports> Node<P> {
     }
 
     /// Adds the cancellation of these requests to a batch: their client no longer waits for the replies.
-    pub fn give_up(&self, batch: &mut Batch, requests: &RangeInclusive<RequestId>) {
+    pub fn cancel_requests(&self, batch: &mut Batch, requests: &RangeInclusive<RequestId>) {
         for inputs in &mut batch.shards {
             inputs.push(Input::GivenUp(requests.clone()));
         }
@@ -119,7 +119,7 @@ impl<P: Ports> Node<P> {
                 let (slot, shard) = self.locate(body.key());
                 batch.shards[shard].push(Input::KeyRequest(from, slot, Message { epoch, body }));
             }
-            Body::Shard(body) => self.sort(batch, from, Message { epoch, body }),
+            Body::Shard(body) => self.route(batch, from, Message { epoch, body }),
             Body::Topology(body) => {
                 batch.topology.push(TopologyInput::Message(from, Message { epoch, body }));
             }
@@ -131,29 +131,29 @@ impl<P: Ports> Node<P> {
     /// entries that are not durable yet are sent by [`Node::durable`].
     pub fn run(&self, batch: &mut Batch, outbox: &mut Outbox) {
         let times = self.times();
-        if self.is_stuck(times.1) {
-            batch.shards.iter_mut().for_each(|inputs| turn_away(inputs, outbox));
+        if self.is_disk_stalled(times.1) {
+            batch.shards.iter_mut().for_each(|inputs| shed_load(inputs, outbox));
         }
-        let mut leaving = Leaving::new(outbox);
+        let mut outputs = StepOutputs::new(outbox);
         for (index, inputs) in batch.shards.iter_mut().enumerate() {
             if !inputs.is_empty() {
-                let name = OfShard(u16::try_from(index).expect("at most 2^16 shards"));
-                self.step(name, times, &self.shards[index], &mut leaving, |shard, env| {
+                let name = ShardTag(u16::try_from(index).expect("at most 2^16 shards"));
+                self.step(name, times, &self.shards[index], &mut outputs, |shard, env| {
                     self.feed(inputs, batch.era, shard, env);
                 });
             }
         }
         if !batch.topology.is_empty() {
-            self.step(OfTopology, times, &self.topology, &mut leaving, |topology, env| {
+            self.step(TopologyTag, times, &self.topology, &mut outputs, |topology, env| {
                 batch.topology.drain(..).for_each(|input| topology.handle(input, env));
             });
         }
         if !batch.detector.is_empty() {
-            self.step(OfDetector, times, &self.detector, &mut leaving, |detector, env| {
+            self.step(DetectorTag, times, &self.detector, &mut outputs, |detector, env| {
                 batch.detector.drain(..).for_each(|input| detector.handle(input, env));
             });
         }
-        self.pass(leaving);
+        self.submit(outputs);
     }
 
     /// Feeds inputs to a locked shard. Client requests are rejected if a pause was detected since their era. That is
@@ -164,17 +164,17 @@ impl<P: Ports> Node<P> {
         inputs: &mut Vec<Input>,
         era: Era,
         shard: &mut Shard,
-        env: &mut Step<'_, P, OfShard>,
+        env: &mut StepEnv<'_, P, ShardTag>,
     ) {
-        shard.expect(inputs);
-        let mut is_open = None;
+        shard.prefetch(inputs);
+        let mut is_admitted = None;
         for input in inputs.drain(..) {
             match input {
                 Input::Request(id, ..) | Input::List(id, ..)
-                    if !*is_open
-                        .get_or_insert_with(|| self.pauses.lets_through(era, shard.epoch())) =>
+                    if !*is_admitted
+                        .get_or_insert_with(|| self.pauses.admits(era, shard.epoch())) =>
                 {
-                    env.note(Note::RefusedAfterPause);
+                    env.note(Counter::RefusedAfterPause);
                     env.reply(id, Reply::Failed(Failure::Paused));
                 }
                 input => shard.handle(input, env),
@@ -194,9 +194,9 @@ impl<P: Ports> Node<P> {
     }
 
     /// Reports that the link to a peer went down or came back. While it is down, requests prefer other replicas.
-    pub fn cut(&self, peer: NodeId, is_cut: bool) {
+    pub fn set_link_down(&self, peer: NodeId, is_down: bool) {
         let mut batch = self.batch();
-        batch.detector.push(DetectorInput::Cut(peer, is_cut));
+        batch.detector.push(DetectorInput::Cut(peer, is_down));
         self.run_and_flush(&mut batch);
     }
 
@@ -232,7 +232,7 @@ impl<P: Ports> Node<P> {
 
 /// Sheds load while the disk is stalled: client requests fail with BUSY, and peer messages are dropped as if the node
 /// were down.
-fn turn_away(inputs: &mut Vec<Input>, outbox: &mut Outbox) {
+fn shed_load(inputs: &mut Vec<Input>, outbox: &mut Outbox) {
     inputs.retain(|input| match input {
         Input::Request(id, ..) | Input::List(id, ..) => {
             outbox.replies.push((*id, Reply::Failed(Failure::Busy)));

@@ -6,8 +6,8 @@ use crate::{
     core::{
         detector::Advise,
         env::{
-            Clients, Clock, DetectorTimer, Entry, Journal, Network, Note, Progress, Publish, Reply,
-            ShardTimer, Timers, TopologyTimer, Trace,
+            Clients, Clock, Counter, DetectorTimer, Entry, Journal, Network, Progress, Publish,
+            Reply, ShardTimer, Timers, TopologyTimer, Trace,
         },
         message::Message,
         record::RecordRef,
@@ -21,28 +21,28 @@ use crate::{
             ports::{Alarm, Ports},
         },
         pause::era::Era,
-        state::Wrote,
+        state::JournalPositions,
     },
 };
 
 /// Marks a step of the shard with this index.
-pub(crate) struct OfShard(pub(crate) u16);
+pub(crate) struct ShardTag(pub(crate) u16);
 /// Marks a step of the topology.
-pub(crate) struct OfTopology;
+pub(crate) struct TopologyTag;
 /// Marks a step of the failure detector.
-pub(crate) struct OfDetector;
+pub(crate) struct DetectorTag;
 
 /// The environment of one step. Outputs go to the outbox; journal entries and timers go straight to the ports.
-pub(crate) struct Step<'a, P, N> {
+pub(crate) struct StepEnv<'a, P, N> {
     pub(crate) ports: &'a P,
     pub(crate) name: N,
     pub(crate) now: Timestamp,
     pub(crate) uptime: Micros,
     pub(crate) outbox: &'a mut Outbox,
-    pub(crate) wrote: &'a mut Wrote,
+    pub(crate) positions: &'a mut JournalPositions,
 }
 
-impl<P: Ports, N> Clock for Step<'_, P, N> {
+impl<P: Ports, N> Clock for StepEnv<'_, P, N> {
     fn now(&self) -> Timestamp {
         self.now
     }
@@ -52,82 +52,82 @@ impl<P: Ports, N> Clock for Step<'_, P, N> {
     }
 }
 
-impl<P: Ports> Timers<ShardTimer> for Step<'_, P, OfShard> {
+impl<P: Ports> Timers<ShardTimer> for StepEnv<'_, P, ShardTag> {
     fn set_timer(&mut self, timer: ShardTimer, after: Micros) {
         self.ports.set_timer(Alarm::Shard(self.name.0, timer), after);
     }
 }
 
-impl<P: Ports> Timers<TopologyTimer> for Step<'_, P, OfTopology> {
+impl<P: Ports> Timers<TopologyTimer> for StepEnv<'_, P, TopologyTag> {
     fn set_timer(&mut self, timer: TopologyTimer, after: Micros) {
         self.ports.set_timer(Alarm::Topology(timer), after);
     }
 }
 
-impl<P: Ports> Timers<DetectorTimer> for Step<'_, P, OfDetector> {
+impl<P: Ports> Timers<DetectorTimer> for StepEnv<'_, P, DetectorTag> {
     fn set_timer(&mut self, DetectorTimer: DetectorTimer, after: Micros) {
         self.ports.set_timer(Alarm::Detector, after);
     }
 }
 
-impl<P, N> Network for Step<'_, P, N> {
+impl<P, N> Network for StepEnv<'_, P, N> {
     fn send(&mut self, to: NodeId, message: Message) {
         self.outbox.messages.push((to, message));
     }
 }
 
-impl<P: Ports, N> Journal for Step<'_, P, N> {
+impl<P: Ports, N> Journal for StepEnv<'_, P, N> {
     fn persist(&mut self, entry: Entry) {
         let is_record = matches!(entry, Entry::Record(..));
-        self.wrote.highest = self.ports.append(entry);
+        self.positions.last_entry = self.ports.append(entry);
         if !is_record {
-            self.wrote.no_record = self.wrote.highest;
+            self.positions.last_metadata = self.positions.last_entry;
         }
     }
 
     fn persist_record(&mut self, record: &RecordRef<'_>) {
-        self.wrote.highest = self.ports.append_record(record);
+        self.positions.last_entry = self.ports.append_record(record);
     }
 }
 
-impl<P> Clients for Step<'_, P, OfShard> {
+impl<P> Clients for StepEnv<'_, P, ShardTag> {
     fn reply(&mut self, request: RequestId, reply: Reply) {
         self.outbox.replies.push((request, reply));
     }
 }
 
-impl<P: Ports, N> Trace for Step<'_, P, N> {
-    fn note(&mut self, note: Note) {
+impl<P: Ports, N> Trace for StepEnv<'_, P, N> {
+    fn note(&mut self, note: Counter) {
         self.ports.note(note);
     }
 }
 
-impl<P> Progress for Step<'_, P, OfShard> {
+impl<P> Progress for StepEnv<'_, P, ShardTag> {
     fn synced(&mut self, epoch: Epoch) {
-        self.outbox.told().synced.push((self.name.0, epoch));
+        self.outbox.internal().synced.push((self.name.0, epoch));
     }
 }
 
-impl<P> Advise for Step<'_, P, OfDetector> {
+impl<P> Advise for StepEnv<'_, P, DetectorTag> {
     fn silent(&mut self, members: BTreeSet<NodeId>) {
-        self.outbox.told().silent = Some(members);
+        self.outbox.internal().silent = Some(members);
     }
 
     fn gone(&mut self, members: BTreeSet<NodeId>) {
-        self.outbox.told().gone = Some(members);
+        self.outbox.internal().gone = Some(members);
     }
 
     fn dead_joiners(&mut self, joiners: BTreeSet<NodeId>) {
-        self.outbox.told().dead_joiners = Some(joiners);
+        self.outbox.internal().dead_joiners = Some(joiners);
     }
 }
 
-impl<P> Publish for Step<'_, P, OfTopology> {
+impl<P> Publish for StepEnv<'_, P, TopologyTag> {
     fn publish(&mut self, ring: Arc<Ring>) {
-        self.outbox.told().rings.push(ring);
+        self.outbox.internal().rings.push(ring);
     }
 
     fn confirmed(&mut self, era: u64, epoch: Epoch) {
-        self.outbox.told().confirmed = Some((Era(era), epoch));
+        self.outbox.internal().confirmed = Some((Era(era), epoch));
     }
 }

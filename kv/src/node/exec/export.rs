@@ -6,7 +6,7 @@ use crate::{
     core::{
         record::Record,
         ring::slot_of,
-        store::Room,
+        store::PageBudget,
         types::{Epoch, Key, Slot},
     },
     node::{io::ports::Ports, state::Node},
@@ -29,7 +29,7 @@ pub struct Page {
 /// The error when a node's shards are at different epochs, because they are adopting a new ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the ring is changing on this node; try again")]
-pub struct RingMoves;
+pub struct RingChanging;
 
 impl<P: Ports> Node<P> {
     /// Returns up to `limit` records of these slots, starting after the key `after`. `limit` must not be zero. During a
@@ -43,26 +43,26 @@ impl<P: Ports> Node<P> {
         &self,
         slots: RangeInclusive<u16>,
         after: Option<&Key>,
-        most: usize,
-    ) -> Result<Page, RingMoves> {
+        limit: usize,
+    ) -> Result<Page, RingChanging> {
         let slot_of = |key: &Key| slot_of(key.as_bytes(), self.ring_size).0;
         let first = after.map_or(0, slot_of).max(*slots.start());
         let last = (*slots.end()).min(self.ring_size - 1);
         let mut page = Page { epoch: self.oldest_epoch(), records: Vec::new(), is_last: true };
-        let mut room = Room { records: most, bytes: PAGE_BYTES };
+        let mut budget = PageBudget { records: limit, bytes: PAGE_BYTES };
         for slot in first..=last {
             let after = after.filter(|key| slot_of(key) == slot);
             let shard = self.shard_of(Slot(slot));
             let (epoch, (records, is_last)) = self.inspect(shard, |shard| {
                 // This node's records of other slots may have been deleted since.
                 let page = match shard.is_old_owner(Slot(slot)) {
-                    true => shard.page(Slot(slot), after, &mut room),
+                    true => shard.page(Slot(slot), after, &mut budget),
                     false => (Vec::new(), true),
                 };
                 (shard.epoch(), page)
             });
             if epoch != page.epoch {
-                return Err(RingMoves);
+                return Err(RingChanging);
             }
             page.records.extend(records);
             if !is_last {
@@ -79,14 +79,14 @@ impl<P: Ports> Node<P> {
     }
 
     /// Returns the first `limit` keys with a value that this node holds in a slot, in ascending order.
-    pub fn keys_in(&self, slot: Slot, most: usize) -> Vec<Key> {
+    pub fn keys_in(&self, slot: Slot, limit: usize) -> Vec<Key> {
         let shard = self.shard_of(slot);
-        let (mut keys, mut after, mut is_last) = (Vec::new(), None, most == 0);
+        let (mut keys, mut after, mut is_last) = (Vec::new(), None, limit == 0);
         let now = self.ports.now();
-        while !is_last && keys.len() < most {
+        while !is_last && keys.len() < limit {
             let (live, upto) =
-                self.inspect(shard, |s| s.live_keys(slot, after.as_ref(), most, now));
-            keys.extend(live.into_iter().take(most - keys.len()));
+                self.inspect(shard, |s| s.live_keys(slot, after.as_ref(), limit, now));
+            keys.extend(live.into_iter().take(limit - keys.len()));
             is_last = upto.is_none();
             after = upto;
         }

@@ -5,13 +5,13 @@
 //! reply is returned immediately only if everything that its shard wrote is durable.
 
 use super::{
-    env::{OfShard, Step},
-    step::Leaving,
+    env::{ShardTag, StepEnv},
+    step::StepOutputs,
 };
 use crate::{
     core::{
         env::{Clients as _, Reply},
-        shard::{Done, Local, Shard},
+        shard::{LocalOutcome, LocalRequest, Shard},
         types::RequestId,
     },
     node::{
@@ -22,13 +22,13 @@ use crate::{
 };
 
 /// Maximum requests in one call of [`Node::run_local`].
-pub const MOST_LOCAL: usize = 64;
+pub const MAX_LOCAL_REQUESTS: usize = 64;
 
 /// The outcome of a fast-path request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ran<'a> {
+pub enum FastPathOutcome<'a> {
     /// The request is complete, and the reply may be sent.
-    Done(Done<'a>),
+    Done(LocalOutcome<'a>),
     /// The request was executed, but its reply waits for the journal and arrives like that of any other request.
     Held,
 }
@@ -46,57 +46,58 @@ impl<P: Ports> Node<P> {
     /// There are more than [`MAX_LOCAL_REQUESTS`] requests.
     pub fn run_local(
         &self,
-        (era, requests): (Era, &[Local<'_>]),
+        (era, requests): (Era, &[LocalRequest<'_>]),
         id: impl Fn(usize) -> RequestId,
         outbox: &mut Outbox,
-        mut tell: impl FnMut(usize, Ran<'_>) -> bool,
+        mut on_result: impl FnMut(usize, FastPathOutcome<'_>) -> bool,
     ) {
-        assert!(requests.len() <= MOST_LOCAL, "too many local requests");
+        assert!(requests.len() <= MAX_LOCAL_REQUESTS, "too many local requests");
         let times = self.times();
-        if self.is_stuck(times.1) {
+        if self.is_disk_stalled(times.1) {
             return;
         }
-        let mut leaving = Leaving::new(outbox);
-        let mut left = Places::first(requests.len());
-        while let Some(first) = left.clone().next() {
+        let mut outputs = StepOutputs::new(outbox);
+        let mut remaining = IndexSet::first(requests.len());
+        while let Some(first) = remaining.clone().next() {
             let shard = self.shard_of(requests[first].slot);
-            let places = left.take_those(|at| self.shard_of(requests[at].slot) == shard);
-            let name = OfShard(u16::try_from(shard).expect("at most 2^16 shards"));
-            self.step(name, times, &self.shards[shard], &mut leaving, |shard, env| {
-                let is_let_in = self.pauses.lets_through(era, shard.epoch());
-                if is_let_in && !feed(requests, places, &id, (shard, env), &mut tell) {
-                    left = Places(0);
+            let indices = remaining.extract(|at| self.shard_of(requests[at].slot) == shard);
+            let name = ShardTag(u16::try_from(shard).expect("at most 2^16 shards"));
+            self.step(name, times, &self.shards[shard], &mut outputs, |shard, env| {
+                let is_admitted = self.pauses.admits(era, shard.epoch());
+                if is_admitted && !feed(requests, indices, &id, (shard, env), &mut on_result) {
+                    remaining = IndexSet(0);
                 }
             });
         }
-        self.pass(leaving);
+        self.submit(outputs);
     }
 }
 
 /// Feeds a locked shard up to the first request that cannot take the fast path. Returns false if `on_result` did.
 #[inline]
 fn feed<P: Ports>(
-    requests: &[Local<'_>],
-    places: Places,
+    requests: &[LocalRequest<'_>],
+    indices: IndexSet,
     id: impl Fn(usize) -> RequestId,
-    (shard, env): (&mut Shard, &mut Step<'_, P, OfShard>),
-    tell: &mut impl FnMut(usize, Ran<'_>) -> bool,
+    (shard, env): (&mut Shard, &mut StepEnv<'_, P, ShardTag>),
+    on_result: &mut impl FnMut(usize, FastPathOutcome<'_>) -> bool,
 ) -> bool {
-    let is_durable = |env: &Step<'_, P, OfShard>| env.wrote.highest <= env.ports.durable();
-    if places.0.count_ones() > 1 {
-        shard.expect_local(places.clone().map(|at| &requests[at]));
+    let is_durable =
+        |env: &StepEnv<'_, P, ShardTag>| env.positions.last_entry <= env.ports.durable();
+    if indices.0.count_ones() > 1 {
+        shard.prefetch_local(indices.clone().map(|at| &requests[at]));
     }
-    for at in places {
-        let ran = match shard.local(&requests[at], env) {
-            Some(done) if is_durable(env) => Ran::Done(done),
-            Some(Done::Written(version)) => {
+    for at in indices {
+        let outcome = match shard.local(&requests[at], env) {
+            Some(done) if is_durable(env) => FastPathOutcome::Done(done),
+            Some(LocalOutcome::Written(version)) => {
                 env.reply(id(at), Reply::Written(version));
-                Ran::Held
+                FastPathOutcome::Held
             }
             // A read must not expose a write that a crash could undo.
-            Some(Done::Found(_)) | None => break,
+            Some(LocalOutcome::Found(_)) | None => break,
         };
-        if !tell(at, ran) {
+        if !on_result(at, outcome) {
             return false;
         }
     }
@@ -105,22 +106,22 @@ fn feed<P: Ports>(
 
 /// A bit set of request indices, iterated in ascending order.
 #[derive(Clone)]
-struct Places(u64);
+struct IndexSet(u64);
 
-impl Places {
+impl IndexSet {
     fn first(count: usize) -> Self {
-        Self(u64::MAX.unbounded_shr((MOST_LOCAL - count) as u32))
+        Self(u64::MAX.unbounded_shr((MAX_LOCAL_REQUESTS - count) as u32))
     }
 
     /// Removes and returns the indices that match.
-    fn take_those(&mut self, is_meant: impl Fn(usize) -> bool) -> Self {
-        let taken = self.clone().fold(0, |taken, at| taken | u64::from(is_meant(at)) << at);
+    fn extract(&mut self, predicate: impl Fn(usize) -> bool) -> Self {
+        let taken = self.clone().fold(0, |taken, at| taken | u64::from(predicate(at)) << at);
         self.0 &= !taken;
         Self(taken)
     }
 }
 
-impl Iterator for Places {
+impl Iterator for IndexSet {
     type Item = usize;
 
     #[inline]

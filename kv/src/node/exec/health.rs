@@ -1,6 +1,6 @@
 //! The conditions under which a node rejects requests, whatever their keys.
 
-use super::{env::OfShard, step::Leaving};
+use super::{env::ShardTag, step::StepOutputs};
 use crate::{
     core::env::Failure,
     node::{
@@ -17,7 +17,7 @@ impl<P: Ports> Node<P> {
     /// The failure that every write would get: the disk is stalled, the node was paused, or its clock is not trusted.
     pub fn check_coordinator(&self) -> Result<(), Failure> {
         let times = self.times();
-        if self.is_stuck(times.1) {
+        if self.is_disk_stalled(times.1) {
             return Err(Failure::Busy);
         }
         if !self.is_confirmed() {
@@ -25,8 +25,8 @@ impl<P: Ports> Node<P> {
         }
         // The step only gives the shard access to the clocks; it writes and sends nothing.
         let (mut outbox, mut clock) = (Outbox::default(), Ok(()));
-        let mut leaving = Leaving::new(&mut outbox);
-        self.step(OfShard(0), times, &self.shards[0], &mut leaving, |shard, env| {
+        let mut outputs = StepOutputs::new(&mut outbox);
+        self.step(ShardTag(0), times, &self.shards[0], &mut outputs, |shard, env| {
             clock = shard.check_clock(env);
         });
         clock.map_err(Failure::Clock)

@@ -19,7 +19,7 @@ type Sender = (NodeId, Epoch);
 
 impl<P: Ports> Node<P> {
     /// Routes a message from a peer's shard to the local shards that it concerns.
-    pub(crate) fn sort(&self, batch: &mut Batch, from: NodeId, message: Message<ShardBody>) {
+    pub(crate) fn route(&self, batch: &mut Batch, from: NodeId, message: Message<ShardBody>) {
         let Message { epoch, body } = message;
         let shard = match body {
             ShardBody::SlotsRequest { shard, request } => {
@@ -51,7 +51,7 @@ impl<P: Ports> Node<P> {
                 let ours = u16::try_from(self.shards.len()).expect("at most 2^16 - 1 shards");
                 for (index, inputs) in (0..ours).zip(&mut batch.shards) {
                     if may_share((shard, shards), (index, ours)) {
-                        inputs.push(asked(sender, shard, request.clone()));
+                        inputs.push(slots_input(sender, shard, request.clone()));
                     }
                 }
             }
@@ -59,7 +59,7 @@ impl<P: Ports> Node<P> {
             SlotsRequest::Groups { part, parts, .. } => {
                 let is_ours = usize::from(parts) == self.shards.len();
                 if let Some(inputs) = batch.shards.get_mut(usize::from(part)).filter(|_| is_ours) {
-                    inputs.push(asked(sender, shard, request));
+                    inputs.push(slots_input(sender, shard, request));
                 }
             }
             SlotsRequest::Versions { pass, ranges } => {
@@ -83,7 +83,7 @@ impl<P: Ports> Node<P> {
                 self.split_list(batch, sender, shard, slots, |(slot, _)| *slot, request);
             }
             SlotsRequest::List { slot, .. } => {
-                batch.shards[self.shard_of(slot)].push(asked(sender, shard, request));
+                batch.shards[self.shard_of(slot)].push(slots_input(sender, shard, request));
             }
             SlotsRequest::Hints { records } => {
                 let request = |records| SlotsRequest::Hints { records };
@@ -109,7 +109,7 @@ impl<P: Ports> Node<P> {
         if let Some(only) = list.first().map(shard_of)
             && list.iter().all(|item| shard_of(item) == only)
         {
-            return batch.shards[only].push(asked(sender, shard, request(list)));
+            return batch.shards[only].push(slots_input(sender, shard, request(list)));
         }
         let mut lists: Vec<Vec<T>> = (0..shards).map(|_| Vec::new()).collect();
         for item in list {
@@ -117,12 +117,12 @@ impl<P: Ports> Node<P> {
         }
         for (inputs, list) in batch.shards.iter_mut().zip(lists) {
             if !list.is_empty() {
-                inputs.push(asked(sender, shard, request(list)));
+                inputs.push(slots_input(sender, shard, request(list)));
             }
         }
     }
 }
 
-fn asked((from, epoch): Sender, shard: u16, request: SlotsRequest) -> Input {
+fn slots_input((from, epoch): Sender, shard: u16, request: SlotsRequest) -> Input {
     Input::Message(from, Message { epoch, body: ShardBody::SlotsRequest { shard, request } })
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::env::{OfTopology, Step};
+use super::env::{StepEnv, TopologyTag};
 use crate::{
     core::{
         detector::DetectorInput,
@@ -15,7 +15,7 @@ use crate::{
     },
     node::{
         io::{
-            outbox::{Outbox, Told},
+            outbox::{InternalEvents, Outbox},
             ports::{Ports, Position},
         },
         state::{Guarded, Node},
@@ -29,8 +29,8 @@ impl<P: Ports> Node<P> {
     pub fn durable(&self) {
         let upto = self.ports.durable();
         let mut ready = Outbox::default();
-        for mut outbox in self.gate.open(upto, self.ports.uptime()) {
-            self.tell(&mut outbox);
+        for mut outbox in self.barrier.release(upto, self.ports.uptime()) {
+            self.deliver_internal(&mut outbox);
             match ready.is_empty() {
                 true => ready = outbox,
                 false => ready.append(outbox),
@@ -42,21 +42,24 @@ impl<P: Ports> Node<P> {
     /// Sends everything in an outbox. The caller must not hold a state machine's lock.
     #[inline]
     pub fn flush(&self, outbox: &mut Outbox) {
-        self.tell(outbox);
+        self.deliver_internal(outbox);
         if !outbox.is_empty() {
             self.ports.send(outbox);
         }
     }
 
     /// Delivers an outbox's internal events to the node's own state machines.
-    fn tell(&self, outbox: &mut Outbox) {
-        if let Some(told) = outbox.told.take() {
-            self.tell_machines(*told);
+    fn deliver_internal(&self, outbox: &mut Outbox) {
+        if let Some(events) = outbox.internal.take() {
+            self.deliver_internal_events(*events);
         }
     }
 
     #[cold]
-    fn tell_machines(&self, Told { rings, synced, silent, gone, dead_joiners, confirmed }: Told) {
+    fn deliver_internal_events(
+        &self,
+        InternalEvents { rings, synced, silent, gone, dead_joiners, confirmed }: InternalEvents,
+    ) {
         for ring in rings {
             self.publish(&ring);
         }
@@ -72,11 +75,11 @@ impl<P: Ports> Node<P> {
         }
         if let Some(joiners) = dead_joiners {
             let mut outbox = Outbox::default();
-            let mut leaving = Leaving::new(&mut outbox);
-            self.step(OfTopology, self.times(), &self.topology, &mut leaving, |topology, env| {
+            let mut outputs = StepOutputs::new(&mut outbox);
+            self.step(TopologyTag, self.times(), &self.topology, &mut outputs, |topology, env| {
                 topology.set_dead_joiners(joiners, env);
             });
-            self.pass(leaving);
+            self.submit(outputs);
             self.flush(&mut outbox);
         }
         if let Some((era, epoch)) = confirmed {
@@ -108,78 +111,79 @@ impl<P: Ports> Node<P> {
         name: N,
         (now, uptime): (Timestamp, Micros),
         machine: &P::Lock<Guarded<T>>,
-        leaving: &mut Leaving<'_>,
-        act: impl FnOnce(&mut T, &mut Step<'_, P, N>),
+        outputs: &mut StepOutputs<'_>,
+        action: impl FnOnce(&mut T, &mut StepEnv<'_, P, N>),
     ) {
         let mut guarded = machine.lock();
-        let Guarded { machine, wrote } = &mut *guarded;
+        let Guarded { machine, positions } = &mut *guarded;
         // If everything that the machine wrote is durable, outputs go straight into the caller's outbox.
         let durable = self.ports.durable();
-        let is_open = wrote.highest <= durable;
-        let Leaving { at_once, held } = leaving;
+        let is_durable = positions.last_entry <= durable;
+        let StepOutputs { immediate, held } = outputs;
         let outbox =
-            if is_open { &mut **at_once } else { &mut held.get_or_insert_default().outbox };
+            if is_durable { &mut **immediate } else { &mut held.get_or_insert_default().outbox };
         let ports = &self.ports;
-        let before = wrote.highest;
+        let before = positions.last_entry;
         let marks = outbox.marks();
-        act(machine, &mut Step { ports, name, now, uptime, outbox, wrote });
-        let wrote = *wrote;
+        action(machine, &mut StepEnv { ports, name, now, uptime, outbox, positions });
+        let positions = *positions;
         drop(guarded);
-        if is_open && wrote.highest == before {
+        if is_durable && positions.last_entry == before {
             return;
         }
         let held = held.get_or_insert_default();
-        if wrote.no_record <= durable {
-            let outbox = if is_open { &mut **at_once } else { &mut held.outbox };
+        if positions.last_metadata <= durable {
+            let outbox = if is_durable { &mut **immediate } else { &mut held.outbox };
             outbox.take_requests(marks, &mut held.requests);
         }
-        if is_open {
-            at_once.move_behind(marks, &mut held.outbox);
+        if is_durable {
+            immediate.move_since(marks, &mut held.outbox);
         }
-        held.upto = held.upto.max(wrote.highest);
+        held.upto = held.upto.max(positions.last_entry);
     }
 
     /// Moves the held outputs to the caller's outbox if their entries are durable, and otherwise to the barrier.
     #[inline]
-    pub(crate) fn pass(&self, leaving: Leaving<'_>) {
-        let Some(Held { outbox, mut requests, upto }) = leaving.held else { return };
-        leaving.at_once.messages.append(&mut requests);
+    pub(crate) fn submit(&self, outputs: StepOutputs<'_>) {
+        let Some(Held { outbox, mut requests, upto }) = outputs.held else { return };
+        outputs.immediate.messages.append(&mut requests);
         if !outbox.is_empty()
-            && let Some(outbox) = self.gate.hold(upto, outbox, &self.ports)
+            && let Some(outbox) = self.barrier.hold(upto, outbox, &self.ports)
         {
-            leaving.at_once.append(outbox);
+            outputs.immediate.append(outbox);
         }
     }
 
     /// Returns how long outputs have waited without journal progress, not counting time before a process pause ended.
     pub fn waits_for_journal(&self) -> Option<Micros> {
-        let since = self.gate.waits_since()?.max(self.pauses.pulse.resumed());
+        let since = self.barrier.waits_since()?.max(self.pauses.detector.resumed());
         Some(Micros(self.ports.uptime().0.saturating_sub(since.0)))
     }
 
     /// Times out the clients that wait for a stalled disk. Must be called periodically.
-    pub fn give_up_if_stuck(&self) {
-        if self.is_stuck(self.ports.uptime()) {
-            let replies = self.gate.give_up_answers();
+    pub fn time_out_if_stalled(&self) {
+        if self.is_disk_stalled(self.ports.uptime()) {
+            let replies = self.barrier.time_out_replies();
             self.flush(&mut Outbox { replies, ..Outbox::default() });
         }
     }
 
     /// Returns whether the disk is stalled. The node then accepts no work that would wait for it, which bounds memory;
     /// the requests that already wait are past their timeout.
-    pub(crate) fn is_stuck(&self, uptime: Micros) -> bool {
-        let is_long = |since: Micros| uptime.0.saturating_sub(since.0) > self.gate.patience.0;
+    pub(crate) fn is_disk_stalled(&self, uptime: Micros) -> bool {
+        let is_long =
+            |since: Micros| uptime.0.saturating_sub(since.0) > self.barrier.stall_timeout.0;
         // A node sends nothing, not even BUSY, until its `Opened` entry is durable.
-        self.gate.waits_since().is_some_and(is_long)
-            && is_long(self.pauses.pulse.resumed())
-            && self.ports.durable() >= self.gate.opened
+        self.barrier.waits_since().is_some_and(is_long)
+            && is_long(self.pauses.detector.resumed())
+            && self.ports.durable() >= self.barrier.opened
     }
 }
 
 /// The outputs of a batch's steps. All held outputs wait for the batch's last entry, so that the client gets its
 /// replies together instead of once per shard.
-pub(crate) struct Leaving<'a> {
-    at_once: &'a mut Outbox,
+pub(crate) struct StepOutputs<'a> {
+    immediate: &'a mut Outbox,
     /// `None` for most batches, which write nothing.
     held: Option<Held>,
 }
@@ -194,9 +198,9 @@ struct Held {
     upto: Position,
 }
 
-impl<'a> Leaving<'a> {
+impl<'a> StepOutputs<'a> {
     /// Starts collecting outputs. Those that need not wait are added to `immediate`.
-    pub(crate) fn new(at_once: &'a mut Outbox) -> Self {
-        Self { at_once, held: None }
+    pub(crate) fn new(immediate: &'a mut Outbox) -> Self {
+        Self { immediate, held: None }
     }
 }

@@ -80,7 +80,7 @@ impl SessionRequest {
 /// retry them.
 const QUEUE_BYTES: usize = 32 * 1024 * 1024;
 /// Maximum peers that are not members of the current ring, such as members of an older or a newer one.
-const MOST_STRANGERS: usize = 256;
+const MAX_NON_MEMBERS: usize = 256;
 
 /// The peer directory: all other members of the ring, and the non-members that have contacted this node.
 #[derive(Debug)]
@@ -147,13 +147,13 @@ impl Directory {
 
     /// Adds a node that contacted this one, so that it can get replies. Returns false if there are too many
     /// non-members.
-    pub fn meet(&self, id: NodeId, address: &str) -> bool {
+    pub fn add_contact(&self, id: NodeId, address: &str) -> bool {
         let waker = {
             let mut inner = self.inner.lock();
             if inner.peers.contains_key(&id) {
                 return true;
             }
-            if inner.peers.len() >= inner.members.len() + MOST_STRANGERS {
+            if inner.peers.len() >= inner.members.len() + MAX_NON_MEMBERS {
                 return false;
             }
             inner.add(id, address, self.bound);
@@ -240,7 +240,7 @@ pub struct Sessions {
 
 #[derive(Debug, Default)]
 struct Open {
-    answers: BTreeMap<u32, Arc<Answers>>,
+    queues: BTreeMap<u32, Arc<Answers>>,
     /// Whether all sessions are signaled to finish, including those that open later.
     draining: bool,
 }
@@ -254,11 +254,11 @@ impl Sessions {
         let session = loop {
             let opened = self.opened.fetch_add(1, Ordering::Relaxed) + 1;
             let session = u32::try_from(opened & u64::from(u32::MAX)).expect("32 bits");
-            if !open.answers.contains_key(&session) {
+            if !open.queues.contains_key(&session) {
                 break session;
             }
         };
-        open.answers.insert(session, answers.clone());
+        open.queues.insert(session, answers.clone());
         let draining = open.draining;
         drop(open);
         if draining {
@@ -269,7 +269,7 @@ impl Sessions {
 
     /// Closes a session.
     pub fn close(&self, session: u32) {
-        self.open.lock().answers.remove(&session);
+        self.open.lock().queues.remove(&session);
     }
 
     /// Signals all sessions to finish, including those that open later.
@@ -277,14 +277,14 @@ impl Sessions {
         let answers: Vec<Arc<Answers>> = {
             let mut open = self.open.lock();
             open.draining = true;
-            open.answers.values().cloned().collect()
+            open.queues.values().cloned().collect()
         };
         answers.iter().for_each(|answers| answers.close());
     }
 
     /// Signals the sessions that are open now to finish, and returns their number.
     pub fn end_all(&self) -> usize {
-        let answers: Vec<Arc<Answers>> = self.open.lock().answers.values().cloned().collect();
+        let answers: Vec<Arc<Answers>> = self.open.lock().queues.values().cloned().collect();
         answers.iter().for_each(|answers| answers.close());
         answers.len()
     }
@@ -296,7 +296,7 @@ impl Sessions {
 
     /// Returns the number of open sessions, and the number ever opened.
     pub fn counts(&self) -> (usize, u64) {
-        (self.open.lock().answers.len(), self.opened.load(Ordering::Relaxed))
+        (self.open.lock().queues.len(), self.opened.load(Ordering::Relaxed))
     }
 
     /// Delivers replies to their sessions. Replies to a closed session are dropped.
@@ -306,7 +306,7 @@ impl Sessions {
         let open: Vec<Option<Arc<Answers>>> = {
             let open = self.open.lock();
             let sessions = replies.chunk_by(|(a, _), (b, _)| session_of(*a) == session_of(*b));
-            sessions.map(|replies| open.answers.get(&session_of(replies[0].0)).cloned()).collect()
+            sessions.map(|replies| open.queues.get(&session_of(replies[0].0)).cloned()).collect()
         };
         let mut replies = replies.into_iter().peekable();
         for answers in open {
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn each_member_is_given_out_once_and_is_forgotten_only_once_it_is_none() {
+    fn directory_yields_members_once_and_forgets_only_non_members() {
         let directory = Directory::new(NodeId(1), 4);
         directory.adopt(&ring(3));
         let peers = new(&directory);
@@ -363,21 +363,21 @@ mod tests {
     }
 
     #[test]
-    fn id_ranges_have_all_requests_also_where_the_sequence_numbers_wrap_around() {
+    fn id_ranges_cover_all_requests_across_wraparound() {
         for (first, count) in [(7, 1), (7, 3), (u32::MAX - 1, 2), (u32::MAX - 1, 5)] {
             let at = |sequence| SessionRequest { session: 9, sequence };
             let ranges = at(first).id_ranges(count);
-            let is_there = |sequence| ranges.iter().any(|range| range.contains(&at(sequence).id()));
+            let contains = |sequence| ranges.iter().any(|range| range.contains(&at(sequence).id()));
             for offset in 0..count {
-                assert!(is_there(first.wrapping_add(offset)), "{first} {count} {offset}");
+                assert!(contains(first.wrapping_add(offset)), "{first} {count} {offset}");
             }
-            assert!(!is_there(first.wrapping_add(count)) && !is_there(first.wrapping_sub(1)));
+            assert!(!contains(first.wrapping_add(count)) && !contains(first.wrapping_sub(1)));
         }
     }
 
     /// When session numbers wrap around, a session that is still open must keep receiving its replies.
     #[test]
-    fn no_two_sessions_that_are_open_have_one_number() {
+    fn session_numbers_skip_open_sessions_after_wraparound() {
         let sessions = Sessions::default();
         let (first, _) = sessions.open(1);
         sessions.opened.store(u64::from(u32::MAX), Ordering::Relaxed);
@@ -386,15 +386,15 @@ mod tests {
     }
 
     #[test]
-    fn strangers_are_answered_at_their_address_and_are_not_too_many() {
+    fn non_members_are_reachable_and_limited_in_number() {
         let directory = Directory::new(NodeId(1), 4);
         directory.adopt(&ring(2));
-        assert!(directory.meet(NodeId(2), "elsewhere:1"));
+        assert!(directory.add_contact(NodeId(2), "elsewhere:1"));
         assert_eq!(directory.peers()[&NodeId(2)].address, "h2:1");
         for id in 3..3 + 256 {
-            assert!(directory.meet(NodeId(id), "s:1"));
+            assert!(directory.add_contact(NodeId(id), "s:1"));
         }
-        assert!(!directory.meet(NodeId(999), "s:1"));
+        assert!(!directory.add_contact(NodeId(999), "s:1"));
         new(&directory);
         directory.adopt(&ring(3));
         assert_eq!(ids(&new(&directory)), [3], "the ring's address takes precedence");

@@ -23,12 +23,12 @@ pub struct Outbox {
     /// Replies to clients.
     pub replies: Vec<(RequestId, Reply)>,
     /// Boxed, because it is rarely present and an outbox is created and moved for each step.
-    pub(crate) told: Option<Box<Told>>,
+    pub(crate) internal: Option<Box<InternalEvents>>,
 }
 
 /// Events from one of a node's state machines to its others.
 #[derive(Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct InternalEvents {
     /// Rings for the shards.
     pub(crate) rings: Vec<Arc<Ring>>,
     /// Shards that have finished their part of a ring change, for the topology.
@@ -43,7 +43,7 @@ pub(crate) struct Told {
     pub(crate) confirmed: Option<(Era, Epoch)>,
 }
 
-impl Told {
+impl InternalEvents {
     fn is_empty(&self) -> bool {
         let is_about_rings = !self.rings.is_empty() || !self.synced.is_empty();
         let is_advice = self.silent.is_some() || self.gone.is_some() || self.dead_joiners.is_some();
@@ -54,18 +54,19 @@ impl Told {
 impl Outbox {
     /// Returns whether the outbox has no outputs.
     pub fn is_empty(&self) -> bool {
-        self.messages.is_empty() && self.replies.is_empty() && self.told.is_none()
+        self.messages.is_empty() && self.replies.is_empty() && self.internal.is_none()
     }
 
     /// Returns the internal events for appending, allocating them if needed.
-    pub(crate) fn told(&mut self) -> &mut Told {
-        self.told.get_or_insert_default()
+    pub(crate) fn internal(&mut self) -> &mut InternalEvents {
+        self.internal.get_or_insert_default()
     }
 
     #[inline]
     pub(crate) fn marks(&self) -> [usize; 4] {
-        let told = self.told.as_ref().map(|told| [told.rings.len(), told.synced.len()]);
-        let [rings, synced] = told.unwrap_or_default();
+        let internal =
+            self.internal.as_ref().map(|internal| [internal.rings.len(), internal.synced.len()]);
+        let [rings, synced] = internal.unwrap_or_default();
         [self.messages.len(), self.replies.len(), rings, synced]
     }
 
@@ -75,24 +76,25 @@ impl Outbox {
         [messages, ..]: [usize; 4],
         into: &mut Vec<(NodeId, Message)>,
     ) {
-        let may_go = |(_, message): &mut (NodeId, Message)| message.body.rests_on_no_record();
-        into.extend(self.messages.extract_if(messages.., may_go));
+        let is_independent =
+            |(_, message): &mut (NodeId, Message)| message.body.is_independent_of_records();
+        into.extend(self.messages.extract_if(messages.., is_independent));
     }
 
     /// Moves the outputs added since [`Outbox::marks`] to another outbox.
-    pub(crate) fn move_behind(
+    pub(crate) fn move_since(
         &mut self,
         [messages, replies, rings, synced]: [usize; 4],
         to: &mut Self,
     ) {
         to.messages.extend(self.messages.drain(messages..));
         to.replies.extend(self.replies.drain(replies..));
-        if let Some(told) = &mut self.told
-            && (told.rings.len(), told.synced.len()) != (rings, synced)
+        if let Some(internal) = &mut self.internal
+            && (internal.rings.len(), internal.synced.len()) != (rings, synced)
         {
-            to.told().rings.extend(told.rings.drain(rings..));
-            to.told().synced.extend(told.synced.drain(synced..));
-            self.told.take_if(|told| told.is_empty());
+            to.internal().rings.extend(internal.rings.drain(rings..));
+            to.internal().synced.extend(internal.synced.drain(synced..));
+            self.internal.take_if(|internal| internal.is_empty());
         }
     }
 
@@ -100,14 +102,14 @@ impl Outbox {
     pub(crate) fn append(&mut self, mut other: Self) {
         self.messages.append(&mut other.messages);
         self.replies.append(&mut other.replies);
-        let Some(mut other) = other.told else { return };
-        let told = self.told();
-        told.rings.append(&mut other.rings);
-        told.synced.append(&mut other.synced);
-        told.silent = other.silent.or(told.silent.take());
-        told.gone = other.gone.or(told.gone.take());
-        told.dead_joiners = other.dead_joiners.or(told.dead_joiners.take());
-        told.confirmed = other.confirmed.or(told.confirmed.take());
+        let Some(mut other) = other.internal else { return };
+        let internal = self.internal();
+        internal.rings.append(&mut other.rings);
+        internal.synced.append(&mut other.synced);
+        internal.silent = other.silent.or(internal.silent.take());
+        internal.gone = other.gone.or(internal.gone.take());
+        internal.dead_joiners = other.dead_joiners.or(internal.dead_joiners.take());
+        internal.confirmed = other.confirmed.or(internal.confirmed.take());
     }
 }
 
@@ -130,9 +132,9 @@ impl Batch {
     }
 
     /// Releases spare capacity beyond about `capacity` inputs.
-    pub fn shrink(&mut self, usual: usize) {
-        let usual = (usual / self.shards.len()).max(4);
-        self.shards.iter_mut().for_each(|inputs| inputs.shrink_to(usual));
+    pub fn shrink(&mut self, capacity: usize) {
+        let capacity = (capacity / self.shards.len()).max(4);
+        self.shards.iter_mut().for_each(|inputs| inputs.shrink_to(capacity));
     }
 
     /// Returns the number of inputs.

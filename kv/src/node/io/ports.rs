@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 use super::outbox::Outbox;
 use crate::{
     core::{
-        env::{Entry, Note, ShardTimer, TopologyTimer},
+        env::{Counter, Entry, ShardTimer, TopologyTimer},
         record::RecordRef,
         ring::Ring,
         time::{Micros, Timestamp},
@@ -76,7 +76,7 @@ pub trait Ports {
     /// [`crate::node::Node::durable`] whenever it advances.
     fn durable(&self) -> Position;
     /// Counts a rare event.
-    fn note(&self, note: Note);
+    fn note(&self, note: Counter);
     /// Takes messages and replies out of the outbox, and sends them.
     fn send(&self, outbox: &mut Outbox);
     /// Called when the node adopts a ring, before any output that depends on it is sent, so that a new member has a

@@ -16,28 +16,28 @@ use crate::{
 pub type Times = (Timestamp, Micros);
 
 /// Checks closer together than this are not recorded, to limit writes to a cache line that all threads share.
-const QUIET: Micros = Micros::from_millis(10);
+const RECORD_INTERVAL: Micros = Micros::from_millis(10);
 /// A gap this long between checks means that the process was stalled or idle.
-const STILL: Micros = Micros::from_millis(500);
+const STALL_THRESHOLD: Micros = Micros::from_millis(500);
 /// Maximum retries to read both clocks without being descheduled in between.
-const READINGS: usize = 4;
+const MAX_READ_RETRIES: usize = 4;
 
 /// Detects pauses from the gap between consecutive clock checks, by any thread.
 #[derive(Debug)]
-pub struct Pulse {
+pub struct PauseDetector {
     /// A longer gap is a pause.
-    after: Micros,
+    threshold: Micros,
     /// The monotonic time of the last recorded check, and the wall clock's offset from it.
-    last: AtomicU64,
-    lead: AtomicU64,
+    last_check: AtomicU64,
+    wall_offset: AtomicU64,
     /// The monotonic time at which the process last resumed after a stall.
     resumed: AtomicU64,
     /// Held by the thread that records a check.
-    turn: Mutex<()>,
+    recording: Mutex<()>,
 }
 
 /// Returns the wall clock minus the monotonic clock, which is constant unless the wall clock jumps.
-fn lead((now, uptime): Times) -> u64 {
+fn wall_offset((now, uptime): Times) -> u64 {
     now.micros().wrapping_sub(uptime.0)
 }
 
@@ -46,36 +46,36 @@ fn growth(from: u64, to: u64) -> Micros {
     Micros(u64::try_from(to.wrapping_sub(from).cast_signed()).unwrap_or(0))
 }
 
-impl Pulse {
+impl PauseDetector {
     /// Creates a detector for gaps longer than `threshold`, starting at `times`.
-    pub fn new(after: Micros, times: Times) -> Self {
+    pub fn new(threshold: Micros, times: Times) -> Self {
         Self {
-            after,
-            last: AtomicU64::new(times.1.0),
-            lead: AtomicU64::new(lead(times)),
+            threshold,
+            last_check: AtomicU64::new(times.1.0),
+            wall_offset: AtomicU64::new(wall_offset(times)),
             resumed: AtomicU64::new(0),
-            turn: Mutex::new(()),
+            recording: Mutex::new(()),
         }
     }
 
     /// Reads the clocks and returns the reading. If the process was paused, one thread calls `on_pause` with the length
     /// of the pause before any thread returns. Idleness looks like a pause, so this must be called several times per
     /// threshold.
-    pub fn look(&self, read: impl Fn() -> Times, noticed: impl FnOnce(Micros)) -> Times {
+    pub fn check(&self, read: impl Fn() -> Times, on_pause: impl FnOnce(Micros)) -> Times {
         let times = read();
-        if self.gap(times) >= QUIET {
-            let _turn = self.turn.lock();
-            let times = at_once(&read);
+        if self.gap(times) >= RECORD_INTERVAL {
+            let _guard = self.recording.lock();
+            let times = read_together(&read);
             let length = self.gap(times);
-            if length > self.after {
-                noticed(length);
+            if length > self.threshold {
+                on_pause(length);
             }
-            if length >= STILL {
+            if length >= STALL_THRESHOLD {
                 self.resumed.store(times.1.0, Ordering::Release);
             }
             // Stored last, so that a thread that sees the new time also sees the effects of `on_pause`.
-            self.lead.store(lead(times), Ordering::Release);
-            self.last.store(times.1.0, Ordering::Release);
+            self.wall_offset.store(wall_offset(times), Ordering::Release);
+            self.last_check.store(times.1.0, Ordering::Release);
             // Not the first reading: the thread may have been stopped between its two clock reads.
             return times;
         }
@@ -91,19 +91,19 @@ impl Pulse {
     /// Returns the time since the last recorded check, by whichever clock shows more.
     #[inline]
     fn gap(&self, times: Times) -> Micros {
-        let since = times.1.0.saturating_sub(self.last.load(Ordering::Acquire));
-        let leap = growth(self.lead.load(Ordering::Acquire), lead(times));
-        leap.max(Micros(since))
+        let since = times.1.0.saturating_sub(self.last_check.load(Ordering::Acquire));
+        let jump = growth(self.wall_offset.load(Ordering::Acquire), wall_offset(times));
+        jump.max(Micros(since))
     }
 }
 
 /// Reads both clocks at nearly the same instant, retrying if the thread was stopped in between.
-fn at_once(read: impl Fn() -> Times) -> Times {
+fn read_together(read: impl Fn() -> Times) -> Times {
     let mut times = read();
-    for _ in 0..READINGS {
+    for _ in 0..MAX_READ_RETRIES {
         let (_, before) = times;
         times = read();
-        if times.1.0.saturating_sub(before.0) < QUIET.0 {
+        if times.1.0.saturating_sub(before.0) < RECORD_INTERVAL.0 {
             break;
         }
     }

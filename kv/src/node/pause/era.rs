@@ -1,6 +1,6 @@
 //! Eras, or pause generations: the numbered periods between a node's pauses.
 
-use super::detector::{Pulse, Times};
+use super::detector::{PauseDetector, Times};
 use crate::{
     core::{
         time::Micros,
@@ -33,22 +33,22 @@ pub struct Pause {
 
 /// A node's pause detector and its current era.
 pub(crate) struct Pauses {
-    pub(crate) pulse: Pulse,
+    pub(crate) detector: PauseDetector,
     pub(crate) era: AtomicU64,
     /// The latest era in which a majority confirmed that this node's ring is current, and that ring's epoch.
     pub(crate) confirmed: AtomicU64,
-    pub(crate) confirmed_at: AtomicU64,
+    pub(crate) confirmed_epoch: AtomicU64,
 }
 
 impl Pauses {
-    pub(crate) fn new(after: Micros, incarnation: Incarnation, times: Times) -> Self {
+    pub(crate) fn new(threshold: Micros, incarnation: Incarnation, times: Times) -> Self {
         let first = u64::from(incarnation.0) << Era::PAUSES_BITS;
         Self {
-            pulse: Pulse::new(after, times),
+            detector: PauseDetector::new(threshold, times),
             era: AtomicU64::new(first),
             // The first era follows no pause, so it needs no confirmation.
             confirmed: AtomicU64::new(first),
-            confirmed_at: AtomicU64::new(0),
+            confirmed_epoch: AtomicU64::new(0),
         }
     }
 
@@ -59,9 +59,9 @@ impl Pauses {
 
     /// Returns whether a shard at `epoch` may coordinate requests from `era`.
     #[inline]
-    pub(crate) fn lets_through(&self, era: Era, epoch: Epoch) -> bool {
+    pub(crate) fn admits(&self, era: Era, epoch: Epoch) -> bool {
         era == self.era()
             && era.0 == self.confirmed.load(Ordering::Acquire)
-            && epoch.0 >= self.confirmed_at.load(Ordering::Acquire)
+            && epoch.0 >= self.confirmed_epoch.load(Ordering::Acquire)
     }
 }

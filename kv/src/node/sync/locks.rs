@@ -24,9 +24,9 @@ impl Condvar {
     pub fn wait_for<'a, T>(
         &self,
         guard: MutexGuard<'a, T>,
-        most: std::time::Duration,
+        timeout: std::time::Duration,
     ) -> MutexGuard<'a, T> {
-        self.0.wait_timeout(guard, most).expect("a thread panicked while it held this lock").0
+        self.0.wait_timeout(guard, timeout).expect("a thread panicked while it held this lock").0
     }
 
     /// Wakes one waiting thread.

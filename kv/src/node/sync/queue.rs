@@ -12,7 +12,7 @@ use super::locks::Mutex;
 /// peer link does not wait behind megabytes.
 const HEAVY: usize = 1024;
 /// One poll dequeues heavy items until their total weight reaches this.
-const HEAVY_AT_ONCE: usize = 64 * 1024;
+const HEAVY_WEIGHT_PER_POLL: usize = 64 * 1024;
 
 /// A bounded queue that drops items when it is full, and wakes its consumer.
 #[derive(Debug)]
@@ -20,7 +20,7 @@ pub struct Queue<T> {
     inner: Mutex<Inner<T>>,
     bound: usize,
     /// The limit on the total weight, and the function that weighs an item.
-    most_weight: usize,
+    max_weight: usize,
     weigh: fn(&T) -> usize,
 }
 
@@ -40,8 +40,8 @@ struct Inner<T> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Closing {
     Open,
-    Asked,
-    Told,
+    Requested,
+    Reported,
 }
 
 impl<T> Queue<T> {
@@ -51,11 +51,11 @@ impl<T> Queue<T> {
     }
 
     /// Like [`Queue::new`], but also limits the total weight. An empty queue accepts one item of any weight.
-    pub fn weighed(bound: usize, most_weight: usize, weigh: fn(&T) -> usize) -> Self {
+    pub fn weighed(bound: usize, max_weight: usize, weigh: fn(&T) -> usize) -> Self {
         let (items, heavy) = (VecDeque::new(), VecDeque::new());
         let closing = Closing::Open;
         let inner = Inner { items, heavy, weight: 0, waker: None, closing, dropped: 0 };
-        Self { inner: Mutex::new(inner), bound, most_weight, weigh }
+        Self { inner: Mutex::new(inner), bound, max_weight, weigh }
     }
 
     /// Adds items; those beyond the bound are dropped and counted.
@@ -63,15 +63,16 @@ impl<T> Queue<T> {
         let waker = {
             let mut inner = self.inner.lock();
             for item in items {
-                let (own, count) = ((self.weigh)(&item), inner.items.len() + inner.heavy.len());
-                let weight = inner.weight.saturating_add(own);
-                if count >= self.bound || (count > 0 && weight > self.most_weight) {
+                let (item_weight, count) =
+                    ((self.weigh)(&item), inner.items.len() + inner.heavy.len());
+                let weight = inner.weight.saturating_add(item_weight);
+                if count >= self.bound || (count > 0 && weight > self.max_weight) {
                     inner.dropped += 1;
                     continue;
                 }
                 inner.weight = weight;
-                if own > HEAVY {
-                    inner.heavy.push_back((own, item));
+                if item_weight > HEAVY {
+                    inner.heavy.push_back((item_weight, item));
                 } else {
                     inner.items.push_back(item);
                 }
@@ -89,15 +90,15 @@ impl<T> Queue<T> {
         let mut inner = self.inner.lock();
         into.extend(inner.items.drain(..));
         let mut weight = 0;
-        while weight < HEAVY_AT_ONCE
-            && let Some((own, item)) = inner.heavy.pop_front()
+        while weight < HEAVY_WEIGHT_PER_POLL
+            && let Some((item_weight, item)) = inner.heavy.pop_front()
         {
-            weight += own;
+            weight += item_weight;
             into.push(item);
         }
         inner.weight = inner.heavy.iter().map(|(weight, _)| weight).sum();
-        if inner.closing == Closing::Asked {
-            inner.closing = Closing::Told;
+        if inner.closing == Closing::Requested {
+            inner.closing = Closing::Reported;
             return Poll::Ready(false);
         }
         if !into.is_empty() {
@@ -120,7 +121,7 @@ impl<T> Queue<T> {
         let waker = {
             let mut inner = self.inner.lock();
             if inner.closing == Closing::Open {
-                inner.closing = Closing::Asked;
+                inner.closing = Closing::Requested;
             }
             inner.waker.take()
         };
@@ -154,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_drops_and_counts_and_a_waiting_taker_is_woken_once() {
+    fn full_queue_counts_drops_and_wakes_consumer_once() {
         let queue = Queue::new(2);
         let count = Arc::new(Count(AtomicUsize::new(0)));
         let waker = Waker::from(count.clone());
@@ -169,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_holds_what_weighs_little_or_one_item_that_weighs_much() {
+    fn weight_limit_admits_light_items_or_one_heavy_item() {
         let queue = Queue::weighed(9, 10, |item: &usize| *item);
         queue.push_all([20, 1]);
         let (mut cx, mut taken) = (Context::from_waker(Waker::noop()), Vec::new());
@@ -182,8 +183,8 @@ mod tests {
     }
 
     #[test]
-    fn heavy_items_leave_a_few_at_a_time_and_others_overtake_them() {
-        const MANY: usize = HEAVY_AT_ONCE;
+    fn light_items_overtake_heavy_items() {
+        const MANY: usize = HEAVY_WEIGHT_PER_POLL;
         let queue = Queue::weighed(9, 3 * MANY, |item: &usize| *item);
         let (mut cx, mut taken) = (Context::from_waker(Waker::noop()), Vec::new());
         queue.push_all([MANY + 1, 1, MANY + 2, MANY + 3]);
@@ -201,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_queue_says_so_once_with_what_it_holds_and_then_waits_for_what_is_to_come() {
+    fn close_is_reported_once_and_queue_stays_usable() {
         let queue = Queue::new(2);
         let mut taken = Vec::new();
         let mut cx = Context::from_waker(Waker::noop());

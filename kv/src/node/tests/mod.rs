@@ -15,7 +15,7 @@ use super::{
     *,
 };
 use crate::core::{
-    env::{Entry, Failure, Note, Reply, Request, ShardTimer},
+    env::{Counter, Entry, Failure, Reply, Request, ShardTimer},
     message::{Body, KeyRequest, Message, ShardBody, SlotsRequest, TopologyBody},
     quorum::Level,
     record::{Record, Version},
@@ -27,7 +27,7 @@ use crate::core::{
 
 /// An environment in which the test sets the journal's durable position.
 #[derive(Default)]
-struct Slow {
+struct FakePorts {
     entries: RefCell<Vec<Entry>>,
     durable: Cell<u64>,
     uptime: Cell<u64>,
@@ -37,7 +37,7 @@ struct Slow {
     sent: Cell<usize>,
 }
 
-impl Ports for &Slow {
+impl Ports for &FakePorts {
     type Lock<T> = super::sync::locks::Mutex<T>;
 
     fn now(&self) -> Timestamp {
@@ -59,7 +59,7 @@ impl Ports for &Slow {
         Position(self.durable.get())
     }
 
-    fn note(&self, _note: Note) {}
+    fn note(&self, _note: Counter) {}
 
     fn send(&self, outbox: &mut Outbox) {
         self.sent.set(self.sent.get() + 1);
@@ -68,25 +68,25 @@ impl Ports for &Slow {
     }
 }
 
-fn node(world: &Slow, members: usize, shards: u16) -> Node<&Slow> {
+fn node(ports: &FakePorts, members: usize, shards: u16) -> Node<&FakePorts> {
     let config = NodeConfig { shards, max_clock_drift: Micros(0), ..NodeConfig::default() };
-    node_with(world, members, &config)
+    node_with(ports, members, &config)
 }
 
-fn node_with<'a>(world: &'a Slow, members: usize, config: &NodeConfig) -> Node<&'a Slow> {
+fn node_with<'a>(ports: &'a FakePorts, members: usize, config: &NodeConfig) -> Node<&'a FakePorts> {
     let addresses: Vec<String> = (1..=members).map(|n| format!("h{n}:1")).collect();
     let ring = Arc::new(Ring::form(&addresses, members, RING_SIZE).unwrap());
-    Node::start(NodeId(1), config, ring, Recovered::default(), world)
+    Node::start(NodeId(1), config, ring, Recovered::default(), ports)
 }
 
 /// Returns the salvaged entries of a recovered state, for comparison regardless of order.
-fn head_start(recovered: &Recovered) -> BTreeSet<String> {
+fn salvaged_entries(recovered: &Recovered) -> BTreeSet<String> {
     let mut entries = BTreeSet::new();
-    recovered.head_start(|entry| entries.extend([format!("{entry:?}")]));
+    recovered.salvaged_entries(|entry| entries.extend([format!("{entry:?}")]));
     entries
 }
 
-fn put(node: &Node<&Slow>, id: u64, key: &str) {
+fn put(node: &Node<&FakePorts>, id: u64, key: &str) {
     let mut batch = node.batch();
     let (key, value) = (Key::trusted(key), Some(Value::trusted("v")));
     node.request(&mut batch, RequestId(id), Request::Put { key, value, level: Level::One });
@@ -94,31 +94,31 @@ fn put(node: &Node<&Slow>, id: u64, key: &str) {
 }
 
 #[test]
-fn a_put_is_not_acknowledged_before_it_is_durable_nor_is_anything_that_rests_on_it() {
-    let world = Slow::default();
-    let node = node(&world, 1, 1);
+fn barrier_holds_write_ack_and_dependent_read_until_durable() {
+    let ports = FakePorts::default();
+    let node = node(&ports, 1, 1);
     put(&node, 1, "a");
     let mut batch = node.batch();
     let (key, level) = (Key::trusted("a"), Level::One);
     node.request(&mut batch, RequestId(2), Request::Get { key, level, at_least: None });
     node.run_and_flush(&mut batch);
     node.durable();
-    assert!(world.replies.borrow().is_empty(), "a read must not expose a non-durable write");
-    world.durable.set(world.entries.borrow().len() as u64);
+    assert!(ports.replies.borrow().is_empty(), "a read must not expose a non-durable write");
+    ports.durable.set(ports.entries.borrow().len() as u64);
     node.durable();
-    let answered: Vec<u64> = world.replies.borrow().iter().map(|(id, _)| id.0).collect();
+    let answered: Vec<u64> = ports.replies.borrow().iter().map(|(id, _)| id.0).collect();
     assert_eq!(answered, [1, 2]);
     put(&node, 3, "a");
-    assert_eq!(world.replies.borrow().len(), 2, "the next write waits for its own entry");
+    assert_eq!(ports.replies.borrow().len(), 2, "the next write waits for its own entry");
 }
 
 #[test]
-fn a_disk_that_hangs_lets_nothing_in_and_memory_does_not_grow() {
-    let world = Slow::default();
-    let node = node(&world, 2, 1);
-    let entries = || world.entries.borrow().len();
+fn stalled_disk_sheds_load_and_times_out_waiting_clients() {
+    let ports = FakePorts::default();
+    let node = node(&ports, 2, 1);
+    let entries = || ports.entries.borrow().len();
     let sync = || {
-        world.durable.set(entries() as u64);
+        ports.durable.set(entries() as u64);
         node.durable();
     };
     sync();
@@ -136,24 +136,24 @@ fn a_disk_that_hangs_lets_nothing_in_and_memory_does_not_grow() {
     write(1);
     put(&node, 6, "b");
     // Advance in small steps, so that the node detects no pause.
-    while world.uptime.get() < 2 * timeout.0 {
-        world.uptime.set(world.uptime.get() + timeout.0 / 4);
-        node.look();
+    while ports.uptime.get() < 2 * timeout.0 {
+        ports.uptime.set(ports.uptime.get() + timeout.0 / 4);
+        node.check_for_pause();
     }
     write(2);
     let before = entries();
     assert!(before >= 2);
-    world.uptime.set(world.uptime.get() + 1);
+    ports.uptime.set(ports.uptime.get() + 1);
     write(3);
     put(&node, 7, "a");
     assert_eq!(entries(), before, "nothing is appended");
-    let failed = |id: u64, why: Failure| (RequestId(id), Reply::Failed(why));
-    assert_eq!(world.replies.borrow_mut().pop(), Some(failed(7, Failure::Busy)), "immediate");
-    assert!(world.replies.borrow().is_empty());
+    let failed = |id: u64, failure: Failure| (RequestId(id), Reply::Failed(failure));
+    assert_eq!(ports.replies.borrow_mut().pop(), Some(failed(7, Failure::Busy)), "immediate");
+    assert!(ports.replies.borrow().is_empty());
     // Clients that are already waiting must time out, and not hang for as long as the disk does.
-    node.give_up_if_stuck();
-    node.give_up_if_stuck();
-    assert_eq!(*world.replies.borrow(), [failed(6, Failure::Timeout)]);
+    node.time_out_if_stalled();
+    node.time_out_if_stalled();
+    assert_eq!(*ports.replies.borrow(), [failed(6, Failure::Timeout)]);
     assert_eq!(node.waits_for_journal(), Some(Micros(2 * timeout.0 + 1)));
     sync();
     assert_eq!(node.waits_for_journal(), None);
@@ -162,12 +162,12 @@ fn a_disk_that_hangs_lets_nothing_in_and_memory_does_not_grow() {
 }
 
 #[test]
-fn what_waits_for_one_sync_leaves_at_once() {
-    let world = Slow::default();
-    let node = node(&world, 1, 4);
-    world.durable.set(world.entries.borrow().len() as u64);
+fn replies_waiting_for_one_fsync_are_sent_together() {
+    let ports = FakePorts::default();
+    let node = node(&ports, 1, 4);
+    ports.durable.set(ports.entries.borrow().len() as u64);
     node.durable();
-    let sent = world.sent.get();
+    let sent = ports.sent.get();
     for batch_of in 0..3 {
         let mut batch = node.batch();
         for id in batch_of * 20..(batch_of + 1) * 20 {
@@ -178,19 +178,19 @@ fn what_waits_for_one_sync_leaves_at_once() {
         node.run_and_flush(&mut batch);
     }
     // The last entry is not durable, so no request of the last batch gets its reply.
-    world.durable.set(world.entries.borrow().len() as u64 - 1);
+    ports.durable.set(ports.entries.borrow().len() as u64 - 1);
     node.durable();
-    assert_eq!((world.sent.get() - sent, world.replies.borrow().len()), (1, 40));
-    world.durable.set(u64::MAX);
+    assert_eq!((ports.sent.get() - sent, ports.replies.borrow().len()), (1, 40));
+    ports.durable.set(u64::MAX);
     node.durable();
-    assert_eq!((world.sent.get() - sent, world.replies.borrow().len()), (2, 60));
+    assert_eq!((ports.sent.get() - sent, ports.replies.borrow().len()), (2, 60));
 }
 
 #[test]
-fn one_shard_asks_for_the_time_and_all_of_them_hear_the_answer() {
-    let world = Slow { durable: Cell::new(u64::MAX), ..Slow::default() };
-    let node = node_with(&world, 3, &NodeConfig { shards: 4, ..NodeConfig::default() });
-    let asked: Vec<(NodeId, Message)> = world.messages.borrow_mut().drain(..).collect();
+fn clock_probe_of_one_shard_updates_all_shards() {
+    let ports = FakePorts { durable: Cell::new(u64::MAX), ..FakePorts::default() };
+    let node = node_with(&ports, 3, &NodeConfig { shards: 4, ..NodeConfig::default() });
+    let asked: Vec<(NodeId, Message)> = ports.messages.borrow_mut().drain(..).collect();
     let answers = asked.into_iter().filter_map(|(peer, Message { epoch, body })| match body {
         Body::Shard(ShardBody::Probe { shard, sent }) => {
             let body = ShardBody::ProbeReply { shard, sent, now: Timestamp::from_micros(1) };
@@ -200,57 +200,57 @@ fn one_shard_asks_for_the_time_and_all_of_them_hear_the_answer() {
     });
     let answers: Vec<(NodeId, Message)> = answers.collect();
     assert_eq!(answers.len(), 2, "one probe per peer");
-    let knows = || [0, 1, 2, 3].map(|shard| node.inspect(shard, Shard::has_measured_clocks));
-    assert_eq!(knows(), [false; 4]);
+    let has_measured = || [0, 1, 2, 3].map(|shard| node.inspect(shard, Shard::has_measured_clocks));
+    assert_eq!(has_measured(), [false; 4]);
     let mut batch = node.batch();
     for (peer, answer) in answers {
         node.message(&mut batch, peer, answer);
     }
     node.run_and_flush(&mut batch);
-    assert_eq!(knows(), [true; 4]);
+    assert_eq!(has_measured(), [true; 4]);
     let mut ask = |shard| {
         node.timer(&mut batch, Alarm::Shard(shard, ShardTimer::Probe));
         node.run_and_flush(&mut batch);
     };
     ask(1);
-    assert!(world.messages.borrow().is_empty());
+    assert!(ports.messages.borrow().is_empty());
     ask(0);
-    assert_eq!(world.messages.borrow().len(), 2);
+    assert_eq!(ports.messages.borrow().len(), 2);
 }
 
 #[test]
-fn what_the_detector_says_of_silent_members_reaches_each_shard() {
-    let world = Slow { durable: Cell::new(u64::MAX), ..Slow::default() };
-    let node = node(&world, 3, 4);
+fn detector_report_of_unresponsive_members_reaches_every_shard() {
+    let ports = FakePorts { durable: Cell::new(u64::MAX), ..FakePorts::default() };
+    let node = node(&ports, 3, 4);
     let asked = || {
-        world.messages.borrow_mut().clear();
+        ports.messages.borrow_mut().clear();
         let mut batch = node.batch();
         for id in 0..100 {
             let (key, level) = (Key::trusted(&format!("k{id}")), Level::Quorum);
             node.request(&mut batch, RequestId(id), Request::Get { key, level, at_least: None });
         }
         node.run_and_flush(&mut batch);
-        world.messages.borrow().iter().map(|(to, _)| to.0).collect::<BTreeSet<_>>()
+        ports.messages.borrow().iter().map(|(to, _)| to.0).collect::<BTreeSet<_>>()
     };
     assert_eq!(asked(), BTreeSet::from([2, 3]));
     let mut outbox = Outbox::default();
-    outbox.told().silent = Some(BTreeSet::from([NodeId(2)]));
+    outbox.internal().silent = Some(BTreeSet::from([NodeId(2)]));
     node.flush(&mut outbox);
     assert_eq!(asked(), BTreeSet::from([3]));
-    node.cut(NodeId(3), true);
+    node.set_link_down(NodeId(3), true);
     assert_eq!(asked(), BTreeSet::from([2]), "the latest report wins");
-    node.cut(NodeId(3), false);
+    node.set_link_down(NodeId(3), false);
     assert_eq!(asked(), BTreeSet::from([2, 3]));
 }
 
 #[test]
-fn what_was_overwritten_is_not_held() {
-    let world = Slow { durable: Cell::new(u64::MAX), ..Slow::default() };
-    let node = node(&world, 1, 3);
+fn holds_excludes_overwritten_versions() {
+    let ports = FakePorts { durable: Cell::new(u64::MAX), ..FakePorts::default() };
+    let node = node(&ports, 1, 3);
     for key in ["a", "b", "a", "c"] {
         put(&node, 1, key);
     }
-    let entries = world.entries.borrow();
+    let entries = ports.entries.borrow();
     let records: Vec<(&[u8], Version)> = entries
         .iter()
         .filter_map(|entry| match entry {
@@ -264,8 +264,8 @@ fn what_was_overwritten_is_not_held() {
 }
 
 #[test]
-fn up_to_where_tombstones_were_collected_is_appended_once_more_and_without_them() {
-    let world = Slow { durable: Cell::new(u64::MAX), ..Slow::default() };
+fn compaction_rewrites_gc_horizon_without_purged_keys() {
+    let ports = FakePorts { durable: Cell::new(u64::MAX), ..FakePorts::default() };
     let slot = slot_of("a", RING_SIZE);
     let collected = |time, keys: &[&str]| {
         Entry::Collected(slot, Timestamp(time), keys.iter().map(Key::trusted).collect())
@@ -273,14 +273,14 @@ fn up_to_where_tombstones_were_collected_is_appended_once_more_and_without_them(
     let journal = [collected(5, &["{a}1"]), collected(7, &["{a}2"]), collected(7, &["{a}3"])];
     let ring = Arc::new(Ring::form(&["h1:1".to_string()], 1, RING_SIZE).unwrap());
     let recovered = Recovered::replay(journal.clone());
-    let node = Node::start(NodeId(1), &NodeConfig::default(), ring, recovered, &world);
-    world.entries.borrow_mut().clear();
-    node.append_again(journal);
-    assert_eq!(*world.entries.borrow(), [collected(7, &[])]);
+    let node = Node::start(NodeId(1), &NodeConfig::default(), ring, recovered, &ports);
+    ports.entries.borrow_mut().clear();
+    node.rewrite_live(journal);
+    assert_eq!(*ports.entries.borrow(), [collected(7, &[])]);
 }
 
 #[test]
-fn a_server_puts_the_records_of_a_journal_where_its_shards_would_have_them() {
+fn sharded_replay_matches_sorted_replay() {
     let config = NodeConfig { shards: 3, seed: 5, ..NodeConfig::default() };
     let key = |n: u64| Key::trusted(&format!("key{}", n % 70));
     let record = |n: u64| {
@@ -299,8 +299,9 @@ fn a_server_puts_the_records_of_a_journal_where_its_shards_would_have_them() {
     }
     assert_eq!(placed.counts(), (61, 61));
     assert_eq!(placed.counts(), sorted.counts());
-    let [from_shards, from_map] = [&placed, &sorted].map(|it| it.clone().without_identity(true));
-    assert_eq!(head_start(&from_shards), head_start(&from_map));
+    let [from_shards, from_map] =
+        [&placed, &sorted].map(|recovered| recovered.clone().without_identity(true));
+    assert_eq!(salvaged_entries(&from_shards), salvaged_entries(&from_map));
     for number in 0..3 {
         let shard = |recovered: &mut Recovered| {
             recovered.shard(config.shard(NodeId(1), number), ring.clone())
@@ -312,31 +313,31 @@ fn a_server_puts_the_records_of_a_journal_where_its_shards_would_have_them() {
 /// Otherwise a sole member could admit a joiner, lose power, and give the same id to the next joiner, which would lock
 /// out the first one permanently.
 #[test]
-fn nobody_hears_of_a_ring_before_it_is_durable() {
-    let world = Slow::default();
-    let node = node(&world, 3, 2);
-    world.durable.set(u64::MAX);
+fn ring_is_not_published_before_it_is_durable() {
+    let ports = FakePorts::default();
+    let node = node(&ports, 3, 2);
+    ports.durable.set(u64::MAX);
     node.durable();
-    world.durable.set(world.entries.borrow().len() as u64);
+    ports.durable.set(ports.entries.borrow().len() as u64);
     let ring = node.ring();
     node.install(Arc::new(ring.next(ring.members().clone()).unwrap()));
     assert_eq!((node.ring().epoch(), node.oldest_epoch()), (Epoch(1), Epoch(1)));
-    world.durable.set(u64::MAX);
+    ports.durable.set(u64::MAX);
     node.durable();
     assert_eq!((node.ring().epoch(), node.oldest_epoch()), (Epoch(2), Epoch(2)));
 }
 
 #[test]
-fn who_is_evicted_is_not_released_before_its_shards_know() {
-    let world = Slow { durable: Cell::new(u64::MAX), ..Slow::default() };
-    let node = node(&world, 3, 2);
+fn evicted_node_is_not_released_before_shards_hand_over() {
+    let ports = FakePorts { durable: Cell::new(u64::MAX), ..FakePorts::default() };
+    let node = node(&ports, 3, 2);
     put(&node, 1, "only here");
     let ring = node.ring();
     let evicted = BTreeSet::from([Change::Evict(node.id())]);
     let joint = ring.after(&evicted, false).unwrap();
     let last = Arc::new(joint.after(&BTreeSet::new(), true).unwrap());
     node.install(Arc::new(joint));
-    world.durable.set(world.entries.borrow().len() as u64);
+    ports.durable.set(ports.entries.borrow().len() as u64);
     node.install(last.clone());
     for other in [2, 3].map(NodeId) {
         let mut batch = node.batch();
@@ -349,23 +350,23 @@ fn who_is_evicted_is_not_released_before_its_shards_know() {
     }
     assert_eq!(node.oldest_epoch(), Epoch(2), "the final ring is not durable yet");
     assert!(!node.is_released(), "the handover has not started");
-    world.durable.set(u64::MAX);
+    ports.durable.set(u64::MAX);
     node.durable();
     assert_eq!(node.oldest_epoch(), last.epoch());
     assert!(!node.is_released(), "the handover is in progress");
 }
 
 #[test]
-fn a_journal_gives_back_what_it_holds_to_any_number_of_shards() {
-    let world = Slow { durable: Cell::new(u64::MAX), ..Slow::default() };
-    let first = node(&world, 1, 4);
+fn recovery_works_with_a_different_shard_count() {
+    let ports = FakePorts { durable: Cell::new(u64::MAX), ..FakePorts::default() };
+    let first = node(&ports, 1, 4);
     (0..50).for_each(|n| put(&first, n, &format!("key{n}")));
-    let entries = world.entries.borrow().clone();
+    let entries = ports.entries.borrow().clone();
     let ring = first.ring();
     let config = NodeConfig { shards: 3, ..NodeConfig::default() };
-    let again = Slow { durable: Cell::new(u64::MAX), ..Slow::default() };
+    let again = FakePorts { durable: Cell::new(u64::MAX), ..FakePorts::default() };
     let second = Node::start(NodeId(1), &config, ring, Recovered::replay(entries), &again);
-    let held = |node: &Node<&Slow>| -> BTreeMap<Key, _> {
+    let held = |node: &Node<&FakePorts>| -> BTreeMap<Key, _> {
         (0..node.shards()).flat_map(|s| node.inspect(s, Shard::records)).collect()
     };
     assert_eq!(held(&second), held(&first));
@@ -374,41 +375,41 @@ fn a_journal_gives_back_what_it_holds_to_any_number_of_shards() {
 
 /// Ids of operations, probes, pulls and eras each embed some bits of the incarnation. These values are at their limits.
 #[test]
-fn a_node_starts_and_writes_where_the_bits_of_its_incarnation_run_out() {
-    let ring = node(&Slow::default(), 1, 1).ring();
+fn node_starts_and_writes_at_incarnation_bit_limits() {
+    let ring = node(&FakePorts::default(), 1, 1).ring();
     for before in [1 << 16, (1 << 20) - 1, (1 << 24) - 1, u32::MAX - 1] {
-        let world = Slow { durable: Cell::new(u64::MAX), ..Slow::default() };
+        let ports = FakePorts { durable: Cell::new(u64::MAX), ..FakePorts::default() };
         let recovered = Recovered::replay([Entry::Opened(Incarnation(before))]);
-        let node = Node::start(NodeId(1), &NodeConfig::default(), ring.clone(), recovered, &world);
+        let node = Node::start(NodeId(1), &NodeConfig::default(), ring.clone(), recovered, &ports);
         put(&node, 1, "k");
-        let entries = world.entries.borrow();
+        let entries = ports.entries.borrow();
         assert_eq!(entries[0], Entry::Opened(Incarnation(before + 1)));
         assert!(entries.iter().any(|entry| matches!(entry, Entry::Record(..))), "after {before}");
     }
 }
 
 #[test]
-fn a_comparison_of_a_peer_with_another_number_of_shards_reaches_each_shard_that_it_concerns() {
-    let world = Slow { durable: Cell::new(u64::MAX), ..Slow::default() };
-    let node = node(&world, 2, 4);
+fn anti_entropy_request_routes_across_different_shard_counts() {
+    let ports = FakePorts { durable: Cell::new(u64::MAX), ..FakePorts::default() };
+    let node = node(&ports, 2, 4);
     let mut batch = node.batch();
-    let mut hear = |request| {
+    let mut receive = |request| {
         let body = ShardBody::SlotsRequest { shard: 1, request }.into();
         node.message(&mut batch, NodeId(2), Message { epoch: Epoch(1), body });
         batch.shards.iter().map(Vec::len).collect::<Vec<usize>>()
     };
     // Odd slots belong to local shards 1 and 3.
-    assert_eq!(hear(SlotsRequest::Compare { shards: 2, pass: 1 }), [0, 1, 0, 1]);
+    assert_eq!(receive(SlotsRequest::Compare { shards: 2, pass: 1 }), [0, 1, 0, 1]);
     // Group digests address one shard, and none if they assume an earlier shard count.
     let groups =
         |part, parts| SlotsRequest::Groups { shards: 2, pass: 1, part, parts, groups: vec![] };
-    assert_eq!(hear(groups(3, 4)), [0, 1, 0, 2]);
-    assert_eq!(hear(groups(3, 8)), [0, 1, 0, 2]);
-    assert_eq!(hear(groups(4, 4)), [0, 1, 0, 2]);
+    assert_eq!(receive(groups(3, 4)), [0, 1, 0, 2]);
+    assert_eq!(receive(groups(3, 8)), [0, 1, 0, 2]);
+    assert_eq!(receive(groups(4, 4)), [0, 1, 0, 2]);
 }
 
 /// Starts anti-entropy on each shard of the first node, and delivers messages until there are none left.
-fn compare(nodes: [&Node<&Slow>; 2]) {
+fn run_anti_entropy(nodes: [&Node<&FakePorts>; 2]) {
     let mut batch = nodes[0].batch();
     for shard in 0..nodes[0].shards() {
         nodes[0].timer(&mut batch, Alarm::Shard(u16::try_from(shard).unwrap(), ShardTimer::Sync));
@@ -431,12 +432,13 @@ fn compare(nodes: [&Node<&Slow>; 2]) {
 }
 
 #[test]
-fn nodes_with_other_numbers_of_shards_compare_all_that_they_have() {
+fn anti_entropy_converges_across_different_shard_counts() {
     for shards in [(1, 4), (4, 1), (3, 8), (8, 3), (4, 6), (5, 5)] {
-        let worlds = [0, 1].map(|_| Slow { durable: Cell::new(u64::MAX), ..Slow::default() });
+        let worlds =
+            [0, 1].map(|_| FakePorts { durable: Cell::new(u64::MAX), ..FakePorts::default() });
         let addresses = ["h1:1".to_string(), "h2:1".to_string()];
         let ring = Arc::new(Ring::form(&addresses, 2, RING_SIZE).unwrap());
-        let start = |id: u32, shards, world| {
+        let start = |id: u32, shards, ports| {
             let config = NodeConfig { shards, max_clock_drift: Micros(0), ..NodeConfig::default() };
             let key = |n: u32| Key::trusted(&format!("key{n}"));
             let version = Version { timestamp: Timestamp(u64::from(id)), node: NodeId(id) };
@@ -444,46 +446,50 @@ fn nodes_with_other_numbers_of_shards_compare_all_that_they_have() {
             let entries = (0..900).filter(|n| n % 3 != id);
             let entries = entries.map(|n| Entry::Record(key(n), record.clone()));
             let recovered = Recovered::replay(entries);
-            Node::start(NodeId(id), &config, ring.clone(), recovered, world)
+            Node::start(NodeId(id), &config, ring.clone(), recovered, ports)
         };
         let (one, other) = (start(1, shards.0, &worlds[0]), start(2, shards.1, &worlds[1]));
-        worlds.iter().for_each(|world| drop(world.messages.take()));
-        let records = |node: &Node<&Slow>| -> BTreeMap<Key, Record> {
+        worlds.iter().for_each(|ports| drop(ports.messages.take()));
+        let records = |node: &Node<&FakePorts>| -> BTreeMap<Key, Record> {
             (0..node.shards()).flat_map(|s| node.inspect(s, Shard::records)).collect()
         };
-        assert_eq!(one.behind().peers_to_compare, BTreeSet::from([NodeId(2)]));
-        compare([&one, &other]);
+        assert_eq!(one.lag().peers_to_compare, BTreeSet::from([NodeId(2)]));
+        run_anti_entropy([&one, &other]);
         assert_eq!(records(&one).len(), 900, "{shards:?}");
         assert_eq!(records(&one), records(&other), "{shards:?}");
-        assert!(one.behind().is_nothing(), "{shards:?}");
+        assert!(one.lag().is_caught_up(), "{shards:?}");
     }
 }
 
 /// Without a clock high-water mark in its journal, the new member would restart with a clock behind its own records.
 /// The old mark may itself be the corrupt entry.
 #[test]
-fn a_new_member_that_begins_with_old_records_does_not_forget_their_clock() {
+fn salvage_keeps_clock_ahead_of_salvaged_records() {
     let record =
         Record { version: Version { timestamp: Timestamp(70), node: NodeId(2) }, value: None };
     let records = [Entry::Record(Key::trusted("k"), record)];
     let floor = |at| Entry::ClockFloor(Timestamp(at));
-    for (kept, wanted) in
+    for (surviving, expected) in
         [(vec![floor(90)], floor(90)), (vec![floor(20)], floor(71)), (vec![], floor(71))]
     {
-        let damaged = Recovered::replay(kept.into_iter().chain(records.clone()));
-        let begins = damaged.without_identity(true);
+        let corrupt = Recovered::replay(surviving.into_iter().chain(records.clone()));
+        let salvaged = corrupt.without_identity(true);
         let mut written = Vec::new();
-        begins.head_start(|entry| written.push(entry));
-        assert_eq!(written[0], wanted);
+        salvaged.salvaged_entries(|entry| written.push(entry));
+        assert_eq!(written[0], expected);
         assert_eq!(written[1..], records);
-        assert_eq!(Recovered::replay(written), begins, "a restart recovers the same state");
+        assert_eq!(Recovered::replay(written), salvaged, "a restart recovers the same state");
     }
-    assert_eq!(head_start(&Recovered::default()).len(), 0, "an empty journal salvages nothing");
+    assert_eq!(
+        salvaged_entries(&Recovered::default()).len(),
+        0,
+        "an empty journal salvages nothing"
+    );
 }
 
 /// Otherwise, with relaxed durability, a member could lose a Paxos promise and two rings could get the same epoch.
 #[test]
-fn what_was_decided_about_the_ring_waits_for_the_disk_in_any_case() {
+fn ring_entries_require_fsync_in_every_durability_mode() {
     let commit = Commit::default();
     let all = Position(u64::MAX);
     let ring = Arc::new(Ring::form(&["h1:1".into()], 1, 8).unwrap());

@@ -4,7 +4,7 @@ use super::*;
 use crate::core::message::KeyAnswer;
 
 /// Starts n1 of two members, and reads a key at QUORUM. Returns the node and the id of its request to n2.
-fn reading<'a>(world: &'a Slow, nonce: u64, key: &str) -> (Node<&'a Slow>, OpId) {
+fn start_and_read<'a>(world: &'a FakePorts, nonce: u64, key: &str) -> (Node<&'a FakePorts>, OpId) {
     let config = NodeConfig { shards: 1, max_clock_drift: Micros(0), ..NodeConfig::default() };
     let ring = Arc::new(Ring::form(&["a:1", "b:1"].map(String::from), 2, RING_SIZE).unwrap());
     world.durable.set(u64::MAX);
@@ -19,9 +19,9 @@ fn reading<'a>(world: &'a Slow, nonce: u64, key: &str) -> (Node<&'a Slow>, OpId)
 
 #[test]
 fn nonce_keeps_a_reply_from_completing_the_request_of_a_copy() {
-    let worlds = [Slow::default(), Slow::default()];
-    let (original, op) = reading(&worlds[0], 0x1234_5678_9abc_def0, "alice");
-    let (copy, _) = reading(&worlds[1], 0xfedc_ba98_7654_3210, "bob");
+    let worlds = [FakePorts::default(), FakePorts::default()];
+    let (original, op) = start_and_read(&worlds[0], 0x1234_5678_9abc_def0, "alice");
+    let (copy, _) = start_and_read(&worlds[1], 0xfedc_ba98_7654_3210, "bob");
     for node in [&original, &copy] {
         let body = KeyAnswer::Found { op, record: None, horizon: Timestamp(0) }.into();
         let mut batch = node.batch();

@@ -7,7 +7,7 @@ use std::ops::Range;
 pub const NAME: Range<usize> = 8..11;
 
 /// Maximum number of digits in the length of a valid argument.
-const MOST_DIGITS: usize = 7;
+const MAX_DIGITS: usize = 7;
 
 /// A GET or SET without options, borrowed from the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,9 +59,9 @@ pub fn parse(bytes: &[u8]) -> Option<Plain<'_>> {
 fn bulk(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let [b'$', first @ b'0'..=b'9', rest @ ..] = bytes else { return None };
     let (mut length, mut rest) = (usize::from(first - b'0'), rest);
-    for _ in 1..MOST_DIGITS {
-        let [digit @ b'0'..=b'9', behind @ ..] = rest else { break };
-        (length, rest) = (10 * length + usize::from(digit - b'0'), behind);
+    for _ in 1..MAX_DIGITS {
+        let [digit @ b'0'..=b'9', after @ ..] = rest else { break };
+        (length, rest) = (10 * length + usize::from(digit - b'0'), after);
     }
     let (text, rest) = rest.strip_prefix(b"\r\n")?.split_at_checked(length)?;
     Some((text, rest.strip_prefix(b"\r\n")?))
@@ -88,7 +88,7 @@ mod tests {
     }
 
     /// Returns the general parser's result, if that is a plain GET or SET.
-    fn by_the_parser(bytes: &[u8]) -> Option<(Vec<u8>, Option<Vec<u8>>, usize)> {
+    fn parse_generally(bytes: &[u8]) -> Option<(Vec<u8>, Option<Vec<u8>>, usize)> {
         let mut parser = Parser::default();
         let Ok(Parsed::Command(size)) = parser.parse(bytes) else { return None };
         let args = parser.args(bytes);
@@ -107,9 +107,9 @@ mod tests {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(2_000) })]
 
         #[test]
-        fn what_clients_send_is_found_as_the_parser_finds_it(one in command(), next in command()) {
+        fn agrees_with_general_parser_on_valid_commands(one in command(), next in command()) {
             let bytes = [one, next].concat();
-            prop_assert_eq!(parse(&bytes).map(owned), by_the_parser(&bytes));
+            prop_assert_eq!(parse(&bytes).map(owned), parse_generally(&bytes));
             if let Some(plain) = parse(&bytes) {
                 let name = if plain.value.is_some() { b"SET" } else { b"GET" };
                 prop_assert!(bytes[NAME].eq_ignore_ascii_case(name));
@@ -118,7 +118,7 @@ mod tests {
         }
 
         #[test]
-        fn nothing_is_found_that_the_parser_would_not_find(
+        fn accepts_no_corrupt_input_that_general_parser_rejects(
             mut bytes in command(),
             at: Index,
             byte in prop::sample::select(&b"0123$*-\r\nGSx"[..]),
@@ -126,7 +126,7 @@ mod tests {
             let at = at.index(bytes.len().min(40));
             bytes[at] = byte;
             if let Some(plain) = parse(&bytes) {
-                prop_assert_eq!(Some(owned(plain)), by_the_parser(&bytes));
+                prop_assert_eq!(Some(owned(plain)), parse_generally(&bytes));
             }
         }
     }

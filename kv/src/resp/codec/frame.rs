@@ -20,8 +20,8 @@ pub const MAX_COMMAND: usize = 64 * 1_024 * 1_024;
 const MAX_HEADER: usize = 24;
 /// The largest lengths that may be declared, as in Redis. A command between Orrery's limits and these is skipped;
 /// beyond these it is a protocol error.
-const MOST_DECLARED_ARGS: u64 = 2_147_483_647;
-const MOST_DECLARED_BYTES: u64 = 512 * 1_024 * 1_024;
+const MAX_DECLARED_ARGS: u64 = 2_147_483_647;
+const MAX_DECLARED_BYTES: u64 = 512 * 1_024 * 1_024;
 
 /// A protocol error. The connection must close, because the start of the next command is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,7 +55,7 @@ pub enum FrameError {
 
 /// The limit that a skipped command exceeded. The command had no effect, and the connection stays usable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum TooMuch {
+pub enum CommandTooLarge {
     /// The command has this many arguments, more than [`MAX_ARGS`].
     #[error("ERR command with {0} arguments exceeds the limit of {MAX_ARGS}; nothing was done")]
     Args(usize),
@@ -77,7 +77,7 @@ pub enum Parsed {
     /// This many bytes to discard: an empty line, an empty array, or part of a command that is being skipped.
     Nothing(usize),
     /// The last this many bytes of a skipped command.
-    Skipped(usize, TooMuch),
+    Skipped(usize, CommandTooLarge),
     /// The command is not complete yet.
     Incomplete,
 }
@@ -93,18 +93,18 @@ pub struct Parser {
     /// The offset at which to resume, from the start of the command.
     at: usize,
     state: State,
-    most_bytes: usize,
+    max_bytes: usize,
 }
 
 /// The parser's progress within a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     /// Waiting for the first byte, or for the end of the first line.
-    Begins,
+    Start,
     /// Waiting for this many more arguments.
-    Takes(usize),
+    Reading(usize),
     /// The command exceeds a limit, so its bytes are discarded as they arrive.
-    Skips { missing: usize, part: Part, why: TooMuch },
+    Skipping { missing: usize, part: Part, reason: CommandTooLarge },
 }
 
 /// The part of an argument to skip next.
@@ -123,9 +123,9 @@ impl Default for Parser {
 
 impl Parser {
     /// Creates a parser that skips commands larger than `max_bytes`.
-    pub fn new(most_bytes: usize) -> Self {
+    pub fn new(max_bytes: usize) -> Self {
         let (args, line) = (Vec::new(), Vec::new());
-        Self { args, line, is_inline: false, at: 0, state: State::Begins, most_bytes }
+        Self { args, line, is_inline: false, at: 0, state: State::Start, max_bytes }
     }
 
     /// Returns the arguments of the last parsed command. `buffer` must be the one that it was parsed from.
@@ -135,7 +135,7 @@ impl Parser {
 
     /// Frees the memory of a large command, unless one is partly parsed.
     pub fn shrink(&mut self) {
-        if self.state == State::Begins {
+        if self.state == State::Start {
             (self.args, self.line) = (Vec::new(), Vec::new());
         }
     }
@@ -149,11 +149,11 @@ impl Parser {
     /// discards the progress of [`Parser::parse`], which may then be called for this command or for the next.
     #[inline]
     pub fn plain<'a>(&mut self, buffer: &'a [u8]) -> Option<Plain<'a>> {
-        if matches!(self.state, State::Skips { .. }) {
+        if matches!(self.state, State::Skipping { .. }) {
             return None;
         }
-        let plain = fast_path::parse(buffer).filter(|plain| plain.size <= self.most_bytes)?;
-        (self.at, self.state) = (0, State::Begins);
+        let plain = fast_path::parse(buffer).filter(|plain| plain.size <= self.max_bytes)?;
+        (self.at, self.state) = (0, State::Start);
         Some(plain)
     }
 
@@ -161,16 +161,18 @@ impl Parser {
     /// more. After any other result, call it with the bytes that follow.
     pub fn parse(&mut self, buffer: &[u8]) -> Result<Parsed, FrameError> {
         let parsed = match self.state {
-            State::Begins => self.begin(buffer)?,
-            State::Takes(missing) => self.take(buffer, missing)?,
-            State::Skips { missing, part, why } => self.skip(buffer, missing, part, why)?,
+            State::Start => self.begin(buffer)?,
+            State::Reading(missing) => self.read_args(buffer, missing)?,
+            State::Skipping { missing, part, reason } => {
+                self.skip(buffer, missing, part, reason)?
+            }
         };
         match parsed {
             Parsed::Incomplete => {}
             // The command is still being skipped.
-            Parsed::Nothing(_) if matches!(self.state, State::Skips { .. }) => self.at = 0,
+            Parsed::Nothing(_) if matches!(self.state, State::Skipping { .. }) => self.at = 0,
             Parsed::Command(_) | Parsed::Nothing(_) | Parsed::Skipped(..) => {
-                (self.at, self.state) = (0, State::Begins);
+                (self.at, self.state) = (0, State::Start);
             }
         }
         Ok(parsed)
@@ -183,41 +185,41 @@ impl Parser {
             None => return Ok(Parsed::Incomplete),
             // As in Redis, a negative count means an empty array.
             Some(b'*') if buffer.get(1) == Some(&b'-') => {
-                let end = length(buffer, 2, "multibulk", MOST_DECLARED_ARGS)?;
+                let end = length(buffer, 2, "multibulk", MAX_DECLARED_ARGS)?;
                 return Ok(end.map_or(Parsed::Incomplete, |(_, end)| Parsed::Nothing(end)));
             }
             Some(b'*') => self.is_inline = false,
             Some(_) => return self.parse_inline(buffer),
         }
-        let Some((count, end)) = length(buffer, 1, "multibulk", MOST_DECLARED_ARGS)? else {
+        let Some((count, end)) = length(buffer, 1, "multibulk", MAX_DECLARED_ARGS)? else {
             return Ok(Parsed::Incomplete);
         };
         if count == 0 {
             return Ok(Parsed::Nothing(end));
         }
         if count > MAX_ARGS {
-            return Ok(self.too_much(end, count, Part::Header, TooMuch::Args(count)));
+            return Ok(self.start_skipping(end, count, Part::Header, CommandTooLarge::Args(count)));
         }
         self.at = end;
-        self.take(buffer, count)
+        self.read_args(buffer, count)
     }
 
-    fn take(&mut self, buffer: &[u8], mut missing: usize) -> Result<Parsed, FrameError> {
+    fn read_args(&mut self, buffer: &[u8], mut missing: usize) -> Result<Parsed, FrameError> {
         while missing > 0 {
-            self.state = State::Takes(missing);
+            self.state = State::Reading(missing);
             let Some((size, start)) = argument(buffer, self.at)? else {
                 return Ok(Parsed::Incomplete);
             };
             let end = start + size;
-            let why = match size {
-                _ if size > MAX_BULK => Some(TooMuch::Arg(size)),
-                _ if end + 2 > self.most_bytes => Some(TooMuch::Bytes(self.most_bytes)),
+            let reason = match size {
+                _ if size > MAX_BULK => Some(CommandTooLarge::Arg(size)),
+                _ if end + 2 > self.max_bytes => Some(CommandTooLarge::Bytes(self.max_bytes)),
                 _ => None,
             };
-            if let Some(why) = why {
-                return Ok(self.too_much(start, missing, Part::Bytes(size), why));
+            if let Some(reason) = reason {
+                return Ok(self.start_skipping(start, missing, Part::Bytes(size), reason));
             }
-            if !ends(buffer, end)? {
+            if !has_crlf(buffer, end)? {
                 return Ok(Parsed::Incomplete);
             }
             self.args.push(start..end);
@@ -231,10 +233,16 @@ impl Parser {
     }
 
     /// Starts to skip the command, of which `consumed` bytes are already parsed.
-    fn too_much(&mut self, known: usize, missing: usize, part: Part, why: TooMuch) -> Parsed {
+    fn start_skipping(
+        &mut self,
+        consumed: usize,
+        missing: usize,
+        part: Part,
+        reason: CommandTooLarge,
+    ) -> Parsed {
         self.args = Vec::new();
-        self.state = State::Skips { missing, part, why };
-        Parsed::Nothing(known)
+        self.state = State::Skipping { missing, part, reason };
+        Parsed::Nothing(consumed)
     }
 
     fn skip(
@@ -242,7 +250,7 @@ impl Parser {
         buffer: &[u8],
         mut missing: usize,
         mut part: Part,
-        why: TooMuch,
+        reason: CommandTooLarge,
     ) -> Result<Parsed, FrameError> {
         let mut at = 0;
         while missing > 0 {
@@ -263,7 +271,7 @@ impl Parser {
                     }
                     Part::End
                 }
-                Part::End if ends(buffer, at)? => {
+                Part::End if has_crlf(buffer, at)? => {
                     at += 2;
                     missing -= 1;
                     Part::Header
@@ -271,11 +279,11 @@ impl Parser {
                 Part::End => break,
             };
         }
-        self.state = State::Skips { missing, part, why };
+        self.state = State::Skipping { missing, part, reason };
         Ok(match (missing, at) {
             (0, _) => {
-                self.state = State::Begins;
-                Parsed::Skipped(at, why)
+                self.state = State::Start;
+                Parsed::Skipped(at, reason)
             }
             (_, 0) => Parsed::Incomplete,
             (_, _) => Parsed::Nothing(at),
@@ -312,12 +320,12 @@ impl Parser {
 }
 
 /// Parses the arguments of a truncated command. The missing part is described as in Redis's slow log.
-pub fn beginning(bytes: &[u8]) -> Vec<Vec<u8>> {
+pub fn parse_truncated(bytes: &[u8]) -> Vec<Vec<u8>> {
     let Some(b'*') = bytes.first() else {
         let words = bytes.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
         return words.map(<[u8]>::to_vec).collect();
     };
-    let Ok(Some((count, mut at))) = length(bytes, 1, "multibulk", MOST_DECLARED_ARGS) else {
+    let Ok(Some((count, mut at))) = length(bytes, 1, "multibulk", MAX_DECLARED_ARGS) else {
         return Vec::new();
     };
     let mut args = Vec::new();
@@ -343,13 +351,13 @@ pub fn beginning(bytes: &[u8]) -> Vec<Vec<u8>> {
 fn argument(buffer: &[u8], at: usize) -> Result<Option<(usize, usize)>, FrameError> {
     match buffer.get(at) {
         None => Ok(None),
-        Some(b'$') => length(buffer, at + 1, "bulk", MOST_DECLARED_BYTES),
+        Some(b'$') => length(buffer, at + 1, "bulk", MAX_DECLARED_BYTES),
         Some(other) => Err(FrameError::NoBulk(*other)),
     }
 }
 
 /// Checks for CRLF at offset `end`. Returns false if those bytes have not arrived yet.
-fn ends(buffer: &[u8], end: usize) -> Result<bool, FrameError> {
+fn has_crlf(buffer: &[u8], end: usize) -> Result<bool, FrameError> {
     match buffer.get(end..end + 2) {
         None => Ok(false),
         Some(b"\r\n") => Ok(true),
@@ -398,11 +406,11 @@ mod tests {
     type Found = Result<Vec<Vec<Vec<u8>>>, FrameError>;
 
     /// A size limit so low that random commands often exceed it.
-    const MOST: usize = 40;
+    const SMALL_LIMIT: usize = 40;
 
     /// Parses all commands from input that arrives in pieces. A skipped command yields its error as a single word.
     fn commands(pieces: &[&[u8]]) -> Found {
-        commands_of(Parser::new(MOST), pieces)
+        commands_of(Parser::new(SMALL_LIMIT), pieces)
     }
 
     fn commands_of(mut parser: Parser, pieces: &[&[u8]]) -> Found {
@@ -416,8 +424,8 @@ mod tests {
                         found.push(args.from(0).map(<[u8]>::to_vec).collect());
                         buffer.drain(..used);
                     }
-                    Parsed::Skipped(used, why) => {
-                        found.push(vec![why.to_string().into_bytes()]);
+                    Parsed::Skipped(used, reason) => {
+                        found.push(vec![reason.to_string().into_bytes()]);
                         buffer.drain(..used);
                     }
                     Parsed::Nothing(used) => drop(buffer.drain(..used)),
@@ -438,14 +446,14 @@ mod tests {
     }
 
     #[test]
-    fn arrays_and_lines_are_commands() {
+    fn parses_arrays_and_inline_commands() {
         let bytes = b"*3\r\n$3\r\nSET\r\n$0\r\n\r\n$2\r\na\n\r\nget  a\r\n\r\n*0\r\n*-1\r\nping\n";
         let found = commands(&[bytes]).unwrap();
         assert_eq!(found, [words("SET||a\n"), words("get|a"), words("ping")]);
     }
 
     #[test]
-    fn quotes_of_a_line_are_taken_off_and_those_that_do_not_end_are_refused() {
+    fn inline_quotes_are_removed_and_must_be_balanced() {
         let found = commands(&[b"set \"a b\" 'c'\r\nget \"\\x41\"\r\n"]).unwrap();
         assert_eq!(found, [words("set|a b|c"), words("get|A")]);
         for line in ["SET \"a v\r\n", "SET 'a\n", "SET \"a\"b c\n"] {
@@ -455,23 +463,23 @@ mod tests {
     }
 
     #[test]
-    fn of_the_beginning_of_a_command_all_is_told_that_is_there() {
-        let whole = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5\r\nvalue\r\n";
-        for (length, told) in [
-            (whole.len(), "SET|k|value"),
-            (whole.len() - 4, "SET|k|val... (2 more bytes)"),
-            (whole.len() - 12, "SET|k|... (1 more arguments)"),
+    fn truncated_command_reports_its_missing_part() {
+        let complete = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5\r\nvalue\r\n";
+        for (length, text) in [
+            (complete.len(), "SET|k|value"),
+            (complete.len() - 4, "SET|k|val... (2 more bytes)"),
+            (complete.len() - 12, "SET|k|... (1 more arguments)"),
             (14, "SET|... (2 more arguments)"),
             (2, ""),
         ] {
-            let expected = if told.is_empty() { Vec::new() } else { words(told) };
-            assert_eq!(beginning(&whole[..length]), expected, "{length}");
+            let expected = if text.is_empty() { Vec::new() } else { words(text) };
+            assert_eq!(parse_truncated(&complete[..length]), expected, "{length}");
         }
-        assert_eq!(beginning(b"get  a\r\n"), words("get|a"));
+        assert_eq!(parse_truncated(b"get  a\r\n"), words("get|a"));
     }
 
     #[test]
-    fn http_is_no_command() {
+    fn http_is_rejected() {
         for bytes in [
             "POST /\r\n",
             "post\r\n",
@@ -488,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn a_declared_length_over_the_limit_is_refused_before_anything_comes() {
+    fn excessive_declared_length_is_rejected_before_its_data() {
         let error = |bytes: &[u8]| commands(&[bytes]).unwrap_err().to_string();
         assert_eq!(
             error(b"*2\r\n$3\r\nGET\r\n$1073741824\r\n"),
@@ -511,7 +519,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_is_too_much_is_skipped_and_the_next_one_is_found() {
+    fn oversized_command_is_skipped_and_next_one_parses() {
         let many = [b"*1048577\r\n".to_vec(), b"$1\r\na\r\n".repeat(1_048_577)].concat();
         let long = [
             b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1048577\r\n".as_slice(),
@@ -520,7 +528,7 @@ mod tests {
         ]
         .concat();
         let large = [b"*5\r\n".to_vec(), b"$6\r\n\r\nabcd\r\n".repeat(5)].concat();
-        for (command, why) in [
+        for (command, reason) in [
             (many, "1048577 arguments exceeds the limit of 1048576"),
             (long, "1048577 bytes exceeds the limit of 1048576"),
             (large, "exceeds the limit of 40 bytes"),
@@ -530,13 +538,13 @@ mod tests {
             let pieces: Vec<&[u8]> = bytes.chunks(4_093).collect();
             let found = commands(&pieces).unwrap();
             let shown = |at: usize| String::from_utf8_lossy(&found[at][0]).into_owned();
-            assert!(shown(0).contains(why) && shown(2).contains(why), "{}", shown(0));
+            assert!(shown(0).contains(reason) && shown(2).contains(reason), "{}", shown(0));
             assert_eq!((found.len(), shown(1), shown(3)), (4, "PING".into(), "PING".into()));
         }
     }
 
     #[test]
-    fn a_command_of_very_many_arguments_is_taken() {
+    fn command_with_max_args_is_accepted() {
         let mut bytes = b"*1048576\r\n$4\r\nMGET\r\n".to_vec();
         bytes.extend_from_slice(&b"$1\r\na\r\n".repeat(MAX_ARGS - 1));
         let found = commands_of(Parser::default(), &[&bytes]).unwrap();
@@ -544,23 +552,23 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::proptest_config::usual())]
+        #![proptest_config(crate::core::proptest_config::default_cases())]
 
         #[test]
-        fn how_bytes_are_cut_does_not_matter(
+        fn chunking_of_random_bytes_does_not_matter(
             bytes in prop::collection::vec(
                 prop::sample::select(b"*$0123\r\nab \xff-\"'\\".to_vec()), 0..60),
             cut in 0usize..60,
         ) {
             let cut = cut.min(bytes.len());
-            let whole = commands(&[&bytes]);
+            let complete = commands(&[&bytes]);
             let pieces: Vec<&[u8]> = bytes.chunks(1).collect();
-            prop_assert_eq!(&whole, &commands(&[&bytes[..cut], &bytes[cut..]]));
-            prop_assert_eq!(&whole, &commands(&pieces));
+            prop_assert_eq!(&complete, &commands(&[&bytes[..cut], &bytes[cut..]]));
+            prop_assert_eq!(&complete, &commands(&pieces));
         }
 
         #[test]
-        fn how_commands_of_any_size_are_cut_does_not_matter(
+        fn chunking_of_oversized_commands_does_not_matter(
             sent in prop::collection::vec(prop::collection::vec(
                 prop::collection::vec(any::<u8>(), 0..20), 1..5), 0..5),
             size in 1usize..9,
@@ -574,7 +582,7 @@ mod tests {
         }
 
         #[test]
-        fn what_was_encoded_is_found_again(
+        fn encoded_commands_round_trip(
             sent in prop::collection::vec(prop::collection::vec(
                 prop::collection::vec(any::<u8>(), 0..20), 1..5), 0..5),
         ) {

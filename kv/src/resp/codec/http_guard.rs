@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_of_any_method_are_told_from_commands() {
+    fn request_lines_are_detected_for_any_method() {
         for line in [
             "GET / HTTP/1.1",
             "SET /key HTTP/1.0",

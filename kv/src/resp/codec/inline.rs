@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn quotes_mean_what_they_mean_to_redis() {
+    fn quoting_matches_redis() {
         for (line, expected) in [
             (&b"SET \"a\" b"[..], &[&b"SET"[..], b"a", b"b"][..]),
             (b" \tGET\x0b''\x0c\"\" ", &[b"GET", b"", b""]),
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quote_that_does_not_end_or_is_followed_by_a_word_is_refused() {
+    fn unbalanced_quotes_are_rejected() {
         for line in [r#"SET "a v"#, "'a", r#""a"b"#, "'a'b", r#""a\""#, r"'a\'", r#""a""b""#] {
             assert_eq!(words(line.as_bytes()), Err(Unbalanced), "{line}");
         }
@@ -170,10 +170,10 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::proptest_config::usual())]
+        #![proptest_config(crate::core::proptest_config::default_cases())]
 
         #[test]
-        fn words_that_are_quoted_are_the_same_words_again(
+        fn quoted_words_round_trip(
             sent in prop::collection::vec(
                 (prop::collection::vec(any::<u8>(), 0..12), any::<bool>()), 0..6),
         ) {

@@ -1,15 +1,15 @@
 //! Reply parser for Orrery's own clients. It handles only RESP2, because they never request RESP3.
 
 /// Maximum length of a string in a reply, in bytes, and maximum number of array elements.
-const MOST: usize = 4 * 1024 * 1024;
+const MAX_LENGTH: usize = 4 * 1024 * 1024;
 /// Maximum size of an entire reply, in bytes.
-const LONGEST: usize = 16 * MOST;
+const MAX_REPLY_BYTES: usize = 16 * MAX_LENGTH;
 /// Maximum nesting depth of arrays. `CLUSTER SLOTS` has the deepest reply.
-const DEEPEST: usize = 4;
+const MAX_DEPTH: usize = 4;
 
 /// A RESP2 reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum RespValue {
     /// A simple string: `+text`.
     Text(String),
     /// A bulk string: `$length`, then the bytes.
@@ -21,10 +21,10 @@ pub enum Answer {
     /// An error: `-text`.
     Error(String),
     /// An array: `*length`, then the elements.
-    All(Vec<Answer>),
+    All(Vec<RespValue>),
 }
 
-impl Answer {
+impl RespValue {
     /// Returns the contents of a bulk string that is valid UTF-8, and `None` for any other reply.
     pub fn text(self) -> Option<String> {
         match self {
@@ -38,7 +38,7 @@ impl Answer {
     /// # Errors
     ///
     /// The input is not RESP2, or exceeds a size or nesting limit.
-    pub fn read(input: &[u8]) -> Result<Option<(Self, usize)>, NoAnswer> {
+    pub fn read(input: &[u8]) -> Result<Option<(Self, usize)>, ReplyParseError> {
         // Check for completeness before allocating, because an incomplete reply is parsed again after every read.
         let (mut at, mut missing) = (0, 1);
         while missing > 0 {
@@ -47,23 +47,23 @@ impl Answer {
             if let Head::All(parts) = head {
                 missing += parts;
             }
-            if missing > MOST || at > LONGEST {
-                return Err(NoAnswer::TooLong);
+            if missing > MAX_LENGTH || at > MAX_REPLY_BYTES {
+                return Err(ReplyParseError::TooLong);
             }
         }
         let mut end = 0;
         Ok(Some((Self::build(input, &mut end, 0)?, end)))
     }
 
-    fn build(input: &[u8], at: &mut usize, depth: usize) -> Result<Self, NoAnswer> {
-        let Some(head) = Head::read(input, at)? else { return Err(NoAnswer::Other) };
+    fn build(input: &[u8], at: &mut usize, depth: usize) -> Result<Self, ReplyParseError> {
+        let Some(head) = Head::read(input, at)? else { return Err(ReplyParseError::Other) };
         Ok(match head {
             Head::Text(text) => Self::Text(lossy(text)),
             Head::Error(text) => Self::Error(lossy(text)),
             Head::Number(number) => Self::Number(number),
             Head::Bytes(bytes) => Self::Bytes(bytes.to_vec()),
             Head::Nothing => Self::Nothing,
-            Head::All(_) if depth == DEEPEST => return Err(NoAnswer::TooLong),
+            Head::All(_) if depth == MAX_DEPTH => return Err(ReplyParseError::TooLong),
             Head::All(parts) => {
                 let parts = (0..parts).map(|_| Self::build(input, at, depth + 1));
                 Self::All(parts.collect::<Result<_, _>>()?)
@@ -74,7 +74,7 @@ impl Answer {
 
 /// The reason why bytes are not a valid reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoAnswer {
+pub enum ReplyParseError {
     /// The bytes are not RESP2 as a node sends it.
     #[error("reply is not in the Redis protocol")]
     Other,
@@ -95,22 +95,23 @@ enum Head<'a> {
 
 impl<'a> Head<'a> {
     /// Parses the head at offset `at`, and advances past it. Returns `None` if it is incomplete.
-    fn read(input: &'a [u8], at: &mut usize) -> Result<Option<Self>, NoAnswer> {
+    fn read(input: &'a [u8], at: &mut usize) -> Result<Option<Self>, ReplyParseError> {
         let rest = &input[*at..];
         let Some(end) = rest.iter().position(|byte| *byte == b'\r') else {
-            let may_come = rest.len() <= MOST && rest.first().is_none_or(|kind| is_kind(*kind));
-            return if may_come { Ok(None) } else { Err(NoAnswer::Other) };
+            let is_incomplete =
+                rest.len() <= MAX_LENGTH && rest.first().is_none_or(|kind| is_kind(*kind));
+            return if is_incomplete { Ok(None) } else { Err(ReplyParseError::Other) };
         };
-        let (kind, line) = rest[..end].split_first().ok_or(NoAnswer::Other)?;
+        let (kind, line) = rest[..end].split_first().ok_or(ReplyParseError::Other)?;
         let mut size = end + 2;
         let number = || {
             let number = std::str::from_utf8(line).ok().and_then(|line| line.parse::<i64>().ok());
-            number.ok_or(NoAnswer::Other)
+            number.ok_or(ReplyParseError::Other)
         };
         let length = || match usize::try_from(number()?) {
-            Ok(length) if length <= MOST => Ok(length),
-            Ok(_) => Err(NoAnswer::TooLong),
-            Err(_) => Err(NoAnswer::Other),
+            Ok(length) if length <= MAX_LENGTH => Ok(length),
+            Ok(_) => Err(ReplyParseError::TooLong),
+            Err(_) => Err(ReplyParseError::Other),
         };
         let head = match kind {
             b'+' => Self::Text(line),
@@ -123,7 +124,7 @@ impl<'a> Head<'a> {
                 Self::Bytes(rest.get(end + 2..end + 2 + length).unwrap_or_default())
             }
             b'*' => Self::All(length()?),
-            _ => return Err(NoAnswer::Other),
+            _ => return Err(ReplyParseError::Other),
         };
         if rest.len() < size {
             return Ok(None);
@@ -146,12 +147,12 @@ mod tests {
     use super::*;
     use crate::resp::codec::reply::{self, Dialect};
 
-    fn text(text: &str) -> Answer {
-        Answer::Bytes(text.into())
+    fn text(text: &str) -> RespValue {
+        RespValue::Bytes(text.into())
     }
 
     #[test]
-    fn what_a_node_encodes_is_read_once_all_of_it_is_there() {
+    fn encoded_reply_parses_only_when_complete() {
         let mut bytes = Vec::new();
         reply::array(&mut bytes, 6);
         reply::simple(&mut bytes, "OK");
@@ -162,25 +163,25 @@ mod tests {
         reply::bulk(&mut bytes, b"a\r\nb");
         reply::bulk(&mut bytes, b"");
         reply::array(&mut bytes, 0);
-        let inner = Answer::All(vec![text("a\r\nb"), text("")]);
-        let all = Answer::All(vec![
-            Answer::Text("OK".into()),
-            Answer::Error("ERR no".into()),
-            Answer::Number(-7),
-            Answer::Nothing,
+        let inner = RespValue::All(vec![text("a\r\nb"), text("")]);
+        let all = RespValue::All(vec![
+            RespValue::Text("OK".into()),
+            RespValue::Error("ERR no".into()),
+            RespValue::Number(-7),
+            RespValue::Nothing,
             inner,
-            Answer::All(Vec::new()),
+            RespValue::All(Vec::new()),
         ]);
         let size = bytes.len();
         for cut in 0..size {
-            assert_eq!(Answer::read(&bytes[..cut]), Ok(None), "{cut} bytes");
+            assert_eq!(RespValue::read(&bytes[..cut]), Ok(None), "{cut} bytes");
         }
         bytes.extend_from_slice(b"+next");
-        assert_eq!(Answer::read(&bytes), Ok(Some((all, size))));
+        assert_eq!(RespValue::read(&bytes), Ok(Some((all, size))));
     }
 
     #[test]
-    fn what_is_no_answer_is_refused_and_takes_no_memory() {
+    fn malformed_and_oversized_replies_are_rejected() {
         let other = [
             "HTTP/1.1 400",
             "\r\n",
@@ -191,11 +192,15 @@ mod tests {
             "$99999999999999999999\r\n",
         ];
         for bytes in other {
-            assert_eq!(Answer::read(bytes.as_bytes()), Err(NoAnswer::Other), "{bytes:?}");
+            assert_eq!(RespValue::read(bytes.as_bytes()), Err(ReplyParseError::Other), "{bytes:?}");
         }
-        let deep = "*1\r\n".repeat(DEEPEST + 1) + ":1\r\n";
+        let deep = "*1\r\n".repeat(MAX_DEPTH + 1) + ":1\r\n";
         for bytes in ["*4194305\r\n", "$4194305\r\n", "*4194304\r\n*4194304\r\n", &deep] {
-            assert_eq!(Answer::read(bytes.as_bytes()), Err(NoAnswer::TooLong), "{bytes:?}");
+            assert_eq!(
+                RespValue::read(bytes.as_bytes()),
+                Err(ReplyParseError::TooLong),
+                "{bytes:?}"
+            );
         }
     }
 }

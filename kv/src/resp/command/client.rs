@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::resp::{
     codec::args::Args,
-    error::{CommandError, integer, shown},
-    table::spec::ClientWord,
+    error::{CommandError, excerpt, integer},
+    table::spec::ClientSubcommand,
 };
 
 /// A `CLIENT` subcommand.
@@ -20,7 +20,7 @@ pub enum ClientCommand<'a> {
     /// `CLIENT ID`
     Id,
     /// `CLIENT REPLY ON|OFF|SKIP`
-    Reply(Replies),
+    Reply(ReplyMode),
     /// `CLIENT DEADLINE milliseconds`. Zero becomes `None`: only the node's own timeout applies.
     Deadline(Option<Duration>),
     /// `CLIENT INFO`
@@ -40,7 +40,7 @@ pub enum ClientCommand<'a> {
 
 /// The `CLIENT REPLY` mode: which commands of a connection get replies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Replies {
+pub enum ReplyMode {
     /// All commands.
     #[default]
     On,
@@ -77,48 +77,48 @@ pub const USER: &str = "default";
 
 impl<'a> ClientCommand<'a> {
     /// Parses a subcommand's arguments. The caller has checked the arity.
-    pub(crate) fn parse(word: ClientWord, args: Args<'a>) -> Result<Self, CommandError> {
+    pub(crate) fn parse(word: ClientSubcommand, args: Args<'a>) -> Result<Self, CommandError> {
         Ok(match word {
-            ClientWord::SetName => Self::SetName(args.get(2)),
-            ClientWord::GetName => Self::GetName,
-            ClientWord::SetInfo => {
+            ClientSubcommand::SetName => Self::SetName(args.get(2)),
+            ClientSubcommand::GetName => Self::GetName,
+            ClientSubcommand::SetInfo => {
                 let is = |name: &str| args.get(2).eq_ignore_ascii_case(name.as_bytes());
                 match (is("LIB-NAME"), is("LIB-VER")) {
                     (true, _) => Self::SetInfo(Library::Name, args.get(3)),
                     (_, true) => Self::SetInfo(Library::Version, args.get(3)),
-                    _ => return Err(CommandError::Attribute(shown(args.get(2)))),
+                    _ => return Err(CommandError::Attribute(excerpt(args.get(2)))),
                 }
             }
-            ClientWord::Id => Self::Id,
-            ClientWord::Reply => Self::Reply(replies(args.get(2))?),
-            ClientWord::Deadline => match u32::try_from(integer(args.get(2))?) {
+            ClientSubcommand::Id => Self::Id,
+            ClientSubcommand::Reply => Self::Reply(reply_mode(args.get(2))?),
+            ClientSubcommand::Deadline => match u32::try_from(integer(args.get(2))?) {
                 Ok(0) => Self::Deadline(None),
                 Ok(ms) => Self::Deadline(Some(Duration::from_millis(ms.into()))),
                 Err(_) => return Err(CommandError::Integer),
             },
-            ClientWord::Info => Self::Info,
-            ClientWord::List => Self::List(listed(args)?),
-            ClientWord::Kill => return killed(args),
+            ClientSubcommand::Info => Self::Info,
+            ClientSubcommand::List => Self::List(parse_list(args)?),
+            ClientSubcommand::Kill => return parse_kill(args),
         })
     }
 }
 
-fn replies(word: &[u8]) -> Result<Replies, CommandError> {
-    let all = [("ON", Replies::On), ("OFF", Replies::Off), ("SKIP", Replies::Skip)];
+fn reply_mode(word: &[u8]) -> Result<ReplyMode, CommandError> {
+    let all = [("ON", ReplyMode::On), ("OFF", ReplyMode::Off), ("SKIP", ReplyMode::Skip)];
     let found = all.iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()));
-    found.map(|(_, replies)| *replies).ok_or(CommandError::Syntax)
+    found.map(|(_, reply_mode)| *reply_mode).ok_or(CommandError::Syntax)
 }
 
 /// Returns whether a client type is one that only Redis has, such as `replica` or `pubsub`.
 fn is_of_others(kind: &[u8]) -> Result<bool, CommandError> {
     let is = |name: &&str| kind.eq_ignore_ascii_case(name.as_bytes());
     match ["normal", "master", "replica", "slave", "pubsub"].iter().position(is) {
-        Some(place) => Ok(place > 0),
-        None => Err(CommandError::ClientType(shown(kind))),
+        Some(index) => Ok(index > 0),
+        None => Err(CommandError::ClientType(excerpt(kind))),
     }
 }
 
-fn listed(args: Args<'_>) -> Result<Filter<'_>, CommandError> {
+fn parse_list(args: Args<'_>) -> Result<Filter<'_>, CommandError> {
     let mut filter = Filter::default();
     let words: Vec<&[u8]> = args.from(2).collect();
     match words[..] {
@@ -138,32 +138,32 @@ fn listed(args: Args<'_>) -> Result<Filter<'_>, CommandError> {
     Ok(filter)
 }
 
-fn killed(args: Args<'_>) -> Result<ClientCommand<'_>, CommandError> {
+fn parse_kill(args: Args<'_>) -> Result<ClientCommand<'_>, CommandError> {
     let (mut filter, mut skips_me, mut words) = (Filter::default(), true, args.from(2));
     if args.len() == 3 {
         filter.address = Some(args.get(2));
         return Ok(ClientCommand::Kill { filter, skips_me: false, is_old: true });
     }
     while let Some(word) = words.next() {
-        let said = words.next().ok_or(CommandError::Syntax)?;
+        let value = words.next().ok_or(CommandError::Syntax)?;
         let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
         if is("ID") {
-            let number = integer(said).ok().and_then(|number| u64::try_from(number).ok());
+            let number = integer(value).ok().and_then(|number| u64::try_from(number).ok());
             let number = number.filter(|number| *number > 0).ok_or(CommandError::ClientIdToKill)?;
             filter.numbers = Some(vec![number]);
         } else if is("TYPE") {
-            filter.is_of_others = is_of_others(said)?;
+            filter.is_of_others = is_of_others(value)?;
         } else if is("ADDR") {
-            filter.address = Some(said);
+            filter.address = Some(value);
         } else if is("LADDR") {
-            filter.local = Some(said);
+            filter.local = Some(value);
         } else if is("USER") {
-            if said != USER.as_bytes() {
-                return Err(CommandError::User(shown(said)));
+            if value != USER.as_bytes() {
+                return Err(CommandError::User(excerpt(value)));
             }
-        } else if is("SKIPME") && said.eq_ignore_ascii_case(b"yes") {
+        } else if is("SKIPME") && value.eq_ignore_ascii_case(b"yes") {
             skips_me = true;
-        } else if is("SKIPME") && said.eq_ignore_ascii_case(b"no") {
+        } else if is("SKIPME") && value.eq_ignore_ascii_case(b"no") {
             skips_me = false;
         } else {
             return Err(CommandError::Syntax);

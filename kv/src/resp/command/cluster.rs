@@ -8,12 +8,12 @@ use crate::{
     resp::{
         codec::args::Args,
         error::{CommandError, integer},
-        table::spec::ClusterWord,
+        table::spec::ClusterSubcommand,
     },
 };
 
 /// Maximum number of keys per `CLUSTER GETKEYSINSLOT`, whose reply is built in one step.
-pub const MOST_KEYS: usize = 1_024;
+pub const MAX_LISTED_KEYS: usize = 1_024;
 
 /// A `CLUSTER` subcommand.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,26 +41,26 @@ pub enum ClusterCommand<'a> {
 impl<'a> ClusterCommand<'a> {
     /// Parses a subcommand's arguments. The caller has checked the arity.
     pub(crate) fn parse(
-        word: ClusterWord,
+        id: ClusterSubcommand,
         args: Args<'a>,
         limits: &Limits,
     ) -> Result<Self, CommandError> {
-        Ok(match word {
-            ClusterWord::Slots => Self::Slots,
-            ClusterWord::Shards => Self::Shards,
-            ClusterWord::Nodes => Self::Nodes,
-            ClusterWord::MyId => Self::MyId,
-            ClusterWord::Info => Self::Info,
-            ClusterWord::KeySlot => Self::KeySlot(Key::new(args.get(2), limits)?),
-            ClusterWord::CountKeysInSlot => Self::Count(slot(integer(args.get(2))?)?),
-            ClusterWord::GetKeysInSlot => {
+        Ok(match id {
+            ClusterSubcommand::Slots => Self::Slots,
+            ClusterSubcommand::Shards => Self::Shards,
+            ClusterSubcommand::Nodes => Self::Nodes,
+            ClusterSubcommand::MyId => Self::MyId,
+            ClusterSubcommand::Info => Self::Info,
+            ClusterSubcommand::KeySlot => Self::KeySlot(Key::new(args.get(2), limits)?),
+            ClusterSubcommand::CountKeysInSlot => Self::Count(slot(integer(args.get(2))?)?),
+            ClusterSubcommand::GetKeysInSlot => {
                 let (slot, count) = (slot(integer(args.get(2))?), integer(args.get(3))?);
                 match (slot, usize::try_from(count)) {
-                    (Ok(slot), Ok(count)) => Self::Keys(slot, count.min(MOST_KEYS)),
+                    (Ok(slot), Ok(count)) => Self::Keys(slot, count.min(MAX_LISTED_KEYS)),
                     _ => return Err(CommandError::SlotOrCount),
                 }
             }
-            ClusterWord::CountFailureReports => Self::FailureReports(args.get(2)),
+            ClusterSubcommand::CountFailureReports => Self::FailureReports(args.get(2)),
         })
     }
 }

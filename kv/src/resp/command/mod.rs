@@ -10,18 +10,18 @@ use std::ops::RangeInclusive;
 
 use self::{
     client::ClientCommand, cluster::ClusterCommand, scan::Scan, slowlog::SlowCommand,
-    value_query::Facet,
+    value_query::ValueQuery,
 };
 use super::{
     codec::args::Args,
-    error::{CommandError, beginning, integer, shown},
+    error::{CommandError, args_excerpt, excerpt, integer},
     table::{
-        Found,
+        Lookup,
         introspection::filtered_names,
-        spec::{Entry, Word},
+        spec::{CommandId, CommandSpec},
         unsupported,
     },
-    ttl::{Unit, Until},
+    ttl::{Expiry, Unit},
 };
 use crate::core::{
     quorum::Level,
@@ -33,10 +33,10 @@ use crate::core::{
 
 /// Maximum number of arguments of COMMAND INFO or COMMAND DOCS. Each name can produce a long reply, and there are far
 /// fewer commands than this.
-const MOST_NAMED: usize = 4_096;
+const MAX_COMMAND_NAMES: usize = 4_096;
 
 /// Maximum number of records per `RECORDS LIST`, whose reply is built in one step.
-pub const MOST_LISTED: u64 = 256;
+pub const MAX_LISTED_RECORDS: u64 = 256;
 
 /// A parsed and validated command.
 #[derive(Clone, Debug)]
@@ -44,7 +44,7 @@ pub enum Command<'a> {
     /// `GET key`
     Get(Key),
     /// `SET key value`, `SETEX` and `PSETEX`, with the expiry, if any.
-    Set(Key, Value, Option<Until>),
+    Set(Key, Value, Option<Expiry>),
     /// `DEL key …`
     Del(Vec<Key>),
     /// `EXISTS key …`
@@ -54,7 +54,7 @@ pub enum Command<'a> {
     /// `MSET key value …`
     Mset(Vec<(Key, Value)>),
     /// `STRLEN key`, `TYPE key` and other commands that query a property of a value.
-    Look(Key, Facet),
+    Look(Key, ValueQuery),
     /// `TTL key` and `PTTL key`
     Left(Key, Unit),
     /// `PING [text]`
@@ -64,7 +64,7 @@ pub enum Command<'a> {
     /// `HELLO [2|3] [SETNAME name]`
     Hello(Option<u8>, Option<&'a [u8]>),
     /// `COMMAND …`
-    Commands(CommandsAbout<'a>),
+    Commands(CommandQuery<'a>),
     /// `INFO [section …]`
     Info(Vec<&'a [u8]>),
     /// `CLIENT …`
@@ -80,7 +80,7 @@ pub enum Command<'a> {
     /// `SLOWLOG …` and `LATENCY …`
     Slow(SlowCommand<'a>),
     /// `<command> HELP`: lists the command's subcommands.
-    Help(&'static Entry),
+    Help(&'static CommandSpec),
     /// `CONFIG GET pattern …`
     ConfigGet(Vec<&'a [u8]>),
     /// `DBSIZE`
@@ -160,7 +160,7 @@ pub enum RingCommand<'a> {
 
 /// A `COMMAND` subcommand.
 #[derive(Clone, Debug)]
-pub enum CommandsAbout<'a> {
+pub enum CommandQuery<'a> {
     /// `COMMAND`: the details of all commands.
     All,
     /// `COMMAND COUNT`
@@ -168,9 +168,9 @@ pub enum CommandsAbout<'a> {
     /// `COMMAND LIST` without a filter.
     List,
     /// `COMMAND INFO`: the named commands, with `None` for each unknown name.
-    Info(Vec<Option<&'static Entry>>),
+    Info(Vec<Option<&'static CommandSpec>>),
     /// `COMMAND DOCS`: the named commands, or `None` for all.
-    Docs(Option<Vec<&'static Entry>>),
+    Docs(Option<Vec<&'static CommandSpec>>),
     /// A list that the parser has already computed: the keys among a command's arguments, or the names that a filter selects.
     Keys(Vec<&'a [u8]>),
 }
@@ -179,19 +179,19 @@ impl<'a> Command<'a> {
     /// Parses arguments into a command, checking keys and values against `limits`.
     pub fn parse(args: Args<'a>, limits: &Limits) -> Result<Self, CommandError> {
         let name = args.get(0);
-        let entry = match Entry::of(name, args.from(1)) {
-            Found::Entry(entry) => entry,
-            Found::NoSubcommand(entry) if args.get(1).eq_ignore_ascii_case(b"HELP") => {
+        let entry = match CommandSpec::lookup(name, args.from(1)) {
+            Lookup::Entry(entry) => entry,
+            Lookup::NoSubcommand(entry) if args.get(1).eq_ignore_ascii_case(b"HELP") => {
                 return Ok(Command::Help(entry));
             }
-            Found::NoSubcommand(entry) => {
-                let (command, subcommand) = (entry.name, shown(args.get(1)));
+            Lookup::NoSubcommand(entry) => {
+                let (command, subcommand) = (entry.name, excerpt(args.get(1)));
                 return Err(CommandError::Subcommand { command, subcommand });
             }
-            Found::Nothing => {
+            Lookup::Nothing => {
                 return Err(match unsupported::why(name) {
-                    Some(why) => CommandError::Refused(shown(name), why),
-                    None => CommandError::Unknown(shown(name), beginning(args.from(1))),
+                    Some(reason) => CommandError::Refused(excerpt(name), reason),
+                    None => CommandError::Unknown(excerpt(name), args_excerpt(args.from(1))),
                 });
             }
         };
@@ -200,89 +200,89 @@ impl<'a> Command<'a> {
         }
         let key = |at: usize| Key::new(args.get(at), limits);
         Ok(match entry.word {
-            Word::Get => Command::Get(key(1)?),
-            Word::Set => return set(args, limits),
-            Word::SetFor(unit) => {
-                let until = Until::after(unit, args.get(2), entry.name)?;
-                Command::Set(key(1)?, Value::new(args.get(3), limits)?, Some(until))
+            CommandId::Get => Command::Get(key(1)?),
+            CommandId::Set => return set(args, limits),
+            CommandId::SetFor(unit) => {
+                let expiry = Expiry::after(unit, args.get(2), entry.name)?;
+                Command::Set(key(1)?, Value::new(args.get(3), limits)?, Some(expiry))
             }
-            Word::Left(unit) => Command::Left(key(1)?, unit),
-            Word::Ends(unit) => Command::Look(key(1)?, Facet::Ends(unit)),
-            Word::Del => Command::Del(keys(args, limits)?),
-            Word::Exists => Command::Exists(keys(args, limits)?),
-            Word::Mget => Command::Mget(keys(args, limits)?),
-            Word::Mset => return mset(args, limits),
-            Word::Strlen => Command::Look(key(1)?, Facet::Length),
-            Word::Type => Command::Look(key(1)?, Facet::Type),
-            Word::GetRange => {
-                let part = Facet::Part(integer(args.get(2))?, integer(args.get(3))?);
+            CommandId::Left(unit) => Command::Left(key(1)?, unit),
+            CommandId::Ends(unit) => Command::Look(key(1)?, ValueQuery::Ends(unit)),
+            CommandId::Del => Command::Del(keys(args, limits)?),
+            CommandId::Exists => Command::Exists(keys(args, limits)?),
+            CommandId::Mget => Command::Mget(keys(args, limits)?),
+            CommandId::Mset => return mset(args, limits),
+            CommandId::Strlen => Command::Look(key(1)?, ValueQuery::Length),
+            CommandId::Type => Command::Look(key(1)?, ValueQuery::Type),
+            CommandId::GetRange => {
+                let part = ValueQuery::Part(integer(args.get(2))?, integer(args.get(3))?);
                 Command::Look(key(1)?, part)
             }
-            Word::ObjectEncoding => Command::Look(key(2)?, Facet::Encoding),
-            Word::MemoryUsage => return usage(args, limits),
-            Word::Wait => return wait(args),
-            Word::Time => Command::Time,
-            Word::SlowAbout(word) => Command::Slow(SlowCommand::parse(word, args)?),
-            Word::ClusterAbout(word) => {
+            CommandId::ObjectEncoding => Command::Look(key(2)?, ValueQuery::Encoding),
+            CommandId::MemoryUsage => return usage(args, limits),
+            CommandId::Wait => return wait(args),
+            CommandId::Time => Command::Time,
+            CommandId::SlowAbout(word) => Command::Slow(SlowCommand::parse(word, args)?),
+            CommandId::ClusterAbout(word) => {
                 Command::Cluster(ClusterCommand::parse(word, args, limits)?)
             }
-            Word::Ping if args.len() > 2 => return Err(CommandError::Arity(entry.name)),
-            Word::Ping => Command::Ping(args.from(1).next()),
-            Word::Echo => Command::Echo(args.get(1)),
-            Word::Hello => return hello(args),
-            Word::Command => Command::Commands(CommandsAbout::All),
-            Word::CommandCount => Command::Commands(CommandsAbout::Count),
-            Word::CommandList => command_list(args)?,
-            Word::CommandInfo | Word::CommandDocs if args.len() > MOST_NAMED => {
+            CommandId::Ping if args.len() > 2 => return Err(CommandError::Arity(entry.name)),
+            CommandId::Ping => Command::Ping(args.from(1).next()),
+            CommandId::Echo => Command::Echo(args.get(1)),
+            CommandId::Hello => return hello(args),
+            CommandId::Command => Command::Commands(CommandQuery::All),
+            CommandId::CommandCount => Command::Commands(CommandQuery::Count),
+            CommandId::CommandList => command_list(args)?,
+            CommandId::CommandInfo | CommandId::CommandDocs if args.len() > MAX_COMMAND_NAMES => {
                 return Err(CommandError::Arity(entry.name));
             }
-            Word::CommandInfo => {
-                Command::Commands(CommandsAbout::Info(args.from(2).map(Entry::named).collect()))
+            CommandId::CommandInfo => Command::Commands(CommandQuery::Info(
+                args.from(2).map(CommandSpec::named).collect(),
+            )),
+            CommandId::CommandDocs => {
+                let named = args.from(2).filter_map(CommandSpec::named).collect();
+                Command::Commands(CommandQuery::Docs((args.len() > 2).then_some(named)))
             }
-            Word::CommandDocs => {
-                let named = args.from(2).filter_map(Entry::named).collect();
-                Command::Commands(CommandsAbout::Docs((args.len() > 2).then_some(named)))
-            }
-            Word::CommandGetkeys => Command::Commands(CommandsAbout::Keys(keys_of(args)?)),
-            Word::Info => Command::Info(args.from(1).collect()),
-            Word::ClientAbout(word) => Command::Client(ClientCommand::parse(word, args)?),
-            Word::OnOrOff => return on_or_off(args.get(2)),
-            Word::Accepted => Command::Accepted,
-            Word::Select if args.get(1) == b"0" => Command::Accepted,
-            Word::Select => {
+            CommandId::CommandGetkeys => Command::Commands(CommandQuery::Keys(keys_of(args)?)),
+            CommandId::Info => Command::Info(args.from(1).collect()),
+            CommandId::ClientAbout(word) => Command::Client(ClientCommand::parse(word, args)?),
+            CommandId::OnOrOff => return on_or_off(args.get(2)),
+            CommandId::Accepted => Command::Accepted,
+            CommandId::Select if args.get(1) == b"0" => Command::Accepted,
+            CommandId::Select => {
                 integer(args.get(1))?;
                 return Err(CommandError::Database);
             }
-            Word::ConfigGet => Command::ConfigGet(args.from(2).collect()),
-            Word::Dbsize => Command::Dbsize,
-            Word::Flush => return flush(args),
-            Word::Keys => Command::Keys(args.get(1)),
-            Word::RandomKey => Command::RandomKey,
-            Word::Scan => Command::Scan(Scan::parse(args)?),
-            Word::Quit => Command::Quit,
-            Word::Reset => Command::Reset,
-            Word::Multi => Command::Transaction(Transaction::Multi),
-            Word::Exec => Command::Transaction(Transaction::Exec),
-            Word::Discard => Command::Transaction(Transaction::Discard),
-            Word::Watch => Command::Transaction(Transaction::Watch),
-            Word::Unwatch => Command::Transaction(Transaction::Unwatch),
-            Word::Consistency => return consistency(args),
-            Word::Ring => Command::Ring(RingCommand::Show),
-            Word::RingCancel => Command::Ring(RingCommand::Cancel),
-            Word::RingEvict => Command::Ring(evict(args)?),
-            Word::RingJoin => Command::Ring(RingCommand::Join(address(args.get(2))?)),
-            Word::RingLeave => Command::Ring(RingCommand::Leave(node(args.get(2))?)),
-            Word::RecordsList => return records_list(args, limits),
-            Word::RecordsRestore => return records_restore(args, limits),
+            CommandId::ConfigGet => Command::ConfigGet(args.from(2).collect()),
+            CommandId::Dbsize => Command::Dbsize,
+            CommandId::Flush => return flush(args),
+            CommandId::Keys => Command::Keys(args.get(1)),
+            CommandId::RandomKey => Command::RandomKey,
+            CommandId::Scan => Command::Scan(Scan::parse(args)?),
+            CommandId::Quit => Command::Quit,
+            CommandId::Reset => Command::Reset,
+            CommandId::Multi => Command::Transaction(Transaction::Multi),
+            CommandId::Exec => Command::Transaction(Transaction::Exec),
+            CommandId::Discard => Command::Transaction(Transaction::Discard),
+            CommandId::Watch => Command::Transaction(Transaction::Watch),
+            CommandId::Unwatch => Command::Transaction(Transaction::Unwatch),
+            CommandId::Consistency => return consistency(args),
+            CommandId::Ring => Command::Ring(RingCommand::Show),
+            CommandId::RingCancel => Command::Ring(RingCommand::Cancel),
+            CommandId::RingEvict => Command::Ring(evict(args)?),
+            CommandId::RingJoin => Command::Ring(RingCommand::Join(address(args.get(2))?)),
+            CommandId::RingLeave => Command::Ring(RingCommand::Leave(node(args.get(2))?)),
+            CommandId::RecordsList => return records_list(args, limits),
+            CommandId::RecordsRestore => return records_restore(args, limits),
             // These require a subcommand.
-            Word::Client
-            | Word::Config
-            | Word::Records
-            | Word::Cluster
-            | Word::Object
-            | Word::Memory
-            | Word::Slowlog
-            | Word::Latency => {
+            CommandId::Client
+            | CommandId::Config
+            | CommandId::Records
+            | CommandId::Cluster
+            | CommandId::Object
+            | CommandId::Memory
+            | CommandId::Slowlog
+            | CommandId::Latency => {
                 return Err(CommandError::Arity(entry.name));
             }
         })
@@ -291,8 +291,8 @@ impl<'a> Command<'a> {
 
 fn command_list(args: Args<'_>) -> Result<Command<'_>, CommandError> {
     Ok(Command::Commands(match args.len() {
-        2 => CommandsAbout::List,
-        _ => CommandsAbout::Keys(filtered_names(args)?),
+        2 => CommandQuery::List,
+        _ => CommandQuery::Keys(filtered_names(args)?),
     }))
 }
 
@@ -305,7 +305,7 @@ fn usage<'a>(args: Args<'a>, limits: &Limits) -> Result<Command<'a>, CommandErro
         _ => return Err(CommandError::Syntax),
     }
     let key = Key::new(args.get(2), limits)?;
-    let usage = Facet::Usage(key.as_bytes().len());
+    let usage = ValueQuery::Usage(key.as_bytes().len());
     Ok(Command::Look(key, usage))
 }
 
@@ -318,8 +318,11 @@ fn wait(args: Args<'_>) -> Result<Command<'_>, CommandError> {
 }
 
 fn flush(args: Args<'_>) -> Result<Command<'_>, CommandError> {
-    let is_known =
-        |word: &[u8]| ["ASYNC", "SYNC"].iter().any(|one| word.eq_ignore_ascii_case(one.as_bytes()));
+    let is_known = |word: &[u8]| {
+        ["ASYNC", "SYNC"]
+            .iter()
+            .any(|option_name| word.eq_ignore_ascii_case(option_name.as_bytes()))
+    };
     match args.from(1).all(is_known) && args.len() <= 2 {
         true => Ok(Command::Flush),
         false => Err(CommandError::Syntax),
@@ -327,28 +330,32 @@ fn flush(args: Args<'_>) -> Result<Command<'_>, CommandError> {
 }
 
 fn on_or_off(word: &[u8]) -> Result<Command<'_>, CommandError> {
-    let is_one = ["ON", "OFF"].iter().any(|one| word.eq_ignore_ascii_case(one.as_bytes()));
-    if is_one { Ok(Command::Accepted) } else { Err(CommandError::Syntax) }
+    let is_valid =
+        ["ON", "OFF"].iter().any(|option_name| word.eq_ignore_ascii_case(option_name.as_bytes()));
+    if is_valid { Ok(Command::Accepted) } else { Err(CommandError::Syntax) }
 }
 
 fn set<'a>(args: Args<'a>, limits: &Limits) -> Result<Command<'a>, CommandError> {
     /// Options of Redis that depend on the existing value.
-    const NOT_HERE: [&str; 4] = ["NX", "XX", "GET", "KEEPTTL"];
-    let (mut until, mut options): (Option<(&[u8], Until)>, _) = (None, args.from(3));
+    const UNSUPPORTED_OPTIONS: [&str; 4] = ["NX", "XX", "GET", "KEEPTTL"];
+    let (mut expiry, mut options): (Option<(&[u8], Expiry)>, _) = (None, args.from(3));
     while let Some(word) = options.next() {
-        if NOT_HERE.iter().any(|one| word.eq_ignore_ascii_case(one.as_bytes())) {
-            let option = shown(word).to_uppercase();
+        if UNSUPPORTED_OPTIONS
+            .iter()
+            .any(|option_name| word.eq_ignore_ascii_case(option_name.as_bytes()))
+        {
+            let option = excerpt(word).to_uppercase();
             return Err(CommandError::Option { command: "SET", option });
         }
-        let said = Until::option(word, options.next()).ok_or(CommandError::Syntax)??;
+        let parsed = Expiry::option(word, options.next()).ok_or(CommandError::Syntax)??;
         // As in Redis, the same option may be repeated, and the last one wins.
-        if until.is_some_and(|(before, _)| !before.eq_ignore_ascii_case(word)) {
+        if expiry.is_some_and(|(before, _)| !before.eq_ignore_ascii_case(word)) {
             return Err(CommandError::Syntax);
         }
-        until = Some((word, said));
+        expiry = Some((word, parsed));
     }
-    let until = until.map(|(_, until)| until);
-    Ok(Command::Set(Key::new(args.get(1), limits)?, Value::new(args.get(2), limits)?, until))
+    let expiry = expiry.map(|(_, expiry)| expiry);
+    Ok(Command::Set(Key::new(args.get(1), limits)?, Value::new(args.get(2), limits)?, expiry))
 }
 
 fn keys(args: Args<'_>, limits: &Limits) -> Result<Vec<Key>, CommandError> {
@@ -382,7 +389,7 @@ fn hello(args: Args<'_>) -> Result<Command<'_>, CommandError> {
         }
         name = options.next().filter(|_| option.eq_ignore_ascii_case(b"SETNAME"));
         if name.is_none() {
-            return Err(CommandError::Hello(shown(option)));
+            return Err(CommandError::Hello(excerpt(option)));
         }
     }
     Ok(Command::Hello(version, name))
@@ -391,15 +398,15 @@ fn hello(args: Args<'_>) -> Result<Command<'_>, CommandError> {
 /// Returns the keys of the command that follows `COMMAND GETKEYS`.
 fn keys_of(args: Args<'_>) -> Result<Vec<&[u8]>, CommandError> {
     let words: Vec<&[u8]> = args.from(2).collect();
-    let Found::Entry(entry) = Entry::of(words[0], words[1..].iter().copied()) else {
+    let Lookup::Entry(entry) = CommandSpec::lookup(words[0], words[1..].iter().copied()) else {
         return Err(CommandError::NoCommand);
     };
     let keys = entry.keys.ok_or(CommandError::NoKeys)?;
     if !entry.takes_count(words.len()) {
         return Err(CommandError::ArityToo);
     }
-    let place = |at: i8| usize::try_from(at).unwrap_or(words.len() - 1);
-    let range = place(keys.first)..=place(keys.last);
+    let index = |at: i8| usize::try_from(at).unwrap_or(words.len() - 1);
+    let range = index(keys.first)..=index(keys.last);
     Ok(words[range].iter().copied().step_by(keys.step.into()).collect())
 }
 
@@ -414,7 +421,7 @@ fn consistency(args: Args<'_>) -> Result<Command<'_>, CommandError> {
         } else if word.eq_ignore_ascii_case(b"WRITE") {
             write = Some(level);
         } else {
-            let option = shown(word).to_uppercase();
+            let option = excerpt(word).to_uppercase();
             return Err(CommandError::Option { command: "CONSISTENCY", option });
         }
     }
@@ -423,22 +430,22 @@ fn consistency(args: Args<'_>) -> Result<Command<'_>, CommandError> {
 
 fn address(bytes: &[u8]) -> Result<&str, CommandError> {
     let text = std::str::from_utf8(bytes).ok().filter(|text| is_address(text));
-    text.ok_or_else(|| CommandError::Address(shown(bytes)))
+    text.ok_or_else(|| CommandError::Address(excerpt(bytes)))
 }
 
 fn node(bytes: &[u8]) -> Result<NodeId, NotANode> {
-    shown(bytes).parse()
+    excerpt(bytes).parse()
 }
 
 /// Parses a number from `min` to `max`.
-fn number(bytes: &[u8], least: u64, most: u64) -> Result<u64, CommandError> {
+fn number(bytes: &[u8], min: u64, max: u64) -> Result<u64, CommandError> {
     let number = std::str::from_utf8(bytes).ok().and_then(|text| text.parse().ok());
-    let number = number.filter(|number| (least..=most).contains(number));
-    number.ok_or_else(|| CommandError::Number(shown(bytes), least, most))
+    let number = number.filter(|number| (min..=max).contains(number));
+    number.ok_or_else(|| CommandError::Number(excerpt(bytes), min, max))
 }
 
-fn slot(bytes: &[u8], least: u16) -> Result<u16, CommandError> {
-    let number = number(bytes, least.into(), u64::from(RING_SIZE) - 1)?;
+fn slot(bytes: &[u8], min: u16) -> Result<u16, CommandError> {
+    let number = number(bytes, min.into(), u64::from(RING_SIZE) - 1)?;
     Ok(u16::try_from(number).expect("a slot is less than the size of the ring"))
 }
 
@@ -448,7 +455,7 @@ fn records_list<'a>(args: Args<'a>, limits: &Limits) -> Result<Command<'a>, Comm
     }
     let first = slot(args.get(2), 0)?;
     let slots = first..=slot(args.get(3), first)?;
-    let count = number(args.get(4), 1, MOST_LISTED)? as usize;
+    let count = number(args.get(4), 1, MAX_LISTED_RECORDS)? as usize;
     let after = args.from(5).next().map(|key| Key::new(key, limits)).transpose()?;
     Ok(Command::RecordsList { slots, after, count })
 }
@@ -461,7 +468,7 @@ fn records_restore<'a>(args: Args<'a>, limits: &Limits) -> Result<Command<'a>, C
     let timestamp = Timestamp(number(args.get(3), 0, u64::MAX)?);
     let version = Version { timestamp, node: node(args.get(4))? };
     let value = args.from(5).next().map(|value| Value::new(value, limits)).transpose()?;
-    let deadline = args.from(6).next().map(|ms| number(ms, 1, Deadline::MOST_MS)).transpose()?;
+    let deadline = args.from(6).next().map(|ms| number(ms, 1, Deadline::MAX_MS)).transpose()?;
     let deadline = deadline.and_then(|ms| Deadline::try_from(ms).ok());
     let value = value.map(|value| value.until(deadline));
     Ok(Command::RecordsRestore(key, Record { version, value }))
@@ -481,6 +488,8 @@ fn evict(args: Args<'_>) -> Result<RingCommand<'_>, CommandError> {
         false => Ok(RingCommand::Evict { nodes, force, accept_loss }),
     }
 }
+
+released_names!(resp::command);
 
 #[cfg(test)]
 mod tests {
@@ -503,7 +512,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_read_in_any_case() {
+    fn command_names_are_case_insensitive() {
         let get = r#"Get(Key("a"))"#;
         assert_eq!(parse(&["gEt", "a"]).unwrap(), get);
         assert_eq!(parse(&["SET", "", ""]).unwrap(), r#"Set(Key(""), Value(""), None)"#);
@@ -518,7 +527,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_of_the_ring_name_their_nodes() {
+    fn ring_subcommands_parse_node_ids_and_flags() {
         for (words, parsed) in [
             (&["ring"][..], "Ring(Show)"),
             (&["RING", "leave", "n4"], "Ring(Leave(NodeId(4)))"),
@@ -563,7 +572,7 @@ mod tests {
 
     /// A panic in the parser, as for a missing argument, would stop the node.
     #[test]
-    fn every_command_takes_or_refuses_any_number_of_arguments() {
+    fn no_argument_count_makes_the_parser_panic() {
         assert_eq!(parse(&["HELLO"]).unwrap(), "Hello(None, None)");
         for entry in COMMANDS.iter().flat_map(|entry| [entry].into_iter().chain(entry.subcommands))
         {
@@ -576,7 +585,7 @@ mod tests {
     }
 
     #[test]
-    fn the_keys_of_a_command_are_those_that_the_table_names() {
+    fn command_getkeys_follows_the_table() {
         let keys = |words: &[&str]| parse(&[&["COMMAND", "GETKEYS"], words].concat());
         for (words, found) in [
             (&["get", "a"][..], "[[97]]"),
@@ -585,12 +594,12 @@ mod tests {
         ] {
             assert_eq!(keys(words).unwrap(), format!("Commands(Keys({found}))"));
         }
-        for (words, why) in [
+        for (words, reason) in [
             (&["ping", "a"][..], "ERR The command has no key arguments"),
             (&["nope", "a"], "ERR Invalid command specified"),
             (&["get", "a", "b"], "ERR Invalid number of arguments specified for command"),
         ] {
-            assert_eq!(keys(words).unwrap_err().to_string(), why);
+            assert_eq!(keys(words).unwrap_err().to_string(), reason);
         }
     }
 

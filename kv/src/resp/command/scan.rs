@@ -18,7 +18,7 @@ pub struct Scan {
     pub count: usize,
     pattern: Option<Result<Pattern, PatternTooLong>>,
     /// `TYPE` is not `string`, so no key matches.
-    is_for_others: bool,
+    is_other_type: bool,
 }
 
 /// A position in the key space, which is ordered by slot and then by key hash. No node keeps state for a cursor, and it
@@ -53,7 +53,7 @@ impl Scan {
     /// Parses the arguments of a SCAN.
     pub fn parse(args: Args<'_>) -> Result<Self, CommandError> {
         let cursor = Cursor::parse(args.get(1))?;
-        let mut scan = Self { cursor, count: 10, pattern: None, is_for_others: false };
+        let mut scan = Self { cursor, count: 10, pattern: None, is_other_type: false };
         let (mut options, mut pattern) = (args.from(2), None);
         while let Some(word) = options.next() {
             let argument = options.next().ok_or(CommandError::Syntax)?;
@@ -63,7 +63,7 @@ impl Scan {
             } else if word.eq_ignore_ascii_case(b"MATCH") {
                 pattern = Some(argument);
             } else if word.eq_ignore_ascii_case(b"TYPE") {
-                scan.is_for_others = !argument.eq_ignore_ascii_case(b"string");
+                scan.is_other_type = !argument.eq_ignore_ascii_case(b"string");
             } else {
                 return Err(CommandError::Syntax);
             }
@@ -86,9 +86,10 @@ impl Scan {
 
     /// Returns whether a key passes the `MATCH` and `TYPE` filters.
     pub fn wants(&self, key: &[u8]) -> bool {
-        let is_match =
-            |pattern: &Result<Pattern, _>| pattern.as_ref().is_ok_and(|it| it.matches(key));
-        !self.is_for_others && self.pattern.as_ref().is_none_or(is_match)
+        let is_match = |pattern: &Result<Pattern, _>| {
+            pattern.as_ref().is_ok_and(|compiled| compiled.matches(key))
+        };
+        !self.is_other_type && self.pattern.as_ref().is_none_or(is_match)
     }
 }
 
@@ -107,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cursor_is_a_slot_and_a_place_in_it() {
+    fn cursor_round_trips_and_invalid_ones_are_rejected() {
         for (slot, from) in [(0, 0), (0, 1), (16_383, u32::MAX)] {
             let cursor = Cursor { slot: Slot(slot), from };
             assert_eq!(parse(&[&cursor.number().to_string()]).unwrap().cursor, cursor);
@@ -120,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn options_choose_keys() {
+    fn match_and_type_options_filter_keys() {
         let wants = |words: &[&str], key: &str| parse(words).unwrap().wants(key.as_bytes());
         assert!(wants(&["0"], "a"));
         assert!(wants(&["0", "match", "user:*", "TYPE", "String"], "user:1"));

@@ -3,7 +3,7 @@
 use crate::resp::{
     codec::args::Args,
     error::{CommandError, integer},
-    table::spec::SlowWord,
+    table::spec::SlowSubcommand,
 };
 
 /// A `SLOWLOG` or `LATENCY` subcommand.
@@ -25,10 +25,12 @@ pub enum SlowCommand<'a> {
 
 impl<'a> SlowCommand<'a> {
     /// Parses a subcommand's arguments. The caller has checked the arity.
-    pub(crate) fn parse(word: SlowWord, args: Args<'a>) -> Result<Self, CommandError> {
-        Ok(match word {
-            SlowWord::Commands if args.len() > 3 => return Err(CommandError::Arity("slowlog|get")),
-            SlowWord::Commands => Self::Commands(match args.from(2).next().map(integer) {
+    pub(crate) fn parse(id: SlowSubcommand, args: Args<'a>) -> Result<Self, CommandError> {
+        Ok(match id {
+            SlowSubcommand::Commands if args.len() > 3 => {
+                return Err(CommandError::Arity("slowlog|get"));
+            }
+            SlowSubcommand::Commands => Self::Commands(match args.from(2).next().map(integer) {
                 None => 10,
                 Some(Ok(-1)) => usize::MAX,
                 Some(count) => count
@@ -36,11 +38,11 @@ impl<'a> SlowCommand<'a> {
                     .and_then(|count| usize::try_from(count).ok())
                     .ok_or(CommandError::SlowCount)?,
             }),
-            SlowWord::Count => Self::Count,
-            SlowWord::Forget => Self::Forget,
-            SlowWord::Latest => Self::Latest,
-            SlowWord::History => Self::History(args.get(2)),
-            SlowWord::ForgetEvents => Self::ForgetEvents(args.from(2).collect()),
+            SlowSubcommand::Count => Self::Count,
+            SlowSubcommand::Forget => Self::Forget,
+            SlowSubcommand::Latest => Self::Latest,
+            SlowSubcommand::History => Self::History(args.get(2)),
+            SlowSubcommand::ForgetEvents => Self::ForgetEvents(args.from(2).collect()),
         })
     }
 }

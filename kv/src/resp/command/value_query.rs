@@ -9,11 +9,11 @@ use crate::{
 };
 
 /// Approximate memory per record besides its key and value, in bytes: the version, two lengths and the index entry.
-const OVERHEAD: usize = 20;
+const RECORD_OVERHEAD: usize = 20;
 
 /// A property of one key's value that a command returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Facet {
+pub enum ValueQuery {
     /// `STRLEN`
     Length,
     /// `TYPE`
@@ -30,7 +30,7 @@ pub enum Facet {
     Ends(Unit),
 }
 
-impl Facet {
+impl ValueQuery {
     /// Encodes the reply as Redis would. `value` is `None` if the key does not exist.
     pub fn encode(self, out: &mut Vec<u8>, value: Option<&Value>, dialect: Dialect) {
         let deadline = value.map(|value| value.deadline().map(Deadline::as_millis));
@@ -38,37 +38,42 @@ impl Facet {
         match (self, value) {
             (Self::Left(unit, now), _) => {
                 let left = deadline.map(|at| at.map(|at| unit.count(at.saturating_sub(now))));
-                reply::signed(out, time_or_none(left));
+                reply::signed(out, time_or_sentinel(left));
             }
             (Self::Ends(unit), _) => {
-                reply::signed(out, time_or_none(deadline.map(|at| at.map(|at| unit.count(at)))));
+                reply::signed(
+                    out,
+                    time_or_sentinel(deadline.map(|at| at.map(|at| unit.count(at)))),
+                );
             }
             (Self::Length, value) => reply::integer(out, value.map_or(0, <[u8]>::len)),
             (Self::Type, Some(_)) => reply::simple(out, "string"),
             (Self::Type, None) => reply::simple(out, "none"),
             (Self::Part(from, to), value) => {
-                reply::bulk(out, part(value.unwrap_or_default(), from, to));
+                reply::bulk(out, substring(value.unwrap_or_default(), from, to));
             }
             (Self::Encoding | Self::Usage(_), None) => reply::null(out, dialect),
             (Self::Encoding, Some(value)) => reply::bulk(out, encoding(value).as_bytes()),
-            (Self::Usage(key), Some(value)) => reply::integer(out, OVERHEAD + key + value.len()),
+            (Self::Usage(key), Some(value)) => {
+                reply::integer(out, RECORD_OVERHEAD + key + value.len())
+            }
         }
     }
 }
 
 /// Returns a TTL or an expiry time as Redis reports it: -1 if the key does not expire, and -2 if it does not exist.
-fn time_or_none(time: Option<Option<i64>>) -> i64 {
+fn time_or_sentinel(time: Option<Option<i64>>) -> i64 {
     time.map_or(-2, |time| time.unwrap_or(-1))
 }
 
 /// Returns the bytes from `from` to `to`, inclusive. The result is empty if the range is reversed.
-fn part(value: &[u8], from: i64, to: i64) -> &[u8] {
+fn substring(value: &[u8], from: i64, to: i64) -> &[u8] {
     let length = i64::try_from(value.len()).expect("a value is short");
     if from < 0 && to < 0 && from > to {
         return &[];
     }
-    let place = |at: i64| if at < 0 { at.saturating_add(length).max(0) } else { at };
-    let (from, end) = (place(from), place(to).saturating_add(1).min(length));
+    let offset = |at: i64| if at < 0 { at.saturating_add(length).max(0) } else { at };
+    let (from, end) = (offset(from), offset(to).saturating_add(1).min(length));
     let range = usize::try_from(from).ok().zip(usize::try_from(end).ok());
     range.and_then(|(from, end)| value.get(from..end)).unwrap_or_default()
 }
@@ -88,36 +93,36 @@ fn encoding(value: &[u8]) -> &'static str {
 mod tests {
     use super::*;
 
-    fn told(facet: Facet, value: Option<&str>) -> String {
+    fn encoded(query: ValueQuery, value: Option<&str>) -> String {
         let mut out = Vec::new();
-        facet.encode(&mut out, value.map(Value::trusted).as_ref(), Dialect::Resp3);
+        query.encode(&mut out, value.map(Value::trusted).as_ref(), Dialect::Resp3);
         String::from_utf8(out).unwrap()
     }
 
     #[test]
-    fn a_value_tells_how_long_it_is_there_and_until_when() {
+    fn ttl_and_expiretime_report_the_expiry() {
         let until = |ms: u64| Value::trusted("v").until(ms.try_into().ok());
         let (seconds, ms) = (Unit::Seconds, Unit::Milliseconds);
-        for (facet, value, answer) in [
-            (Facet::Left(seconds, 1_000), Some(until(2_600)), ":2\r\n"),
-            (Facet::Left(ms, 1_000), Some(until(2_600)), ":1600\r\n"),
-            (Facet::Left(ms, 3_000), Some(until(2_600)), ":0\r\n"),
-            (Facet::Ends(seconds), Some(until(2_600)), ":3\r\n"),
-            (Facet::Ends(ms), Some(until(2_600)), ":2600\r\n"),
-            (Facet::Left(seconds, 1_000), Some(until(0)), ":-1\r\n"),
-            (Facet::Ends(ms), Some(until(0)), ":-1\r\n"),
-            (Facet::Left(ms, 1_000), None, ":-2\r\n"),
-            (Facet::Ends(seconds), None, ":-2\r\n"),
+        for (query, value, expected) in [
+            (ValueQuery::Left(seconds, 1_000), Some(until(2_600)), ":2\r\n"),
+            (ValueQuery::Left(ms, 1_000), Some(until(2_600)), ":1600\r\n"),
+            (ValueQuery::Left(ms, 3_000), Some(until(2_600)), ":0\r\n"),
+            (ValueQuery::Ends(seconds), Some(until(2_600)), ":3\r\n"),
+            (ValueQuery::Ends(ms), Some(until(2_600)), ":2600\r\n"),
+            (ValueQuery::Left(seconds, 1_000), Some(until(0)), ":-1\r\n"),
+            (ValueQuery::Ends(ms), Some(until(0)), ":-1\r\n"),
+            (ValueQuery::Left(ms, 1_000), None, ":-2\r\n"),
+            (ValueQuery::Ends(seconds), None, ":-2\r\n"),
         ] {
             let mut out = Vec::new();
-            facet.encode(&mut out, value.as_ref(), Dialect::Resp2);
-            assert_eq!(String::from_utf8(out).unwrap(), answer, "{facet:?} of {value:?}");
+            query.encode(&mut out, value.as_ref(), Dialect::Resp2);
+            assert_eq!(String::from_utf8(out).unwrap(), expected, "{query:?} of {value:?}");
         }
     }
 
     /// The expected replies are those of redis-server 7.0.15.
     #[test]
-    fn a_part_of_a_value_is_the_one_that_redis_gives() {
+    fn getrange_matches_redis() {
         for (from, to, found) in [
             (0, -1, "hello"),
             (1, -2, "ell"),
@@ -132,26 +137,26 @@ mod tests {
             (i64::MAX, i64::MIN, ""),
         ] {
             let wanted = format!("${}\r\n{found}\r\n", found.len());
-            assert_eq!(told(Facet::Part(from, to), Some("hello")), wanted, "{from} {to}");
+            assert_eq!(encoded(ValueQuery::Part(from, to), Some("hello")), wanted, "{from} {to}");
         }
-        assert_eq!(told(Facet::Part(0, -1), None), "$0\r\n\r\n");
+        assert_eq!(encoded(ValueQuery::Part(0, -1), None), "$0\r\n\r\n");
     }
 
     #[test]
-    fn what_is_asked_of_a_value_is_answered_in_the_words_of_redis() {
-        for (facet, value, answer) in [
-            (Facet::Type, Some(""), "+string\r\n"),
-            (Facet::Type, None, "+none\r\n"),
-            (Facet::Length, Some("é"), ":2\r\n"),
-            (Facet::Length, None, ":0\r\n"),
-            (Facet::Encoding, Some("12"), "$3\r\nint\r\n"),
-            (Facet::Encoding, Some("012"), "$6\r\nembstr\r\n"),
-            (Facet::Encoding, Some(&"v".repeat(45)), "$3\r\nraw\r\n"),
-            (Facet::Encoding, None, "_\r\n"),
-            (Facet::Usage(1), Some("hello"), ":26\r\n"),
-            (Facet::Usage(1), None, "_\r\n"),
+    fn type_strlen_encoding_and_usage_reply_like_redis() {
+        for (query, value, expected) in [
+            (ValueQuery::Type, Some(""), "+string\r\n"),
+            (ValueQuery::Type, None, "+none\r\n"),
+            (ValueQuery::Length, Some("é"), ":2\r\n"),
+            (ValueQuery::Length, None, ":0\r\n"),
+            (ValueQuery::Encoding, Some("12"), "$3\r\nint\r\n"),
+            (ValueQuery::Encoding, Some("012"), "$6\r\nembstr\r\n"),
+            (ValueQuery::Encoding, Some(&"v".repeat(45)), "$3\r\nraw\r\n"),
+            (ValueQuery::Encoding, None, "_\r\n"),
+            (ValueQuery::Usage(1), Some("hello"), ":26\r\n"),
+            (ValueQuery::Usage(1), None, "_\r\n"),
         ] {
-            assert_eq!(told(facet, value), answer, "{facet:?} of {value:?}");
+            assert_eq!(encoded(query, value), expected, "{query:?} of {value:?}");
         }
     }
 }

@@ -4,17 +4,17 @@ use super::spec::{Argument, Strings};
 
 pub(crate) const KEY: Argument = Argument::new("key", "key");
 pub(crate) const VALUE: Argument = Argument::new("value", "string");
-pub(crate) const UNTIL: &[Argument] = &[
+pub(crate) const EXPIRY_OPTIONS: &[Argument] = &[
     Argument::new("seconds", "integer").after("EX"),
     Argument::new("milliseconds", "integer").after("PX"),
     Argument::new("unix-time-seconds", "unix-time").after("EXAT"),
     Argument::new("unix-time-milliseconds", "unix-time").after("PXAT"),
 ];
-pub(crate) const FLUSHES: &[Argument] = &[
+pub(crate) const FLUSH_MODES: &[Argument] = &[
     Argument::new("async", "pure-token").after("ASYNC"),
     Argument::new("sync", "pure-token").after("SYNC"),
 ];
-pub(crate) const PART: &[Argument] =
+pub(crate) const RANGE_ARGS: &[Argument] =
     &[KEY, Argument::new("start", "integer"), Argument::new("end", "integer")];
 pub(crate) const NODE: Argument = Argument::new("id", "string");
 pub(crate) const NAMES: &[Argument] =
@@ -22,13 +22,14 @@ pub(crate) const NAMES: &[Argument] =
 
 pub(crate) const READS: Strings = &["readonly", "fast"];
 pub(crate) const WRITES: Strings = &["write", "denyoom"];
-pub(crate) const EVEN_LOADING: Strings = &["loading", "stale"];
+pub(crate) const LOADING_FLAGS: Strings = &["loading", "stale"];
 pub(crate) const HANDSHAKE: Strings =
     &["noscript", "loading", "stale", "fast", "no_auth", "allow_busy"];
-pub(crate) const OF_CONNECTION: Strings = &["noscript", "loading", "stale"];
-pub(crate) const OF_CONNECTIONS: Strings = &["admin", "noscript", "loading", "stale"];
-pub(crate) const OF_TRANSACTION: Strings = &["noscript", "loading", "stale", "fast", "allow_busy"];
-pub(crate) const OF_RING: Strings = &["admin", "noscript"];
+pub(crate) const CLIENT_FLAGS: Strings = &["noscript", "loading", "stale"];
+pub(crate) const CLIENT_ADMIN_FLAGS: Strings = &["admin", "noscript", "loading", "stale"];
+pub(crate) const TRANSACTION_FLAGS: Strings =
+    &["noscript", "loading", "stale", "fast", "allow_busy"];
+pub(crate) const RING_FLAGS: Strings = &["admin", "noscript"];
 
 pub(crate) const READS_STRINGS: Strings = &["@read", "@string", "@fast"];
 pub(crate) const WRITES_STRINGS: Strings = &["@write", "@string", "@slow"];

@@ -2,7 +2,7 @@
 
 use super::{
     COMMANDS,
-    spec::{Argument, Entry, Keys},
+    spec::{Argument, CommandSpec, Keys},
 };
 use crate::resp::{
     codec::{
@@ -20,7 +20,7 @@ pub fn all(out: &mut Vec<u8>, dialect: Dialect) {
 }
 
 /// Encodes the reply to `COMMAND INFO name …`, with a null for each unknown name.
-pub fn some(out: &mut Vec<u8>, dialect: Dialect, entries: &[Option<&'static Entry>]) {
+pub fn some(out: &mut Vec<u8>, dialect: Dialect, entries: &[Option<&'static CommandSpec>]) {
     reply::array(out, entries.len());
     for entry in entries {
         match entry {
@@ -32,8 +32,8 @@ pub fn some(out: &mut Vec<u8>, dialect: Dialect, entries: &[Option<&'static Entr
 
 /// Encodes the reply to `COMMAND LIST`. As in Redis, it includes subcommands.
 pub fn names(out: &mut Vec<u8>) {
-    reply::array(out, Entry::all().count());
-    Entry::all().for_each(|entry| reply::bulk(out, entry.name.as_bytes()));
+    reply::array(out, CommandSpec::all().count());
+    CommandSpec::all().for_each(|entry| reply::bulk(out, entry.name.as_bytes()));
 }
 
 /// Returns the names that `COMMAND LIST FILTERBY kind argument` selects. Case is ignored.
@@ -42,46 +42,49 @@ pub(crate) fn filtered_names(args: Args<'_>) -> Result<Vec<&'static [u8]>, Comma
     if args.len() != 5 || !is(2, "FILTERBY") {
         return Err(CommandError::Syntax);
     }
-    let name = |entry: &'static Entry| entry.name.as_bytes();
+    let name = |entry: &'static CommandSpec| entry.name.as_bytes();
     if is(3, "MODULE") {
         Ok(Vec::new())
     } else if is(3, "ACLCAT") {
         let is_wanted = |category: &&str| is(4, category.trim_start_matches('@'));
-        Ok(Entry::all().filter(|entry| entry.categories.iter().any(is_wanted)).map(name).collect())
+        Ok(CommandSpec::all()
+            .filter(|entry| entry.categories.iter().any(is_wanted))
+            .map(name)
+            .collect())
     } else if is(3, "PATTERN") {
         let pattern = Pattern::new(&args.get(4).to_ascii_lowercase()).map_err(|too_long| {
             let option =
                 format!("PATTERN of {} bytes (the limit is {MAX_PATTERN_BYTES})", too_long.0);
             CommandError::Option { command: "COMMAND LIST", option }
         })?;
-        Ok(Entry::all().map(name).filter(|name| pattern.matches(name)).collect())
+        Ok(CommandSpec::all().map(name).filter(|name| pattern.matches(name)).collect())
     } else {
         Err(CommandError::Syntax)
     }
 }
 
 /// Encodes the reply to `COMMAND DOCS` for `entries`, or for all commands if it is `None`.
-pub fn docs(out: &mut Vec<u8>, dialect: Dialect, entries: Option<&[&'static Entry]>) {
-    let all: Vec<&Entry> = match entries {
+pub fn docs(out: &mut Vec<u8>, dialect: Dialect, entries: Option<&[&'static CommandSpec]>) {
+    let all: Vec<&CommandSpec> = match entries {
         Some(entries) => entries.to_vec(),
         None => COMMANDS.iter().collect(),
     };
     reply::map(out, all.len(), dialect);
-    all.into_iter().for_each(|entry| documented(out, dialect, entry));
+    all.into_iter().for_each(|entry| command_docs(out, dialect, entry));
 }
 
-fn details(out: &mut Vec<u8>, dialect: Dialect, entry: &Entry) {
+fn details(out: &mut Vec<u8>, dialect: Dialect, entry: &CommandSpec) {
     reply::array(out, 10);
     reply::bulk(out, entry.name.as_bytes());
     reply::signed(out, entry.arity.into());
     words(out, dialect, entry.flags);
-    let (first, last, step) = entry.key_places();
-    [first, last, step].into_iter().for_each(|place| reply::signed(out, place));
+    let (first, last, step) = entry.key_positions();
+    [first, last, step].into_iter().for_each(|position| reply::signed(out, position));
     words(out, dialect, entry.categories);
     reply::set(out, entry.tips.len(), dialect);
     entry.tips.iter().for_each(|tip| reply::bulk(out, tip.as_bytes()));
     reply::set(out, usize::from(entry.keys.is_some()), dialect);
-    entry.keys.iter().for_each(|keys| where_keys_are(out, dialect, *keys));
+    entry.keys.iter().for_each(|keys| key_spec(out, dialect, *keys));
     // Redis sends an array here in both protocol versions, but a set if it is empty.
     match entry.subcommands {
         [] => reply::set(out, 0, dialect),
@@ -92,7 +95,7 @@ fn details(out: &mut Vec<u8>, dialect: Dialect, entry: &Entry) {
     }
 }
 
-fn where_keys_are(out: &mut Vec<u8>, dialect: Dialect, keys: Keys) {
+fn key_spec(out: &mut Vec<u8>, dialect: Dialect, keys: Keys) {
     reply::map(out, 3, dialect);
     reply::bulk(out, b"flags");
     words(out, dialect, keys.access);
@@ -115,10 +118,10 @@ fn spec(out: &mut Vec<u8>, dialect: Dialect, kind: &str, values: &[(&str, i64)])
     }
 }
 
-fn documented(out: &mut Vec<u8>, dialect: Dialect, entry: &Entry) {
+fn command_docs(out: &mut Vec<u8>, dialect: Dialect, entry: &CommandSpec) {
     reply::bulk(out, entry.name.as_bytes());
-    let more = [!entry.arguments.is_empty(), !entry.subcommands.is_empty()];
-    reply::map(out, 4 + more.iter().filter(|is_there| **is_there).count(), dialect);
+    let optional_fields = [!entry.arguments.is_empty(), !entry.subcommands.is_empty()];
+    reply::map(out, 4 + optional_fields.iter().filter(|is_present| **is_present).count(), dialect);
     text(out, "summary", entry.summary);
     text(out, "since", entry.since);
     text(out, "group", entry.group);
@@ -127,7 +130,7 @@ fn documented(out: &mut Vec<u8>, dialect: Dialect, entry: &Entry) {
     if !entry.subcommands.is_empty() {
         reply::bulk(out, b"subcommands");
         reply::map(out, entry.subcommands.len(), dialect);
-        entry.subcommands.iter().for_each(|entry| documented(out, dialect, entry));
+        entry.subcommands.iter().for_each(|entry| command_docs(out, dialect, entry));
     }
 }
 
@@ -141,11 +144,15 @@ fn arguments(out: &mut Vec<u8>, dialect: Dialect, all: &[Argument]) {
     for argument in all {
         let flags = [(argument.is_optional, "optional"), (argument.is_multiple, "multiple")];
         let flags: Vec<&str> =
-            flags.into_iter().filter(|(is_so, _)| *is_so).map(|(_, flag)| flag).collect();
+            flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).collect();
         let is_key = argument.kind == "key";
-        let more =
+        let optional_fields =
             [is_key, argument.token.is_some(), !flags.is_empty(), !argument.parts.is_empty()];
-        reply::map(out, 2 + more.iter().filter(|is_there| **is_there).count(), dialect);
+        reply::map(
+            out,
+            2 + optional_fields.iter().filter(|is_present| **is_present).count(),
+            dialect,
+        );
         text(out, "name", argument.name);
         text(out, "type", argument.kind);
         if is_key {

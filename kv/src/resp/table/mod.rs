@@ -9,25 +9,25 @@ pub(super) mod subcommands;
 pub mod unsupported;
 
 pub use self::commands::COMMANDS;
-use self::spec::Entry;
+use self::spec::CommandSpec;
 
 /// The Redis version reported to clients and tools, whose protocol and COMMAND, HELLO and INFO replies Orrery follows.
 ///
 /// Clients use it to choose features, and some, such as job queues, reject versions below 5 or 6.2. A Redis 7.0 command
 /// that Orrery lacks is rejected by name.
-pub const REDIS_LEVEL: &str = "7.0.0";
+pub const REDIS_VERSION: &str = "7.0.0";
 
-impl Entry {
+impl CommandSpec {
     /// Looks up a command by its name and, if it has subcommands, by the next argument. Case is ignored.
-    pub fn of<'a>(name: &[u8], mut following: impl Iterator<Item = &'a [u8]>) -> Found {
+    pub fn lookup<'a>(name: &[u8], mut following: impl Iterator<Item = &'a [u8]>) -> Lookup {
         let is_named = |entry: &&Self| name.eq_ignore_ascii_case(entry.name.as_bytes());
-        let Some(entry) = COMMANDS.iter().find(is_named) else { return Found::Nothing };
+        let Some(entry) = COMMANDS.iter().find(is_named) else { return Lookup::Nothing };
         if entry.subcommands.is_empty() {
-            return Found::Entry(entry);
+            return Lookup::Entry(entry);
         }
-        let Some(word) = following.next() else { return Found::Entry(entry) };
-        let is_meant = |sub: &&Self| word.eq_ignore_ascii_case(sub.own_name().as_bytes());
-        entry.subcommands.iter().find(is_meant).map_or(Found::NoSubcommand(entry), Found::Entry)
+        let Some(word) = following.next() else { return Lookup::Entry(entry) };
+        let is_match = |sub: &&Self| word.eq_ignore_ascii_case(sub.own_name().as_bytes());
+        entry.subcommands.iter().find(is_match).map_or(Lookup::NoSubcommand(entry), Lookup::Entry)
     }
 
     /// Looks up a command or subcommand by its full name, such as `client|id`.
@@ -43,36 +43,46 @@ impl Entry {
 
 /// The result of looking up a command.
 #[derive(Clone, Copy, Debug)]
-pub enum Found {
+pub enum Lookup {
     /// The command or subcommand.
-    Entry(&'static Entry),
+    Entry(&'static CommandSpec),
     /// The command exists, but has no such subcommand.
-    NoSubcommand(&'static Entry),
+    NoSubcommand(&'static CommandSpec),
     /// The command is unknown.
     Nothing,
 }
+
+released_names!(resp::table);
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn each_command_is_found_by_its_own_name_and_says_what_it_does() {
+    fn every_command_is_found_by_name_and_has_a_summary() {
         for entry in COMMANDS {
-            let found = Entry::of(entry.name.to_uppercase().as_bytes(), [].into_iter());
-            assert!(matches!(found, Found::Entry(found) if found.word == entry.word), "{entry:?}");
+            let found = CommandSpec::lookup(entry.name.to_uppercase().as_bytes(), [].into_iter());
+            assert!(matches!(found, Lookup::Entry(found) if found.word == entry.word), "{entry:?}");
             for sub in entry.subcommands {
-                let found =
-                    Entry::of(entry.name.as_bytes(), [sub.own_name().as_bytes()].into_iter());
-                assert!(matches!(found, Found::Entry(found) if found.word == sub.word), "{sub:?}");
+                let found = CommandSpec::lookup(
+                    entry.name.as_bytes(),
+                    [sub.own_name().as_bytes()].into_iter(),
+                );
+                assert!(matches!(found, Lookup::Entry(found) if found.word == sub.word), "{sub:?}");
                 assert!(sub.name.starts_with(&format!("{}|", entry.name)), "{}", sub.name);
             }
             for entry in [entry].into_iter().chain(entry.subcommands) {
-                assert_eq!(Entry::named(entry.name.as_bytes()).map(|e| e.word), Some(entry.word));
+                assert_eq!(
+                    CommandSpec::named(entry.name.as_bytes()).map(|e| e.word),
+                    Some(entry.word)
+                );
                 assert!(!entry.summary.is_empty() && entry.arity != 0, "{}", entry.name);
             }
         }
-        assert!(matches!(Entry::of(b"client", [&b"x"[..]].into_iter()), Found::NoSubcommand(_)));
-        assert!(matches!(Entry::of(b"x", [].into_iter()), Found::Nothing));
+        assert!(matches!(
+            CommandSpec::lookup(b"client", [&b"x"[..]].into_iter()),
+            Lookup::NoSubcommand(_)
+        ));
+        assert!(matches!(CommandSpec::lookup(b"x", [].into_iter()), Lookup::Nothing));
     }
 }

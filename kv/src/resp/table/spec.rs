@@ -4,7 +4,7 @@ use crate::resp::ttl::Unit;
 
 /// The identifier by which the parser dispatches a command or subcommand. Aliases, such as DEL and UNLINK, share one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Word {
+pub enum CommandId {
     /// `GET`
     Get,
     /// `SET`
@@ -42,7 +42,7 @@ pub enum Word {
     /// `LATENCY` without a subcommand.
     Latency,
     /// A subcommand of `SLOWLOG` or `LATENCY`.
-    SlowAbout(SlowWord),
+    SlowAbout(SlowSubcommand),
     /// `WAIT`
     Wait,
     /// `TIME`
@@ -50,7 +50,7 @@ pub enum Word {
     /// `CLUSTER` without a subcommand.
     Cluster,
     /// A subcommand of `CLUSTER`.
-    ClusterAbout(ClusterWord),
+    ClusterAbout(ClusterSubcommand),
     /// `READONLY`, `READWRITE` and `ASKING`, which succeed but have no effect.
     Accepted,
     /// `PING`
@@ -76,7 +76,7 @@ pub enum Word {
     /// `CLIENT` without a subcommand.
     Client,
     /// A subcommand of `CLIENT`.
-    ClientAbout(ClientWord),
+    ClientAbout(ClientSubcommand),
     /// `CLIENT NO-EVICT` and `CLIENT NO-TOUCH`, which succeed but have no effect.
     OnOrOff,
     /// `SELECT`
@@ -131,7 +131,7 @@ pub enum Word {
 
 /// The identifier of a `CLIENT` subcommand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClientWord {
+pub enum ClientSubcommand {
     /// `SETNAME`
     SetName,
     /// `GETNAME`
@@ -154,7 +154,7 @@ pub enum ClientWord {
 
 /// The identifier of a `SLOWLOG` or `LATENCY` subcommand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SlowWord {
+pub enum SlowSubcommand {
     /// `SLOWLOG GET`
     Commands,
     /// `SLOWLOG LEN`
@@ -171,7 +171,7 @@ pub enum SlowWord {
 
 /// The identifier of a `CLUSTER` subcommand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClusterWord {
+pub enum ClusterSubcommand {
     /// `SLOTS`
     Slots,
     /// `SHARDS`
@@ -194,9 +194,9 @@ pub enum ClusterWord {
 
 /// The specification of a command or subcommand, with the metadata that `COMMAND` reports.
 #[derive(Clone, Copy, Debug)]
-pub struct Entry {
+pub struct CommandSpec {
     /// The identifier by which the parser dispatches it.
-    pub word: Word,
+    pub word: CommandId,
     /// The lowercase name; `command|subcommand` for a subcommand.
     pub name: &'static str,
     /// The number of arguments, including the command and subcommand names. A negative arity `-n` means at least `n`.
@@ -210,7 +210,7 @@ pub struct Entry {
     /// The positions of its keys, if it has any.
     pub keys: Option<Keys>,
     /// Its subcommands.
-    pub subcommands: &'static [Entry],
+    pub subcommands: &'static [CommandSpec],
     /// A one-line description.
     pub summary: &'static str,
     /// The Redis version that introduced it, or Orrery's version for Orrery's own commands.
@@ -253,9 +253,9 @@ pub struct Argument {
     pub parts: &'static [Argument],
 }
 
-impl Entry {
+impl CommandSpec {
     pub(crate) const fn new(
-        word: Word,
+        word: CommandId,
         name: &'static str,
         arity: i8,
         summary: &'static str,
@@ -283,7 +283,12 @@ impl Entry {
         self
     }
 
-    pub(crate) const fn is(mut self, flags: Strings, categories: Strings, tips: Strings) -> Self {
+    pub(crate) const fn with_flags(
+        mut self,
+        flags: Strings,
+        categories: Strings,
+        tips: Strings,
+    ) -> Self {
         (self.flags, self.categories, self.tips) = (flags, categories, tips);
         self
     }
@@ -299,17 +304,17 @@ impl Entry {
         self
     }
 
-    pub(crate) const fn costs(mut self, complexity: &'static str) -> Self {
+    pub(crate) const fn with_complexity(mut self, complexity: &'static str) -> Self {
         self.complexity = complexity;
         self
     }
 
-    pub(crate) const fn takes(mut self, arguments: &'static [Argument]) -> Self {
+    pub(crate) const fn with_args(mut self, arguments: &'static [Argument]) -> Self {
         self.arguments = arguments;
         self
     }
 
-    pub(crate) const fn with(mut self, subcommands: &'static [Entry]) -> Self {
+    pub(crate) const fn with_subcommands(mut self, subcommands: &'static [CommandSpec]) -> Self {
         self.subcommands = subcommands;
         self
     }
@@ -327,7 +332,7 @@ impl Entry {
 
     /// Returns the index of the first key, the index of the last key (-1 for the last argument) and the step between
     /// keys. All are zero if the command has no keys.
-    pub fn key_places(&self) -> (i64, i64, i64) {
+    pub fn key_positions(&self) -> (i64, i64, i64) {
         self.keys.map_or((0, 0, 0), |keys| (keys.first.into(), keys.last.into(), keys.step.into()))
     }
 }

@@ -2,7 +2,7 @@
 
 /// A group of commands that are unsupported for the same reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Refused {
+pub struct UnsupportedGroup {
     /// The reason, as a lowercase clause without a final period.
     pub why: &'static str,
     /// The command names, in uppercase.
@@ -10,8 +10,8 @@ pub struct Refused {
 }
 
 /// All unsupported commands, grouped by reason.
-pub const REFUSED: &[Refused] = &[
-    Refused {
+pub const UNSUPPORTED: &[UnsupportedGroup] = &[
+    UnsupportedGroup {
         why: "read-modify-write commands are not supported",
         names: &[
             "APPEND",
@@ -39,7 +39,7 @@ pub const REFUSED: &[Refused] = &[
             "SETRANGE",
         ],
     },
-    Refused {
+    UnsupportedGroup {
         why: "only string values are supported",
         names: &[
             "BLMOVE",
@@ -166,20 +166,20 @@ pub const REFUSED: &[Refused] = &[
             "ZUNIONSTORE",
         ],
     },
-    Refused {
+    UnsupportedGroup {
         why: "bit operations and LCS are not supported; GET the value and compute in the client",
         names: &["BITCOUNT", "BITFIELD_RO", "BITPOS", "GETBIT", "LCS"],
     },
-    Refused {
+    UnsupportedGroup {
         why: "use `orrery backup` and `orrery restore` to copy keys between clusters",
         names: &["DUMP", "MIGRATE", "RESTORE", "RESTORE-ASKING"],
     },
-    Refused {
+    UnsupportedGroup {
         why: "this command is specific to Redis internals; use INFO to inspect a node",
         names: &["DEBUG", "LOLWUT", "MODULE", "MONITOR", "REPLCONF"],
     },
-    Refused { why: "only database 0 exists", names: &["MOVE", "SWAPDB"] },
-    Refused {
+    UnsupportedGroup { why: "only database 0 exists", names: &["MOVE", "SWAPDB"] },
+    UnsupportedGroup {
         why: "scripts and functions are not supported",
         names: &[
             "EVAL",
@@ -192,7 +192,7 @@ pub const REFUSED: &[Refused] = &[
             "SCRIPT",
         ],
     },
-    Refused {
+    UnsupportedGroup {
         why: "Pub/Sub is not supported",
         names: &[
             "PSUBSCRIBE",
@@ -206,11 +206,11 @@ pub const REFUSED: &[Refused] = &[
             "UNSUBSCRIBE",
         ],
     },
-    Refused {
+    UnsupportedGroup {
         why: "authentication is not supported; restrict network access to trusted clients",
         names: &["ACL", "AUTH"],
     },
-    Refused {
+    UnsupportedGroup {
         why: "replication is leaderless, and each node persists its data in its own journal",
         names: &[
             "BGREWRITEAOF",
@@ -230,8 +230,8 @@ pub const REFUSED: &[Refused] = &[
 
 /// Returns the reason why a Redis command is unsupported, or `None` if the name is not listed.
 pub fn why(name: &[u8]) -> Option<&'static str> {
-    let is_it = |known: &&str| name.eq_ignore_ascii_case(known.as_bytes());
-    REFUSED.iter().find(|refused| refused.names.iter().any(is_it)).map(|it| it.why)
+    let is_match = |known: &&str| name.eq_ignore_ascii_case(known.as_bytes());
+    UNSUPPORTED.iter().find(|refused| refused.names.iter().any(is_match)).map(|group| group.why)
 }
 
 #[cfg(test)]
@@ -242,9 +242,9 @@ mod tests {
     use crate::resp::table::COMMANDS;
 
     #[test]
-    fn what_is_refused_is_named_once_and_is_not_here() {
+    fn unsupported_commands_are_unique_and_not_in_the_table() {
         let mut seen: BTreeSet<&str> = COMMANDS.iter().map(|entry| entry.name).collect();
-        for name in REFUSED.iter().flat_map(|refused| refused.names) {
+        for name in UNSUPPORTED.iter().flat_map(|refused| refused.names) {
             assert!(!seen.contains(name.to_lowercase().as_str()), "{name} is supported");
             assert!(seen.insert(name), "{name} is listed twice");
         }

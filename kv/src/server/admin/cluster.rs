@@ -11,13 +11,13 @@ use crate::{
     },
     server::state::{
         Server,
-        slot_map::{Reach, View, id_of, masters},
+        slot_map::{Reach, SlotMap, id_of, masters},
         status::Condition,
     },
 };
 
 /// Returns the current slot map. The cached one is reused unless the ring or the serving members have changed.
-fn view(server: &Server) -> Arc<View> {
+fn slot_map(server: &Server) -> Arc<SlotMap> {
     let (ring, me) = (server.node.ring(), server.node.id());
     let liveness = server.node.health();
     let own = match health::condition(server) {
@@ -29,10 +29,12 @@ fn view(server: &Server) -> Arc<View> {
     };
     let reach = |node| if node == me { own } else { reach_of(server, node, liveness.get(&node)) };
     let masters = masters(&ring, me, reach);
-    let mut kept = server.view.lock();
-    match &*kept {
-        Some(view) if view.epoch == ring.epoch() && view.masters == masters => view.clone(),
-        _ => kept.insert(Arc::new(View::of(&ring, me, &server.client, masters))).clone(),
+    let mut cached = server.slot_map.lock();
+    match &*cached {
+        Some(slot_map) if slot_map.epoch == ring.epoch() && slot_map.masters == masters => {
+            slot_map.clone()
+        }
+        _ => cached.insert(Arc::new(SlotMap::of(&ring, me, &server.client, masters))).clone(),
     }
 }
 
@@ -52,7 +54,7 @@ fn reach_of(server: &Server, peer: NodeId, liveness: Option<&Health>) -> Reach {
 pub fn keys(server: &Server) -> usize {
     let node = &server.node;
     match server.settings.cluster_clients {
-        true => view(server).mine().map(|slot| node.live_in(slot)).sum(),
+        true => slot_map(server).local_slots().map(|slot| node.live_in(slot)).sum(),
         false => node.counts().1,
     }
 }
@@ -61,42 +63,47 @@ pub fn keys(server: &Server) -> usize {
 pub fn expiring_keys(server: &Server) -> usize {
     let node = &server.node;
     match server.settings.cluster_clients {
-        true => view(server).mine().map(|slot| node.expiring_in(slot)).sum(),
+        true => slot_map(server).local_slots().map(|slot| node.expiring_in(slot)).sum(),
         false => node.expiry().0,
     }
 }
 
 /// Encodes the reply to a `CLUSTER` subcommand.
-pub fn answer(server: &Server, command: &ClusterCommand<'_>, out: &mut Vec<u8>, dialect: Dialect) {
-    let view = view(server);
+pub fn encode_reply(
+    server: &Server,
+    command: &ClusterCommand<'_>,
+    out: &mut Vec<u8>,
+    dialect: Dialect,
+) {
+    let slot_map = slot_map(server);
     let node = &server.node;
     match command {
-        ClusterCommand::Slots => view.slots(out, dialect),
-        ClusterCommand::Shards => view.shards(out, dialect),
-        ClusterCommand::Nodes => reply::verbatim(out, &view.nodes(), dialect),
-        ClusterCommand::MyId => reply::bulk(out, view.my_id().as_bytes()),
+        ClusterCommand::Slots => slot_map.slots(out, dialect),
+        ClusterCommand::Shards => slot_map.shards(out, dialect),
+        ClusterCommand::Nodes => reply::verbatim(out, &slot_map.nodes(), dialect),
+        ClusterCommand::MyId => reply::bulk(out, slot_map.my_id().as_bytes()),
         ClusterCommand::Info => {
             let members = node.ring().members().len();
             let is_serving = health::condition(server) == Condition::Ok;
-            let text = view.info(members, is_serving, health::unavailable_slots(server));
+            let text = slot_map.info(members, is_serving, health::unavailable_slots(server));
             reply::verbatim(out, &text, dialect);
         }
         ClusterCommand::KeySlot(key) => {
             reply::integer(out, node.ring().slot_of(key.as_bytes()).0.into());
         }
         ClusterCommand::Count(slot) => reply::integer(out, node.live_in(*slot)),
-        ClusterCommand::Keys(slot, most) => {
-            let keys = node.keys_in(*slot, *most);
+        ClusterCommand::Keys(slot, limit) => {
+            let keys = node.keys_in(*slot, *limit);
             reply::array(out, keys.len());
             keys.iter().for_each(|key| reply::bulk(out, key.as_bytes()));
         }
         ClusterCommand::FailureReports(id) => {
             let ring = node.ring();
-            let is_it = |node: &NodeId| id_of(ring.cluster(), *node).as_bytes() == *id;
-            match ring.members().keys().find(|node| is_it(node)) {
-                Some(of) => {
-                    let seems_down = node.health().get(of) == Some(&Health::Down);
-                    reply::integer(out, seems_down.into());
+            let has_id = |node: &NodeId| id_of(ring.cluster(), *node).as_bytes() == *id;
+            match ring.members().keys().find(|node| has_id(node)) {
+                Some(member) => {
+                    let is_down = node.health().get(member) == Some(&Health::Down);
+                    reply::integer(out, is_down.into());
                 }
                 None => {
                     let id = String::from_utf8_lossy(&id[..id.len().min(64)]);

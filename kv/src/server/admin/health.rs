@@ -81,19 +81,19 @@ pub fn unavailable_slots(server: &Server) -> usize {
     let down = unreachable(server, &ring);
     let levels = [server.settings.default_read, server.settings.default_write];
     let fails =
-        |slot: &u16| !levels.iter().all(|of| can_meet(*of, ring.owners(Slot(*slot)), &down));
+        |slot: &u16| !levels.iter().all(|level| can_meet(*level, ring.owners(Slot(*slot)), &down));
     if down.is_empty() { 0 } else { (0..ring.size()).filter(fails).count() }
 }
 
 /// Returns the members that cannot currently act as replicas.
 fn unreachable(server: &Server, ring: &Ring) -> BTreeSet<NodeId> {
     let (me, liveness) = (server.node.id(), server.node.health());
-    let answers = |peer: &NodeId| {
+    let is_reachable = |peer: &NodeId| {
         let status = server.links.status(*peer);
         status.is_some_and(|status| status.condition != Condition::DiskStalled)
             && liveness.get(peer) != Some(&Health::Down)
     };
-    ring.members().keys().copied().filter(|peer| *peer != me && !answers(peer)).collect()
+    ring.members().keys().copied().filter(|peer| *peer != me && !is_reachable(peer)).collect()
 }
 
 /// Returns whether the replicas that are up satisfy a level, in both the old and the new replica set.
@@ -124,7 +124,7 @@ mod tests {
         let met = |down: &[u32]| {
             let down = down.iter().copied().map(NodeId).collect();
             [Level::One, Level::Quorum, Level::All]
-                .map(|of| can_meet(of, ring.owners(Slot(0)), &down))
+                .map(|level| can_meet(level, ring.owners(Slot(0)), &down))
         };
         assert_eq!(met(&[]), [true, true, true]);
         assert_eq!(met(&[2]), [true, true, false]);

@@ -10,63 +10,63 @@ use super::health;
 use crate::{
     core::{detector::Health, shard::Shard},
     log::Escaped,
-    resp::table::REDIS_LEVEL,
+    resp::table::REDIS_VERSION,
     server::{
         cluster::clock_skew,
         state::{
-            Door, Server,
+            ProcessState, Server,
             memory_limit::dataset_bytes,
             status::{Condition, Pressure},
         },
-        stats::{ops_per_sec::LOOK_EVERY, process},
+        stats::{ops_per_sec::SAMPLE_INTERVAL, process},
     },
 };
 
 /// A section's name, and the function that writes it.
-type Section = (&'static str, Tell);
+type Section = (&'static str, SectionWriter);
 
 /// A function that writes a section.
-enum Tell {
+enum SectionWriter {
     /// Describes the process, which may have clients before it has a node.
-    Process(fn(&Door, &mut Lines)),
+    Process(fn(&ProcessState, &mut Lines)),
     /// Describes the node. The section is omitted until there is one.
     Node(fn(&Server, &mut Lines)),
 }
 
 /// All sections in output order: Redis's first, under the names that its tools request, then Orrery's own.
 const SECTIONS: [Section; 12] = [
-    ("Server", Tell::Process(of_server)),
-    ("Clients", Tell::Process(of_clients)),
-    ("Memory", Tell::Process(of_memory)),
-    ("Persistence", Tell::Process(of_persistence)),
-    ("Stats", Tell::Process(of_stats)),
-    ("Replication", Tell::Process(of_replication)),
-    ("CPU", Tell::Process(of_cpu)),
-    ("Cluster", Tell::Process(of_cluster)),
-    ("Keyspace", Tell::Node(of_keyspace)),
-    ("Node", Tell::Node(of_node)),
-    ("Peers", Tell::Node(of_peers)),
-    ("Branches", Tell::Node(of_branches)),
+    ("Server", SectionWriter::Process(server_section)),
+    ("Clients", SectionWriter::Process(clients_section)),
+    ("Memory", SectionWriter::Process(memory_section)),
+    ("Persistence", SectionWriter::Process(persistence_section)),
+    ("Stats", SectionWriter::Process(stats_section)),
+    ("Replication", SectionWriter::Process(replication_section)),
+    ("CPU", SectionWriter::Process(cpu_section)),
+    ("Cluster", SectionWriter::Process(cluster_section)),
+    ("Keyspace", SectionWriter::Node(keyspace_section)),
+    ("Node", SectionWriter::Node(node_section)),
+    ("Peers", SectionWriter::Node(peers_section)),
+    ("Branches", SectionWriter::Node(branches_section)),
 ];
 
 /// Returns the `INFO` text for the named sections, or for all of them if none is named.
-pub fn text(door: &Door, wanted: &[&[u8]]) -> String {
+pub fn text(process: &ProcessState, wanted: &[&[u8]]) -> String {
     let is_named = |name: &str| wanted.iter().any(|w| w.eq_ignore_ascii_case(name.as_bytes()));
     let are_all = wanted.is_empty() || ["all", "default", "everything"].into_iter().any(is_named);
-    let node = door.node();
+    let node = process.node();
     let mut lines = Lines(String::new());
-    for (name, tell) in SECTIONS.iter().filter(|(name, _)| are_all || is_named(name)) {
-        if matches!(tell, Tell::Node(_)) && node.is_none() {
+    for (name, writer) in SECTIONS.iter().filter(|(name, _)| are_all || is_named(name)) {
+        if matches!(writer, SectionWriter::Node(_)) && node.is_none() {
             continue;
         }
         if !lines.0.is_empty() {
             lines.0.push_str("\r\n");
         }
         let _ = write!(lines.0, "# {name}\r\n");
-        match (tell, &node) {
-            (Tell::Process(tell), _) => tell(door, &mut lines),
-            (Tell::Node(tell), Some(server)) => tell(server, &mut lines),
-            (Tell::Node(_), None) => {}
+        match (writer, &node) {
+            (SectionWriter::Process(writer), _) => writer(process, &mut lines),
+            (SectionWriter::Node(writer), Some(server)) => writer(server, &mut lines),
+            (SectionWriter::Node(_), None) => {}
         }
     }
     lines.0
@@ -87,31 +87,33 @@ impl Lines {
     }
 }
 
-fn of_server(door: &Door, lines: &mut Lines) {
-    let uptime = door.uptime().as_secs();
-    lines.add("redis_version", REDIS_LEVEL);
+fn server_section(process: &ProcessState, lines: &mut Lines) {
+    let uptime = process.uptime().as_secs();
+    lines.add("redis_version", REDIS_VERSION);
     lines.add("orrery_version", env!("CARGO_PKG_VERSION"));
-    lines.add("redis_mode", door.settings.mode());
+    lines.add("redis_mode", process.settings.mode());
     lines.add("os", std::env::consts::OS);
     lines.add("arch_bits", usize::BITS);
     lines.add("process_id", std::process::id());
-    lines.add("tcp_port", door.client_address.port());
+    lines.add("tcp_port", process.client_address.port());
     lines.add("uptime_in_seconds", uptime);
     lines.add("uptime_in_days", uptime / (24 * 60 * 60));
-    lines
-        .add("health", door.node().map_or(Condition::Loading, |server| health::condition(&server)));
+    lines.add(
+        "health",
+        process.node().map_or(Condition::Loading, |server| health::condition(&server)),
+    );
 }
 
-fn of_clients(door: &Door, lines: &mut Lines) {
-    lines.add("connected_clients", door.counts().0);
-    lines.add("maxclients", door.settings.places.clients);
+fn clients_section(process: &ProcessState, lines: &mut Lines) {
+    lines.add("connected_clients", process.counts().0);
+    lines.add("maxclients", process.settings.places.clients);
     lines.add("blocked_clients", 0);
-    let (held, bound) = door.memory.held();
+    let (held, bound) = process.memory.held();
     lines.add("client_memory", held);
     lines.add("max_client_memory", bound);
 }
 
-fn of_memory(door: &Door, lines: &mut Lines) {
+fn memory_section(process: &ProcessState, lines: &mut Lines) {
     let (resident, peak) = process::memory();
     // This is the resident set size, because the allocator does not report how much of it is in use.
     lines.add_bytes("used_memory", resident);
@@ -119,17 +121,17 @@ fn of_memory(door: &Door, lines: &mut Lines) {
     lines.add_bytes("used_memory_peak", peak);
     lines.add_bytes(
         "used_memory_dataset",
-        door.node().map_or(0, |server| dataset_bytes(&server.node)),
+        process.node().map_or(0, |server| dataset_bytes(&server.node)),
     );
-    lines.add_bytes("maxmemory", door.max_memory);
+    lines.add_bytes("maxmemory", process.max_memory);
     lines.add("maxmemory_policy", "noeviction");
 }
 
-fn of_persistence(door: &Door, lines: &mut Lines) {
-    lines.add("loading", u8::from(door.serving().is_none()));
+fn persistence_section(process: &ProcessState, lines: &mut Lines) {
+    lines.add("loading", u8::from(process.serving().is_none()));
     lines.add("async_loading", 0);
     lines.add("rdb_bgsave_in_progress", 0);
-    let settings = &door.settings;
+    let settings = &process.settings;
     lines.add("aof_enabled", u8::from(settings.data.is_some()));
     match &settings.data {
         None => lines.add("durability", "none: records are in memory only"),
@@ -140,39 +142,39 @@ fn of_persistence(door: &Door, lines: &mut Lines) {
     }
 }
 
-fn of_stats(door: &Door, lines: &mut Lines) {
-    let (_, opened, rejected) = door.counts();
+fn stats_section(process: &ProcessState, lines: &mut Lines) {
+    let (_, opened, rejected) = process.counts();
     lines.add("total_connections_received", opened);
-    lines.add("instantaneous_ops_per_sec", door.rate.per_second());
+    lines.add("instantaneous_ops_per_sec", process.rate.per_second());
     lines.add("rejected_connections", rejected);
-    let expired = door.node().map_or(0, |server| server.node.expiry().1);
+    let expired = process.node().map_or(0, |server| server.node.expiry().1);
     lines.add("expired_keys", expired);
     lines.add("evicted_keys", 0);
-    lines.add("evicted_clients", door.memory.closed());
-    for (name, count) in door.outcomes.named() {
+    lines.add("evicted_clients", process.memory.closed());
+    for (name, count) in process.outcomes.named() {
         lines.add(name, count);
     }
-    lines.add("log_lines_dropped", door.settings.lost_lines.count());
+    lines.add("log_lines_dropped", process.settings.lost_lines.count());
 }
 
-fn of_replication(_: &Door, lines: &mut Lines) {
+fn replication_section(_: &ProcessState, lines: &mut Lines) {
     // Clients check the role to find a writable node, and every node accepts writes.
     lines.add("role", "master");
     lines.add("connected_slaves", 0);
 }
 
-fn of_cpu(_: &Door, lines: &mut Lines) {
+fn cpu_section(_: &ProcessState, lines: &mut Lines) {
     let (user, system) = process::cpu();
     lines.add("used_cpu_sys", format_args!("{:.6}", system.as_secs_f64()));
     lines.add("used_cpu_user", format_args!("{:.6}", user.as_secs_f64()));
 }
 
-fn of_cluster(door: &Door, lines: &mut Lines) {
+fn cluster_section(process: &ProcessState, lines: &mut Lines) {
     // Off by default: every node accepts every key, so clients need no slot map.
-    lines.add("cluster_enabled", u8::from(door.settings.cluster_clients));
+    lines.add("cluster_enabled", u8::from(process.settings.cluster_clients));
 }
 
-fn of_keyspace(server: &Server, lines: &mut Lines) {
+fn keyspace_section(server: &Server, lines: &mut Lines) {
     let live = super::cluster::keys(server);
     // As in Redis, there is no line for a database without keys.
     if live > 0 {
@@ -181,7 +183,7 @@ fn of_keyspace(server: &Server, lines: &mut Lines) {
     }
 }
 
-fn of_node(server: &Server, lines: &mut Lines) {
+fn node_section(server: &Server, lines: &mut Lines) {
     let node = &server.node;
     let ring = node.ring();
     let (records, live) = server.node.counts();
@@ -195,15 +197,15 @@ fn of_node(server: &Server, lines: &mut Lines) {
     let (to_pull, to_hand_over) = node.moving();
     lines.add("slots_to_pull", to_pull);
     lines.add("slots_to_hand_over", to_hand_over);
-    let behind = node.behind();
+    let behind = node.lag();
     let peers: Vec<String> = behind.peers_to_compare.iter().map(ToString::to_string).collect();
     lines.add("peers_to_compare", peers.join(" "));
     lines.add("records_behind", behind.records_behind);
     lines.add("hints_waiting", node.hints().0);
-    lines.add("joins_waiting", server.waiting.count());
+    lines.add("joins_waiting", server.pending_joins.count());
     // After a pause, the node coordinates nothing until a majority confirms its ring.
     lines.add("coordinates", u8::from(node.is_confirmed()));
-    lines.add("clock_offset_us", clock_skew::measured(node).shown(node.id()));
+    lines.add("clock_offset_us", clock_skew::measured(node).format_offset(node.id()));
     lines.add("replication", ring.replication());
     lines.add("max_key", ring.limits().key);
     lines.add("max_value", ring.limits().value);
@@ -224,7 +226,7 @@ fn of_node(server: &Server, lines: &mut Lines) {
     lines.add("messages_dropped", dropped);
 }
 
-fn of_peers(server: &Server, lines: &mut Lines) {
+fn peers_section(server: &Server, lines: &mut Lines) {
     let node = &server.node;
     let ring = node.ring();
     let (peers, health) = (node.ports().directory().peers(), node.health());
@@ -233,20 +235,21 @@ fn of_peers(server: &Server, lines: &mut Lines) {
         let (address, link) = (&member.address, server.links.state(*id));
         let dropped = peers.get(id).map_or(0, |peer| peer.queue.dropped());
         let seems = health.get(id).map_or("unknown", |health| health.name());
-        let (client, clock) = (&member.client, clocks.shown(*id));
+        let (client, clock) = (&member.client, clocks.format_offset(*id));
         let status = server.links.status(*id).filter(|_| health.get(id) != Some(&Health::Down));
-        let condition = status.map_or("unreachable".into(), |of| of.condition.to_string());
-        let oom = u8::from(status.is_some_and(|of| of.memory >= Pressure::Full));
-        let protocol = server.links.version(*id).map_or("unknown".into(), |of| of.to_string());
-        let told = format_args!(
+        let condition = status.map_or("unreachable".into(), |value| value.condition.to_string());
+        let oom = u8::from(status.is_some_and(|value| value.memory >= Pressure::Full));
+        let protocol =
+            server.links.version(*id).map_or("unknown".into(), |value| value.to_string());
+        let fields = format_args!(
             "address={address},client={client},link={link},seems={seems},dropped={dropped},clock_offset_us={clock},\
              health={condition},oom={oom},protocol={protocol}"
         );
-        lines.add(&format!("peer_{id}"), told);
+        lines.add(&format!("peer_{id}"), fields);
     }
 }
 
-fn of_branches(server: &Server, lines: &mut Lines) {
+fn branches_section(server: &Server, lines: &mut Lines) {
     for (note, count) in server.node.ports().notes() {
         lines.add(&snake_case(&format!("{note:?}")), count);
     }
@@ -274,11 +277,11 @@ fn human(bytes: u64) -> String {
 }
 
 /// Samples the command count for `instantaneous_ops_per_sec`, until the process state is dropped.
-pub async fn watch_rate(door: Weak<Door>) {
-    while let Some(door) = door.upgrade() {
-        door.rate.look(Instant::now(), door.outcomes.commands());
-        drop(door);
-        tokio::time::sleep(LOOK_EVERY).await;
+pub async fn sample_ops_per_sec(process: Weak<ProcessState>) {
+    while let Some(process) = process.upgrade() {
+        process.rate.sample(Instant::now(), process.outcomes.commands());
+        drop(process);
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
     }
 }
 
@@ -287,7 +290,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_shown_as_redis_shows_them() {
+    fn byte_counts_are_formatted_like_redis() {
         let shown = [0, 1_023, 1_024, 990_000, 1 << 30].map(human);
         assert_eq!(shown, ["0B", "1023B", "1.00K", "966.80K", "1.00G"]);
     }

@@ -3,31 +3,31 @@
 use crate::{
     resp::{
         codec::reply::{self, Dialect},
-        command::CommandsAbout,
+        command::CommandQuery,
         glob,
-        table::{COMMANDS, REDIS_LEVEL, introspection, spec::Entry},
+        table::{COMMANDS, REDIS_VERSION, introspection, spec::CommandSpec},
     },
     server::{
         config::settings::{Durability, Settings},
-        stats::slowlog::{MOST, SLOW},
+        stats::slowlog::{SLOW_THRESHOLD, SLOWLOG_MAX_LEN},
     },
 };
 
 /// Encodes the reply to `COMMAND` or one of its subcommands.
-pub fn commands(out: &mut Vec<u8>, dialect: Dialect, about: &CommandsAbout<'_>) {
-    match about {
-        CommandsAbout::All => introspection::all(out, dialect),
-        CommandsAbout::Count => reply::integer(out, COMMANDS.len()),
-        CommandsAbout::List => introspection::names(out),
-        CommandsAbout::Info(entries) if entries.is_empty() => introspection::all(out, dialect),
-        CommandsAbout::Info(entries) => introspection::some(out, dialect, entries),
-        CommandsAbout::Docs(entries) => introspection::docs(out, dialect, entries.as_deref()),
-        CommandsAbout::Keys(keys) => reply::command(out, keys),
+pub fn commands(out: &mut Vec<u8>, dialect: Dialect, query: &CommandQuery<'_>) {
+    match query {
+        CommandQuery::All => introspection::all(out, dialect),
+        CommandQuery::Count => reply::integer(out, COMMANDS.len()),
+        CommandQuery::List => introspection::names(out),
+        CommandQuery::Info(entries) if entries.is_empty() => introspection::all(out, dialect),
+        CommandQuery::Info(entries) => introspection::some(out, dialect, entries),
+        CommandQuery::Docs(entries) => introspection::docs(out, dialect, entries.as_deref()),
+        CommandQuery::Keys(keys) => reply::command(out, keys),
     }
 }
 
 /// Encodes the reply to `<command> HELP`: the command's subcommands, in Redis's layout.
-pub fn help(out: &mut Vec<u8>, entry: &Entry) {
+pub fn help(out: &mut Vec<u8>, entry: &CommandSpec) {
     let name = entry.name.to_uppercase();
     reply::array(out, 2 * entry.subcommands.len() + 3);
     let heading = format!("{name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:");
@@ -54,12 +54,12 @@ pub(crate) fn config_with(
     settings: &Settings,
     max_memory: u64,
 ) {
-    let is_kept = if settings.data.is_some() { "yes" } else { "no" };
+    let appendonly = if settings.data.is_some() { "yes" } else { "no" };
     let sync = if settings.durability == Durability::Always { "always" } else { "everysec" };
     let clients = settings.places.clients.to_string();
     let known = [
         ("save", ""),
-        ("appendonly", is_kept),
+        ("appendonly", appendonly),
         ("appendfsync", sync),
         ("databases", "1"),
         ("maxclients", &clients),
@@ -67,13 +67,13 @@ pub(crate) fn config_with(
         ("maxmemory-policy", "noeviction"),
         ("timeout", "0"),
         ("cluster-require-full-coverage", "no"),
-        ("slowlog-log-slower-than", &SLOW.as_micros().to_string()),
-        ("slowlog-max-len", &MOST.to_string()),
+        ("slowlog-log-slower-than", &SLOW_THRESHOLD.as_micros().to_string()),
+        ("slowlog-max-len", &SLOWLOG_MAX_LEN.to_string()),
     ];
     let patterns: Vec<Vec<u8>> =
         patterns.iter().map(|pattern| pattern.to_ascii_lowercase()).collect();
-    let is_for = |name: &str, pattern: &Vec<u8>| glob::matches(pattern, name.as_bytes());
-    let wanted = |name: &str| patterns.iter().any(|pattern| is_for(name, pattern));
+    let is_match = |name: &str, pattern: &Vec<u8>| glob::matches(pattern, name.as_bytes());
+    let wanted = |name: &str| patterns.iter().any(|pattern| is_match(name, pattern));
     let found: Vec<_> = known.iter().filter(|(name, _)| wanted(name)).collect();
     reply::map(out, found.len(), dialect);
     for (name, value) in found {
@@ -91,7 +91,7 @@ pub fn hello(out: &mut Vec<u8>, dialect: Dialect, connection: u64, mode: &str) {
     };
     reply::map(out, 7, dialect);
     text(out, "server", "redis");
-    text(out, "version", REDIS_LEVEL);
+    text(out, "version", REDIS_VERSION);
     reply::bulk(out, b"proto");
     reply::integer(out, if dialect == Dialect::Resp3 { 3 } else { 2 });
     reply::bulk(out, b"id");

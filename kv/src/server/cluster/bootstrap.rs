@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// A running member replies within this time. Bootstrap treats the others as absent.
-const ANSWERS_WITHIN: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Builds the first ring of a cluster, and finds this process in it by its peer address.
 ///
@@ -100,9 +100,9 @@ fn others(ring: &Ring, me: Option<NodeId>) -> Vec<String> {
 ///
 /// Such a cluster is running.
 pub async fn check(identity: &Identity, before: &Recovered) -> Result<()> {
-    check_free(identity).await?;
+    check_no_other_cluster(identity).await?;
     match before.ring() {
-        Some(ring) => check_gone(ring, before.member()).await,
+        Some(ring) => check_previous_cluster_gone(ring, before.member()).await,
         None => Ok(()),
     }
 }
@@ -113,17 +113,17 @@ pub async fn check(identity: &Identity, before: &Recovered) -> Result<()> {
 /// # Errors
 ///
 /// One of them belongs to another cluster, or speaks no common protocol version.
-async fn check_free(Identity { ring, me, .. }: &Identity) -> Result<()> {
-    let mut questions = JoinSet::new();
+async fn check_no_other_cluster(Identity { ring, me, .. }: &Identity) -> Result<()> {
+    let mut probes = JoinSet::new();
     for (address, at) in resolve_all(others(ring, Some(*me))).await? {
         let (at, cluster) = (at.to_string(), ring.cluster());
-        questions.spawn(async move {
-            let answer = transport::greet(&at, Purpose::Form(cluster));
-            let answer = timeout(ANSWERS_WITHIN, answer).await;
-            (answer, address)
+        probes.spawn(async move {
+            let reply = transport::greet(&at, Purpose::Form(cluster));
+            let reply = timeout(PROBE_TIMEOUT, reply).await;
+            (reply, address)
         });
     }
-    while let Some(found) = questions.join_next().await {
+    while let Some(found) = probes.join_next().await {
         let (Ok(Ok((_, Welcome::Refused(refusal)))), address) = found? else { continue };
         if let Refusal::Protocol(_) = refusal {
             bail!("{address} is already running, but its cluster id cannot be checked: {refusal}");
@@ -145,29 +145,29 @@ async fn check_free(Identity { ring, me, .. }: &Identity) -> Result<()> {
 /// # Errors
 ///
 /// One of them is running.
-async fn check_gone(before: &Ring, me: Option<NodeId>) -> Result<()> {
-    let mut questions = JoinSet::new();
+async fn check_previous_cluster_gone(before: &Ring, me: Option<NodeId>) -> Result<()> {
+    let mut probes = JoinSet::new();
     for (address, at) in resolve_all(others(before, me)).await? {
         let (at, cluster) = (at.to_string(), before.cluster());
-        questions.spawn(async move {
-            let answer = transport::greet(&at, Purpose::Form(cluster));
-            (timeout(ANSWERS_WITHIN, answer).await, address, at)
+        probes.spawn(async move {
+            let reply = transport::greet(&at, Purpose::Form(cluster));
+            (timeout(PROBE_TIMEOUT, reply).await, address, at)
         });
     }
-    while let Some(found) = questions.join_next().await {
-        let (answer, address, at) = found?;
+    while let Some(found) = probes.join_next().await {
+        let (reply, address, at) = found?;
         // A node that is replaying its journal accepts connections, but does not reply yet.
-        let is_there = || timeout(ANSWERS_WITHIN, TcpStream::connect(&at));
-        if answer.is_err() && matches!(is_there().await, Ok(Ok(_))) {
+        let try_connect = || timeout(PROBE_TIMEOUT, TcpStream::connect(&at));
+        if reply.is_err() && matches!(try_connect().await, Ok(Ok(_))) {
             bail!(
                 "{address}, a member of this process's previous cluster, is running but not responding yet; refusing to \
                  bootstrap a second cluster. Retry once it has started"
             );
         }
-        if let Ok(Ok((_, Welcome::Refused(Refusal::Protocol(refusal))))) = &answer {
+        if let Ok(Ok((_, Welcome::Refused(Refusal::Protocol(refusal))))) = &reply {
             bail!("{address} is already running, but its cluster id cannot be checked: {refusal}");
         }
-        if let Ok(Ok((_, Welcome::Accepted(_)))) = answer {
+        if let Ok(Ok((_, Welcome::Accepted(_)))) = reply {
             bail!(
                 "{address} is a member of this process's previous cluster; refusing to bootstrap a second one. Start this \
                  process with --accept-loss and --join {address}. If that cluster has lost its majority, first remove the \
@@ -184,7 +184,7 @@ async fn check_gone(before: &Ring, me: Option<NodeId>) -> Result<()> {
 /// # Errors
 ///
 /// These values do not describe a valid ring.
-pub fn alone(settings: &Settings, before: &Ring) -> Result<Identity> {
+pub fn form_alone(settings: &Settings, before: &Ring) -> Result<Identity> {
     let members = [settings.advertise_peer.clone()];
     let ring = Ring::form(&members, before.replication(), before.size())?;
     let ring = ring.with_limits(before.limits())?.named(&identity::random().to_string())?;

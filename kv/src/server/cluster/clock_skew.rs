@@ -19,34 +19,34 @@ use crate::{
     server::{host::ports::ServerNode, state::Server},
 };
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between warnings while a clock stays skewed.
-const SAY_EVERY: Duration = Duration::from_secs(60);
+const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The offsets of the members' clocks from the median of those that this node has measured, including its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Clocks {
+pub struct ClockOffsets {
     /// Microseconds ahead of the median. Includes this node only once it has compared its clock with enough peers.
     pub ahead_us: BTreeMap<NodeId, i64>,
     /// The maximum tolerated skew.
-    most: Micros,
+    max_skew: Micros,
 }
 
-impl Clocks {
+impl ClockOffsets {
     /// Formats a member's offset for INFO.
-    pub fn shown(&self, node: NodeId) -> String {
+    pub fn format_offset(&self, node: NodeId) -> String {
         self.ahead_us.get(&node).map_or("unknown".into(), ToString::to_string)
     }
 }
 
 /// Returns the offsets that a node has measured. Each shard measures separately, so this takes the median over shards.
-pub fn measured(node: &ServerNode) -> Clocks {
+pub fn measured(node: &ServerNode) -> ClockOffsets {
     let mut found: BTreeMap<NodeId, Vec<i64>> = BTreeMap::new();
-    let mut most = Micros(0);
+    let mut max_skew = Micros(0);
     for shard in 0..node.shards() {
         node.inspect(shard, |shard| {
             let guard = shard.clocks();
-            most = guard.most();
+            max_skew = guard.max_offset();
             let ours = guard.ahead_us();
             if !guard.offsets().is_empty() && shard.has_measured_clocks() {
                 found.entry(node.id()).or_default().push(ours);
@@ -56,44 +56,44 @@ pub fn measured(node: &ServerNode) -> Clocks {
             }
         });
     }
-    let middle = |(id, mut all): (NodeId, Vec<i64>)| {
+    let median = |(id, mut all): (NodeId, Vec<i64>)| {
         all.sort_unstable();
         (id, all[all.len() / 2])
     };
-    Clocks { ahead_us: found.into_iter().map(middle).collect(), most }
+    ClockOffsets { ahead_us: found.into_iter().map(median).collect(), max_skew }
 }
 
 /// A log line about a member's clock, with its offset in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Line {
-    Off(NodeId, i64),
-    Over(NodeId, i64),
+enum SkewEvent {
+    Skewed(NodeId, i64),
+    Recovered(NodeId, i64),
 }
 
 /// The skewed clocks, each with the time of its last warning.
 #[derive(Debug, Default)]
-struct Watch(BTreeMap<NodeId, Instant>);
+struct SkewMonitor(BTreeMap<NodeId, Instant>);
 
-impl Watch {
-    fn look(&mut self, now: Instant, ring: &Ring, clocks: &Clocks) -> Vec<Line> {
+impl SkewMonitor {
+    fn check(&mut self, now: Instant, ring: &Ring, clocks: &ClockOffsets) -> Vec<SkewEvent> {
         let mut lines = Vec::new();
         self.0.retain(|node, _| ring.members().contains_key(node));
         for (node, ahead_us) in &clocks.ahead_us {
-            let off = ahead_us.unsigned_abs();
+            let skew_us = ahead_us.unsigned_abs();
             match self.0.get(node) {
-                None if off > clocks.most.0 => {
+                None if skew_us > clocks.max_skew.0 => {
                     self.0.insert(*node, now);
-                    lines.push(Line::Off(*node, *ahead_us));
+                    lines.push(SkewEvent::Skewed(*node, *ahead_us));
                 }
                 None => {}
                 // Hysteresis: a clock that hovers at the limit would flood the log.
-                Some(_) if off <= clocks.most.0 / 2 => {
+                Some(_) if skew_us <= clocks.max_skew.0 / 2 => {
                     self.0.remove(node);
-                    lines.push(Line::Over(*node, *ahead_us));
+                    lines.push(SkewEvent::Recovered(*node, *ahead_us));
                 }
-                Some(said) if now.duration_since(*said) >= SAY_EVERY => {
+                Some(warned_at) if now.duration_since(*warned_at) >= REMINDER_INTERVAL => {
                     self.0.insert(*node, now);
-                    lines.push(Line::Off(*node, *ahead_us));
+                    lines.push(SkewEvent::Skewed(*node, *ahead_us));
                 }
                 Some(_) => {}
             }
@@ -104,13 +104,13 @@ impl Watch {
 
 /// Logs when a clock becomes skewed, periodically while it stays so, and when it recovers. Never returns.
 pub async fn watch(server: Arc<Server>) {
-    let (mut watch, mut was_behind) = (Watch::default(), false);
+    let (mut watch, mut was_behind) = (SkewMonitor::default(), false);
     loop {
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
         let (ring, clocks) = (server.node.ring(), measured(&server.node));
-        if clocks.most.0 > 0 {
-            for line in watch.look(Instant::now(), &ring, &clocks) {
-                say(line, server.node.id(), clocks.most);
+        if clocks.max_skew.0 > 0 {
+            for line in watch.check(Instant::now(), &ring, &clocks) {
+                log_event(line, server.node.id(), clocks.max_skew);
             }
             was_behind = warn_if_behind_journal(&server.node, was_behind);
         }
@@ -132,18 +132,18 @@ fn warn_if_behind_journal(node: &ServerNode, was_behind: bool) -> bool {
     lag.is_some()
 }
 
-fn say(line: Line, me: NodeId, most: Micros) {
-    let (Line::Off(node, ahead_us) | Line::Over(node, ahead_us)) = line;
-    let (skew, limit) = (Seconds(ahead_us.unsigned_abs()), Seconds(most.0));
+fn log_event(line: SkewEvent, me: NodeId, max_skew: Micros) {
+    let (SkewEvent::Skewed(node, ahead_us) | SkewEvent::Recovered(node, ahead_us)) = line;
+    let (skew, limit) = (Seconds(ahead_us.unsigned_abs()), Seconds(max_skew.0));
     let direction = if ahead_us > 0 { "ahead" } else { "behind" };
     match line {
-        Line::Off(..) if node == me => {
+        SkewEvent::Skewed(..) if node == me => {
             warn!(node = %node, %skew, direction, %limit, "local clock is skewed; rejecting writes until corrected");
         }
-        Line::Off(..) => {
+        SkewEvent::Skewed(..) => {
             warn!(node = %node, %skew, direction, %limit, "peer clock is skewed; it rejects writes until corrected");
         }
-        Line::Over(..) => info!(node = %node, %skew, "clock is back in sync"),
+        SkewEvent::Recovered(..) => info!(node = %node, %skew, "clock is back in sync"),
     }
 }
 
@@ -153,22 +153,22 @@ mod tests {
     use crate::core::ring::RING_SIZE;
 
     #[test]
-    fn the_log_says_when_a_clock_goes_off_each_minute_while_it_is_and_when_it_is_over() {
+    fn skew_is_logged_at_onset_each_minute_and_on_recovery() {
         let addresses: Vec<String> = (1..=3).map(|n| format!("h{n}:1")).collect();
         let ring = Ring::form(&addresses, 3, RING_SIZE).unwrap();
-        let (mut watch, start) = (Watch::default(), Instant::now());
-        let mut look = |seconds: u64, ahead_us: i64| {
+        let (mut watch, start) = (SkewMonitor::default(), Instant::now());
+        let mut check = |seconds: u64, ahead_us: i64| {
             let ahead_us = BTreeMap::from([(NodeId(1), 0), (NodeId(2), ahead_us)]);
-            let clocks = Clocks { ahead_us, most: Micros(500_000) };
-            watch.look(start + Duration::from_secs(seconds), &ring, &clocks)
+            let clocks = ClockOffsets { ahead_us, max_skew: Micros(500_000) };
+            watch.check(start + Duration::from_secs(seconds), &ring, &clocks)
         };
-        assert_eq!(look(0, 500_000), []);
-        assert_eq!(look(1, -500_001), [Line::Off(NodeId(2), -500_001)]);
-        assert_eq!(look(2, -900_000), []);
-        assert_eq!(look(60, -900_000), []);
-        assert_eq!(look(61, -900_000), [Line::Off(NodeId(2), -900_000)]);
-        assert_eq!(look(62, -400_000), [], "just below the limit is not recovered");
-        assert_eq!(look(63, 250_000), [Line::Over(NodeId(2), 250_000)]);
-        assert_eq!(look(64, 600_000), [Line::Off(NodeId(2), 600_000)]);
+        assert_eq!(check(0, 500_000), []);
+        assert_eq!(check(1, -500_001), [SkewEvent::Skewed(NodeId(2), -500_001)]);
+        assert_eq!(check(2, -900_000), []);
+        assert_eq!(check(60, -900_000), []);
+        assert_eq!(check(61, -900_000), [SkewEvent::Skewed(NodeId(2), -900_000)]);
+        assert_eq!(check(62, -400_000), [], "just below the limit is not recovered");
+        assert_eq!(check(63, 250_000), [SkewEvent::Recovered(NodeId(2), 250_000)]);
+        assert_eq!(check(64, 600_000), [SkewEvent::Skewed(NodeId(2), 600_000)]);
     }
 }

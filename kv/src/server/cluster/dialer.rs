@@ -20,21 +20,21 @@ use crate::{
     server::{
         net::{
             dial,
-            framing::{HANDSHAKE, read_frame},
+            framing::{HANDSHAKE_TIMEOUT, read_frame},
         },
-        platform::{TcpStream, notice_silence},
+        platform::{TcpStream, set_peer_keepalive},
         state::{Server, status::Status},
     },
     wire::{self, Greeting, PROTOCOL, Purpose, Refusal, Welcome},
 };
 
-const FIRST_BACKOFF: Duration = Duration::from_millis(50);
-const LONGEST_BACKOFF: Duration = Duration::from_secs(1);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Sends frames without delay, and detects links that the network broke. A link works without these options too.
 pub fn set_options(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
-    let _ = notice_silence(stream);
+    let _ = set_peer_keepalive(stream);
 }
 
 /// Runs a sender for each peer.
@@ -51,7 +51,7 @@ pub async fn manage(server: Arc<Server>) {
 ///
 /// Earlier probes were lost, and shards that know enough clocks probe again only later. A member that joined meanwhile
 /// would leave them with too few measurements, and they would reject writes.
-pub fn ask_time(server: &Server, peer: NodeId) {
+pub fn probe_clock(server: &Server, peer: NodeId) {
     let (node, ring) = (&server.node, server.node.ring());
     if !ring.members().contains_key(&peer) {
         return;
@@ -66,8 +66,8 @@ pub fn ask_time(server: &Server, peer: NodeId) {
 /// Maintains the link to a peer: indefinitely for a member, and for a non-member until several dials in a row have
 /// failed.
 async fn send(server: Arc<Server>, id: NodeId, peer: Arc<Peer>) {
-    let mut backoff = FIRST_BACKOFF;
-    let mut last = String::new();
+    let mut backoff = INITIAL_BACKOFF;
+    let mut last_error = String::new();
     let address = &peer.address;
     loop {
         let linked = connect(&server, id, address).await;
@@ -75,39 +75,39 @@ async fn send(server: Arc<Server>, id: NodeId, peer: Arc<Peer>) {
         peer.queue.clear();
         match linked {
             Ok(link) => {
-                (backoff, last) = (FIRST_BACKOFF, String::new());
+                (backoff, last_error) = (INITIAL_BACKOFF, String::new());
                 info!(peer = %id, %address, protocol = link.version, "connected to peer");
                 server.links.connected(id, link.version, link.status);
-                server.node.cut(id, false);
-                server.refused(id, false);
-                ask_time(&server, id);
+                server.node.set_link_down(id, false);
+                server.set_rejected(id, false);
+                probe_clock(&server, id);
                 let ended = send_all(&server, id, link, &peer.queue).await;
                 server.links.disconnected(id);
-                server.node.cut(id, true);
+                server.node.set_link_down(id, true);
                 info!(peer = %id, error = format!("{ended:#}"), "disconnected from peer");
             }
-            Err(Failed::Fenced) => return server.fenced(id),
-            Err(Failed::Lost) => {
-                let why = format!("rejected by the peer: {}", Refusal::Restarted);
-                if why != last {
-                    error!(peer = %id, error = why, "peer rejected this process");
+            Err(DialError::Fenced) => return server.fenced(id),
+            Err(DialError::Rejected) => {
+                let error = format!("rejected by the peer: {}", Refusal::Restarted);
+                if error != last_error {
+                    error!(peer = %id, error = error, "peer rejected this process");
                 }
-                last = why;
-                server.refused(id, true);
+                last_error = error;
+                server.set_rejected(id, true);
             }
-            Err(Failed::Other(why)) => {
-                server.refused(id, false);
-                server.links.dial_failed(id, &why);
-                let why = format!("{why:#}");
+            Err(DialError::Other(error)) => {
+                server.set_rejected(id, false);
+                server.links.dial_failed(id, &error);
+                let error = format!("{error:#}");
                 // Log each error once: a peer that is down is dialed for a long time.
-                if why != last {
-                    warn!(peer = %id, %address, error = why, "failed to connect to peer; retrying");
+                if error != last_error {
+                    warn!(peer = %id, %address, error = error, "failed to connect to peer; retrying");
                 }
-                last = why;
+                last_error = error;
                 // Not at the first failure, nor when a link ends: a member that leaves while the network is bad waits
                 // for our reply, and we may be the only node that still owes it one.
-                let is_far = backoff == LONGEST_BACKOFF;
-                if is_far && server.node.ports().directory().forget(id, &peer) {
+                let is_at_max_backoff = backoff == MAX_BACKOFF;
+                if is_at_max_backoff && server.node.ports().directory().forget(id, &peer) {
                     server.links.forget(id, &server.node.ring());
                     info!(peer = %id, %address, "non-member is unreachable; not reconnecting");
                     return;
@@ -115,23 +115,23 @@ async fn send(server: Arc<Server>, id: NodeId, peer: Arc<Peer>) {
             }
         }
         // Peers that lost each other at the same moment should not all reconnect at the same moment.
-        let spread = Duration::from_millis(u64::from(server.node.id().0 * 7 + id.0 * 3) % 20);
-        sleep(backoff + spread).await;
-        backoff = (backoff * 2).min(LONGEST_BACKOFF);
+        let jitter = Duration::from_millis(u64::from(server.node.id().0 * 7 + id.0 * 3) % 20);
+        sleep(backoff + jitter).await;
+        backoff = (backoff * 2).min(MAX_BACKOFF);
     }
 }
 
-enum Failed {
+enum DialError {
     /// The peer knows another instance as this member.
-    Lost,
+    Rejected,
     /// The peer has seen another process run from a copy of this data directory.
     Fenced,
     Other(anyhow::Error),
 }
 
-impl<E: Into<anyhow::Error>> From<E> for Failed {
+impl<E: Into<anyhow::Error>> From<E> for DialError {
     fn from(error: E) -> Self {
-        Failed::Other(error.into())
+        DialError::Other(error.into())
     }
 }
 
@@ -163,14 +163,14 @@ async fn exchange<Reply: Serialize + DeserializeOwned>(
     let mut stream = dial::connect(address).await?;
     set_options(&stream);
     stream.write_all(greeting).await?;
-    let answer = timeout(HANDSHAKE, read_frame(&mut stream, input, wire::MAX_GREETING));
-    let answer = answer.await.context("handshake timed out")??;
-    let answer = answer.ok_or_else(|| anyhow!("connection closed during the handshake"))?;
-    Ok((stream, wire::decode(&answer)?))
+    let reply = timeout(HANDSHAKE_TIMEOUT, read_frame(&mut stream, input, wire::MAX_GREETING));
+    let reply = reply.await.context("handshake timed out")??;
+    let reply = reply.ok_or_else(|| anyhow!("connection closed during the handshake"))?;
+    Ok((stream, wire::decode(&reply)?))
 }
 
 /// Dials a peer at the newest version that both speak, and checks which process answers.
-async fn connect(server: &Server, peer: NodeId, address: &str) -> Result<Link, Failed> {
+async fn connect(server: &Server, peer: NodeId, address: &str) -> Result<Link, DialError> {
     let links = &server.links;
     let claims = links.claims(peer);
     let mut version = handshake::NEWEST;
@@ -186,8 +186,8 @@ async fn connect(server: &Server, peer: NodeId, address: &str) -> Result<Link, F
     let (instance, lineage, status) = match reply {
         LinkReply::Accepted(instance) => (instance, None, Status::default()),
         LinkReply::Linked { instance, lineage, status } => (instance, Some(lineage), status),
-        LinkReply::Fenced => return Err(Failed::Fenced),
-        LinkReply::Refused(Refusal::Restarted) => return Err(Failed::Lost),
+        LinkReply::Fenced => return Err(DialError::Fenced),
+        LinkReply::Refused(Refusal::Restarted) => return Err(DialError::Rejected),
         LinkReply::Refused(refusal) => {
             return Err(anyhow!("rejected by the peer: {refusal}").into());
         }
@@ -225,7 +225,7 @@ async fn send_all(
                     Ok(Some(Ok(status))) if version > PROTOCOL => server.links.reported(peer, status),
                     Ok(Some(_)) => return anyhow!("unexpected frame from the peer"),
                     Ok(None) => return anyhow!("closed by the peer"),
-                    Err(why) => return why,
+                    Err(error) => return error,
                 }
                 continue;
             }
@@ -233,8 +233,8 @@ async fn send_all(
         }
         wire::encode_messages(&messages, &mut out);
         messages.clear();
-        if let Err(why) = stream.write_all(&out).await {
-            return why.into();
+        if let Err(error) = stream.write_all(&out).await {
+            return error.into();
         }
         out.clear();
         out.shrink_to(256 * 1024);

@@ -133,8 +133,8 @@ mod tests {
 
     #[test]
     fn acceptor_offers_the_nearest_version_that_it_speaks() {
-        for (asked, offered) in [(15, 16), (18, 17), (u16::MAX, 17)] {
-            let frame = greeting(asked, "a:1", &Lineage::first());
+        for (requested, offered) in [(15, 16), (18, 17), (u16::MAX, 17)] {
+            let frame = greeting(requested, "a:1", &Lineage::first());
             assert_eq!(decode_greeting(&frame), Err(Refusal::Protocol(offered)));
         }
         assert_eq!(fallback(NEWEST, &LinkReply::Refused(Refusal::Protocol(15))), None);

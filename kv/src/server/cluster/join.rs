@@ -24,20 +24,20 @@ use crate::{
         config::fatal::FatalError,
         net::{
             dial,
-            framing::{HANDSHAKE, read_frame},
+            framing::{HANDSHAKE_TIMEOUT, read_frame},
         },
         platform::JoinSet,
-        state::{Server, pending_joins::REMEMBERED},
+        state::{Server, pending_joins::CANCELLATION_TTL},
     },
     wire::{self, Greeting, Join, Purpose, Refusal, Welcome},
 };
 
 /// How long a member waits for the decision before it has the joiner retry.
-const DECISION: Duration = Duration::from_secs(10);
+const DECISION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval at which the ring is polled.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between retries of a request or a proposal.
-const ASK_EVERY: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a joiner that shuts down waits for the ring without it.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(3);
@@ -45,84 +45,87 @@ const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(3);
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A join request in progress. Dropping a process's last request withdraws its proposal.
-struct Asking<'a> {
+struct JoinRequest<'a> {
     server: &'a Server,
     change: Change,
     instance: u64,
 }
 
-impl<'a> Asking<'a> {
+impl<'a> JoinRequest<'a> {
     fn begin(server: &'a Server, joiner: Joiner) -> Self {
-        server.waiting.begin(joiner.instance, &joiner.address);
+        server.pending_joins.begin(joiner.instance, &joiner.address);
         Self { server, instance: joiner.instance, change: Change::Join(joiner) }
     }
 }
 
-impl Drop for Asking<'_> {
+impl Drop for JoinRequest<'_> {
     fn drop(&mut self) {
-        if self.server.waiting.end(self.instance) {
+        if self.server.pending_joins.end(self.instance) {
             self.server.node.withdraw(self.change.clone());
         }
     }
 }
 
 /// Handles a join request, and returns the reply.
-pub async fn answer(server: &Server, join: &Join) -> Welcome {
+pub async fn handle_request(server: &Server, join: &Join) -> Welcome {
     let ring = server.node.ring();
     if !ring.members().contains_key(&server.node.id()) {
         return Welcome::Refused(Refusal::NotAMember);
     }
     let Join { cluster, address, client, instance } = join.clone();
-    if let Err(refusal) = cluster.map_or(Ok(()), |theirs| server.links.judge_cluster(theirs)) {
+    if let Err(refusal) = cluster.map_or(Ok(()), |theirs| server.links.check_cluster(theirs)) {
         return Welcome::Refused(refusal);
     }
-    let replaces = same_address(&ring, &address).await;
+    let replaces = members_at(&ring, &address).await;
     if replaces.contains(&server.node.id()) {
-        let why = format!("{address} is the address of the contacted member itself; {PEER_ADVICE}");
-        return Welcome::Refused(Refusal::Address(why));
+        let reason =
+            format!("{address} is the address of the contacted member itself; {PEER_ADVICE}");
+        return Welcome::Refused(Refusal::Address(reason));
     }
-    if let Some(member) = other_process(server, &ring, &replaces, instance) {
-        let why = format!(
+    if let Some(member) = live_member_among(server, &ring, &replaces, instance) {
+        let reason = format!(
             "{member} is still running at that address. To replace it, stop it first; otherwise {PEER_ADVICE}"
         );
-        return Welcome::Refused(Refusal::Unreachable(why));
+        return Welcome::Refused(Refusal::Unreachable(reason));
     }
-    let asking = Asking::begin(server, Joiner { address, client, instance, replaces });
-    if let Err(refusal) = may_join(server, &ring, &asking) {
+    let request = JoinRequest::begin(server, Joiner { address, client, instance, replaces });
+    if let Err(refusal) = check_allowed(server, &ring, &request) {
         return Welcome::Refused(refusal);
     }
     if server.may_have_grown() {
         return Welcome::Wait;
     }
-    if !ring.reflects(&asking.change)
+    if !ring.reflects(&request.change)
         && let Err(refusal) = check_address(server.links.address(), &join.address).await
     {
         return Welcome::Refused(refusal);
     }
     info!(address = %join.address, "received a join request");
-    let (started, mut asked) = (Instant::now(), None::<(Instant, Epoch)>);
-    while started.elapsed() < DECISION {
+    let (started, mut proposed) = (Instant::now(), None::<(Instant, Epoch)>);
+    while started.elapsed() < DECISION_TIMEOUT {
         let ring = server.node.ring();
-        if ring.reflects(&asking.change) {
+        if ring.reflects(&request.change) {
             return Welcome::Member(ring);
         }
-        if let Err(refusal) = may_join(server, &ring, &asking) {
+        if let Err(refusal) = check_allowed(server, &ring, &request) {
             return Welcome::Refused(refusal);
         }
         // Propose again on each new ring: other changes displace a proposal, and joins run one at a time.
-        if asked.is_none_or(|(at, epoch)| at.elapsed() >= ASK_EVERY || epoch != ring.epoch()) {
-            asked = Some((Instant::now(), ring.epoch()));
-            if !server.change_and_stay(&asking.change) {
+        if proposed
+            .is_none_or(|(at, epoch)| at.elapsed() >= RETRY_INTERVAL || epoch != ring.epoch())
+        {
+            proposed = Some((Instant::now(), ring.epoch()));
+            if !server.propose_unless_moving(&request.change) {
                 return Welcome::Wait;
             }
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
     Welcome::Wait
 }
 
 /// Returns a member at the joiner's address that is another process, and is still connected.
-fn other_process(
+fn live_member_among(
     server: &Server,
     ring: &Ring,
     at_its_address: &BTreeSet<NodeId>,
@@ -134,20 +137,22 @@ fn other_process(
 }
 
 /// Checks that the ring allows the join, and that no operator has cancelled it.
-fn may_join(server: &Server, ring: &Ring, asking: &Asking<'_>) -> Result<(), Refusal> {
-    match ring.allows(&asking.change) {
+fn check_allowed(server: &Server, ring: &Ring, request: &JoinRequest<'_>) -> Result<(), Refusal> {
+    match ring.allows(&request.change) {
         Err(ChangeError::GivenUp) => Err(Refusal::GivenUp),
-        Err(why) => Err(Refusal::Full(why.to_string())),
-        Ok(()) if server.waiting.refuses(asking.instance, Instant::now()) => Err(Refusal::GivenUp),
+        Err(error) => Err(Refusal::Full(error.to_string())),
+        Ok(()) if server.pending_joins.is_cancelled(request.instance, Instant::now()) => {
+            Err(Refusal::GivenUp)
+        }
         Ok(()) => Ok(()),
     }
 }
 
 /// Evicts a process if it appears in the ring although its join was cancelled. The decision may already have been in
 /// progress.
-pub async fn keep_out(server: Arc<Server>, instance: u64) {
+pub async fn evict_if_admitted(server: Arc<Server>, instance: u64) {
     let started = Instant::now();
-    while started.elapsed() < REMEMBERED {
+    while started.elapsed() < CANCELLATION_TTL {
         let ring = server.node.ring();
         let found = ring.members().iter().find(|(_, member)| member.instance == instance);
         if let Some((id, member)) = found
@@ -156,7 +161,7 @@ pub async fn keep_out(server: Arc<Server>, instance: u64) {
             info!(node = %id, address = %member.address, "evicting a node whose join was cancelled");
             server.node.change(Change::Evict(*id));
         }
-        sleep(ASK_EVERY).await;
+        sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -171,7 +176,7 @@ pub async fn withdraw(server: &Server) {
     poll_until(WITHDRAW_TIMEOUT, || !is_joining()).await;
     match node.ring().states().get(me) {
         None => {
-            poll_until(CONFIRM_TIMEOUT, || node.is_let_go()).await;
+            poll_until(CONFIRM_TIMEOUT, || node.is_removal_confirmed()).await;
             info!(node = %me, "join withdrawn");
         }
         Some(MemberState::Joining) => {
@@ -186,7 +191,7 @@ pub async fn withdraw(server: &Server) {
 async fn poll_until(limit: Duration, is_done: impl Fn() -> bool) {
     let started = Instant::now();
     while !is_done() && started.elapsed() < limit {
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -194,7 +199,7 @@ const PEER_ADVICE: &str = "--peer (or --advertise-peer) must be an address at wh
 
 /// Returns the members at a joiner's address, under any of its names. They must be dead, because the joiner listens
 /// there. Names that do not resolve here are compared as text.
-async fn same_address(ring: &Ring, theirs: &str) -> BTreeSet<NodeId> {
+async fn members_at(ring: &Ring, theirs: &str) -> BTreeSet<NodeId> {
     let port = |address: &str| address.rsplit_once(':').map(|(_, port)| port.to_string());
     let members = ring.members().iter();
     let mut same: BTreeSet<NodeId> =
@@ -234,31 +239,31 @@ async fn check_address(ours: &str, theirs: &str) -> Result<(), Refusal> {
         host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
     };
     if local(theirs) && !local(ours) {
-        let why = format!("{theirs} is a loopback address; {PEER_ADVICE}");
-        return Err(Refusal::Address(why));
+        let reason = format!("{theirs} is a loopback address; {PEER_ADVICE}");
+        return Err(Refusal::Address(reason));
     }
     match dial::connect(theirs).await {
         Ok(_) => Ok(()),
-        Err(why) => Err(Refusal::Unreachable(format!(
-            "{theirs} is unreachable from {ours}: {why}; {PEER_ADVICE}"
+        Err(reason) => Err(Refusal::Unreachable(format!(
+            "{theirs} is unreachable from {ours}: {reason}; {PEER_ADVICE}"
         ))),
     }
 }
 
 /// The failure of a join request.
 #[derive(Debug)]
-pub enum Failed {
+pub enum JoinError {
     /// A final rejection: every member would reply the same.
     Refused(anyhow::Error),
     /// The process is not a node, or belongs to another cluster or protocol version. It is not contacted again.
-    Stranger(anyhow::Error),
+    Incompatible(anyhow::Error),
     /// A transient failure: retry with this member or another.
     Other(anyhow::Error),
 }
 
-impl<E: Into<anyhow::Error>> From<E> for Failed {
+impl<E: Into<anyhow::Error>> From<E> for JoinError {
     fn from(error: E) -> Self {
-        Failed::Other(error.into())
+        JoinError::Other(error.into())
     }
 }
 
@@ -267,57 +272,57 @@ impl<E: Into<anyhow::Error>> From<E> for Failed {
 /// # Errors
 ///
 /// A member rejects the join for good, or no address belongs to a compatible node.
-pub async fn ask_until_told(join: &Join, members: &[String]) -> Result<Arc<Ring>> {
-    let mut asked = JoinSet::new();
+pub async fn join_any(join: &Join, members: &[String]) -> Result<Arc<Ring>> {
+    let mut attempts = JoinSet::new();
     for member in members.iter().filter(|member| **member != join.address) {
-        asked.spawn(ask_one_until_told(join.clone(), member.clone()));
+        attempts.spawn(join_with_retries(join.clone(), member.clone()));
     }
-    let mut why = anyhow!("--join lists only this process; pass the --peer address of a member");
-    while let Some(told) = asked.join_next().await {
-        match told? {
+    let mut error = anyhow!("--join lists only this process; pass the --peer address of a member");
+    while let Some(result) = attempts.join_next().await {
+        match result? {
             Ok(ring) => return Ok(ring),
-            Err(Failed::Refused(why)) => return Err(why),
+            Err(JoinError::Refused(error)) => return Err(error),
             // Something else may be listening at an old member's address by now.
-            Err(Failed::Stranger(stranger) | Failed::Other(stranger)) => {
-                warn!(error = format!("{stranger:#}"), "failed to join; skipping this address");
-                why = stranger;
+            Err(JoinError::Incompatible(incompatible) | JoinError::Other(incompatible)) => {
+                warn!(error = format!("{incompatible:#}"), "failed to join; skipping this address");
+                error = incompatible;
             }
         }
     }
-    Err(why)
+    Err(error)
 }
 
-async fn ask_one_until_told(join: Join, member: String) -> Result<Arc<Ring>, Failed> {
-    let mut told = String::new();
+async fn join_with_retries(join: Join, member: String) -> Result<Arc<Ring>, JoinError> {
+    let mut last_error = String::new();
     loop {
-        let why = match ask(&join, &member).await {
+        let error = match request_join(&join, &member).await {
             Ok(Some(ring)) => return Ok(ring),
             Ok(None) => {
                 "the join is not decided yet: another membership change is in progress, or too few members are up; \
                  run `orrery ring` at a member for details"
                     .to_string()
             }
-            Err(Failed::Other(why)) => format!("{why:#}"),
+            Err(JoinError::Other(error)) => format!("{error:#}"),
             Err(failed) => return Err(failed),
         };
         // Log each error once.
-        if told != why {
-            warn!(member = %member, error = why, "failed to join; retrying");
-            told = why;
+        if last_error != error {
+            warn!(member = %member, error = error, "failed to join; retrying");
+            last_error = error;
         }
-        sleep(ASK_EVERY).await;
+        sleep(RETRY_INTERVAL).await;
     }
 }
 
 /// Sends one join request to one member. Returns `None` if the join is not decided yet.
-pub async fn ask(join: &Join, member: &str) -> Result<Option<Arc<Ring>>, Failed> {
+pub async fn request_join(join: &Join, member: &str) -> Result<Option<Arc<Ring>>, JoinError> {
     let mut stream = dial::connect(member).await?;
     let _ = stream.set_nodelay(true);
     let mut out = Vec::new();
     wire::encode(&Greeting::new(Purpose::Join(join.clone())), &mut out);
     stream.write_all(&out).await?;
     let no_peer_port = || {
-        Failed::Stranger(anyhow!(
+        JoinError::Incompatible(anyhow!(
             "{member} is not a peer port: --join takes the --peer addresses of members, not their client \
              addresses (`orrery ring` lists both; by default the peer port is the client port plus 10000)"
         ))
@@ -326,45 +331,54 @@ pub async fn ask(join: &Join, member: &str) -> Result<Option<Arc<Ring>>, Failed>
     // Before it decides, the member resolves our name twice and the names of its peers once.
     let is_name = join.address.parse::<SocketAddr>().is_err();
     let lookups = if is_name { 3 * dial::RESOLVE_TIMEOUT } else { Duration::ZERO };
-    let mut patience = HANDSHAKE;
+    let mut reply_timeout = HANDSHAKE_TIMEOUT;
     loop {
-        let answer = timeout(patience, read_frame(&mut stream, &mut buffer, wire::MAX_FRAME)).await;
-        let answer = match answer {
+        let reply =
+            timeout(reply_timeout, read_frame(&mut stream, &mut buffer, wire::MAX_FRAME)).await;
+        let reply = match reply {
             // A client port waits for the end of a line. Send one, so that its reply reveals the mistake.
-            Err(_) if patience == HANDSHAKE => {
-                patience = HANDSHAKE - Duration::from_millis(1);
+            Err(_) if reply_timeout == HANDSHAKE_TIMEOUT => {
+                reply_timeout = HANDSHAKE_TIMEOUT - Duration::from_millis(1);
                 stream.write_all(b"\r\nPING\r\n").await?;
                 continue;
             }
-            Err(_) => return Err(Failed::Other(anyhow!("join request timed out"))),
-            Ok(Err(why)) if why.is::<wire::WireError>() => return Err(no_peer_port()),
-            Ok(Err(why)) => return Err(Failed::Other(why)),
-            Ok(Ok(None)) => return Err(Failed::Other(anyhow!("connection closed by the member"))),
-            Ok(Ok(Some(answer))) => answer,
+            Err(_) => return Err(JoinError::Other(anyhow!("join request timed out"))),
+            Ok(Err(error)) if error.is::<wire::WireError>() => return Err(no_peer_port()),
+            Ok(Err(error)) => return Err(JoinError::Other(error)),
+            Ok(Ok(None)) => {
+                return Err(JoinError::Other(anyhow!("connection closed by the member")));
+            }
+            Ok(Ok(Some(reply))) => reply,
         };
-        match wire::decode(&answer).map_err(|_| no_peer_port())? {
+        match wire::decode(&reply).map_err(|_| no_peer_port())? {
             // The member has the request, and is proposing the change.
-            Welcome::Accepted(_) => patience = DECISION + 2 * HANDSHAKE + lookups,
+            Welcome::Accepted(_) => {
+                reply_timeout = DECISION_TIMEOUT + 2 * HANDSHAKE_TIMEOUT + lookups
+            }
             Welcome::Member(ring) => return Ok(Some(ring)),
             Welcome::Wait => return Ok(None),
             Welcome::Refused(Refusal::Cluster(theirs)) => {
                 let ours = join.cluster.map(|ours| ours.to_string()).unwrap_or_default();
-                return Err(Failed::Stranger(anyhow!(
+                return Err(JoinError::Incompatible(anyhow!(
                     "{member} belongs to cluster {theirs}, but this data directory belongs to cluster {ours}; to join \
                      that cluster, use an empty directory (--data)"
                 )));
             }
             Welcome::Refused(refusal @ Refusal::Protocol(_)) => {
-                return Err(Failed::Stranger(anyhow!("{member} rejected the join: {refusal}")));
+                return Err(JoinError::Incompatible(anyhow!(
+                    "{member} rejected the join: {refusal}"
+                )));
             }
             Welcome::Refused(Refusal::GivenUp) => {
                 let error = anyhow!(FatalError::JoinCancelled);
-                return Err(Failed::Refused(error.context(format!("{member} rejected the join"))));
+                return Err(JoinError::Refused(
+                    error.context(format!("{member} rejected the join")),
+                ));
             }
             Welcome::Refused(refusal) if refusal.is_final() => {
-                return Err(Failed::Refused(anyhow!("{member} rejected the join: {refusal}")));
+                return Err(JoinError::Refused(anyhow!("{member} rejected the join: {refusal}")));
             }
-            Welcome::Refused(refusal) => return Err(Failed::Other(anyhow!("{refusal}"))),
+            Welcome::Refused(refusal) => return Err(JoinError::Other(anyhow!("{refusal}"))),
         }
     }
 }

@@ -14,7 +14,7 @@ use tracing::{debug, warn};
 
 pub use super::dialer::{greet, manage};
 use super::{
-    dialer::{ask_time, set_options},
+    dialer::{probe_clock, set_options},
     handshake::{self, LinkReply},
     join,
 };
@@ -27,7 +27,7 @@ use crate::{
     server::{
         net::{
             accept::Acceptor,
-            framing::{HANDSHAKE, answer, read_frame},
+            framing::{HANDSHAKE_TIMEOUT, read_frame, write_frame},
         },
         platform::{TcpListener, watch},
         state::{Server, status::Status},
@@ -42,23 +42,23 @@ const DUPLICATE: &str =
 
 /// Bytes of values that a peer's messages may request before the replies are flushed to its link, which drops any
 /// excess.
-const MOST_ANSWERED: usize = 4 * 1024 * 1024;
+const MAX_REPLY_BYTES: usize = 4 * 1024 * 1024;
 
 /// Accepts peer connections. Never returns.
 pub async fn listen(server: Arc<Server>, listener: Arc<TcpListener>) {
-    let most = server.settings.places.greetings;
-    let greetings = Arc::new(Semaphore::new(most));
+    let max_handshakes = server.settings.places.greetings;
+    let handshakes = Arc::new(Semaphore::new(max_handshakes));
     // Join requests wait for a decision, so they must not use up the permits for members' handshakes.
-    let joins = Arc::new(Semaphore::new((most / 2).max(1)));
+    let joins = Arc::new(Semaphore::new((max_handshakes / 2).max(1)));
     let mut acceptor = Acceptor::new(listener, "peer", "");
     loop {
         let (stream, from) = acceptor.next().await;
-        let Ok(place) = greetings.clone().try_acquire_owned() else {
+        let Ok(permit) = handshakes.clone().try_acquire_owned() else {
             // A real peer will retry.
             warn!(
                 cause = "too many handshakes",
                 %from,
-                limit = most,
+                limit = max_handshakes,
                 "closed peer connection; too many pending handshakes"
             );
             continue;
@@ -66,9 +66,9 @@ pub async fn listen(server: Arc<Server>, listener: Arc<TcpListener>) {
         let (receiver, joins) = (server.clone(), joins.clone());
         server.spawn(async move {
             set_options(&stream);
-            if let Err(why) = receive(&receiver, stream, place, &joins).await {
-                let cause = cause(&why);
-                warn!(cause, %from, error = format!("{why:#}"), "closed peer connection");
+            if let Err(error) = receive(&receiver, stream, permit, &joins).await {
+                let cause = cause(&error);
+                warn!(cause, %from, error = format!("{error:#}"), "closed peer connection");
             }
         });
     }
@@ -76,8 +76,8 @@ pub async fn listen(server: Arc<Server>, listener: Arc<TcpListener>) {
 
 /// Returns the rate limiter's key for an error. Digits are removed, because remote input controls the numbers and
 /// addresses in the text.
-fn cause(why: &anyhow::Error) -> String {
-    let mut cause = format!("{why:#}");
+fn cause(error: &anyhow::Error) -> String {
+    let mut cause = format!("{error:#}");
     cause.retain(|letter| !letter.is_ascii_digit());
     cause.truncate(cause.floor_char_boundary(48));
     cause
@@ -86,10 +86,10 @@ fn cause(why: &anyhow::Error) -> String {
 /// Exchanges rings with a node of this cluster that disagrees about the members at these addresses. One of the two
 /// rings is older. The sender may even have restarted with the initial member list, and need to learn that the cluster
 /// has moved.
-fn compare_rings(server: &Server, hello: &Hello) {
+fn exchange_rings(server: &Server, hello: &Hello) {
     let (node, peer) = (&server.node, hello.from);
-    let is_stranger = !node.ring().members().contains_key(&peer) && peer != node.id();
-    if !is_stranger || !node.ports().directory().meet(peer, &hello.address) {
+    let is_non_member = !node.ring().members().contains_key(&peer) && peer != node.id();
+    if !is_non_member || !node.ports().directory().add_contact(peer, &hello.address) {
         return;
     }
     let ours = Message { epoch: node.ring().epoch(), body: TopologyBody::RingRequest.into() };
@@ -106,48 +106,48 @@ fn compare_rings(server: &Server, hello: &Hello) {
 async fn receive(
     server: &Server,
     mut io: impl AsyncRead + AsyncWrite + Unpin,
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
     joins: &Semaphore,
 ) -> Result<()> {
     let mut buffer = BytesMut::new();
     let greeting = read_frame(&mut io, &mut buffer, wire::MAX_GREETING);
-    let greeting = timeout(HANDSHAKE, greeting).await.context("handshake timed out")??;
+    let greeting = timeout(HANDSHAKE_TIMEOUT, greeting).await.context("handshake timed out")??;
     let Some(greeting) = greeting else { return Ok(()) };
     let (hello, lineage) = match handshake::decode_greeting(&greeting) {
         Ok((Purpose::Link(hello), lineage)) => (hello, lineage),
         Ok((Purpose::Join(join), _)) => {
             // Acknowledge the request immediately, so that the joiner waits for the decision.
-            answer(&mut io, &Welcome::Accepted(server.links.instance())).await?;
+            write_frame(&mut io, &Welcome::Accepted(server.links.instance())).await?;
             let Ok(_permit) = joins.try_acquire() else {
-                return Ok(answer(&mut io, &Welcome::Wait).await?);
+                return Ok(write_frame(&mut io, &Welcome::Wait).await?);
             };
             let welcome = tokio::select! {
                 biased;
-                welcome = join::answer(server, &join) => welcome,
-                () = ended(&mut io) => return Ok(()),
+                welcome = join::handle_request(server, &join) => welcome,
+                () = wait_for_close(&mut io) => return Ok(()),
             };
-            answer(&mut io, &welcome).await?;
+            write_frame(&mut io, &welcome).await?;
             return match welcome {
                 Welcome::Refused(refusal) => bail!("{} may not join: {refusal}", join.address),
                 Welcome::Accepted(_) | Welcome::Member(_) | Welcome::Wait => Ok(()),
             };
         }
         Ok((Purpose::Form(cluster), _)) => {
-            let welcome = match server.links.judge_cluster(cluster) {
+            let welcome = match server.links.check_cluster(cluster) {
                 Ok(()) => Welcome::Accepted(server.links.instance()),
                 Err(refusal) => Welcome::Refused(refusal),
             };
-            return Ok(answer(&mut io, &welcome).await?);
+            return Ok(write_frame(&mut io, &welcome).await?);
         }
         Err(refusal) => {
-            answer(&mut io, &Welcome::Refused(refusal.clone())).await?;
+            write_frame(&mut io, &Welcome::Refused(refusal.clone())).await?;
             bail!("handshake refused: {refusal}");
         }
     };
     let mut status = server.status.subscribe();
     let reply = reply_to(server, &hello, lineage.as_ref(), &mut status);
     server.links.save_instances().await;
-    answer(&mut io, &reply).await?;
+    write_frame(&mut io, &reply).await?;
     match reply {
         LinkReply::Refused(refusal) => bail!("handshake refused: {refusal}"),
         LinkReply::Fenced => bail!("{DUPLICATE} that ran as {}", hello.from),
@@ -156,9 +156,9 @@ async fn receive(
         | LinkReply::Member(_)
         | LinkReply::Wait => {}
     }
-    drop(place);
+    drop(permit);
     debug!(peer = %hello.from, "accepted peer connection");
-    take_all(server, &hello, lineage.as_ref(), status, io, buffer).await
+    receive_messages(server, &hello, lineage.as_ref(), status, io, buffer).await
 }
 
 /// Decides whether a process may send messages as a peer. It has a lineage unless it speaks protocol 16.
@@ -169,10 +169,10 @@ fn reply_to(
     status: &mut watch::Receiver<Status>,
 ) -> LinkReply {
     let (links, instance) = (&server.links, server.links.instance());
-    match (links.judge(&server.node, hello), lineage) {
+    match (links.check_hello(&server.node, hello), lineage) {
         (Err(refusal), _) => {
             if refusal == Refusal::Identity {
-                compare_rings(server, hello);
+                exchange_rings(server, hello);
             }
             LinkReply::Refused(refusal)
         }
@@ -186,7 +186,7 @@ fn reply_to(
 }
 
 /// Runs a peer's messages until its connection ends, and reports changes of this node's status to it.
-async fn take_all(
+async fn receive_messages(
     server: &Server,
     hello: &Hello,
     lineage: Option<&Lineage>,
@@ -194,8 +194,8 @@ async fn take_all(
     mut io: impl AsyncRead + AsyncWrite + Unpin,
     mut buffer: BytesMut,
 ) -> Result<()> {
-    let mut taken = Taken {
-        most: (MOST_ANSWERED / server.node.ring().limits().value.max(1)).max(1),
+    let mut inbox = Inbox {
+        max_messages: (MAX_REPLY_BYTES / server.node.ring().limits().value.max(1)).max(1),
         messages: 0,
         batch: server.node.batch(),
         outbox: Outbox::default(),
@@ -206,7 +206,7 @@ async fn take_all(
             biased;
             Ok(()) = status.changed(), if lineage.is_some() => {
                 let status = *status.borrow_and_update();
-                timeout(HANDSHAKE, answer(&mut io, &status)).await.context("status write timed out")??;
+                timeout(HANDSHAKE_TIMEOUT, write_frame(&mut io, &status)).await.context("status write timed out")??;
                 continue;
             }
             frame = read_frame(&mut io, &mut buffer, wire::MAX_FRAME) => frame?,
@@ -216,38 +216,38 @@ async fn take_all(
         ensure!(is_current, "another process now runs as {}", hello.from);
         has_client = has_client || server.links.learn_client(&server.node.ring(), hello, lineage);
         // The dialer may have dropped this peer since its handshake, and its messages need replies.
-        server.node.ports().directory().meet(hello.from, &hello.address);
+        server.node.ports().directory().add_contact(hello.from, &hello.address);
         if std::mem::take(&mut is_first) {
             // Its replies now reach us. If our link to it is not up yet, the dialer probes when it is.
-            ask_time(server, hello.from);
+            probe_clock(server, hello.from);
         }
         let received = frame.len() + buffer.len();
-        taken.take(server, hello.from, &frame)?;
+        inbox.push(server, hello.from, &frame)?;
         // Run all other buffered frames in the same batch.
         while let Some((content, used)) = wire::frame(&buffer)? {
-            taken.take(server, hello.from, content)?;
+            inbox.push(server, hello.from, content)?;
             buffer.advance(used);
         }
-        taken.run(server);
+        inbox.run(server);
         server.charge_memory(received - buffer.len());
     }
 }
 
 /// A peer's messages that were received and have not run yet.
-struct Taken {
+struct Inbox {
     /// Maximum number of messages per batch. Each may request a value.
-    most: usize,
+    max_messages: usize,
     messages: usize,
     batch: Batch,
     outbox: Outbox,
 }
 
-impl Taken {
-    fn take(&mut self, server: &Server, from: NodeId, frame: &[u8]) -> Result<()> {
+impl Inbox {
+    fn push(&mut self, server: &Server, from: NodeId, frame: &[u8]) -> Result<()> {
         for message in wire::decode_messages(frame)? {
             server.node.message(&mut self.batch, from, message);
             self.messages += 1;
-            if self.messages >= self.most {
+            if self.messages >= self.max_messages {
                 self.run(server);
             }
         }
@@ -262,7 +262,7 @@ impl Taken {
 }
 
 /// Waits until the other side closes the connection, and discards its input.
-async fn ended(io: &mut (impl AsyncRead + Unpin)) {
-    let mut said = [0; 64];
-    while matches!(io.read(&mut said).await, Ok(size) if size > 0) {}
+async fn wait_for_close(io: &mut (impl AsyncRead + Unpin)) {
+    let mut discard = [0; 64];
+    while matches!(io.read(&mut discard).await, Ok(size) if size > 0) {}
 }

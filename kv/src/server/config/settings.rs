@@ -2,16 +2,17 @@
 
 use std::{fmt, net::SocketAddr, path::PathBuf};
 
-use super::{connection_limits::Places, identity};
+use super::{connection_limits::ConnectionLimits, identity};
 use crate::{
     core::{quorum::Level, ring::ClusterId},
-    log::Lost,
+    log::DroppedLines,
     node::config::NodeConfig,
     wire::Join,
 };
 
 /// The error text of `RING` commands while the process is not in a ring. Released programs match it.
-pub const NO_PLACE_YET: &str = "this process is not a member of a ring yet; ask a member, or retry";
+pub const NOT_A_MEMBER_YET: &str =
+    "this process is not a member of a ring yet; ask a member, or retry";
 
 /// The settings of a server.
 ///
@@ -42,12 +43,12 @@ pub struct Settings {
     ///
     /// [`EmbeddedServer`](crate::server::EmbeddedServer) treats `clients` as a maximum, and derives all three from the
     /// open-file limit.
-    pub places: Places,
+    pub places: ConnectionLimits,
     /// Maximum bytes buffered for all client connections together. Above it, the largest connections are closed. One
     /// command or reply may use an eighth of it. Default: 256 MiB.
     pub most_client_memory: usize,
     /// The counter that INFO reports as `log_lines_dropped`. Default: one that stays at zero.
-    pub lost_lines: Lost,
+    pub lost_lines: DroppedLines,
     /// The consistency level of reads, unless a connection sets its own. Default: [`Level::Quorum`].
     pub default_read: Level,
     /// The consistency level of writes, unless a connection sets its own. Default: [`Level::Quorum`].
@@ -72,7 +73,7 @@ impl Settings {
             advertise_peer: peer.clone(),
             start: Start::Form {
                 members: vec![peer.clone()],
-                replication: USUAL_REPLICATION,
+                replication: DEFAULT_REPLICATION,
                 name: String::new(),
             },
             client,
@@ -80,9 +81,9 @@ impl Settings {
             data: None,
             durability: Durability::default(),
             accept_loss: false,
-            places: Places { clients: 10_000, operators: 16, greetings: 64 },
+            places: ConnectionLimits { clients: 10_000, operators: 16, greetings: 64 },
             most_client_memory: 256 * 1024 * 1024,
-            lost_lines: Lost::default(),
+            lost_lines: DroppedLines::default(),
             default_read: Level::Quorum,
             default_write: Level::Quorum,
             cluster_clients: false,
@@ -93,7 +94,7 @@ impl Settings {
     }
 
     /// Builds a join request, with a new instance id each time.
-    pub(crate) fn join(&self, client: String, cluster: Option<ClusterId>) -> Join {
+    pub(crate) fn join_request(&self, client: String, cluster: Option<ClusterId>) -> Join {
         let (address, instance) = (self.advertise_peer.clone(), identity::random());
         Join { cluster, address, client, instance }
     }
@@ -104,9 +105,9 @@ impl Settings {
     }
 
     /// Returns the advertised client address, with port 0 replaced by the bound port.
-    pub(crate) fn told_to_clients(&self, listens: SocketAddr) -> String {
+    pub(crate) fn advertised_client_address(&self, bound: SocketAddr) -> String {
         match self.advertise_client.strip_suffix(":0") {
-            Some(host) => format!("{host}:{}", listens.port()),
+            Some(host) => format!("{host}:{}", bound.port()),
             None => self.advertise_client.clone(),
         }
     }
@@ -133,7 +134,7 @@ impl fmt::Display for Durability {
 }
 
 /// The default replication factor: the number of members that store each key.
-pub const USUAL_REPLICATION: usize = 3;
+pub const DEFAULT_REPLICATION: usize = 3;
 
 /// How a server without data becomes a member.
 #[derive(Clone, Debug)]

@@ -11,7 +11,7 @@ use tracing::{info, warn};
 use super::timers::Timers;
 use crate::{
     core::{
-        env::{Entry, Note},
+        env::{Counter, Entry},
         record::RecordRef,
         ring::{Member, MemberState, Ring},
         time::{Micros, Seconds, Timestamp},
@@ -37,7 +37,7 @@ const PEER_QUEUE: usize = 16_384;
 
 /// The newest ring, and this node's state in it.
 #[derive(Clone, Debug)]
-pub struct Standing {
+pub struct Membership {
     pub ring: Arc<Ring>,
     /// The node's state in the last ring that contained it. A joiner that missed the ring just before its removal may
     /// have been active in that ring, so it counts as evicted.
@@ -65,7 +65,7 @@ pub struct Pauses {
     /// The length of the last pause.
     pub last: Micros,
     /// When the last pause was detected, until a majority confirms the ring.
-    since: Option<Instant>,
+    unconfirmed_since: Option<Instant>,
 }
 
 /// A node on the server's ports.
@@ -74,18 +74,18 @@ pub type ServerNode = Node<ServerPorts>;
 /// The environment of a node in a server.
 pub struct ServerPorts {
     me: NodeId,
-    standing: watch::Sender<Standing>,
+    membership: watch::Sender<Membership>,
     started: Instant,
     timers: Arc<Timers>,
     delivery: Delivery,
     /// `None` if the node has no journal.
     commit: Option<Arc<Commit>>,
     /// Whether all outputs wait for the journal's fsync.
-    waits: bool,
+    waits_for_fsync: bool,
     /// Milliseconds added to the wall clock, to test clock skew.
     clock_offset_ms: i64,
     pauses: Mutex<Pauses>,
-    notes: [AtomicU64; Note::VARIANTS.len()],
+    notes: [AtomicU64; Counter::VARIANTS.len()],
 }
 
 impl ServerPorts {
@@ -98,7 +98,7 @@ impl ServerPorts {
         journal: Option<(Arc<Commit>, Durability)>,
         was_evicted: bool,
     ) -> Self {
-        let waits =
+        let waits_for_fsync =
             journal.as_ref().is_some_and(|(_, durability)| *durability == Durability::Always);
         let is_member = ring.members().contains_key(&me);
         let last = match is_member {
@@ -107,15 +107,15 @@ impl ServerPorts {
             false if was_evicted => MemberState::Evicted,
             false => MemberState::Leaving,
         };
-        let standing = Standing { ring, last, is_member };
+        let membership = Membership { ring, last, is_member };
         Self {
             me,
-            standing: watch::Sender::new(standing),
+            membership: watch::Sender::new(membership),
             started: Instant::now(),
             timers,
             delivery: Delivery::new(me, PEER_QUEUE),
             commit: journal.map(|(commit, _)| commit),
-            waits,
+            waits_for_fsync,
             clock_offset_ms,
             pauses: Mutex::default(),
             notes: std::array::from_fn(|_| AtomicU64::new(0)),
@@ -128,8 +128,8 @@ impl ServerPorts {
     }
 
     /// Subscribes to ring changes.
-    pub fn standing(&self) -> watch::Receiver<Standing> {
-        self.standing.subscribe()
+    pub fn membership(&self) -> watch::Receiver<Membership> {
+        self.membership.subscribe()
     }
 
     /// Returns the table of client sessions.
@@ -143,8 +143,11 @@ impl ServerPorts {
     }
 
     /// Returns the count of each protocol event.
-    pub fn notes(&self) -> impl Iterator<Item = (Note, u64)> + '_ {
-        Note::VARIANTS.iter().zip(&self.notes).map(|(n, count)| (*n, count.load(Ordering::Relaxed)))
+    pub fn notes(&self) -> impl Iterator<Item = (Counter, u64)> + '_ {
+        Counter::VARIANTS
+            .iter()
+            .zip(&self.notes)
+            .map(|(n, count)| (*n, count.load(Ordering::Relaxed)))
     }
 }
 
@@ -166,51 +169,53 @@ impl Ports for ServerPorts {
     /// Without a journal, acknowledged writes are only in memory. Peers then reject the process if it restarts.
     fn append(&self, entry: Entry) -> Position {
         if let Entry::Record(key, record) = &entry {
-            platform::appended(&RecordRef::of(key.as_bytes(), record));
+            platform::on_append(&RecordRef::of(key.as_bytes(), record));
         }
         self.commit.as_ref().map_or(Position(0), |commit| commit.append(&entry))
     }
 
     fn append_record(&self, record: &RecordRef<'_>) -> Position {
-        platform::appended(record);
+        platform::on_append(record);
         self.commit.as_ref().map_or(Position(0), |commit| commit.append(&Entry::from(record)))
     }
 
     fn durable(&self) -> Position {
         match &self.commit {
-            Some(commit) if self.waits => commit.durable(),
+            Some(commit) if self.waits_for_fsync => commit.durable(),
             Some(commit) => commit.vital(),
             None => Position(u64::MAX),
         }
     }
 
-    fn note(&self, note: Note) {
-        let index =
-            Note::VARIANTS.iter().position(|n| *n == note).expect("VARIANTS lists every counter");
+    fn note(&self, note: Counter) {
+        let index = Counter::VARIANTS
+            .iter()
+            .position(|n| *n == note)
+            .expect("VARIANTS lists every counter");
         self.notes[index].fetch_add(1, Ordering::Relaxed);
     }
 
     fn adopted(&self, ring: &Arc<Ring>) {
         self.delivery.directory.adopt(ring);
-        self.standing.send_if_modified(|standing| {
-            let is_older = ring.epoch() < standing.ring.epoch();
+        self.membership.send_if_modified(|membership| {
+            let is_older = ring.epoch() < membership.ring.epoch();
             if !is_older {
                 let member = ring.members().get(&self.me);
-                let is_next = ring.epoch().0 <= standing.ring.epoch().0 + 1;
-                standing.last = match (member, standing.last) {
+                let is_next = ring.epoch().0 <= membership.ring.epoch().0 + 1;
+                membership.last = match (member, membership.last) {
                     // A leaving node still exits, even if the others evicted it instead of waiting.
                     (Some(Member { state: MemberState::Evicted, .. }), MemberState::Leaving) => {
                         MemberState::Leaving
                     }
                     (Some(member), _) => member.state,
                     // Only removal in the very next ring proves that the join was cancelled.
-                    (None, MemberState::Joining) if standing.is_member && !is_next => {
+                    (None, MemberState::Joining) if membership.is_member && !is_next => {
                         MemberState::Evicted
                     }
                     (None, last) => last,
                 };
-                standing.is_member = member.is_some();
-                standing.ring = ring.clone();
+                membership.is_member = member.is_some();
+                membership.ring = ring.clone();
             }
             !is_older
         });
@@ -226,7 +231,7 @@ impl Ports for ServerPorts {
             let mut pauses = self.pauses.lock();
             pauses.connections_closed += closed as u64;
             pauses.last = pause.length;
-            pauses.since = Some(Instant::now());
+            pauses.unconfirmed_since = Some(Instant::now());
         }
         warn!(
             node = %self.me,
@@ -237,7 +242,7 @@ impl Ports for ServerPorts {
     }
 
     fn confirmed(&self, _era: Era, epoch: Epoch) {
-        let since = self.pauses.lock().since.take();
+        let since = self.pauses.lock().unconfirmed_since.take();
         let after = since.map_or(Duration::ZERO, |since| since.elapsed());
         let micros = u64::try_from(after.as_micros()).unwrap_or(u64::MAX);
         info!(
@@ -274,30 +279,30 @@ mod tests {
         rings.into_iter().map(Arc::new).collect()
     }
 
-    fn standing(first: &Arc<Ring>, then: &[&Arc<Ring>]) -> (MemberState, bool) {
+    fn membership(first: &Arc<Ring>, then: &[&Arc<Ring>]) -> (MemberState, bool) {
         let ports = ServerPorts::new(ME, first.clone(), Arc::default(), 0, None, false);
         for ring in [first].into_iter().chain(then.iter().copied()) {
             ports.adopted(ring);
         }
-        let standing = ports.standing().borrow().clone();
-        (standing.last, standing.is_member)
+        let membership = ports.membership().borrow().clone();
+        (membership.last, membership.is_member)
     }
 
     #[test]
-    fn a_join_is_given_up_by_the_next_ring_only_and_who_missed_rings_was_evicted() {
+    fn join_counts_as_cancelled_only_in_the_next_ring() {
         let rings = rings();
-        let [_, joint, with_it, leaving_it_out, without_it] = &rings[..] else { unreachable!() };
+        let [_, joint, joined, evicting, evicted] = &rings[..] else { unreachable!() };
         let cancel = BTreeSet::from([Change::Cancel(joint.epoch())]);
         let cancelled = Arc::new(joint.after(&cancel, false).unwrap());
-        assert_eq!(standing(joint, &[]), (MemberState::Joining, true));
-        assert_eq!(standing(joint, &[&cancelled]), (MemberState::Joining, false));
-        assert_eq!(standing(joint, &[without_it]), (MemberState::Evicted, false));
-        assert_eq!(standing(joint, &[with_it, without_it]), (MemberState::Active, false));
-        let all = standing(joint, &[with_it, leaving_it_out, without_it]);
+        assert_eq!(membership(joint, &[]), (MemberState::Joining, true));
+        assert_eq!(membership(joint, &[&cancelled]), (MemberState::Joining, false));
+        assert_eq!(membership(joint, &[evicted]), (MemberState::Evicted, false));
+        assert_eq!(membership(joint, &[joined, evicted]), (MemberState::Active, false));
+        let all = membership(joint, &[joined, evicting, evicted]);
         assert_eq!(all, (MemberState::Evicted, false));
         // Later rings do not change the outcome.
-        let later = Arc::new(without_it.next(without_it.members().clone()).unwrap());
+        let later = Arc::new(evicted.next(evicted.members().clone()).unwrap());
         let later = Arc::new(later.next(later.members().clone()).unwrap());
-        assert_eq!(standing(joint, &[&cancelled, &later]), (MemberState::Joining, false));
+        assert_eq!(membership(joint, &[&cancelled, &later]), (MemberState::Joining, false));
     }
 }

@@ -29,7 +29,7 @@ pub struct Timers {
 struct Inner {
     /// Ordered by deadline, with a sequence number to break ties.
     armed: BinaryHeap<Reverse<(Instant, u64, Alarm)>>,
-    count: u64,
+    sequence: u64,
     waker: Option<Waker>,
 }
 
@@ -46,15 +46,15 @@ impl Timers {
         let waker = {
             let mut inner = self.inner.lock();
             let is_first = inner.first().is_none_or(|first| at < first);
-            inner.count += 1;
-            let number = inner.count;
+            inner.sequence += 1;
+            let number = inner.sequence;
             inner.armed.push(Reverse((at, number, alarm)));
             if is_first { inner.waker.take() } else { None }
         };
         waker.into_iter().for_each(Waker::wake);
     }
 
-    fn due(&self, now: Instant) -> Option<Alarm> {
+    fn pop_due(&self, now: Instant) -> Option<Alarm> {
         let mut inner = self.inner.lock();
         if inner.first()? > now {
             return None;
@@ -68,7 +68,7 @@ impl Timers {
         loop {
             // Only the timers that are due now: while shards work off a backlog, another one always becomes due.
             let now = Instant::now();
-            while let Some(alarm) = self.due(now) {
+            while let Some(alarm) = self.pop_due(now) {
                 node.timer(&mut batch, alarm);
                 node.run_and_flush(&mut batch);
             }

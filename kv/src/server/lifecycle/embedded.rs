@@ -8,12 +8,12 @@ use tokio::{sync::oneshot, task::JoinHandle};
 use super::serve::serve_with;
 use crate::server::{
     config::{
-        connection_limits::Places,
+        connection_limits::ConnectionLimits,
         options::Options,
         settings::{Ended, Settings},
     },
     platform::watch,
-    storage::data_dir::files_in,
+    storage::data_dir::count_journal_files,
 };
 
 /// A server that runs inside the calling program, as tasks of its tokio runtime.
@@ -46,14 +46,14 @@ use crate::server::{
 /// # }
 /// ```
 #[derive(Debug)]
-pub struct Running {
+pub struct EmbeddedServer {
     stop: Option<oneshot::Sender<()>>,
     ready: watch::Receiver<Option<SocketAddr>>,
     /// `None` once the task's result has been returned.
     task: Option<JoinHandle<Result<Ended>>>,
 }
 
-impl Running {
+impl EmbeddedServer {
     /// Starts a server in the background, and returns immediately. Call [`ready`](Self::ready) to wait until it serves,
     /// or to get its startup error.
     ///
@@ -70,18 +70,18 @@ impl Running {
     ///
     /// There is no current tokio runtime.
     pub fn start_with(mut settings: Settings, options: Options) -> Self {
-        let ((stop, stopped), (tell, ready)) = (oneshot::channel(), watch::channel(None));
+        let ((stop, stopped), (ready_sender, ready)) = (oneshot::channel(), watch::channel(None));
         let task = tokio::spawn(async move {
             let stop = async {
                 // Dropping the sender is the signal to stop.
                 let _ = stopped.await;
             };
             let ready = |address, _| {
-                tell.send_replace(Some(address));
+                ready_sender.send_replace(Some(address));
             };
             // Reserve descriptors, so that clients cannot keep the journal from opening a segment.
-            let segments = settings.data.as_deref().map_or(0, files_in);
-            settings.places = Places::in_this_process(settings.places.clients, segments)?;
+            let segments = settings.data.as_deref().map_or(0, count_journal_files);
+            settings.places = ConnectionLimits::in_this_process(settings.places.clients, segments)?;
             serve_with(settings, options, stop, ready).await
         });
         Self { stop: Some(stop), ready, task: Some(task) }
@@ -100,11 +100,11 @@ impl Running {
         if let Ok(address) = self.ready.wait_for(Option::is_some).await {
             return address.context("the server reported no address");
         }
-        let ended = self.ended().await?;
-        bail!("the server exited before it was ready: {ended:?}")
+        let exit = self.join().await?;
+        bail!("the server exited before it was ready: {exit:?}")
     }
 
-    async fn ended(&mut self) -> Result<Ended> {
+    async fn join(&mut self) -> Result<Ended> {
         let task = self.task.take().context("the server has already exited")?;
         task.await.context("the server panicked")?
     }
@@ -119,7 +119,7 @@ impl Running {
     /// The server failed or panicked, or [`ready`](Self::ready) has already returned its exit.
     pub async fn stop(mut self) -> Result<Ended> {
         self.stop.take();
-        self.ended().await
+        self.join().await
     }
 }
 
@@ -140,46 +140,46 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_could_not_start_says_so_as_often_as_it_is_asked() {
+    async fn startup_failure_is_returned_by_every_call() {
         let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let client = taken.local_addr().unwrap().to_string();
-        let mut node = Running::start(Settings::new(&client, "127.0.0.1:17988"));
+        let mut node = EmbeddedServer::start(Settings::new(&client, "127.0.0.1:17988"));
         assert!(node.ready().await.is_err() && node.ready().await.is_err());
         assert!(node.stop().await.is_err());
     }
 
     /// `stop` must not return before the ports are free.
     #[tokio::test]
-    async fn a_node_can_be_started_again_at_once() {
+    async fn server_restarts_immediately_on_the_same_ports() {
         let settings = Settings::new("127.0.0.1:0", "127.0.0.1:17987");
         for _ in 0..3 {
-            let mut node = Running::start(settings.clone());
+            let mut node = EmbeddedServer::start(settings.clone());
             node.ready().await.unwrap();
             node.stop().await.unwrap();
         }
     }
 
     #[test]
-    fn a_program_that_drops_its_runtime_may_start_the_node_again_and_no_thread_stays() {
-        let folder = tempfile::tempdir().unwrap();
+    fn dropping_the_runtime_allows_restart_and_leaks_no_thread() {
+        let dir = tempfile::tempdir().unwrap();
         let settings = Settings {
-            data: Some(folder.path().into()),
+            data: Some(dir.path().into()),
             ..Settings::new("127.0.0.1:0", "127.0.0.1:17989")
         };
-        for time in 1..=3 {
+        for round in 1..=3 {
             let runtime = Runtime::new().unwrap();
             let start = async {
-                let mut why = None;
+                let mut last_error = None;
                 // The previous server's writer thread may still hold the directory.
                 for _ in 0..100 {
-                    let mut running = Running::start(settings.clone());
+                    let mut running = EmbeddedServer::start(settings.clone());
                     match running.ready().await {
                         Ok(_) => return running,
-                        Err(error) => why = Some(error),
+                        Err(error) => last_error = Some(error),
                     }
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
-                panic!("start {time} failed: {why:?}");
+                panic!("start {round} failed: {last_error:?}");
             };
             let running = runtime.block_on(start);
             drop(runtime);

@@ -7,41 +7,41 @@ use std::{net::SocketAddr, sync::Arc};
 
 use tracing::warn;
 
-use super::watchdog::Taking;
+use super::watchdog::PauseFilter;
 use crate::{
     node::sync::locks::atomic::Ordering,
-    resp::error::TOO_MANY,
+    resp::error::MAX_CLIENTS_REACHED,
     server::{
         net::accept::{Acceptor, refuse},
-        platform::{TcpListener, TcpStream, notice_absence},
+        platform::{TcpListener, TcpStream, set_client_keepalive},
         session::{Session, admission::Admission},
-        state::Door,
+        state::ProcessState,
     },
 };
 
 /// Counts a connection as open until dropped.
-struct Visitor(Arc<Door>);
+struct ConnectionGuard(Arc<ProcessState>);
 
-impl Drop for Visitor {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         self.0.open.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-impl Door {
+impl ProcessState {
     /// Accepts client connections until the process shuts down.
     pub async fn listen(self: Arc<Self>, listener: TcpListener) {
         let mut is_closed = self.is_closed.subscribe();
         let listener = Arc::new(listener);
-        let mut taking = Taking::new(listener.clone());
-        let mut acceptor = Acceptor::new(listener, "client", TOO_MANY);
+        let mut pause_filter = PauseFilter::new(listener.clone());
+        let mut acceptor = Acceptor::new(listener, "client", MAX_CLIENTS_REACHED);
         loop {
             tokio::select! {
                 biased;
                 _ = is_closed.wait_for(|is_closed| *is_closed) => return,
-                () = self.paused.notified() => taking.close_old(&self),
-                (stream, client) = acceptor.next() => match taking.pauses_before(&self) {
-                    Some(pauses) => self.take((stream, client), pauses),
+                () = self.paused.notified() => pause_filter.close_stale(&self),
+                (stream, client) = acceptor.next() => match pause_filter.pauses_before(&self) {
+                    Some(pauses) => self.admit((stream, client), pauses),
                     // Close without a reply: its requests may predate the pause, and its client may be gone.
                     None => drop(stream),
                 }
@@ -49,33 +49,33 @@ impl Door {
         }
     }
 
-    fn take(self: &Arc<Self>, (stream, client): (TcpStream, SocketAddr), pauses: u64) {
+    fn admit(self: &Arc<Self>, (stream, client): (TcpStream, SocketAddr), pauses: u64) {
         // The connection also works without these options.
         let _ = stream.set_nodelay(true);
-        let _ = notice_absence(&stream);
-        let visitor = Visitor(self.clone());
-        let others = self.open.fetch_add(1, Ordering::Relaxed);
+        let _ = set_client_keepalive(&stream);
+        let guard = ConnectionGuard(self.clone());
+        let already_open = self.open.fetch_add(1, Ordering::Relaxed);
         let free = self.operators.available_permits();
         let operators = self.settings.places.operators.saturating_sub(free);
-        if others.saturating_sub(operators) < self.settings.places.clients {
-            let session = visitor.0.session(Admission::Client, client, pauses);
-            tokio::spawn(async move { visitor.0.attend(session, stream).await });
+        if already_open.saturating_sub(operators) < self.settings.places.clients {
+            let session = guard.0.session(Admission::Client, client, pauses);
+            tokio::spawn(async move { guard.0.run_connection(session, stream).await });
             return;
         }
         self.rejected.fetch_add(1, Ordering::Relaxed);
         warn!(
             cause = "too many clients",
-            open = others,
+            open = already_open,
             limit = self.settings.places.clients,
             "rejected a client; --max-clients reached"
         );
-        let Ok(place) = self.operators.clone().try_acquire_owned() else {
-            return refuse(&stream, TOO_MANY);
+        let Ok(permit) = self.operators.clone().try_acquire_owned() else {
+            return refuse(&stream, MAX_CLIENTS_REACHED);
         };
-        let session = visitor.0.session(Admission::Operator, client, pauses);
+        let session = guard.0.session(Admission::Operator, client, pauses);
         tokio::spawn(async move {
-            visitor.0.attend(session, stream).await;
-            drop(place);
+            guard.0.run_connection(session, stream).await;
+            drop(permit);
         });
     }
 
@@ -87,11 +87,11 @@ impl Door {
         client: SocketAddr,
         pauses: u64,
     ) -> Box<Session> {
-        Box::new(Session::new(self.clone(), admission).of(client).taken_after(pauses))
+        Box::new(Session::new(self.clone(), admission).with_address(client).accepted_after(pauses))
     }
 
     /// Serves a connection until it closes. I/O errors are not logged: clients often just disappear.
-    async fn attend(&self, mut session: Box<Session>, mut stream: TcpStream) {
+    async fn run_connection(&self, mut session: Box<Session>, mut stream: TcpStream) {
         let _ = self.serve(&mut session, &mut stream).await;
     }
 
@@ -101,14 +101,14 @@ impl Door {
         tokio::select! {
             biased;
             _ = is_closed.wait_for(|is_closed| *is_closed) => return Ok(()),
-            goes_on = session.wait(stream) => if !goes_on? { return Ok(()) },
+            is_open = session.wait_for_node(stream) => if !is_open? { return Ok(()) },
         }
         let Some(server) = session.server() else { return Ok(()) };
-        let mut is_over = server.is_over.subscribe();
+        let mut is_over = server.is_stopped.subscribe();
         tokio::select! {
             biased;
             _ = is_over.wait_for(|is_over| *is_over) => Ok(()),
-            ended = session.serve(stream) => ended,
+            result = session.serve(stream) => result,
         }
     }
 }

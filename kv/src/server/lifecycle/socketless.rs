@@ -11,29 +11,29 @@ use crate::{
         ring::{RING_SIZE, Ring},
         types::NodeId,
     },
-    log::Lost,
+    log::DroppedLines,
     node::config::NodeConfig,
     server::{
         config::{
-            connection_limits::Places,
+            connection_limits::ConnectionLimits,
             identity::Identity,
             options::Options,
             settings::{Durability, Settings, Start},
         },
         host::timers::Timers,
         session::{Session, admission::Admission},
-        state::{Door, Server},
+        state::{ProcessState, Server},
     },
 };
 
 /// Capacity of each direction of a connection, in bytes.
-const ROOM: usize = 64 * 1024;
+const STREAM_BUFFER_BYTES: usize = 64 * 1024;
 
 /// A single in-memory node that speaks the Redis protocol over in-process streams. It opens no sockets or files, and
 /// allows FLUSHALL.
-pub struct Alone(Arc<Server>);
+pub struct SocketlessNode(Arc<Server>);
 
-impl Alone {
+impl SocketlessNode {
     /// Starts a node on the caller's tokio runtime. It serves immediately.
     ///
     /// # Errors
@@ -55,10 +55,10 @@ impl Alone {
     }
 }
 
-impl Drop for Alone {
+impl Drop for SocketlessNode {
     fn drop(&mut self) {
         // Detach the node from the process state, which open sessions keep alive.
-        self.0.door.close();
+        self.0.process.close();
     }
 }
 
@@ -79,8 +79,8 @@ pub(crate) fn first_of(
         data: None,
         durability: Durability::Always,
         accept_loss: false,
-        places: Places { clients: 1, operators: 1, greetings: 1 },
-        lost_lines: Lost::default(),
+        places: ConnectionLimits { clients: 1, operators: 1, greetings: 1 },
+        lost_lines: DroppedLines::default(),
         most_client_memory: 64 * 1024 * 1024,
         default_read: Level::Quorum,
         default_write: Level::Quorum,
@@ -89,18 +89,21 @@ pub(crate) fn first_of(
         node: config,
         clock_offset_ms: 0,
     };
-    let door =
-        Arc::new(Door::new(settings, &Options::default(), SocketAddr::from(([127, 0, 0, 1], 0))));
+    let process = Arc::new(ProcessState::new(
+        settings,
+        &Options::default(),
+        SocketAddr::from(([127, 0, 0, 1], 0)),
+    ));
     let (server, timers, _) =
-        Server::new(door.clone(), Identity { ring, me: NodeId(1), instance: 1 }, None)?;
+        Server::new(process.clone(), Identity { ring, me: NodeId(1), instance: 1 }, None)?;
     server.set_serves(true);
-    door.set_node(Some(server.clone()));
+    process.set_node(Some(server.clone()));
     Ok((server, timers))
 }
 
 pub(crate) fn connect(server: &Arc<Server>) -> DuplexStream {
-    let (client, mut io) = duplex(ROOM);
-    let mut session = Session::new(server.door.clone(), Admission::Client);
+    let (client, mut io) = duplex(STREAM_BUFFER_BYTES);
+    let mut session = Session::new(server.process.clone(), Admission::Client);
     tokio::spawn(async move { session.serve(&mut io).await });
     client
 }

@@ -10,58 +10,62 @@ use tracing::warn;
 use crate::{
     core::time::Micros,
     server::{
-        platform::{Beside, TcpListener, close_waiting, rest},
-        state::Door,
+        platform::{BackgroundThread, TcpListener, close_backlog, sleep_thread},
+        state::ProcessState,
     },
 };
 
 /// Polls of the clocks per pause threshold, so that an idle process does not look paused.
-const LOOKS: u32 = 10;
+const POLLS_PER_THRESHOLD: u32 = 10;
 
 /// A disk that does not respond for this long is reported as hung.
-const HANGS: Duration = Duration::from_secs(5);
+const HUNG_DISK_THRESHOLD: Duration = Duration::from_secs(5);
 
 /// Polls the clocks for as long as the process state exists.
 ///
 /// The polling has its own thread, so a busy worker is not mistaken for a paused process.
-pub async fn look(door: Weak<Door>) {
-    let Some(after) = door.upgrade().map(|door| door.settings.node.pause_after) else { return };
-    let period = (after.duration() / LOOKS).max(Duration::from_millis(1));
-    let on_thread = door.clone();
+pub async fn run(process: Weak<ProcessState>) {
+    let Some(after) = process.upgrade().map(|process| process.settings.node.pause_after) else {
+        return;
+    };
+    let period = (after.duration() / POLLS_PER_THRESHOLD).max(Duration::from_millis(1));
+    let on_thread = process.clone();
     let detector = async move {
         while poll(&on_thread) {
-            rest(period).await;
+            sleep_thread(period).await;
         }
     };
-    if let Err(error) = Beside::start("pause detector", detector) {
+    if let Err(error) = BackgroundThread::start("pause detector", detector) {
         warn!(
             error = format!("{error:#}"),
             "failed to start the pause detector thread; polling on a worker"
         );
-        while poll(&door) {
+        while poll(&process) {
             tokio::time::sleep(period).await;
         }
     }
 }
 
 /// Checks for a pause and for a hung disk. Returns false once the process state is gone.
-fn poll(door: &Weak<Door>) -> bool {
-    let Some(door) = door.upgrade() else { return false };
-    door.look();
-    if let Some(server) = door.node() {
-        server.node.look();
-        server.node.give_up_if_stuck();
+fn poll(process: &Weak<ProcessState>) -> bool {
+    let Some(process) = process.upgrade() else { return false };
+    process.poll_pauses();
+    if let Some(server) = process.node() {
+        server.node.check_for_pause();
+        server.node.time_out_if_stalled();
         warn_if_stuck(server.node.waits_for_journal());
     }
     true
 }
 
 /// Warns about a hung disk. The journal writer cannot, because it is the one that is blocked.
-fn warn_if_stuck(waits: Option<Micros>) {
-    if let Some(waits) = waits.filter(|waits| waits.duration() >= HANGS) {
+fn warn_if_stuck(stalled_for: Option<Micros>) {
+    if let Some(stalled_for) =
+        stalled_for.filter(|stalled_for| stalled_for.duration() >= HUNG_DISK_THRESHOLD)
+    {
         warn!(
             cause = "disk hung",
-            seconds = waits.duration().as_secs(),
+            seconds = stalled_for.duration().as_secs(),
             "disk is not responding; acknowledging nothing until it does"
         );
     }
@@ -69,33 +73,33 @@ fn warn_if_stuck(waits: Option<Micros>) {
 
 /// Discards connections that may predate the end of a pause. The kernel completes connections and buffers their
 /// requests even while the process is paused, so one that is accepted after a pause may be older.
-pub struct Taking {
+pub struct PauseFilter {
     listener: Arc<TcpListener>,
     /// The pause count at which the listen backlog was last emptied. `None` if that failed.
-    since: Option<u64>,
+    flushed_at: Option<u64>,
 }
 
-impl Taking {
+impl PauseFilter {
     /// Creates the filter of a process that has not been paused yet.
     pub fn new(listener: Arc<TcpListener>) -> Self {
-        Self { listener, since: Some(0) }
+        Self { listener, flushed_at: Some(0) }
     }
 
     /// Closes the connections in the backlog, if there was a pause since the last call.
-    pub fn close_old(&mut self, door: &Door) {
-        let pauses = Some(door.look());
-        if self.since != pauses {
+    pub fn close_stale(&mut self, process: &ProcessState) {
+        let pauses = Some(process.poll_pauses());
+        if self.flushed_at != pauses {
             // Any connection made from here on is newer than the pause.
-            self.since = if close_waiting(&self.listener) { pauses } else { None };
+            self.flushed_at = if close_backlog(&self.listener) { pauses } else { None };
         }
     }
 
     /// Returns the number of pauses before a connection that was just accepted. Returns `None` if it may predate the
     /// end of the last pause: the caller must close it, as this does with the rest of the backlog.
-    pub fn pauses_before(&mut self, door: &Door) -> Option<u64> {
-        let before = self.since;
-        self.close_old(door);
-        self.since.filter(|_| self.since == before)
+    pub fn pauses_before(&mut self, process: &ProcessState) -> Option<u64> {
+        let before = self.flushed_at;
+        self.close_stale(process);
+        self.flushed_at.filter(|_| self.flushed_at == before)
     }
 }
 
@@ -109,10 +113,10 @@ mod tests {
         let config = NodeConfig::default();
         let blocked_for = config.pause_after.duration() * 3 / 2;
         let (server, _) = socketless::first_of(1, 1, config).unwrap();
-        let before = (server.door.look(), server.node.look());
-        tokio::spawn(look(Arc::downgrade(&server.door)));
+        let before = (server.process.poll_pauses(), server.node.check_for_pause());
+        tokio::spawn(run(Arc::downgrade(&server.process)));
         tokio::task::yield_now().await;
         std::thread::sleep(blocked_for);
-        assert_eq!((server.door.look(), server.node.look()), before);
+        assert_eq!((server.process.poll_pauses(), server.node.check_for_pause()), before);
     }
 }

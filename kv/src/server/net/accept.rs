@@ -20,49 +20,49 @@ const SPARE_BACKOFF: Duration = Duration::from_millis(5);
 pub struct Acceptor {
     listener: Arc<TcpListener>,
     /// "client" or "peer", for the log.
-    whose: &'static str,
+    kind: &'static str,
     /// The error sent to rejected connections. Empty for peers, which just retry.
-    regret: &'static str,
+    rejection: &'static str,
     /// A descriptor that is released in order to accept and close one more connection.
     spare: Option<File>,
 }
 
 impl Acceptor {
     /// Wraps a listener. Rejected connections get the error `rejection`, unless it is empty.
-    pub fn new(listener: Arc<TcpListener>, whose: &'static str, regret: &'static str) -> Self {
-        Self { listener, whose, regret, spare: spare() }
+    pub fn new(listener: Arc<TcpListener>, kind: &'static str, rejection: &'static str) -> Self {
+        Self { listener, kind, rejection, spare: spare() }
     }
 
     /// Returns the next connection and its remote address.
     pub async fn next(&mut self) -> (TcpStream, SocketAddr) {
         loop {
-            let why = match self.listener.accept().await {
-                Ok(taken) => return taken,
-                Err(why) => why,
+            let error = match self.listener.accept().await {
+                Ok(accepted) => return accepted,
+                Err(error) => error,
             };
-            warn!(cause = why.raw_os_error(), port = %self.whose, error = %why, "failed to accept a connection");
-            let told = is_out_of_descriptors(&why) && self.turn_one_away().await;
-            sleep(if told { SPARE_BACKOFF } else { BACKOFF }).await;
+            warn!(cause = error.raw_os_error(), port = %self.kind, error = %error, "failed to accept a connection");
+            let is_rejected = is_out_of_descriptors(&error) && self.reject_one().await;
+            sleep(if is_rejected { SPARE_BACKOFF } else { BACKOFF }).await;
         }
     }
 
     /// Accepts and closes one pending connection with the spare descriptor. Returns whether that worked.
-    async fn turn_one_away(&mut self) -> bool {
+    async fn reject_one(&mut self) -> bool {
         if self.spare.take().is_none() {
             self.spare = spare();
             return false;
         }
         let listener = &self.listener;
-        let taken = poll_fn(|cx| Poll::Ready(listener.poll_accept(cx))).await;
-        if let Poll::Ready(Ok((stream, _))) = &taken
-            && !self.regret.is_empty()
+        let accepted = poll_fn(|cx| Poll::Ready(listener.poll_accept(cx))).await;
+        if let Poll::Ready(Ok((stream, _))) = &accepted
+            && !self.rejection.is_empty()
         {
-            refuse(stream, self.regret);
+            refuse(stream, self.rejection);
         }
-        let told = matches!(taken, Poll::Ready(Ok(_)));
-        drop(taken);
+        let is_rejected = matches!(accepted, Poll::Ready(Ok(_)));
+        drop(accepted);
         self.spare = spare();
-        told
+        is_rejected
     }
 }
 
@@ -70,18 +70,18 @@ fn spare() -> Option<File> {
     File::open("/dev/null").ok()
 }
 
-fn is_out_of_descriptors(why: &io::Error) -> bool {
-    let errno = Errno::from_io_error(why);
+fn is_out_of_descriptors(error: &io::Error) -> bool {
+    let errno = Errno::from_io_error(error);
     matches!(errno, Some(Errno::MFILE | Errno::NFILE))
 }
 
 /// Sends an error to a client that is about to be disconnected.
-pub fn refuse(stream: &TcpStream, why: &str) {
+pub fn refuse(stream: &TcpStream, message: &str) {
     let mut out = Vec::new();
-    reply::error(&mut out, why);
+    reply::error(&mut out, message);
     // A new socket has buffer space, so there is no need to wait.
     let _ = stream.try_write(&out);
     // Closing with unread input would reset the connection, and the error could be lost.
-    let mut rest = [0; 4096];
-    while matches!(stream.try_read(&mut rest), Ok(size) if size > 0) {}
+    let mut discard = [0; 4096];
+    while matches!(stream.try_read(&mut discard), Ok(size) if size > 0) {}
 }

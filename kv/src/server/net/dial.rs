@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, anyhow};
 use tokio::time::timeout;
 use tracing::warn;
 
-use super::framing::HANDSHAKE;
+use super::framing::HANDSHAKE_TIMEOUT;
 use crate::server::platform::{TcpStream, lookup_host};
 
 /// Time limit of a lookup. By default glibc tries three name servers twice, for 5 s each: a shorter limit would discard
@@ -57,16 +57,16 @@ async fn await_lookup(
 /// The name does not resolve, or none of its addresses accepts in time.
 pub async fn connect(address: &str) -> Result<TcpStream> {
     let found = resolve(address).await?;
-    let share = HANDSHAKE / u32::try_from(found.len().max(1)).unwrap_or(u32::MAX);
-    let mut why = anyhow!("hostname did not resolve");
+    let share = HANDSHAKE_TIMEOUT / u32::try_from(found.len().max(1)).unwrap_or(u32::MAX);
+    let mut last_error = anyhow!("hostname did not resolve");
     for at in found {
         match timeout(share.max(MIN_CONNECT_TIMEOUT), TcpStream::connect(at.to_string())).await {
             Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(error)) => why = error.into(),
-            Err(_) => why = anyhow!("connection timed out"),
+            Ok(Err(error)) => last_error = error.into(),
+            Err(_) => last_error = anyhow!("connection timed out"),
         }
     }
-    Err(why)
+    Err(last_error)
 }
 
 #[cfg(test)]

@@ -10,10 +10,10 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use crate::wire;
 
 /// Time limit for connecting to a peer, and for its handshake.
-pub const HANDSHAKE: Duration = Duration::from_secs(2);
+pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends a frame from the side that accepted the connection.
-pub async fn answer(
+pub async fn write_frame(
     io: &mut (impl AsyncWrite + Unpin),
     value: &impl Serialize,
 ) -> std::io::Result<()> {

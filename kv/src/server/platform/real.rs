@@ -22,7 +22,7 @@ pub use tokio::{
 };
 use tracing::error;
 
-pub use crate::journal::directory::Folder;
+pub use crate::journal::directory::Directory;
 use crate::{
     core::record::RecordRef,
     journal::{directory::is_at, format::Pending, log::Settings},
@@ -31,35 +31,35 @@ use crate::{
 
 /// A link fails once sent data stays unacknowledged for this long. By default the kernel retransmits for about 15
 /// minutes, and backs off so far that it is slow to notice a healed network.
-const UNCONFIRMED: Duration = Duration::from_secs(5);
+const TCP_USER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Idle time before the first keepalive probe on a peer link.
-const SILENT: Duration = Duration::from_secs(5);
+const PEER_KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
 /// The interval between keepalive probes on a peer link, and the number of probes.
-const ASK_EVERY: Duration = Duration::from_secs(2);
-const ASKED: u32 = 3;
+const PEER_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
+const KEEPALIVE_PROBES: u32 = 3;
 /// The kernel may cap this at `net.core.somaxconn`.
-const MOST_WAITING: i32 = 4_096;
+const LISTEN_BACKLOG: i32 = 4_096;
 /// Maximum number of connections that one call of [`close_backlog`] closes.
-const MOST_AT_ONCE: usize = 10_000;
+const MAX_CLOSED_AT_ONCE: usize = 10_000;
 
 /// Enables TCP keepalive and a user timeout on a peer link, so that a link broken by the network is detected.
 ///
 /// # Errors
 ///
 /// The OS does not support these options.
-pub fn notice_silence(stream: &TcpStream) -> std::io::Result<()> {
-    let unconfirmed_ms = u32::try_from(UNCONFIRMED.as_millis()).expect("the timeout fits in u32");
-    sockopt::set_tcp_user_timeout(stream, unconfirmed_ms)?;
-    sockopt::set_tcp_keepidle(stream, SILENT)?;
-    sockopt::set_tcp_keepintvl(stream, ASK_EVERY)?;
-    sockopt::set_tcp_keepcnt(stream, ASKED)?;
+pub fn set_peer_keepalive(stream: &TcpStream) -> std::io::Result<()> {
+    let timeout_ms = u32::try_from(TCP_USER_TIMEOUT.as_millis()).expect("the timeout fits in u32");
+    sockopt::set_tcp_user_timeout(stream, timeout_ms)?;
+    sockopt::set_tcp_keepidle(stream, PEER_KEEPALIVE_IDLE)?;
+    sockopt::set_tcp_keepintvl(stream, PEER_KEEPALIVE_INTERVAL)?;
+    sockopt::set_tcp_keepcnt(stream, KEEPALIVE_PROBES)?;
     sockopt::set_socket_keepalive(stream, true)?;
     Ok(())
 }
 
 /// Keepalive idle time and probe interval for clients, as in redis-server.
-const IDLE: Duration = Duration::from_secs(300);
-const IDLE_ASK_EVERY: Duration = Duration::from_secs(100);
+const CLIENT_KEEPALIVE_IDLE: Duration = Duration::from_secs(300);
+const CLIENT_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(100);
 
 /// Enables TCP keepalive on a client connection, to detect clients that vanish. A client that merely stops reading is
 /// unaffected.
@@ -67,10 +67,10 @@ const IDLE_ASK_EVERY: Duration = Duration::from_secs(100);
 /// # Errors
 ///
 /// The OS does not support these options.
-pub fn notice_absence(stream: &TcpStream) -> std::io::Result<()> {
-    sockopt::set_tcp_keepidle(stream, IDLE)?;
-    sockopt::set_tcp_keepintvl(stream, IDLE_ASK_EVERY)?;
-    sockopt::set_tcp_keepcnt(stream, ASKED)?;
+pub fn set_client_keepalive(stream: &TcpStream) -> std::io::Result<()> {
+    sockopt::set_tcp_keepidle(stream, CLIENT_KEEPALIVE_IDLE)?;
+    sockopt::set_tcp_keepintvl(stream, CLIENT_KEEPALIVE_INTERVAL)?;
+    sockopt::set_tcp_keepcnt(stream, KEEPALIVE_PROBES)?;
     sockopt::set_socket_keepalive(stream, true)?;
     Ok(())
 }
@@ -81,35 +81,35 @@ pub fn notice_absence(stream: &TcpStream) -> std::io::Result<()> {
 /// # Errors
 ///
 /// The `listen` call fails.
-pub fn expect_many(listener: &TcpListener) -> std::io::Result<()> {
-    Ok(listen(listener, MOST_WAITING)?)
+pub fn raise_backlog(listener: &TcpListener) -> std::io::Result<()> {
+    Ok(listen(listener, LISTEN_BACKLOG)?)
 }
 
 /// Closes the connections in the listen backlog. Returns whether it is now empty.
-pub fn close_waiting(listener: &TcpListener) -> bool {
-    for _ in 0..MOST_AT_ONCE {
+pub fn close_backlog(listener: &TcpListener) -> bool {
+    for _ in 0..MAX_CLOSED_AT_ONCE {
         match accept_with(listener, SocketFlags::CLOEXEC) {
             Ok(connection) => drop(connection),
             Err(Errno::INTR | Errno::CONNABORTED) => {}
-            Err(why) => return why == Errno::WOULDBLOCK,
+            Err(error) => return error == Errno::WOULDBLOCK,
         }
     }
     false
 }
 
 /// Runs `produce` on this thread and `consume` on another, connected by a bounded channel.
-pub fn piped<T: Send, R>(
-    make: impl FnOnce(&mut dyn FnMut(T)) -> R,
-    mut take: impl FnMut(T) + Send,
+pub fn run_pipelined<T: Send, R>(
+    produce: impl FnOnce(&mut dyn FnMut(T)) -> R,
+    mut consume: impl FnMut(T) + Send,
 ) -> R {
     let (send, receive) = sync_channel::<T>(16);
     thread::scope(|scope| {
-        let taker = scope.spawn(move || receive.into_iter().for_each(&mut take));
-        let made = make(&mut |part| {
+        let consumer = scope.spawn(move || receive.into_iter().for_each(&mut consume));
+        let made = produce(&mut |part| {
             send.send(part).expect("the consumer outlives the producer");
         });
         drop(send);
-        taker.join().expect("the consumer does not panic");
+        consumer.join().expect("the consumer does not panic");
         made
     })
 }
@@ -126,15 +126,15 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 }
 
 /// Returns whether an open file still has this name in the directory.
-pub fn is_in_place(folder: &Folder, name: &str, file: &File) -> bool {
+pub fn is_in_place(folder: &Directory, name: &str, file: &File) -> bool {
     is_at(file, &folder.path().join(name))
 }
 
 /// A future that runs on a dedicated thread.
 #[derive(Debug)]
-pub struct Beside(thread::JoinHandle<()>);
+pub struct BackgroundThread(thread::JoinHandle<()>);
 
-impl Beside {
+impl BackgroundThread {
     /// Spawns the thread. `run` is polled only once, so it may await only futures that block and are then ready, such
     /// as [`take_pending`] and [`sleep_thread`].
     ///
@@ -143,15 +143,15 @@ impl Beside {
     /// The thread cannot be spawned.
     pub fn start(name: &str, run: impl Future<Output = ()> + Send + 'static) -> Result<Self> {
         let run = move || {
-            let ended = pin!(run).poll(&mut Context::from_waker(Waker::noop()));
-            assert!(ended.is_ready(), "a background thread awaited a future that does not block");
+            let poll = pin!(run).poll(&mut Context::from_waker(Waker::noop()));
+            assert!(poll.is_ready(), "a background thread awaited a future that does not block");
         };
         let thread = thread::Builder::new().name(name.into()).spawn(run);
         Ok(Self(thread.with_context(|| format!("failed to spawn the {name} thread"))?))
     }
 
     /// Waits until the thread has finished.
-    pub async fn ended(self) {
+    pub async fn join(self) {
         let joined = tokio::task::spawn_blocking(|| self.0.join()).await;
         if !matches!(joined, Ok(Ok(()))) {
             error!("background thread panicked");
@@ -160,12 +160,12 @@ impl Beside {
 }
 
 /// Takes the pending journal entries. Blocks the thread as `wait` specifies.
-pub fn take(commit: &Commit, into: &mut Pending, wait: Wait) -> Ready<Taken> {
+pub fn take_pending(commit: &Commit, into: &mut Pending, wait: Wait) -> Ready<Taken> {
     ready(commit.take(into, wait))
 }
 
 /// Does nothing: only the simulation adds disk latency.
-pub fn disk_works() -> Ready<()> {
+pub fn disk_latency() -> Ready<()> {
     ready(())
 }
 
@@ -180,16 +180,16 @@ pub fn wall_clock() -> SystemTime {
 }
 
 /// Blocks the thread for `time`.
-pub fn rest(time: Duration) -> Ready<()> {
+pub fn sleep_thread(time: Duration) -> Ready<()> {
     thread::sleep(time);
     ready(())
 }
 
 /// Does nothing: only the simulation observes appended records.
-pub fn appended(_: &RecordRef<'_>) {}
+pub fn on_append(_: &RecordRef<'_>) {}
 
 /// Returns the journal settings.
-pub fn journal() -> Settings {
+pub fn journal_settings() -> Settings {
     Settings::default()
 }
 
@@ -205,15 +205,15 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn many_clients_may_come_before_one_is_taken() {
+    async fn backlog_holds_many_unaccepted_connections() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        expect_many(&listener).unwrap();
+        raise_backlog(&listener).unwrap();
         let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn");
         let allowed = allowed.map_or(128, |text| text.trim().parse().unwrap());
         let address = listener.local_addr().unwrap();
         // Nothing accepts, so a connection that overflows the backlog would time out.
-        let come = |_| TcpStream::connect_timeout(&address, Duration::from_secs(10)).unwrap();
-        let clients: Vec<TcpStream> = (0..allowed.min(500)).map(come).collect();
+        let connect = |_| TcpStream::connect_timeout(&address, Duration::from_secs(10)).unwrap();
+        let clients: Vec<TcpStream> = (0..allowed.min(500)).map(connect).collect();
         drop(clients);
     }
 }

@@ -12,7 +12,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-pub use super::simulated_disk::{Folder, is_in_place, lose_power};
+pub use super::simulated_disk::{Directory, is_in_place, lose_power};
 pub use crate::simnet::{JoinSet, TcpListener, TcpStream, lookup_host, wall_clock, watch};
 use crate::{
     core::{
@@ -29,7 +29,7 @@ use crate::{
 /// # Errors
 ///
 /// Never fails.
-pub fn notice_silence(_: &TcpStream) -> std::io::Result<()> {
+pub fn set_peer_keepalive(_: &TcpStream) -> std::io::Result<()> {
     Ok(())
 }
 
@@ -38,7 +38,7 @@ pub fn notice_silence(_: &TcpStream) -> std::io::Result<()> {
 /// # Errors
 ///
 /// Never fails.
-pub fn notice_absence(_: &TcpStream) -> std::io::Result<()> {
+pub fn set_client_keepalive(_: &TcpStream) -> std::io::Result<()> {
     Ok(())
 }
 
@@ -47,22 +47,22 @@ pub fn notice_absence(_: &TcpStream) -> std::io::Result<()> {
 /// # Errors
 ///
 /// Never fails.
-pub fn expect_many(_: &TcpListener) -> std::io::Result<()> {
+pub fn raise_backlog(_: &TcpListener) -> std::io::Result<()> {
     Ok(())
 }
 
 /// Closes the connections in the listen backlog. Returns whether it is now empty.
-pub fn close_waiting(listener: &TcpListener) -> bool {
+pub fn close_backlog(listener: &TcpListener) -> bool {
     listener.close_waiting();
     true
 }
 
 /// Runs `produce`, and calls `consume` inline for each item.
-pub fn piped<T: Send, R>(
-    make: impl FnOnce(&mut dyn FnMut(T)) -> R,
-    mut take: impl FnMut(T) + Send,
+pub fn run_pipelined<T: Send, R>(
+    produce: impl FnOnce(&mut dyn FnMut(T)) -> R,
+    mut consume: impl FnMut(T) + Send,
 ) -> R {
-    make(&mut take)
+    produce(&mut consume)
 }
 
 /// Runs blocking work inline, because it takes no simulated time.
@@ -72,9 +72,9 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 
 /// A task that stands in for a dedicated thread.
 #[derive(Debug)]
-pub struct Beside(JoinHandle<()>);
+pub struct BackgroundThread(JoinHandle<()>);
 
-impl Beside {
+impl BackgroundThread {
     /// Spawns the task.
     ///
     /// # Errors
@@ -85,19 +85,19 @@ impl Beside {
     }
 
     /// Waits until the task has finished.
-    pub async fn ended(self) {
+    pub async fn join(self) {
         self.0.await.expect("the background task does not panic");
     }
 }
 
 /// Takes the pending journal entries, after waiting in simulated time as `wait` specifies.
-pub async fn take(commit: &Commit, into: &mut Pending, wait: Wait) -> Taken {
+pub async fn take_pending(commit: &Commit, into: &mut Pending, wait: Wait) -> Taken {
     let is_due = || poll_fn(|cx| commit.poll_due(cx));
     let then = match wait {
         Wait::Not | Wait::TakeAll => wait,
-        Wait::AtMost(most) => {
+        Wait::AtMost(limit) => {
             // On timeout, take whatever is pending.
-            _ = timeout(most, is_due()).await;
+            _ = timeout(limit, is_due()).await;
             Wait::TakeAll
         }
         Wait::ForEver => {
@@ -109,12 +109,12 @@ pub async fn take(commit: &Commit, into: &mut Pending, wait: Wait) -> Taken {
 }
 
 /// Waits between a write and its fsync, so that the power can fail in between.
-pub async fn disk_works() {
+pub async fn disk_latency() {
     sleep(simnet::disk().sync_time).await;
 }
 
 /// Sleeps in simulated time.
-pub async fn rest(time: Duration) {
+pub async fn sleep_thread(time: Duration) {
     sleep(time).await;
 }
 
@@ -128,7 +128,7 @@ pub fn set_journal(settings: Option<Settings>) {
 }
 
 /// Returns the journal settings.
-pub fn journal() -> Settings {
+pub fn journal_settings() -> Settings {
     JOURNAL.get().unwrap_or_default()
 }
 
@@ -148,7 +148,7 @@ thread_local! {
 }
 
 /// Saves an appended record for [`written`].
-pub fn appended(record: &RecordRef<'_>) {
+pub fn on_append(record: &RecordRef<'_>) {
     let written = Written { at: Instant::now(), key: record.key(), record: record.record() };
     WRITTEN.with_borrow_mut(|all| all.push(written));
 }

@@ -25,9 +25,9 @@ const SECTOR: u64 = 512;
 /// An unsynced write, with the bytes that it replaced.
 #[derive(Debug)]
 struct Unsynced {
-    folder: PathBuf,
+    dir: PathBuf,
     /// The inode number, which survives renames.
-    number: u64,
+    inode: u64,
     file: Arc<File>,
     at: u64,
     before: Vec<u8>,
@@ -42,20 +42,20 @@ thread_local! {
 /// # Errors
 ///
 /// The files cannot be written.
-pub fn lose_power(folder: &Path, mut is_lost: impl FnMut() -> bool) -> io::Result<()> {
+pub fn lose_power(dir: &Path, mut is_lost: impl FnMut() -> bool) -> io::Result<()> {
     let unsynced = UNSYNCED.take();
-    let (here, others) = unsynced.into_iter().partition(|of| of.folder.starts_with(folder));
+    let (here, others) = unsynced.into_iter().partition(|of| of.dir.starts_with(dir));
     UNSYNCED.set(others);
     let here: Vec<Unsynced> = here;
     let mut lost = BTreeMap::new();
     // Undo the newest writes first.
-    for Unsynced { number, file, at, before, .. } in here.iter().rev() {
+    for Unsynced { inode, file, at, before, .. } in here.iter().rev() {
         let end = at + before.len() as u64;
         let mut from = *at;
         while from < end {
             let sector = from / SECTOR;
             let upto = end.min((sector + 1) * SECTOR);
-            if *lost.entry((*number, sector)).or_insert_with(&mut is_lost) {
+            if *lost.entry((*inode, sector)).or_insert_with(&mut is_lost) {
                 let [first, last] = [from - at, upto - at].map(|at| at as usize);
                 file.write_at(from, &before[first..last])?;
             }
@@ -67,28 +67,28 @@ pub fn lose_power(folder: &Path, mut is_lost: impl FnMut() -> bool) -> io::Resul
 
 /// A directory of real files that tracks unsynced writes.
 #[derive(Debug)]
-pub struct Folder {
-    real: directory::Folder,
+pub struct Directory {
+    real: directory::Directory,
     path: PathBuf,
 }
 
-impl Folder {
+impl Directory {
     /// Opens an existing directory.
     ///
     /// # Errors
     ///
     /// The path does not exist, is not a directory, or is not readable.
     pub fn open(path: &Path) -> io::Result<Self> {
-        Ok(Self { real: directory::Folder::open(path)?, path: path.to_path_buf() })
+        Ok(Self { real: directory::Directory::open(path)?, path: path.to_path_buf() })
     }
 
     fn file(&self, file: File) -> io::Result<OpenFile> {
-        let number = file.metadata()?.ino();
-        Ok(OpenFile { folder: self.path.clone(), number, file: Arc::new(file) })
+        let inode = file.metadata()?.ino();
+        Ok(OpenFile { dir: self.path.clone(), inode, file: Arc::new(file) })
     }
 }
 
-impl Disk for Folder {
+impl Disk for Directory {
     type File = OpenFile;
 
     fn names(&self) -> io::Result<Vec<String>> {
@@ -96,7 +96,7 @@ impl Disk for Folder {
     }
 
     fn create(&self, name: &str) -> io::Result<OpenFile> {
-        has_room(simnet::disk().is_full)?;
+        fail_if_full(simnet::disk().is_full)?;
         self.file(self.real.create(name)?)
     }
 
@@ -118,19 +118,19 @@ impl Disk for Folder {
 }
 
 /// Returns whether an open file still has this name in the directory.
-pub fn is_in_place(folder: &Folder, name: &str, file: &OpenFile) -> bool {
-    directory::is_at(&file.file, &folder.path.join(name))
+pub fn is_in_place(dir: &Directory, name: &str, file: &OpenFile) -> bool {
+    directory::is_at(&file.file, &dir.path.join(name))
 }
 
-fn has_room(is_needed: bool) -> io::Result<()> {
-    if is_needed { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+fn fail_if_full(is_full: bool) -> io::Result<()> {
+    if is_full { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
 }
 
 /// An open file that tracks unsynced writes.
 #[derive(Debug)]
 pub struct OpenFile {
-    folder: PathBuf,
-    number: u64,
+    dir: PathBuf,
+    inode: u64,
     file: Arc<File>,
 }
 
@@ -145,12 +145,11 @@ impl DiskFile for OpenFile {
 
     fn write_at(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
         let grows = at + bytes.len() as u64 > self.length()?;
-        has_room(grows && simnet::disk().is_full)?;
+        fail_if_full(grows && simnet::disk().is_full)?;
         let mut before = vec![0; bytes.len()];
         self.file.read_at(at, &mut before)?;
-        let Self { folder, number, file } = self;
-        let unsynced =
-            Unsynced { folder: folder.clone(), number: *number, file: file.clone(), at, before };
+        let Self { dir, inode, file } = self;
+        let unsynced = Unsynced { dir: dir.clone(), inode: *inode, file: file.clone(), at, before };
         UNSYNCED.with_borrow_mut(|all| all.push(unsynced));
         self.file.write_at(at, bytes)
     }
@@ -160,7 +159,7 @@ impl DiskFile for OpenFile {
         if simnet::sync_fails() {
             return Err(io::Error::other("simulated fsync failure"));
         }
-        UNSYNCED.with_borrow_mut(|all| all.retain(|of| of.number != self.number));
+        UNSYNCED.with_borrow_mut(|all| all.retain(|of| of.inode != self.inode));
         Ok(())
     }
 }

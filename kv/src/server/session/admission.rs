@@ -18,20 +18,20 @@ pub enum Admission {
 
 /// The class of a command, for admission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Concern {
+pub enum CommandClass {
     /// Accesses data. Needs a serving node.
     Data,
     /// Changes the ring. Needs a serving node, and is allowed on operator connections.
-    Change,
+    RingChange,
     /// Inspects the node, or decides for this node alone. Allowed in any state, because a node that waits for a
     /// permanently lost majority must accept a forced eviction.
-    Look,
+    Diagnostic,
     /// Concerns only the connection.
     Connection,
 }
 
 /// Classifies a command.
-pub fn concern(command: &Command<'_>) -> Concern {
+pub fn classify(command: &Command<'_>) -> CommandClass {
     match command {
         Command::Get(_)
         | Command::Set(..)
@@ -50,7 +50,7 @@ pub fn concern(command: &Command<'_>) -> Concern {
         | Command::Keys(_)
         | Command::RandomKey
         | Command::Flush
-        | Command::Dbsize => Concern::Data,
+        | Command::Dbsize => CommandClass::Data,
         Command::Ring(RingCommand::Show | RingCommand::Evict { accept_loss: true, .. })
         | Command::Info(_)
         | Command::Slow(_)
@@ -58,13 +58,13 @@ pub fn concern(command: &Command<'_>) -> Concern {
             ClientCommand::Info | ClientCommand::List(_) | ClientCommand::Kill { .. },
         )
         | Command::Ping(_)
-        | Command::Quit => Concern::Look,
+        | Command::Quit => CommandClass::Diagnostic,
         Command::Ring(
             RingCommand::Leave(_)
             | RingCommand::Evict { .. }
             | RingCommand::Cancel
             | RingCommand::Join(_),
-        ) => Concern::Change,
+        ) => CommandClass::RingChange,
         Command::Echo(_)
         | Command::Hello(..)
         | Command::Commands(_)
@@ -81,13 +81,13 @@ pub fn concern(command: &Command<'_>) -> Concern {
         | Command::ConfigGet(_)
         | Command::Transaction(_)
         | Command::Reset
-        | Command::Consistency { .. } => Concern::Connection,
+        | Command::Consistency { .. } => CommandClass::Connection,
     }
 }
 
 impl Admission {
     /// Returns how long the connection may be idle, if there is a limit.
-    pub fn patience(self) -> Option<Duration> {
+    pub fn idle_timeout(self) -> Option<Duration> {
         match self {
             Admission::Client => None,
             Admission::Operator => Some(OPERATOR_IDLE),

@@ -4,62 +4,63 @@ use super::Session;
 use crate::{
     resp::{
         codec::reply,
-        command::client::{ClientCommand, Filter, Library, Replies},
+        command::client::{ClientCommand, Filter, Library, ReplyMode},
     },
     server::state::connections::{Buffers, Connection},
 };
 
 /// Maximum length of a connection name, library name or library version, in bytes.
-const MOST_NAME: usize = 256;
+const MAX_NAME_BYTES: usize = 256;
 
 impl Session {
     pub(in crate::server) fn client(&mut self, command: ClientCommand<'_>) {
         // The last command is normally recorded after the input is drained, which is too late for these two to report
         // it.
         match command {
-            ClientCommand::Info => self.connection.did("client|info"),
-            ClientCommand::List(_) => self.connection.did("client|list"),
+            ClientCommand::Info => self.connection.record_command("client|info"),
+            ClientCommand::List(_) => self.connection.record_command("client|list"),
             _ => {}
         }
         match command {
             ClientCommand::SetName(name) => {
                 let named = self.set_name(name);
-                self.done(named);
+                self.reply_ok_or_error(named);
             }
             ClientCommand::GetName => {
-                let name = self.connection.say(|said| said.name.clone());
-                self.literal(|out, dialect| match name.is_empty() {
+                let name = self.connection.with_info(|info| info.name.clone());
+                self.reply_with(|out, dialect| match name.is_empty() {
                     true => reply::null(out, dialect),
                     false => reply::bulk(out, name.as_bytes()),
                 });
             }
-            ClientCommand::SetInfo(what, text) => {
-                let (place, name) = match what {
+            ClientCommand::SetInfo(field, text) => {
+                let (index, name) = match field {
                     Library::Name => (0, "lib-name"),
                     Library::Version => (1, "lib-ver"),
                 };
-                let text = checked(text, name);
-                let said = text.map(|text| self.connection.say(|said| said.library[place] = text));
-                self.done(said);
+                let text = validate_name(text, name);
+                let info =
+                    text.map(|text| self.connection.with_info(|info| info.library[index] = text));
+                self.reply_ok_or_error(info);
             }
             ClientCommand::Id => {
-                let number = usize::try_from(self.connection.number).unwrap_or(usize::MAX);
-                self.literal(|out, _| reply::integer(out, number));
+                let number = usize::try_from(self.connection.id).unwrap_or(usize::MAX);
+                self.reply_with(|out, _| reply::integer(out, number));
             }
-            ClientCommand::Reply(wanted) => self.reply(wanted),
+            ClientCommand::Reply(mode) => self.set_reply_mode(mode),
             ClientCommand::Deadline(deadline) => {
                 self.pipeline.deadline = deadline;
-                self.done(Ok(()));
+                self.reply_ok_or_error(Ok(()));
             }
             ClientCommand::Info => {
-                let line = self.line(&self.connection) + "\n";
-                self.literal(|out, dialect| reply::verbatim(out, &line, dialect));
+                let client_line = self.client_line(&self.connection) + "\n";
+                self.reply_with(|out, dialect| reply::verbatim(out, &client_line, dialect));
             }
             ClientCommand::List(filter) => {
-                let found = self.door.connections.found(&filter, self.door.client_address);
-                let lines = found.iter().map(|connection| self.line(connection) + "\n");
+                let found = self.process.connections.matching(&filter, self.process.client_address);
+                let lines = found.iter().map(|connection| self.client_line(connection) + "\n");
                 let text: String = lines.collect();
-                self.literal(|out, dialect| reply::verbatim(out, &text, dialect));
+                self.reply_with(|out, dialect| reply::verbatim(out, &text, dialect));
             }
             ClientCommand::Kill { filter, skips_me, is_old } => {
                 self.kill(&filter, skips_me, is_old)
@@ -76,52 +77,53 @@ impl Session {
             output: self.output.len(),
             output_capacity: self.output.capacity(),
             queued_replies: self.pipeline.len(),
-            queued_bytes: self.pipeline.held(),
-            is_in_multi: self.block.is_some(),
+            queued_bytes: self.pipeline.held_bytes(),
+            is_in_multi: self.multi.is_some(),
         };
         self.connection.set_buffers(buffers);
     }
 
-    fn line(&self, connection: &Connection) -> String {
-        let held = self.door.memory.held_by(connection.number);
-        connection.line(self.door.client_address, held)
+    fn client_line(&self, connection: &Connection) -> String {
+        let held = self.process.memory.held_by(connection.id);
+        connection.list_line(self.process.client_address, held)
     }
 
     /// Sets the connection's name.
     pub(in crate::server) fn set_name(&mut self, name: &[u8]) -> Result<(), String> {
-        let name = checked(name, "Client names")?;
-        self.connection.say(|said| said.name = name);
+        let name = validate_name(name, "Client names")?;
+        self.connection.with_info(|info| info.name = name);
         Ok(())
     }
 
-    fn done(&mut self, result: Result<(), String>) {
-        self.literal(|out, _| match &result {
+    fn reply_ok_or_error(&mut self, result: Result<(), String>) {
+        self.reply_with(|out, _| match &result {
             Ok(()) => reply::simple(out, "OK"),
-            Err(why) => reply::error(out, why),
+            Err(error) => reply::error(out, error),
         });
     }
 
     /// Runs `CLIENT REPLY`. Only `ON` gets a reply itself.
-    fn reply(&mut self, wanted: Replies) {
+    fn set_reply_mode(&mut self, mode: ReplyMode) {
         // SKIP has no effect while replies are off.
-        if (self.replies_wanted, wanted) != (Replies::Off, Replies::Skip) {
-            self.replies_wanted = wanted;
+        if (self.reply_mode, mode) != (ReplyMode::Off, ReplyMode::Skip) {
+            self.reply_mode = mode;
         }
-        self.pipeline.mutes = wanted != Replies::On;
-        self.done(Ok(()));
+        self.pipeline.is_muted = mode != ReplyMode::On;
+        self.reply_ok_or_error(Ok(()));
     }
 
     /// Closes the matching connections. Their clients still get the replies to in-flight commands if they read
     /// promptly, because many libraries resend a write whose reply was lost.
     fn kill(&mut self, filter: &Filter<'_>, skips_me: bool, is_old: bool) {
-        let me = self.connection.number;
-        let found = self.door.connections.found(filter, self.door.client_address);
-        let found = found.iter().map(|connection| connection.number);
+        let me = self.connection.id;
+        let found = self.process.connections.matching(filter, self.process.client_address);
+        let found = found.iter().map(|connection| connection.id);
         let found = found.filter(|number| !skips_me || *number != me);
         // Of two concurrent kills, only the one that removes a connection counts it.
-        let found: Vec<u64> = found.filter(|number| self.door.connections.end(*number)).collect();
-        found.iter().for_each(|number| self.door.memory.ask_to_end(*number));
-        self.literal(|out, _| match (is_old, found.len()) {
+        let found: Vec<u64> =
+            found.filter(|number| self.process.connections.unregister(*number)).collect();
+        found.iter().for_each(|number| self.process.memory.request_close(*number));
+        self.reply_with(|out, _| match (is_old, found.len()) {
             (true, 0) => reply::error(out, "ERR No such client"),
             (true, _) => reply::simple(out, "OK"),
             (false, count) => reply::integer(out, count),
@@ -130,12 +132,12 @@ impl Session {
 }
 
 /// Validates a name. `field` names it in the error.
-fn checked(name: &[u8], what: &str) -> Result<String, String> {
+fn validate_name(name: &[u8], field: &str) -> Result<String, String> {
     if !name.iter().all(u8::is_ascii_graphic) {
-        return Err(format!("ERR {what} cannot contain spaces, newlines or special characters."));
+        return Err(format!("ERR {field} cannot contain spaces, newlines or special characters."));
     }
     match name.len() {
-        ..=MOST_NAME => Ok(String::from_utf8_lossy(name).into_owned()),
-        size => Err(format!("ERR name of {size} bytes exceeds the limit of {MOST_NAME}")),
+        ..=MAX_NAME_BYTES => Ok(String::from_utf8_lossy(name).into_owned()),
+        size => Err(format!("ERR name of {size} bytes exceeds the limit of {MAX_NAME_BYTES}")),
     }
 }

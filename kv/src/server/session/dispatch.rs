@@ -4,8 +4,8 @@ use std::{fmt, ops::RangeInclusive};
 
 use super::{
     Session,
-    guarantees::Recall,
-    pipeline::{Access, Shape},
+    guarantees::SessionVersions,
+    pipeline::{Access, ReplyKind},
     write_guard,
 };
 use crate::{
@@ -21,9 +21,9 @@ use crate::{
         codec::reply::{self, Dialect},
         command::{
             Command, RingCommand,
-            client::{ClientCommand, Replies},
+            client::{ClientCommand, ReplyMode},
             cluster::ClusterCommand,
-            value_query::Facet,
+            value_query::ValueQuery,
         },
         glob::{MAX_PATTERN_BYTES, PatternTooLong},
     },
@@ -38,10 +38,10 @@ use crate::{
 };
 
 /// Maximum number of a slot's keys from which RANDOMKEY picks.
-const MOST_DRAWN: usize = 64;
+const RANDOM_KEY_SAMPLE: usize = 64;
 
 /// The error for FLUSHALL on a node that was started without `--allow-flush`.
-const NO_FLUSH: &str = "ERR FLUSHALL and FLUSHDB are disabled because they delete every key in the cluster; start the node with --allow-flush";
+const FLUSH_DISABLED: &str = "ERR FLUSHALL and FLUSHDB are disabled because they delete every key in the cluster; start the node with --allow-flush";
 
 /// Returns whether a command may visit all slots, all connections or thousands of keys. A session runs one such command
 /// per turn, so that a pipeline of them cannot monopolize the worker.
@@ -65,7 +65,7 @@ impl Session {
     /// Returns whether writes of one key must be sent one at a time, unless this node is its only replica. Of two
     /// concurrent writes, the first could get the newer version: LINEARIZABLE assigns a version only after a round
     /// trip, and QUORUM and ALL reissue a superseded write.
-    pub(crate) fn writes_take_turns(&self) -> bool {
+    pub(crate) fn serializes_writes(&self) -> bool {
         self.write_level.is_majority()
     }
 
@@ -74,15 +74,18 @@ impl Session {
         if self.did_bulk_work && is_bulk_work(command) {
             return true;
         }
-        let others =
+        let conflicts =
             |key: &Key, access| self.pipeline.must_wait(key, access, || self.is_in_order(key));
         // At SESSION, a read also waits for earlier reads, so that it cannot return an older version than they do. The
         // reads within one command are unordered.
-        let in_turn = self.recall.is_some();
-        let read = |key: &Key| others(key, Access::Read) || in_turn && others(key, Access::Write);
-        let one_by_one = self.writes_take_turns();
-        let write =
-            |key: &Key| others(key, Access::Write) || one_by_one && others(key, Access::Read);
+        let order_reads = self.versions.is_some();
+        let read = |key: &Key| {
+            conflicts(key, Access::Read) || order_reads && conflicts(key, Access::Write)
+        };
+        let order_writes = self.serializes_writes();
+        let write = |key: &Key| {
+            conflicts(key, Access::Write) || order_writes && conflicts(key, Access::Read)
+        };
         match command {
             Command::Get(key) | Command::Look(key, _) | Command::Left(key, _) => read(key),
             Command::Set(key, ..) | Command::RecordsRestore(key, _) => write(key),
@@ -119,65 +122,67 @@ impl Session {
     }
 
     pub(crate) fn command(&mut self, command: Command<'_>) {
-        let Some(command) = self.outside_a_block(command) else { return };
+        let Some(command) = self.reject_in_multi(command) else { return };
         self.did_bulk_work |= is_bulk_work(&command);
         match command {
-            Command::Get(key) => self.read(Shape::Get, key),
-            Command::Look(key, facet) => self.read(Shape::Look(facet), key),
-            Command::Mget(keys) => self.read_all(Shape::Mget, keys),
-            Command::Exists(keys) => self.read_all(Shape::Exists, keys),
+            Command::Get(key) => self.read(ReplyKind::Get, key),
+            Command::Look(key, query) => self.read(ReplyKind::Query(query), key),
+            Command::Mget(keys) => self.read_all(ReplyKind::Mget, keys),
+            Command::Exists(keys) => self.read_all(ReplyKind::Exists, keys),
             Command::Left(key, unit) => {
                 let now = self.now().micros() / 1_000;
-                self.read(Shape::Look(Facet::Left(unit, now)), key);
+                self.read(ReplyKind::Query(ValueQuery::Left(unit, now)), key);
             }
-            Command::Set(key, value, until) => {
-                let deadline = until.map(|until| until.deadline(self.now()));
+            Command::Set(key, value, expiry) => {
+                let deadline = expiry.map(|expiry| expiry.deadline(self.now()));
                 self.write(key, value.until(deadline));
             }
             Command::Mset(pairs) => self.write_all(pairs),
             Command::Del(keys) => self.delete_within_limit(keys),
             Command::Ping(text) => self.ping(text),
-            Command::Echo(text) => self.literal(|out, _| reply::bulk(out, text)),
+            Command::Echo(text) => self.reply_with(|out, _| reply::bulk(out, text)),
             Command::Hello(version, name) => self.hello(version, name),
             Command::Client(command) => self.client(command),
             Command::RandomKey => self.random_key(),
             Command::Accepted => self.ok(),
             Command::Cluster(command) => {
                 let server = self.server().expect("admission requires a serving node");
-                self.literal(|out, dialect| cluster::answer(&server, &command, out, dialect));
+                self.reply_with(|out, dialect| {
+                    cluster::encode_reply(&server, &command, out, dialect)
+                });
             }
-            Command::Wait => self.wait_for_owners(),
+            Command::Wait => self.wait_for_replicas(),
             Command::Time => self.time(),
             Command::Slow(command) => {
-                let door = self.door.clone();
-                self.literal(|out, _| door.slow.answer(&command, out));
+                let process = self.process.clone();
+                self.reply_with(|out, _| process.slowlog.execute(&command, out));
             }
             Command::Quit => {
                 self.ok();
-                self.ends = true;
+                self.is_closing = true;
             }
             Command::Reset => {
                 self.dialect = Dialect::default();
-                self.read_level = self.door.settings.default_read;
-                self.recall = Recall::at(self.read_level);
-                self.write_level = self.door.settings.default_write;
-                self.connection.say(|said| (said.name, said.dialect) = Default::default());
+                self.read_level = self.process.settings.default_read;
+                self.versions = SessionVersions::for_level(self.read_level);
+                self.write_level = self.process.settings.default_write;
+                self.connection.with_info(|info| (info.name, info.dialect) = Default::default());
                 self.pipeline.deadline = None;
-                self.block = None;
+                self.multi = None;
                 // RESET gets a reply after CLIENT REPLY OFF, but not after SKIP.
-                self.pipeline.mutes &= self.replies_wanted == Replies::On;
-                self.replies_wanted = Replies::On;
-                self.literal(|out, _| reply::simple(out, "RESET"));
+                self.pipeline.is_muted &= self.reply_mode == ReplyMode::On;
+                self.reply_mode = ReplyMode::On;
+                self.reply_with(|out, _| reply::simple(out, "RESET"));
             }
             Command::Consistency { read, write } => self.consistency(read, write),
-            Command::Help(entry) => self.literal(|out, _| introspection::help(out, entry)),
+            Command::Help(entry) => self.reply_with(|out, _| introspection::help(out, entry)),
             Command::Commands(about) => {
-                self.literal(|out, d| introspection::commands(out, d, &about))
+                self.reply_with(|out, d| introspection::commands(out, d, &about))
             }
             Command::ConfigGet(patterns) => self.config_get(&patterns),
             Command::Info(sections) => {
-                let text = info::text(&self.door, &sections);
-                self.literal(|out, dialect| reply::verbatim(out, &text, dialect));
+                let text = info::text(&self.process, &sections);
+                self.reply_with(|out, dialect| reply::verbatim(out, &text, dialect));
             }
             Command::Transaction(command) => self.transaction(command),
             Command::Ring(command) => self.ring(&command),
@@ -187,11 +192,11 @@ impl Session {
             Command::RecordsRestore(key, record) => self.restore(key, record),
             Command::Scan(scan) => self.scan(scan),
             Command::Keys(pattern) => self.list_matching(pattern),
-            Command::Flush if self.door.settings.allow_flush => self.list_all(Shape::Flush),
-            Command::Flush => self.refuse(&NO_FLUSH),
+            Command::Flush if self.process.settings.allow_flush => self.list_all(ReplyKind::Flush),
+            Command::Flush => self.refuse(&FLUSH_DISABLED),
             Command::Dbsize => {
                 let live = self.server().map_or(0, |server| cluster::keys(&server));
-                self.literal(|out, _| reply::integer(out, live));
+                self.reply_with(|out, _| reply::integer(out, live));
             }
         }
     }
@@ -210,9 +215,9 @@ impl Session {
         let level = self.read_level.weaker(self.write_level);
         let health = self.server().map_or(Err(Unhealthy::Loading), |of| health::check(&of, level));
         match (health, text) {
-            (Err(why), _) => self.refuse(&why),
-            (Ok(()), Some(text)) => self.literal(|out, _| reply::bulk(out, text)),
-            (Ok(()), None) => self.literal(|out, _| reply::simple(out, "PONG")),
+            (Err(error), _) => self.refuse(&error),
+            (Ok(()), Some(text)) => self.reply_with(|out, _| reply::bulk(out, text)),
+            (Ok(()), None) => self.reply_with(|out, _| reply::simple(out, "PONG")),
         }
     }
 
@@ -222,22 +227,28 @@ impl Session {
         if bytes > MAX_PATTERN_BYTES {
             return self.refuse(&PatternTooLong(bytes));
         }
-        let door = self.door.clone();
-        self.literal(|out, dialect| {
-            introspection::config_with(out, dialect, patterns, &door.settings, door.max_memory);
+        let process = self.process.clone();
+        self.reply_with(|out, dialect| {
+            introspection::config_with(
+                out,
+                dialect,
+                patterns,
+                &process.settings,
+                process.max_memory,
+            );
         });
     }
 
     fn ring(&mut self, command: &RingCommand<'_>) {
-        let answer = match self.door.node() {
+        let result = match self.process.node() {
             Some(server) => ring::run(&server, command),
-            None => Err(ring::Refusal::NoPlaceYet),
+            None => Err(ring::RingError::NotJoinedYet),
         };
-        self.outcomes.refused += u64::from(answer.is_err());
-        self.literal(|out, _| match (answer, command) {
+        self.counters.refused += u64::from(result.is_err());
+        self.reply_with(|out, _| match (result, command) {
             (Ok(text), RingCommand::Show) => reply::bulk(out, text.as_bytes()),
             (Ok(text), _) => reply::simple(out, &text),
-            (Err(why), _) => reply::error(out, &format!("ERR {why}")),
+            (Err(error), _) => reply::error(out, &format!("ERR {error}")),
         });
     }
 
@@ -248,7 +259,7 @@ impl Session {
         let cluster = server.node.ring().cluster().to_string();
         let id = server.node.id().to_string();
         match server.node.page(slots, after, count) {
-            Ok(page) => self.literal(|out, dialect| {
+            Ok(page) => self.reply_with(|out, dialect| {
                 reply::array(out, 4 + 5 * page.records.len());
                 for text in [cluster.as_str(), &id, &page.epoch.0.to_string()] {
                     reply::bulk(out, text.as_bytes());
@@ -270,13 +281,13 @@ impl Session {
                     }
                 }
             }),
-            Err(why) => self.literal(|out, _| reply::error(out, &format!("TRYAGAIN {why}"))),
+            Err(error) => self.reply_with(|out, _| reply::error(out, &format!("TRYAGAIN {error}"))),
         }
     }
 
     fn hello(&mut self, version: Option<u8>, name: Option<&[u8]>) {
-        if let Some(Err(why)) = name.map(|name| self.set_name(name)) {
-            return self.literal(|out, _| reply::error(out, &why));
+        if let Some(Err(error)) = name.map(|name| self.set_name(name)) {
+            return self.reply_with(|out, _| reply::error(out, &error));
         }
         let dialect = match version {
             Some(3) => Dialect::Resp3,
@@ -284,15 +295,15 @@ impl Session {
             None => self.dialect,
         };
         self.dialect = dialect;
-        self.connection.say(|said| said.dialect = dialect);
-        let (number, mode) = (self.connection.number, self.door.settings.mode());
-        self.literal(|out, dialect| introspection::hello(out, dialect, number, mode));
+        self.connection.with_info(|info| info.dialect = dialect);
+        let (number, mode) = (self.connection.id, self.process.settings.mode());
+        self.reply_with(|out, dialect| introspection::hello(out, dialect, number, mode));
     }
 
     fn consistency(&mut self, read: Option<Level>, write: Option<Level>) {
         if read.is_none() && write.is_none() {
             let (read, write) = (self.read_level.to_string(), self.write_level.to_string());
-            return self.literal(|out, dialect| {
+            return self.reply_with(|out, dialect| {
                 reply::map(out, 2, dialect);
                 for text in ["read", &read, "write", &write] {
                     reply::bulk(out, text.as_bytes());
@@ -301,7 +312,7 @@ impl Session {
         }
         if let Some(level) = read.filter(|level| *level != self.read_level) {
             self.read_level = level;
-            self.recall = Recall::at(level);
+            self.versions = SessionVersions::for_level(level);
         }
         self.write_level = write.unwrap_or(self.write_level);
         self.ok();
@@ -315,13 +326,13 @@ impl Session {
         let slots = (0..RING_SIZE).map(|slot| (first + u64::from(slot)) % u64::from(RING_SIZE));
         let slots = slots.map(|slot| Slot(u16::try_from(slot).expect("a slot fits in u16")));
         let mut keys = Some(slots).filter(|_| node.counts().1 > 0).into_iter().flatten();
-        let keys =
-            keys.find_map(|slot| Some(node.keys_in(slot, MOST_DRAWN)).filter(|k| !k.is_empty()));
+        let keys = keys
+            .find_map(|slot| Some(node.keys_in(slot, RANDOM_KEY_SAMPLE)).filter(|k| !k.is_empty()));
         let key = keys.map(|mut keys| {
-            let place = usize::try_from(random >> 32).unwrap_or_default() % keys.len();
-            keys.swap_remove(place)
+            let index = usize::try_from(random >> 32).unwrap_or_default() % keys.len();
+            keys.swap_remove(index)
         });
-        self.literal(|out, dialect| match &key {
+        self.reply_with(|out, dialect| match &key {
             Some(key) => reply::bulk(out, key.as_bytes()),
             None => reply::null(out, dialect),
         });
@@ -329,12 +340,12 @@ impl Session {
 
     /// Runs WAIT: replies with the number of other replicas known to have every acknowledged write of this connection.
     /// It never blocks, because each write waited for its replicas before its own reply.
-    fn wait_for_owners(&mut self) {
+    fn wait_for_replicas(&mut self) {
         let server = self.server().expect("admission requires a serving node");
         let ring = server.node.ring();
         let owners = ring.replication().min(ring.members().len());
-        let have = self.weakest_write.unwrap_or(self.write_level).count_of(owners);
-        self.literal(|out, _| reply::integer(out, have - 1));
+        let acked = self.weakest_write.unwrap_or(self.write_level).count_of(owners);
+        self.reply_with(|out, _| reply::integer(out, acked - 1));
     }
 
     /// Returns the node's wall-clock time.
@@ -345,7 +356,7 @@ impl Session {
 
     fn time(&mut self) {
         let micros = self.now().micros();
-        self.literal(|out, _| {
+        self.reply_with(|out, _| {
             reply::array(out, 2);
             for part in [micros / 1_000_000, micros % 1_000_000] {
                 reply::bulk(out, part.to_string().as_bytes());
@@ -354,13 +365,13 @@ impl Session {
     }
 
     fn ok(&mut self) {
-        self.literal(|out, _| reply::simple(out, "OK"));
+        self.reply_with(|out, _| reply::simple(out, "OK"));
     }
 
     /// Rejects a command with an error, and aborts any open MULTI block.
     pub(crate) fn refuse(&mut self, error: &impl fmt::Display) {
-        self.outcomes.refused += 1;
-        self.block.iter_mut().for_each(|block| block.is_spoilt = true);
-        self.literal(|out, _| reply::error(out, &error.to_string()));
+        self.counters.refused += 1;
+        self.multi.iter_mut().for_each(|multi| multi.is_aborted = true);
+        self.reply_with(|out, _| reply::error(out, &error.to_string()));
     }
 }

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, VecDeque};
 use super::{
     Session,
     pipeline::{
-        Access, Next, Shape,
-        unsent::{MOST_IN_FLIGHT, Requests, Rest},
+        Access, FollowUp, ReplyKind,
+        unsent::{MAX_IN_FLIGHT, Requests, UnsentRequests},
     },
 };
 use crate::{
@@ -22,53 +22,53 @@ use crate::{
 };
 
 /// Maximum number of slots per SCAN while the number of keys per slot cannot be estimated.
-const FEW_SLOTS: usize = 16;
+const CAUTIOUS_SCAN_SLOTS: usize = 16;
 
 /// Records that one wave of list requests reads, at the average number of records in a slot.
 const RECORDS_PER_WAVE: usize = 8_192;
 
 impl Session {
     /// Reads one key.
-    pub(crate) fn read(&mut self, shape: Shape, key: Key) {
-        let first = self.pipeline.begin(shape, 1);
+    pub(crate) fn read(&mut self, kind: ReplyKind, key: Key) {
+        let first = self.pipeline.begin(kind, 1);
         self.send_read(first, key);
     }
 
     /// Reads several keys.
-    pub(crate) fn read_all(&mut self, shape: Shape, keys: Vec<Key>) {
-        let (count, first) = (keys.len(), self.pipeline.begin(shape, keys.len()));
-        self.begin(count, first, Requests::Reads(keys.into_iter()));
+    pub(crate) fn read_all(&mut self, kind: ReplyKind, keys: Vec<Key>) {
+        let (count, first) = (keys.len(), self.pipeline.begin(kind, keys.len()));
+        self.send_requests(count, first, Requests::Reads(keys.into_iter()));
     }
 
     /// Writes one value.
     pub(crate) fn write(&mut self, key: Key, value: Value) {
-        let first = self.pipeline.begin(Shape::Written, 1);
+        let first = self.pipeline.begin(ReplyKind::Written, 1);
         self.send_write(first, key, Some(value));
     }
 
     /// Writes a record from a backup, keeping its version.
     pub(crate) fn restore(&mut self, key: Key, record: Record) {
-        let first = self.pipeline.begin(Shape::Written, 1);
+        let first = self.pipeline.begin(ReplyKind::Written, 1);
         let level = self.write_level;
         self.send(first, Request::Restore { key, record, level }, Access::Write);
     }
 
     /// Writes several values.
     pub(crate) fn write_all(&mut self, mut pairs: Vec<(Key, Value)>) {
-        if self.writes_take_turns() {
+        if self.serializes_writes() {
             // If a key appears twice, write only its last value.
             pairs = pairs.into_iter().collect::<BTreeMap<_, _>>().into_iter().collect();
         }
-        let (count, first) = (pairs.len(), self.pipeline.begin(Shape::Written, pairs.len()));
-        self.begin(count, first, Requests::Writes(pairs.into_iter()));
+        let (count, first) = (pairs.len(), self.pipeline.begin(ReplyKind::Written, pairs.len()));
+        self.send_requests(count, first, Requests::Writes(pairs.into_iter()));
     }
 
     /// Deletes keys. Reads them first to count those that exist, but writes a tombstone for every key.
     pub(crate) fn delete(&mut self, mut keys: Vec<Key>) {
         keys.sort_unstable();
         keys.dedup();
-        let first = self.pipeline.begin(Shape::Del(keys.clone()), 2 * keys.len());
-        self.begin(keys.len(), first, Requests::Reads(keys.into_iter()));
+        let first = self.pipeline.begin(ReplyKind::Del(keys.clone()), 2 * keys.len());
+        self.send_requests(keys.len(), first, Requests::Reads(keys.into_iter()));
     }
 
     /// Lists the keys of as many slots as are estimated to hold COUNT keys, and of at least one.
@@ -82,12 +82,12 @@ impl Session {
         let slots = scan.count.saturating_mul(usize::from(RING_SIZE)) / keys.max(1);
         // A node that is still pulling slots underestimates the number of keys.
         let is_filled = !ring.is_joint() && server.node.moving().0 == 0;
-        let most = if is_filled { MOST_IN_FLIGHT } else { FEW_SLOTS };
+        let limit = if is_filled { MAX_IN_FLIGHT } else { CAUTIOUS_SCAN_SLOTS };
         // A reply ends at the first slot that has more pages, which is likely for a slot that already needed paging.
-        let most = if scan.cursor.from == 0 { most.min(slots_per_wave(records)) } else { 1 };
-        let slots = slots.clamp(1, most.min(usize::from(RING_SIZE) - slot));
+        let limit = if scan.cursor.from == 0 { limit.min(slots_per_wave(records)) } else { 1 };
+        let slots = slots.clamp(1, limit.min(usize::from(RING_SIZE) - slot));
         let mut from = scan.cursor.from;
-        let mut sequence = self.pipeline.begin(Shape::Scan(Box::new(scan)), slots);
+        let mut sequence = self.pipeline.begin(ReplyKind::Scan(Box::new(scan)), slots);
         for slot in slot..slot + slots {
             let slot = Slot(u16::try_from(slot).expect("a slot is less than the size of the ring"));
             self.send_list(sequence, slot, from);
@@ -98,78 +98,79 @@ impl Session {
     /// Runs KEYS.
     pub(crate) fn list_matching(&mut self, pattern: &[u8]) {
         match Pattern::new(pattern) {
-            Ok(pattern) => self.list_all(Shape::Keys(Box::new(pattern))),
+            Ok(pattern) => self.list_all(ReplyKind::Keys(Box::new(pattern))),
             Err(too_long) => self.refuse(&too_long),
         }
     }
 
     /// Lists all keys of the cluster, for KEYS or FLUSHALL.
-    pub(crate) fn list_all(&mut self, shape: Shape) {
+    pub(crate) fn list_all(&mut self, kind: ReplyKind) {
         let count = usize::from(RING_SIZE);
-        let first = self.pipeline.begin(shape, count);
+        let first = self.pipeline.begin(kind, count);
         let (records, _) = self.server().map_or((0, 0), |server| cluster_counts(&server));
-        self.begin(count, first, Requests::Slots(0..RING_SIZE, slots_per_wave(records)));
+        self.send_requests(count, first, Requests::Slots(0..RING_SIZE, slots_per_wave(records)));
     }
 
     /// Sends or queues a command's follow-up requests.
-    pub(crate) fn go_on(&mut self, next: Next) {
+    pub(crate) fn send_follow_up(&mut self, next: FollowUp) {
         match next {
-            Next::Tombstones { first, keys } => {
-                self.begin(keys.len(), first, Requests::Tombstones(keys.into_iter()));
+            FollowUp::Tombstones { first, keys } => {
+                self.send_requests(keys.len(), first, Requests::Tombstones(keys.into_iter()));
             }
-            Next::Page { sequence, slot, from } => {
-                self.rest.pages.push_back((sequence, slot, from))
+            FollowUp::Page { sequence, slot, from } => {
+                self.unsent.pages.push_back((sequence, slot, from))
             }
-            Next::Flush { keys, is_silent } => {
-                let mutes = std::mem::replace(&mut self.pipeline.mutes, is_silent);
-                let (count, first) = (keys.len(), self.pipeline.begin(Shape::Written, keys.len()));
-                self.pipeline.mutes = mutes;
-                self.begin(count, first, Requests::Tombstones(keys.into_iter()));
+            FollowUp::Flush { keys, is_silent } => {
+                let was_muted = std::mem::replace(&mut self.pipeline.is_muted, is_silent);
+                let (count, first) =
+                    (keys.len(), self.pipeline.begin(ReplyKind::Written, keys.len()));
+                self.pipeline.is_muted = was_muted;
+                self.send_requests(count, first, Requests::Tombstones(keys.into_iter()));
             }
         }
     }
 
     /// Sends a command's requests, or only the first wave if there are too many.
-    fn begin(&mut self, count: usize, first: u32, requests: Requests) {
-        let mut rest = Rest { next: first, requests, pages: VecDeque::new() };
-        if count > self.most_in_flight() {
+    fn send_requests(&mut self, count: usize, first: u32, requests: Requests) {
+        let mut unsent = UnsentRequests { next: first, requests, pages: VecDeque::new() };
+        if count > self.max_in_flight() {
             // Nothing else is in flight: the command waited for an empty pipeline, or continues an exclusive DEL.
-            self.is_alone = true;
-            self.rest = rest;
-            self.send_rest();
+            self.is_exclusive = true;
+            self.unsent = unsent;
+            self.send_unsent();
         } else {
-            while self.send_next(&mut rest) {}
+            while self.send_next(&mut unsent) {}
         }
     }
 
     /// Sends a large command's unsent requests, up to the in-flight limit.
-    pub(crate) fn send_rest(&mut self) {
-        if self.rest.held() == 0 {
+    pub(crate) fn send_unsent(&mut self) {
+        if self.unsent.held_bytes() == 0 {
             return;
         }
-        let mut rest = std::mem::take(&mut self.rest);
+        let mut unsent = std::mem::take(&mut self.unsent);
         // Stop after a failure: without a quorum, every wave would wait for the full request timeout.
-        if self.pipeline.spare(rest.len()) {
+        if self.pipeline.cancel_unsent(unsent.len()) {
             return;
         }
-        let most = match rest.requests {
-            Requests::Slots(_, most) => most.min(self.most_in_flight()),
+        let limit = match unsent.requests {
+            Requests::Slots(_, limit) => limit.min(self.max_in_flight()),
             Requests::Reads(_) | Requests::Writes(_) | Requests::Tombstones(_) => {
-                self.most_in_flight()
+                self.max_in_flight()
             }
         };
-        while self.pipeline.awaited() < most && self.send_next(&mut rest) {}
-        self.rest = rest;
+        while self.pipeline.awaited() < limit && self.send_next(&mut unsent) {}
+        self.unsent = unsent;
     }
 
     /// Sends the next request. Returns false if there is none.
-    fn send_next(&mut self, rest: &mut Rest) -> bool {
-        if let Some((sequence, slot, from)) = rest.pages.pop_front() {
+    fn send_next(&mut self, unsent: &mut UnsentRequests) -> bool {
+        if let Some((sequence, slot, from)) = unsent.pages.pop_front() {
             self.send_list(sequence, slot, from);
             return true;
         }
-        let sequence = rest.next;
-        let is_sent = match &mut rest.requests {
+        let sequence = unsent.next;
+        let is_sent = match &mut unsent.requests {
             Requests::Reads(keys) => keys.next().map(|key| self.send_read(sequence, key)),
             Requests::Writes(pairs) => {
                 pairs.next().map(|(key, value)| self.send_write(sequence, key, Some(value)))
@@ -181,17 +182,17 @@ impl Session {
                 slots.next().map(|slot| self.send_list(sequence, Slot(slot), 0))
             }
         };
-        rest.next = sequence.wrapping_add(1);
+        unsent.next = sequence.wrapping_add(1);
         is_sent.is_some()
     }
 
     fn send_read(&mut self, sequence: u32, key: Key) {
         let level = self.read_level;
-        let request = match &self.recall {
-            Some(recall) => recall.read(key),
+        let request = match &self.versions {
+            Some(versions) => versions.read(key),
             None => Request::Get { key, level, at_least: None },
         };
-        self.outcomes.overflowed += u64::from(request.level() != level);
+        self.counters.overflowed += u64::from(request.level() != level);
         self.send(sequence, request, Access::Read);
     }
 
@@ -211,7 +212,7 @@ fn cluster_counts(server: &Server) -> (usize, usize) {
 /// Returns the number of slots to list at a time in a cluster with this many records. Tombstones count, because a
 /// listing reads them too.
 fn slots_per_wave(records: usize) -> usize {
-    (RECORDS_PER_WAVE * usize::from(RING_SIZE) / records.max(1)).clamp(1, MOST_IN_FLIGHT)
+    (RECORDS_PER_WAVE * usize::from(RING_SIZE) / records.max(1)).clamp(1, MAX_IN_FLIGHT)
 }
 
 #[cfg(test)]
@@ -221,6 +222,6 @@ mod tests {
     #[test]
     fn wave_of_listings_narrows_as_the_cluster_grows() {
         let records = [0, 100_000, 16 << 20, 1 << 30];
-        assert_eq!(records.map(slots_per_wave), [MOST_IN_FLIGHT, MOST_IN_FLIGHT, 8, 1]);
+        assert_eq!(records.map(slots_per_wave), [MAX_IN_FLIGHT, MAX_IN_FLIGHT, 8, 1]);
     }
 }

@@ -8,26 +8,27 @@ use std::collections::BTreeMap;
 use crate::core::{
     env::{Failure, Reply, Request},
     quorum::Level,
-    session::Seen,
+    session::SeenVersions,
     types::{Epoch, Key},
 };
 
 /// Maximum number of keys tracked per connection. Beyond that, untracked keys are read at ALL, as long as the ring does
 /// not change.
-pub const MOST_KEYS: usize = 1_024;
+pub const MAX_TRACKED_KEYS: usize = 1_024;
 
 /// The versions seen so far, and the keys of in-flight requests, whose replies do not name them.
 #[derive(Debug)]
-pub struct Recall {
-    seen: Seen,
+pub struct SessionVersions {
+    seen: SeenVersions,
     /// The key of each request and the epoch at which it was sent, by sequence number.
-    under_way: BTreeMap<u32, (Key, Epoch)>,
+    in_flight: BTreeMap<u32, (Key, Epoch)>,
 }
 
-impl Recall {
+impl SessionVersions {
     /// Returns empty state for SESSION, and `None` for every other read level.
-    pub fn at(level: Level) -> Option<Self> {
-        let begin = || Self { seen: Seen::new(MOST_KEYS), under_way: BTreeMap::new() };
+    pub fn for_level(level: Level) -> Option<Self> {
+        let begin =
+            || Self { seen: SeenVersions::new(MAX_TRACKED_KEYS), in_flight: BTreeMap::new() };
         (level == Level::Session).then(begin)
     }
 
@@ -38,13 +39,13 @@ impl Recall {
 
     /// Records that a request was sent. The key's shard is at `epoch` or a later one.
     pub fn sent(&mut self, sequence: u32, key: &Key, epoch: Epoch) {
-        self.under_way.insert(sequence, (key.clone(), epoch));
+        self.in_flight.insert(sequence, (key.clone(), epoch));
     }
 
     /// Records the version in a reply. Turns a read into STALE if it may be older than a version that the connection
     /// has seen. `ring` returns the node's current epoch.
-    pub fn answered(&mut self, sequence: u32, reply: Reply, ring: impl FnOnce() -> Epoch) -> Reply {
-        let Some((key, epoch)) = self.under_way.remove(&sequence) else { return reply };
+    pub fn on_reply(&mut self, sequence: u32, reply: Reply, ring: impl FnOnce() -> Epoch) -> Reply {
+        let Some((key, epoch)) = self.in_flight.remove(&sequence) else { return reply };
         let is_read = matches!(reply, Reply::Found(_));
         if is_read && self.seen.has_overflowed() && !self.seen.covers(&key, ring()) {
             return Reply::Failed(Failure::Stale);
@@ -72,16 +73,16 @@ mod tests {
         Version { timestamp: Timestamp(time), node: NodeId(1) }
     }
 
-    fn known(recall: &Recall, key: &str) -> Option<Version> {
-        match recall.read(Key::trusted(key)) {
+    fn known(versions: &SessionVersions, key: &str) -> Option<Version> {
+        match versions.read(Key::trusted(key)) {
             Request::Get { at_least, .. } => at_least,
             Request::Put { .. } | Request::Restore { .. } => unreachable!("expected a read"),
         }
     }
 
     #[test]
-    fn ok_writes_records_and_tombstones_are_recalled_and_failures_are_not() {
-        let mut recall = Recall::at(Level::Session).unwrap();
+    fn tracks_writes_records_and_tombstones_but_not_failures() {
+        let mut recall = SessionVersions::for_level(Level::Session).unwrap();
         let tombstone = Record { version: version(2), value: None };
         for (sequence, key, reply) in [
             (0, "written", Reply::Written(version(1))),
@@ -91,29 +92,29 @@ mod tests {
         ] {
             recall.sent(sequence, &Key::trusted(key), Epoch(1));
             let same =
-                recall.answered(sequence, reply.clone(), || unreachable!("no key has overflowed"));
+                recall.on_reply(sequence, reply.clone(), || unreachable!("no key has overflowed"));
             assert_eq!(same, reply);
         }
         let keys = ["written", "deleted", "absent", "failed"];
         let versions = keys.map(|key| known(&recall, key));
         assert_eq!(versions, [Some(version(1)), Some(version(2)), None, None]);
-        assert!(recall.under_way.is_empty());
+        assert!(recall.in_flight.is_empty());
     }
 
     #[test]
-    fn a_read_of_a_forgotten_key_is_stale_once_the_ring_has_changed() {
-        let mut recall = Recall::at(Level::Session).unwrap();
-        recall.seen = Seen::new(1);
+    fn read_of_untracked_key_is_stale_after_ring_change() {
+        let mut versions = SessionVersions::for_level(Level::Session).unwrap();
+        versions.seen = SeenVersions::new(1);
         let (a, b) = (Key::trusted("a"), Key::trusted("b"));
-        recall.sent(0, &a, Epoch(1));
-        recall.sent(1, &b, Epoch(1));
+        versions.sent(0, &a, Epoch(1));
+        versions.sent(1, &b, Epoch(1));
         for sequence in 0..2 {
             let written = Reply::Written(version(u64::from(sequence) + 1));
-            recall.answered(sequence, written, || Epoch(1));
+            versions.on_reply(sequence, written, || Epoch(1));
         }
         let mut read = |sequence, key: &Key, ring| {
-            recall.sent(sequence, key, Epoch(1));
-            recall.answered(sequence, Reply::Found(None), || ring)
+            versions.sent(sequence, key, Epoch(1));
+            versions.on_reply(sequence, Reply::Found(None), || ring)
         };
         assert_eq!(read(2, &b, Epoch(1)), Reply::Found(None));
         assert_eq!(read(3, &b, Epoch(2)), Reply::Failed(Failure::Stale));
@@ -121,9 +122,11 @@ mod tests {
     }
 
     #[test]
-    fn only_reads_at_session_need_it() {
-        let need: Vec<Level> =
-            Level::EVERY.into_iter().filter(|level| Recall::at(*level).is_some()).collect();
+    fn only_session_level_tracks_versions() {
+        let need: Vec<Level> = Level::EVERY
+            .into_iter()
+            .filter(|level| SessionVersions::for_level(*level).is_some())
+            .collect();
         assert_eq!(need, [Level::Session]);
     }
 }

@@ -33,18 +33,20 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 
 use self::{
     admission::Admission,
-    guarantees::Recall,
-    node_handle::Desk,
+    guarantees::SessionVersions,
+    node_handle::NodeHandle,
     pipeline::{
-        Access, Pipeline, Shape,
-        unsent::{MOST_IN_FLIGHT, Rest},
+        Access, Pipeline, ReplyKind,
+        unsent::{MAX_IN_FLIGHT, UnsentRequests},
     },
-    socket::{FIRST_READ, answers, bytes_of, linger, next_read, silence, until},
-    timing::Awaited,
+    socket::{
+        FIRST_READ, idle_timeout, linger, next_read_size, next_replies, sleep_until, value_size,
+    },
+    timing::CommandTimer,
 };
 use super::{
-    state::{Door, Server, client_memory::Share, connections::Connection},
-    stats::requests::Outcomes,
+    state::{ProcessState, Server, client_memory::MemoryShare, connections::Connection},
+    stats::requests::RequestCounters,
 };
 use crate::{
     core::{
@@ -55,58 +57,58 @@ use crate::{
     node::{Outbox, io::delivery::SessionRequest},
     resp::{
         codec::{frame::Parser, reply::Dialect},
-        command::client::Replies,
+        command::client::ReplyMode,
     },
 };
 
 /// Maximum total size of the values that one connection's in-flight requests can carry, in bytes.
-const MOST_VALUES_IN_FLIGHT: usize = 8 * 1024 * 1024;
+const MAX_IN_FLIGHT_BYTES: usize = 8 * 1024 * 1024;
 /// Approximate number of requests after which a session yields to other tasks.
-const MOST_PER_TURN: usize = 4 * MOST_IN_FLIGHT;
+const MAX_REQUESTS_PER_TURN: usize = 4 * MAX_IN_FLIGHT;
 /// Buffered reply bytes at which no further command starts. Just below a power of two: the buffer grows by doubling.
-const MOST_OUTPUT: usize = 240 * 1024;
+const MAX_OUTPUT: usize = 240 * 1024;
 
 /// The state of one client connection.
 pub struct Session {
-    pub(super) door: Arc<Door>,
+    pub(super) process: Arc<ProcessState>,
     /// The connection's entry in CLIENT LIST, shared with other sessions.
     pub(super) connection: Arc<Connection>,
     admission: Admission,
-    memory: Share,
+    memory: MemoryShare,
     /// The process's pause count when the connection was accepted. No command runs after the next pause.
-    since: u64,
+    pause_count: u64,
     /// The session's registration at the node. `None` until a node serves.
-    desk: Option<Desk>,
+    handle: Option<NodeHandle>,
     outbox: Outbox,
-    taken: Vec<(u32, Reply)>,
+    received: Vec<(u32, Reply)>,
     replies: Vec<(RequestId, Reply)>,
     pub(super) pipeline: Pipeline,
-    awaited: Awaited,
+    timer: CommandTimer,
     /// Requests of a large command that are not sent yet.
-    pub(super) rest: Rest,
+    pub(super) unsent: UnsentRequests,
     /// A command with many requests is in flight, and no other command starts until it completes.
-    pub(super) is_alone: bool,
+    pub(super) is_exclusive: bool,
     /// This turn has listed keys or run a command of similar cost: the next such work waits for the next turn.
     pub(super) did_bulk_work: bool,
     /// Set from MULTI until EXEC, DISCARD or RESET.
-    pub(super) block: Option<Block>,
+    pub(super) multi: Option<MultiState>,
     parser: Parser,
     /// The size of a parsed command that must wait for earlier ones.
-    found: Option<usize>,
+    blocked: Option<usize>,
     input: BytesMut,
     output: Vec<u8>,
     pub(super) dialect: Dialect,
     pub(super) read_level: Level,
     /// Set only while the read level is SESSION, so that other levels do not pay for it.
-    pub(super) recall: Option<Recall>,
+    pub(super) versions: Option<SessionVersions>,
     pub(super) write_level: Level,
     /// The weakest level at which the connection has written, for WAIT.
     pub(super) weakest_write: Option<Level>,
     /// The CLIENT REPLY mode.
-    pub(super) replies_wanted: Replies,
-    pub(super) outcomes: Outcomes,
+    pub(super) reply_mode: ReplyMode,
+    pub(super) counters: RequestCounters,
     /// The connection is closing: no further command starts.
-    pub(super) ends: bool,
+    pub(super) is_closing: bool,
     /// The client has closed its sending side. Commands already received still get replies.
     input_ended: bool,
     /// The allocated size of the input buffer.
@@ -121,108 +123,109 @@ enum Stop {
     /// The input holds no complete command.
     NeedsInput,
     /// Replies must arrive or be sent first.
-    NeedsAnswers,
+    NeedsReplies,
     /// The session could continue, but yields to other tasks.
-    HadItsTurn,
+    Yield,
 }
 
 /// The state between MULTI and EXEC.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Block {
+pub(super) struct MultiState {
     /// A command in the block was rejected, so EXEC fails.
-    pub(super) is_spoilt: bool,
+    pub(super) is_aborted: bool,
 }
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.door.connections.end(self.connection.number);
+        self.process.connections.unregister(self.connection.id);
     }
 }
 
 impl Session {
     /// Creates the session of a new connection. Data commands work as soon as a node serves.
-    pub fn new(door: Arc<Door>, admission: Admission) -> Self {
-        let (read, write) = (door.settings.default_read, door.settings.default_write);
-        let (number, most) = (door.number(), door.memory.most_of_a_command());
+    pub fn new(process: Arc<ProcessState>, admission: Admission) -> Self {
+        let (read, write) = (process.settings.default_read, process.settings.default_write);
+        let (number, max_bytes) =
+            (process.next_connection_id(), process.memory.max_command_bytes());
         Self {
-            connection: door.connections.begin(number, None),
+            connection: process.connections.register(number, None),
             admission,
-            memory: door.memory.open(number),
-            since: door.pauses(),
-            desk: door.serving().map(Desk::open),
+            memory: process.memory.open(number),
+            pause_count: process.pauses(),
+            handle: process.serving().map(NodeHandle::open),
             outbox: Outbox::default(),
-            taken: Vec::new(),
+            received: Vec::new(),
             replies: Vec::new(),
-            pipeline: Pipeline::new(most),
-            awaited: Awaited::default(),
-            rest: Rest::default(),
-            is_alone: false,
+            pipeline: Pipeline::new(max_bytes),
+            timer: CommandTimer::default(),
+            unsent: UnsentRequests::default(),
+            is_exclusive: false,
             did_bulk_work: false,
-            block: None,
-            parser: Parser::new(most),
-            found: None,
+            multi: None,
+            parser: Parser::new(max_bytes),
+            blocked: None,
             input: BytesMut::new(),
             output: Vec::new(),
             dialect: Dialect::default(),
             read_level: read,
-            recall: Recall::at(read),
+            versions: SessionVersions::for_level(read),
             write_level: write,
             weakest_write: None,
-            replies_wanted: Replies::default(),
-            outcomes: Outcomes::default(),
-            ends: false,
+            reply_mode: ReplyMode::default(),
+            counters: RequestCounters::default(),
+            is_closing: false,
             input_ended: false,
             input_capacity: 0,
             read_size: FIRST_READ,
-            door,
+            process,
         }
     }
 
     /// Sets the client's address.
-    pub fn of(mut self, client: SocketAddr) -> Self {
-        self.connection = self.door.connections.begin(self.connection.number, Some(client));
+    pub fn with_address(mut self, client: SocketAddr) -> Self {
+        self.connection = self.process.connections.register(self.connection.id, Some(client));
         self
     }
 
     /// Sets the process's pause count at the time when the connection was accepted.
-    pub fn taken_after(mut self, pauses: u64) -> Self {
-        self.since = pauses;
-        self.ends |= self.is_old();
+    pub fn accepted_after(mut self, pauses: u64) -> Self {
+        self.pause_count = pauses;
+        self.is_closing |= self.has_paused();
         self
     }
 
     /// Starts to close the connection on request, or after a process pause, which leaves stale commands in the socket.
     /// Commands in flight still get their replies.
-    fn end_if_due(&mut self) {
-        self.ends |= self.memory.has_to_end_soon();
-        self.ends |= match &self.desk {
-            Some(desk) => desk.server.node.look() != desk.era,
-            None => self.is_old(),
+    fn check_closing(&mut self) {
+        self.is_closing |= self.memory.must_drain();
+        self.is_closing |= match &self.handle {
+            Some(handle) => handle.server.node.check_for_pause() != handle.era,
+            None => self.has_paused(),
         };
     }
 
     /// Returns whether the process has paused since the connection was accepted.
-    fn is_old(&self) -> bool {
-        self.door.look() != self.since
+    fn has_paused(&self) -> bool {
+        self.process.poll_pauses() != self.pause_count
     }
 
     /// Returns the key and value limits, or the largest possible ones while no node serves and nothing can be written.
     fn limits(&self) -> Limits {
-        self.desk.as_ref().map_or(Limits::MOST, |desk| desk.limits)
+        self.handle.as_ref().map_or(Limits::MAX, |handle| handle.limits)
     }
 
     /// Returns the node that serves this session, if any.
     pub fn server(&self) -> Option<Arc<Server>> {
-        self.desk.as_ref().map(|desk| desk.server.clone())
+        self.handle.as_ref().map(|handle| handle.server.clone())
     }
 
     /// Runs commands that need no node, and rejects the others, until a node serves. Returns false if the connection
     /// closed.
-    pub async fn wait(
+    pub async fn wait_for_node(
         &mut self,
         io: &mut (impl AsyncRead + AsyncWrite + Unpin),
     ) -> io::Result<bool> {
-        while self.desk.is_none() {
+        while self.handle.is_none() {
             if !self.turn(io).await? {
                 return Ok(false);
             }
@@ -243,7 +246,7 @@ impl Session {
         };
         if self.pipeline.in_flight() > 0 {
             // Cancel the requests of all sequence numbers.
-            self.give_up(0, u32::MAX);
+            self.cancel(0, u32::MAX);
             self.run();
         }
         ended.map(drop)
@@ -251,96 +254,97 @@ impl Session {
 
     /// Does all work that is ready, then waits for more. Returns false if the connection closed.
     async fn turn(&mut self, io: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<bool> {
-        if !self.has_room().await {
+        if !self.wait_for_memory().await {
             return Ok(false);
         }
-        self.end_if_due();
+        self.check_closing();
         let stop = self.work();
         self.report_buffers();
-        self.memory.holds(self.held());
-        let waits = self.input.len();
+        self.memory.set_usage(self.memory_usage());
+        let input_len = self.input.len();
         // Time spent waiting for the client to read must not count toward the latency of other commands.
-        let since = (!self.awaited.is_empty()).then(Instant::now);
-        if self.memory.has_to_end() || !self.send_output(io).await? {
+        let start = (!self.timer.is_empty()).then(Instant::now);
+        if self.memory.must_close() || !self.send_output(io).await? {
             return Ok(false);
         }
-        self.awaited.pause(since.map(|since| since.elapsed()).unwrap_or_default());
-        if self.ends && self.pipeline.is_empty() {
+        self.timer.pause(start.map(|start| start.elapsed()).unwrap_or_default());
+        if self.is_closing && self.pipeline.is_empty() {
             self.release();
             return linger(io).await.map(|()| false);
         }
         self.report_buffers();
-        if self.input.len() > waits || self.has_room_again(stop) {
+        if self.input.len() > input_len || self.is_unblocked(stop) {
             return Ok(true);
         }
-        if stop == Stop::HadItsTurn {
+        if stop == Stop::Yield {
             tokio::task::yield_now().await;
             return Ok(true);
         }
         // With no request in flight, no reply can wake the session.
-        let waits_for_nothing = stop == Stop::NeedsAnswers && self.pipeline.in_flight() == 0;
+        let waits_for_nothing = stop == Stop::NeedsReplies && self.pipeline.in_flight() == 0;
         if self.pipeline.is_ready() || waits_for_nothing {
             return Ok(true);
         }
         if self.input_ended && self.pipeline.is_empty() && stop == Stop::NeedsInput {
             return Ok(false);
         }
-        let may_read = stop == Stop::NeedsInput && !self.ends && !self.input_ended;
+        let may_read = stop == Stop::NeedsInput && !self.is_closing && !self.input_ended;
         if may_read {
-            self.make_room(self.read_size);
-            self.memory.holds(self.held());
+            self.reserve_input(self.read_size);
+            self.memory.set_usage(self.memory_usage());
         }
-        let answers = answers(self.desk.as_ref().map(|desk| &*desk.answers), &mut self.taken);
+        let replies =
+            next_replies(self.handle.as_ref().map(|handle| &*handle.replies), &mut self.received);
         tokio::select! {
             biased;
-            () = self.memory.end() => return Ok(!self.memory.has_to_end()),
-            () = until(self.pipeline.due()) => {}
-            open = answers => {
-                self.ends |= !open;
+            () = self.memory.close_requested() => return Ok(!self.memory.must_close()),
+            () = sleep_until(self.pipeline.due()) => {}
+            open = replies => {
+                self.is_closing |= !open;
             }
             read = io.read_buf(&mut self.input), if may_read => {
                 let size = read?;
                 self.input_ended = size == 0;
-                self.read_size = next_read(self.read_size, size);
+                self.read_size = next_read_size(self.read_size, size);
             }
-            () = silence(self.admission.patience()) => self.turn_away(),
+            () = idle_timeout(self.admission.idle_timeout()) => self.refuse_connection(),
         }
-        self.look_for_a_node();
+        self.try_register();
         Ok(true)
     }
 
     /// Frees the buffers and leaves CLIENT LIST, so that nothing waits for a connection that only lingers.
     fn release(&mut self) {
         (self.input, self.output, self.input_capacity) = Default::default();
-        self.memory.holds(self.held());
-        self.door.connections.end(self.connection.number);
+        self.memory.set_usage(self.memory_usage());
+        self.process.connections.unregister(self.connection.id);
     }
 
     /// Registers at the node if one has started to serve.
-    fn look_for_a_node(&mut self) {
-        if self.desk.is_none() {
-            self.desk = self.door.serving().map(Desk::open);
+    fn try_register(&mut self) {
+        if self.handle.is_none() {
+            self.handle = self.process.serving().map(NodeHandle::open);
             // Check after registering: the handle's era may be newer than some of the buffered input.
-            self.ends |= self.is_old();
+            self.is_closing |= self.has_paused();
         }
     }
 
     /// Returns the connection's memory use in bytes.
-    fn held(&self) -> usize {
+    fn memory_usage(&self) -> usize {
         let buffers = self.input_capacity + self.output.capacity() + self.parser.held();
-        let taken: usize = self.taken.iter().map(|(_, reply)| bytes_of(reply)).sum();
-        buffers + self.pipeline.held() + self.rest.held() + taken
+        let received: usize = self.received.iter().map(|(_, reply)| value_size(reply)).sum();
+        buffers + self.pipeline.held_bytes() + self.unsent.held_bytes() + received
     }
 
     /// Collects all queued replies without waiting, so that commands that have completed do not time out.
-    fn take_what_came(&mut self) {
-        let Some(desk) = &self.desk else { return };
+    fn poll_replies(&mut self) {
+        let Some(handle) = &self.handle else { return };
         let mut cx = Context::from_waker(Waker::noop());
         let mut before = None;
-        while before != Some(self.taken.len()) {
-            before = Some(self.taken.len());
-            if desk.answers.poll_take(&mut cx, &mut self.taken) == Poll::Ready(false) {
-                self.ends = true;
+        while before != Some(self.received.len()) {
+            before = Some(self.received.len());
+            if handle.replies.poll_take(&mut cx, &mut self.received) == Poll::Ready(false) {
+                self.is_closing = true;
             }
         }
     }
@@ -349,100 +353,100 @@ impl Session {
     fn work(&mut self) -> Stop {
         self.did_bulk_work = false;
         if self.pipeline.due().is_some_and(|due| due <= Instant::now()) {
-            self.take_what_came();
+            self.poll_replies();
         }
-        let mut taken = std::mem::take(&mut self.taken);
-        taken.drain(..).for_each(|(sequence, reply)| self.answered(sequence, reply));
-        self.taken = taken;
-        for (first, count) in self.pipeline.give_up_what_is_due() {
+        let mut received = std::mem::take(&mut self.received);
+        received.drain(..).for_each(|(sequence, reply)| self.on_reply(sequence, reply));
+        self.received = received;
+        for (first, count) in self.pipeline.expire_overdue() {
             // A command with unsent requests runs alone, so those belong to the command that timed out.
-            self.rest = Rest::default();
-            self.give_up(first, count);
+            self.unsent = UnsentRequests::default();
+            self.cancel(first, count);
         }
-        self.pipeline.drain(&mut self.output, self.dialect, MOST_OUTPUT);
-        for (took, args) in self.awaited.end(self.pipeline.left) {
-            let (client, name) = self.connection.who();
-            self.door.slow.command(took, args, client, name);
+        self.pipeline.drain(&mut self.output, self.dialect, MAX_OUTPUT);
+        for (took, args) in self.timer.end(self.pipeline.first_number) {
+            let (client, name) = self.connection.address_and_name();
+            self.process.slowlog.command(took, args, client, name);
         }
-        if self.found.is_some() && !self.output.is_empty() {
+        if self.blocked.is_some() && !self.output.is_empty() {
             // A blocked command waited for this reply. Send the reply first: if the connection is broken, the command
             // never starts.
             self.run();
-            self.door.outcomes.add(&mut self.outcomes);
-            return Stop::HadItsTurn;
+            self.process.outcomes.add(&mut self.counters);
+            return Stop::Yield;
         }
         let (mut used, mut requests, mut at_once) = (0, 0, 0);
         let stop = loop {
-            self.send_rest();
-            let stop = self.take_commands(&mut used, &mut at_once);
-            let waited = (self.pipeline.in_flight(), self.pipeline.len());
-            requests += waited.0;
+            self.send_unsent();
+            let stop = self.run_commands(&mut used, &mut at_once);
+            let before = (self.pipeline.in_flight(), self.pipeline.len());
+            requests += before.0;
             self.run();
-            self.awaited.begin(self.pipeline.left, &self.input);
+            self.timer.begin(self.pipeline.first_number, &self.input);
             // Running the batch may have produced the replies that blocked further commands.
-            let is_stuck = (self.pipeline.in_flight(), self.pipeline.len()) == waited;
-            let is_full = self.output.len() >= MOST_OUTPUT;
-            if self.did_bulk_work && stop == Stop::NeedsAnswers {
-                break Stop::HadItsTurn;
+            let is_stuck = (self.pipeline.in_flight(), self.pipeline.len()) == before;
+            let is_full = self.output.len() >= MAX_OUTPUT;
+            if self.did_bulk_work && stop == Stop::NeedsReplies {
+                break Stop::Yield;
             }
-            if stop != Stop::NeedsAnswers || is_stuck && !is_full {
+            if stop != Stop::NeedsReplies || is_stuck && !is_full {
                 break stop;
             }
-            if requests >= MOST_PER_TURN || is_full {
-                break Stop::HadItsTurn;
+            if requests >= MAX_REQUESTS_PER_TURN || is_full {
+                break Stop::Yield;
             }
         };
         self.input.advance(used);
-        self.desk.iter().for_each(|desk| desk.server.charge_memory(used));
-        self.door.outcomes.add(&mut self.outcomes);
+        self.handle.iter().for_each(|handle| handle.server.charge_memory(used));
+        self.process.outcomes.add(&mut self.counters);
         stop
     }
 
     /// Cancels requests at the node. The node fails them at once, which unblocks later commands that wait for them.
-    fn give_up(&mut self, first: u32, count: u32) {
-        if let Some(desk) = &mut self.desk {
-            let first = SessionRequest { session: desk.session, sequence: first };
+    fn cancel(&mut self, first: u32, count: u32) {
+        if let Some(handle) = &mut self.handle {
+            let first = SessionRequest { session: handle.session, sequence: first };
             for requests in first.id_ranges(count) {
-                desk.server.node.give_up(&mut desk.batch, &requests);
+                handle.server.node.cancel_requests(&mut handle.batch, &requests);
             }
         }
     }
 
     /// Runs the batch, and processes the replies that are ready at once.
     fn run(&mut self) {
-        while let Some(desk) = self.desk.as_mut().filter(|desk| !desk.batch.is_empty()) {
-            desk.server.node.run(&mut desk.batch, &mut self.outbox);
+        while let Some(handle) = self.handle.as_mut().filter(|handle| !handle.batch.is_empty()) {
+            handle.server.node.run(&mut handle.batch, &mut self.outbox);
             self.flush();
         }
-        self.pipeline.drain(&mut self.output, self.dialect, MOST_OUTPUT);
+        self.pipeline.drain(&mut self.output, self.dialect, MAX_OUTPUT);
     }
 
     /// Processes this session's replies in the outbox, and sends the outbox's other contents.
     fn flush(&mut self) {
-        let Some(ours) = self.desk.as_ref().map(|desk| desk.session) else { return };
+        let Some(own_session) = self.handle.as_ref().map(|handle| handle.session) else { return };
         std::mem::swap(&mut self.replies, &mut self.outbox.replies);
         let mut replies = std::mem::take(&mut self.replies);
         for (id, reply) in replies.drain(..) {
             let request = SessionRequest::of(id);
-            if request.session == ours {
-                self.answered(request.sequence, reply);
+            if request.session == own_session {
+                self.on_reply(request.sequence, reply);
             } else {
                 self.outbox.replies.push((id, reply));
             }
         }
         self.replies = replies;
-        if let Some(desk) = &self.desk {
-            desk.server.node.flush(&mut self.outbox);
+        if let Some(handle) = &self.handle {
+            handle.server.node.flush(&mut self.outbox);
         }
     }
 
-    fn answered(&mut self, sequence: u32, mut reply: Reply) {
-        if let (Some(recall), Some(desk)) = (&mut self.recall, &self.desk) {
-            reply = recall.answered(sequence, reply, || desk.server.node.ring().epoch());
+    fn on_reply(&mut self, sequence: u32, mut reply: Reply) {
+        if let (Some(versions), Some(handle)) = (&mut self.versions, &self.handle) {
+            reply = versions.on_reply(sequence, reply, || handle.server.node.ring().epoch());
         }
-        self.outcomes.count(&reply);
-        if let Some(next) = self.pipeline.answered(sequence, reply) {
-            self.go_on(next);
+        self.counters.count(&reply);
+        if let Some(next) = self.pipeline.on_reply(sequence, reply) {
+            self.send_follow_up(next);
         }
     }
 
@@ -451,15 +455,15 @@ impl Session {
         if access == Access::Write {
             self.note_write();
         }
-        let desk = self.desk.as_mut().expect("admission requires a serving node");
-        desk.renew_hops();
-        let node = &desk.server.node;
-        if let Some(recall) = &mut self.recall {
-            recall.sent(sequence, request.key(), node.epoch());
+        let handle = self.handle.as_mut().expect("admission requires a serving node");
+        handle.refresh_routes();
+        let node = &handle.server.node;
+        if let Some(versions) = &mut self.versions {
+            versions.sent(sequence, request.key(), node.epoch());
         }
-        self.outcomes.passed_on += u64::from(desk.hops.is_passed_on(request.key()));
-        let id = SessionRequest { session: desk.session, sequence }.id();
-        node.request(&mut desk.batch, id, request);
+        self.counters.forwarded += u64::from(handle.routes.is_forwarded(request.key()));
+        let id = SessionRequest { session: handle.session, sequence }.id();
+        node.request(&mut handle.batch, id, request);
     }
 
     fn note_write(&mut self) {
@@ -469,16 +473,16 @@ impl Session {
 
     /// Requests a page of a slot's keys.
     pub(super) fn send_list(&mut self, sequence: u32, slot: Slot, from: u32) {
-        let desk = self.desk.as_mut().expect("admission requires a serving node");
-        self.pipeline.sent_without_a_key();
+        let handle = self.handle.as_mut().expect("admission requires a serving node");
+        self.pipeline.sent_keyless();
         self.did_bulk_work = true;
-        let id = SessionRequest { session: desk.session, sequence }.id();
-        desk.server.node.list(&mut desk.batch, id, slot, from);
+        let id = SessionRequest { session: handle.session, sequence }.id();
+        handle.server.node.list(&mut handle.batch, id, slot, from);
     }
 
     /// Adds a reply that needs no request, after the replies to all earlier commands.
-    pub(super) fn literal(&mut self, encode: impl FnOnce(&mut Vec<u8>, Dialect)) {
-        if self.pipeline.mutes {
+    pub(super) fn reply_with(&mut self, encode: impl FnOnce(&mut Vec<u8>, Dialect)) {
+        if self.pipeline.is_muted {
             return;
         }
         if self.pipeline.is_empty() {
@@ -486,7 +490,7 @@ impl Session {
         } else {
             let mut bytes = Vec::new();
             encode(&mut bytes, self.dialect);
-            self.pipeline.begin(Shape::Literal(bytes), 0);
+            self.pipeline.begin(ReplyKind::Literal(bytes), 0);
         }
     }
 }

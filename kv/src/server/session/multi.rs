@@ -2,7 +2,7 @@
 //! MULTI, the commands and EXEC together, so rejecting MULTI alone would not stop the commands. Instead MULTI succeeds,
 //! each command in the block is rejected with the reason, and EXEC reports that the transaction was discarded.
 
-use super::{Block, Session};
+use super::{MultiState, Session};
 use crate::resp::{
     codec::reply,
     command::{Command, Transaction},
@@ -10,8 +10,8 @@ use crate::resp::{
 
 impl Session {
     /// Returns the command, or rejects it and returns `None` if it is inside a MULTI block.
-    pub(crate) fn outside_a_block<'a>(&mut self, command: Command<'a>) -> Option<Command<'a>> {
-        let ends_or_asks = match &command {
+    pub(crate) fn reject_in_multi<'a>(&mut self, command: Command<'a>) -> Option<Command<'a>> {
+        let is_allowed = match &command {
             Command::Transaction(
                 Transaction::Multi | Transaction::Exec | Transaction::Discard | Transaction::Watch,
             )
@@ -49,7 +49,7 @@ impl Session {
             | Command::RecordsRestore(..)
             | Command::Ring(_) => false,
         };
-        if self.block.is_none() || ends_or_asks {
+        if self.multi.is_none() || is_allowed {
             return Some(command);
         }
         self.refuse(
@@ -60,24 +60,24 @@ impl Session {
 
     /// Runs MULTI, EXEC, DISCARD, WATCH or UNWATCH, with Redis's error messages where they exist.
     pub(crate) fn transaction(&mut self, command: Transaction) {
-        let said = match (command, self.block) {
+        let result = match (command, self.multi) {
             (Transaction::Multi, None) => {
-                self.block = Some(Block::default());
+                self.multi = Some(MultiState::default());
                 Ok("OK")
             }
             (Transaction::Multi, Some(_)) => Err("ERR MULTI calls can not be nested"),
             (Transaction::Exec, None) => Err("ERR EXEC without MULTI"),
-            (Transaction::Exec, Some(block)) => {
-                self.block = None;
-                if !block.is_spoilt {
+            (Transaction::Exec, Some(multi)) => {
+                self.multi = None;
+                if !multi.is_aborted {
                     // An empty block succeeds.
-                    return self.literal(|out, _| reply::array(out, 0));
+                    return self.reply_with(|out, _| reply::array(out, 0));
                 }
                 Err("EXECABORT Transaction discarded because of previous errors.")
             }
             (Transaction::Discard, None) => Err("ERR DISCARD without MULTI"),
             (Transaction::Discard, Some(_)) => {
-                self.block = None;
+                self.multi = None;
                 Ok("OK")
             }
             (Transaction::Watch, None) => {
@@ -87,7 +87,7 @@ impl Session {
             // No key is ever watched. Inside a MULTI block, UNWATCH was rejected earlier.
             (Transaction::Unwatch, _) => Ok("OK"),
         };
-        self.literal(|out, _| match said {
+        self.reply_with(|out, _| match result {
             Ok(text) => reply::simple(out, text),
             Err(text) => reply::error(out, text),
         });

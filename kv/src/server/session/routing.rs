@@ -9,38 +9,38 @@ use crate::{
     core::{
         quorum::Level,
         ring::Ring,
-        shard::Local,
+        shard::LocalRequest,
         types::{Key, NodeId},
     },
     server::host::ports::ServerNode,
 };
 
 /// A cached ring, used to decide whether this node is a replica of a key.
-pub struct Hops {
+pub struct RouteCache {
     me: NodeId,
     ring: Arc<Ring>,
     /// This node is a replica of every slot, as in most small clusters.
     owns_all: bool,
     /// This node is the only replica of some slots.
-    is_alone: bool,
+    has_sole_slots: bool,
 }
 
-impl Hops {
+impl RouteCache {
     /// Captures the node's current ring.
     pub fn of(node: &ServerNode) -> Self {
         let (me, ring) = (node.id(), node.ring());
         let owns_all = ring.owner_sets().all(|owners| owners.position(me).is_some());
-        let is_alone = ring.owner_sets().any(|owners| owners.are_only(me));
-        Self { me, ring, owns_all, is_alone }
+        let has_sole_slots = ring.owner_sets().any(|owners| owners.are_only(me));
+        Self { me, ring, owns_all, has_sole_slots }
     }
 
     /// Returns whether the node has a newer ring. Takes no lock.
-    pub fn are_old(&self, node: &ServerNode) -> bool {
+    pub fn is_stale(&self, node: &ServerNode) -> bool {
         node.epoch() > self.ring.epoch()
     }
 
     /// Returns whether all of the node's shards have installed this ring. The node publishes a ring before they do.
-    pub fn are_settled(&self, node: &ServerNode) -> bool {
+    pub fn is_settled(&self, node: &ServerNode) -> bool {
         node.epoch() == self.ring.epoch()
     }
 
@@ -51,7 +51,7 @@ impl Hops {
 
     /// Returns whether any request can be local, given the read level.
     pub fn may_be_local(&self, reads: Level) -> bool {
-        self.is_alone || reads == Level::One
+        self.has_sole_slots || reads == Level::One
     }
 
     /// Returns a local put of `value`, or a local get if `value` is `None`, provided that it needs no other node.
@@ -61,13 +61,13 @@ impl Hops {
         key: &'a [u8],
         value: Option<&'a [u8]>,
         level: Level,
-    ) -> Option<Local<'a>> {
-        let request = Local { slot: self.ring.slot_of(key), key, value, level };
+    ) -> Option<LocalRequest<'a>> {
+        let request = LocalRequest { slot: self.ring.slot_of(key), key, value, level };
         request.is_local_to(self.me, self.ring.owners(request.slot)).then_some(request)
     }
 
     /// Returns whether a request for this key must be forwarded.
-    pub fn is_passed_on(&self, key: &Key) -> bool {
+    pub fn is_forwarded(&self, key: &Key) -> bool {
         let owners = || self.ring.owners(self.ring.slot_of(key.as_bytes()));
         !self.owns_all && owners().position(self.me).is_none()
     }

@@ -15,38 +15,41 @@ use tokio::{
 use crate::{
     core::{env::Reply, record::Record},
     node::io::delivery::Answers,
-    server::state::client_memory::Share,
+    server::state::client_memory::MemoryShare,
 };
 
 /// Size of the first read, in bytes. It is tiny, because there may be many nearly idle connections.
 pub const FIRST_READ: usize = 64;
 pub const SMALL_READ: usize = 4 * 1024;
-const MIDDLE_READ: usize = 16 * 1024;
+const MEDIUM_READ: usize = 16 * 1024;
 pub const LARGE_READ: usize = 64 * 1024;
 
 /// Returns the size of the next read: the smallest size above the number of bytes just received.
-pub fn next_read(wanted: usize, came: usize) -> usize {
-    if wanted == FIRST_READ && came < wanted {
+pub fn next_read_size(requested: usize, received: usize) -> usize {
+    if requested == FIRST_READ && received < requested {
         return FIRST_READ;
     }
-    let sizes = [SMALL_READ, MIDDLE_READ, LARGE_READ];
-    sizes.into_iter().find(|size| came < *size).unwrap_or(LARGE_READ)
+    let sizes = [SMALL_READ, MEDIUM_READ, LARGE_READ];
+    sizes.into_iter().find(|size| received < *size).unwrap_or(LARGE_READ)
 }
 
 /// Bytes per read when discarding input.
-const READ: usize = 64 * 1024;
+const DISCARD_CHUNK: usize = 64 * 1024;
 
 /// Waits for replies, or forever if no node serves the connection. Returns false if the session must close.
-pub async fn answers(answers: Option<&Answers>, taken: &mut Vec<(u32, Reply)>) -> bool {
-    poll_fn(|cx| match answers {
-        Some(answers) => answers.poll_take(cx, taken),
+pub async fn next_replies(
+    next_replies: Option<&Answers>,
+    received: &mut Vec<(u32, Reply)>,
+) -> bool {
+    poll_fn(|cx| match next_replies {
+        Some(next_replies) => next_replies.poll_take(cx, received),
         None => Poll::Pending,
     })
     .await
 }
 
 /// Returns the size of the value in a reply, in bytes.
-pub fn bytes_of(reply: &Reply) -> usize {
+pub fn value_size(reply: &Reply) -> usize {
     match reply {
         Reply::Found(Some(Record { value: Some(value), .. })) => value.as_bytes().len(),
         Reply::Found(_) | Reply::Written(_) | Reply::Listed(..) | Reply::Failed(_) => 0,
@@ -54,7 +57,7 @@ pub fn bytes_of(reply: &Reply) -> usize {
 }
 
 /// Sleeps until `due`, or forever if it is `None`.
-pub async fn until(due: Option<Instant>) {
+pub async fn sleep_until(due: Option<Instant>) {
     match due {
         Some(due) => tokio::time::sleep(due.saturating_duration_since(Instant::now())).await,
         None => std::future::pending().await,
@@ -62,7 +65,7 @@ pub async fn until(due: Option<Instant>) {
 }
 
 /// Sleeps for `limit`, or forever if it is `None`.
-pub async fn silence(limit: Option<Duration>) {
+pub async fn idle_timeout(limit: Option<Duration>) {
     match limit {
         Some(limit) => tokio::time::sleep(limit).await,
         None => std::future::pending().await,
@@ -71,13 +74,13 @@ pub async fn silence(limit: Option<Duration>) {
 
 /// Waits, while a write is blocked, until there is memory for more input or the connection must close. A connection
 /// that is closing gracefully gets one second for the client to read its replies.
-pub async fn room_or_end(memory: &mut Share, is_over: bool) {
+pub async fn memory_or_close(memory: &mut MemoryShare, is_over_budget: bool) {
     const GRACE: Duration = Duration::from_secs(1);
-    memory.room_or_end(is_over).await;
-    if memory.has_to_end_soon() && !memory.has_to_end() {
+    memory.wait_for_capacity_or_close(is_over_budget).await;
+    if memory.must_drain() && !memory.must_close() {
         let has_to_end = async {
-            while !memory.has_to_end() {
-                memory.end().await;
+            while !memory.must_close() {
+                memory.close_requested().await;
             }
         };
         tokio::select! {
@@ -91,13 +94,13 @@ pub async fn room_or_end(memory: &mut Share, is_over: bool) {
 /// Closes a connection so that the last reply arrives. Closing with unread input would reset the connection, and the
 /// client would miss the error.
 pub async fn linger(io: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
-    const MOST: usize = 16 * 1024 * 1024;
+    const MAX_DISCARDED: usize = 16 * 1024 * 1024;
     // Idle clients keep their end open, so wait only briefly.
     const QUIET: Duration = Duration::from_millis(300);
     io.shutdown().await?;
     let discard = async {
-        let (mut buffer, mut total) = (vec![0; READ], 0);
-        while total < MOST {
+        let (mut buffer, mut total) = (vec![0; DISCARD_CHUNK], 0);
+        while total < MAX_DISCARDED {
             match timeout(QUIET, io.read(&mut buffer)).await {
                 Err(_) | Ok(Ok(0) | Err(_)) => return,
                 Ok(Ok(size)) => total += size,

@@ -8,74 +8,74 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{resp::codec::frame, server::stats::slowlog::SLOW};
+use crate::{resp::codec::frame, server::stats::slowlog::SLOW_THRESHOLD};
 
 /// The number of leading bytes of a command that are kept for the slow log.
-const KEPT: usize = 220;
+const PREFIX_BYTES: usize = 220;
 
 /// Times the commands of a session that wait for replies.
 #[derive(Debug, Default)]
-pub struct Awaited {
+pub struct CommandTimer {
     /// Commands that have just been parsed: their numbers, and their ranges in the input.
-    taken: Vec<(u64, Range<usize>)>,
-    begun: VecDeque<Begun>,
+    parsed: Vec<(u64, Range<usize>)>,
+    running: VecDeque<RunningCommand>,
 }
 
 #[derive(Debug)]
-struct Begun {
+struct RunningCommand {
     /// The command's number in the pipeline.
     number: u64,
-    since: Instant,
-    bytes: [u8; KEPT],
+    start: Instant,
+    bytes: [u8; PREFIX_BYTES],
     length: u8,
 }
 
-impl Awaited {
+impl CommandTimer {
     /// Records that the command at `range` of the input was added to the pipeline.
-    pub fn took(&mut self, number: u64, at: Range<usize>) {
-        self.taken.push((number, at));
+    pub fn track(&mut self, number: u64, range: Range<usize>) {
+        self.parsed.push((number, range));
     }
 
     /// Starts timing the recorded commands that are still in flight: those numbered `first` or higher.
     pub fn begin(&mut self, first: u64, input: &[u8]) {
         let mut now = None;
-        for (number, at) in self.taken.drain(..).filter(|(number, _)| *number >= first) {
-            let from = &input[at];
-            let length = from.len().min(KEPT);
-            let mut bytes = [0; KEPT];
+        for (number, range) in self.parsed.drain(..).filter(|(number, _)| *number >= first) {
+            let from = &input[range];
+            let length = from.len().min(PREFIX_BYTES);
+            let mut bytes = [0; PREFIX_BYTES];
             bytes[..length].copy_from_slice(&from[..length]);
-            let since = *now.get_or_insert_with(Instant::now);
+            let start = *now.get_or_insert_with(Instant::now);
             let length = u8::try_from(length).expect("the prefix length fits in u8");
-            self.begun.push_back(Begun { number, since, bytes, length });
+            self.running.push_back(RunningCommand { number, start, bytes, length });
         }
     }
 
     /// Returns whether no command is being timed.
     pub fn is_empty(&self) -> bool {
-        self.begun.is_empty()
+        self.running.is_empty()
     }
 
     /// Excludes a period in which the session did not poll for replies.
     pub fn pause(&mut self, length: Duration) {
         const SHORT: Duration = Duration::from_millis(1);
         if length >= SHORT {
-            self.begun.iter_mut().for_each(|begun| begun.since += length);
+            self.running.iter_mut().for_each(|running| running.start += length);
         }
     }
 
     /// Shrinks the buffers to `capacity`.
-    pub fn shrink(&mut self, usual: usize) {
-        self.taken.shrink_to(usual);
-        self.begun.shrink_to(usual);
+    pub fn shrink(&mut self, capacity: usize) {
+        self.parsed.shrink_to(capacity);
+        self.running.shrink_to(capacity);
     }
 
     /// Stops timing the commands numbered below `first`. Returns the duration and arguments of the slow ones.
     pub fn end(&mut self, first: u64) -> Vec<(Duration, Vec<Vec<u8>>)> {
         let (mut slow, mut now) = (Vec::new(), None);
-        while let Some(done) = self.begun.pop_front_if(|one| one.number < first) {
-            let took = *now.get_or_insert_with(Instant::now) - done.since;
-            if took >= SLOW {
-                slow.push((took, frame::beginning(&done.bytes[..done.length.into()])));
+        while let Some(done) = self.running.pop_front_if(|command| command.number < first) {
+            let duration = *now.get_or_insert_with(Instant::now) - done.start;
+            if duration >= SLOW_THRESHOLD {
+                slow.push((duration, frame::parse_truncated(&done.bytes[..done.length.into()])));
             }
         }
         slow
@@ -95,17 +95,17 @@ mod tests {
 
     /// Otherwise a client that does not read its replies would fill the slow log with fast commands.
     #[test]
-    fn who_does_not_take_the_answers_makes_no_command_slow() {
-        let mut awaited = Awaited::default();
-        awaited.took(1, 0..3);
-        awaited.begin(1, b"GET");
-        awaited.begun[0].since -= 2 * SLOW;
-        awaited.pause(2 * SLOW);
-        assert!(awaited.end(2).is_empty() && awaited.is_empty());
+    fn time_blocked_on_client_does_not_count_as_slow() {
+        let mut timer = CommandTimer::default();
+        timer.track(1, 0..3);
+        timer.begin(1, b"GET");
+        timer.running[0].start -= 2 * SLOW_THRESHOLD;
+        timer.pause(2 * SLOW_THRESHOLD);
+        assert!(timer.end(2).is_empty() && timer.is_empty());
     }
 
     #[tokio::test]
-    async fn what_waits_for_long_is_told_with_its_arguments_and_its_client() {
+    async fn slowlog_reports_arguments_and_client_name() {
         let config =
             NodeConfig { request_timeout: Micros::from_millis(20), ..NodeConfig::default() };
         // Two of the three members never respond.
@@ -113,14 +113,14 @@ mod tests {
         tokio::spawn(timers.run(server.node.clone()));
         let mut client = connect(&server);
         client.write_all(b"CLIENT SETNAME me\r\nPING\r\nGET a\r\n").await.unwrap();
-        let mut answers = String::new();
-        while !answers.contains("-TIMEOUT") {
-            answers.push(char::from(client.read_u8().await.unwrap()));
+        let mut replies = String::new();
+        while !replies.contains("-TIMEOUT") {
+            replies.push(char::from(client.read_u8().await.unwrap()));
         }
         client.write_all(b"SLOWLOG GET\r\nSLOWLOG LEN\r\nLATENCY LATEST\r\n").await.unwrap();
         client.shutdown().await.unwrap();
-        client.read_to_string(&mut answers).await.unwrap();
-        let told = "*2\r\n$3\r\nGET\r\n$1\r\na\r\n$0\r\n\r\n$2\r\nme\r\n:1\r\n*1\r\n*4\r\n$7\r\ncommand\r\n";
-        assert!(answers.contains(told), "{answers}");
+        client.read_to_string(&mut replies).await.unwrap();
+        let expected = "*2\r\n$3\r\nGET\r\n$1\r\na\r\n$0\r\n\r\n$2\r\nme\r\n:1\r\n*1\r\n*4\r\n$7\r\ncommand\r\n";
+        assert!(replies.contains(expected), "{replies}");
     }
 }

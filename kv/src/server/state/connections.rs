@@ -24,16 +24,16 @@ pub struct Connections(Mutex<BTreeMap<u64, Arc<Connection>>>);
 #[derive(Debug)]
 pub struct Connection {
     /// Unique within this process.
-    pub number: u64,
+    pub id: u64,
     /// The client's address, or `None` for an in-process connection.
     address: Option<SocketAddr>,
     since: Instant,
-    said: Mutex<Said>,
+    info: Mutex<ClientInfo>,
 }
 
 /// The attributes that a client has set, and its recent activity.
 #[derive(Clone, Debug)]
-pub struct Said {
+pub struct ClientInfo {
     /// The name of the connection.
     pub name: String,
     /// The name of the client's library, and its version.
@@ -70,27 +70,29 @@ pub struct Buffers {
 
 impl Connections {
     /// Registers a connection. The caller must call [`Self::unregister`] when it closes.
-    pub fn begin(&self, number: u64, address: Option<SocketAddr>) -> Arc<Connection> {
+    pub fn register(&self, id: u64, address: Option<SocketAddr>) -> Arc<Connection> {
         let since = Instant::now();
         let (name, library, dialect, buffers) = Default::default();
         let last = ("NULL", since);
-        let said = Mutex::new(Said { name, library, last, dialect, buffers, output_peak: 0 });
-        let connection = Arc::new(Connection { number, address, since, said });
-        self.0.lock().insert(number, connection.clone());
+        let info = Mutex::new(ClientInfo { name, library, last, dialect, buffers, output_peak: 0 });
+        let connection = Arc::new(Connection { id, address, since, info });
+        self.0.lock().insert(id, connection.clone());
         connection
     }
 
     /// Removes a connection that accepts no more commands. Returns whether it was still listed.
-    pub fn end(&self, number: u64) -> bool {
-        self.0.lock().remove(&number).is_some()
+    pub fn unregister(&self, id: u64) -> bool {
+        self.0.lock().remove(&id).is_some()
     }
 
     /// Returns the connections that match a filter, ordered by id, or in the filter's order if it lists ids.
-    pub fn found(&self, filter: &Filter<'_>, local: SocketAddr) -> Vec<Arc<Connection>> {
+    pub fn matching(&self, filter: &Filter<'_>, local: SocketAddr) -> Vec<Arc<Connection>> {
         let all = self.0.lock();
-        let is_one = |connection: &&Arc<Connection>| {
+        let is_match = |connection: &&Arc<Connection>| {
             let is = |wanted: Option<&[u8]>, address: Option<SocketAddr>| {
-                let is = |wanted| address.is_some_and(|it| it.to_string().as_bytes() == wanted);
+                let is = |wanted| {
+                    address.is_some_and(|address| address.to_string().as_bytes() == wanted)
+                };
                 wanted.is_none_or(is)
             };
             is(filter.address, connection.address) && is(filter.local, Some(local))
@@ -99,52 +101,52 @@ impl Connections {
             _ if filter.is_of_others => Vec::new(),
             Some(numbers) => {
                 let mut seen = BTreeSet::new();
-                let once = numbers.iter().filter(|number| seen.insert(**number));
-                let named = once.filter_map(|number| all.get(number));
-                named.filter(is_one).cloned().collect()
+                let once = numbers.iter().filter(|id| seen.insert(**id));
+                let named = once.filter_map(|id| all.get(id));
+                named.filter(is_match).cloned().collect()
             }
-            None => all.values().filter(is_one).cloned().collect(),
+            None => all.values().filter(is_match).cloned().collect(),
         }
     }
 }
 
 impl Connection {
     /// Runs a closure on the client's attributes, under their lock.
-    pub fn say<T>(&self, say: impl FnOnce(&mut Said) -> T) -> T {
-        say(&mut self.said.lock())
+    pub fn with_info<T>(&self, with_info: impl FnOnce(&mut ClientInfo) -> T) -> T {
+        with_info(&mut self.info.lock())
     }
 
     /// Returns the client's address, and the name of the connection.
-    pub fn who(&self) -> (String, String) {
+    pub fn address_and_name(&self) -> (String, String) {
         let address = self.address.map(|address| address.to_string());
-        (address.unwrap_or_default(), self.said.lock().name.clone())
+        (address.unwrap_or_default(), self.info.lock().name.clone())
     }
 
     /// Records the arrival of a command.
-    pub fn did(&self, command: &'static str) {
-        self.said.lock().last = (command, Instant::now());
+    pub fn record_command(&self, command: &'static str) {
+        self.info.lock().last = (command, Instant::now());
     }
 
     /// Records the session's buffers.
     pub fn set_buffers(&self, buffers: Buffers) {
-        let mut said = self.said.lock();
-        (said.buffers, said.output_peak) = (buffers, said.output_peak.max(buffers.output));
+        let mut info = self.info.lock();
+        (info.buffers, info.output_peak) = (buffers, info.output_peak.max(buffers.output));
     }
 
     /// Formats the connection's CLIENT LIST line, as Redis does. `held` is its memory usage in bytes.
-    pub fn line(&self, local: SocketAddr, held: usize) -> String {
-        let Said {
+    pub fn list_line(&self, local: SocketAddr, held: usize) -> String {
+        let ClientInfo {
             name,
             library: [library, version],
             last: (command, at),
             dialect,
             buffers,
             output_peak,
-        } = self.said.lock().clone();
-        let mut line = format!("id={} addr=", self.number);
+        } = self.info.lock().clone();
+        let mut list_line = format!("id={} addr=", self.id);
         // Writing to a `String` cannot fail.
         let _ = match self.address {
-            Some(address) => write!(line, "{address}"),
+            Some(address) => write!(list_line, "{address}"),
             None => Ok(()),
         };
         let (age, idle) = (self.since.elapsed(), at.elapsed());
@@ -156,14 +158,14 @@ impl Connection {
         let (flags, multi) = if buffers.is_in_multi { ('x', 0) } else { ('N', -1) };
         let events = if output > 0 { "rw" } else { "r" };
         let _ = write!(
-            line,
+            list_line,
             " laddr={local} fd=-1 name={name} age={age} idle={idle} flags={flags} db=0 sub=0 psub=0 ssub=0 \
              multi={multi} qbuf={input} qbuf-free={input_free} argv-mem={arguments} multi-mem=0 \
              rbs={output_capacity} rbp={output_peak} obl={output} oll={queued_replies} omem={queued_bytes} \
              tot-mem={held} events={events} cmd={command} user={USER} redir=-1 \
              resp={resp} lib-name={library} lib-ver={version}"
         );
-        line
+        list_line
     }
 }
 
@@ -172,27 +174,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_are_found_by_what_is_known_of_them() {
+    fn filters_select_connections_by_id_and_address() {
         let connections = Connections::default();
         let local: SocketAddr = "127.0.0.1:7001".parse().unwrap();
         let address = |port: u16| Some(SocketAddr::from(([10, 0, 0, 1], port)));
-        for (number, port) in [(1, 5), (2, 6), (3, 7)] {
-            connections.begin(number, address(port)).say(|said| said.name = format!("c{number}"));
+        for (id, port) in [(1, 5), (2, 6), (3, 7)] {
+            connections.register(id, address(port)).with_info(|info| info.name = format!("c{id}"));
         }
-        let found = |filter: Filter<'_>| {
-            let found = connections.found(&filter, local);
-            found.iter().map(|connection| connection.number).collect::<Vec<_>>()
+        let matching = |filter: Filter<'_>| {
+            let matching = connections.matching(&filter, local);
+            matching.iter().map(|connection| connection.id).collect::<Vec<_>>()
         };
         let any = Filter::default;
-        assert_eq!(found(any()), [1, 2, 3]);
-        assert_eq!(found(Filter { numbers: Some(vec![3, 9, 1]), ..any() }), [3, 1]);
-        assert_eq!(found(Filter { address: Some(b"10.0.0.1:6"), ..any() }), [2]);
-        assert!(found(Filter { local: Some(b"10.0.0.1:6"), ..any() }).is_empty());
-        assert_eq!(found(Filter { local: Some(b"127.0.0.1:7001"), ..any() }), [1, 2, 3]);
-        assert!(found(Filter { is_of_others: true, ..any() }).is_empty());
-        connections.end(2);
-        assert_eq!(found(any()), [1, 3]);
-        let line = connections.found(&any(), local)[0].line(local, 7);
+        assert_eq!(matching(any()), [1, 2, 3]);
+        assert_eq!(matching(Filter { numbers: Some(vec![3, 9, 1]), ..any() }), [3, 1]);
+        assert_eq!(matching(Filter { address: Some(b"10.0.0.1:6"), ..any() }), [2]);
+        assert!(matching(Filter { local: Some(b"10.0.0.1:6"), ..any() }).is_empty());
+        assert_eq!(matching(Filter { local: Some(b"127.0.0.1:7001"), ..any() }), [1, 2, 3]);
+        assert!(matching(Filter { is_of_others: true, ..any() }).is_empty());
+        connections.unregister(2);
+        assert_eq!(matching(any()), [1, 3]);
+        let line = connections.matching(&any(), local)[0].list_line(local, 7);
         assert_eq!(
             line,
             "id=1 addr=10.0.0.1:5 laddr=127.0.0.1:7001 fd=-1 name=c1 age=0 idle=0 flags=N db=0 sub=0 psub=0 ssub=0 \

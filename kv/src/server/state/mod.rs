@@ -26,8 +26,8 @@ use self::{
     connections::Connections,
     memory_limit::MemoryLimit,
     peer_links::Links,
-    pending_joins::Waiting,
-    slot_map::View,
+    pending_joins::PendingJoins,
+    slot_map::SlotMap,
     status::{Condition, Pressure, Status},
 };
 use super::{
@@ -41,9 +41,9 @@ use super::{
         timers::Timers,
     },
     platform::watch,
-    stats::{ops_per_sec::Rate, process, requests::Totals, slowlog::Slow},
+    stats::{ops_per_sec::Rate, process, requests::Totals, slowlog::SlowLog},
     storage::{
-        data_dir::{DirLock, Kept},
+        data_dir::{DirLock, OpenJournal},
         journal_writer::Writer,
     },
 };
@@ -55,7 +55,7 @@ use crate::{
     node::{
         Node,
         durability::{group_commit::Commit, recovery::Recovered},
-        pause::detector::Pulse,
+        pause::detector::PauseDetector,
         sync::locks::{
             Mutex,
             atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
@@ -68,10 +68,10 @@ use crate::{
 pub const FIRST_RING: Epoch = Epoch(1);
 
 /// Any peer that is dialing a newly started process connects and gets its reply within this time.
-pub const COME_BACK: Duration = Duration::from_millis(1_500);
+pub const RECONNECT_WINDOW: Duration = Duration::from_millis(1_500);
 
 /// The state that all memberships of a process share: its client connections and their statistics.
-pub struct Door {
+pub struct ProcessState {
     pub settings: Settings,
     /// The limit on the dataset, in bytes. Zero: none.
     pub max_memory: u64,
@@ -85,7 +85,7 @@ pub struct Door {
     pub memory: Arc<ClientMemory>,
     pub connections: Connections,
     /// SLOWLOG and LATENCY.
-    pub slow: Slow,
+    pub slowlog: SlowLog,
     pub(super) started: Instant,
     /// The current membership, which may not be serving yet. Weak, because the server holds this state.
     pub(super) node: Mutex<Weak<Server>>,
@@ -96,24 +96,24 @@ pub struct Door {
     pub(super) operators: Arc<Semaphore>,
     pub(super) is_closed: watch::Sender<bool>,
     /// Detects process pauses, even between memberships.
-    pub(super) pulse: Pulse,
+    pub(super) pause_detector: PauseDetector,
     pub(super) pauses: AtomicU64,
     /// Notified of each pause.
     pub(super) paused: Notify,
 }
 
-impl Door {
+impl ProcessState {
     /// Creates the state of a process without connections.
     pub fn new(settings: Settings, options: &Options, client_address: SocketAddr) -> Self {
         let operators = Arc::new(Semaphore::new(settings.places.operators));
         let started = Instant::now();
         Self {
-            pulse: Pulse::new(settings.node.pause_after, ports::clocks(started)),
+            pause_detector: PauseDetector::new(settings.node.pause_after, ports::clocks(started)),
             pauses: AtomicU64::new(0),
             paused: Notify::new(),
             memory: ClientMemory::new(settings.most_client_memory),
             connections: Connections::default(),
-            slow: Slow::default(),
+            slowlog: SlowLog::default(),
             max_memory: options.max_memory.unwrap_or_else(|| {
                 process::available_memory().map_or(0, memory_limit::default_limit)
             }),
@@ -163,11 +163,11 @@ impl Door {
     }
 
     /// Checks the clocks for a new pause, and returns the number of pauses detected so far.
-    pub fn look(&self) -> u64 {
-        self.pulse.look(
+    pub fn poll_pauses(&self) -> u64 {
+        self.pause_detector.check(
             || ports::clocks(self.started),
             |length| {
-                self.slow.event("pause", length.duration());
+                self.slowlog.event("pause", length.duration());
                 self.pauses.fetch_add(1, Ordering::AcqRel);
                 self.paused.notify_one();
             },
@@ -176,7 +176,7 @@ impl Door {
     }
 
     /// Allocates a connection id that is unique within this process.
-    pub fn number(&self) -> u64 {
+    pub fn next_connection_id(&self) -> u64 {
         self.opened.fetch_add(1, Ordering::Relaxed) + 1
     }
 
@@ -193,7 +193,7 @@ pub struct Server {
     /// The journal writer, unless the node is in-memory.
     writer: Mutex<Option<Writer>>,
     pub(super) settings: Settings,
-    pub(super) door: Arc<Door>,
+    pub(super) process: Arc<ProcessState>,
     pub(super) serves: AtomicBool,
     /// The advertised client address.
     pub(super) client: String,
@@ -206,19 +206,19 @@ pub struct Server {
     /// Whether the dataset is above its limit. Every write reads this, so it is kept beside `status`.
     is_full: AtomicBool,
     /// The cached slot map for cluster clients.
-    pub(super) view: Mutex<Option<Arc<View>>>,
+    pub(super) slot_map: Mutex<Option<Arc<SlotMap>>>,
     pub(super) started: Instant,
-    pub(super) waiting: Waiting,
+    pub(super) pending_joins: PendingJoins,
     /// The error of the last `RING JOIN`.
     pub(super) join_error: Mutex<Option<String>>,
     /// Signals the result of each dial, fencing, and `RING JOIN`.
-    pub(super) news: watch::Sender<News>,
+    pub(super) events: watch::Sender<MemberEvents>,
     /// Set to stop all tasks of this membership.
-    pub(super) is_over: watch::Sender<bool>,
+    pub(super) is_stopped: watch::Sender<bool>,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct News {
+pub(super) struct MemberEvents {
     /// The reachable peers that know another process as this member.
     pub(super) refused_by: BTreeSet<NodeId>,
     /// A peer that has seen another process run from a copy of this data directory.
@@ -230,68 +230,72 @@ pub(super) struct News {
 impl Server {
     /// Starts a node, without any sockets yet. Also returns its timers, and a receiver of its membership events.
     pub(super) fn new(
-        door: Arc<Door>,
+        process: Arc<ProcessState>,
         Identity { ring, me, instance }: Identity,
-        kept: Option<Kept>,
-    ) -> Result<(Arc<Self>, Arc<Timers>, watch::Receiver<News>)> {
+        open_journal: Option<OpenJournal>,
+    ) -> Result<(Arc<Self>, Arc<Timers>, watch::Receiver<MemberEvents>)> {
         let timers = Arc::new(Timers::default());
-        let settings = door.settings.clone();
-        let commit = kept.is_some().then(|| Arc::new(Commit::default()));
+        let settings = process.settings.clone();
+        let commit = open_journal.is_some().then(|| Arc::new(Commit::default()));
         let journal = commit.clone().map(|commit| (commit, settings.durability));
         let offset = settings.clock_offset_ms;
-        let was_evicted = kept.as_ref().is_some_and(|kept| kept.was_evicted);
+        let was_evicted =
+            open_journal.as_ref().is_some_and(|open_journal| open_journal.was_evicted);
         let ports =
             ServerPorts::new(me, ring.clone(), timers.clone(), offset, journal, was_evicted);
-        let client = settings.told_to_clients(door.client_address);
-        let directory = kept.as_ref().map_or_else(Weak::new, |kept| Arc::downgrade(&kept.lock));
+        let client = settings.advertised_client_address(process.client_address);
+        let directory = open_journal
+            .as_ref()
+            .map_or_else(Weak::new, |open_journal| Arc::downgrade(&open_journal.lock));
         let address = settings.advertise_peer.clone();
         let (cluster, from, to) = (ring.cluster(), me, me);
         let hello = Hello { cluster, from, to, instance, address, client: client.clone() };
-        let links = Links::new(hello, kept.as_ref().map(|kept| kept.folder.clone()));
-        let (recovered, rest) = match kept {
-            Some(Kept { recovered, log, pending, lock, .. }) => {
+        let links =
+            Links::new(hello, open_journal.as_ref().map(|open_journal| open_journal.dir.clone()));
+        let (recovered, writer_parts) = match open_journal {
+            Some(OpenJournal { recovered, log, pending, lock, .. }) => {
                 (recovered, Some((log, pending, lock)))
             }
             None => (Recovered::default(), None),
         };
         let recovered = recovered.with_nonce(random());
         let node = Arc::new(Node::start(me, &settings.node, ring, recovered, ports));
-        let writer = match (commit, rest) {
+        let writer = match (commit, writer_parts) {
             (Some(commit), Some((log, pending, lock))) => {
                 Some(Writer::start(log, pending, lock, commit, &node, settings.durability)?)
             }
             (_, None) | (None, _) => None,
         };
-        let (news, heard) = watch::channel(News::default());
+        let (events, receiver) = watch::channel(MemberEvents::default());
         let server = Self {
             node,
             writer: Mutex::new(writer),
             settings,
             status: watch::Sender::new(Status::LOADING),
-            memory: MemoryLimit::new(door.max_memory),
+            memory: MemoryLimit::new(process.max_memory),
             is_full: AtomicBool::new(false),
-            door,
+            process,
             serves: AtomicBool::new(false),
             client,
             links,
             directory,
-            view: Mutex::default(),
+            slot_map: Mutex::default(),
             started: Instant::now(),
-            waiting: Waiting::default(),
+            pending_joins: PendingJoins::default(),
             join_error: Mutex::default(),
-            news,
-            is_over: watch::Sender::new(false),
+            events,
+            is_stopped: watch::Sender::new(false),
         };
-        Ok((Arc::new(server), timers, heard))
+        Ok((Arc::new(server), timers, receiver))
     }
 
     /// Ends this membership: stops its tasks, then flushes and closes the journal.
     pub(super) async fn end(&self) {
-        self.door.set_node(None);
-        self.is_over.send_replace(true);
+        self.process.set_node(None);
+        self.is_stopped.send_replace(true);
         let writer = self.writer.lock().take();
         if let Some(writer) = writer {
-            writer.end().await;
+            writer.close().await;
         }
     }
 
@@ -322,7 +326,7 @@ impl Server {
 
     /// Compares the dataset with its limit, and reports a change to the peers and to the log.
     pub(super) fn count_memory(&self) -> Pressure {
-        let (used, max) = (memory_limit::dataset_bytes(&self.node), self.door.max_memory);
+        let (used, max) = (memory_limit::dataset_bytes(&self.node), self.process.max_memory);
         let pressure = self.memory.counted(used);
         let (is_full, mut was_full) = (pressure >= Pressure::Full, false);
         self.status.send_if_modified(|status| {
@@ -356,27 +360,27 @@ impl Server {
 
     /// Records that a peer has fenced this process as a duplicate.
     pub(super) fn fenced(&self, by: NodeId) {
-        self.news.send_modify(|news| news.fenced_by = Some(by));
+        self.events.send_modify(|events| events.fenced_by = Some(by));
     }
 
     /// Spawns a task that stops when this membership ends.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let mut is_over = self.is_over.subscribe();
+        let mut is_stopped = self.is_stopped.subscribe();
         tokio::spawn(async move {
             tokio::select! {
                 biased;
-                _ = is_over.wait_for(|is_over| *is_over) => {}
+                _ = is_stopped.wait_for(|is_stopped| *is_stopped) => {}
                 () = task => {}
             }
         });
     }
 
     /// Records whether a peer knows another process as this member.
-    pub(super) fn refused(&self, by: NodeId, is_refused: bool) {
-        self.news.send_modify(|news| {
+    pub(super) fn set_rejected(&self, by: NodeId, is_refused: bool) {
+        self.events.send_modify(|events| {
             match is_refused {
-                true => news.refused_by.insert(by),
-                false => news.refused_by.remove(&by),
+                true => events.refused_by.insert(by),
+                false => events.refused_by.remove(&by),
             };
         });
     }
@@ -388,16 +392,16 @@ impl Server {
     pub(super) fn may_have_grown(&self) -> bool {
         let ring = self.node.ring();
         let is_first = ring.epoch() == FIRST_RING && ring.members().len() == 1;
-        let somebody_came = || !self.node.ports().directory().peers().is_empty();
-        is_first && (self.started.elapsed() < COME_BACK || somebody_came())
+        let has_peers = || !self.node.ports().directory().peers().is_empty();
+        is_first && (self.started.elapsed() < RECONNECT_WINDOW || has_peers())
     }
 
     /// Proposes a change, and returns true, unless this node is about to move to another cluster. A node that joined
     /// here would be left in a dead ring.
-    pub(super) fn change_and_stay(&self, change: &Change) -> bool {
+    pub(super) fn propose_unless_moving(&self, change: &Change) -> bool {
         // Hold the borrow during the proposal, so that a `RING JOIN` either precedes it or sees its effect.
-        let news = self.news.borrow();
-        let stays = news.join.is_none();
+        let events = self.events.borrow();
+        let stays = events.join.is_none();
         if stays {
             self.node.change(change.clone());
         }
@@ -405,8 +409,8 @@ impl Server {
     }
 
     /// Makes this node abandon its single-member ring, and join the cluster of `member`.
-    pub(super) fn join_others(&self, member: String) {
+    pub(super) fn join_other_cluster(&self, member: String) {
         *self.join_error.lock() = None;
-        self.news.send_modify(|news| news.join = Some(member));
+        self.events.send_modify(|events| events.join = Some(member));
     }
 }

@@ -38,7 +38,7 @@ pub struct Links {
     lineage: Lineage,
     inner: Mutex<Inner>,
     /// The member directory in which peers' instance ids are persisted, unless the node is in-memory.
-    folder: Option<PathBuf>,
+    member_dir: Option<PathBuf>,
     /// Whether a connected peer is above its memory limit. Every write reads this, so it is outside the lock.
     is_any_full: AtomicBool,
 }
@@ -55,7 +55,7 @@ struct Inner {
     stopped: BTreeSet<NodeId>,
     processes: BTreeMap<NodeId, Processes>,
     /// Members that connected with another instance id than the known one.
-    others: BTreeSet<NodeId>,
+    restarted: BTreeSet<NodeId>,
     /// The client addresses that the peers advertise.
     clients: BTreeMap<NodeId, String>,
 }
@@ -89,11 +89,11 @@ impl Inner {
 impl Links {
     /// Creates the state of a process without links. With a member directory, loads the peers' instance ids from it,
     /// and records this start in its lineage.
-    pub fn new(hello: Hello, folder: Option<PathBuf>) -> Self {
-        let lineage = folder.as_deref().map_or_else(Lineage::first, Lineage::record_start);
-        let instances = folder.as_deref().map(peer_instances::read).unwrap_or_default();
+    pub fn new(hello: Hello, member_dir: Option<PathBuf>) -> Self {
+        let lineage = member_dir.as_deref().map_or_else(Lineage::first, Lineage::record_start);
+        let instances = member_dir.as_deref().map(peer_instances::read).unwrap_or_default();
         let inner = Mutex::new(Inner { instances, ..Inner::default() });
-        Self { hello, lineage, inner, folder, is_any_full: AtomicBool::new(false) }
+        Self { hello, lineage, inner, member_dir, is_any_full: AtomicBool::new(false) }
     }
 
     /// Returns the starts that led to this process.
@@ -102,7 +102,7 @@ impl Links {
     }
 
     /// Checks that `cluster` is this node's cluster.
-    pub fn judge_cluster(&self, cluster: ClusterId) -> Result<(), Refusal> {
+    pub fn check_cluster(&self, cluster: ClusterId) -> Result<(), Refusal> {
         match cluster == self.hello.cluster {
             true => Ok(()),
             false => Err(Refusal::Cluster(self.hello.cluster)),
@@ -130,8 +130,8 @@ impl Links {
     }
 
     /// Returns the members that connected with another instance id than the known one.
-    pub fn others(&self) -> Vec<String> {
-        self.inner.lock().others.iter().map(NodeId::to_string).collect()
+    pub fn restarted(&self) -> Vec<String> {
+        self.inner.lock().restarted.iter().map(NodeId::to_string).collect()
     }
 
     /// Returns the state of a link, as INFO shows it.
@@ -144,12 +144,14 @@ impl Links {
 
     /// Returns the number of reachable voters for the next ring, including this node, and the number of all voters.
     /// Joining members do not count, because they may never connect.
-    pub fn deciding(&self, ring: &Ring) -> (usize, usize) {
+    pub fn voter_counts(&self, ring: &Ring) -> (usize, usize) {
         let inner = self.inner.lock();
-        let is_there =
+        let is_reachable =
             |peer: &NodeId| *peer == self.hello.from || inner.connected.contains_key(peer);
-        let deciding = ring.members().iter().filter(|(_, member)| member.state.is_old());
-        deciding.fold((0, 0), |(there, all), (id, _)| (there + usize::from(is_there(id)), all + 1))
+        let voter_counts = ring.members().iter().filter(|(_, member)| member.state.is_old());
+        voter_counts.fold((0, 0), |(reachable, all), (id, _)| {
+            (reachable + usize::from(is_reachable(id)), all + 1)
+        })
     }
 
     /// Returns the client address that each member advertises, including this node.
@@ -188,9 +190,9 @@ impl Links {
     }
 
     /// Records why a dial failed.
-    pub fn dial_failed(&self, peer: NodeId, why: &anyhow::Error) {
+    pub fn dial_failed(&self, peer: NodeId, error: &anyhow::Error) {
         let stopped = &mut self.inner.lock().stopped;
-        match why.downcast_ref().map(io::Error::kind) {
+        match error.downcast_ref().map(io::Error::kind) {
             Some(io::ErrorKind::ConnectionRefused) => stopped.insert(peer),
             _ => stopped.remove(&peer),
         };
@@ -278,8 +280,8 @@ impl Links {
     pub fn learn_client(&self, ring: &Ring, hello: &Hello, lineage: Option<&Lineage>) -> bool {
         let mut inner = self.inner.lock();
         let processes = inner.processes.get(&hello.from);
-        let is_verified =
-            lineage.is_none_or(|it| processes.is_some_and(|of| of.claimants.is_verified(it)));
+        let is_verified = lineage
+            .is_none_or(|lineage| processes.is_some_and(|of| of.claimants.is_verified(lineage)));
         if !is_verified || !ring.members().contains_key(&hello.from) {
             return false;
         }
@@ -304,7 +306,7 @@ impl Links {
         let before = inner.instances.get(&peer).copied();
         inner.instances.entry(peer).or_insert(instance);
         // Non-members come and go, and are not persisted.
-        if before.is_none() && member.is_some() && self.folder.is_some() {
+        if before.is_none() && member.is_some() && self.member_dir.is_some() {
             inner.unsaved.push((peer, instance));
         }
         before.is_none_or(|known| known == instance)
@@ -313,9 +315,9 @@ impl Links {
     /// Persists the instances that [`Links::admit`] has seen for the first time. Call it before a link is used.
     pub async fn save_instances(&self) {
         let unsaved = std::mem::take(&mut self.inner.lock().unsaved);
-        if let Some(folder) = self.folder.clone().filter(|_| !unsaved.is_empty()) {
-            let keep = move |(peer, instance)| peer_instances::keep(&folder, peer, instance);
-            blocking(|| unsaved.into_iter().for_each(keep)).await;
+        if let Some(member_dir) = self.member_dir.clone().filter(|_| !unsaved.is_empty()) {
+            let save = move |(peer, instance)| peer_instances::save(&member_dir, peer, instance);
+            blocking(|| unsaved.into_iter().for_each(save)).await;
         }
     }
 
@@ -332,18 +334,20 @@ impl Links {
     /// Non-members are accepted too: the sender may be in a newer ring, or need to learn that it was removed. A
     /// restarted process gets [`Refusal::Restarted`] before any address mismatch, because its initial member list may
     /// mistake this node for an earlier member at this address.
-    pub fn judge(&self, node: &ServerNode, hello: &Hello) -> Result<(), Refusal> {
+    pub fn check_hello(&self, node: &ServerNode, hello: &Hello) -> Result<(), Refusal> {
         let ring = node.ring();
         let at = |address: &String| *address == hello.address;
-        let is_there = ring.members().get(&hello.from).is_none_or(|member| at(&member.address));
+        let is_address_valid =
+            ring.members().get(&hello.from).is_none_or(|member| at(&member.address));
         let is_another = || self.is_another(&ring, hello.from, hello.instance);
-        self.judge_cluster(hello.cluster)?;
-        if hello.from != self.hello.from && is_there && is_another() {
-            self.inner.lock().others.insert(hello.from);
+        self.check_cluster(hello.cluster)?;
+        if hello.from != self.hello.from && is_address_valid && is_another() {
+            self.inner.lock().restarted.insert(hello.from);
             Err(Refusal::Restarted)
-        } else if hello.to != self.hello.from || hello.from == self.hello.from || !is_there {
+        } else if hello.to != self.hello.from || hello.from == self.hello.from || !is_address_valid
+        {
             Err(Refusal::Identity)
-        } else if !node.ports().directory().meet(hello.from, &hello.address) {
+        } else if !node.ports().directory().add_contact(hello.from, &hello.address) {
             Err(Refusal::Full("too many non-members are connected to this node".into()))
         } else if !self.admit(&ring, hello.from, hello.instance) {
             Err(Refusal::Restarted)

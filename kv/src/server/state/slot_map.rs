@@ -16,7 +16,7 @@ use crate::{
 
 /// A node's id and client address.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Shown {
+struct Endpoint {
     /// 40 hexadecimal digits, from the cluster id and the member id.
     id: String,
     host: String,
@@ -25,44 +25,44 @@ struct Shown {
 
 /// The master of each slot. Rebuilt for each epoch, and whenever the set of masters changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct View {
+pub struct SlotMap {
     pub epoch: Epoch,
     size: u16,
     me: NodeId,
     /// The nodes to which clients are sent.
     pub masters: BTreeSet<NodeId>,
     /// The nodes that are listed: the masters and this one.
-    told: BTreeSet<NodeId>,
-    nodes: Vec<Shown>,
+    listed: BTreeSet<NodeId>,
+    nodes: Vec<Endpoint>,
     /// The first slot, the last slot, and the index of their master in `nodes`. The ranges cover all slots.
     ranges: Vec<(u16, u16, usize)>,
 }
 
-impl View {
+impl SlotMap {
     /// Builds the map of a ring in which `masters` can serve. `client` is this node's client address.
     pub fn of(ring: &Ring, me: NodeId, client: &str, masters: BTreeSet<NodeId>) -> Self {
-        let told: BTreeSet<NodeId> = masters.iter().copied().chain([me]).collect();
+        let listed: BTreeSet<NodeId> = masters.iter().copied().chain([me]).collect();
         let address = |node: NodeId| match ring.members().get(&node) {
             Some(member) if node != me => member.client.as_str(),
             _ => client,
         };
         let cluster = ring.cluster();
-        let shown = |node: &NodeId| {
+        let endpoint = |node: &NodeId| {
             let (host, port) = address(*node).rsplit_once(':').unwrap_or_default();
             let host = host.trim_start_matches('[').trim_end_matches(']').to_string();
-            Shown { id: id_of(cluster, *node), host, port: port.parse().unwrap_or_default() }
+            Endpoint { id: id_of(cluster, *node), host, port: port.parse().unwrap_or_default() }
         };
-        let place =
-            |node: NodeId| told.iter().position(|one| *one == node && masters.contains(one));
+        let index_of =
+            |node: NodeId| listed.iter().position(|one| *one == node && masters.contains(one));
         // For slots without a serving owner. Any master can coordinate their requests.
-        let mine = place(me).or_else(|| place(*masters.first()?)).unwrap_or_default();
+        let fallback = index_of(me).or_else(|| index_of(*masters.first()?)).unwrap_or_default();
         let mut ranges: Vec<(u16, u16, usize)> = Vec::new();
         let mut last: Option<(&Arc<Owners>, usize)> = None;
         for slot in 0..ring.size() {
             let owners = ring.owners(Slot(slot));
             let node = match last {
                 Some((same, node)) if Arc::ptr_eq(same, owners) => node,
-                _ => owners.all().iter().find_map(|owner| place(*owner)).unwrap_or(mine),
+                _ => owners.all().iter().find_map(|owner| index_of(*owner)).unwrap_or(fallback),
             };
             last = Some((owners, node));
             match ranges.last_mut() {
@@ -70,8 +70,8 @@ impl View {
                 _ => ranges.push((slot, slot, node)),
             }
         }
-        let nodes = told.iter().map(shown).collect();
-        Self { epoch: ring.epoch(), size: ring.size(), me, masters, told, nodes, ranges }
+        let nodes = listed.iter().map(endpoint).collect();
+        Self { epoch: ring.epoch(), size: ring.size(), me, masters, listed, nodes, ranges }
     }
 
     /// Returns the slot ranges of the node at this index.
@@ -81,8 +81,8 @@ impl View {
     }
 
     /// Returns the slots of which this node is the master.
-    pub fn mine(&self) -> impl Iterator<Item = Slot> + '_ {
-        let ranges = self.my_place().into_iter().flat_map(|me| self.ranges_of(me));
+    pub fn local_slots(&self) -> impl Iterator<Item = Slot> + '_ {
+        let ranges = self.my_index().into_iter().flat_map(|me| self.ranges_of(me));
         ranges.flat_map(|(first, last)| first..=last).map(Slot)
     }
 
@@ -90,7 +90,7 @@ impl View {
     pub fn slots(&self, out: &mut Vec<u8>, dialect: Dialect) {
         reply::array(out, self.ranges.len());
         for (first, last, node) in &self.ranges {
-            let Shown { id, host, port } = &self.nodes[*node];
+            let Endpoint { id, host, port } = &self.nodes[*node];
             reply::array(out, 3);
             reply::integer(out, (*first).into());
             reply::integer(out, (*last).into());
@@ -105,12 +105,12 @@ impl View {
     /// Writes the reply to `CLUSTER SHARDS`.
     pub fn shards(&self, out: &mut Vec<u8>, dialect: Dialect) {
         reply::array(out, self.nodes.len());
-        for (at, Shown { id, host, port }) in self.nodes.iter().enumerate() {
+        for (at, Endpoint { id, host, port }) in self.nodes.iter().enumerate() {
             reply::map(out, 2, dialect);
             reply::bulk(out, b"slots");
             reply::array(out, 2 * self.ranges_of(at).count());
-            let places = self.ranges_of(at).flat_map(|(first, last)| [first, last]);
-            places.for_each(|slot| reply::integer(out, slot.into()));
+            let bounds = self.ranges_of(at).flat_map(|(first, last)| [first, last]);
+            bounds.for_each(|slot| reply::integer(out, slot.into()));
             reply::bulk(out, b"nodes");
             reply::array(out, 1);
             let text = |out: &mut Vec<u8>, name: &str, value: &str| {
@@ -136,7 +136,8 @@ impl View {
     /// it.
     pub fn nodes(&self) -> String {
         let mut text = String::new();
-        for ((at, Shown { id, host, port }), node) in self.nodes.iter().enumerate().zip(&self.told)
+        for ((at, Endpoint { id, host, port }), node) in
+            self.nodes.iter().enumerate().zip(&self.listed)
         {
             let flags = if *node == self.me { "myself,master" } else { "master" };
             let epoch = self.epoch.0;
@@ -177,11 +178,11 @@ impl View {
 
     /// Returns this node's id, as clients see it.
     pub fn my_id(&self) -> &str {
-        self.my_place().map_or("", |me| &self.nodes[me].id)
+        self.my_index().map_or("", |me| &self.nodes[me].id)
     }
 
-    fn my_place(&self) -> Option<usize> {
-        self.told.iter().position(|node| *node == self.me)
+    fn my_index(&self) -> Option<usize> {
+        self.listed.iter().position(|node| *node == self.me)
     }
 }
 
@@ -231,26 +232,26 @@ mod tests {
     }
 
     /// Asserts that every slot is in exactly one range, whose node is listed.
-    fn check(view: &View) {
+    fn check(map: &SlotMap) {
         let mut next = 0;
-        for (first, last, node) in &view.ranges {
-            assert!(*first == next && last >= first && *node < view.nodes.len(), "{view:?}");
+        for (first, last, node) in &map.ranges {
+            assert!(*first == next && last >= first && *node < map.nodes.len(), "{map:?}");
             next = last + 1;
         }
         assert_eq!(next, RING_SIZE);
     }
 
     #[test]
-    fn every_slot_has_its_first_owner_that_seems_alive() {
+    fn master_is_first_replica_that_can_serve() {
         let ring = ring(5, 3);
-        for told in [all(5), BTreeSet::from([1, 3, 5].map(NodeId)), all(1)] {
-            let view = View::of(&ring, NodeId(1), "c1:1", told.clone());
-            check(&view);
-            for (first, _, node) in &view.ranges {
+        for listed in [all(5), BTreeSet::from([1, 3, 5].map(NodeId)), all(1)] {
+            let map = SlotMap::of(&ring, NodeId(1), "c1:1", listed.clone());
+            check(&map);
+            for (first, _, node) in &map.ranges {
                 let owners = ring.owners(Slot(*first)).all();
-                let wanted = owners.iter().find(|owner| told.contains(owner));
-                let wanted = wanted.map_or(1, |owner| owner.0);
-                assert_eq!(view.nodes[*node].host, format!("c{wanted}"));
+                let expected = owners.iter().find(|owner| listed.contains(owner));
+                let expected = expected.map_or(1, |owner| owner.0);
+                assert_eq!(map.nodes[*node].host, format!("c{expected}"));
             }
         }
     }
@@ -272,27 +273,27 @@ mod tests {
 
     #[test]
     fn node_that_cannot_serve_lists_itself_without_slots() {
-        let view = View::of(&ring(5, 1), NodeId(1), "c1:1", BTreeSet::from([NodeId(2)]));
-        check(&view);
-        assert_eq!(view.mine().count(), 0);
-        assert_eq!(view.my_id(), view.nodes[0].id);
+        let map = SlotMap::of(&ring(5, 1), NodeId(1), "c1:1", BTreeSet::from([NodeId(2)]));
+        check(&map);
+        assert_eq!(map.local_slots().count(), 0);
+        assert_eq!(map.my_id(), map.nodes[0].id);
     }
 
     #[test]
-    fn the_answers_have_the_shapes_of_redis() {
-        let view = View::of(&ring(1, 1), NodeId(1), "[::1]:7", all(1));
-        let id = &view.nodes[0].id;
+    fn replies_match_redis_format() {
+        let map = SlotMap::of(&ring(1, 1), NodeId(1), "[::1]:7", all(1));
+        let id = &map.nodes[0].id;
         assert!(id.len() == 40 && id.bytes().all(|byte| byte.is_ascii_hexdigit()), "{id}");
         let mut out = Vec::new();
-        view.slots(&mut out, Dialect::Resp3);
+        map.slots(&mut out, Dialect::Resp3);
         let slots =
             format!("*1\r\n*3\r\n:0\r\n:16383\r\n*4\r\n$3\r\n::1\r\n:7\r\n$40\r\n{id}\r\n%0\r\n");
         assert_eq!(String::from_utf8(out).unwrap(), slots);
-        assert_eq!(view.nodes(), format!("{id} ::1:7@0 myself,master - 0 0 2 connected 0-16383\n"));
+        assert_eq!(map.nodes(), format!("{id} ::1:7@0 myself,master - 0 0 2 connected 0-16383\n"));
         assert!(
-            view.info(1, true, 0)
+            map.info(1, true, 0)
                 .starts_with("cluster_state:ok\r\ncluster_slots_assigned:16384\r\n")
         );
-        assert_eq!(view.my_id(), id);
+        assert_eq!(map.my_id(), id);
     }
 }

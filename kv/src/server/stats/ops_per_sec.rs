@@ -12,23 +12,23 @@ use crate::node::sync::locks::Mutex;
 pub struct Rate(Mutex<VecDeque<(Instant, u64)>>);
 
 /// The interval between samples, and the number of samples kept. Both are as in Redis.
-pub const LOOK_EVERY: Duration = Duration::from_millis(100);
-const LOOKS: usize = 16;
+pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_SAMPLES: usize = 16;
 
 impl Rate {
     /// Records the total command count at `now`.
-    pub fn look(&self, now: Instant, commands: u64) {
-        let mut looks = self.0.lock();
-        if looks.len() == LOOKS {
-            looks.pop_front();
+    pub fn sample(&self, now: Instant, commands: u64) {
+        let mut samples = self.0.lock();
+        if samples.len() == MAX_SAMPLES {
+            samples.pop_front();
         }
-        looks.push_back((now, commands));
+        samples.push_back((now, commands));
     }
 
     /// Returns the commands per second over the window.
     pub fn per_second(&self) -> u64 {
-        let looks = self.0.lock();
-        let (Some((first, before)), Some((last, after))) = (looks.front(), looks.back()) else {
+        let samples = self.0.lock();
+        let (Some((first, before)), Some((last, after))) = (samples.front(), samples.back()) else {
             return 0;
         };
         let micros = u64::try_from(last.duration_since(*first).as_micros()).unwrap_or(u64::MAX);
@@ -41,13 +41,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rate_is_that_of_the_last_looks() {
+    fn rate_covers_only_recent_samples() {
         let (rate, start) = (Rate::default(), Instant::now());
         assert_eq!(rate.per_second(), 0);
-        for look in 0..40u32 {
+        for sample in 0..40u32 {
             // A thousand commands in each of the first ten intervals, then none.
-            rate.look(start + look * LOOK_EVERY, 1_000 * u64::from(look.min(10)));
-            match look {
+            rate.sample(start + sample * SAMPLE_INTERVAL, 1_000 * u64::from(sample.min(10)));
+            match sample {
                 1..=10 => assert_eq!(rate.per_second(), 10_000),
                 26.. => assert_eq!(rate.per_second(), 0),
                 _ => {}

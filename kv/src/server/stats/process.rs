@@ -35,7 +35,7 @@ pub fn available_memory() -> Option<u64> {
 /// Returns the smallest memory limit of the cgroups in `membership` and their ancestors, in cgroup v2 or v1
 /// (cgroups(7)).
 fn cgroup_limit(membership: &str, mount: &Path) -> Option<u64> {
-    let of_line = |line: &str| {
+    let line_limit = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
         let (root, file) = match controllers {
             "" => (mount.to_path_buf(), "memory.max"),
@@ -50,7 +50,7 @@ fn cgroup_limit(membership: &str, mount: &Path) -> Option<u64> {
             |group| fs::read_to_string(root.join(group).join(file)).ok()?.trim().parse().ok();
         groups.filter_map(read).min()
     };
-    membership.lines().filter_map(of_line).min()
+    membership.lines().filter_map(line_limit).min()
 }
 
 /// Returns the process's user and system CPU time.
@@ -69,9 +69,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_has_memory_and_took_time() {
-        let (now, most) = memory();
-        assert!(now > 0 && most >= now, "{now} {most}");
+    fn memory_and_cpu_time_are_reported() {
+        let (now, peak) = memory();
+        assert!(now > 0 && peak >= now, "{now} {peak}");
         while cpu().0.is_zero() {
             std::hint::black_box((0..100_000u64).sum::<u64>());
         }

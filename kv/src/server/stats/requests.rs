@@ -7,7 +7,7 @@ use crate::{
 
 /// One session's counts since it last added them to the totals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Outcomes {
+pub struct RequestCounters {
     /// Key requests that succeeded.
     pub ok: u64,
     /// Requests that may or may not have taken effect.
@@ -37,7 +37,7 @@ pub struct Outcomes {
     /// Reads that found no value.
     pub misses: u64,
     /// Requests forwarded because this node is not a replica of the key. Their clients lack a current slot map.
-    pub passed_on: u64,
+    pub forwarded: u64,
 }
 
 /// The INFO name of the command count, which is also sampled for the command rate.
@@ -46,7 +46,7 @@ const COMMANDS: &str = "total_commands_processed";
 /// The number of counters.
 const COUNTS: usize = 15;
 
-impl Outcomes {
+impl RequestCounters {
     /// Counts a request by its reply.
     pub fn count(&mut self, reply: &Reply) {
         match reply {
@@ -86,7 +86,7 @@ impl Outcomes {
             ("http_connections_closed", self.http),
             ("keyspace_hits", self.hits),
             ("keyspace_misses", self.misses),
-            ("requests_passed_on", self.passed_on),
+            ("requests_passed_on", self.forwarded),
         ]
     }
 }
@@ -97,7 +97,7 @@ pub struct Totals([AtomicU64; COUNTS]);
 
 impl Totals {
     /// Adds a session's counts, and resets them.
-    pub fn add(&self, counts: &mut Outcomes) {
+    pub fn add(&self, counts: &mut RequestCounters) {
         for ((_, count), total) in std::mem::take(counts).named().into_iter().zip(&self.0) {
             // Most counts are zero, and updating a shared counter is expensive.
             if count > 0 {
@@ -108,13 +108,14 @@ impl Totals {
 
     /// Returns the number of commands, including rejected ones.
     pub fn commands(&self) -> u64 {
-        let place = Outcomes::default().named().iter().position(|(name, _)| *name == COMMANDS);
-        place.map_or(0, |place| self.0[place].load(Ordering::Relaxed))
+        let index =
+            RequestCounters::default().named().iter().position(|(name, _)| *name == COMMANDS);
+        index.map_or(0, |index| self.0[index].load(Ordering::Relaxed))
     }
 
     /// Returns the totals with their INFO names.
     pub fn named(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
-        let names = Outcomes::default().named().into_iter().map(|(name, _)| name);
+        let names = RequestCounters::default().named().into_iter().map(|(name, _)| name);
         names.zip(self.0.iter().map(|total| total.load(Ordering::Relaxed)))
     }
 }
@@ -122,17 +123,17 @@ impl Totals {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::time::ClockDoubt;
+    use crate::core::time::ClockError;
 
     #[test]
     fn each_outcome_is_counted_under_its_name() {
-        let (totals, mut counts) = (Totals::default(), Outcomes::default());
+        let (totals, mut counts) = (Totals::default(), RequestCounters::default());
         counts.count(&Reply::Found(None));
         counts.count(&Reply::Listed(Vec::new(), None));
         for failure in [
             Failure::Timeout,
             Failure::Busy,
-            Failure::Clock(ClockDoubt::NotCompared),
+            Failure::Clock(ClockError::NotCompared),
             Failure::Paused,
             Failure::Busy,
             Failure::Unavailable,
@@ -145,9 +146,9 @@ mod tests {
         counts.refused += 3;
         counts.commands += 4;
         counts.http += 5;
-        counts.passed_on += 6;
+        counts.forwarded += 6;
         totals.add(&mut counts);
-        assert_eq!(counts, Outcomes::default());
+        assert_eq!(counts, RequestCounters::default());
         totals.add(&mut counts);
         let found: Vec<_> = totals.named().map(|(_, total)| total).collect();
         assert_eq!(found, [1, 1, 2, 1, 1, 1, 2, 1, 1, 3, 4, 5, 0, 1, 6]);

@@ -10,26 +10,26 @@ use std::{
 use anyhow::Result;
 use tracing::{error, info, warn};
 
-use super::{data_dir::DirLock, salvage::only_owner};
+use super::{data_dir::DirLock, salvage::sole_replica_slots};
 use crate::{
     core::{env::Entry, record::Version},
-    journal::{CLEANED_BYTES, Error, Tidied, format::Pending, log::Log},
+    journal::{COMPACTION_STEP_BYTES, Error, MaintenanceStep, format::Pending, log::Log},
     node::durability::group_commit::{Commit, Taken, Wait},
     server::{
         config::settings::Durability,
         host::ports::ServerNode,
-        platform::{self, Beside, Folder},
+        platform::{self, BackgroundThread, Directory},
     },
 };
 
 /// After this long without writes, the mark is advanced, so that corruption of the last batch can be detected.
-const IDLE: Duration = Duration::from_millis(100);
+const IDLE_DELAY: Duration = Duration::from_millis(100);
 /// Time between fsyncs with [`Durability::Interval`].
-const INTERVAL: Duration = Duration::from_millis(100);
+const FSYNC_INTERVAL: Duration = Duration::from_millis(100);
 /// Delay between writes if acknowledgements do not wait for them. Each write has a fixed cost.
-const REST: Duration = Duration::from_millis(2);
+const WRITE_DELAY: Duration = Duration::from_millis(2);
 /// Unsynced bytes that force an fsync with [`Durability::None`].
-const MOST_UNSYNCED: usize = 64 << 20;
+const MAX_UNSYNCED_BYTES: usize = 64 << 20;
 /// How often the journal's files are checked to be still in the data directory.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How often the loss of the data directory is logged while the node stays up.
@@ -39,7 +39,7 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub struct Writer {
     commit: CloseOnDrop,
-    thread: Beside,
+    thread: BackgroundThread,
 }
 
 /// Closes the journal on drop, so that the thread exits even if an embedding program drops its runtime.
@@ -53,8 +53,8 @@ impl Drop for CloseOnDrop {
 }
 
 /// The state of the writer thread.
-struct Writing {
-    log: Log<Folder>,
+struct WriterThread {
+    log: Log<Directory>,
     commit: Arc<Commit>,
     node: Weak<ServerNode>,
     durability: Durability,
@@ -64,15 +64,15 @@ struct Writing {
     /// Approximate bytes written since the last fsync.
     unsynced: usize,
     /// Whether all live records of the oldest segment have been appended again.
-    is_cleaned: bool,
+    is_compacted: bool,
     /// Whether the full disk has been logged.
     is_full: bool,
     /// The time of the last new entry. Entries that compaction appends again are not new.
     busy_at: Option<Instant>,
     /// Bytes to compact or preallocate before the next batch. Under heavy load there is no idle time for that.
-    owed: u64,
+    compaction_debt: u64,
     /// Bytes of the pending entries that compaction appended.
-    again: usize,
+    reappended_bytes: usize,
     /// The lock of the data directory, held for as long as this thread may write there.
     lock: Arc<DirLock>,
     /// When the directory was last checked.
@@ -80,9 +80,9 @@ struct Writing {
     /// How the directory was lost. It stays lost even if it is put back.
     loss: Option<String>,
     /// The last batch at the time of the last new entry.
-    quiet_since: u64,
+    last_busy_batch: u64,
     /// The journal position that is reached if only compaction appends.
-    expected: u64,
+    expected_position: u64,
 }
 
 impl Writer {
@@ -92,15 +92,15 @@ impl Writer {
     ///
     /// The thread cannot be spawned.
     pub fn start(
-        log: Log<Folder>,
+        log: Log<Directory>,
         pending: Pending,
         lock: Arc<DirLock>,
         commit: Arc<Commit>,
         node: &Arc<ServerNode>,
         durability: Durability,
     ) -> Result<Self> {
-        let quiet_since = log.last();
-        let writing = Writing {
+        let last_busy_batch = log.last();
+        let writer = WriterThread {
             log,
             commit: commit.clone(),
             node: Arc::downgrade(node),
@@ -108,57 +108,60 @@ impl Writer {
             pending,
             unsynced_since: None,
             unsynced: 0,
-            is_cleaned: false,
+            is_compacted: false,
             is_full: false,
             busy_at: None,
-            owed: 0,
-            again: 0,
+            compaction_debt: 0,
+            reappended_bytes: 0,
             lock,
             checked_at: Instant::now(),
             loss: None,
-            quiet_since,
-            expected: 0,
+            last_busy_batch,
+            expected_position: 0,
         };
         if durability == Durability::Always {
-            tokio::spawn(gather(commit.clone()));
+            tokio::spawn(schedule_commits(commit.clone()));
         }
         Ok(Self {
             commit: CloseOnDrop(commit),
-            thread: Beside::start("journal", writing.run_to_end())?,
+            thread: BackgroundThread::start("journal", writer.run_to_end())?,
         })
     }
 
     /// Closes the journal, and waits until all entries are durable.
-    pub async fn end(self) {
+    pub async fn close(self) {
         drop(self.commit);
-        self.thread.ended().await;
+        self.thread.join().await;
     }
 }
 
 /// Triggers a group commit once every runnable task has had a turn to append. Sessions whose clients send at the same
 /// time thus share one fsync.
-async fn gather(commit: Arc<Commit>) {
+async fn schedule_commits(commit: Arc<Commit>) {
     while poll_fn(|cx| commit.poll_appended(cx)).await {
         tokio::task::yield_now().await;
         commit.gathered();
     }
 }
 
-impl Writing {
+impl WriterThread {
     async fn run_to_end(mut self) {
-        let ended = self.run().await;
+        let result = self.run().await;
         // Also after an error: without its directory, the journal fails to create a segment.
         if let Some(cause) = self.directory_loss() {
             return self.stall(cause).await;
         }
-        let Err(why) = ended else { return info!("journal closed") };
+        let Err(error) = result else { return info!("journal closed") };
         // No output may depend on the failed write, and only recovery can determine what is on the disk.
-        let rest = match (&why, self.durability) {
+        let reassurance = match (&error, self.durability) {
             (Error::Full { .. }, Durability::Always) => "; no acknowledged write is lost",
             _ => "",
         };
-        error!(error = format!("{why}{rest}"), "failed to write the journal; exiting immediately");
-        platform::rest(Duration::from_millis(200)).await;
+        error!(
+            error = format!("{error}{reassurance}"),
+            "failed to write the journal; exiting immediately"
+        );
+        platform::sleep_thread(Duration::from_millis(200)).await;
         platform::exit().await;
     }
 
@@ -168,22 +171,22 @@ impl Writing {
             if self.checked_at.elapsed() >= CHECK_INTERVAL && self.directory_loss().is_some() {
                 return Ok(());
             }
-            let mut may_do_more = self.do_more()?;
+            let mut has_maintenance = self.maintain()?;
             // When space is low, free each compacted segment before reading the next.
-            let is_enough = |writing: &Self| writing.is_cleaned && writing.log.is_short_of_room();
-            while may_do_more && self.owed > 0 && !is_enough(self) {
-                may_do_more = self.do_more()?;
+            let is_enough = |writer: &Self| writer.is_compacted && writer.log.is_low_on_space();
+            while has_maintenance && self.compaction_debt > 0 && !is_enough(self) {
+                has_maintenance = self.maintain()?;
             }
-            self.owed = if may_do_more { self.owed } else { 0 };
-            self.tell_if_full();
-            let wait = self.wait(may_do_more);
-            match platform::take(&self.commit, &mut self.pending, wait).await {
+            self.compaction_debt = if has_maintenance { self.compaction_debt } else { 0 };
+            self.warn_if_full();
+            let wait = self.wait(has_maintenance);
+            match platform::take_pending(&self.commit, &mut self.pending, wait).await {
                 Taken::Upto(position) => {
-                    self.owe_cleaning();
-                    self.finish_cleaning()?;
+                    self.add_compaction_debt();
+                    self.finish_compaction()?;
                     self.unsynced += self.pending.size();
                     self.log.write(&mut self.pending)?;
-                    platform::disk_works().await;
+                    platform::disk_latency().await;
                     self.unsynced_since.get_or_insert_with(Instant::now);
                     if self.commit.vital() < position {
                         self.sync()?;
@@ -194,17 +197,17 @@ impl Writing {
                     if let Some(node) = self.node.upgrade() {
                         node.durable();
                     }
-                    if position.0 > self.expected {
+                    if position.0 > self.expected_position {
                         self.busy_at = Some(Instant::now());
                     }
-                    self.expected = position.0;
-                    if self.durability != Durability::Always && !may_do_more {
-                        platform::rest(REST).await;
+                    self.expected_position = position.0;
+                    if self.durability != Durability::Always && !has_maintenance {
+                        platform::sleep_thread(WRITE_DELAY).await;
                     }
                 }
                 Taken::Nothing => {
-                    self.finish_cleaning()?;
-                    if !may_do_more {
+                    self.finish_compaction()?;
+                    if !has_maintenance {
                         self.log.write(&mut self.pending)?;
                     }
                     self.sync_if_due()?;
@@ -238,7 +241,7 @@ impl Writing {
         let has_only_copy = self.node.upgrade().is_some_and(|node| {
             // At every durability, acknowledgements wait behind an entry of this kind until it is written.
             self.commit.append(&Entry::Member(node.id()));
-            only_owner(&node.ring(), node.id()) > 0 && node.counts().1 > 0
+            sole_replica_slots(&node.ring(), node.id()) > 0 && node.counts().1 > 0
         });
         self.lock.report_loss(cause.clone(), !has_only_copy);
         let (dir, mut logged_at) = (self.lock.path(), None::<Instant>);
@@ -255,19 +258,20 @@ impl Writing {
                      before stopping this node"
                 );
             }
-            platform::rest(IDLE).await;
+            platform::sleep_thread(IDLE_DELAY).await;
         }
     }
 
     /// Makes compaction keep up with writes: each new byte adds two bytes of compaction or preallocation debt.
-    fn owe_cleaning(&mut self) {
+    fn add_compaction_debt(&mut self) {
         let size = self.pending.size();
-        self.owed += 2 * (size - std::mem::take(&mut self.again).min(size)) as u64;
+        self.compaction_debt +=
+            2 * (size - std::mem::take(&mut self.reappended_bytes).min(size)) as u64;
     }
 
     /// Warns once when the disk becomes full, while there is still time to free space.
-    fn tell_if_full(&mut self) {
-        let was_full = std::mem::replace(&mut self.is_full, self.log.is_short_of_room());
+    fn warn_if_full(&mut self) {
+        let was_full = std::mem::replace(&mut self.is_full, self.log.is_low_on_space());
         if self.is_full && !was_full {
             let at_exit = match self.durability {
                 Durability::Always => "no acknowledged write is lost",
@@ -280,24 +284,26 @@ impl Writing {
         }
     }
 
-    fn wait(&self, may_do_more: bool) -> Wait {
+    fn wait(&self, has_maintenance: bool) -> Wait {
         match (self.durability, self.unsynced_since) {
             // The entries that compaction appended must be taken before their old segment is freed.
-            _ if self.is_cleaned => Wait::TakeAll,
-            _ if may_do_more => Wait::Not,
+            _ if self.is_compacted => Wait::TakeAll,
+            _ if has_maintenance => Wait::Not,
             (Durability::Interval, Some(since)) => {
-                Wait::AtMost(INTERVAL.saturating_sub(since.elapsed()))
+                Wait::AtMost(FSYNC_INTERVAL.saturating_sub(since.elapsed()))
             }
-            (Durability::Interval | Durability::Always | Durability::None, _) => Wait::AtMost(IDLE),
+            (Durability::Interval | Durability::Always | Durability::None, _) => {
+                Wait::AtMost(IDLE_DELAY)
+            }
         }
     }
 
     fn sync_if_due(&mut self) -> Result<(), Error> {
         let is_due = self.unsynced_since.is_some_and(|since| match self.durability {
             Durability::Always => true,
-            Durability::Interval => since.elapsed() >= INTERVAL,
+            Durability::Interval => since.elapsed() >= FSYNC_INTERVAL,
             // In data that was never fsynced, corruption cannot be distinguished from a torn write.
-            Durability::None => self.unsynced >= MOST_UNSYNCED,
+            Durability::None => self.unsynced >= MAX_UNSYNCED_BYTES,
         });
         if is_due { self.sync() } else { Ok(()) }
     }
@@ -308,42 +314,42 @@ impl Writing {
     }
 
     /// Performs one step of preallocation or compaction. Returns whether there is more to do.
-    fn do_more(&mut self) -> Result<bool, Error> {
+    fn maintain(&mut self) -> Result<bool, Error> {
         // Compaction can wait until the next start.
         if self.commit.is_closed() {
             return Ok(false);
         }
         let Some(node) = self.node.upgrade() else { return self.log.prepare() };
-        self.owed = self.owed.saturating_sub(CLEANED_BYTES);
+        self.compaction_debt = self.compaction_debt.saturating_sub(COMPACTION_STEP_BYTES);
         let mut entries = Vec::new();
-        let is_busy = self.busy_at.is_some_and(|at| at.elapsed() < IDLE);
+        let is_busy = self.busy_at.is_some_and(|at| at.elapsed() < IDLE_DELAY);
         if is_busy {
-            self.quiet_since = self.log.last();
-        } else if self.log.begins_behind(self.quiet_since) {
+            self.last_busy_batch = self.log.last();
+        } else if self.log.starts_after(self.last_busy_batch) {
             // The entire journal was rewritten since the last new entry, so more compaction cannot shrink it.
             return self.log.prepare();
         }
         // Lazy, because counting takes every shard's lock in turn.
-        let live = || node.live();
+        let live = || node.live_bytes();
         let are_held = |records: &[(&[u8], Version)]| node.holds(records);
-        match self.log.tidy(is_busy, live, are_held, |entry| entries.push(entry))? {
-            Tidied::Nothing => return Ok(false),
-            Tidied::Prepared => {}
-            Tidied::Cleaned(is_last) => {
-                self.expected += entries.len() as u64;
-                self.again += node.append_again(entries);
-                self.is_cleaned |= is_last;
+        match self.log.maintain(is_busy, live, are_held, |entry| entries.push(entry))? {
+            MaintenanceStep::Nothing => return Ok(false),
+            MaintenanceStep::Prepared => {}
+            MaintenanceStep::Cleaned(is_last) => {
+                self.expected_position += entries.len() as u64;
+                self.reappended_bytes += node.rewrite_live(entries);
+                self.is_compacted |= is_last;
             }
         }
         Ok(true)
     }
 
     /// Writes the metadata of the compacted segments, after their live records, which are already in `pending`.
-    fn finish_cleaning(&mut self) -> Result<(), Error> {
-        if !std::mem::take(&mut self.is_cleaned) {
+    fn finish_compaction(&mut self) -> Result<(), Error> {
+        if !std::mem::take(&mut self.is_compacted) {
             return Ok(());
         }
-        self.log.cleaned(&mut self.pending);
+        self.log.finish_compaction(&mut self.pending);
         self.log.write(&mut self.pending)?;
         // Fsync at every durability: the segments are freed only then, and this is rare.
         self.sync()

@@ -17,8 +17,8 @@ use crate::core::types::NodeId;
 const PEER: &str = "peer-n";
 
 /// Reads the instance ids in a member directory. Skips invalid files: those peers' ids are learned again.
-pub fn read(folder: &Path) -> BTreeMap<NodeId, u64> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+pub fn read(dir: &Path) -> BTreeMap<NodeId, u64> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let peer = |entry: fs::DirEntry| {
         let id = entry.file_name().to_str()?.strip_prefix(PEER)?.parse().ok()?;
         let text = fs::read_to_string(entry.path()).ok()?;
@@ -28,21 +28,21 @@ pub fn read(folder: &Path) -> BTreeMap<NodeId, u64> {
 }
 
 /// Persists a peer's instance id. Logs a failure.
-pub fn keep(folder: &Path, peer: NodeId, instance: u64) {
-    if let Err(why) = write(folder, peer, instance) {
-        warn!(peer = %peer, dir = ?folder, error = %why, "failed to persist peer instance id");
+pub fn save(dir: &Path, peer: NodeId, instance: u64) {
+    if let Err(error) = write(dir, peer, instance) {
+        warn!(peer = %peer, dir = ?dir, error = %error, "failed to persist peer instance id");
     }
 }
 
 /// Writes the file atomically and durably.
-fn write(folder: &Path, peer: NodeId, instance: u64) -> io::Result<()> {
+fn write(dir: &Path, peer: NodeId, instance: u64) -> io::Result<()> {
     let name = format!("{PEER}{}", peer.0);
-    let unready = folder.join(format!("unready-{name}"));
-    let mut file = File::create(&unready)?;
+    let temporary = dir.join(format!("unready-{name}"));
+    let mut file = File::create(&temporary)?;
     write!(file, "{instance:016x}")?;
     file.sync_all()?;
-    fs::rename(&unready, folder.join(name))?;
-    File::open(folder)?.sync_all()
+    fs::rename(&temporary, dir.join(name))?;
+    File::open(dir)?.sync_all()
 }
 
 #[cfg(test)]
@@ -50,14 +50,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_kept_is_read_and_nonsense_is_not() {
-        let folder = tempfile::tempdir().unwrap();
-        assert_eq!(read(folder.path()), BTreeMap::new());
-        keep(folder.path(), NodeId(2), 0xbeef);
-        keep(folder.path(), NodeId(13), u64::MAX);
-        fs::write(folder.path().join("peer-n4"), "nonsense").unwrap();
-        fs::write(folder.path().join("peer-nobody"), "7").unwrap();
-        let kept = BTreeMap::from([(NodeId(2), 0xbeef), (NodeId(13), u64::MAX)]);
-        assert_eq!(read(folder.path()), kept);
+    fn saved_instances_are_read_and_invalid_files_skipped() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(read(dir.path()), BTreeMap::new());
+        save(dir.path(), NodeId(2), 0xbeef);
+        save(dir.path(), NodeId(13), u64::MAX);
+        fs::write(dir.path().join("peer-n4"), "nonsense").unwrap();
+        fs::write(dir.path().join("peer-nobody"), "7").unwrap();
+        let expected = BTreeMap::from([(NodeId(2), 0xbeef), (NodeId(13), u64::MAX)]);
+        assert_eq!(read(dir.path()), expected);
     }
 }

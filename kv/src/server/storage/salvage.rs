@@ -17,7 +17,7 @@ use crate::{
 
 /// The remains of a corrupt journal.
 #[derive(Debug)]
-pub struct Damaged {
+pub struct Salvage {
     /// The readable state.
     pub recovered: Recovered,
     /// The corrupt parts.
@@ -26,7 +26,7 @@ pub struct Damaged {
     pub was_evicted: bool,
 }
 
-impl Damaged {
+impl Salvage {
     /// Returns the peer addresses through which to rejoin as a new member. They are empty if the loss is accepted, and
     /// the process was the only member or is configured to bootstrap alone.
     ///
@@ -34,19 +34,23 @@ impl Damaged {
     ///
     /// An operator has to decide: the lost data may have no other copy, the member's identity is lost, or it has left
     /// its cluster.
-    pub fn others(&self, is_loss_accepted: bool, forms_alone: bool) -> Result<Vec<String>> {
-        let what = journal::Error::Damaged(self.damage.clone());
+    pub fn rejoin_addresses(
+        &self,
+        is_loss_accepted: bool,
+        forms_alone: bool,
+    ) -> Result<Vec<String>> {
+        let corruption = journal::Error::Damaged(self.damage.clone());
         if is_loss_accepted && forms_alone {
             warn!(
                 records = self.recovered.counts().0,
-                error = what.to_string(),
+                error = corruption.to_string(),
                 "journal is corrupt; bootstrapping a new cluster from the readable records"
             );
             return Ok(Vec::new());
         }
         let (Some(me), Some(ring)) = (self.recovered.member(), self.recovered.ring()) else {
             bail!(
-                "{what}; the member's identity is lost too. Start with an empty data directory and --join; or, if no other \
+                "{corruption}; the member's identity is lost too. Start with an empty data directory and --join; or, if no other \
                  member holds its data, with --accept-loss and no other address in --initial-cluster, to continue with the \
                  {} readable records",
                 self.recovered.counts().0
@@ -55,34 +59,35 @@ impl Damaged {
         let may_rejoin =
             ring.members().contains_key(&me) || self.was_evicted || self.recovered.counts().0 > 0;
         if !may_rejoin {
-            return Err(anyhow!(FatalError::LeftCluster(me)).context(what.to_string()));
+            return Err(anyhow!(FatalError::LeftCluster(me)).context(corruption.to_string()));
         }
-        let alone = only_owner(ring, me);
-        if alone > 0 && !is_loss_accepted {
+        let sole_slots = sole_replica_slots(ring, me);
+        if sole_slots > 0 && !is_loss_accepted {
             bail!(
-                "{what}; {me} is the only replica of {alone} of {} slots, so the lost data has no other copy; \
+                "{corruption}; {me} is the only replica of {sole_slots} of {} slots, so the lost data has no other copy; \
                  nothing was changed; restore a copy of the directory, or start with --accept-loss to continue with the {} \
                  readable records",
                 ring.size(),
                 self.recovered.counts().0,
             );
         }
-        let others = ring.members().iter().filter(|(id, _)| **id != me);
-        let others: Vec<String> = others.map(|(_, member)| member.address.clone()).collect();
+        let rejoin_addresses = ring.members().iter().filter(|(id, _)| **id != me);
+        let rejoin_addresses: Vec<String> =
+            rejoin_addresses.map(|(_, member)| member.address.clone()).collect();
         warn!(
             node = %me,
             salvaged_records = self.recovered.counts().0,
-            error = what.to_string(),
+            error = corruption.to_string(),
             hint = "if no member is left to admit this node, start one process with --accept-loss and no other \
                     address in --initial-cluster; the others then join it",
             "journal is corrupt; rejoining as a new member"
         );
-        Ok(others)
+        Ok(rejoin_addresses)
     }
 }
 
 /// Returns the number of slots of which `me` is the only replica.
-pub fn only_owner(ring: &Arc<Ring>, me: NodeId) -> usize {
+pub fn sole_replica_slots(ring: &Arc<Ring>, me: NodeId) -> usize {
     let slots = (0..ring.size()).map(Slot);
     slots.filter(|slot| ring.owners(*slot).all().iter().all(|owner| *owner == me)).count()
 }

@@ -54,15 +54,15 @@ mod tests {
     }
 
     #[test]
-    fn what_begins_later_is_not_older() {
+    fn overtaken_finds_later_operations_with_older_versions() {
         let seen = || vec![(5, 2, 0), (3, 1, 1)];
-        let is_found = |begun| overtaken(seen(), vec![begun]).is_some();
-        assert!(is_found(begun(6, Some(1), false)));
-        assert!(is_found(begun(6, None, false)), "an absent value is older than any version");
-        assert!(!is_found(begun(6, Some(2), false)), "a read may return an equal version");
-        assert!(is_found(begun(6, Some(2), true)), "a write must have a newer version");
-        assert!(!is_found(begun(5, Some(1), false)), "the operations are concurrent");
-        assert!(!is_found(begun(4, Some(1), false)));
-        assert!(is_found(begun(4, Some(0), false)));
+        let is_stale = |begun| overtaken(seen(), vec![begun]).is_some();
+        assert!(is_stale(begun(6, Some(1), false)));
+        assert!(is_stale(begun(6, None, false)), "an absent value is older than any version");
+        assert!(!is_stale(begun(6, Some(2), false)), "a read may return an equal version");
+        assert!(is_stale(begun(6, Some(2), true)), "a write must have a newer version");
+        assert!(!is_stale(begun(5, Some(1), false)), "the operations are concurrent");
+        assert!(!is_stale(begun(4, Some(1), false)));
+        assert!(is_stale(begun(4, Some(0), false)));
     }
 }

@@ -5,9 +5,9 @@ use std::{collections::BTreeMap, ops::Range};
 use crate::util::random::Random;
 
 /// The number of versions of a sector kept between fsyncs. Older versions never survive a power failure.
-const MOST_VERSIONS: usize = 4;
+const MAX_VERSIONS: usize = 4;
 /// The probabilities that a dirty sector survives a power failure. One is drawn per file and failure.
-const SHARES: [f64; 5] = [0.0, 0.1, 0.5, 0.9, 1.0];
+const SURVIVAL_RATES: [f64; 5] = [0.0, 0.1, 0.5, 0.9, 1.0];
 
 /// A fault to inject into the next write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub(super) enum WriteFault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     Written,
-    Strays(WriteFault),
+    Faulty(WriteFault),
     /// An fsync failed, and the kernel considers the sector clean.
     Dropped,
 }
@@ -38,16 +38,16 @@ struct Image {
 
 impl Image {
     /// Copies a range from the cache to the platter, which must already be long enough.
-    fn settle(&mut self, range: Range<usize>) {
+    fn persist(&mut self, range: Range<usize>) {
         self.platter[range.clone()].copy_from_slice(&self.cache[range]);
     }
 
     /// Copies a range from the cache to the platter, extending the platter if needed.
-    fn settle_and_grow(&mut self, range: Range<usize>) {
+    fn persist_and_grow(&mut self, range: Range<usize>) {
         let length = self.platter.len().max(range.start);
         self.platter.resize(length, 0);
         let beyond = length.min(range.end);
-        self.settle(range.start..beyond);
+        self.persist(range.start..beyond);
         self.platter.extend_from_slice(&self.cache[beyond..range.end]);
     }
 }
@@ -90,7 +90,7 @@ pub(super) struct Loss {
 }
 
 /// A sector that an fsync reported as durable, but lost or misdirected.
-pub(super) struct Stray {
+pub(super) struct FaultySector {
     pub(super) sector: usize,
     pub(super) fault: WriteFault,
     pub(super) bytes: Vec<u8>,
@@ -145,7 +145,7 @@ impl Content {
     }
 
     /// Starts tracking the fault-free image separately, before a fault makes the real one diverge.
-    fn differ(&mut self) {
+    fn fork_ideal(&mut self) {
         if self.ideal.is_none() {
             self.ideal = Some(self.real.clone());
             let versions = self.pending.values_mut().flat_map(|pending| &mut pending.versions);
@@ -189,7 +189,7 @@ impl Content {
         let fresh = Pending { versions: Vec::new(), fate: Fate::Written };
         let pending = self.pending.entry(index).or_insert(fresh);
         pending.fate = match (fault, pending.fate) {
-            (Some(fault), _) | (None, Fate::Strays(fault)) => Fate::Strays(fault),
+            (Some(fault), _) | (None, Fate::Faulty(fault)) => Fate::Faulty(fault),
             (None, Fate::Written | Fate::Dropped) => Fate::Written,
         };
     }
@@ -198,7 +198,7 @@ impl Content {
     fn keep_version(&mut self, index: usize) {
         let pending = self.pending.get_mut(&index);
         let Some(pending) = pending.filter(|pending| pending.fate != Fate::Dropped) else { return };
-        if pending.versions.len() == MOST_VERSIONS {
+        if pending.versions.len() == MAX_VERSIONS {
             pending.versions.remove(0);
         }
         pending.versions.push(Version {
@@ -208,33 +208,33 @@ impl Content {
     }
 
     /// Fsyncs the file. Returns the sectors that a write fault kept from becoming durable.
-    pub(super) fn sync(&mut self) -> Vec<Stray> {
+    pub(super) fn sync(&mut self) -> Vec<FaultySector> {
         if self.pending.values().all(|pending| pending.fate == Fate::Written) {
-            for (first, count) in stretches(std::mem::take(&mut self.pending).into_keys()) {
+            for (first, count) in consecutive_runs(std::mem::take(&mut self.pending).into_keys()) {
                 let range = self.range(first).start..self.range(first + count - 1).end;
-                self.images().for_each(|image| image.settle_and_grow(range.clone()));
+                self.images().for_each(|image| image.persist_and_grow(range.clone()));
             }
             self.grow_platters(self.length());
             return Vec::new();
         }
         self.grow_platters(self.length());
-        self.differ();
-        let mut strays = Vec::new();
+        self.fork_ideal();
+        let mut faulty = Vec::new();
         for (index, pending) in std::mem::take(&mut self.pending) {
             let range = self.range(index);
             if let Some(ideal) = &mut self.ideal {
-                ideal.settle(range.clone());
+                ideal.persist(range.clone());
             }
             match pending.fate {
-                Fate::Written => self.real.settle(range),
-                Fate::Strays(fault) => {
+                Fate::Written => self.real.persist(range),
+                Fate::Faulty(fault) => {
                     let bytes = sector(&self.real.cache, index, self.sector_bytes);
-                    strays.push(Stray { sector: index, fault, bytes });
+                    faulty.push(FaultySector { sector: index, fault, bytes });
                 }
                 Fate::Dropped => {}
             }
         }
-        strays
+        faulty
     }
 
     /// Returns the byte range of a sector, clamped to the file's length.
@@ -256,7 +256,7 @@ impl Content {
             let arrives = random.random_bool(0.5) && index != certain;
             let Some(pending) = self.pending.get_mut(&index) else { continue };
             if arrives && pending.fate == Fate::Written {
-                self.arrive(index);
+                self.write_back(index);
             } else {
                 (pending.fate, pending.versions) = (Fate::Dropped, Vec::new());
                 dropped.push(index);
@@ -271,12 +271,12 @@ impl Content {
     }
 
     /// Writes back one sector without an fsync.
-    fn arrive(&mut self, index: usize) {
+    fn write_back(&mut self, index: usize) {
         self.pending.remove(&index);
         let end = ((index + 1) * self.sector_bytes).min(self.length());
         self.grow_platters(end);
         let range = self.range(index);
-        self.images().for_each(|image| image.settle(range.clone()));
+        self.images().for_each(|image| image.persist(range.clone()));
     }
 
     fn grow_platters(&mut self, length: usize) {
@@ -293,7 +293,7 @@ impl Content {
         }
         let length = self.surviving_length(random);
         self.grow_platters(length);
-        let share = SHARES[random.random_range(0..SHARES.len())];
+        let share = SURVIVAL_RATES[random.random_range(0..SURVIVAL_RATES.len())];
         let dirty: Vec<usize> =
             self.dirty().filter(|index| index * self.sector_bytes < length).collect();
         let tears = !dirty.is_empty() && random.random_bool(0.5);
@@ -312,11 +312,11 @@ impl Content {
 
     /// Draws the file's length after a power failure. None, all or part of any unsynced growth survives.
     fn surviving_length(&self, random: &mut Random) -> usize {
-        let (least, most) = (self.real.platter.len(), self.length());
+        let (min, max) = (self.real.platter.len(), self.length());
         match random.random_range(0..3_u32) {
-            0 => least,
-            1 => most,
-            _ => random.random_range(least..=most),
+            0 => min,
+            1 => max,
+            _ => random.random_range(min..=max),
         }
     }
 
@@ -376,7 +376,7 @@ impl Content {
 
     /// Corrupts a sector at rest. Such a sector is not cached, so reads see the corruption.
     pub(super) fn damage(&mut self, index: usize, bytes: &[u8]) {
-        self.differ();
+        self.fork_ideal();
         put(&mut self.real.platter, index, bytes);
         let bytes = self.sector(index);
         put(&mut self.real.cache, index, &bytes);
@@ -384,7 +384,7 @@ impl Content {
 
     /// Evicts the clean sectors from the cache, so that reads see the platter's contents.
     pub(super) fn drop_cache(&mut self) {
-        self.differ();
+        self.fork_ideal();
         let dirty: Vec<usize> = self.dirty().collect();
         let mut on_platter = self.real.platter.clone();
         on_platter.resize(self.length(), 0);
@@ -398,12 +398,12 @@ impl Content {
     pub(super) fn damaged(&self) -> Vec<(usize, usize)> {
         let Some(ideal) = &self.ideal else { return Vec::new() };
         let pairs = self.real.platter.iter().zip(&ideal.platter).enumerate();
-        stretches(pairs.filter(|(_, (real, ideal))| real != ideal).map(|(at, _)| at))
+        consecutive_runs(pairs.filter(|(_, (real, ideal))| real != ideal).map(|(at, _)| at))
     }
 }
 
 /// Groups ascending numbers into consecutive runs, and returns the start and length of each.
-pub(super) fn stretches(numbers: impl IntoIterator<Item = usize>) -> Vec<(usize, usize)> {
+pub(super) fn consecutive_runs(numbers: impl IntoIterator<Item = usize>) -> Vec<(usize, usize)> {
     let mut found: Vec<(usize, usize)> = Vec::new();
     for number in numbers {
         match found.last_mut() {

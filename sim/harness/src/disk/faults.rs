@@ -3,38 +3,38 @@
 use std::{io, ops::Range};
 
 use super::{
-    content::{Stray, WriteFault, stretches},
+    content::{FaultySector, WriteFault, consecutive_runs},
     damage::{Damage, Place, PowerLoss},
-    names::Id,
+    names::FileId,
     state::State,
 };
 use crate::util::random::Random;
 
 /// A sector of a file.
-type Sector = (Id, usize);
+type Sector = (FileId, usize);
 
 /// Returns the error of a failed fsync.
-fn failed() -> io::Error {
+fn fsync_error() -> io::Error {
     io::Error::other("the disk failed to write")
 }
 
 impl State {
     /// Returns the extent of `count` sectors of a file, clamped to its length.
-    fn place(&mut self, id: Id, first: usize, count: usize) -> Place {
+    fn place(&mut self, id: FileId, first: usize, count: usize) -> Place {
         let content = self.content(id);
         let length: usize = (first..first + count).map(|sector| content.bytes_of(sector)).sum();
         let at = (first * self.sector_bytes) as u64;
         Place { file: self.names.name(id), at, length: length as u64 }
     }
 
-    fn places(&mut self, id: Id, sectors: Vec<usize>) -> Vec<Place> {
-        let found = stretches(sectors).into_iter();
+    fn extents(&mut self, id: FileId, sectors: Vec<usize>) -> Vec<Place> {
+        let found = consecutive_runs(sectors).into_iter();
         found.map(|(first, count)| self.place(id, first, count)).collect()
     }
 
     /// Simulates a power failure and the reboot after it.
     pub(super) fn power_off(&mut self, random: &mut Random) -> PowerLoss {
-        let ids: Vec<Id> = self.files.keys().copied().collect();
+        let ids: Vec<FileId> = self.files.keys().copied().collect();
         let mut done = PowerLoss::default();
         for id in ids {
             // Work on a copy, so that extents are reported with the names and lengths from before the failure.
@@ -43,24 +43,24 @@ impl State {
             let (lost, torn) = (loss.lost.len(), loss.torn.iter().count());
             self.counts.lost_sectors += lost as u64;
             self.counts.torn_sectors += torn as u64;
-            done.lost.extend(self.places(id, loss.lost));
-            done.torn.extend(self.places(id, loss.torn.into_iter().collect()));
+            done.lost.extend(self.extents(id, loss.lost));
+            done.torn.extend(self.extents(id, loss.torn.into_iter().collect()));
             *self.content(id) = after;
         }
         done.names = self.names.power_off(random);
         self.counts.lost_names += done.names as u64;
         self.counts.power_losses += 1;
-        self.end_life();
+        self.invalidate_handles();
         done
     }
 
-    pub(super) fn sync(&mut self, id: Id) -> io::Result<()> {
+    pub(super) fn sync(&mut self, id: FileId) -> io::Result<()> {
         if let Some(seed) = self.next_sync.take() {
             let dropped = self.content(id).fail_sync(&mut Random::new(seed, "failed sync"));
-            let places = self.places(id, dropped);
-            self.damage.extend(places.into_iter().map(Damage::Dropped));
+            let extents = self.extents(id, dropped);
+            self.damage.extend(extents.into_iter().map(Damage::Dropped));
             self.counts.failed_syncs += 1;
-            return Err(failed());
+            return Err(fsync_error());
         }
         self.counts.syncs += 1;
         let mut strays = self.content(id).sync().into_iter().peekable();
@@ -69,7 +69,7 @@ impl State {
             while let Some(next) = strays.next_if(|next| follows(&run, next)) {
                 run.push(next);
             }
-            self.stray(id, &run);
+            self.apply_write_fault(id, &run);
         }
         Ok(())
     }
@@ -78,7 +78,7 @@ impl State {
     pub(super) fn sync_names(&mut self) -> io::Result<()> {
         if self.next_sync.take().is_some() {
             self.counts.failed_syncs += 1;
-            return Err(failed());
+            return Err(fsync_error());
         }
         self.counts.name_syncs += 1;
         self.names.sync();
@@ -86,21 +86,27 @@ impl State {
     }
 
     /// Applies and records the write fault of adjacent sectors that an fsync reported as durable.
-    fn stray(&mut self, id: Id, run: &[Stray]) {
+    fn apply_write_fault(&mut self, id: FileId, run: &[FaultySector]) {
         let Some(first) = run.first() else { return };
         let meant = self.place(id, first.sector, run.len());
         let damage = match first.fault {
             WriteFault::Lost => Damage::Lost(meant),
             WriteFault::Misdirected(seed) => {
                 let own = first.sector..first.sector + run.len();
-                Damage::Misdirected { meant, hit: self.hit(id, &own, run, seed) }
+                Damage::Misdirected { meant, hit: self.misdirect(id, &own, run, seed) }
             }
         };
         self.damage.push(damage);
     }
 
     /// Writes misdirected sectors to a random other location, and returns it. Returns `None` if there is none.
-    fn hit(&mut self, id: Id, own: &Range<usize>, run: &[Stray], seed: u64) -> Option<Place> {
+    fn misdirect(
+        &mut self,
+        id: FileId,
+        own: &Range<usize>,
+        run: &[FaultySector],
+        seed: u64,
+    ) -> Option<Place> {
         let mut others = self.at_rest();
         others.retain(|(of, sector)| *of != id || !own.contains(sector));
         if others.is_empty() {
@@ -110,12 +116,12 @@ impl State {
         let first = random.random_range(0..others.len());
         let (victim, start) = others[first];
         let mut count = 0;
-        for stray in run {
+        for faulty in run {
             // Stop at the end of the file, or at a sector that is not at rest.
             if others.get(first + count) != Some(&(victim, start + count)) {
                 break;
             }
-            self.content(victim).damage(start + count, &stray.bytes);
+            self.content(victim).damage(start + count, &faulty.bytes);
             count += 1;
         }
         Some(self.place(victim, start, count))
@@ -123,8 +129,8 @@ impl State {
 
     /// Returns all sectors at rest of the linked files, in name order.
     fn at_rest(&mut self) -> Vec<Sector> {
-        let ids: Vec<Id> = self.names.now().values().copied().collect();
-        let sectors = |id: Id| {
+        let ids: Vec<FileId> = self.names.current().values().copied().collect();
+        let sectors = |id: FileId| {
             let found: Vec<Sector> =
                 self.content(id).at_rest().map(|sector| (id, sector)).collect();
             found
@@ -149,15 +155,15 @@ impl State {
         let at = usize::try_from(at).map_err(|_| io::ErrorKind::InvalidInput)?;
         let sector = at / self.sector_bytes;
         let content = self.content(id);
-        let is_safe =
+        let is_at_rest =
             at < content.platter().len() && content.at_rest().any(|other| other == sector);
-        match is_safe && bit < 8 {
+        match is_at_rest && bit < 8 {
             true => Ok(self.flip(id, at, bit)),
             false => Err(io::ErrorKind::InvalidInput.into()),
         }
     }
 
-    fn flip(&mut self, id: Id, at: usize, bit: u32) -> Damage {
+    fn flip(&mut self, id: FileId, at: usize, bit: u32) -> Damage {
         let (sector, within) = (at / self.sector_bytes, at % self.sector_bytes);
         let content = self.content(id);
         let mut bytes = content.sector(sector);
@@ -201,8 +207,8 @@ impl State {
         let id = self.names.get(name)?;
         let (size, at) = (self.sector_bytes, usize::try_from(at).unwrap_or(usize::MAX));
         let content = self.content(id);
-        let is_whole = at % size == 0 && at.saturating_add(size) <= content.platter().len();
-        let is_at_rest = is_whole && content.at_rest().any(|sector| sector == at / size);
+        let is_complete = at % size == 0 && at.saturating_add(size) <= content.platter().len();
+        let is_at_rest = is_complete && content.at_rest().any(|sector| sector == at / size);
         if is_at_rest { Ok((id, at / size)) } else { Err(io::ErrorKind::InvalidInput.into()) }
     }
 
@@ -217,8 +223,8 @@ impl State {
 
     /// Returns the extents in which the platter differs from a fault-free one.
     pub(super) fn damaged(&mut self) -> Vec<Place> {
-        let files: Vec<(String, Id)> =
-            self.names.now().iter().map(|(name, id)| (name.clone(), *id)).collect();
+        let files: Vec<(String, FileId)> =
+            self.names.current().iter().map(|(name, id)| (name.clone(), *id)).collect();
         let mut found = Vec::new();
         for (file, id) in files {
             for (at, length) in self.content(id).damaged() {
@@ -231,6 +237,6 @@ impl State {
 }
 
 /// Returns whether `next` directly follows `run`, and has the same fault.
-fn follows(run: &[Stray], next: &Stray) -> bool {
+fn follows(run: &[FaultySector], next: &FaultySector) -> bool {
     run.last().is_some_and(|last| last.sector + 1 == next.sector && last.fault == next.fault)
 }

@@ -5,13 +5,13 @@ use std::{cell::RefCell, collections::BTreeMap, fmt, io, ops::Range, rc::Rc};
 use super::{
     content::WriteFault,
     damage::{Counts, Damage, Place, PowerLoss},
-    names::Id,
+    names::FileId,
     state::State,
 };
 use crate::util::random::Random;
 
 /// The sector size of most disks.
-const USUAL_SECTOR_BYTES: usize = 512;
+const DEFAULT_SECTOR_BYTES: usize = 512;
 
 /// A host's disk, which holds one directory of files. Clones refer to the same disk.
 #[derive(Clone)]
@@ -23,14 +23,14 @@ pub struct Disk(Rc<RefCell<State>>);
 #[derive(Clone)]
 pub struct File {
     disk: Rc<RefCell<State>>,
-    id: Id,
-    life: u64,
+    id: FileId,
+    generation: u64,
     _held: Rc<()>,
 }
 
 impl Default for Disk {
     fn default() -> Self {
-        Self::with_sectors(USUAL_SECTOR_BYTES)
+        Self::with_sectors(DEFAULT_SECTOR_BYTES)
     }
 }
 
@@ -47,8 +47,8 @@ impl Disk {
         Self(Rc::new(RefCell::new(State::new(bytes))))
     }
 
-    fn file(&self, state: &mut State, id: Id) -> File {
-        File { disk: Rc::clone(&self.0), id, life: state.life, _held: state.hold(id) }
+    fn file(&self, state: &mut State, id: FileId) -> File {
+        File { disk: Rc::clone(&self.0), id, generation: state.generation, _held: state.hold(id) }
     }
 
     /// Lists the names of all files, sorted.
@@ -57,7 +57,7 @@ impl Disk {
     ///
     /// Never fails. It returns a `Result` to match a real file system.
     pub fn names(&self) -> io::Result<Vec<String>> {
-        Ok(self.0.borrow().names.now().keys().cloned().collect())
+        Ok(self.0.borrow().names.current().keys().cloned().collect())
     }
 
     /// Creates an empty file.
@@ -68,7 +68,7 @@ impl Disk {
     /// the name is a single path component of 1 to 255 bytes. Nothing is changed.
     pub fn create(&self, name: &str) -> io::Result<File> {
         let mut state = self.0.borrow_mut();
-        state.changes()?;
+        state.count_mutation()?;
         let id = state.create(name)?;
         Ok(self.file(&mut state, id))
     }
@@ -114,7 +114,7 @@ impl Disk {
 
     fn change(&self, act: impl FnOnce(&mut State) -> io::Result<()>) -> io::Result<()> {
         let mut state = self.0.borrow_mut();
-        state.changes()?;
+        state.count_mutation()?;
         act(&mut state)
     }
 }
@@ -122,14 +122,14 @@ impl Disk {
 impl File {
     fn state<T>(&self, act: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
         let mut state = self.disk.borrow_mut();
-        if state.life != self.life {
+        if state.generation != self.generation {
             return Err(io::Error::other("stale file handle: its process has exited"));
         }
         act(&mut state)
     }
 
     fn change(&self, act: impl FnOnce(&mut State) -> io::Result<()>) -> io::Result<()> {
-        self.state(|state| state.changes().and_then(|()| act(state)))
+        self.state(|state| state.count_mutation().and_then(|()| act(state)))
     }
 
     /// Returns the file's length in bytes.
@@ -174,7 +174,7 @@ impl File {
 impl Disk {
     /// Kills the process. Its writes stay in the page cache, and its file handles become stale.
     pub fn kill(&self) {
-        self.0.borrow_mut().end_life();
+        self.0.borrow_mut().invalidate_handles();
     }
 
     /// Simulates a power failure and reboot. Unsynced data may be lost, and all file handles become stale.
@@ -184,7 +184,7 @@ impl Disk {
 
     /// Evicts all clean data from the page cache, as under memory pressure, so that reads see the platter.
     pub fn drop_cache(&self) {
-        self.0.borrow_mut().files.values_mut().for_each(|kept| kept.content.drop_cache());
+        self.0.borrow_mut().files.values_mut().for_each(|inode| inode.content.drop_cache());
     }
 
     /// Flips a random bit of the data at rest, which is durable and has no pending write. Returns `None` if there is
@@ -289,17 +289,19 @@ impl Disk {
     /// Returns the contents of all files by name, as a process sees them.
     pub fn seen(&self) -> BTreeMap<String, Vec<u8>> {
         let state = self.0.borrow();
-        let of =
-            |(name, id): (&String, &Id)| (name.clone(), state.files[id].content.cache().to_vec());
-        state.names.now().iter().map(of).collect()
+        let of = |(name, id): (&String, &FileId)| {
+            (name.clone(), state.files[id].content.cache().to_vec())
+        };
+        state.names.current().iter().map(of).collect()
     }
 
     /// Returns the durable contents of all files by name: the state after a power failure that loses all unsynced data.
     pub fn safe(&self) -> BTreeMap<String, Vec<u8>> {
         let state = self.0.borrow();
-        let of =
-            |(name, id): (&String, &Id)| (name.clone(), state.files[id].content.platter().to_vec());
-        state.names.safe().iter().map(of).collect()
+        let of = |(name, id): (&String, &FileId)| {
+            (name.clone(), state.files[id].content.platter().to_vec())
+        };
+        state.names.durable().iter().map(of).collect()
     }
 
     /// Returns all corruption injected so far, in order, with the file names of that time. Some may have been
@@ -330,7 +332,7 @@ impl Disk {
 
 impl fmt::Debug for Disk {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = self.0.borrow().names.now().keys().cloned().collect::<Vec<_>>();
+        let names = self.0.borrow().names.current().keys().cloned().collect::<Vec<_>>();
         to.debug_tuple("Disk").field(&names).finish()
     }
 }

@@ -5,15 +5,15 @@ use std::{collections::BTreeMap, io, rc::Rc};
 use super::{
     content::{Content, WriteFault},
     damage::{Counts, Damage},
-    names::{Id, Names},
+    names::{FileId, Names},
 };
 
 /// The maximum file size, so that a wrong offset fails instead of exhausting the simulation's memory.
-const MOST_FILE_BYTES: u64 = 1 << 28;
+const MAX_FILE_BYTES: u64 = 1 << 28;
 
 /// A file's contents, and the reference count of its open handles.
 #[derive(Debug)]
-pub(super) struct Kept {
+pub(super) struct Inode {
     pub(super) content: Content,
     handles: Rc<()>,
 }
@@ -23,10 +23,10 @@ pub(super) struct Kept {
 pub(super) struct State {
     pub(super) sector_bytes: usize,
     pub(super) names: Names,
-    pub(super) files: BTreeMap<Id, Kept>,
+    pub(super) files: BTreeMap<FileId, Inode>,
     next: u64,
     /// The generation of the host's process. Handles from earlier generations are stale.
-    pub(super) life: u64,
+    pub(super) generation: u64,
     pub(super) capacity_bytes: Option<u64>,
     pub(super) latency_us: u64,
     /// The faults armed for the next write and the next fsync. The numbers are seeds.
@@ -45,7 +45,7 @@ impl State {
             names: Names::default(),
             files: BTreeMap::new(),
             next: 0,
-            life: 0,
+            generation: 0,
             capacity_bytes: None,
             latency_us: 0,
             next_write: None,
@@ -58,8 +58,8 @@ impl State {
 
     /// Returns an independent copy with no open files.
     pub(super) fn copy(&self) -> Self {
-        let files = self.files.iter().map(|(id, kept)| {
-            (*id, Kept { content: kept.content.clone(), handles: Rc::default() })
+        let files = self.files.iter().map(|(id, inode)| {
+            (*id, Inode { content: inode.content.clone(), handles: Rc::default() })
         });
         let mut copy = Self {
             files: files.collect(),
@@ -67,12 +67,12 @@ impl State {
             damage: self.damage.clone(),
             ..*self
         };
-        copy.forget();
+        copy.free_unreferenced();
         copy
     }
 
     /// Counts one mutation, or fails if `changes_left` is used up.
-    pub(super) fn changes(&mut self) -> io::Result<()> {
+    pub(super) fn count_mutation(&mut self) -> io::Result<()> {
         match &mut self.changes_left {
             Some(0) => Err(io::Error::other("power failure")),
             Some(left) => {
@@ -83,31 +83,32 @@ impl State {
         }
     }
 
-    pub(super) fn kept(&mut self, id: Id) -> &mut Kept {
+    pub(super) fn inode(&mut self, id: FileId) -> &mut Inode {
         self.files.get_mut(&id).expect("an open or linked file exists")
     }
 
-    pub(super) fn content(&mut self, id: Id) -> &mut Content {
-        &mut self.kept(id).content
+    pub(super) fn content(&mut self, id: FileId) -> &mut Content {
+        &mut self.inode(id).content
     }
 
     /// Returns the reference with which a handle keeps its file alive.
-    pub(super) fn hold(&mut self, id: Id) -> Rc<()> {
-        Rc::clone(&self.kept(id).handles)
+    pub(super) fn hold(&mut self, id: FileId) -> Rc<()> {
+        Rc::clone(&self.inode(id).handles)
     }
 
     /// Frees the files that are not open, and that have no name and cannot regain one.
-    fn forget(&mut self) {
+    fn free_unreferenced(&mut self) {
         let names = &self.names;
-        self.files.retain(|id, kept| Rc::strong_count(&kept.handles) > 1 || names.mention(*id));
+        self.files
+            .retain(|id, inode| Rc::strong_count(&inode.handles) > 1 || names.references(*id));
     }
 
     /// Makes all handles stale.
-    pub(super) fn end_life(&mut self) {
-        self.life += 1;
+    pub(super) fn invalidate_handles(&mut self) {
+        self.generation += 1;
         self.changes_left = None;
-        self.files.values_mut().for_each(|kept| kept.handles = Rc::default());
-        self.forget();
+        self.files.values_mut().for_each(|inode| inode.handles = Rc::default());
+        self.free_unreferenced();
     }
 
     /// Returns the number of sectors that a file occupies: its contents, rounded up, plus one for metadata.
@@ -118,8 +119,8 @@ impl State {
     /// Returns the space in use, in bytes. Unlinked files count while they are open or a power failure could restore
     /// them.
     pub(super) fn used_bytes(&mut self) -> u64 {
-        self.forget();
-        let sectors = |kept: &Kept| self.taken_sectors(kept.content.length() as u64);
+        self.free_unreferenced();
+        let sectors = |inode: &Inode| self.taken_sectors(inode.content.length() as u64);
         self.files.values().map(sectors).sum::<u64>() * self.sector_bytes as u64
     }
 
@@ -129,33 +130,34 @@ impl State {
         capacity.saturating_sub(self.used_bytes()) / self.sector_bytes as u64
     }
 
-    pub(super) fn create(&mut self, name: &str) -> io::Result<Id> {
-        self.names.is_free(name)?;
+    pub(super) fn create(&mut self, name: &str) -> io::Result<FileId> {
+        self.names.check_available(name)?;
         if self.free_sectors() < self.taken_sectors(0) {
             self.counts.refused += 1;
             return Err(io::ErrorKind::StorageFull.into());
         }
-        let id = Id(self.next);
+        let id = FileId(self.next);
         self.next += 1;
         let content = Content::new(self.sector_bytes);
-        self.files.insert(id, Kept { content, handles: Rc::default() });
-        self.names.give(name, id);
+        self.files.insert(id, Inode { content, handles: Rc::default() });
+        self.names.link(name, id);
         Ok(id)
     }
 
     /// Writes as much as fits, and fails if that is not everything.
-    pub(super) fn write(&mut self, id: Id, at: u64, bytes: &[u8]) -> io::Result<()> {
-        let place = at.checked_add(bytes.len() as u64).filter(|end| *end <= MOST_FILE_BYTES);
-        let place = place.and_then(|_| usize::try_from(at).ok());
-        let place = place.ok_or(io::ErrorKind::FileTooLarge)?;
+    pub(super) fn write(&mut self, id: FileId, at: u64, bytes: &[u8]) -> io::Result<()> {
+        let offset = at.checked_add(bytes.len() as u64).filter(|end| *end <= MAX_FILE_BYTES);
+        let offset = offset.and_then(|_| usize::try_from(at).ok());
+        let offset = offset.ok_or(io::ErrorKind::FileTooLarge)?;
         let length = self.content(id).length() as u64;
-        let has = length.div_ceil(self.sector_bytes as u64);
-        let most = has.saturating_add(self.free_sectors()).saturating_mul(self.sector_bytes as u64);
-        let room = usize::try_from(most.saturating_sub(at)).unwrap_or(usize::MAX);
-        let fits = &bytes[..bytes.len().min(room)];
+        let allocated = length.div_ceil(self.sector_bytes as u64);
+        let max_length =
+            allocated.saturating_add(self.free_sectors()).saturating_mul(self.sector_bytes as u64);
+        let available = usize::try_from(max_length.saturating_sub(at)).unwrap_or(usize::MAX);
+        let fits = &bytes[..bytes.len().min(available)];
         if !fits.is_empty() {
             let fault = self.next_write.take();
-            self.content(id).write(place, fits, fault);
+            self.content(id).write(offset, fits, fault);
             self.counts.written_bytes += fits.len() as u64;
         }
         if fits.len() < bytes.len() {
@@ -166,7 +168,7 @@ impl State {
     }
 
     /// Reads from offset `at`, and returns the number of bytes read.
-    pub(super) fn read(&mut self, id: Id, at: u64, into: &mut [u8]) -> usize {
+    pub(super) fn read(&mut self, id: FileId, at: u64, into: &mut [u8]) -> usize {
         let all = self.content(id).cache();
         let from = usize::try_from(at).unwrap_or(usize::MAX).min(all.len());
         let count = into.len().min(all.len() - from);

@@ -4,7 +4,7 @@ use super::shrink::Simpler;
 use crate::{scenario::Operation, system::ScenarioOf, util::random::Random};
 
 /// The number of attempts at a valid child, before falling back to the parent with a new seed.
-const TRIES: usize = 20;
+const MAX_ATTEMPTS: usize = 20;
 
 /// A system whose scenarios can be mutated and crossed over.
 pub trait Bred: Simpler {
@@ -20,7 +20,7 @@ pub fn breed<S: Bred>(
     other: &ScenarioOf<S>,
     random: &mut Random,
 ) -> ScenarioOf<S> {
-    for _ in 0..TRIES {
+    for _ in 0..MAX_ATTEMPTS {
         let mut child = one.clone();
         for _ in 0..random.random_range(1..4_u32) {
             change::<S>(&mut child, other, random);
@@ -43,9 +43,9 @@ fn change<S: Bred>(child: &mut ScenarioOf<S>, other: &ScenarioOf<S>, random: &mu
         2 => mix(&mut child.faults, &other.faults, random),
         3 => mix(&mut child.changes, &other.changes, random),
         4 => child.network = other.network.clone(),
-        5 => follow::<S>(child, other, random),
+        5 => splice_operations::<S>(child, other, random),
         6 => child.cluster = other.cluster.clone(),
-        7 | 8 => meet::<S>(child, random),
+        7 | 8 => align_fault::<S>(child, random),
         _ => {
             let factor = [1, 2, 6, 8][random.random_range(0..4_usize)];
             let operations = child.operations.iter_mut();
@@ -57,8 +57,8 @@ fn change<S: Bred>(child: &mut ScenarioOf<S>, other: &ScenarioOf<S>, random: &mu
 
 /// Keeps a random subset of `list`, and adds a random subset of `other`.
 fn mix<T: Clone>(list: &mut Vec<T>, other: &[T], random: &mut Random) {
-    let keeps = [0.5, 0.8, 1.0][random.random_range(0..3_usize)];
-    list.retain(|_| random.random_bool(keeps));
+    let keep_probability = [0.5, 0.8, 1.0][random.random_range(0..3_usize)];
+    list.retain(|_| random.random_bool(keep_probability));
     for item in other {
         if random.random_bool(0.5) {
             list.push(item.clone());
@@ -67,7 +67,11 @@ fn mix<T: Clone>(list: &mut Vec<T>, other: &[T], random: &mut Random) {
 }
 
 /// Replaces a suffix of the child's operations with a suffix of the other scenario's.
-fn follow<S: Bred>(child: &mut ScenarioOf<S>, other: &ScenarioOf<S>, random: &mut Random) {
+fn splice_operations<S: Bred>(
+    child: &mut ScenarioOf<S>,
+    other: &ScenarioOf<S>,
+    random: &mut Random,
+) {
     let kept = random.random_range(0..=child.operations.len());
     child.operations.truncate(kept);
     let from = random.random_range(0..=other.operations.len());
@@ -80,13 +84,13 @@ fn follow<S: Bred>(child: &mut ScenarioOf<S>, other: &ScenarioOf<S>, random: &mu
 }
 
 /// Moves a fault to start at, or just after, the start or end of a fault or the time of a change.
-fn meet<S: Bred>(child: &mut ScenarioOf<S>, random: &mut Random) {
+fn align_fault<S: Bred>(child: &mut ScenarioOf<S>, random: &mut Random) {
     let faults = child.faults.iter().flat_map(|fault| [fault.at_ms, fault.at_ms + fault.for_ms]);
     let moments: Vec<u64> = faults.chain(child.changes.iter().map(|change| change.at_ms)).collect();
     if child.faults.is_empty() {
         return;
     }
     let at = moments[random.random_range(0..moments.len())] + random.random_range(0..100);
-    let place = random.random_range(0..child.faults.len());
-    child.faults[place].at_ms = at.min(child.heal_at_ms.saturating_sub(1));
+    let index = random.random_range(0..child.faults.len());
+    child.faults[index].at_ms = at.min(child.heal_at_ms.saturating_sub(1));
 }

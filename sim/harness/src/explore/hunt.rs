@@ -25,7 +25,7 @@ use crate::{
 /// The number of scenarios generated between updates of the corpus.
 const BATCH: usize = 16;
 /// The size of the corpus. A smaller one yields mutants that are too similar.
-const KEPT: usize = 200;
+const CORPUS_SIZE: usize = 200;
 
 /// The parameters of a coverage-guided search.
 #[derive(Clone, Copy, Debug)]
@@ -85,24 +85,24 @@ impl<S: Clone> Kept<S> {
             *seen += 1;
             bits += u64::from((self.runs / *seen).ilog2());
         }
-        let rare = ((bits * bits) << 32) / events.max(1);
-        self.rarest.insert((rare, self.runs), scenario.clone());
-        if self.rarest.len() > KEPT {
+        let score = ((bits * bits) << 32) / events.max(1);
+        self.rarest.insert((score, self.runs), scenario.clone());
+        if self.rarest.len() > CORPUS_SIZE {
             self.rarest.pop_first();
         }
     }
 
     /// Picks a random scenario from the corpus.
     fn pick(&self, random: &mut Random) -> Option<&S> {
-        let place = random.random_range(0..self.rarest.len().max(1));
-        self.rarest.values().nth(place)
+        let index = random.random_range(0..self.rarest.len().max(1));
+        self.rarest.values().nth(index)
     }
 }
 
 /// Searches until a scenario fails or the budget of runs is spent. `fresh` generates the scenario of a seed. `progress`
 /// receives the number of runs so far and the number of distinct counters hit.
 pub fn hunt<S: Judged + Bred>(
-    what: Hunt,
+    config: Hunt,
     fresh: impl Fn(u64) -> ScenarioOf<S>,
     run: impl Fn(&ScenarioOf<S>, bool) -> Verdict<S> + Sync,
     progress: impl Fn(u64, usize),
@@ -110,29 +110,29 @@ pub fn hunt<S: Judged + Bred>(
 where
     ScenarioOf<S>: Sync + Send,
 {
-    let mut random = Random::new(what.seed, "hunt");
+    let mut random = Random::new(config.seed, "hunt");
     let before = thread_cpu();
     let mut hunted = Hunted { runs: 0, failed: None, kept: Kept::default(), cpu: Duration::ZERO };
-    while hunted.runs < what.runs && hunted.failed.is_none() {
-        let left = usize::try_from(what.runs - hunted.runs).unwrap_or(BATCH);
-        let some: Vec<ScenarioOf<S>> = (0..BATCH.min(left))
-            .map(|place| {
+    while hunted.runs < config.runs && hunted.failed.is_none() {
+        let remaining = usize::try_from(config.runs - hunted.runs).unwrap_or(BATCH);
+        let batch: Vec<ScenarioOf<S>> = (0..BATCH.min(remaining))
+            .map(|index| {
                 let new = fresh(random.random_range(0..u64::MAX));
                 match hunted.kept.pick(&mut random) {
-                    Some(kept) if place % 2 == 1 => breed::<S>(kept, &new, &mut random),
+                    Some(kept) if index % 2 == 1 => breed::<S>(kept, &new, &mut random),
                     _ => new,
                 }
             })
             .collect();
-        let came = run_all::<S>(&some, what.jobs, &run);
-        for (scenario, came) in some.into_iter().zip(came) {
-            hunted.cpu += came.cpu;
+        let result = run_all::<S>(&batch, config.jobs, &run);
+        for (scenario, result) in batch.into_iter().zip(result) {
+            hunted.cpu += result.cpu;
             if hunted.failed.is_some() {
                 continue;
             }
             hunted.runs += 1;
-            hunted.kept.add(&scenario, &came.tally, came.events);
-            hunted.failed = came.violation.map(|violation| (scenario, hunted.runs, violation));
+            hunted.kept.add(&scenario, &result.tally, result.events);
+            hunted.failed = result.violation.map(|violation| (scenario, hunted.runs, violation));
         }
         progress(hunted.runs, hunted.kept.len());
     }
@@ -141,7 +141,7 @@ where
 }
 
 /// The parts of a verdict that the search needs.
-struct Came {
+struct RunResult {
     violation: Option<Violation>,
     tally: Tally,
     events: u64,
@@ -153,37 +153,42 @@ fn run_all<S: Judged>(
     all: &[ScenarioOf<S>],
     jobs: usize,
     run: &(impl Fn(&ScenarioOf<S>, bool) -> Verdict<S> + Sync),
-) -> Vec<Came>
+) -> Vec<RunResult>
 where
     ScenarioOf<S>: Sync,
 {
     let next = AtomicUsize::new(0);
-    let one = |scenario: &ScenarioOf<S>| -> Came {
+    let one = |scenario: &ScenarioOf<S>| -> RunResult {
         let before = thread_cpu();
         let Verdict { violation, tally, events, cpu_beside, .. } = caught(|| run(scenario, false));
-        Came { violation, tally, events, cpu: thread_cpu().saturating_sub(before) + cpu_beside }
+        RunResult {
+            violation,
+            tally,
+            events,
+            cpu: thread_cpu().saturating_sub(before) + cpu_beside,
+        }
     };
     let work = || {
         let mut done = Vec::new();
         loop {
-            let place = next.fetch_add(1, Ordering::Relaxed);
-            let Some(scenario) = all.get(place) else { return done };
-            let came = std::thread::scope(|scope| scope.spawn(|| one(scenario)).join());
-            let came = came.expect("a run's panic is a violation");
-            if came.violation.is_some() {
+            let index = next.fetch_add(1, Ordering::Relaxed);
+            let Some(scenario) = all.get(index) else { return done };
+            let result = std::thread::scope(|scope| scope.spawn(|| one(scenario)).join());
+            let result = result.expect("a run's panic is a violation");
+            if result.violation.is_some() {
                 next.fetch_max(all.len(), Ordering::Relaxed);
             }
-            done.push((place, came));
+            done.push((index, result));
         }
     };
-    let mut came = std::thread::scope(|scope| {
+    let mut result = std::thread::scope(|scope| {
         let workers: Vec<_> = (0..jobs.max(1)).map(|_| scope.spawn(work)).collect();
         let done =
             workers.into_iter().flat_map(|worker| worker.join().expect("workers do not panic"));
-        done.collect::<Vec<(usize, Came)>>()
+        done.collect::<Vec<(usize, RunResult)>>()
     });
-    came.sort_by_key(|(place, _)| *place);
-    came.into_iter().map(|(_, came)| came).collect()
+    result.sort_by_key(|(index, _)| *index);
+    result.into_iter().map(|(_, result)| result).collect()
 }
 
 #[cfg(test)]
@@ -191,9 +196,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_is_kept_for_what_is_rare_in_it_and_for_its_length() {
+    fn corpus_ranks_runs_by_rarity_relative_to_length() {
         let mut kept = Kept::default();
-        for _ in 0..KEPT {
+        for _ in 0..CORPUS_SIZE {
             kept.add(&"usual", &Tally::of_events(&["a"]), 10);
         }
         kept.add(&"long", &Tally::of_events(&["a", "b"]), 1_000);
@@ -201,11 +206,11 @@ mod tests {
         kept.add(&"rarer", &Tally::of_events(&["a", "d", "e"]), 10);
         let best: Vec<&str> = kept.rarest.values().rev().take(4).copied().collect();
         assert_eq!(best, ["rarer", "rare", "long", "usual"]);
-        assert_eq!((kept.len(), kept.rarest.len()), (5, KEPT));
+        assert_eq!((kept.len(), kept.rarest.len()), (5, CORPUS_SIZE));
     }
 
     #[test]
-    fn each_that_is_kept_is_picked() {
+    fn corpus_picks_scenarios_uniformly() {
         let (mut kept, mut random) = (Kept::default(), Random::new(1, "hunt"));
         assert_eq!(kept.pick(&mut random), None);
         ["one", "other"].iter().for_each(|one| kept.add(one, &Tally::of_events(&["a"]), 1));

@@ -25,21 +25,21 @@ impl Novelty {
     /// Adds the counters of one seed's run. Returns the number of new pairs.
     pub fn add(&mut self, seed: u64, tally: &Tally) -> usize {
         self.runs += 1;
-        let mut places = Vec::new();
+        let mut indices = Vec::new();
         for name in tally.names() {
             let next = u32::try_from(self.names.len()).expect("there are few names");
-            places.push(*self.names.entry(name).or_insert(next));
+            indices.push(*self.names.entry(name).or_insert(next));
         }
-        places.sort_unstable();
+        indices.sort_unstable();
         let mut new = 0;
-        for (at, one) in places.iter().enumerate() {
-            for other in &places[at..] {
+        for (at, one) in indices.iter().enumerate() {
+            for other in &indices[at..] {
                 match self.pairs.entry((*one, *other)) {
-                    Entry::Vacant(place) => {
-                        place.insert((seed, true));
+                    Entry::Vacant(entry) => {
+                        entry.insert((seed, true));
                         new += 1;
                     }
-                    Entry::Occupied(mut place) => place.get_mut().1 = false,
+                    Entry::Occupied(mut entry) => entry.get_mut().1 = false,
                 }
             }
         }
@@ -66,7 +66,7 @@ mod tests {
     use crate::util::random::Random;
 
     #[test]
-    fn what_was_seen_together_is_new_once() {
+    fn pair_counts_as_new_only_once() {
         let mut novelty = Novelty::default();
         assert_eq!(novelty.add(0, &Tally::of_events(&["a", "b"])), 3);
         assert_eq!(novelty.add(1, &Tally::of_events(&["b", "c"])), 2);
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn the_estimate_is_near_to_what_comes() {
+    fn estimate_is_close_to_the_observed_rate() {
         const NAMES: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
         let mut random = Random::new(1, "novelty");
         // Each name is half as likely as the one before it.
@@ -95,7 +95,7 @@ mod tests {
         let (runs, alone) = novelty.alone();
         let share = alone as f64 / runs as f64;
         let new = (0..2_000).filter(|_| novelty.clone().add(999, &next()) > 0).count();
-        let came = new as f64 / 2_000.0;
-        assert!((share - came).abs() < 0.05, "estimated {share}, observed {came}");
+        let observed = new as f64 / 2_000.0;
+        assert!((share - observed).abs() < 0.05, "estimated {share}, observed {observed}");
     }
 }

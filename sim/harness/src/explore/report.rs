@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// The names of the rows.
-const NAMES: [&str; 11] = [
+const ROW_NAMES: [&str; 11] = [
     "seeds",
     "operations",
     "faults",
@@ -29,21 +29,21 @@ const FRAME: usize = 7;
 
 /// Formats every counter of a sweep as a table of at most `width` columns. Rows wrap between names.
 pub fn table(swept: &Swept, missing: &[String], width: usize) -> String {
-    let names = NAMES.iter().map(|name| name.len()).max().unwrap_or(0);
-    let room = width.saturating_sub(names + FRAME);
-    let listed = |topic| listed(&swept.tally, topic, room);
-    let wrapped = |line: &str| text::wrapped(line, room, 2).trim_end().to_string();
+    let names = ROW_NAMES.iter().map(|name| name.len()).max().unwrap_or(0);
+    let text_width = width.saturating_sub(names + FRAME);
+    let counters = |topic| counters(&swept.tally, topic, text_width);
+    let wrapped = |line: &str| text::wrapped(line, text_width, 2).trim_end().to_string();
     let mut texts = vec![
         format!("{} run, {} failed", swept.seeds, swept.failed.len()),
-        listed(Topic::Operation),
-        listed(Topic::Fault),
-        listed(Topic::Message),
-        listed(Topic::Note),
-        listed(Topic::Event),
+        counters(Topic::Operation),
+        counters(Topic::Fault),
+        counters(Topic::Message),
+        counters(Topic::Note),
+        counters(Topic::Event),
     ];
     texts.push(match swept.slowest {
-        Some((seed, took)) => {
-            let took_s = took as f64 / 1e6;
+        Some((seed, micros)) => {
+            let took_s = micros as f64 / 1e6;
             wrapped(&format!("converged within {took_s:.1} s (seed {seed})"))
         }
         None => "-".into(),
@@ -61,21 +61,21 @@ pub fn table(swept: &Swept, missing: &[String], width: usize) -> String {
         swept.wall.as_secs_f64(),
     );
     texts.push(wrapped(&speed));
-    texts.push(if missing.is_empty() { "-".into() } else { text::listed(missing, room) });
-    texts.push(wrapped(&still_new(swept)));
+    texts.push(if missing.is_empty() { "-".into() } else { text::listed(missing, text_width) });
+    texts.push(wrapped(&new_coverage(swept)));
     let mut table = Table::new();
     table.load_style(UTF8_BORDERS_ONLY);
-    for (name, text) in NAMES.iter().zip(texts).filter(|(_, text)| text != NOTHING) {
+    for (name, text) in ROW_NAMES.iter().zip(texts).filter(|(_, text)| text != EMPTY_ROW) {
         table.add_row([name.to_string(), text]);
     }
     table.to_string()
 }
 
 /// The text of a topic without counts. Its row is omitted.
-const NOTHING: &str = "0";
+const EMPTY_ROW: &str = "0";
 
 /// Estimates the chance that one more seed adds coverage.
-fn still_new(swept: &Swept) -> String {
+fn new_coverage(swept: &Swept) -> String {
     let (runs, alone) = swept.novelty.alone();
     let share = 100.0 * alone as f64 / runs.max(1) as f64;
     let pairs = swept.novelty.pairs();
@@ -94,11 +94,11 @@ fn cpu_s(swept: &Swept) -> f64 {
 }
 
 /// Formats a topic's total, followed by each of its counters.
-fn listed(tally: &Tally, topic: Topic, room: usize) -> String {
+fn counters(tally: &Tally, topic: Topic, text_width: usize) -> String {
     let each: Vec<String> = tally.of(topic).map(|(name, n)| format!("{name} {n}")).collect();
     match each.is_empty() {
-        true => NOTHING.into(),
-        false => format!("{}\n{}", tally.total(topic), text::listed(&each, room)),
+        true => EMPTY_ROW.into(),
+        false => format!("{}\n{}", tally.total(topic), text::listed(&each, text_width)),
     }
 }
 
@@ -134,8 +134,8 @@ pub fn json(swept: &Swept, missing: &[String], verdict: &str) -> Value {
         "seeds_with_a_pair_of_their_own": swept.novelty.alone().1,
         "simulated_seconds": simulated_s(swept),
         "log_hash": format!("{:016x}", swept.hash),
-        "slowest_convergence": swept.slowest.map(|(seed, took)| {
-            json!({ "seed": seed, "seconds": took as f64 / 1e6 })
+        "slowest_convergence": swept.slowest.map(|(seed, micros)| {
+            json!({ "seed": seed, "seconds": micros as f64 / 1e6 })
         }),
         "cpu_seconds": swept.cpu.as_secs_f64(),
         "wall_seconds": swept.wall.as_secs_f64(),
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_is_as_wide_as_the_terminal_and_cut_between_names() {
+    fn table_fits_the_terminal_and_wraps_between_names() {
         let names: Vec<String> =
             (0..35).map(|n| format!("event {n}, {}", "more ".repeat(n % 5).trim())).collect();
         let mut swept = Swept { seeds: 10, wall: Duration::from_secs(1), ..Swept::default() };

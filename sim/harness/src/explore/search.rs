@@ -23,8 +23,8 @@ pub fn search<S: Narrated>(
 ) -> io::Result<bool> {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
     let (from, count) = (seeds.start, seeds.end.saturating_sub(seeds.start));
-    let what = Sweep { from, seeds: count, jobs, stop_at_first: true, logs: None };
-    let swept = sweep(&what, |seed, keep_text| run::<S>(&scenario(seed), keep_text), |_| {})?;
+    let config = Sweep { from, seeds: count, jobs, stop_at_first: true, logs: None };
+    let swept = sweep(&config, |seed, keep_text| run::<S>(&scenario(seed), keep_text), |_| {})?;
     let ms = swept.wall.as_millis();
     let Some(failed) = swept.failed.first() else {
         print(&format!("{} seeds passed in {ms} ms", swept.seeds))?;

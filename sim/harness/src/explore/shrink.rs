@@ -83,14 +83,14 @@ struct Parts<C, A, W> {
 
 /// The first failing scenario in a list of candidates.
 struct Found<S> {
-    place: usize,
+    index: usize,
     scenario: S,
     violation: Violation,
 }
 
 /// Returns the number of seeds to try a candidate with. Short scenarios are cheap to run, and a scripted or scheduled
 /// one hardly depends on its seed.
-fn tries<C, A, W>(scenario: &Scenario<C, A, W>) -> u64 {
+fn seeds_to_try<C, A, W>(scenario: &Scenario<C, A, W>) -> u64 {
     match scenario.operations.len() {
         _ if scenario.network.schedule.is_some() || !scenario.script.is_empty() => 1,
         0..=20 => 20,
@@ -98,14 +98,14 @@ fn tries<C, A, W>(scenario: &Scenario<C, A, W>) -> u64 {
     }
 }
 
-struct Shrinking<'a, S: Judged, R, P> {
+struct Shrinker<'a, S: Judged, R, P> {
     run: &'a R,
     progress: &'a P,
     best: Shrunk<ScenarioOf<S>>,
-    until: Instant,
+    deadline: Instant,
     jobs: usize,
     /// The current limit on the number of seeds per candidate.
-    most_seeds: u64,
+    max_seeds: u64,
 }
 
 /// Shrinks a failing scenario. `run` runs a scenario; its second argument is `keep_text`. `progress` receives each
@@ -122,42 +122,45 @@ where
     let first = caught(|| run(scenario, true));
     let violation = first.violation?;
     let best = Shrunk { scenario: scenario.clone(), violation, runs: 1, is_done: false };
-    let until = Instant::now() + budget.time;
-    let mut shrinking = Shrinking::<S, _, _> {
+    let deadline = Instant::now() + budget.time;
+    let mut shrinker = Shrinker::<S, _, _> {
         run: &run,
         progress: &progress,
         best,
-        until,
+        deadline,
         jobs: budget.jobs.max(1),
-        most_seeds: u64::MAX,
+        max_seeds: u64::MAX,
     };
     if scenario.script.is_empty() && scenario.network.schedule.is_none() {
         let mut spread = scenario.clone();
-        spread.operations = first.history.iter().enumerate().filter_map(at_its_time::<S>).collect();
-        shrinking.first_of(vec![spread]);
+        spread.operations =
+            first.history.iter().enumerate().filter_map(to_independent_operation::<S>).collect();
+        shrinker.try_candidates(vec![spread]);
         // Operations on other keys are usually irrelevant.
-        if let Some(key) = &shrinking.best.violation.key.clone() {
+        if let Some(key) = &shrinker.best.violation.key.clone() {
             let of_key = |from: &ScenarioOf<S>| {
                 let mut scenario = from.clone();
                 scenario.operations.retain(|operation| operation.action.key() == key);
                 scenario
             };
-            shrinking.first_of(vec![of_key(&shrinking.best.scenario), of_key(scenario)]);
+            shrinker.try_candidates(vec![of_key(&shrinker.best.scenario), of_key(scenario)]);
         }
-        shrinking.go_on();
+        shrinker.shrink_to_fixed_point();
         // The scenario is small now, so replace the network's randomness with an explicit schedule.
-        let mut scheduled = shrinking.best.scenario.clone();
+        let mut scheduled = shrinker.best.scenario.clone();
         scheduled.network.schedule = Some(caught(|| run(&scheduled, true)).sent);
-        shrinking.first_of(vec![scheduled]);
+        shrinker.try_candidates(vec![scheduled]);
     }
-    shrinking.go_on();
-    shrinking.merge_clients();
-    Some(shrinking.best)
+    shrinker.shrink_to_fixed_point();
+    shrinker.merge_clients();
+    Some(shrinker.best)
 }
 
 /// Converts an operation into an independent one, with its own client and its original start time.
-fn at_its_time<S: System>((place, done): (usize, &DoneOf<S>)) -> Option<Operation<S::Action>> {
-    let (after_us, client) = (done.invoked_us, u32::try_from(place).ok()?);
+fn to_independent_operation<S: System>(
+    (index, done): (usize, &DoneOf<S>),
+) -> Option<Operation<S::Action>> {
+    let (after_us, client) = (done.invoked_us, u32::try_from(index).ok()?);
     (done.client != AUDITOR).then(|| Operation {
         client,
         after_us,
@@ -166,7 +169,7 @@ fn at_its_time<S: System>((place, done): (usize, &DoneOf<S>)) -> Option<Operatio
     })
 }
 
-impl<S: Judged + Simpler, R, P> Shrinking<'_, S, R, P>
+impl<S: Judged + Simpler, R, P> Shrinker<'_, S, R, P>
 where
     ScenarioOf<S>: Sync + Send,
     R: Fn(&ScenarioOf<S>, bool) -> Verdict<S> + Sync,
@@ -174,22 +177,22 @@ where
 {
     /// Shrinks to a fixed point. Coarse cuts of all lists come before fine cuts of any, because they need few runs and
     /// shorten all later ones.
-    fn go_on(&mut self) {
+    fn shrink_to_fixed_point(&mut self) {
         for (pieces, seeds) in [(8, 1), (16, 3)] {
-            self.most_seeds = seeds;
+            self.max_seeds = seeds;
             self.cut(pieces);
         }
         self.simplify();
-        self.most_seeds = u64::MAX;
+        self.max_seeds = u64::MAX;
         loop {
             let before = self.best.scenario.clone();
             self.cut(usize::MAX);
             self.simplify();
             if before == self.best.scenario {
-                self.first_of(renumbered(&before));
+                self.try_candidates(renumbered(&before));
             }
-            self.best.is_done = !self.is_over() && before == self.best.scenario;
-            if self.best.is_done || self.is_over() {
+            self.best.is_done = !self.is_timed_out() && before == self.best.scenario;
+            if self.best.is_done || self.is_timed_out() {
                 return;
             }
         }
@@ -203,16 +206,16 @@ where
                 count: |s| s.operations.len(),
                 take: |s, some| drop(s.operations.drain(some)),
             };
-            self.take_away(&operations, pieces);
+            self.remove_chunks(&operations, pieces);
         }
         self.shorten();
         let changes =
             Parts { count: |s| s.changes.len(), take: |s, some| drop(s.changes.drain(some)) };
-        self.take_away(&changes, pieces);
+        self.remove_chunks(&changes, pieces);
         let faults =
             Parts { count: |s| s.faults.len(), take: |s, some| drop(s.faults.drain(some)) };
-        self.take_away(&faults, pieces);
-        self.settle_messages(pieces);
+        self.remove_chunks(&faults, pieces);
+        self.shrink_schedule(pieces);
     }
 
     /// Moves as many operations as possible to one client. This pass is last, because a client's operations are
@@ -221,27 +224,30 @@ where
         if !has_few_operations(&self.best.scenario) {
             return;
         }
-        for place in 0..self.best.scenario.operations.len() {
+        for index in 0..self.best.scenario.operations.len() {
             let mut merged = self.best.scenario.clone();
-            merged.operations[place].client = 0;
+            merged.operations[index].client = 0;
             let mut at_once = merged.clone();
-            at_once.operations[place].after_us = 0;
-            self.first_of(vec![at_once, merged]);
+            at_once.operations[index].after_us = 0;
+            self.try_candidates(vec![at_once, merged]);
         }
     }
 
-    fn is_over(&self) -> bool {
-        Instant::now() >= self.until
+    fn is_timed_out(&self) -> bool {
+        Instant::now() >= self.deadline
     }
 
     /// Removes unneeded chunks of a list: first all of it, then halves, and so on until there would be over `pieces`
     /// chunks.
-    fn take_away(&mut self, parts: &Parts<S::Setup, S::Action, S::Wish>, pieces: usize) {
+    fn remove_chunks(&mut self, parts: &Parts<S::Setup, S::Action, S::Wish>, pieces: usize) {
         let mut size = (parts.count)(&self.best.scenario);
-        while size > 0 && size >= (parts.count)(&self.best.scenario) / pieces && !self.is_over() {
+        while size > 0
+            && size >= (parts.count)(&self.best.scenario) / pieces
+            && !self.is_timed_out()
+        {
             // Start at the end, because later items depend on earlier ones.
             let mut end = (parts.count)(&self.best.scenario);
-            while end > 0 && !self.is_over() {
+            while end > 0 && !self.is_timed_out() {
                 let ends: Vec<usize> =
                     (0..self.jobs).map_while(|n| end.checked_sub(n * size)).collect();
                 let without = |end: &usize| {
@@ -250,8 +256,8 @@ where
                     scenario
                 };
                 let some = ends.iter().filter(|end| **end > 0).map(without).collect();
-                end = match self.first_of(some) {
-                    Some(place) => ends[place].saturating_sub(size),
+                end = match self.try_candidates(some) {
+                    Some(index) => ends[index].saturating_sub(size),
                     None => end.saturating_sub(size * ends.len()),
                 };
             }
@@ -260,7 +266,7 @@ where
     }
 
     /// Shrinks the network schedule: first removes all ordinary deliveries at once, then the other fates in chunks.
-    fn settle_messages(&mut self, pieces: usize) {
+    fn shrink_schedule(&mut self, pieces: usize) {
         if self.best.scenario.network.schedule.is_none() {
             return;
         }
@@ -268,8 +274,8 @@ where
         special.network.schedule.iter_mut().for_each(|schedule| {
             schedule.retain(|sent| !matches!(sent.fate, Fate::Arrives(_)));
         });
-        self.first_of(vec![special]);
-        self.take_away(
+        self.try_candidates(vec![special]);
+        self.remove_chunks(
             &Parts {
                 count: |s| s.network.schedule.as_ref().map_or(0, Vec::len),
                 take: |s, some| {
@@ -285,13 +291,13 @@ where
 
     /// Moves healing earlier, which skips the operations that have not started by then.
     fn shorten(&mut self) {
-        while !self.is_over() {
+        while !self.is_timed_out() {
             let some = [1, 2, 4, 6, 7].map(|eighths| {
                 let mut scenario = self.best.scenario.clone();
                 scenario.heal_at_ms = scenario.heal_at_ms * eighths / 8;
                 scenario
             });
-            if self.best.scenario.heal_at_ms < 8 || self.first_of(some.to_vec()).is_none() {
+            if self.best.scenario.heal_at_ms < 8 || self.try_candidates(some.to_vec()).is_none() {
                 return;
             }
         }
@@ -299,39 +305,39 @@ where
 
     /// Applies the simplifications in one pass, without retrying rejected ones after each success.
     fn simplify(&mut self) {
-        let mut in_vain = 0;
-        while !self.is_over() {
-            let simpler = simpler::<S>(&self.best.scenario).into_iter().skip(in_vain);
-            let Some(place) = self.first_of(simpler.collect()) else { return };
-            in_vain += place;
+        let mut rejected = 0;
+        while !self.is_timed_out() {
+            let simpler = simpler::<S>(&self.best.scenario).into_iter().skip(rejected);
+            let Some(index) = self.try_candidates(simpler.collect()) else { return };
+            rejected += index;
         }
     }
 
     /// Runs candidates in parallel. The first one that still violates the property becomes the best scenario; returns
     /// its index.
-    fn first_of(&mut self, scenarios: Vec<ScenarioOf<S>>) -> Option<usize> {
+    fn try_candidates(&mut self, scenarios: Vec<ScenarioOf<S>>) -> Option<usize> {
         let (next, runs) = (AtomicUsize::new(0), AtomicUsize::new(0));
         let found = Mutex::new(None::<Found<ScenarioOf<S>>>);
-        let look = || {
+        let worker = || {
             loop {
-                let place = next.fetch_add(1, Ordering::Relaxed);
+                let index = next.fetch_add(1, Ordering::Relaxed);
                 let is_first = |found: &Option<Found<_>>| {
-                    found.as_ref().is_none_or(|first| place < first.place)
+                    found.as_ref().is_none_or(|first| index < first.index)
                 };
                 let is_needed = is_first(&found.lock().expect("lock is not poisoned"));
-                let Some(scenario) = scenarios.get(place).filter(|_| is_needed) else { return };
+                let Some(scenario) = scenarios.get(index).filter(|_| is_needed) else { return };
                 let Some((scenario, violation)) = self.fails(scenario, &runs) else { continue };
                 let mut found = found.lock().expect("lock is not poisoned");
                 if is_first(&found) {
-                    *found = Some(Found { place, scenario, violation });
+                    *found = Some(Found { index, scenario, violation });
                 }
             }
         };
         std::thread::scope(|scope| {
-            (0..self.jobs.min(scenarios.len())).for_each(|_| drop(scope.spawn(look)));
+            (0..self.jobs.min(scenarios.len())).for_each(|_| drop(scope.spawn(worker)));
         });
         self.best.runs += runs.into_inner();
-        let Found { place, scenario, violation } =
+        let Found { index, scenario, violation } =
             found.into_inner().expect("lock is not poisoned")?;
         // Keep reporting the original property.
         let property = self.best.violation.property;
@@ -344,7 +350,7 @@ where
         };
         (self.best.scenario, self.best.violation) = (scenario, violation);
         (self.progress)(&self.best);
-        Some(place)
+        Some(index)
     }
 
     /// Returns the scenario and its violation if it still violates the property, possibly under another seed.
@@ -356,8 +362,8 @@ where
         if scenario.check().is_err() || !S::is_fair(scenario) {
             return None;
         }
-        (0..tries(scenario).min(self.most_seeds)).find_map(|more| {
-            if self.is_over() {
+        (0..seeds_to_try(scenario).min(self.max_seeds)).find_map(|more| {
+            if self.is_timed_out() {
                 return None;
             }
             let mut scenario = scenario.clone();
@@ -366,14 +372,14 @@ where
             // Use a fresh thread, so that a run cannot depend on the runs before it.
             let run = || caught(|| (self.run)(&scenario, false)).violation;
             let violation = std::thread::scope(|scope| scope.spawn(run).join()).ok().flatten()?;
-            is_same(&self.best.violation, &violation).then_some((scenario, violation))
+            is_same_failure(&self.best.violation, &violation).then_some((scenario, violation))
         })
     }
 }
 
 /// Returns whether `other` is the same failure as `first`. Many bugs violate "invariant", so those are distinguished by
 /// the first words of their messages, ignoring numbers and names.
-fn is_same(first: &Violation, other: &Violation) -> bool {
+fn is_same_failure(first: &Violation, other: &Violation) -> bool {
     let words = |of: &Violation| -> Vec<String> {
         let is_word = |word: &&str| word.chars().all(char::is_alphabetic);
         of.what.split_whitespace().filter(is_word).take(FIRST_WORDS).map(str::to_string).collect()
@@ -407,9 +413,9 @@ fn renumbered<C: Clone, A: Clone, W: Clone>(
     }
     let mut all = Vec::new();
     for schedule in schedules {
-        for place in 0..scenario.operations.len() {
+        for index in 0..scenario.operations.len() {
             let mut smaller = scenario.clone();
-            smaller.operations.remove(place);
+            smaller.operations.remove(index);
             smaller.network.schedule = Some(schedule.clone());
             all.push(smaller);
         }
@@ -439,23 +445,23 @@ fn simpler<S: Simpler>(scenario: &ScenarioOf<S>) -> Vec<ScenarioOf<S>> {
     with(&|s| s.network.links.clear());
     with(&|s| s.operations.iter_mut().for_each(|operation| operation.after_us = 0));
     with(&|s| s.operations.iter_mut().for_each(|operation| operation.after_us /= 2));
-    for place in 0..scenario.faults.len() {
-        with(&|s| s.faults[place].at_ms = 0);
-        with(&|s| s.faults[place].at_ms /= 2);
-        with(&|s| s.faults[place].for_ms /= 2);
+    for index in 0..scenario.faults.len() {
+        with(&|s| s.faults[index].at_ms = 0);
+        with(&|s| s.faults[index].at_ms /= 2);
+        with(&|s| s.faults[index].for_ms /= 2);
     }
-    for place in 0..scenario.changes.len() {
-        with(&|s| s.changes[place].at_ms /= 2);
+    for index in 0..scenario.changes.len() {
+        with(&|s| s.changes[index].at_ms /= 2);
     }
     // Simplify individual operations only when few remain.
     if has_few_operations(scenario) {
         for operations in S::simpler_operations(&scenario.operations) {
             with(&|s| s.operations.clone_from(&operations));
         }
-        for place in 0..scenario.operations.len() {
-            with(&|s| s.operations[place].node = 1);
-            with(&|s| s.operations[place].after_us = 0);
-            with(&|s| s.operations[place].after_us /= 2);
+        for index in 0..scenario.operations.len() {
+            with(&|s| s.operations[index].node = 1);
+            with(&|s| s.operations[index].after_us = 0);
+            with(&|s| s.operations[index].after_us /= 2);
         }
     }
     all

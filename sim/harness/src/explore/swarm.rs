@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The range of a slow disk's extra fsync latency, in microseconds. Some values exceed the client timeout.
-const SLOWER_US: Range<u64> = 10_000..1_000_000;
+const SLOW_DISK_US: Range<u64> = 10_000..1_000_000;
 
 /// Picks a random item of a non-empty list.
 pub fn pick<T: Clone>(from: &[T], random: &mut Random) -> T {
@@ -31,14 +31,14 @@ pub fn subset<T: Clone>(of: &[T], random: &mut Random) -> Vec<T> {
 fn link(random: &mut Random) -> Link {
     let latencies = [(50, 200), (500, 5_000), (1_000, 20_000), (100, 60_000), (100, 100_000)];
     let latency_us = pick(&latencies, random);
-    let most_lost = pick(&[100, 400], random);
-    let mut per_mille = |most: u32| match random.random_bool(0.5) {
-        true => random.random_range(0..most),
+    let max_loss = pick(&[100, 400], random);
+    let mut per_mille = |max: u32| match random.random_bool(0.5) {
+        true => random.random_range(0..max),
         false => 0,
     };
     Link {
         latency_us,
-        loss: per_mille(most_lost),
+        loss: per_mille(max_loss),
         duplicate: per_mille(100),
         reorder: per_mille(200),
     }
@@ -84,7 +84,7 @@ pub fn faults(first: u32, nodes: u32, load_ms: u64, random: &mut Random) -> Vec<
     let kinds = FaultName::VARIANTS.iter().copied().filter(|name| {
         // Some kinds have their own generators. A single node gets no clock faults, because it has no peer to compare
         // with.
-        let is_drawn_apart = match name {
+        let has_own_generator = match name {
             FaultName::Stall
             | FaultName::CrashAll
             | FaultName::CrashPoint
@@ -101,7 +101,7 @@ pub fn faults(first: u32, nodes: u32, load_ms: u64, random: &mut Random) -> Vec<
             | FaultName::Storm
             | FaultName::ClockJump => false,
         };
-        !is_drawn_apart && (nodes > 1 || *name != FaultName::ClockJump)
+        !has_own_generator && (nodes > 1 || *name != FaultName::ClockJump)
     });
     let names = subset(&kinds.collect::<Vec<_>>(), random);
     // Only one clock per cluster may be arbitrarily wrong.
@@ -132,7 +132,7 @@ fn fault(name: FaultName, nodes: u32, wrong_clock: u32, random: &mut Random) -> 
         FaultName::LongTail => FaultKind::LongTail,
         FaultName::Rot => FaultKind::Rot(node),
         FaultName::FullDisk => FaultKind::FullDisk(node),
-        FaultName::SlowDisk => FaultKind::SlowDisk(node, random.random_range(SLOWER_US)),
+        FaultName::SlowDisk => FaultKind::SlowDisk(node, random.random_range(SLOW_DISK_US)),
         FaultName::Pause => FaultKind::Pause(node),
         FaultName::Stall => FaultKind::Stall(node),
         FaultName::Slow => FaultKind::Slow(node, random.random_range(1_000..200_000)),
@@ -259,24 +259,24 @@ pub fn rot(nodes: u32, load_ms: u64, random: &mut Random) -> Option<Fault> {
 
 /// In some seeds, generates a temporarily full disk. Use it only for systems with disks.
 pub fn full_disk(nodes: u32, load_ms: u64, random: &mut Random) -> Option<Fault> {
-    for_a_while(0.25, load_ms, random, |random| FaultKind::FullDisk(random.random_range(1..=nodes)))
+    maybe_fault(0.25, load_ms, random, |random| FaultKind::FullDisk(random.random_range(1..=nodes)))
 }
 
 /// In some seeds, generates a temporarily slow disk. Use it only for systems with disks.
 pub fn slow_disk(nodes: u32, load_ms: u64, random: &mut Random) -> Option<Fault> {
-    for_a_while(0.25, load_ms, random, |random| {
-        FaultKind::SlowDisk(random.random_range(1..=nodes), random.random_range(SLOWER_US))
+    maybe_fault(0.25, load_ms, random, |random| {
+        FaultKind::SlowDisk(random.random_range(1..=nodes), random.random_range(SLOW_DISK_US))
     })
 }
 
 /// In some seeds, generates a crash in the middle of a step; in some, a period of long-tailed latency.
 pub fn crash_point_and_long_tail(nodes: u32, load_ms: u64, random: &mut Random) -> Vec<Fault> {
-    let draw = |name| for_a_while(0.15, load_ms, random, |random| fault(name, nodes, 1, random));
+    let draw = |name| maybe_fault(0.15, load_ms, random, |random| fault(name, nodes, 1, random));
     [FaultName::CrashPoint, FaultName::LongTail].into_iter().filter_map(draw).collect()
 }
 
 /// With probability `share`, generates a fault that lasts up to half of the load.
-fn for_a_while(
+fn maybe_fault(
     share: f64,
     load_ms: u64,
     random: &mut Random,

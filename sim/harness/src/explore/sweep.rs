@@ -81,8 +81,8 @@ pub fn caught<S: Judged>(run: impl FnOnce() -> Verdict<S>) -> Verdict<S> {
 }
 
 fn panicked<S: Judged>(panic: &(dyn std::any::Any + Send)) -> Verdict<S> {
-    let what = format!("the run panicked: {}", panic_text(panic));
-    Verdict { violation: Some(Violation::new(INVARIANT, what)), ..Verdict::default() }
+    let message = format!("the run panicked: {}", panic_text(panic));
+    Verdict { violation: Some(Violation::new(INVARIANT, message)), ..Verdict::default() }
 }
 
 /// Returns this thread's CPU time. Uses a direct system call, because a simulation runtime may override libc's clocks.
@@ -99,34 +99,35 @@ pub fn thread_cpu() -> Duration {
 ///
 /// Fails if a log cannot be written.
 pub fn sweep<S: Judged>(
-    what: &Sweep,
+    config: &Sweep,
     run: impl Fn(u64, bool) -> Verdict<S> + Sync,
     progress: impl Fn(u64) + Sync,
 ) -> std::io::Result<Swept> {
-    if let Some(folder) = &what.logs {
-        std::fs::create_dir_all(folder)?;
+    if let Some(dir) = &config.logs {
+        std::fs::create_dir_all(dir)?;
     }
     let started = Instant::now();
     let next = AtomicU64::new(0);
     let stop = AtomicBool::new(false);
     let total = Mutex::new(Swept::default());
     let failure: Mutex<Option<std::io::Error>> = Mutex::new(None);
-    let under_way = UnderWay::default();
+    let watchdog = Watchdog::default();
     std::thread::scope(|scope| {
-        let watcher = scope.spawn(|| under_way.watch());
+        let watcher = scope.spawn(|| watchdog.watch());
         let mut workers = Vec::new();
-        for _ in 0..what.jobs.max(1) {
+        for _ in 0..config.jobs.max(1) {
             workers.push(scope.spawn(|| {
                 while !stop.load(Ordering::Relaxed) {
-                    let turn = next.fetch_add(1, Ordering::Relaxed);
-                    if turn >= what.seeds {
+                    let offset = next.fetch_add(1, Ordering::Relaxed);
+                    if offset >= config.seeds {
                         return;
                     }
-                    let seed = what.from.wrapping_add(turn);
+                    let seed = config.from.wrapping_add(offset);
                     // Use a fresh thread, so that a run cannot depend on the runs before it.
-                    under_way.begin(seed);
-                    let fresh = std::thread::scope(|s| s.spawn(|| one(what, seed, &run)).join());
-                    under_way.end(seed);
+                    watchdog.begin(seed);
+                    let fresh =
+                        std::thread::scope(|s| s.spawn(|| run_seed(config, seed, &run)).join());
+                    watchdog.end(seed);
                     let (verdict, cpu) = match fresh {
                         Ok(Ok(done)) => done,
                         Ok(Err(error)) => {
@@ -135,9 +136,9 @@ pub fn sweep<S: Judged>(
                             return;
                         }
                         // The panic happened outside the run, for example while dropping its verdict.
-                        Err(panic) => (Kept::of(panicked::<S>(&*panic)), Duration::ZERO),
+                        Err(panic) => (RunSummary::of(panicked::<S>(&*panic)), Duration::ZERO),
                     };
-                    if verdict.violation.is_some() && what.stop_at_first {
+                    if verdict.violation.is_some() && config.stop_at_first {
                         stop.store(true, Ordering::Relaxed);
                     }
                     let mut total = total.lock().expect("lock is not poisoned");
@@ -147,7 +148,7 @@ pub fn sweep<S: Judged>(
             }));
         }
         let ended: Vec<_> = workers.into_iter().map(ScopedJoinHandle::join).collect();
-        under_way.is_over.store(true, Ordering::Relaxed);
+        watchdog.is_over.store(true, Ordering::Relaxed);
         watcher.thread().unpark();
         if let Some(panic) = ended.into_iter().find_map(Result::err) {
             resume_unwind(panic);
@@ -163,18 +164,18 @@ pub fn sweep<S: Judged>(
 }
 
 /// A seed normally takes a few seconds. One that runs this long is reported as slow.
-const SLOW: Duration = Duration::from_secs(60);
+const SLOW_THRESHOLD: Duration = Duration::from_secs(60);
 /// A seed that runs this long is assumed to be in an infinite loop.
-const ENDLESS: Duration = Duration::from_secs(900);
+const HANG_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// The running seeds and their start times.
 #[derive(Default)]
-struct UnderWay {
+struct Watchdog {
     seeds: Mutex<BTreeMap<u64, Instant>>,
     is_over: AtomicBool,
 }
 
-impl UnderWay {
+impl Watchdog {
     fn begin(&self, seed: u64) {
         self.seeds.lock().expect("lock is not poisoned").insert(seed, Instant::now());
     }
@@ -185,16 +186,19 @@ impl UnderWay {
 
     /// Reports slow seeds. An infinite loop cannot be interrupted, so a hung seed makes the process exit.
     fn watch(&self) {
-        let mut named = BTreeSet::new();
+        let mut reported = BTreeSet::new();
         while !self.is_over.load(Ordering::Relaxed) {
             std::thread::park_timeout(Duration::from_secs(5));
             for (seed, since) in self.seeds.lock().expect("lock is not poisoned").iter() {
                 let took = since.elapsed();
-                if took >= SLOW && named.insert(*seed) {
-                    say(format_args!("seed {seed} has been running for {} s", took.as_secs()));
+                if took >= SLOW_THRESHOLD && reported.insert(*seed) {
+                    print_status(format_args!(
+                        "seed {seed} has been running for {} s",
+                        took.as_secs()
+                    ));
                 }
-                if took >= ENDLESS {
-                    say(format_args!(
+                if took >= HANG_TIMEOUT {
+                    print_status(format_args!(
                         "seed {seed} FAILED: it does not terminate; run it alone with --seed {seed}"
                     ));
                     std::process::exit(1);
@@ -205,12 +209,12 @@ impl UnderWay {
 }
 
 /// Prints a line to stderr, ignoring errors.
-fn say(line: Arguments<'_>) {
+fn print_status(line: Arguments<'_>) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 
 /// The parts of a verdict that a sweep needs.
-struct Kept {
+struct RunSummary {
     violation: Option<Violation>,
     events: u64,
     hash: u64,
@@ -219,28 +223,28 @@ struct Kept {
     converged_us: Option<u64>,
 }
 
-impl Kept {
+impl RunSummary {
     fn of<S: Judged>(verdict: Verdict<S>) -> Self {
         let Verdict { violation, events, hash, tally, simulated_us, converged_us, .. } = verdict;
         Self { violation, events, hash, tally, simulated_us, converged_us }
     }
 }
 
-fn one<S: Judged>(
-    what: &Sweep,
+fn run_seed<S: Judged>(
+    config: &Sweep,
     seed: u64,
     run: impl Fn(u64, bool) -> Verdict<S>,
-) -> std::io::Result<(Kept, Duration)> {
+) -> std::io::Result<(RunSummary, Duration)> {
     let before = thread_cpu();
-    let verdict = caught(|| run(seed, what.logs.is_some()));
+    let verdict = caught(|| run(seed, config.logs.is_some()));
     let cpu = thread_cpu().saturating_sub(before) + verdict.cpu_beside;
-    if let (Some(folder), Some(text)) = (&what.logs, &verdict.text) {
-        std::fs::write(folder.join(format!("seed-{seed}.log")), text)?;
+    if let (Some(dir), Some(text)) = (&config.logs, &verdict.text) {
+        std::fs::write(dir.join(format!("seed-{seed}.log")), text)?;
     }
-    Ok((Kept::of(verdict), cpu))
+    Ok((RunSummary::of(verdict), cpu))
 }
 
-fn add(total: &mut Swept, seed: u64, verdict: Kept, cpu: Duration) {
+fn add(total: &mut Swept, seed: u64, verdict: RunSummary, cpu: Duration) {
     total.seeds += 1;
     total.events += verdict.events;
     // Addition makes the hash independent of the order in which seeds finish.

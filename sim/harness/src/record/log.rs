@@ -58,8 +58,8 @@ impl<S: System> fmt::Display for Event<'_, S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Event::Sent(id, from, to, message, fate) => {
-                let says = S::show_message(message);
-                write!(f, "n{from} -> n{to} #{id} {says} {fate:?}")
+                let text = S::show_message(message);
+                write!(f, "n{from} -> n{to} #{id} {text} {fate:?}")
             }
             Event::Arrived(id, to) => write!(f, "n{to} <- #{id}"),
             Event::ArrivedNowhere(id, to) => write!(f, "n{to} is down, #{id} is lost"),
@@ -70,7 +70,7 @@ impl<S: System> fmt::Display for Event<'_, S> {
                 write!(f, "op{op} c{client} -> n{node}: {action:?}")
             }
             Event::Answered(op, reply) => write!(f, "op{op} {}", S::show_reply(reply)),
-            Event::Unanswered(op, why) => write!(f, "op{op} unanswered: {why}"),
+            Event::Unanswered(op, reason) => write!(f, "op{op} unanswered: {reason}"),
             Event::Noted(node, note) => write!(f, "n{node} {note}"),
             Event::FaultBegan(kind) => write!(f, "fault begins: {kind:?}"),
             Event::FaultEnded(kind) => write!(f, "fault ends: {kind:?}"),
@@ -131,7 +131,7 @@ impl<S: System> Happened<S> {
             Event::Arrived(id, _) => Happened::Arrived(*id),
             Event::ArrivedNowhere(id, _) => Happened::ArrivedNowhere(*id),
             Event::LostByScript(id, _) => Happened::LostByScript(*id),
-            Event::Invoked(place, ..) => Happened::Invoked(*place),
+            Event::Invoked(index, ..) => Happened::Invoked(*index),
             Event::FaultBegan(kind) => Happened::FaultBegan((*kind).clone()),
             Event::FaultEnded(kind) => Happened::FaultEnded((*kind).clone()),
             Event::Stopped(node, lost) => Happened::Stopped(*node, *lost),
@@ -176,7 +176,7 @@ pub struct Log<S: System> {
     /// Events consist of small integers, and this hasher needs only one multiplication for each.
     hash: FxHasher,
     text: Option<String>,
-    told: Told<S>,
+    story_events: Told<S>,
     events: u64,
 }
 
@@ -184,7 +184,7 @@ impl<S: System> Log<S> {
     /// Creates an empty log. With `keep_text`, it also keeps the text and the story events; otherwise it only hashes.
     pub fn new(keep_text: bool) -> Self {
         let text = keep_text.then(String::new);
-        Self { hash: FxHasher::default(), text, told: Vec::new(), events: 0 }
+        Self { hash: FxHasher::default(), text, story_events: Vec::new(), events: 0 }
     }
 
     /// Records an event that happened `at` microseconds into the run.
@@ -203,14 +203,14 @@ impl<S: System> Log<S> {
         if let Some(text) = &mut self.text {
             writeln!(text, "{:>10}.{:03} {event}", at / 1_000, at % 1_000)
                 .expect("writing to a String cannot fail");
-            self.told.extend(Happened::of(event).map(|happened| (at, happened)));
+            self.story_events.extend(Happened::of(event).map(|happened| (at, happened)));
         }
     }
 
     /// Records an event for the story only. It affects neither the hash nor the text.
     pub fn tell(&mut self, at: u64, happened: impl FnOnce() -> Happened<S>) {
         if self.text.is_some() {
-            self.told.push((at, happened()));
+            self.story_events.push((at, happened()));
         }
     }
 
@@ -226,7 +226,7 @@ impl<S: System> Log<S> {
 
     /// Returns the log's text and the story events, if they were kept.
     pub fn into_text(self) -> (Option<String>, Told<S>) {
-        (self.text, self.told)
+        (self.text, self.story_events)
     }
 }
 
@@ -235,10 +235,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_event_that_differs_is_named() {
+    fn first_difference_names_the_diverging_event() {
         assert_eq!(first_difference("a\nb\n", "a\nb\n"), None);
-        let told = "event 2 differs, after\n  a\nfirst run:\n  b\nsecond run:\n  c";
-        assert_eq!(first_difference("a\nb\nd\n", "a\nc\ne\n").unwrap(), told);
+        let expected = "event 2 differs, after\n  a\nfirst run:\n  b\nsecond run:\n  c";
+        assert_eq!(first_difference("a\nb\nd\n", "a\nc\ne\n").unwrap(), expected);
         assert!(first_difference("a\nb\n", "a\n").unwrap().ends_with("(the end)"));
     }
 }

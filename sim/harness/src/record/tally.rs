@@ -141,9 +141,9 @@ impl Tally {
 
 /// Counters for the hot path. Names are compared by address, which is cheaper than comparing their contents.
 #[derive(Default)]
-pub(crate) struct Frequent(Vec<(&'static str, u64)>);
+pub(crate) struct HotCounters(Vec<(&'static str, u64)>);
 
-impl Frequent {
+impl HotCounters {
     pub(crate) fn add(&mut self, name: &'static str) {
         match self.0.iter_mut().find(|(of, _)| std::ptr::eq(*of, name)) {
             Some((_, count)) => *count += 1,
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gate_is_passed_by_any_of_its_names() {
+    fn coverage_assertion_is_met_by_any_of_its_counters() {
         let mut tally = Tally::default();
         let gate = |names: &[&'static str]| Gate {
             topic: Topic::Operation,
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn every_fault_and_every_fate_has_a_gate() {
+    fn default_assertions_cover_every_fault_and_message_outcome() {
         let all = FaultName::VARIANTS.len() + Counted::VARIANTS.len() + Sometimes::VARIANTS.len();
         assert_eq!(Gate::usual().len(), all);
         assert_eq!(Tally::default().missing(&Gate::usual()).len(), all);

@@ -9,12 +9,12 @@ use crate::{
 };
 
 /// The interval between convergence checks, in microseconds.
-const LOOK_EVERY_US: u64 = 250_000;
+const POLL_INTERVAL_US: u64 = 250_000;
 /// The property that is violated if a converged cluster does not serve requests.
 const LIVENESS: &str = "liveness";
 
 /// The time limit for one audit operation, as a multiple of the client timeout.
-const TRIES: u64 = 4;
+const AUDIT_TIMEOUTS: u64 = 4;
 
 impl<S: Judged> Run<'_, S> {
     /// Ends all faults. The `cut_off` nodes stay partitioned until the others have converged and served without them.
@@ -24,36 +24,37 @@ impl<S: Judged> Run<'_, S> {
             true => self.enter(Phase::Converge, "heal"),
             false => self.enter(Phase::ConvergeWithout, "heal all but those who stay cut off"),
         }
-        for place in 0..self.active_faults.len() {
-            self.fault_ends(place);
+        for index in 0..self.active_faults.len() {
+            self.fault_ends(index);
         }
         self.world.heal();
         if !cut_off.is_empty() {
             self.world.network.isolate(cut_off, true);
         }
         self.healed_at = self.world.at();
-        self.world.wake(self.world.at() + LOOK_EVERY_US, Wake::Phase);
+        self.world.wake(self.world.at() + POLL_INTERVAL_US, Wake::Phase);
     }
 
-    fn heal_the_rest(&mut self) {
+    fn heal_cut_off_nodes(&mut self) {
         self.enter(Phase::Converge, "heal");
         self.world.network.isolate(&self.scenario.cut_off, false);
         self.healed_at = self.world.at();
-        self.world.wake(self.world.at() + LOOK_EVERY_US, Wake::Phase);
+        self.world.wake(self.world.at() + POLL_INTERVAL_US, Wake::Phase);
     }
 
     /// Returns the deadline of the current phase. The audit's writes get the full convergence time to reach every
     /// replica, but each audit operation must succeed quickly, because the cluster is healthy by then.
     fn deadline(&self) -> u64 {
-        let whole = self.scenario.converge_within_ms * 1_000;
+        let limit_us = self.scenario.converge_within_ms * 1_000;
         match self.phase {
             Phase::Ready | Phase::Load | Phase::ConvergeWithout | Phase::Converge => {
-                self.healed_at + whole
+                self.healed_at + limit_us
             }
             Phase::ServeWithout | Phase::Serve => {
-                self.audit_since + (TRIES * S::patience_us(&self.scenario.cluster)).min(whole)
+                self.audit_since
+                    + (AUDIT_TIMEOUTS * S::patience_us(&self.scenario.cluster)).min(limit_us)
             }
-            Phase::Settle | Phase::Over => self.audit_since + whole,
+            Phase::Settle | Phase::Over => self.audit_since + limit_us,
         }
     }
 
@@ -63,7 +64,7 @@ impl<S: Judged> Run<'_, S> {
             return self.operator.unsettled_without(&self.world, &self.scenario.cut_off);
         }
         let unsettled = self.operator.unsettled(&self.world);
-        match self.waiting.len() {
+        match self.pending.len() {
             // An operation that timed out may still get a late reply.
             0 if self.phase == Phase::Settle => {
                 unsettled.or_else(|| self.never_answered().map(|violation| violation.what))
@@ -73,10 +74,10 @@ impl<S: Judged> Run<'_, S> {
         }
     }
 
-    pub(super) fn look_for_convergence(&mut self) {
+    pub(super) fn poll_convergence(&mut self) {
         match self.unsettled() {
             None => {
-                self.world.check_everything();
+                self.world.check_node_invariants();
                 match self.phase {
                     Phase::Settle => self.enter(Phase::Over, "over"),
                     Phase::ConvergeWithout => {
@@ -85,7 +86,7 @@ impl<S: Judged> Run<'_, S> {
                         if !audit.is_empty() {
                             self.world.tally.sometimes(Sometimes::DidWithout);
                         }
-                        self.begin_serving(Phase::ServeWithout, "serve without them", audit);
+                        self.begin_audit(Phase::ServeWithout, "serve without them", audit);
                     }
                     Phase::Ready
                     | Phase::Load
@@ -95,14 +96,14 @@ impl<S: Judged> Run<'_, S> {
                     | Phase::Over => {
                         self.converged_us = Some(self.world.at() - self.healed_at);
                         let audit = self.operator.audit(&self.world, &self.history);
-                        self.begin_serving(Phase::Serve, "serve", audit);
+                        self.begin_audit(Phase::Serve, "serve", audit);
                     }
                 }
             }
             Some(_) if self.world.at() < self.deadline() => {
-                self.world.wake(self.world.at() + LOOK_EVERY_US, Wake::Phase);
+                self.world.wake(self.world.at() + POLL_INTERVAL_US, Wake::Phase);
             }
-            Some(what) => {
+            Some(message) => {
                 let (within, healed) = (
                     self.scenario.converge_within_ms,
                     match self.phase {
@@ -110,22 +111,22 @@ impl<S: Judged> Run<'_, S> {
                         _ => "all faults were healed",
                     },
                 );
-                let what = format!("{within} ms after {healed}, {what}");
-                self.fail(Violation::new(S::CONVERGENCE, what));
+                let message = format!("{within} ms after {healed}, {message}");
+                self.fail(Violation::new(S::CONVERGENCE, message));
             }
         }
     }
 
     /// Starts the auditor on the operator's list of requests.
-    fn begin_serving(&mut self, phase: Phase, name: &'static str, audit: Vec<(u32, S::Action)>) {
+    fn begin_audit(&mut self, phase: Phase, name: &'static str, audit: Vec<(u32, S::Action)>) {
         self.enter(phase, name);
         self.world.network.begin_audit();
         self.audit_since = self.world.at();
         self.audit.extend(audit);
-        self.go_on_serving();
+        self.continue_audit();
     }
 
-    pub(super) fn go_on_serving(&mut self) {
+    pub(super) fn continue_audit(&mut self) {
         // A change that was still being decided when the cluster appeared converged may yet remove a node.
         let before = self.audit.len();
         self.audit.retain(|(node, _)| self.operator.may_be_audited(*node));
@@ -135,7 +136,7 @@ impl<S: Judged> Run<'_, S> {
         }
         match self.audit.front().cloned() {
             Some((node, action)) => self.invoke(AUDITOR, node, action),
-            None if self.phase == Phase::ServeWithout => self.heal_the_rest(),
+            None if self.phase == Phase::ServeWithout => self.heal_cut_off_nodes(),
             // The auditor's writes must also reach every replica.
             None => {
                 self.enter(Phase::Settle, "settle");
@@ -145,25 +146,26 @@ impl<S: Judged> Run<'_, S> {
     }
 
     /// Advances the audit after a success, or retries the request until its deadline.
-    pub(super) fn audited(&mut self, place: usize) {
-        let done = &self.history[place];
-        match &done.outcome {
+    pub(super) fn on_audit_result(&mut self, index: usize) {
+        let op = &self.history[index];
+        match &op.outcome {
             Outcome::Ok(_) => {
                 self.audit.pop_front();
                 self.audit_since = self.world.at();
                 self.world.wake(self.world.at() + 1, Wake::Phase);
             }
-            Outcome::Failed(why) | Outcome::Unknown(why) => {
+            Outcome::Failed(reason) | Outcome::Unknown(reason) => {
                 if self.world.at() >= self.deadline() {
-                    let (node, action) = (done.node, &done.action);
-                    let what = format!("after healing, n{node} failed to serve {action:?}: {why}");
-                    self.fail(Violation::new(LIVENESS, what));
+                    let (node, action) = (op.node, &op.action);
+                    let message =
+                        format!("after healing, n{node} failed to serve {action:?}: {reason}");
+                    self.fail(Violation::new(LIVENESS, message));
                     return;
                 }
                 if let Some((_, action)) = self.audit.front_mut() {
                     S::again(action);
                 }
-                self.world.wake(self.world.at() + LOOK_EVERY_US, Wake::Phase);
+                self.world.wake(self.world.at() + POLL_INTERVAL_US, Wake::Phase);
             }
         }
     }

@@ -20,79 +20,79 @@ const NO_ANSWER: &str = "no answer";
 
 impl<S: Judged> Run<'_, S> {
     pub(super) fn schedule(&mut self, client: usize) {
-        let next = self.clients.get(client).and_then(|left| left.front());
-        if let Some(operation) = next.map(|place| &self.scenario.operations[*place]) {
+        let next = self.clients.get(client).and_then(|remaining| remaining.front());
+        if let Some(operation) = next.map(|index| &self.scenario.operations[*index]) {
             self.world.wake(self.world.at() + operation.after_us, Wake::Client(client));
         }
     }
 
-    pub(super) fn go_on(&mut self, client: usize) {
+    pub(super) fn invoke_next(&mut self, client: usize) {
         if self.phase != Phase::Load {
             return;
         }
-        if let Some(place) = self.clients[client].pop_front() {
-            let operation = &self.scenario.operations[place];
+        if let Some(index) = self.clients[client].pop_front() {
+            let operation = &self.scenario.operations[index];
             let node = self.diverted[client].take().unwrap_or(operation.node);
             self.invoke(operation.client, node, operation.action.clone());
         }
     }
 
     pub(super) fn invoke(&mut self, client: u32, node: u32, action: S::Action) {
-        let place = self.history.len();
+        let index = self.history.len();
         let at = self.world.at();
-        self.world.record(&Event::Invoked(place, client, node, &action));
-        self.moment += 1;
+        self.world.record(&Event::Invoked(index, client, node, &action));
+        self.logical_time += 1;
         self.operator.asked(&mut self.world, node, &action);
-        self.world.look_at_clocks(node);
-        let ask = self.world.hosts.node(node).map(|runs| {
-            let memory = self.memories.get_mut(client as usize);
-            S::ask(memory, place as u64, &action, runs, &mut self.world.tally)
+        self.world.refresh_clocks(node);
+        let ask = self.world.hosts.node(node).map(|running| {
+            let session = self.sessions.get_mut(client as usize);
+            S::ask(session, index as u64, &action, running, &mut self.world.tally)
         });
         self.history.push(Done {
             client,
             node,
             action,
-            invoked: self.moment,
+            invoked: self.logical_time,
             invoked_us: at,
             returned: None,
             returned_us: None,
             outcome: Outcome::Unknown("not answered yet"),
         });
-        self.waiting.push(place);
+        self.pending.push(index);
         self.answered.push(false);
-        self.starts.push(self.world.hosts.get(node).map_or(0, |host| host.starts));
+        self.incarnations.push(self.world.hosts.get(node).map_or(0, |host| host.starts));
         match ask {
             Some(ask) => {
-                self.world.ask(node, place as u64, ask);
-                let patience = S::patience_us(&self.scenario.cluster);
-                self.world.wake(at + patience, Wake::GiveUp(place));
+                self.world.ask(node, index as u64, ask);
+                let timeout_us = S::patience_us(&self.scenario.cluster);
+                self.world.wake(at + timeout_us, Wake::GiveUp(index));
             }
-            None => self.end(place, Outcome::Failed("node down")),
+            None => self.end(index, Outcome::Failed("node down")),
         }
     }
 
-    pub(super) fn take_answers(&mut self) {
+    pub(super) fn handle_replies(&mut self) {
         let mut answers = std::mem::take(&mut self.world.answers);
         for (ticket, reply) in answers.drain(..) {
-            let place = usize::try_from(ticket).expect("a ticket is a history index");
-            let is_late = !self.waiting.contains(&place);
+            let index = usize::try_from(ticket).expect("a ticket is a history index");
+            let is_late = !self.pending.contains(&index);
             if !is_late {
-                self.world.record(&Event::Answered(place, &reply));
+                self.world.record(&Event::Answered(index, &reply));
             }
-            let done = &self.history[place];
-            if std::mem::replace(&mut self.answered[place], true) && S::ANSWERS_ONCE {
-                let what = format!("operation {place} was answered twice");
-                self.world.look(|_, _| Err(Violation::new(INVARIANT, what)));
+            let op = &self.history[index];
+            if std::mem::replace(&mut self.answered[index], true) && S::ANSWERS_ONCE {
+                let message = format!("operation {index} was answered twice");
+                self.world.look(|_, _| Err(Violation::new(INVARIANT, message)));
             }
-            let (memory, node) =
-                (self.memories.get(done.client as usize), self.world.hosts.node(done.node));
-            let outcome = S::outcome(memory, done, reply, node);
+            let (session, node) =
+                (self.sessions.get(op.client as usize), self.world.hosts.node(op.node));
+            let outcome = S::outcome(session, op, reply, node);
             if let (Outcome::Ok(answer), false) = (&outcome, is_late) {
-                self.world.look(|watch, scene| watch.answered(scene, done, answer));
+                self.world.look(|watch, scene| watch.answered(scene, op, answer));
             }
             match is_late {
                 true => S::came_too_late(&outcome, &mut self.world.tally),
-                false => self.end(place, outcome),
+                false => self.end(index, outcome),
             }
         }
         // Reuse the buffer, unless the auditor's next request has already put a reply in the new one.
@@ -101,9 +101,9 @@ impl<S: Judged> Run<'_, S> {
         }
     }
 
-    pub(super) fn give_up(&mut self, place: usize) {
-        if self.waiting.contains(&place) {
-            self.end(place, Outcome::Unknown(NO_ANSWER));
+    pub(super) fn time_out(&mut self, index: usize) {
+        if self.pending.contains(&index) {
+            self.end(index, Outcome::Unknown(NO_ANSWER));
         }
     }
 
@@ -112,47 +112,49 @@ impl<S: Judged> Run<'_, S> {
         if !S::ANSWERS_ONCE || !self.scenario.script.is_empty() {
             return None;
         }
-        let is_it = |(place, done): &(usize, &DoneOf<S>)| {
-            let host = self.world.hosts.get(done.node);
-            matches!(done.outcome, Outcome::Unknown(NO_ANSWER))
-                && done.client != AUDITOR
-                && !self.answered[*place]
-                && host.is_some_and(|of| of.node.is_some() && of.starts == self.starts[*place])
+        let is_match = |(index, op): &(usize, &DoneOf<S>)| {
+            let host = self.world.hosts.get(op.node);
+            matches!(op.outcome, Outcome::Unknown(NO_ANSWER))
+                && op.client != AUDITOR
+                && !self.answered[*index]
+                && host
+                    .is_some_and(|of| of.node.is_some() && of.starts == self.incarnations[*index])
         };
-        let (place, done) = self.history.iter().enumerate().find(is_it)?;
-        let what = format!("n{} never replied to operation {place}", done.node);
-        Some(Violation::new(INVARIANT, what))
+        let (index, op) = self.history.iter().enumerate().find(is_match)?;
+        let message = format!("n{} never replied to operation {index}", op.node);
+        Some(Violation::new(INVARIANT, message))
     }
 
     /// Completes an operation, and schedules its client's next one.
-    pub(super) fn end(&mut self, place: usize, outcome: Outcome<S::Answer>) {
+    pub(super) fn end(&mut self, index: usize, outcome: Outcome<S::Answer>) {
         let at = self.world.at();
-        if let Outcome::Failed(why) | Outcome::Unknown(why) = &outcome {
-            self.world.record(&Event::Unanswered(place, why));
+        if let Outcome::Failed(reason) | Outcome::Unknown(reason) = &outcome {
+            self.world.record(&Event::Unanswered(index, reason));
         }
-        self.world.log.tell(at, || Happened::Ended(place));
-        self.waiting.retain(|waiting| *waiting != place);
-        self.moment += 1;
-        let done = &mut self.history[place];
-        done.returned = Some(self.moment);
-        done.returned_us = Some(at);
-        done.outcome = outcome;
-        let ended = match done.outcome {
-            Outcome::Ok(_) => (done.action.name(), "ok"),
-            Outcome::Unknown(TIMEOUT) => (done.action.name(), TIMEOUT),
-            Outcome::Failed(why) | Outcome::Unknown(why) => ("", why),
+        self.world.log.tell(at, || Happened::Ended(index));
+        self.pending.retain(|waiting| *waiting != index);
+        self.logical_time += 1;
+        let op = &mut self.history[index];
+        op.returned = Some(self.logical_time);
+        op.returned_us = Some(at);
+        op.outcome = outcome;
+        let ended = match op.outcome {
+            Outcome::Ok(_) => (op.action.name(), "ok"),
+            Outcome::Unknown(TIMEOUT) => (op.action.name(), TIMEOUT),
+            Outcome::Failed(reason) | Outcome::Unknown(reason) => ("", reason),
         };
         // Compare names by address. The tally merges equal names later.
-        let is_it = |of: &(&str, &str)| std::ptr::eq(of.0, ended.0) && std::ptr::eq(of.1, ended.1);
-        match self.ended.iter_mut().find(|(of, _)| is_it(of)) {
+        let is_match =
+            |of: &(&str, &str)| std::ptr::eq(of.0, ended.0) && std::ptr::eq(of.1, ended.1);
+        match self.outcome_counts.iter_mut().find(|(of, _)| is_match(of)) {
             Some((_, count)) => *count += 1,
-            None => self.ended.push((ended, 1)),
+            None => self.outcome_counts.push((ended, 1)),
         }
-        if let Some(memory) = self.memories.get_mut(done.client as usize) {
-            S::ended(memory, place as u64, done);
+        if let Some(session) = self.sessions.get_mut(op.client as usize) {
+            S::ended(session, index as u64, op);
         }
-        match done.client {
-            AUDITOR => self.audited(place),
+        match op.client {
+            AUDITOR => self.on_audit_result(index),
             client => self.schedule(client as usize),
         }
     }

@@ -6,67 +6,67 @@ use crate::{
     fault::FaultKind,
     operator::Operator as _,
     record::{history::Outcome, log::Event, tally::Topic},
-    world::{Ending, Wake, host::CrashPoint},
+    world::{CrashKind, Wake, host::CrashPoint},
 };
 
 impl<S: Judged> Run<'_, S> {
-    pub(super) fn fault_begins(&mut self, place: usize) {
-        let fault = &self.scenario.faults[place];
+    pub(super) fn fault_begins(&mut self, index: usize) {
+        let fault = &self.scenario.faults[index];
         if self.phase != Phase::Load {
             return;
         }
-        self.active_faults[place] = true;
+        self.active_faults[index] = true;
         self.world.tally.add(Topic::Fault, fault.kind.name());
         self.world.record(&Event::FaultBegan(&fault.kind));
-        self.apply(place, true);
+        self.apply(index, true);
         self.operator.fault_began(&mut self.world, &fault.kind);
         if let FaultKind::Flapping(_, period_ms) = fault.kind {
-            self.world.wake(self.world.at() + period_ms * 1_000, Wake::Flap(place, false));
+            self.world.wake(self.world.at() + period_ms * 1_000, Wake::Flap(index, false));
         }
         let end = self.world.at() + fault.for_ms * 1_000;
-        self.world.wake(end, Wake::FaultEnds(place));
+        self.world.wake(end, Wake::FaultEnds(index));
     }
 
-    pub(super) fn fault_ends(&mut self, place: usize) {
-        let kind = &self.scenario.faults[place].kind;
-        if std::mem::replace(&mut self.active_faults[place], false) {
+    pub(super) fn fault_ends(&mut self, index: usize) {
+        let kind = &self.scenario.faults[index].kind;
+        if std::mem::replace(&mut self.active_faults[index], false) {
             self.world.record(&Event::FaultEnded(kind));
-            if !self.flapped_off[place] {
-                self.apply(place, false);
+            if !self.flapped_off[index] {
+                self.apply(index, false);
             }
         }
     }
 
-    pub(super) fn flap(&mut self, place: usize, on: bool) {
-        if !self.active_faults[place] {
+    pub(super) fn flap(&mut self, index: usize, on: bool) {
+        if !self.active_faults[index] {
             return;
         }
-        if let FaultKind::Flapping(side, period_ms) = &self.scenario.faults[place].kind {
+        if let FaultKind::Flapping(side, period_ms) = &self.scenario.faults[index].kind {
             self.world.network.isolate(side, on);
-            self.flapped_off[place] = !on;
-            self.flapped[place] |= !on;
-            self.world.wake(self.world.at() + period_ms * 1_000, Wake::Flap(place, !on));
+            self.flapped_off[index] = !on;
+            self.flapped[index] |= !on;
+            self.world.wake(self.world.at() + period_ms * 1_000, Wake::Flap(index, !on));
         }
     }
 
-    fn apply(&mut self, place: usize, on: bool) {
+    fn apply(&mut self, index: usize, on: bool) {
         let sign = if on { 1 } else { -1 };
-        match &self.scenario.faults[place].kind {
+        match &self.scenario.faults[index].kind {
             FaultKind::Crash(nodes) => self.crash_or_restart(nodes, on),
             FaultKind::CrashAll => {
                 if on {
                     let all: Vec<u32> = self.world.hosts.nodes().collect();
-                    self.all_crashed.push((place, all));
+                    self.all_crashed.push((index, all));
                 }
-                let of = |(of, _): &(usize, Vec<u32>)| *of == place;
+                let of = |(of, _): &(usize, Vec<u32>)| *of == index;
                 let nodes = self.all_crashed.iter().find(|all| of(all)).map(|(_, all)| all.clone());
                 self.crash_or_restart(&nodes.unwrap_or_default(), on);
             }
             &FaultKind::CrashPoint { node, steps, outputs } if on => {
                 let point = CrashPoint { node, steps: Some(steps), outputs };
-                self.world.crash_points.insert(place, point);
+                self.world.crash_points.insert(index, point);
             }
-            FaultKind::CrashPoint { .. } => _ = self.world.crash_points.remove(&place),
+            FaultKind::CrashPoint { .. } => _ = self.world.crash_points.remove(&index),
             FaultKind::LongTail => self.world.network.lengthen_tail(on),
             FaultKind::Rot(node) if on => self.rot(*node),
             FaultKind::Rot(node) => self.world.restart(*node),
@@ -105,8 +105,8 @@ impl<S: Judged> Run<'_, S> {
 
     /// Shuts a node down cleanly, and corrupts its disk if the cluster can tolerate losing it.
     fn rot(&mut self, node: u32) {
-        let is_closed = self.world.close_own(node);
-        self.crash(node, Ending::Process);
+        let is_closed = self.world.close_journal(node);
+        self.crash(node, CrashKind::Process);
         if is_closed && self.operator.may_lose(node) {
             self.world.rot(node);
         }
@@ -115,43 +115,43 @@ impl<S: Judged> Run<'_, S> {
     fn crash_or_restart(&mut self, nodes: &[u32], crash: bool) {
         for node in nodes.iter().copied() {
             match crash {
-                true => self.crash(node, Ending::Power),
+                true => self.crash(node, CrashKind::Power),
                 false => self.world.restart(node),
             }
         }
     }
 
     /// Handles a node that found its journal corrupt. The node never restarts.
-    pub(super) fn damaged(&mut self, node: u32, readable: Vec<S::Entry>) {
+    pub(super) fn on_corrupt_journal(&mut self, node: u32, readable: Vec<S::Entry>) {
         self.operator.damaged(&mut self.world, node, readable);
-        self.die(node);
+        self.fail_permanently(node);
     }
 
     /// Handles a process that exited on its own, and schedules its restart.
-    pub(super) fn ended(&mut self, node: u32, ending: Ending) {
+    pub(super) fn on_exit(&mut self, node: u32, ending: CrashKind) {
         self.crash(node, ending);
-        let at = self.world.at() + self.world.stays_away_us();
+        let at = self.world.at() + self.world.restart_delay_us();
         self.world.wake(at, Wake::Restart(node));
     }
 
     /// Returns whether any partition is active.
-    pub(super) fn is_parted(&self) -> bool {
+    pub(super) fn is_partitioned(&self) -> bool {
         let active = self.scenario.faults.iter().zip(&self.active_faults);
         active.filter(|(_, active)| **active).any(|(fault, _)| fault.kind.is_partition())
     }
 
     /// Fails a node permanently, with the loss of its disk.
-    pub(super) fn die(&mut self, node: u32) {
-        self.crash(node, Ending::Power);
+    pub(super) fn fail_permanently(&mut self, node: u32) {
+        self.crash(node, CrashKind::Power);
         self.operator.died(&mut self.world, node);
         self.world.retire(node);
     }
 
-    pub(super) fn crash(&mut self, node: u32, ending: Ending) {
+    pub(super) fn crash(&mut self, node: u32, ending: CrashKind) {
         self.world.crash(node, ending);
-        let asked = |place: &usize| self.history[*place].node == node;
-        for place in self.waiting.iter().copied().filter(asked).collect::<Vec<_>>() {
-            self.end(place, Outcome::Unknown("node crashed"));
+        let targets_node = |index: &usize| self.history[*index].node == node;
+        for index in self.pending.iter().copied().filter(targets_node).collect::<Vec<_>>() {
+            self.end(index, Outcome::Unknown("node crashed"));
         }
     }
 }

@@ -86,17 +86,17 @@ pub struct Run<'a, S: Judged> {
     /// Each client's remaining operations, as indices into the scenario's list.
     clients: Vec<VecDeque<usize>>,
     /// Each client's session state.
-    memories: Vec<S::Client>,
+    sessions: Vec<S::Client>,
     /// The auditor's remaining requests. `audit_since` is when it first tried the front one.
     audit: VecDeque<(u32, S::Action)>,
     audit_since: u64,
     history: Vec<DoneOf<S>>,
     /// Operation counts by action name and outcome. The name is empty unless the operation succeeded or timed out.
-    ended: Vec<((&'static str, &'static str), u64)>,
+    outcome_counts: Vec<((&'static str, &'static str), u64)>,
     /// For each operation, the incarnation of the node that received it.
-    starts: Vec<u32>,
+    incarnations: Vec<u32>,
     /// The operations that await a reply, as indices into the history.
-    waiting: Vec<usize>,
+    pending: Vec<usize>,
     active_faults: Vec<bool>,
     /// The nodes that each `CrashAll` fault stopped, by fault index.
     all_crashed: Vec<(usize, Vec<u32>)>,
@@ -108,7 +108,7 @@ pub struct Run<'a, S: Judged> {
     flapped_off: Vec<bool>,
     /// For each fault, whether it is a flapping partition that has ever been off.
     flapped: Vec<bool>,
-    moment: u64,
+    logical_time: u64,
     phase: Phase,
     /// The time of the last healing, from which the convergence deadline counts.
     healed_at: u64,
@@ -122,32 +122,32 @@ impl<'a, S: Judged> Run<'a, S> {
         let operator = S::Operator::new(scenario);
         let mut world = World::new(scenario, &operator.birth(), Log::new(keep_text));
         if keep_text {
-            world.network.remember();
+            world.network.record_fates();
         }
         let count = scenario.operations.iter().map(|op| op.client as usize + 1).max().unwrap_or(0);
         let mut clients = vec![VecDeque::new(); count];
-        for (place, operation) in scenario.operations.iter().enumerate() {
-            clients[operation.client as usize].push_back(place);
+        for (index, operation) in scenario.operations.iter().enumerate() {
+            clients[operation.client as usize].push_back(index);
         }
         Self {
             scenario,
             world,
             operator,
-            memories: (0..count).map(|_| S::client(&scenario.cluster)).collect(),
+            sessions: (0..count).map(|_| S::client(&scenario.cluster)).collect(),
             clients,
             audit: VecDeque::new(),
             audit_since: 0,
             history: Vec::with_capacity(scenario.operations.len()),
-            ended: Vec::new(),
-            starts: Vec::new(),
-            waiting: Vec::new(),
+            outcome_counts: Vec::new(),
+            incarnations: Vec::new(),
+            pending: Vec::new(),
             active_faults: vec![false; scenario.faults.len()],
             all_crashed: Vec::new(),
             diverted: vec![None; count],
             answered: Vec::new(),
             flapped_off: vec![false; scenario.faults.len()],
             flapped: vec![false; scenario.faults.len()],
-            moment: 0,
+            logical_time: 0,
             phase: Phase::Ready,
             healed_at: 0,
             converged_us: None,
@@ -176,15 +176,15 @@ impl<'a, S: Judged> Run<'a, S> {
     /// Processes all events that are scheduled for the time `at`.
     pub fn advance(&mut self, at: u64) {
         while self.phase != Phase::Over && self.world.next_at() == Some(at) {
-            match self.world.turn() {
-                Some(Turn::Wake(wake)) => self.woken(wake),
+            match self.world.process_next() {
+                Some(Turn::Wake(wake)) => self.handle_wake(wake),
                 Some(Turn::Moved) | None => {}
             }
             if !self.world.answers.is_empty() {
-                self.take_answers();
+                self.handle_replies();
             }
-            if !self.world.ended.is_empty() || !self.world.damaged.is_empty() {
-                self.take_ends();
+            if !self.world.exited.is_empty() || !self.world.damaged.is_empty() {
+                self.handle_exits();
             }
             if let Some(violation) = &self.world.violated {
                 self.fail(violation.clone());
@@ -193,12 +193,12 @@ impl<'a, S: Judged> Run<'a, S> {
     }
 
     /// Handles processes that exited on their own or found their journals corrupt.
-    fn take_ends(&mut self) {
-        for (node, ending) in std::mem::take(&mut self.world.ended) {
-            self.ended(node, ending);
+    fn handle_exits(&mut self) {
+        for (node, ending) in std::mem::take(&mut self.world.exited) {
+            self.on_exit(node, ending);
         }
         for (node, readable) in std::mem::take(&mut self.world.damaged) {
-            self.damaged(node, readable);
+            self.on_corrupt_journal(node, readable);
         }
     }
 
@@ -212,12 +212,12 @@ impl<'a, S: Judged> Run<'a, S> {
         for node in self.world.hosts.nodes() {
             self.world.start(node);
         }
-        self.world.behind = self.scenario.stale;
+        self.world.stale = self.scenario.stale;
         for client in 0..self.clients.len() {
             self.schedule(client);
         }
-        for (place, fault) in self.scenario.faults.iter().enumerate() {
-            self.world.wake(fault.at_ms * 1_000, Wake::FaultBegins(place));
+        for (index, fault) in self.scenario.faults.iter().enumerate() {
+            self.world.wake(fault.at_ms * 1_000, Wake::FaultBegins(index));
         }
         if let Some(at) = self.operator.first_look() {
             self.world.wake(at, Wake::Operator);
@@ -225,27 +225,27 @@ impl<'a, S: Judged> Run<'a, S> {
         self.world.wake(self.scenario.heal_at_ms * 1_000, Wake::Phase);
     }
 
-    fn woken(&mut self, wake: Wake) {
+    fn handle_wake(&mut self, wake: Wake) {
         match wake {
-            Wake::Client(client) => self.go_on(client),
-            Wake::GiveUp(place) => self.give_up(place),
-            Wake::FaultBegins(place) => self.fault_begins(place),
-            Wake::FaultEnds(place) => self.fault_ends(place),
-            Wake::Flap(place, on) => self.flap(place, on),
+            Wake::Client(client) => self.invoke_next(client),
+            Wake::GiveUp(index) => self.time_out(index),
+            Wake::FaultBegins(index) => self.fault_begins(index),
+            Wake::FaultEnds(index) => self.fault_ends(index),
+            Wake::Flap(index, on) => self.flap(index, on),
             Wake::Script(at) => self.script(at),
             Wake::Restart(node) => self.world.restart(node),
             Wake::Operator => {
-                let is_parted = self.is_parted();
-                for node in self.operator.look(&mut self.world, is_parted) {
-                    self.die(node);
+                let is_partitioned = self.is_partitioned();
+                for node in self.operator.look(&mut self.world, is_partitioned) {
+                    self.fail_permanently(node);
                 }
             }
             Wake::Phase => match self.phase {
                 Phase::Load => self.heal(),
                 Phase::ConvergeWithout | Phase::Converge | Phase::Settle => {
-                    self.look_for_convergence();
+                    self.poll_convergence();
                 }
-                Phase::ServeWithout | Phase::Serve => self.go_on_serving(),
+                Phase::ServeWithout | Phase::Serve => self.continue_audit(),
                 Phase::Ready | Phase::Over => {}
             },
         }
@@ -266,8 +266,8 @@ impl<'a, S: Judged> Run<'a, S> {
     pub fn close(mut self) -> Verdict<S> {
         self.violation = self.violation.take().or_else(|| self.never_answered());
         self.world.close();
-        for ((name, how), count) in &self.ended {
-            let name = format!("{name} {how}").trim_start().to_string();
+        for ((name, outcome), count) in &self.outcome_counts {
+            let name = format!("{name} {outcome}").trim_start().to_string();
             self.world.tally.add_many(Topic::Operation, name, *count);
         }
         let faults = self.scenario.faults.iter().zip(&self.flapped);
@@ -298,7 +298,7 @@ impl<'a, S: Judged> Run<'a, S> {
             converged_us: self.converged_us,
             cpu_beside: Duration::ZERO,
             trace: trace.unwrap_or_default(),
-            sent: network.known(),
+            sent: network.take_fates(),
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::{
     check::{property::Judged, violation::Violation},
     record::log::Event,
     scenario::{Operation, script::ScriptStep},
-    world::{Ending, Wake},
+    world::{CrashKind, Wake},
 };
 
 impl<S: Judged> Run<'_, S> {
@@ -18,22 +18,22 @@ impl<S: Judged> Run<'_, S> {
         };
         self.world.record(&Event::Script(at, step));
         match step {
-            ScriptStep::Ask(place) => {
-                let Operation { client, node, action, .. } = &self.scenario.operations[*place];
+            ScriptStep::Ask(index) => {
+                let Operation { client, node, action, .. } = &self.scenario.operations[*index];
                 self.invoke(*client, *node, action.clone());
             }
             ScriptStep::Crash(node) => {
-                self.crash(*node, Ending::Power);
+                self.crash(*node, CrashKind::Power);
                 self.world.restart(*node);
             }
             ScriptStep::Deliver(_)
             | ScriptStep::Lose(_)
             | ScriptStep::Double(_)
             | ScriptStep::Fire(..) => {
-                if let Err(why) = self.world.script_step(step) {
+                if let Err(error) = self.world.script_step(step) {
                     self.fail(Violation::new(
                         "script",
-                        format!("step {at} cannot be executed: {why}"),
+                        format!("step {at} cannot be executed: {error}"),
                     ));
                 }
             }

@@ -14,12 +14,12 @@ pub enum Step {
 pub fn place(text: &str, path: &[Step]) -> Option<(usize, usize)> {
     let mut at = 0;
     for step in path {
-        let parts = parts(text, at);
+        let children = children(text, at);
         at = match step {
-            Step::Item(number) => *parts.get(*number)?,
-            Step::Field(name) => parts.into_iter().find_map(|part| {
-                let behind = text[part..].strip_prefix(name.as_str())?.trim_start();
-                behind.strip_prefix(':').map(|value| text.len() - value.trim_start().len())
+            Step::Item(number) => *children.get(*number)?,
+            Step::Field(name) => children.into_iter().find_map(|part| {
+                let rest = text[part..].strip_prefix(name.as_str())?.trim_start();
+                rest.strip_prefix(':').map(|value| text.len() - value.trim_start().len())
             })?,
         };
     }
@@ -28,34 +28,34 @@ pub fn place(text: &str, path: &[Step]) -> Option<(usize, usize)> {
 }
 
 /// Returns the start offsets of the children of the value at offset `from`.
-fn parts(text: &str, from: usize) -> Vec<usize> {
-    let (mut parts, mut depth, mut is_new) = (Vec::new(), 0_usize, false);
+fn children(text: &str, from: usize) -> Vec<usize> {
+    let (mut children, mut depth, mut expects_child) = (Vec::new(), 0_usize, false);
     let mut at = from;
-    while let Some(letter) = text[at..].chars().next() {
+    while let Some(ch) = text[at..].chars().next() {
         let (size, is_blank) = token(&text[at..]);
-        let ends = matches!(letter, ')' | ']' | '}');
+        let ends = matches!(ch, ')' | ']' | '}');
         if !is_blank {
-            if depth == 1 && is_new && !ends && letter != ',' {
-                parts.push(at);
-                is_new = false;
+            if depth == 1 && expects_child && !ends && ch != ',' {
+                children.push(at);
+                expects_child = false;
             }
-            match letter {
+            match ch {
                 '(' | '[' | '{' => {
                     depth += 1;
-                    is_new |= depth == 1;
+                    expects_child |= depth == 1;
                 }
                 _ if ends => depth = depth.saturating_sub(1),
-                ',' => is_new |= depth == 1,
+                ',' => expects_child |= depth == 1,
                 _ => {}
             }
             // The value has ended, or has no children.
-            if depth == 0 && (ends || letter == ',') {
+            if depth == 0 && (ends || ch == ',') {
                 break;
             }
         }
         at += size;
     }
-    parts
+    children
 }
 
 /// Returns the length of the next token (a string, comment or character), and whether it is whitespace or a comment.
@@ -67,14 +67,14 @@ fn token(text: &str) -> (usize, bool) {
     if text.starts_with("/*") {
         return (upto("*/"), true);
     }
-    let letter = text.chars().next().unwrap_or_default();
-    if letter != '"' {
-        return (letter.len_utf8(), letter.is_whitespace());
+    let ch = text.chars().next().unwrap_or_default();
+    if ch != '"' {
+        return (ch.len_utf8(), ch.is_whitespace());
     }
     let mut is_escaped = false;
-    let end = text[1..].find(|letter| {
-        let ends = letter == '"' && !is_escaped;
-        is_escaped = letter == '\\' && !is_escaped;
+    let end = text[1..].find(|ch| {
+        let ends = ch == '"' && !is_escaped;
+        is_escaped = ch == '\\' && !is_escaped;
         ends
     });
     (end.map_or(text.len(), |end| end + 2), false)
@@ -85,11 +85,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_is_found_whatever_is_before_it() {
+    fn path_lookup_skips_comments_strings_and_nested_values() {
         let text = "// a list: [\nScenario(\n  texts: [\"a, ]\", \"\\\"(\"], /* b: 1 */\n  \
                     all: [(x: 1), Kill(3), (x: (2, 3), y: [])],\n  b: None, c: 4)";
         let field = |name: &str| Step::Field(name.into());
-        for (path, wanted) in [
+        for (path, expected) in [
             (vec![field("texts"), Step::Item(1)], Some((3, 19))),
             (vec![field("all"), Step::Item(1)], Some((4, 17))),
             (vec![field("all"), Step::Item(2), field("x"), Step::Item(1)], Some((4, 34))),
@@ -99,7 +99,7 @@ mod tests {
             (vec![field("c")], Some((5, 15))),
             (vec![field("d")], None),
         ] {
-            assert_eq!(place(text, &path), wanted, "{path:?}");
+            assert_eq!(place(text, &path), expected, "{path:?}");
         }
         assert_eq!(place("", &[field("a")]), None);
     }

@@ -28,14 +28,14 @@ use crate::{
 };
 
 /// The maximum number of administrative operations in a run.
-const MOST_CHANGES: usize = 100;
+const MAX_CHANGES: usize = 100;
 /// The maximum number of clients in a run.
-const MOST_CLIENTS: u32 = 10_000;
+const MAX_CLIENTS: u32 = 10_000;
 /// The maximum number of timer firings before the run heals. A replay keeps the events of each, which takes about a
 /// gigabyte at this limit.
-const MOST_FIRINGS: u64 = 2_000_000;
+const MAX_FIRINGS: u64 = 2_000_000;
 /// The maximum number of initial nodes. Administrative operations may add more.
-const MOST_NODES: u32 = 100;
+const MAX_NODES: u32 = 100;
 
 /// The complete input of a run. `C` is the cluster configuration, `A` a client operation, and `W` an administrative
 /// operation.
@@ -228,11 +228,11 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
             column: error.span.end.col,
             why: error.code.to_string(),
         })?;
-        scenario.check().map_err(|why| match location::place(text, &why.path) {
-            Some((line, column)) if !why.path.is_empty() => {
-                ScenarioError::Text { line, column, why: why.what }
+        scenario.check().map_err(|invalid| match location::place(text, &invalid.path) {
+            Some((line, column)) if !invalid.path.is_empty() => {
+                ScenarioError::Text { line, column, why: invalid.what }
             }
-            _ => ScenarioError::Sense(why),
+            _ => ScenarioError::Sense(invalid),
         })?;
         Ok(scenario)
     }
@@ -250,28 +250,28 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
     /// Returns a description of the first invalid value.
     pub fn check(&self) -> Sense {
         let nodes = self.cluster.nodes();
-        within("cluster.nodes", nodes, 1..=MOST_NODES)?;
+        within("cluster.nodes", nodes, 1..=MAX_NODES)?;
         self.cluster.check(self.changes.len())?;
         let clocks = self.cluster.clocks();
         if clocks.len() > nodes as usize {
             let what = format!("cluster.clocks has {} clocks, but nodes is {nodes}", clocks.len());
             return no_sense_of("cluster.clocks", what);
         }
-        each("cluster.clocks", clocks, check_clock)?;
+        check_each("cluster.clocks", clocks, check_clock)?;
         range_us("cluster.sync_us", self.cluster.sync_us())?;
-        each("network.links", &self.network.links, |(from, to, link)| {
-            self.known(*from, "a link")?;
-            self.known(*to, "a link")?;
+        check_each("network.links", &self.network.links, |(from, to, link)| {
+            self.check_node_exists(*from, "a link")?;
+            self.check_node_exists(*to, "a link")?;
             check_link(link)
         })?;
-        check_link(&self.network.usual).map_err(|why| why.in_field("network.usual"))?;
+        check_link(&self.network.usual).map_err(|error| error.in_field("network.usual"))?;
         within("heal_at_ms", self.heal_at_ms, 0..=MAX_MS)?;
         within("converge_within_ms", self.converge_within_ms, 1_000..=MAX_MS)?;
         self.check_firings()?;
-        each("operations", &self.operations, |operation| {
-            within("an operation's client", operation.client, 0..=MOST_CLIENTS)?;
+        check_each("operations", &self.operations, |operation| {
+            within("an operation's client", operation.client, 0..=MAX_CLIENTS)?;
             within("an operation's after_us", operation.after_us, 0..=MAX_US)?;
-            self.known(operation.node, "an operation")
+            self.check_node_exists(operation.node, "an operation")
         })?;
         self.check_values()?;
         self.check_nodes()?;
@@ -281,12 +281,12 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
     /// Bounds the number of timer firings, so that the run terminates and fits in memory.
     fn check_firings(&self) -> Sense {
         let firings = self.cluster.firings_per_second().saturating_mul(self.heal_at_ms) / 1_000;
-        match firings <= MOST_FIRINGS {
+        match firings <= MAX_FIRINGS {
             true => Ok(()),
             false => no_sense_of(
                 "heal_at_ms",
                 format!(
-                    "timers would fire {firings} times before heal_at_ms, but the limit is {MOST_FIRINGS}; lower \
+                    "timers would fire {firings} times before heal_at_ms, but the limit is {MAX_FIRINGS}; lower \
                      heal_at_ms or lengthen the timer intervals"
                 ),
             ),
@@ -294,7 +294,7 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
     }
 
     /// Checks that a node exists. Each administrative operation may add one node.
-    fn known(&self, node: u32, what: &str) -> Sense {
+    fn check_node_exists(&self, node: u32, what: &str) -> Sense {
         let changes = u32::try_from(self.changes.len()).unwrap_or(u32::MAX);
         let first = self.cluster.nodes();
         let nodes = first.saturating_add(changes);
@@ -311,74 +311,76 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
     /// Checks that written values are unique per key, so that a read identifies its write.
     fn check_values(&self) -> Sense {
         let mut written = BTreeMap::new();
-        for (place, operation) in self.operations.iter().enumerate() {
+        for (index, operation) in self.operations.iter().enumerate() {
             let key = operation.action.key();
             let Some(value) = operation.action.unique() else { continue };
-            if let Some(before) = written.insert((key, value), place) {
+            if let Some(before) = written.insert((key, value), index) {
                 let what = format!(
-                    "operations {before} and {place} both write {value:?} to {key:?}; values must be unique \
+                    "operations {before} and {index} both write {value:?} to {key:?}; values must be unique \
                      per key, so that a read identifies its write"
                 );
-                return no_sense(what).map_err(|why| why.in_item("operations", place));
+                return no_sense(what).map_err(|error| error.in_item("operations", index));
             }
         }
         Ok(())
     }
 
     fn check_nodes(&self) -> Sense {
-        each("faults", &self.faults, |fault| {
+        check_each("faults", &self.faults, |fault| {
             for node in fault.kind.nodes() {
-                self.known(node, "a fault")?;
+                self.check_node_exists(node, "a fault")?;
             }
             within("a fault's at_ms", fault.at_ms, 0..=MAX_MS)?;
             within("a fault's for_ms", fault.for_ms, 0..=MAX_MS)?;
             fault.kind.check()
         })?;
-        each("changes", &self.changes, |change| {
+        check_each("changes", &self.changes, |change| {
             within("a change's at_ms", change.at_ms, 0..=MAX_MS)?;
-            change.kind.node().map_or(Ok(()), |node| self.known(node, "a change"))
+            change.kind.node().map_or(Ok(()), |node| self.check_node_exists(node, "a change"))
         })?;
         for sent in self.network.schedule.iter().flatten() {
-            sent.fate.check().map_err(|why| why.in_field("network.schedule"))?;
+            sent.fate.check().map_err(|error| error.in_field("network.schedule"))?;
         }
         if let Some(node) = self.stale {
-            self.known(node, "stale").map_err(|why| why.in_field("stale"))?;
+            self.check_node_exists(node, "stale").map_err(|error| error.in_field("stale"))?;
         }
-        each("cut_off", &self.cut_off, |node| self.known(*node, "cut_off"))?;
-        within("the number of changes", self.changes.len(), 0..=MOST_CHANGES)
-            .map_err(|why| why.in_field("changes"))
+        check_each("cut_off", &self.cut_off, |node| self.check_node_exists(*node, "cut_off"))?;
+        within("the number of changes", self.changes.len(), 0..=MAX_CHANGES)
+            .map_err(|error| error.in_field("changes"))
     }
 
     fn check_script(&self) -> Sense {
-        let mut asked = BTreeSet::new();
-        each("script", &self.script, |step| match step {
-            ScriptStep::Ask(place) if *place >= self.operations.len() => {
-                no_sense(format!("the script invokes operation {place}, which does not exist"))
+        let mut invoked = BTreeSet::new();
+        check_each("script", &self.script, |step| match step {
+            ScriptStep::Ask(index) if *index >= self.operations.len() => {
+                no_sense(format!("the script invokes operation {index}, which does not exist"))
             }
             // A value identifies its write, so no operation may run twice.
-            ScriptStep::Ask(place) if !asked.insert(place) => {
-                no_sense(format!("the script invokes operation {place} twice"))
+            ScriptStep::Ask(index) if !invoked.insert(index) => {
+                no_sense(format!("the script invokes operation {index} twice"))
             }
             ScriptStep::Ask(_) => Ok(()),
             ScriptStep::Deliver(wire) | ScriptStep::Lose(wire) | ScriptStep::Double(wire) => {
-                self.known(wire.from, "the script")?;
-                self.known(wire.to, "the script")
+                self.check_node_exists(wire.from, "the script")?;
+                self.check_node_exists(wire.to, "the script")
             }
-            ScriptStep::Fire(node, _) | ScriptStep::Crash(node) => self.known(*node, "the script"),
+            ScriptStep::Fire(node, _) | ScriptStep::Crash(node) => {
+                self.check_node_exists(*node, "the script")
+            }
         })
     }
 }
 
 /// Validates each item of the field `list`, and adds the item's path to any error.
-fn each<'a, T>(list: &str, items: &'a [T], mut check: impl FnMut(&'a T) -> Sense) -> Sense {
+fn check_each<'a, T>(list: &str, items: &'a [T], mut check: impl FnMut(&'a T) -> Sense) -> Sense {
     let mut items = items.iter().enumerate();
-    items.try_for_each(|(at, item)| check(item).map_err(|why| why.in_item(list, at)))
+    items.try_for_each(|(at, item)| check(item).map_err(|error| error.in_item(list, at)))
 }
 
 fn check_clock(clock: &ClockSpec) -> Sense {
-    let most = i64::try_from(MAX_US).expect("one hour fits in i64");
+    let max_us = i64::try_from(MAX_US).expect("one hour fits in i64");
     within("a clock's tick_us", clock.tick_us, 1..=1_000_000)?;
-    within("a clock's offset_us", clock.offset_us, -most..=most)?;
+    within("a clock's offset_us", clock.offset_us, -max_us..=max_us)?;
     within("a clock's drift_ppm", clock.drift_ppm, -100_000..=100_000)
 }
 

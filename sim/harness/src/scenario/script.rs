@@ -26,7 +26,7 @@ pub enum ScriptStep {
 impl fmt::Display for ScriptStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Ask(place) => write!(f, "invoke operation {place}"),
+            Self::Ask(index) => write!(f, "invoke operation {index}"),
             Self::Deliver(wire) => write!(f, "deliver {wire}"),
             Self::Lose(wire) => write!(f, "drop {wire}"),
             Self::Double(wire) => write!(f, "deliver and duplicate {wire}"),

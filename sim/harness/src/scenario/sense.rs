@@ -35,7 +35,7 @@ impl NoSense {
 
 /// Parses a dotted field name into a path. A descriptive name, such as "a link's loss", yields an empty path.
 fn fields(name: &str) -> Vec<Step> {
-    let is_field = |letter: char| letter.is_ascii_lowercase() || letter == '_' || letter == '.';
+    let is_field = |ch: char| ch.is_ascii_lowercase() || ch == '_' || ch == '.';
     match name.chars().all(is_field) {
         true => name.split('.').map(|field| Step::Field(field.into())).collect(),
         false => Vec::new(),
@@ -64,8 +64,8 @@ pub fn within<T: PartialOrd + Display>(
     match range.contains(&number) {
         true => Ok(()),
         false => {
-            let (least, most) = (range.start(), range.end());
-            no_sense_of(name, format!("{name} is {number}, but must be from {least} to {most}"))
+            let (min, max) = (range.start(), range.end());
+            no_sense_of(name, format!("{name} is {number}, but must be from {min} to {max}"))
         }
     }
 }
@@ -82,9 +82,9 @@ pub fn range_us(name: &str, (from, to): (u64, u64)) -> Sense {
 }
 
 /// Checks that the loss, duplication and reordering rates are at most 1,000 thousandths.
-pub(crate) fn thousandths(whose: &str, loss: u32, duplicate: u32, reorder: u32) -> Sense {
+pub(crate) fn thousandths(owner: &str, loss: u32, duplicate: u32, reorder: u32) -> Sense {
     for (name, number) in [("loss", loss), ("duplicate", duplicate), ("reorder", reorder)] {
-        within(&format!("{whose} {name}"), number, 0..=1_000)?;
+        within(&format!("{owner} {name}"), number, 0..=1_000)?;
     }
     Ok(())
 }

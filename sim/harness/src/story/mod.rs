@@ -26,55 +26,58 @@ const INDENT: usize = 22;
 /// Formats the story of a run, wrapped to `width` characters.
 pub fn story<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>, width: usize) -> String {
     let mut narrator = S::Narrator::new(verdict);
-    let lines::Lines { lines, left_out, messages_left_out } =
+    let lines::Lines { lines, omitted_operations: left_out, omitted_messages: messages_left_out } =
         lines(scenario, verdict, &mut narrator);
     let mut text = String::new();
-    let mut say = |line: &str, indent: usize| text.push_str(&wrapped(line, width, indent));
-    say(&beginning(scenario, verdict), 2);
+    let mut push_line = |line: &str, indent: usize| text.push_str(&wrapped(line, width, indent));
+    push_line(&header(scenario, verdict), 2);
     let key = verdict.violation.as_ref().and_then(|violation| violation.key.as_deref());
     if let Some(legend) = key.and_then(|key| narrator.legend(key)) {
-        say(&legend, 2);
+        push_line(&legend, 2);
     }
     for (count, what) in [(left_out, "operations"), (messages_left_out, "messages")] {
         if count > 0 {
-            say(&format!("{count} earlier {what} omitted; --log FILE writes every event."), 2);
+            push_line(
+                &format!("{count} earlier {what} omitted; --log FILE writes every event."),
+                2,
+            );
         }
     }
-    say(&format!("{:>12}", "ms"), 0);
+    push_line(&format!("{:>12}", "ms"), 0);
     for line in &lines {
         let mark = if line.is_marked { ">" } else { " " };
-        let (ms, of) = (ms(line.at_us), &line.of);
-        say(&format!("{mark}{ms:>11}  {of:<8}{}", line.text), INDENT);
+        let (ms, of) = (ms(line.at_us), &line.label);
+        push_line(&format!("{mark}{ms:>11}  {of:<8}{}", line.text), INDENT);
     }
     match &verdict.violation {
         Some(violation) => {
             for (node, held) in &verdict.held {
                 let held = narrator.held(key.unwrap_or_default(), held);
-                say(&format!("{:>12}  n{node}, {held}", "final state"), INDENT);
+                push_line(&format!("{:>12}  n{node}, {held}", "final state"), INDENT);
             }
             let what = narrator.named(key.unwrap_or_default(), &violation.what);
             let key = key.map(|key| format!(" (key {key:?})")).unwrap_or_default();
-            say(&format!("FAILED {}: {what}{key}", S::property_label(violation.property)), 2);
+            push_line(&format!("FAILED {}: {what}{key}", S::property_label(violation.property)), 2);
             if !violation.also.is_empty() {
                 let others = violation.also.iter().map(|other| S::property_label(other));
-                say(&format!("also failed: {}", others.collect::<Vec<_>>().join(", ")), 2);
+                push_line(&format!("also failed: {}", others.collect::<Vec<_>>().join(", ")), 2);
             }
         }
-        None => say("all properties held", 0),
+        None => push_line("all properties held", 0),
     }
     text.replace(TIED, " ")
 }
 
-fn beginning<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> String {
+fn header<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> String {
     let count = |count: usize, what: &str| match count {
         1 => format!("1 {what}"),
         _ => format!("{count} {what}s"),
     };
     let (words, operations) = (scenario.cluster.words(), scenario.operations.len());
     let mut text = format!("seed {}: {words}; {}", scenario.seed, count(operations, "operation"));
-    let asked = verdict.history.iter().filter(|done| done.client != AUDITOR).count();
-    if asked < operations {
-        let _ = write!(text, " ({asked} started before healing)");
+    let invoked = verdict.history.iter().filter(|op| op.client != AUDITOR).count();
+    if invoked < operations {
+        let _ = write!(text, " ({invoked} started before healing)");
     }
     for (number, what) in [
         (scenario.faults.len(), "fault"),
@@ -114,17 +117,17 @@ pub fn json<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> Valu
     });
     let outcome = |outcome: &Outcome<S::Answer>| match outcome {
         Outcome::Ok(answer) => json!({ "ok": S::answer_json(answer) }),
-        Outcome::Failed(why) => json!({ "failed": why }),
-        Outcome::Unknown(why) => json!({ "unknown": why }),
+        Outcome::Failed(reason) => json!({ "failed": reason }),
+        Outcome::Unknown(reason) => json!({ "unknown": reason }),
     };
-    let history = verdict.history.iter().map(|done| {
+    let history = verdict.history.iter().map(|op| {
         json!({
-            "client": done.client,
-            "node": done.node,
-            "asked": done.action,
-            "invoked_us": done.invoked_us,
-            "returned_us": done.returned_us,
-            "outcome": outcome(&done.outcome),
+            "client": op.client,
+            "node": op.node,
+            "asked": op.action,
+            "invoked_us": op.invoked_us,
+            "returned_us": op.returned_us,
+            "outcome": outcome(&op.outcome),
         })
     });
     json!({

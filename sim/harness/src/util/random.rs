@@ -151,7 +151,7 @@ mod tests {
     /// Pins the numbers that seed 7 produces. If this fails, every saved seed and scenario has changed its meaning: fix
     /// the generator, not these numbers.
     #[test]
-    fn the_first_draws_of_a_seed_are_what_they_always_were() {
+    fn first_samples_of_a_seed_are_pinned() {
         let mut random = Random::new(7, "pinned");
         let words: Vec<u32> = (0..4).map(|_| random.0.next_u32()).collect();
         let small: Vec<u32> = (0..8).map(|_| random.random_range(0..1_000)).collect();
@@ -174,7 +174,7 @@ mod tests {
     /// Checks that sampling matches rand's. If an upgrade of rand breaks this test, keep our implementation and delete
     /// the test.
     #[test]
-    fn ranges_and_coins_are_drawn_as_rand_draws_them() {
+    fn range_and_bool_sampling_matches_rand() {
         for seed in 0..500 {
             let mut ours = Random::new(seed, "beside rand");
             let mut theirs = ours.0.clone();
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn every_number_of_a_range_is_drawn_and_no_other() {
+    fn sampling_covers_exactly_the_range() {
         let mut random = Random::new(1, "all");
         let drawn: BTreeSet<i32> = (0..200).map(|_| random.random_range(-2..=2)).collect();
         assert_eq!(drawn, BTreeSet::from([-2, -1, 0, 1, 2]));
@@ -207,7 +207,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "an empty range: 3..3")]
-    fn an_empty_range_is_a_mistake() {
+    fn empty_range_panics() {
         Random::new(1, "none").random_range(3..3_u32);
     }
 }

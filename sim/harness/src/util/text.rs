@@ -3,22 +3,22 @@
 use std::{fmt::Display, io::Write as _};
 
 /// The width to assume when there is no terminal.
-const USUAL: usize = 80;
+const DEFAULT_WIDTH: usize = 80;
 /// The bounds on the width, whatever the terminal reports.
-const LEAST: usize = 40;
-const MOST: usize = 160;
+const MIN_WIDTH: usize = 40;
+const MAX_WIDTH: usize = 160;
 
 /// Returns the output width in characters, from `COLUMNS` or else from the terminal.
 pub fn width() -> usize {
-    let told = std::env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok());
-    let asked = || comfy_table::Table::new().width().map(usize::from);
-    told.or_else(asked).unwrap_or(USUAL).clamp(LEAST, MOST)
+    let from_env = std::env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok());
+    let from_terminal = || comfy_table::Table::new().width().map(usize::from);
+    from_env.or_else(from_terminal).unwrap_or(DEFAULT_WIDTH).clamp(MIN_WIDTH, MAX_WIDTH)
 }
 
 /// Prints a line to stdout. Ignores a broken pipe, and returns any other write error.
 pub fn print(text: &str) -> std::io::Result<()> {
     match writeln!(std::io::stdout(), "{text}") {
-        Err(why) if why.kind() != std::io::ErrorKind::BrokenPipe => Err(why),
+        Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => Err(error),
         _ => Ok(()),
     }
 }
@@ -32,20 +32,20 @@ pub fn tell(line: &str) {
 pub fn wrapped(line: &str, width: usize, indent: usize) -> String {
     let first = line.len() - line.trim_start().len();
     let (spaces, words) = line.split_at(first);
-    packed(words.split(' ').map(str::to_string), width, spaces, indent)
+    fill_lines(words.split(' ').map(str::to_string), width, spaces, indent)
 }
 
 /// Joins items with commas, and wraps between items at `width`. An item longer than a line is word-wrapped.
 pub fn listed(items: &[String], width: usize) -> String {
     let last = items.len().saturating_sub(1);
-    let comma = |place| if place < last { "," } else { "" };
-    let items = items.iter().enumerate().map(|(place, item)| format!("{item}{}", comma(place)));
-    let lines = packed(items, width, "", 0);
+    let comma = |index| if index < last { "," } else { "" };
+    let items = items.iter().enumerate().map(|(index, item)| format!("{item}{}", comma(index)));
+    let lines = fill_lines(items, width, "", 0);
     lines.lines().map(|line| wrapped(line, width, 2)).collect::<String>().trim_end().to_string()
 }
 
 /// The maximum number of characters shown of a key or value.
-const MOST_TEXT: usize = 24;
+const MAX_QUOTED_CHARS: usize = 24;
 
 /// A non-breaking space, which keeps a number and its unit on one line.
 pub const TIED: char = '\u{a0}';
@@ -82,14 +82,19 @@ pub fn nodes(of: &[u32]) -> String {
 
 /// Quotes a string, truncating it if it is long.
 pub fn quoted(of: &str) -> String {
-    match of.chars().count() > MOST_TEXT {
-        true => format!("{:?}…", of.chars().take(MOST_TEXT).collect::<String>()),
+    match of.chars().count() > MAX_QUOTED_CHARS {
+        true => format!("{:?}…", of.chars().take(MAX_QUOTED_CHARS).collect::<String>()),
         false => format!("{of:?}"),
     }
 }
 
 /// Fills each line greedily with as many parts as fit in `width`.
-fn packed(parts: impl Iterator<Item = String>, width: usize, first: &str, indent: usize) -> String {
+fn fill_lines(
+    parts: impl Iterator<Item = String>,
+    width: usize,
+    first: &str,
+    indent: usize,
+) -> String {
     let (mut text, mut line) = (String::new(), first.to_string());
     let mut is_empty = true;
     for part in parts {
@@ -118,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_cut_between_words() {
+    fn lines_wrap_between_words() {
         assert_eq!(wrapped("one two", 7, 2), "one two\n");
         assert_eq!(wrapped("one two three", 7, 2), "one two\n  three\n");
         assert_eq!(wrapped("one two three four", 9, 2), "one two\n  three\n  four\n");
@@ -130,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn times_have_the_unit_that_suits_them() {
+    fn durations_use_a_suitable_unit() {
         assert_eq!(length(999), "999\u{a0}us");
         assert_eq!(length(1_250), "1.2\u{a0}ms");
         assert_eq!(length(2_000_000), "2.0\u{a0}s");
@@ -139,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_are_cut_between_items() {
+    fn lists_wrap_between_items() {
         let items = ["lost 3", "cut 14", "doubled 7"].map(str::to_string);
         assert_eq!(listed(&items, 40), "lost 3, cut 14, doubled 7");
         assert_eq!(listed(&items, 15), "lost 3, cut 14,\ndoubled 7");

@@ -55,12 +55,12 @@ impl NodeClock {
     /// Returns the wall clock's reading at the time `at`, in microseconds since the Unix epoch.
     #[inline]
     pub fn wall_us(&self, at: u64) -> u64 {
-        let shown = signed(START_US + self.drifted(at)) + self.spec.offset_us + self.jumped_us;
-        let shown = shown.max(1).unsigned_abs();
+        let reading = signed(START_US + self.drifted(at)) + self.spec.offset_us + self.jumped_us;
+        let reading = reading.max(1).unsigned_abs();
         // Every step reads the clock, so avoid the division in the common case.
         match self.spec.tick_us {
-            1 => shown,
-            tick => shown - shown % tick,
+            1 => reading,
+            tick => reading - reading % tick,
         }
     }
 
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_wall_clock_jumps_and_the_monotonic_clock_does_not() {
+    fn jump_moves_the_wall_clock_but_not_the_monotonic_clock() {
         let mut clock = NodeClock::new(ClockSpec { offset_us: 5, drift_ppm: 100, tick_us: 1 });
         assert_eq!(clock.wall_us(1_000_000), START_US + 1_000_105);
         clock.jump(-2_000_000);
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_coarse_clock_shows_multiples_of_its_tick() {
+    fn coarse_clock_reads_multiples_of_its_tick() {
         let clock = NodeClock::new(ClockSpec { tick_us: 10_000, ..ClockSpec::default() });
         assert_eq!(clock.wall_us(19_999), START_US + 10_000);
         assert_eq!(clock.wall_us(20_000), START_US + 20_000);

@@ -14,7 +14,7 @@ use crate::{
     },
     record::{
         log::{Event, Log},
-        tally::{Frequent, Sometimes, Tally, Topic},
+        tally::{HotCounters, Sometimes, Tally, Topic},
         trace::{Given, RecordedStep},
     },
     scenario::Setup as _,
@@ -24,9 +24,9 @@ use crate::{
         clock::NodeClock,
         host::{CrashPoint, Host, Hosts},
         network::{Counted, Fate, SimNetwork},
-        own_disk::{DiskFaults, Ending, Own},
-        queue::{Due, Queue, Wake},
-        waiting::Waiting,
+        own_disk::{CrashKind, DiskFaults, Storage},
+        queue::{Queue, QueuedEvent, Wake},
+        waiting::Pending,
     },
 };
 
@@ -57,7 +57,7 @@ pub struct World<S: Watched> {
     /// The fault injector for the disks, if the system has its own journal.
     pub(super) disk_faults: Option<DiskFaults>,
     /// Processes that exited on their own. The run stops them and schedules their restarts.
-    pub(crate) ended: Vec<(u32, Ending)>,
+    pub(crate) exited: Vec<(u32, CrashKind)>,
     /// The armed crash points, by fault index.
     pub(crate) crash_points: BTreeMap<usize, CrashPoint>,
     /// Nodes that found their journals corrupt, with the salvaged entries.
@@ -67,8 +67,8 @@ pub struct World<S: Watched> {
     /// The run's counters.
     pub tally: Tally,
     counted: [u64; Counted::VARIANTS.len()],
-    notes: Frequent,
-    events: Frequent,
+    notes: HotCounters,
+    events: HotCounters,
     sent: u64,
     /// An empty buffer, kept to reuse the previous step's allocations.
     spare: Option<Box<Effects<S>>>,
@@ -79,9 +79,9 @@ pub struct World<S: Watched> {
     /// The first violation detected during a step.
     pub(crate) violated: Option<Violation>,
     /// The node that is kept stale.
-    pub(crate) behind: Option<u32>,
+    pub(crate) stale: Option<u32>,
     /// The pending messages and timers, while a script is running.
-    pub(super) waiting: Option<Waiting<S>>,
+    pub(super) pending: Option<Pending<S>>,
     /// Each node's inputs and effects, if recording is enabled.
     pub(crate) trace: Option<Vec<RecordedStep<S>>>,
     /// The callback for sent messages, if any.
@@ -94,7 +94,7 @@ impl<S: Watched> World<S> {
         let setup = &scenario.cluster;
         let host = |number: u32| {
             let mut host = Host::new(NodeClock::new(setup.clock(number)), setup.disks());
-            host.birth = Some(birth.clone());
+            host.start_args = Some(birth.clone());
             host
         };
         let (watch, violated) = S::Watch::new(setup, birth);
@@ -106,21 +106,21 @@ impl<S: Watched> World<S> {
             network: SimNetwork::new(&scenario.network, Random::new(scenario.seed, "network")),
             disks: Random::new(scenario.seed, "disks"),
             disk_faults: setup.disks().map(|disks| DiskFaults::new(scenario.seed, disks)),
-            ended: Vec::new(),
+            exited: Vec::new(),
             crash_points: BTreeMap::new(),
             damaged: Vec::new(),
             log,
             tally: Tally::default(),
             counted: [0; Counted::VARIANTS.len()],
-            notes: Frequent::default(),
-            events: Frequent::default(),
+            notes: HotCounters::default(),
+            events: HotCounters::default(),
             sent: 0,
             spare: None,
             answers: Vec::new(),
             watch,
             violated,
-            behind: None,
-            waiting: None,
+            stale: None,
+            pending: None,
             trace: None,
             meter: None,
         }
@@ -142,11 +142,11 @@ impl<S: Watched> World<S> {
     }
 
     /// Processes the next event.
-    pub(crate) fn turn(&mut self) -> Option<Turn> {
+    pub(crate) fn process_next(&mut self) -> Option<Turn> {
         self.at = self.queue.next_at()?;
         match self.queue.take() {
-            Due::Wake(wake) => return Some(Turn::Wake(wake)),
-            due => self.act(due),
+            QueuedEvent::Wake(wake) => return Some(Turn::Wake(wake)),
+            due => self.dispatch(due),
         }
         Some(Turn::Moved)
     }
@@ -154,14 +154,14 @@ impl<S: Watched> World<S> {
     /// Ends all network and disk faults.
     pub(crate) fn heal(&mut self) {
         self.network.heal();
-        self.behind = None;
+        self.stale = None;
         self.disk_faults.iter_mut().for_each(DiskFaults::heal);
-        self.hosts.0.iter_mut().filter_map(|host| host.own.as_mut()).for_each(Own::heal);
+        self.hosts.0.iter_mut().filter_map(|host| host.storage.as_mut()).for_each(Storage::heal);
     }
 
     /// Schedules a wake-up of the run.
     pub(crate) fn wake(&mut self, at: u64, wake: Wake) {
-        self.queue.push(at, Due::Wake(wake));
+        self.queue.push(at, QueuedEvent::Wake(wake));
     }
 
     /// Schedules a call to [`crate::operator::Operator::look`] at the time `at`.
@@ -171,11 +171,11 @@ impl<S: Watched> World<S> {
 
     /// Sends an administrative request to a node. The request is dropped if the node is down.
     pub fn change(&mut self, node: u32, change: S::Change) {
-        self.later(Due::Change { node, change: Box::new(change) });
+        self.schedule_now(QueuedEvent::Change { node, change: Box::new(change) });
     }
 
     /// Schedules an event one microsecond from now.
-    pub(super) fn later(&mut self, due: Due<S>) {
+    pub(super) fn schedule_now(&mut self, due: QueuedEvent<S>) {
         self.queue.push(self.at + 1, due);
     }
 
@@ -184,7 +184,7 @@ impl<S: Watched> World<S> {
         if self.hosts.get(to).is_some_and(|host| host.paused > 0) {
             self.tally.sometimes(Sometimes::Stalled);
         }
-        self.act(Due::Ask { to, ticket, ask });
+        self.dispatch(QueuedEvent::Ask { to, ticket, ask });
     }
 
     pub(super) fn host(&mut self, node: u32) -> Option<&mut Host<S>> {
@@ -212,56 +212,61 @@ impl<S: Watched> World<S> {
     }
 
     /// Delivers an event to its node, or adds it to the backlog if the node is paused.
-    pub(super) fn act(&mut self, due: Due<S>) {
+    pub(super) fn dispatch(&mut self, due: QueuedEvent<S>) {
         let node = match &due {
-            Due::Arrive { to, .. } | Due::Ask { to, .. } => *to,
-            Due::Timer { node, .. }
-            | Due::Synced { node, .. }
-            | Due::Rested { node, .. }
-            | Due::Change { node, .. } => *node,
-            Due::Wake(_) => unreachable!("wake-ups are not delivered to nodes"),
+            QueuedEvent::Arrive { to, .. } | QueuedEvent::Ask { to, .. } => *to,
+            QueuedEvent::Timer { node, .. }
+            | QueuedEvent::Synced { node, .. }
+            | QueuedEvent::JournalIdle { node, .. }
+            | QueuedEvent::Change { node, .. } => *node,
+            QueuedEvent::Wake(_) => unreachable!("wake-ups are not delivered to nodes"),
         };
         let Some(host) = self.host(node) else {
             // The receiver is a member whose process has not started yet.
-            if let Due::Arrive { .. } = due {
+            if let QueuedEvent::Arrive { .. } = due {
                 self.count(Counted::Nowhere);
             }
             return;
         };
-        let (starts, runs) = (host.starts, host.node.is_some());
-        if runs && host.paused > 0 {
+        let (starts, is_running) = (host.starts, host.node.is_some());
+        if is_running && host.paused > 0 {
             host.backlog.push(due);
             return;
         }
         match due {
-            Due::Arrive { to, id, .. } if !runs => {
+            QueuedEvent::Arrive { to, id, .. } if !is_running => {
                 self.count(Counted::Nowhere);
                 self.record(&Event::ArrivedNowhere(id, to));
             }
-            _ if !runs => {}
-            Due::Arrive { to, from, id, message } => {
+            _ if !is_running => {}
+            QueuedEvent::Arrive { to, from, id, message } => {
                 self.count(Counted::Delivered);
                 self.record(&Event::Arrived(id, to));
                 self.step(to, Some(Input::Message(from, message)));
             }
-            Due::Ask { to, ticket, ask } => self.step(to, Some(Input::Ask(ticket, ask))),
-            Due::Timer { node, starts: of, timer } if of == starts => {
+            QueuedEvent::Ask { to, ticket, ask } => self.step(to, Some(Input::Ask(ticket, ask))),
+            QueuedEvent::Timer { node, starts: of, timer } if of == starts => {
                 self.record(&Event::Fired(node, &timer));
                 self.step(node, Some(Input::Timer(timer)));
             }
-            Due::Synced { node, starts: of } if of == starts => self.synced(node),
-            Due::Rested { node, starts: of, entries } if of == starts => self.rested(node, entries),
-            Due::Change { node, change } => {
+            QueuedEvent::Synced { node, starts: of } if of == starts => self.synced(node),
+            QueuedEvent::JournalIdle { node, starts: of, entries } if of == starts => {
+                self.on_journal_idle(node, entries)
+            }
+            QueuedEvent::Change { node, change } => {
                 self.record(&Event::Changed(node, &*change));
                 self.step(node, Some(Input::Change(*change)));
             }
             // The event belongs to an earlier incarnation.
-            Due::Timer { .. } | Due::Synced { .. } | Due::Rested { .. } | Due::Wake(_) => {}
+            QueuedEvent::Timer { .. }
+            | QueuedEvent::Synced { .. }
+            | QueuedEvent::JournalIdle { .. }
+            | QueuedEvent::Wake(_) => {}
         }
     }
 
     fn synced(&mut self, node: u32) {
-        if !self.sync_own(node) {
+        if !self.sync_journal(node) {
             return;
         }
         let Some(host) = self.host(node) else { return };
@@ -271,33 +276,33 @@ impl<S: Watched> World<S> {
             shared.journal.end_sync();
             (before, shared.journal.durable())
         };
-        let place = |n: u64| usize::try_from(n).expect("fits in usize");
-        self.look(|watch, scene| watch.synced(scene, node, place(before), place(durable)));
+        let to_index = |n: u64| usize::try_from(n).expect("fits in usize");
+        self.look(|watch, scene| watch.synced(scene, node, to_index(before), to_index(durable)));
         self.record(&Event::Synced(node, durable));
         self.step(node, Some(Input::Durable(durable)));
-        self.may_rest(node);
+        self.schedule_idle_check(node);
     }
 
     /// Runs one step of a node and applies its effects. Without an input, the node only catches up on its ticks.
     pub(super) fn step(&mut self, id: u32, mut input: Option<Input<S>>) {
         let at = self.at;
-        let looks = self.looks(id);
+        let due_ticks = self.due_ticks(id);
         let given =
             self.trace.as_ref().and(input.as_ref()).map(|it| Box::new(Given::Input(it.clone())));
         let Some(host) = self.host(id) else { return };
         let Some(node) = &mut host.node else { return };
         let entries_before = host.io.0.borrow().journal.len();
         let (clock, io) = (host.clock, &host.io);
-        let is_at = |at: u64| {
+        let set_clocks = |at: u64| {
             let mut shared = io.0.borrow_mut();
             (shared.now_us, shared.uptime_us) = (clock.wall_us(at), clock.uptime_us(at));
         };
         let stepped = catch_unwind(AssertUnwindSafe(|| {
-            for look in looks {
-                is_at(look);
+            for look in due_ticks {
+                set_clocks(look);
                 S::look(node);
             }
-            is_at(at);
+            set_clocks(at);
             if let Some(input) = input.take() {
                 S::step(node, input, io);
             }
@@ -312,7 +317,7 @@ impl<S: Watched> World<S> {
     }
 
     /// Refreshes a node's clock readings, so that queries see the current time rather than that of its last step.
-    pub(crate) fn look_at_clocks(&mut self, node: u32) {
+    pub(crate) fn refresh_clocks(&mut self, node: u32) {
         let at = self.at;
         if let Some(host) = self.host(node) {
             let mut shared = host.io.0.borrow_mut();
@@ -321,18 +326,18 @@ impl<S: Watched> World<S> {
     }
 
     /// Returns the times of the ticks that a node is due. Ticks are not queued, but replayed before the next step.
-    fn looks(&mut self, id: u32) -> impl Iterator<Item = u64> + use<S> {
+    fn due_ticks(&mut self, id: u32) -> impl Iterator<Item = u64> + use<S> {
         let (at, every) = (self.at, S::look_every_us(&self.setup));
-        let before = self.host(id).map_or(at, |host| host.looked);
+        let before = self.host(id).map_or(at, |host| host.last_tick_at);
         let every = every.unwrap_or(u64::MAX).max(1);
-        let mut looks = 0;
+        let mut due_ticks = 0;
         if at - before >= every
             && let Some(host) = self.host(id)
         {
-            looks = (at - before) / every;
-            host.looked = before + looks * every;
+            due_ticks = (at - before) / every;
+            host.last_tick_at = before + due_ticks * every;
         }
-        (1..=looks).map(move |look| before + look * every)
+        (1..=due_ticks).map(move |look| before + look * every)
     }
 
     pub(super) fn take_effects(
@@ -358,20 +363,20 @@ impl<S: Watched> World<S> {
         }
         effects.notes.clear();
         for (timer, after_us) in effects.timers.drain(..) {
-            if let Some(waiting) = &mut self.waiting {
-                waiting.timer(id, timer);
+            if let Some(pending) = &mut self.pending {
+                pending.timer(id, timer);
                 continue;
             }
-            self.queue.push(self.at + after_us, Due::Timer { node: id, starts, timer });
+            self.queue.push(self.at + after_us, QueuedEvent::Timer { node: id, starts, timer });
         }
         if begins_sync {
             if effects.messages.is_empty() && effects.replies.is_empty() {
                 self.events.add(Sometimes::Waited.into());
             }
-            let (least, most) = self.setup.sync_us();
-            let takes = self.disks.random_range(least..=most) + self.slower_us(id);
-            if self.waiting.is_none() {
-                self.queue.push(self.at + takes, Due::Synced { node: id, starts });
+            let (min, max) = self.setup.sync_us();
+            let latency_us = self.disks.random_range(min..=max) + self.extra_sync_latency_us(id);
+            if self.pending.is_none() {
+                self.queue.push(self.at + latency_us, QueuedEvent::Synced { node: id, starts });
             }
         }
         for (to, message) in effects.messages.drain(..) {
@@ -381,16 +386,16 @@ impl<S: Watched> World<S> {
             self.answers.append(&mut effects.replies);
         }
         self.spare = Some(effects);
-        if begins_sync && self.waiting.is_some() {
-            self.act(Due::Synced { node: id, starts });
+        if begins_sync && self.pending.is_some() {
+            self.dispatch(QueuedEvent::Synced { node: id, starts });
         }
     }
 
     /// Begins an fsync of a node's journal if one is needed, and returns whether it did.
     fn begins_sync(&mut self, id: u32) -> bool {
         let Some(host) = self.host(id) else { return false };
-        match host.own.is_some() {
-            true => self.write_own(id),
+        match host.storage.is_some() {
+            true => self.write_journal(id),
             false => host.io.0.borrow_mut().journal.begin_sync(),
         }
     }
@@ -422,16 +427,16 @@ impl<S: Watched> World<S> {
             meter(self.at, &message);
         }
         let id = self.sent;
-        if let Some(waiting) = &mut self.waiting {
-            waiting.message(id, from, to, message.clone());
+        if let Some(pending) = &mut self.pending {
+            pending.message(id, from, to, message.clone());
             self.record(&Event::Sent(id, from, to, &message, Fate::Waits));
             return;
         }
-        let withheld = self.behind == Some(to) && S::is_news(&message);
+        let withheld = self.stale == Some(to) && S::is_news(&message);
         let fate = if withheld { Fate::Cut } else { self.network.fate(from, to) };
         self.record(&Event::Sent(id, from, to, &message, fate));
         let at = self.at;
-        let arrive = |message| Due::Arrive { to, from, id, message };
+        let arrive = |message| QueuedEvent::Arrive { to, from, id, message };
         match fate {
             Fate::Arrives(after) => self.queue.push(at + after, arrive(message)),
             Fate::HeldBack(after) => {
@@ -451,7 +456,7 @@ impl<S: Watched> World<S> {
     }
 
     /// Checks the internal invariants of all running nodes.
-    pub(crate) fn check_everything(&mut self) {
+    pub(crate) fn check_node_invariants(&mut self) {
         for id in self.hosts.nodes() {
             let Some(node) = self.hosts.node(id) else { continue };
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| S::check(node))) {

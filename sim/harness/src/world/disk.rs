@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_crash_loses_what_no_sync_had_ended_for() {
+    fn crash_loses_entries_without_a_completed_fsync() {
         let mut journal = Journal::default();
         assert_eq!(journal.append('a'), 1);
         assert!(journal.begin_sync() && !journal.begin_sync());
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_found_later_is_durable_though_no_sync_had_ended_for_it() {
+    fn recovered_entries_are_durable_even_if_unsynced() {
         let mut journal = Journal::default();
         for entry in ['a', 'b', 'c'] {
             journal.append(entry);

@@ -5,7 +5,7 @@ use std::cell::Ref;
 use crate::{
     journal::Disks,
     system::{Io, System},
-    world::{clock::NodeClock, own_disk::Own, queue::Due},
+    world::{clock::NodeClock, own_disk::Storage, queue::QueuedEvent},
 };
 
 /// The point within a future step at which a node loses power. The node need not have started yet.
@@ -34,19 +34,19 @@ pub(crate) struct Host<S: System> {
     pub(crate) jumped: Option<u64>,
     pub(crate) io: Io<S>,
     /// The disk, if the system has its own journal.
-    pub(crate) own: Option<Own<S::Entry>>,
+    pub(crate) storage: Option<Storage<S::Entry>>,
     pub(crate) node: Option<S::Node>,
     /// The start arguments of the process. `None` if it must not start.
-    pub(crate) birth: Option<S::Birth>,
+    pub(crate) start_args: Option<S::Birth>,
     /// The number of starts (the incarnation). Timers and fsyncs of earlier incarnations are ignored.
     pub(crate) starts: u32,
     /// The numbers of active faults that keep the node down, and paused.
     pub(crate) down: u32,
     pub(crate) paused: u32,
     /// The events that arrived while the node was paused.
-    pub(crate) backlog: Vec<Due<S>>,
+    pub(crate) backlog: Vec<QueuedEvent<S>>,
     /// The time of the last tick.
-    pub(crate) looked: u64,
+    pub(crate) last_tick_at: u64,
 }
 
 impl<S: System> Host<S> {
@@ -56,14 +56,14 @@ impl<S: System> Host<S> {
             clock,
             jumped: None,
             io: Io::default(),
-            own: disks.as_ref().map(Own::new),
+            storage: disks.as_ref().map(Storage::new),
             node: None,
-            birth: None,
+            start_args: None,
             starts: 0,
             down: 0,
             paused: 0,
             backlog: Vec::new(),
-            looked: 0,
+            last_tick_at: 0,
         }
     }
 }
@@ -87,7 +87,7 @@ impl<S: System> Hosts<S> {
 
     /// Returns the numbers of the nodes that are running or will restart.
     pub fn that_go_on(&self) -> impl Iterator<Item = u32> {
-        self.nodes().filter(|node| self.get(*node).is_some_and(|host| host.birth.is_some()))
+        self.nodes().filter(|node| self.get(*node).is_some_and(|host| host.start_args.is_some()))
     }
 
     /// Returns a node's state, if it is running.
@@ -110,7 +110,7 @@ impl<S: System> Hosts<S> {
 
     /// Returns whether a node's disk was corrupted, so that it may have lost durable entries.
     pub fn is_rotten(&self, node: u32) -> bool {
-        self.get(node).is_some_and(|host| host.own.as_ref().is_some_and(|own| own.is_rotten))
+        self.get(node).is_some_and(|host| host.storage.as_ref().is_some_and(|own| own.is_corrupt))
     }
 
     /// Returns whether a node's current step sends any message or reply.
@@ -122,9 +122,9 @@ impl<S: System> Hosts<S> {
     }
 
     /// Returns whether a node's current step sends a message that matches the predicate.
-    pub fn sends(&self, node: u32, is_it: impl Fn(&S::Message) -> bool) -> bool {
+    pub fn sends(&self, node: u32, predicate: impl Fn(&S::Message) -> bool) -> bool {
         self.get(node).is_some_and(|host| {
-            host.io.0.borrow().effects.messages.iter().any(|(_, message)| is_it(message))
+            host.io.0.borrow().effects.messages.iter().any(|(_, message)| predicate(message))
         })
     }
 

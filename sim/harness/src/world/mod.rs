@@ -14,7 +14,7 @@ mod script;
 mod waiting;
 mod wheel;
 
-pub(crate) use self::own_disk::Ending;
+pub(crate) use self::own_disk::CrashKind;
 pub use self::{
     cluster::{INVARIANT, Turn, World},
     queue::Wake,

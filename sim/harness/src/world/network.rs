@@ -13,9 +13,9 @@ pub use super::schedule::{Fate, Sent};
 use crate::util::random::Random;
 
 /// The maximum factor by which a long tail multiplies a latency.
-const LONGEST_TAIL: u64 = 1_024;
+const MAX_TAIL_FACTOR: u64 = 1_024;
 /// The maximum delay that a long tail adds, in microseconds.
-const LONGEST_TAIL_US: u64 = 5_000_000;
+const MAX_TAIL_US: u64 = 5_000_000;
 
 /// The network configuration: its baseline behavior without faults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,7 +87,7 @@ impl Counted {
 /// The state of the simulated network, including its active faults.
 #[derive(Debug)]
 pub struct SimNetwork {
-    usual: Link,
+    default_link: Link,
     links: FxHashMap<(u32, u32), Link>,
     /// The number of active faults that cut each link.
     cuts: BTreeMap<(u32, u32), u32>,
@@ -112,9 +112,9 @@ impl SimNetwork {
         let links = spec.links.iter().map(|(from, to, link)| ((*from, *to), *link)).collect();
         let (cuts, islands, slow) = (BTreeMap::new(), Vec::new(), BTreeMap::new());
         let schedule = Schedule::new(spec.schedule.as_deref());
-        let (usual, storm, is_healed) = (spec.usual, (0, 0, 0), false);
+        let (default_link, storm, is_healed) = (spec.usual, (0, 0, 0), false);
         Self {
-            usual,
+            default_link,
             links,
             cuts,
             islands,
@@ -129,13 +129,13 @@ impl SimNetwork {
     }
 
     /// Starts recording the fate of each message.
-    pub(crate) fn remember(&mut self) {
-        self.schedule.known = Some(Vec::new());
+    pub(crate) fn record_fates(&mut self) {
+        self.schedule.recorded = Some(Vec::new());
     }
 
     /// Takes the recorded fates, if any.
-    pub(crate) fn known(&mut self) -> Vec<Sent> {
-        self.schedule.known.take().unwrap_or_default()
+    pub(crate) fn take_fates(&mut self) -> Vec<Sent> {
+        self.schedule.recorded.take().unwrap_or_default()
     }
 
     /// Adds (`on`) or removes one cut of the link from `from` to `to`. The link is down while any cut remains.
@@ -186,7 +186,7 @@ impl SimNetwork {
         self.slow.clear();
         self.storm = (0, 0, 0);
         self.long_tails = 0;
-        self.usual.loss = 0;
+        self.default_link.loss = 0;
         self.links.values_mut().for_each(|link| link.loss = 0);
         self.is_healed = true;
     }
@@ -199,11 +199,11 @@ impl SimNetwork {
 
     /// Decides the fate of the next message on a link.
     pub fn fate(&mut self, from: u32, to: u32) -> Fate {
-        let parts = |island: &Vec<u32>| island.contains(&from) != island.contains(&to);
-        let is_cut = self.cuts.contains_key(&(from, to)) || self.islands.iter().any(parts);
-        let link = self.links.get(&(from, to)).copied().unwrap_or(self.usual);
+        let separates = |island: &Vec<u32>| island.contains(&from) != island.contains(&to);
+        let is_cut = self.cuts.contains_key(&(from, to)) || self.islands.iter().any(separates);
+        let link = self.links.get(&(from, to)).copied().unwrap_or(self.default_link);
         let slow = |node| self.slow.get(&node).copied().unwrap_or(0);
-        let (extra, least) = (slow(from) + slow(to), link.latency_us.0);
+        let (extra, min) = (slow(from) + slow(to), link.latency_us.0);
         let (storm, has_tail, random) = (self.storm, self.long_tails > 0, &mut self.random);
         let mut draw = || {
             let tail = if has_tail { tail_us(link, random) } else { 0 };
@@ -216,41 +216,41 @@ impl SimNetwork {
         // A shrunk run may heal earlier than the run in which this message was lost.
         let fate = fate.filter(|fate| !(self.is_healed && *fate == Fate::Lost));
         let fate = fate.filter(|fate| !self.is_audited || needs_no_fault(*fate, link));
-        fate.unwrap_or(Fate::Arrives(extra + least))
+        fate.unwrap_or(Fate::Arrives(extra + min))
     }
 }
 
 /// Returns whether [`by_chance`] can produce this delay on a link without faults.
 fn needs_no_fault(fate: Fate, link: Link) -> bool {
-    let (_, most) = link.latency_us;
+    let (_, max) = link.latency_us;
     match fate {
-        Fate::Arrives(after) | Fate::Twice(after, _) => after <= most,
-        Fate::HeldBack(after) => link.reorder > 0 && after <= 11 * most,
+        Fate::Arrives(after) | Fate::Twice(after, _) => after <= max,
+        Fate::HeldBack(after) => link.reorder > 0 && after <= 11 * max,
         Fate::Lost | Fate::Cut | Fate::Waits => true,
     }
 }
 
 /// Draws the extra latency of a long tail, from a Pareto distribution of shape 1.
 fn tail_us(link: Link, random: &mut Random) -> u64 {
-    let times = LONGEST_TAIL / random.random_range(1..=LONGEST_TAIL);
-    ((times - 1) * link.latency_us.1).min(LONGEST_TAIL_US)
+    let times = MAX_TAIL_FACTOR / random.random_range(1..=MAX_TAIL_FACTOR);
+    ((times - 1) * link.latency_us.1).min(MAX_TAIL_US)
 }
 
 /// Draws the fate of one message, given the extra rates in `storm` and the `extra` latency.
 fn by_chance(link: Link, storm: (u32, u32, u32), extra: u64, random: &mut Random) -> Fate {
     let (loss, duplicate, reorder) = storm;
-    let (least, most) = link.latency_us;
+    let (min, max) = link.latency_us;
     // One draw selects the fate, and each fate then draws its own latencies.
-    let dice = random.random_range(0..1_000);
-    let mut latency = || extra + random.random_range(least..=most);
+    let roll = random.random_range(0..1_000);
+    let mut latency = || extra + random.random_range(min..=max);
     let upto_lost = link.loss + loss;
     let upto_twice = upto_lost + link.duplicate + duplicate;
     let upto_held = upto_twice + link.reorder + reorder;
-    if dice < upto_lost {
+    if roll < upto_lost {
         Fate::Lost
-    } else if dice < upto_twice {
+    } else if roll < upto_twice {
         Fate::Twice(latency(), 3 * latency())
-    } else if dice < upto_held {
+    } else if roll < upto_held {
         Fate::HeldBack(latency() + 10 * latency())
     } else {
         Fate::Arrives(latency())
@@ -268,7 +268,7 @@ mod tests {
 
     /// Regression test: shrinking once turned an audit failure into a different one, caused by a slow node's delay.
     #[test]
-    fn the_delays_of_a_fault_do_not_last_into_the_audit() {
+    fn audit_ignores_scheduled_delays_of_faults() {
         let usual = Link { latency_us: (10, 20), loss: 0, duplicate: 0, reorder: 0 };
         let fates = [Fate::Arrives(900), Fate::Arrives(900), Fate::HeldBack(90), Fate::Arrives(20)];
         let sent = (0..).zip(fates).map(|(after, fate)| Sent { from: 1, to: 2, after, fate });
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_is_cut_as_often_as_it_is_mended() {
+    fn link_stays_cut_until_every_cut_is_removed() {
         let mut network = network(0);
         network.cut(1, 2, true);
         network.cut(1, 2, true);
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn an_island_is_cut_off_from_all_others_and_not_within() {
+    fn partition_drops_only_messages_that_cross_it() {
         let mut network = network(0);
         network.isolate(&[1, 2], true);
         assert_eq!(network.fate(1, 9), Fate::Cut);
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_node_adds_to_what_it_sends_and_what_it_gets() {
+    fn slow_node_delays_messages_in_both_directions() {
         let mut network = network(0);
         network.slow_down(1, 1_000);
         assert!(matches!(network.fate(1, 2), Fate::Arrives(1_010..=1_020)));
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn with_a_long_tail_a_tenth_of_the_messages_take_ten_times_as_long() {
+    fn long_tail_delays_a_tenth_of_messages_tenfold() {
         let mut network = network(0);
         let later_than = |network: &mut SimNetwork, us| {
             let fates = (0..10_000).map(|_| network.fate(1, 2));
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_storm_comes_and_goes_and_healing_ends_all() {
+    fn storm_rates_are_reversible_and_end_on_healing() {
         let mut network = network(100);
         network.storm(900, 0, 0);
         assert_eq!(network.fate(1, 2), Fate::Lost);

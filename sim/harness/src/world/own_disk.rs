@@ -9,18 +9,18 @@ use crate::{
 };
 
 /// A power failure interrupts one start in this many, until `cut_starts` is used up.
-const STARTS_TO_A_CUT: u32 = 4;
+const INTERRUPT_ONE_IN: u32 = 4;
 /// An interrupted start makes fewer than this many changes to the disk.
-const CHANGES_BEFORE_A_CUT: u64 = 8;
+const MAX_CHANGES_BEFORE_INTERRUPT: u64 = 8;
 
 /// The maximum number of bits that bit rot flips, all within one block of a file. Corruption in many places at once
 /// could erase all evidence of itself.
-const MOST_FLIPS: u32 = 8;
-const STRETCH_BYTES: u64 = 512;
+const MAX_FLIPS: u32 = 8;
+const ROT_BLOCK_BYTES: u64 = 512;
 
 /// The way in which a process crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ending {
+pub(crate) enum CrashKind {
     /// Only the process dies. Its writes remain in the page cache.
     Process,
     /// The host loses power.
@@ -28,24 +28,24 @@ pub(crate) enum Ending {
 }
 
 /// A host's disk, and its journal while that is open.
-pub(crate) struct Own<E> {
+pub(crate) struct Storage<E> {
     pub(crate) disk: Disk,
     journal: Option<Box<dyn OwnJournal<E>>>,
     /// The mark and the entry count of every write that may be unsynced, and of the last durable ones.
     written: Vec<(u64, u64)>,
     /// The salvaged entries that the node gets at its first start.
-    pub(crate) head_start: Vec<E>,
+    pub(crate) salvaged: Vec<E>,
     /// Whether durable data was corrupted.
-    pub(crate) is_rotten: bool,
+    pub(crate) is_corrupt: bool,
     /// The number of active faults that keep the disk full.
     full: u32,
 }
 
-impl<E> Own<E> {
+impl<E> Storage<E> {
     pub(crate) fn new(disks: &Disks) -> Self {
         let disk = Disk::with_sectors(disks.sector_bytes);
-        let (written, head_start) = (Vec::new(), Vec::new());
-        Self { disk, journal: None, written, head_start, is_rotten: false, full: 0 }
+        let (written, salvaged) = (Vec::new(), Vec::new());
+        Self { disk, journal: None, written, salvaged, is_corrupt: false, full: 0 }
     }
 
     /// Adds or removes one full-disk fault. A full disk accepts only overwrites. An empty disk is never made full.
@@ -71,11 +71,11 @@ impl<E> Own<E> {
     }
 
     /// Crashes the process.
-    pub(crate) fn stop(&mut self, ending: Ending, random: &mut Random) {
+    pub(crate) fn stop(&mut self, ending: CrashKind, random: &mut Random) {
         self.journal = None;
         match ending {
-            Ending::Process => self.disk.kill(),
-            Ending::Power => drop(self.disk.power_off(random)),
+            CrashKind::Process => self.disk.kill(),
+            CrashKind::Power => drop(self.disk.power_off(random)),
         }
     }
 
@@ -155,10 +155,10 @@ impl DiskFaults {
 
     /// Randomly arms a power failure during startup, and returns whether it did.
     pub(crate) fn before_start(&mut self, disk: &Disk) -> bool {
-        let cuts = self.disks.cut_starts > 0 && self.random.random_range(0..STARTS_TO_A_CUT) == 0;
+        let cuts = self.disks.cut_starts > 0 && self.random.random_range(0..INTERRUPT_ONE_IN) == 0;
         if cuts {
             self.disks.cut_starts -= 1;
-            disk.stop_after(self.random.random_range(0..CHANGES_BEFORE_A_CUT));
+            disk.stop_after(self.random.random_range(0..MAX_CHANGES_BEFORE_INTERRUPT));
         }
         cuts
     }
@@ -174,9 +174,10 @@ impl DiskFaults {
             return;
         }
         let (name, first) = &all[self.random.random_range(0..all.len())];
-        let stretch = first - first % STRETCH_BYTES..first - first % STRETCH_BYTES + STRETCH_BYTES;
-        for _ in 0..self.random.random_range(1..=MOST_FLIPS) {
-            let near = all.iter().filter(|(of, at)| of == name && stretch.contains(at));
+        let block =
+            first - first % ROT_BLOCK_BYTES..first - first % ROT_BLOCK_BYTES + ROT_BLOCK_BYTES;
+        for _ in 0..self.random.random_range(1..=MAX_FLIPS) {
+            let near = all.iter().filter(|(of, at)| of == name && block.contains(at));
             let near: Vec<u64> = near.map(|(_, at)| *at).collect();
             let at = near[self.random.random_range(0..near.len())];
             // The flip fails, harmlessly, if the sector has a pending write.
@@ -193,17 +194,17 @@ impl DiskFaults {
             return false;
         }
         let size = self.disks.sector_bytes;
-        let (mut held, mut empty) = (Vec::new(), Vec::new());
+        let (mut nonzero, mut empty) = (Vec::new(), Vec::new());
         for (name, bytes) in disk.safe() {
             for (at, sector) in (0_u64..).step_by(size).zip(bytes.chunks_exact(size)) {
                 let is_empty = sector.iter().all(|byte| *byte == 0);
-                (if is_empty { &mut empty } else { &mut held }).push((name.clone(), at));
+                (if is_empty { &mut empty } else { &mut nonzero }).push((name.clone(), at));
             }
         }
-        if held.is_empty() || empty.is_empty() {
+        if nonzero.is_empty() || empty.is_empty() {
             return false;
         }
-        let one = &held[self.swaps.random_range(0..held.len())];
+        let one = &nonzero[self.swaps.random_range(0..nonzero.len())];
         let other = &empty[self.swaps.random_range(0..empty.len())];
         disk.swap_sectors_at((&one.0, one.1), (&other.0, other.1)).is_ok()
     }
@@ -237,54 +238,54 @@ mod tests {
     }
 
     /// Simulates a recovery up to `mark`, and returns the number of entries that it covers.
-    fn open(own: &mut Own<char>, mark: u64) -> u64 {
+    fn open(storage: &mut Storage<char>, mark: u64) -> u64 {
         let journal = Box::new(Numbered(mark));
-        own.opened(Opened { journal, entries: Vec::new(), mark }).1
+        storage.opened(Opened { journal, entries: Vec::new(), mark }).1
     }
 
     #[test]
-    fn a_start_goes_up_to_the_last_entry_of_the_last_write_that_it_found() {
+    fn recovery_covers_entries_up_to_the_last_recovered_write() {
         let disks = Disks { sector_bytes: 512, sync_fails: 0, sync_fails_one_in: 1, cut_starts: 0 };
-        for (found, wanted) in [(0, 0), (1, 2), (2, 2), (3, 3), (4, 3), (5, 4)] {
-            let (mut own, mut list, mut tally) =
-                (Own::new(&disks), Journal::default(), Tally::default());
-            assert_eq!(open(&mut own, 0), 0, "the journal is new");
+        for (found, expected) in [(0, 0), (1, 2), (2, 2), (3, 3), (4, 3), (5, 4)] {
+            let (mut storage, mut list, mut tally) =
+                (Storage::new(&disks), Journal::default(), Tally::default());
+            assert_eq!(open(&mut storage, 0), 0, "the journal is new");
             list.append('a');
             list.append('b');
-            own.write(&list, &mut tally).unwrap();
+            storage.write(&list, &mut tally).unwrap();
             // This write records durability. Recovery may find only the write before it.
-            own.close(&mut tally).unwrap();
-            let safe = open(&mut own, 2);
-            assert_eq!(list.found(safe), (0, 0));
+            storage.close(&mut tally).unwrap();
+            let durable = open(&mut storage, 2);
+            assert_eq!(list.found(durable), (0, 0));
             for entry in ['c', 'd'] {
                 list.append(entry);
-                own.write(&list, &mut tally).unwrap();
+                storage.write(&list, &mut tally).unwrap();
                 if entry == 'c' {
-                    own.write(&list, &mut tally).unwrap();
+                    storage.write(&list, &mut tally).unwrap();
                 }
             }
-            assert_eq!(open(&mut own, found), wanted, "found up to {found}");
+            assert_eq!(open(&mut storage, found), expected, "found up to {found}");
         }
     }
 
     #[test]
-    fn a_disk_is_full_for_as_long_as_any_fault_keeps_it_so() {
+    fn disk_stays_full_until_the_last_fault_ends() {
         let disks = Disks { sector_bytes: 512, sync_fails: 0, sync_fails_one_in: 1, cut_starts: 0 };
-        let mut own: Own<char> = Own::new(&disks);
-        own.fill(true);
-        assert!(own.disk.create("first").is_ok(), "an empty disk is never made full");
-        own.fill(false);
-        own.fill(true);
-        own.fill(true);
-        own.fill(false);
-        assert!(own.is_full() && own.disk.create("second").is_err());
-        own.fill(false);
-        assert!(!own.is_full() && own.disk.create("second").is_ok());
-        own.fill(true);
-        own.disk.set_latency_us(1);
-        own.heal();
-        assert!(own.disk.create("third").is_ok() && own.disk.latency_us() == 0);
-        own.fill(false);
-        assert!(!own.is_full(), "a fault that ends after the run was healed changes nothing");
+        let mut storage: Storage<char> = Storage::new(&disks);
+        storage.fill(true);
+        assert!(storage.disk.create("first").is_ok(), "an empty disk is never made full");
+        storage.fill(false);
+        storage.fill(true);
+        storage.fill(true);
+        storage.fill(false);
+        assert!(storage.is_full() && storage.disk.create("second").is_err());
+        storage.fill(false);
+        assert!(!storage.is_full() && storage.disk.create("second").is_ok());
+        storage.fill(true);
+        storage.disk.set_latency_us(1);
+        storage.heal();
+        assert!(storage.disk.create("third").is_ok() && storage.disk.latency_us() == 0);
+        storage.fill(false);
+        assert!(!storage.is_full(), "a fault that ends after the run was healed changes nothing");
     }
 }

@@ -9,7 +9,7 @@ use crate::{
         clock::NodeClock,
         cluster::World,
         host::{CrashPoint, Host},
-        own_disk::Ending,
+        own_disk::CrashKind,
     },
 };
 
@@ -19,22 +19,22 @@ impl<S: Watched> World<S> {
     pub fn join(&mut self, node: u32, birth: S::Birth, head_start: Vec<S::Entry>) {
         while self.hosts.0.len() < node as usize {
             let clocks = self.setup.clocks();
-            let turn = self.hosts.0.len() % clocks.len().max(1);
-            let clock = clocks.get(turn).copied().unwrap_or_default();
+            let index = self.hosts.0.len() % clocks.len().max(1);
+            let clock = clocks.get(index).copied().unwrap_or_default();
             self.hosts.0.push(Host::new(NodeClock::new(clock), self.setup.disks()));
         }
         if let Some(host) = self.host(node) {
-            host.birth = Some(birth);
+            host.start_args = Some(birth);
         }
-        self.begin_own(node, head_start);
+        self.set_salvaged(node, head_start);
         self.start(node);
     }
 
     /// Stops a node permanently.
     pub fn retire(&mut self, node: u32) {
-        self.crash(node, Ending::Power);
+        self.crash(node, CrashKind::Power);
         if let Some(host) = self.host(node) {
-            host.birth = None;
+            host.start_args = None;
         }
     }
 
@@ -42,24 +42,24 @@ impl<S: Watched> World<S> {
     pub(crate) fn start(&mut self, id: u32) {
         let (at, setup) = (self.at, self.setup.clone());
         let Some(host) = self.host(id) else { return };
-        let Some(birth) = host.birth.clone() else { return };
+        let Some(birth) = host.start_args.clone() else { return };
         if host.node.is_some() || host.down > 0 {
             return;
         }
-        let own = host.own.is_some();
-        let opened = if own { self.open_own(id) } else { None };
-        let Some(host) = self.host(id).filter(|_| own == opened.is_some()) else { return };
+        let has_storage = host.storage.is_some();
+        let opened = if has_storage { self.open_journal(id) } else { None };
+        let Some(host) = self.host(id).filter(|_| has_storage == opened.is_some()) else { return };
         host.clock.boot(at);
         host.starts += 1;
-        host.looked = at;
-        let kept = {
+        host.last_tick_at = at;
+        let recovered = {
             let mut shared = host.io.0.borrow_mut();
             shared.now_us = host.clock.wall_us(at);
             shared.uptime_us = host.clock.uptime_us(at);
             opened.unwrap_or_else(|| shared.journal.since(0).to_vec())
         };
         let entries_before = host.io.0.borrow().journal.len();
-        host.node = Some(S::start(&setup, id, birth, kept, host.io.clone()));
+        host.node = Some(S::start(&setup, id, birth, recovered, host.io.clone()));
         self.record(&Event::Started(id));
         if entries_before > 0 {
             self.tally.sometimes(Sometimes::Restarted);
@@ -69,26 +69,26 @@ impl<S: Watched> World<S> {
     }
 
     /// Crashes a node. Unsynced entries are lost; with the system's own journal, some may survive.
-    pub(crate) fn crash(&mut self, id: u32, ending: Ending) {
-        self.stop_own(id, ending);
+    pub(crate) fn crash(&mut self, id: u32, ending: CrashKind) {
+        self.stop_journal(id, ending);
         self.crash_points.retain(|_, point| point.node != id || point.steps.is_some());
         let Some(host) = self.host(id) else { return };
         host.down += 1;
         host.backlog.clear();
-        let (ran, own) = (host.node.take().is_some(), host.own.is_some());
-        let lost = ran.then(|| {
+        let (was_running, has_storage) = (host.node.take().is_some(), host.storage.is_some());
+        let lost = was_running.then(|| {
             let mut shared = host.io.0.borrow_mut();
             *shared.effects = Effects::default();
             (shared.now_us, shared.uptime_us) = (0, 0);
-            if own { shared.journal.stop() } else { shared.journal.crash() }
+            if has_storage { shared.journal.stop() } else { shared.journal.crash() }
         });
-        if let Some(waiting) = &mut self.waiting {
+        if let Some(waiting) = &mut self.pending {
             waiting.stopped(id);
         }
         let Some(lost) = lost else { return };
         self.record(&Event::Stopped(id, lost));
-        let kept = self.hosts.get(id).map_or(0, |host| host.io.0.borrow().journal.len());
-        self.trace_step(id, Given::Crash, &Effects::default(), kept);
+        let entries = self.hosts.get(id).map_or(0, |host| host.io.0.borrow().journal.len());
+        self.trace_step(id, Given::Crash, &Effects::default(), entries);
         if lost > 0 {
             self.tally.sometimes(Sometimes::CrashLost);
         }
@@ -108,13 +108,13 @@ impl<S: Watched> World<S> {
             return false;
         }
         let points = self.crash_points.values_mut().filter(|point| point.node == id);
-        let Some(leave) = points.filter_map(CrashPoint::pass).min() else { return false };
+        let Some(sent) = points.filter_map(CrashPoint::pass).min() else { return false };
         // Replies are sent first, so that a client can learn of something that no peer receives.
-        effects.messages.truncate(leave.saturating_sub(effects.replies.len()));
-        effects.replies.truncate(leave);
-        if self.ended.iter().all(|(of, _)| *of != id) {
-            self.ended.push((id, Ending::Power));
-            self.tally.sometimes(match leave < outputs {
+        effects.messages.truncate(sent.saturating_sub(effects.replies.len()));
+        effects.replies.truncate(sent);
+        if self.exited.iter().all(|(of, _)| *of != id) {
+            self.exited.push((id, CrashKind::Power));
+            self.tally.sometimes(match sent < outputs {
                 true => Sometimes::StepCutShort,
                 false => Sometimes::CrashAfterStep,
             });
@@ -139,9 +139,9 @@ impl<S: Watched> World<S> {
         let Some(host) = self.host(id) else { return };
         host.paused = if on { host.paused + 1 } else { host.paused.saturating_sub(1) };
         if host.paused == 0 {
-            host.looked = at;
+            host.last_tick_at = at;
             for due in std::mem::take(&mut host.backlog) {
-                self.act(due);
+                self.dispatch(due);
             }
         }
     }

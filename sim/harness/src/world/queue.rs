@@ -26,7 +26,7 @@ pub enum Wake {
 }
 
 /// A queued event.
-pub(crate) enum Due<S: System> {
+pub(crate) enum QueuedEvent<S: System> {
     /// The delivery of a message.
     Arrive {
         to: u32,
@@ -50,7 +50,7 @@ pub(crate) enum Due<S: System> {
         starts: u32,
     },
     /// An idle check of a node's own journal, which had `entries` entries when the check was scheduled.
-    Rested {
+    JournalIdle {
         node: u32,
         starts: u32,
         entries: usize,
@@ -63,4 +63,4 @@ pub(crate) enum Due<S: System> {
 }
 
 /// Events in time order.
-pub(crate) type Queue<S> = Wheel<Due<S>>;
+pub(crate) type Queue<S> = Wheel<QueuedEvent<S>>;

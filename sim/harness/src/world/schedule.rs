@@ -65,21 +65,21 @@ pub(super) struct Schedule {
     /// The number of messages sent on each link.
     counts: BTreeMap<(u32, u32), u64>,
     /// The fates to replay. With `None`, fates are random.
-    decided: Option<BTreeMap<(u32, u32, u64), Fate>>,
+    replayed: Option<BTreeMap<(u32, u32, u64), Fate>>,
     /// The fates so far, if recording is enabled.
-    pub(super) known: Option<Vec<Sent>>,
+    pub(super) recorded: Option<Vec<Sent>>,
 }
 
 impl Schedule {
-    pub(super) fn new(decided: Option<&[Sent]>) -> Self {
+    pub(super) fn new(replayed: Option<&[Sent]>) -> Self {
         let entry = |sent: &Sent| ((sent.from, sent.to, sent.after), sent.fate);
-        let decided = decided.map(|all| all.iter().map(entry).collect());
-        Self { decided, ..Self::default() }
+        let replayed = replayed.map(|all| all.iter().map(entry).collect());
+        Self { replayed, ..Self::default() }
     }
 
     /// Returns whether the schedule is neither replayed nor recorded.
     pub(super) fn is_unused(&self) -> bool {
-        self.decided.is_none() && self.known.is_none()
+        self.replayed.is_none() && self.recorded.is_none()
     }
 
     /// Returns the fate of a link's next message, or `None` if the replayed schedule does not list it.
@@ -87,20 +87,20 @@ impl Schedule {
         &mut self,
         (from, to): (u32, u32),
         is_cut: bool,
-        chance: impl FnOnce() -> Fate,
+        draw: impl FnOnce() -> Fate,
     ) -> Option<Fate> {
         let count = self.counts.entry((from, to)).or_default();
         let after = *count;
         *count += 1;
-        let fate = match &self.decided {
+        let fate = match &self.replayed {
             _ if is_cut => Some(Fate::Cut),
-            Some(decided) => decided.get(&(from, to, after)).copied(),
-            None => Some(chance()),
+            Some(replayed) => replayed.get(&(from, to, after)).copied(),
+            None => Some(draw()),
         };
-        if let (Some(known), Some(fate)) = (&mut self.known, fate) {
+        if let (Some(recorded), Some(fate)) = (&mut self.recorded, fate) {
             // Record a loss, so that the schedule does not depend on the fault that cut the link.
             let fate = if is_cut { Fate::Lost } else { fate };
-            known.push(Sent { from, to, after, fate });
+            recorded.push(Sent { from, to, after, fate });
         }
         fate
     }

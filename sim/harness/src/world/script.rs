@@ -4,37 +4,37 @@ use crate::{
     check::watch::Watched,
     record::log::Event,
     scenario::script::{ScriptStep, Unfit},
-    world::{cluster::World, queue::Due, waiting::Waiting},
+    world::{cluster::World, queue::QueuedEvent, waiting::Pending},
 };
 
 impl<S: Watched> World<S> {
     /// Holds all messages and timers for the script from now on.
     pub(crate) fn begin_script(&mut self) {
-        self.waiting = Some(Waiting::default());
+        self.pending = Some(Pending::default());
     }
 
     /// Executes a script step that concerns a message or timer. Fails if that is not pending.
     pub(crate) fn script_step(&mut self, step: &ScriptStep) -> Result<(), Unfit> {
-        let waiting = self.waiting.as_mut().ok_or(Unfit::Over)?;
+        let pending = self.pending.as_mut().ok_or(Unfit::Over)?;
         match step {
             ScriptStep::Ask(_) | ScriptStep::Crash(_) => {}
             ScriptStep::Deliver(wire) => {
-                let (id, from, to, message) = waiting.take(wire)?;
-                self.act(Due::Arrive { to, from, id, message });
+                let (id, from, to, message) = pending.take(wire)?;
+                self.dispatch(QueuedEvent::Arrive { to, from, id, message });
             }
             ScriptStep::Double(wire) => {
-                let (id, from, to, message) = waiting.take(wire)?;
-                waiting.message(id, from, to, message.clone());
-                self.act(Due::Arrive { to, from, id, message });
+                let (id, from, to, message) = pending.take(wire)?;
+                pending.message(id, from, to, message.clone());
+                self.dispatch(QueuedEvent::Arrive { to, from, id, message });
             }
             ScriptStep::Lose(wire) => {
-                let (id, _, to, _) = waiting.take(wire)?;
+                let (id, _, to, _) = pending.take(wire)?;
                 self.record(&Event::LostByScript(id, to));
             }
             ScriptStep::Fire(node, timer) => {
-                let (node, timer) = (*node, waiting.take_timer(*node, timer)?);
+                let (node, timer) = (*node, pending.take_timer(*node, timer)?);
                 let starts = self.hosts.get(node).map_or(0, |host| host.starts);
-                self.act(Due::Timer { node, starts, timer });
+                self.dispatch(QueuedEvent::Timer { node, starts, timer });
             }
         }
         Ok(())
@@ -42,14 +42,14 @@ impl<S: Watched> World<S> {
 
     /// Returns the pending messages and timers to normal scheduling.
     pub(crate) fn end_script(&mut self) {
-        let Some(waiting) = self.waiting.take() else { return };
-        let (messages, timers) = waiting.into_all();
+        let Some(pending) = self.pending.take() else { return };
+        let (messages, timers) = pending.into_all();
         for (_, from, to, message) in messages {
             self.send(from, to, message);
         }
         for (node, timer) in timers {
             let starts = self.hosts.get(node).map_or(0, |host| host.starts);
-            self.later(Due::Timer { node, starts, timer });
+            self.schedule_now(QueuedEvent::Timer { node, starts, timer });
         }
     }
 }

@@ -10,19 +10,19 @@ use crate::{
 };
 
 /// A pending message: id, sender, receiver and message.
-pub(crate) type Flying<S> = (u64, u32, u32, <S as System>::Message);
+pub(crate) type InFlight<S> = (u64, u32, u32, <S as System>::Message);
 
 /// The armed timers, each with its node.
 pub(crate) type Armed<S> = BTreeSet<(u32, <S as System>::Timer)>;
 
 /// The messages and timers that a script can choose from.
 #[derive_where(Default)]
-pub(crate) struct Waiting<S: System> {
-    messages: Vec<Flying<S>>,
+pub(crate) struct Pending<S: System> {
+    messages: Vec<InFlight<S>>,
     timers: Armed<S>,
 }
 
-impl<S: System> Waiting<S> {
+impl<S: System> Pending<S> {
     pub(crate) fn message(&mut self, id: u64, from: u32, to: u32, message: S::Message) {
         self.messages.push((id, from, to, message));
     }
@@ -36,16 +36,17 @@ impl<S: System> Waiting<S> {
         self.timers.retain(|(of, _)| *of != node);
     }
 
-    pub(crate) fn take(&mut self, wire: &Wire) -> Result<Flying<S>, Unfit> {
-        let is_it = |(_, from, to, message): &Flying<S>| {
+    pub(crate) fn take(&mut self, wire: &Wire) -> Result<InFlight<S>, Unfit> {
+        let is_match = |(_, from, to, message): &InFlight<S>| {
             (*from, *to) == (wire.from, wire.to) && S::message_name(message) == wire.says
         };
-        let mut alike = self.messages.iter().enumerate().filter(|(_, flying)| is_it(flying));
-        let (at, _) = alike.nth(wire.after).ok_or_else(|| {
-            let there = self.messages.iter().map(|(_, from, to, message)| {
+        let mut matching =
+            self.messages.iter().enumerate().filter(|(_, in_flight)| is_match(in_flight));
+        let (at, _) = matching.nth(wire.after).ok_or_else(|| {
+            let pending = self.messages.iter().map(|(_, from, to, message)| {
                 format!("n{from} -> n{to} {}", S::message_name(message))
             });
-            Unfit::Message { wanted: wire.clone(), there: there.collect() }
+            Unfit::Message { wanted: wire.clone(), there: pending.collect() }
         })?;
         Ok(self.messages.remove(at))
     }
@@ -58,7 +59,7 @@ impl<S: System> Waiting<S> {
         Ok(found.1)
     }
 
-    pub(crate) fn into_all(self) -> (Vec<Flying<S>>, Armed<S>) {
+    pub(crate) fn into_all(self) -> (Vec<InFlight<S>>, Armed<S>) {
         (self.messages, self.timers)
     }
 }

@@ -15,10 +15,10 @@ const BUCKETS: usize = 4_096;
 
 /// An item's sort key (due time, then insertion order), and its index in `items`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Rank {
+struct SortKey {
     at: u64,
     order: u64,
-    place: u32,
+    index: u32,
 }
 
 /// An item with the fields that advancing the wheel reads, so that a small item shares their cache line.
@@ -26,7 +26,7 @@ struct Queued<T> {
     at: u64,
     order: u64,
     /// The index of the previous item in the same bucket.
-    before: Option<u32>,
+    prev: Option<u32>,
     item: Option<T>,
 }
 
@@ -39,12 +39,12 @@ pub(crate) struct Wheel<T> {
     /// The current tick.
     tick: u64,
     /// All items due by the end of the current tick, in descending order.
-    near: Vec<Rank>,
+    near: Vec<SortKey>,
     /// A bitmap of the non-empty buckets. `last` has the index of each bucket's last item.
     filled: [u64; BUCKETS / 64],
     last: Box<[u32; BUCKETS]>,
     /// Items that were at least one revolution ahead when they were queued.
-    far: BinaryHeap<Reverse<Rank>>,
+    far: BinaryHeap<Reverse<SortKey>>,
 }
 
 impl<T> Default for Wheel<T> {
@@ -68,44 +68,44 @@ impl<T> Wheel<T> {
     #[inline(always)]
     pub(crate) fn push(&mut self, at: u64, item: T) {
         // The slot is empty, so skip the drop check.
-        std::mem::forget(self.place_for(at).replace(item));
+        std::mem::forget(self.allocate(at).replace(item));
     }
 
     /// Allocates and links a slot for an item that is due at `at`.
-    fn place_for(&mut self, at: u64) -> &mut Option<T> {
-        let place = self.free.pop().unwrap_or_else(|| {
-            self.items.push(Queued { at, order: 0, before: None, item: None });
+    fn allocate(&mut self, at: u64) -> &mut Option<T> {
+        let index = self.free.pop().unwrap_or_else(|| {
+            self.items.push(Queued { at, order: 0, prev: None, item: None });
             u32::try_from(self.items.len() - 1).expect("the items fit into memory")
         });
         self.order += 1;
-        let before = self.file(Rank { at, order: self.order, place });
-        let queued = &mut self.items[place as usize];
-        (queued.at, queued.order, queued.before) = (at, self.order, before);
+        let prev = self.link(SortKey { at, order: self.order, index });
+        let queued = &mut self.items[index as usize];
+        (queued.at, queued.order, queued.prev) = (at, self.order, prev);
         &mut queued.item
     }
 
     /// Links an item into its bucket. Returns the index of the previous item in that bucket.
     #[inline]
-    fn file(&mut self, rank: Rank) -> Option<u32> {
-        let tick = rank.at / TICK_US;
+    fn link(&mut self, key: SortKey) -> Option<u32> {
+        let tick = key.at / TICK_US;
         if tick <= self.tick || tick - self.tick >= BUCKETS as u64 {
-            self.file_outside(rank);
+            self.insert_outside_wheel(key);
             return None;
         }
         let bucket = bucket_of(tick);
-        let before = self.last_in(bucket);
-        self.last[bucket] = rank.place;
+        let prev = self.last_in(bucket);
+        self.last[bucket] = key.index;
         self.filled[bucket / 64] |= 1 << (bucket % 64);
-        before
+        prev
     }
 
     /// Inserts an item that is too near or too far for the buckets.
-    fn file_outside(&mut self, rank: Rank) {
-        if rank.at / TICK_US > self.tick {
-            return self.far.push(Reverse(rank));
+    fn insert_outside_wheel(&mut self, key: SortKey) {
+        if key.at / TICK_US > self.tick {
+            return self.far.push(Reverse(key));
         }
-        let later = self.near.partition_point(|other| other.at > rank.at);
-        self.near.insert(later, rank);
+        let later = self.near.partition_point(|other| other.at > key.at);
+        self.near.insert(later, key);
     }
 
     fn last_in(&self, bucket: usize) -> Option<u32> {
@@ -116,36 +116,36 @@ impl<T> Wheel<T> {
     #[inline]
     pub(crate) fn next_at(&mut self) -> Option<u64> {
         if self.near.is_empty() {
-            self.turn();
+            self.advance();
         }
-        self.near.last().map(|rank| rank.at)
+        self.near.last().map(|key| key.at)
     }
 
     /// Removes the item whose time [`Self::next_at`] returned.
     #[inline(always)]
     pub(crate) fn take(&mut self) -> T {
-        let place = self.near.pop().expect("there is a next item").place;
-        self.free.push(place);
-        self.items[place as usize].item.take().expect("a queued slot holds an item")
+        let index = self.near.pop().expect("there is a next item").index;
+        self.free.push(index);
+        self.items[index as usize].item.take().expect("a queued slot holds an item")
     }
 
     /// Advances to the next tick that has items.
-    fn turn(&mut self) {
-        let far = self.far.peek().map(|Reverse(rank)| rank.at / TICK_US);
+    fn advance(&mut self) {
+        let far = self.far.peek().map(|Reverse(key)| key.at / TICK_US);
         let Some(tick) = self.next_filled().into_iter().chain(far).min() else { return };
         self.tick = tick;
         let bucket = bucket_of(tick);
         let mut next = self.last_in(bucket);
         self.filled[bucket / 64] &= !(1 << (bucket % 64));
-        while let Some(place) = next {
-            let Queued { at, order, before, .. } = self.items[place as usize];
-            self.near.push(Rank { at, order, place });
-            next = before;
+        while let Some(index) = next {
+            let Queued { at, order, prev, .. } = self.items[index as usize];
+            self.near.push(SortKey { at, order, index });
+            next = prev;
         }
-        while self.far.peek().is_some_and(|Reverse(rank)| rank.at / TICK_US == tick) {
-            self.near.extend(self.far.pop().map(|Reverse(rank)| rank));
+        while self.far.peek().is_some_and(|Reverse(key)| key.at / TICK_US == tick) {
+            self.near.extend(self.far.pop().map(|Reverse(key)| key));
         }
-        self.near.sort_unstable_by_key(|rank| Reverse(*rank));
+        self.near.sort_unstable_by_key(|key| Reverse(*key));
     }
 
     /// Returns the next tick whose bucket is not empty.
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn items_come_in_the_order_of_a_sorted_set() {
+    fn wheel_pops_in_the_same_order_as_a_sorted_set() {
         const TURN_US: u64 = TICK_US * BUCKETS as u64;
         let delays = [0, 1, TICK_US, 63 * TICK_US, TURN_US - TICK_US, TURN_US, 3 * TURN_US];
         for seed in 0..50 {

@@ -58,7 +58,7 @@ use crate::{
         observations::{Begun, Seen, reads},
     },
     system::{Done, found_at, history::History, version, written_at},
-    text::versions::shown,
+    text::versions::format_version,
 };
 
 /// The history index of each write of a key, by version.
@@ -66,11 +66,11 @@ type Writes = BTreeMap<Version, usize>;
 
 /// Checks the keys that were written only at LINEARIZABLE.
 pub fn check(history: &History, tally: &mut Tally) -> Result<(), Violation> {
-    for (key, places) in history.by_key() {
-        if is_linearizable(history, places) {
-            count_checks(13, places.len());
-            check_key(history, places, tally).map_err(|(what, shown)| {
-                Violation::new(Property::P13, what).shown_by(key, &shown)
+    for (key, indices) in history.by_key() {
+        if has_only_linearizable_writes(history, indices) {
+            count_checks(13, indices.len());
+            check_key(history, indices, tally).map_err(|(message, witnesses)| {
+                Violation::new(Property::P13, message).shown_by(key, &witnesses)
             })?;
         }
     }
@@ -78,55 +78,55 @@ pub fn check(history: &History, tally: &mut Tally) -> Result<(), Violation> {
 }
 
 /// Returns whether every write that may have taken effect used LINEARIZABLE.
-fn is_linearizable(history: &[Done], places: &[usize]) -> bool {
-    let mut writes = places
+fn has_only_linearizable_writes(history: &[Done], indices: &[usize]) -> bool {
+    let mut writes = indices
         .iter()
-        .map(|place| &history[*place])
-        .filter(|done| done.action.is_write() && !matches!(done.outcome, Outcome::Failed(_)));
-    writes.all(|done| done.action.level() == Level::Linearizable)
+        .map(|index| &history[*index])
+        .filter(|op| op.action.is_write() && !matches!(op.outcome, Outcome::Failed(_)));
+    writes.all(|op| op.action.level() == Level::Linearizable)
 }
 
 /// A violation's message, and the history indices of the operations that show it.
-type Wrong = (String, Vec<usize>);
+type Anomaly = (String, Vec<usize>);
 
-fn check_key(history: &[Done], places: &[usize], tally: &mut Tally) -> Result<(), Wrong> {
-    let reads = reads(history, places, |level| level == Level::Linearizable);
-    let mut writes = ok_writes(history, places)?;
+fn check_key(history: &[Done], indices: &[usize], tally: &mut Tally) -> Result<(), Anomaly> {
+    let reads = reads(history, indices, |level| level == Level::Linearizable);
+    let mut writes = ok_writes(history, indices)?;
     count_contention(history, &writes, tally);
-    let learned = learn(history, places, &reads, &mut writes)?;
-    tally.add_many(Topic::Event, <&str>::from(Sometimes::UnknownLinearizable), learned);
+    let matched = match_reads_to_writes(history, indices, &reads, &mut writes)?;
+    tally.add_many(Topic::Event, <&str>::from(Sometimes::UnknownLinearizable), matched);
 
     // Indeterminate writes return no version and never complete, so they are left out.
-    let ended = |place: &usize| -> Option<Seen> {
-        let done = &history[*place];
-        Some((done.returned?, version(done)?, *place))
+    let ended = |index: &usize| -> Option<Seen> {
+        let op = &history[*index];
+        Some((op.returned?, version(op)?, *index))
     };
-    let begun = |version, place: usize, is_write| Begun {
-        at: history[place].invoked,
+    let begun = |version, index: usize, is_write| Begun {
+        at: history[index].invoked,
         version,
-        place,
+        place: index,
         is_write,
     };
-    let over = writes.values().chain(&reads).filter_map(ended);
-    let all_writes = writes.iter().map(|(version, place)| begun(Some(*version), *place, true));
-    let all_reads = reads.iter().map(|place| begun(version(&history[*place]), *place, false));
-    match overtaken(over.collect(), all_writes.chain(all_reads).collect()) {
+    let completed = writes.values().chain(&reads).filter_map(ended);
+    let all_writes = writes.iter().map(|(version, index)| begun(Some(*version), *index, true));
+    let all_reads = reads.iter().map(|index| begun(version(&history[*index]), *index, false));
+    match overtaken(completed.collect(), all_writes.chain(all_reads).collect()) {
         Some((begun, seen)) => Err(out_of_order(history, &writes, &begun, &seen)),
         None => Ok(()),
     }
 }
 
-fn ok_writes(history: &[Done], places: &[usize]) -> Result<Writes, Wrong> {
+fn ok_writes(history: &[Done], indices: &[usize]) -> Result<Writes, Anomaly> {
     let mut writes = Writes::new();
-    for place in places {
-        if let Some((_, version)) = written_at(&history[*place])
-            && let Some(other) = writes.insert(version, *place)
+    for index in indices {
+        if let Some((_, version)) = written_at(&history[*index])
+            && let Some(other) = writes.insert(version, *index)
         {
-            let what = format!(
-                "duplicate version: op {other} and op {place} both wrote {}",
-                shown(version)
+            let message = format!(
+                "duplicate version: op {other} and op {index} both wrote {}",
+                format_version(version)
             );
-            return Err((what, vec![other, *place]));
+            return Err((message, vec![other, *index]));
         }
     }
     Ok(writes)
@@ -134,87 +134,87 @@ fn ok_writes(history: &[Done], places: &[usize]) -> Result<Writes, Wrong> {
 
 /// Matches each version that was read to its write. Adds the indeterminate writes among them to `writes`, and returns
 /// their number.
-fn learn(
+fn match_reads_to_writes(
     history: &[Done],
-    places: &[usize],
+    indices: &[usize],
     reads: &[usize],
     writes: &mut Writes,
-) -> Result<u64, Wrong> {
-    let mut unknown = unknown_writes(history, places);
+) -> Result<u64, Anomaly> {
+    let mut unknown = unknown_writes(history, indices);
     let mut found: BTreeMap<Version, (Option<&str>, usize)> = BTreeMap::new();
-    for place in reads {
-        let Some((_, Some(record))) = found_at(&history[*place]) else { continue };
+    for index in reads {
+        let Some((_, Some(record))) = found_at(&history[*index]) else { continue };
         let value = record.value.as_ref().map(|value| value.as_str());
-        let (first, other) = *found.entry(record.version).or_insert((value, *place));
+        let (first, other) = *found.entry(record.version).or_insert((value, *index));
         if first != value {
-            let version = shown(record.version);
-            let what = format!(
-                "conflicting reads: op {other} and op {place} returned different values for {version}"
+            let version = format_version(record.version);
+            let message = format!(
+                "conflicting reads: op {other} and op {index} returned different values for {version}"
             );
-            return Err((what, vec![other, *place]));
+            return Err((message, vec![other, *index]));
         }
     }
-    let mut learned = 0;
+    let mut matched = 0;
     for (version, (value, read)) in found {
         if let Some(write) = writes.get(&version).copied() {
             if history[write].action.written() != Some(value) {
-                let version = shown(version);
-                let what = format!(
+                let version = format_version(version);
+                let message = format!(
                     "wrong value: op {read} returned {value:?} for {version}, but op {write} wrote another"
                 );
-                return Err((what, vec![write, read]));
+                return Err((message, vec![write, read]));
             }
             continue;
         }
         let candidates = unknown.get_mut(&(value, version.node));
         let Some(write) = candidates.and_then(VecDeque::pop_front) else {
-            let version = shown(version);
-            let what =
+            let version = format_version(version);
+            let message =
                 format!("phantom version: op {read} returned {version}, which matches no write");
-            return Err((what, vec![read]));
+            return Err((message, vec![read]));
         };
         writes.insert(version, write);
-        learned += 1;
+        matched += 1;
     }
-    Ok(learned)
+    Ok(matched)
 }
 
 /// Groups the indeterminate writes by value and coordinator, earliest first.
 fn unknown_writes<'a>(
     history: &'a [Done],
-    places: &[usize],
+    indices: &[usize],
 ) -> BTreeMap<(Option<&'a str>, NodeId), VecDeque<usize>> {
-    let is_unknown = |place: &usize| matches!(history[*place].outcome, Outcome::Unknown(_));
-    let mut places: Vec<usize> = places.iter().copied().filter(is_unknown).collect();
-    places.sort_unstable_by_key(|place| history[*place].invoked);
+    let is_unknown = |index: &usize| matches!(history[*index].outcome, Outcome::Unknown(_));
+    let mut indices: Vec<usize> = indices.iter().copied().filter(is_unknown).collect();
+    indices.sort_unstable_by_key(|index| history[*index].invoked);
     let mut unknown: BTreeMap<_, VecDeque<usize>> = BTreeMap::new();
-    for place in places {
-        if let Some(value) = history[place].action.written() {
-            unknown.entry((value, NodeId(history[place].node))).or_default().push_back(place);
+    for index in indices {
+        if let Some(value) = history[index].action.written() {
+            unknown.entry((value, NodeId(history[index].node))).or_default().push_back(index);
         }
     }
     unknown
 }
 
-fn out_of_order(history: &[Done], writes: &Writes, begun: &Begun, seen: &Seen) -> Wrong {
+fn out_of_order(history: &[Done], writes: &Writes, begun: &Begun, seen: &Seen) -> Anomaly {
     let (_, newest, before) = seen;
-    let place = begun.place;
-    let (version, over) = (shown(begun.version), shown(*newest));
-    let verb = match (begun.is_write, &history[place].outcome) {
+    let index = begun.place;
+    let (version, newest_text) = (format_version(begun.version), format_version(*newest));
+    let verb = match (begun.is_write, &history[index].outcome) {
         (true, Outcome::Unknown(_)) => "wrote (according to reads)",
         (true, _) => "wrote",
         (false, _) => "returned",
     };
-    let what = format!(
-        "real-time order violated: op {before} completed with {over}; op {place} started later and {verb} {version}"
+    let message = format!(
+        "real-time order violated: op {before} completed with {newest_text}; op {index} started later and {verb} {version}"
     );
     // Also mark the writes of both versions.
-    let mut shown = vec![*before, place];
+    let mut witnesses = vec![*before, index];
     let both = [Some(*newest), begun.version].into_iter().flatten();
-    shown.extend(both.filter_map(|version| writes.get(&version)));
-    shown.sort_unstable();
-    shown.dedup();
-    (what, shown)
+    witnesses.extend(both.filter_map(|version| writes.get(&version)));
+    witnesses.sort_unstable();
+    witnesses.dedup();
+    (message, witnesses)
 }
 
 /// Counts the key if acknowledged writes of it overlapped. Without contention the check proves little.

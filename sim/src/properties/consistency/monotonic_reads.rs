@@ -13,14 +13,14 @@ use crate::{
 
 /// Checks all reads at QUORUM and above.
 pub fn check(history: &History) -> Result<(), Violation> {
-    for (key, places) in history.by_key() {
-        let reads = reads(history, places, is_quorum);
+    for (key, indices) in history.by_key() {
+        let reads = reads(history, indices, is_quorum);
         count_checks(4, reads.len());
         let seen: Vec<Seen> = reads
             .iter()
-            .filter_map(|place| {
-                let (at, record) = found_at(&history[*place])?;
-                record.map(|record| (at, record.version, *place))
+            .filter_map(|index| {
+                let (at, record) = found_at(&history[*index])?;
+                record.map(|record| (at, record.version, *index))
             })
             .collect();
         if let Some((read, seen)) = stale_read(history, seen, &reads) {

@@ -18,14 +18,15 @@ pub fn check(history: &History, ring_changes: bool) -> Result<(), Violation> {
     if ring_changes {
         return Ok(());
     }
-    for (key, places) in history.by_key() {
+    for (key, indices) in history.by_key() {
         let is_all = |level: Level| level == Level::All;
         // P3 covers the majority levels.
-        let is_less = |level: Level| !level.is_majority();
-        let ways: [[&dyn Fn(Level) -> bool; 2]; 2] = [[&is_all, &is_less], [&is_less, &is_all]];
-        for [written, read] in ways {
-            let seen = writes(history, places, written);
-            let reads = reads(history, places, read);
+        let is_below_quorum = |level: Level| !level.is_majority();
+        let level_pairs: [[&dyn Fn(Level) -> bool; 2]; 2] =
+            [[&is_all, &is_below_quorum], [&is_below_quorum, &is_all]];
+        for [written, read] in level_pairs {
+            let seen = writes(history, indices, written);
+            let reads = reads(history, indices, read);
             count_checks(8, reads.len());
             if let Some((read, seen)) = stale_read(history, seen, &reads) {
                 return Err(missed(Property::P8, key, read, &seen, history));

@@ -14,9 +14,9 @@ use crate::{
 
 /// Checks all reads at QUORUM and above.
 pub fn check(history: &History) -> Result<(), Violation> {
-    for (key, places) in history.by_key() {
-        let seen = writes(history, places, is_quorum);
-        let reads = reads(history, places, is_quorum);
+    for (key, indices) in history.by_key() {
+        let seen = writes(history, indices, is_quorum);
+        let reads = reads(history, indices, is_quorum);
         count_checks(3, reads.len());
         if let Some((read, seen)) = stale_read(history, seen, &reads) {
             return Err(missed(Property::P3, key, read, &seen, history));

@@ -17,19 +17,19 @@ use crate::{
 
 /// Checks each client's reads at SESSION.
 pub fn check(history: &History) -> Result<(), Violation> {
-    for (key, places) in history.by_key() {
+    for (key, indices) in history.by_key() {
         let mut by_client: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
         // The auditor keeps no session state: each of its requests is a separate session.
-        for place in places.iter().copied().filter(|place| history[*place].client != AUDITOR) {
-            by_client.entry(history[place].client).or_default().push(place);
+        for index in indices.iter().copied().filter(|index| history[*index].client != AUDITOR) {
+            by_client.entry(history[index].client).or_default().push(index);
         }
-        for places in by_client.into_values() {
-            let ended = |place: &usize| {
-                let done = &history[*place];
-                Some((done.returned?, version(done)?, *place))
+        for indices in by_client.into_values() {
+            let ended = |index: &usize| {
+                let op = &history[*index];
+                Some((op.returned?, version(op)?, *index))
             };
-            let seen: Vec<Seen> = places.iter().filter_map(ended).collect();
-            let reads = reads(history, &places, |level| level == Level::Session);
+            let seen: Vec<Seen> = indices.iter().filter_map(ended).collect();
+            let reads = reads(history, &indices, |level| level == Level::Session);
             count_checks(7, reads.len());
             if let Some((read, seen)) = stale_read(history, seen, &reads) {
                 return Err(missed(Property::P7, key, read, &seen, history));

@@ -14,28 +14,28 @@ use crate::{
         observations::{Begun, is_quorum, writes},
     },
     system::history::History,
-    text::versions::shown,
+    text::versions::format_version,
 };
 
 /// Checks all writes at QUORUM and above.
 pub fn check(history: &History) -> Result<(), Violation> {
-    for (key, places) in history.by_key() {
-        let seen = writes(history, places, is_quorum);
+    for (key, indices) in history.by_key() {
+        let seen = writes(history, indices, is_quorum);
         count_checks(6, seen.len());
-        let begun = seen.iter().map(|(_, version, place)| Begun {
-            at: history[*place].invoked,
+        let begun = seen.iter().map(|(_, version, index)| Begun {
+            at: history[*index].invoked,
             version: Some(*version),
-            place: *place,
+            place: *index,
             is_write: true,
         });
         let begun = begun.collect();
         if let Some((begun, (_, newest, before))) = overtaken(seen, begun) {
-            let (later, place) = (shown(begun.version), begun.place);
-            let newest = shown(newest);
-            let what = format!(
-                "lost update: op {before} completed with {newest}; op {place} started later and wrote {later}, which is not newer"
+            let (later, index) = (format_version(begun.version), begun.place);
+            let newest = format_version(newest);
+            let message = format!(
+                "lost update: op {before} completed with {newest}; op {index} started later and wrote {later}, which is not newer"
             );
-            return Err(Violation::new(Property::P6, what).shown_by(key, &[before, place]));
+            return Err(Violation::new(Property::P6, message).shown_by(key, &[before, index]));
         }
     }
     Ok(())

@@ -17,30 +17,30 @@ use crate::{
 /// Checks each connection's operations against its earlier writes. `connections` has the connection of each operation.
 pub fn check(history: &[Done], connections: &[u32]) -> Result<(), Violation> {
     let mut written: BTreeMap<(u32, &str), (usize, Version)> = BTreeMap::new();
-    for (place, (done, connection)) in history.iter().zip(connections).enumerate() {
-        if matches!(done.action.level(), Level::One | Level::Session) {
+    for (index, (op, connection)) in history.iter().zip(connections).enumerate() {
+        if matches!(op.action.level(), Level::One | Level::Session) {
             continue;
         }
-        let key = done.action.key();
-        count_checks(15, usize::from(done.outcome.answer().is_some()));
-        match &done.outcome {
+        let key = op.action.key();
+        count_checks(15, usize::from(op.outcome.answer().is_some()));
+        match &op.outcome {
             Outcome::Ok(Answer::Written(version)) => {
-                let before = written.insert((*connection, key), (place, *version));
+                let before = written.insert((*connection, key), (index, *version));
                 if let Some((write, _)) = before.filter(|(_, before)| before >= version) {
-                    let what = format!(
-                        "reordered writes: op {place} was sent after op {write} on the same connection, but its version is not newer"
+                    let message = format!(
+                        "reordered writes: op {index} was sent after op {write} on the same connection, but its version is not newer"
                     );
-                    return Err(Violation::new(P15, what).shown_by(key, &[write, place]));
+                    return Err(Violation::new(P15, message).shown_by(key, &[write, index]));
                 }
             }
             Outcome::Ok(Answer::Found(found)) => {
                 let Some((write, version)) = written.get(&(*connection, key)) else { continue };
                 let found = found.as_ref().map(|record| record.version);
                 if found < Some(*version) {
-                    let what = format!(
-                        "stale read: op {place} was sent after op {write} on the same connection, but missed its write"
+                    let message = format!(
+                        "stale read: op {index} was sent after op {write} on the same connection, but missed its write"
                     );
-                    return Err(Violation::new(P15, what).shown_by(key, &[*write, place]));
+                    return Err(Violation::new(P15, message).shown_by(key, &[*write, index]));
                 }
             }
             Outcome::Ok(Answer::Listed(_)) | Outcome::Failed(_) | Outcome::Unknown(_) => {}

@@ -20,15 +20,15 @@ use crate::{
     properties::Property,
     scenario::Action,
     servers::{
-        LOOK_EVERY, Run, WRITTEN,
+        FINAL_WRITE_KEY, POLL_INTERVAL, Run,
         client::{Connection, reply_parser::Reply},
         coverage::Sometimes,
-        recorder::Notes,
+        recorder::Recorder,
     },
 };
 
 /// The number of attempts within which a healthy node must complete a scan.
-const TRIES: u32 = 50;
+const MAX_ATTEMPTS: u32 = 50;
 
 /// The keys that SCAN returned at one node for a range of slots.
 struct Listing {
@@ -67,9 +67,9 @@ impl Listing {
 
 impl Run<'_> {
     /// Scans some slots at each node, which must return exactly the keys that have a value.
-    pub(crate) async fn check_lists(&self) -> Result<(), Violation> {
+    pub(crate) async fn check_scans(&self) -> Result<(), Violation> {
         let mut keys = self.keys();
-        keys.push(WRITTEN.into());
+        keys.push(FINAL_WRITE_KEY.into());
         let with_deadline = self.scenario.operations.iter().filter_map(|of| match &of.action {
             Action::PutFor(key, value, ..) => Some((key.as_str(), value.as_str())),
             _ => None,
@@ -77,7 +77,7 @@ impl Run<'_> {
         let with_deadline: BTreeSet<(&str, &str)> = with_deadline.collect();
         'nodes: for node in self.cluster.nodes() {
             let live = async || {
-                let values = self.ask(node, &keys, Level::Quorum).await?;
+                let values = self.get(node, &keys, Level::Quorum).await?;
                 let live = keys.iter().zip(values).filter_map(|(key, value)| Some((key, value?)));
                 Some(live.map(|(key, value)| (key.clone(), value)).collect::<BTreeMap<_, _>>())
             };
@@ -85,10 +85,10 @@ impl Run<'_> {
             let (before, (slots, listed), after) = loop {
                 // Alternate the start: on a slow network, a scan from an absent key may time out before it finds the
                 // next one.
-                let first = if tries % 2 == 0 { &*keys[0] } else { WRITTEN };
+                let first = if tries % 2 == 0 { &*keys[0] } else { FINAL_WRITE_KEY };
                 // The order matters: values may expire meanwhile, but none is added.
                 let (before, listed, after) =
-                    (live().await, self.list(node, first).await, live().await);
+                    (live().await, self.scan(node, first).await, live().await);
                 if let (Some(before), Some(listed), Some(after)) = (before, listed, after) {
                     break (before, listed, after);
                 }
@@ -101,42 +101,46 @@ impl Run<'_> {
                 if self.scenario.cluster.config.max_in_flight == 1 {
                     return Ok(());
                 }
-                if tries == TRIES {
+                if tries == MAX_ATTEMPTS {
                     return Err(Violation::new(
                         "liveness",
                         format!("SCAN keeps failing at n{node}"),
                     ));
                 }
-                sleep(LOOK_EVERY).await;
+                sleep(POLL_INTERVAL).await;
             };
             Listing { node, slots, keys: listed }.check(&before, &after, &with_deadline)?;
-            self.notes.sometimes(Sometimes::Listed);
+            self.recorder.sometimes(Sometimes::Listed);
         }
         Ok(())
     }
 
     /// Scans at a node, starting at a key's slot. Returns the slots covered and their keys.
-    async fn list(&self, node: u32, key: &str) -> Option<(Range<u16>, BTreeSet<String>)> {
-        let apart = Arc::new(Notes::new(false));
+    async fn scan(&self, node: u32, key: &str) -> Option<(Range<u16>, BTreeSet<String>)> {
+        let scratch = Arc::new(Recorder::new(false));
         let mut connection =
-            Connection::open(self.cluster.server(node)?, &apart, self.patience).await?;
+            Connection::open(self.cluster.server(node)?, &scratch, self.timeout).await?;
         let slot = slot_of(key, RING_SIZE);
         let cursor = Cursor { slot, from: 0 }.number().to_string();
-        let told = connection.ask(&["SCAN", &cursor, "COUNT", "1"]).await;
-        apart.take().violation.into_iter().for_each(|violation| self.notes.violated(violation));
-        let Reply::Many(told) = told? else {
+        let reply = connection.request(&["SCAN", &cursor, "COUNT", "1"]).await;
+        scratch
+            .take()
+            .violation
+            .into_iter()
+            .for_each(|violation| self.recorder.violated(violation));
+        let Reply::Array(reply) = reply? else {
             return None;
         };
-        let [Reply::Value(next), Reply::Many(keys)] = &told[..] else { return None };
+        let [Reply::Bulk(next), Reply::Array(keys)] = &reply[..] else { return None };
         let keys = keys.iter().map(|key| match key {
-            Reply::Value(key) => Some(key.clone()),
+            Reply::Bulk(key) => Some(key.clone()),
             _ => None,
         });
-        let upto = match next.parse::<u64>().ok()? >> 32 {
+        let end_slot = match next.parse::<u64>().ok()? >> 32 {
             0 => RING_SIZE,
             next => u16::try_from(next).ok()?,
         };
-        Some((slot.0..upto, keys.collect::<Option<_>>()?))
+        Some((slot.0..end_slot, keys.collect::<Option<_>>()?))
     }
 }
 

@@ -30,7 +30,7 @@ use crate::{
 
 /// The interpretation of a read that returned nothing although its key had tombstones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Nothing {
+pub enum EmptyRead {
     /// The read saw the newest tombstone. For checks that reads are not stale.
     Newest,
     /// The outcome is unknown. For checks that use reads as lower bounds on later operations.
@@ -38,7 +38,7 @@ pub enum Nothing {
 }
 
 /// The version of a value that is in no journal.
-const NOBODYS: Version = Version { timestamp: Timestamp(0), node: NodeId(0) };
+const UNWRITTEN: Version = Version { timestamp: Timestamp(0), node: NodeId(0) };
 
 /// True time, and the bound on the nodes' clock skew.
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +48,7 @@ pub struct Time {
     /// True wall-clock time at `started`, in microseconds.
     pub wall_us: u64,
     /// The maximum skew of any clock, in microseconds.
-    pub off_us: u64,
+    pub max_skew_us: u64,
 }
 
 /// All versions that were ever written.
@@ -59,27 +59,27 @@ pub struct Versions {
     /// the run.
     tombstones: BTreeMap<String, BTreeMap<Version, u64>>,
     /// The versions of each key that have a TTL, with the earliest time at which any clock considers them expired.
-    mortal: BTreeMap<String, BTreeMap<Version, u64>>,
+    expiring: BTreeMap<String, BTreeMap<Version, u64>>,
     /// The time from which all clocks consider a value expired.
-    over: BTreeMap<(String, String), u64>,
+    expired_at: BTreeMap<(String, String), u64>,
 }
 
 impl Versions {
     /// Indexes the records in the journals.
     pub fn of(written: &[Written], time: Time) -> Self {
         let (mut values, mut tombstones) = (BTreeMap::new(), BTreeMap::new());
-        let (mut mortal, mut over) = (BTreeMap::new(), BTreeMap::new());
+        let (mut expiring, mut expired_at) = (BTreeMap::new(), BTreeMap::new());
         for Written { at, key, record: Record { version, value } } in written {
             let key = key.as_str().to_string();
             if let Some(value) = value {
                 let written = (key, value.as_str().to_string());
                 if let Some(deadline) = value.deadline() {
-                    let ends = (deadline.as_millis() * 1_000).saturating_sub(time.wall_us);
+                    let expiry_us = (deadline.as_millis() * 1_000).saturating_sub(time.wall_us);
                     let of: &mut BTreeMap<Version, u64> =
-                        mortal.entry(written.0.clone()).or_default();
-                    of.insert(*version, ends.saturating_sub(time.off_us));
+                        expiring.entry(written.0.clone()).or_default();
+                    of.insert(*version, expiry_us.saturating_sub(time.max_skew_us));
                     // A value is live until the end of its last millisecond.
-                    over.insert(written.clone(), ends + 1_000 + time.off_us);
+                    expired_at.insert(written.clone(), expiry_us + 1_000 + time.max_skew_us);
                 }
                 let of: &mut BTreeSet<Version> = values.entry(written).or_default();
                 of.insert(*version);
@@ -91,10 +91,10 @@ impl Versions {
         }
         // The tombstone of an expired value keeps its version, and is not a delete.
         for (key, tombstones) in &mut tombstones {
-            let of_key = mortal.get(key);
+            let of_key = expiring.get(key);
             tombstones.retain(|version, _| of_key.is_none_or(|of| !of.contains_key(version)));
         }
-        Self { values, tombstones, mortal, over }
+        Self { values, tombstones, expiring, expired_at }
     }
 
     /// Checks P17: no read returns a value that expired before the read started. Returns the number of reads that
@@ -109,27 +109,26 @@ impl Versions {
         values: &[Option<String>],
     ) -> Result<u64, Violation> {
         let mut missed = 0;
-        for (done, value) in history.iter().zip(values) {
-            let key = done.action.key();
-            if !matches!(done.action, Action::Get(..)) || done.outcome != Outcome::Unknown(ANSWERED)
-            {
+        for (op, value) in history.iter().zip(values) {
+            let key = op.action.key();
+            if !matches!(op.action, Action::Get(..)) || op.outcome != Outcome::Unknown(ANSWERED) {
                 continue;
             }
             let Some(value) = value else {
-                let is_over = |at: &u64| *at <= done.invoked_us;
+                let is_expired = |at: &u64| *at <= op.invoked_us;
                 missed +=
-                    u64::from(self.mortal.get(key).is_some_and(|of| of.values().any(is_over)));
+                    u64::from(self.expiring.get(key).is_some_and(|of| of.values().any(is_expired)));
                 continue;
             };
-            let over = self.over.get(&(key.to_string(), value.clone()));
-            count_checks(17, usize::from(over.is_some()));
-            if let Some(over) = over.filter(|over| done.invoked_us > **over) {
-                let late = (done.invoked_us - over) / 1_000;
-                let what = format!(
+            let expired_at = self.expired_at.get(&(key.to_string(), value.clone()));
+            count_checks(17, usize::from(expired_at.is_some()));
+            if let Some(expired_at) = expired_at.filter(|expired_at| op.invoked_us > **expired_at) {
+                let late = (op.invoked_us - expired_at) / 1_000;
+                let message = format!(
                     "expired read: n{} returned {value:?} {late} ms after it expired",
-                    done.node
+                    op.node
                 );
-                return Err(Violation::new("P17", what).about(key));
+                return Err(Violation::new("P17", message).about(key));
             }
         }
         Ok(missed)
@@ -142,25 +141,25 @@ impl Versions {
     ///
     /// Such a write is in no journal.
     pub fn check_writes(&self, history: &[Done]) -> Result<(), Violation> {
-        for done in history {
-            let Action::Put(key, value, level) = &done.action else { continue };
-            let is_there = || self.values.contains_key(&(key.clone(), value.clone()));
-            if !level.is_majority() || done.outcome != Outcome::Unknown(ANSWERED) || is_there() {
+        for op in history {
+            let Action::Put(key, value, level) = &op.action else { continue };
+            let is_journaled = || self.values.contains_key(&(key.clone(), value.clone()));
+            if !level.is_majority() || op.outcome != Outcome::Unknown(ANSWERED) || is_journaled() {
                 continue;
             }
             let overlaps = |other: &Done| {
-                let is_over = other.outcome == Outcome::Unknown(ANSWERED)
-                    && other.returned.is_some_and(|returned| returned < done.invoked);
-                let is_later = done.returned.is_some_and(|returned| other.invoked > returned);
-                other.action.is_write() && other.action.key() == key && !is_over && !is_later
+                let is_earlier = other.outcome == Outcome::Unknown(ANSWERED)
+                    && other.returned.is_some_and(|returned| returned < op.invoked);
+                let is_later = op.returned.is_some_and(|returned| other.invoked > returned);
+                other.action.is_write() && other.action.key() == key && !is_earlier && !is_later
             };
             // The count includes the write itself.
             if history.iter().filter(|other| overlaps(other)).count() == 1 {
-                let what = format!(
+                let message = format!(
                     "lost write: n{} acknowledged {value:?}, but it is in no journal",
-                    done.node
+                    op.node
                 );
-                return Err(Violation::new(INVARIANT, what).about(key));
+                return Err(Violation::new(INVARIANT, message).about(key));
             }
         }
         Ok(())
@@ -171,90 +170,92 @@ impl Versions {
         &self,
         history: &[Done],
         values: &[Option<String>],
-        nothing: Nothing,
+        empty_read: EmptyRead,
     ) -> Vec<Done> {
         let mut known = history.to_vec();
-        for (done, value) in known.iter_mut().zip(values) {
+        for (op, value) in known.iter_mut().zip(values) {
             // The coordinator may have rejoined under another member id before it ran the write.
-            if let (Some(Some(value)), Outcome::Unknown(_)) = (done.action.written(), &done.outcome)
+            if let (Some(Some(value)), Outcome::Unknown(_)) = (op.action.written(), &op.outcome)
                 && let Some(versions) =
-                    self.values.get(&(done.action.key().to_string(), value.to_string()))
+                    self.values.get(&(op.action.key().to_string(), value.to_string()))
             {
-                done.node = versions.last().map_or(done.node, |version| version.node.0);
+                op.node = versions.last().map_or(op.node, |version| version.node.0);
             }
-            if done.outcome == Outcome::Unknown(ANSWERED) {
-                done.outcome = match value {
-                    _ if matches!(done.action, Action::List(_)) => {
+            if op.outcome == Outcome::Unknown(ANSWERED) {
+                op.outcome = match value {
+                    _ if matches!(op.action, Action::List(_)) => {
                         Outcome::Ok(Answer::Listed(value.is_some()))
                     }
-                    Some(value) => self.with_value(done, value),
-                    None if matches!(done.action, Action::Get(..)) => self.no_value(done, nothing),
-                    None => self.deleted(done, history),
+                    Some(value) => self.with_value(op, value),
+                    None if matches!(op.action, Action::Get(..)) => self.no_value(op, empty_read),
+                    None => self.deleted(op, history),
                 };
             }
         }
-        let is_known: Vec<bool> = known.iter().map(|done| last_is_known(done, &known)).collect();
-        for (done, _) in known.iter_mut().zip(is_known).filter(|(_, is_known)| !is_known) {
-            done.outcome = Outcome::Unknown("final version is in no journal");
+        let is_known: Vec<bool> = known.iter().map(|op| last_is_known(op, &known)).collect();
+        for (op, _) in known.iter_mut().zip(is_known).filter(|(_, is_known)| !is_known) {
+            op.outcome = Outcome::Unknown("final version is in no journal");
         }
         known
     }
 
     /// Infers the outcome of a put, or of a read that returned a value.
-    fn with_value(&self, done: &Done, value: &str) -> crate::system::Outcome {
-        let versions = self.values.get(&(done.action.key().to_string(), value.to_string()));
-        match (&done.action, versions) {
+    fn with_value(&self, op: &Done, value: &str) -> crate::system::Outcome {
+        let versions = self.values.get(&(op.action.key().to_string(), value.to_string()));
+        match (&op.action, versions) {
             (Action::Get(..), Some(versions)) if versions.len() > 1 => {
                 Outcome::Unknown("written under two versions")
             }
             // A value that is in no journal was never written, which P0 reports.
             (Action::Get(..), _) => {
-                let version = versions.and_then(BTreeSet::last).copied().unwrap_or(NOBODYS);
+                let version = versions.and_then(BTreeSet::last).copied().unwrap_or(UNWRITTEN);
                 Outcome::Ok(found(version, Some(value)))
             }
             (_, Some(versions)) => {
-                Outcome::Ok(Answer::Written(versions.last().copied().unwrap_or(NOBODYS)))
+                Outcome::Ok(Answer::Written(versions.last().copied().unwrap_or(UNWRITTEN)))
             }
             (_, None) => Outcome::Unknown("superseded before it was journaled"),
         }
     }
 
     /// Returns the tombstones of an operation's key that existed when it completed.
-    fn tombstones(&self, done: &Done) -> impl DoubleEndedIterator<Item = (Version, u64)> {
-        let returned = done.returned_us.unwrap_or(u64::MAX);
-        let all = self.tombstones.get(done.action.key()).into_iter().flatten();
+    fn tombstones(&self, op: &Done) -> impl DoubleEndedIterator<Item = (Version, u64)> {
+        let returned = op.returned_us.unwrap_or(u64::MAX);
+        let all = self.tombstones.get(op.action.key()).into_iter().flatten();
         all.map(|(version, at)| (*version, *at)).filter(move |(_, at)| *at <= returned)
     }
 
     /// Infers the outcome of a read that returned nothing.
-    fn no_value(&self, done: &Done, nothing: Nothing) -> crate::system::Outcome {
-        let returned = done.returned_us.unwrap_or(u64::MAX);
-        let mortal = self.mortal.get(done.action.key()).into_iter().flatten();
-        let over = mortal.filter(|(_, at)| **at <= returned).map(|(version, _)| *version);
-        let newest = self.tombstones(done).map(|(version, _)| version).chain(over).max();
-        match (newest, nothing) {
+    fn no_value(&self, op: &Done, empty_read: EmptyRead) -> crate::system::Outcome {
+        let returned = op.returned_us.unwrap_or(u64::MAX);
+        let expiring = self.expiring.get(op.action.key()).into_iter().flatten();
+        let expired_at = expiring.filter(|(_, at)| **at <= returned).map(|(version, _)| *version);
+        let newest = self.tombstones(op).map(|(version, _)| version).chain(expired_at).max();
+        match (newest, empty_read) {
             (None, _) => Outcome::Ok(Answer::Found(None)),
-            (Some(version), Nothing::Newest) => Outcome::Ok(found(version, None)),
-            (Some(_), Nothing::Unknown) => Outcome::Unknown("no record or a tombstone"),
+            (Some(version), EmptyRead::Newest) => Outcome::Ok(found(version, None)),
+            (Some(_), EmptyRead::Unknown) => Outcome::Unknown("no record or a tombstone"),
         }
     }
 
     /// Infers the outcome of a delete. Its coordinator issued its version while it was in flight, but may also have
     /// issued versions for other deletes.
-    fn deleted(&self, done: &Done, history: &[Done]) -> crate::system::Outcome {
+    fn deleted(&self, op: &Done, history: &[Done]) -> crate::system::Outcome {
         let overlaps = |other: &&Done| {
-            let is_like_it = matches!(other.action, Action::Delete(..))
-                && (other.node, other.action.key()) == (done.node, done.action.key());
+            let is_same_kind = matches!(other.action, Action::Delete(..))
+                && (other.node, other.action.key()) == (op.node, op.action.key());
             // A delete without a reply may take effect at any time.
-            let is_over = other.outcome == Outcome::Unknown(ANSWERED)
-                && other.returned.is_some_and(|returned| returned < done.invoked);
-            is_like_it && !is_over && done.returned.is_none_or(|returned| other.invoked < returned)
+            let is_earlier = other.outcome == Outcome::Unknown(ANSWERED)
+                && other.returned.is_some_and(|returned| returned < op.invoked);
+            is_same_kind
+                && !is_earlier
+                && op.returned.is_none_or(|returned| other.invoked < returned)
         };
         let is_alone = history.iter().filter(overlaps).count() == 1;
-        let mut its = self
-            .tombstones(done)
-            .filter(|(version, at)| version.node.0 == done.node && *at >= done.invoked_us);
-        match (its.next(), its.next()) {
+        let mut candidates = self
+            .tombstones(op)
+            .filter(|(version, at)| version.node.0 == op.node && *at >= op.invoked_us);
+        match (candidates.next(), candidates.next()) {
             (Some((version, _)), None) if is_alone => Outcome::Ok(Answer::Written(version)),
             _ => Outcome::Unknown("one of several deletes"),
         }
@@ -265,24 +266,25 @@ impl Versions {
 ///
 /// If an earlier write has a higher version, this one was reissued. Its second version can be missing from all journals
 /// only if a concurrent write superseded it everywhere.
-fn last_is_known(done: &Done, history: &[Done]) -> bool {
-    let Some(version) = version_of(done) else { return true };
-    let of_key = |other: &&Done| other.action.is_write() && other.action.key() == done.action.key();
-    let is_over = |other: &Done| {
+fn last_is_known(op: &Done, history: &[Done]) -> bool {
+    let Some(version) = version_of(op) else { return true };
+    let of_key = |other: &&Done| other.action.is_write() && other.action.key() == op.action.key();
+    let is_earlier = |other: &Done| {
         matches!(other.outcome, Outcome::Ok(_))
-            && other.returned.is_some_and(|returned| returned < done.invoked)
+            && other.returned.is_some_and(|returned| returned < op.invoked)
     };
     let is_newer = |other: &Done| version_of(other).is_some_and(|other| other > version);
-    let is_later = |other: &Done| done.returned.is_some_and(|returned| other.invoked > returned);
-    let is_beaten = history.iter().filter(of_key).any(|other| is_over(other) && is_newer(other));
-    let mut beside =
-        history.iter().filter(of_key).filter(|other| !is_over(other) && !is_later(other));
-    !is_beaten || !beside.any(|other| version_of(other).is_none() || is_newer(other))
+    let is_later = |other: &Done| op.returned.is_some_and(|returned| other.invoked > returned);
+    let is_superseded =
+        history.iter().filter(of_key).any(|other| is_earlier(other) && is_newer(other));
+    let mut concurrent =
+        history.iter().filter(of_key).filter(|other| !is_earlier(other) && !is_later(other));
+    !is_superseded || !concurrent.any(|other| version_of(other).is_none() || is_newer(other))
 }
 
 /// Returns the version of a write, if it is known.
-fn version_of(done: &Done) -> Option<Version> {
-    match done.outcome {
+fn version_of(op: &Done) -> Option<Version> {
+    match op.outcome {
         Outcome::Ok(Answer::Written(version)) => Some(version),
         _ => None,
     }
@@ -303,7 +305,7 @@ mod tests {
     const WALL_US: u64 = 1_000_000_000;
 
     #[test]
-    fn a_value_that_is_over_by_all_clocks_is_not_found() {
+    fn read_of_value_expired_on_all_clocks_violates_p17() {
         let started = Instant::now();
         let version = Version { timestamp: Timestamp::from_micros(WALL_US), node: NodeId(1) };
         // The value expires 50 ms after the start, and clocks are skewed by up to 5 ms.
@@ -311,7 +313,7 @@ mod tests {
         let record = Record { version, value: Some(Value::trusted("v").until(deadline)) };
         let at = started + Duration::from_millis(1);
         let written = [Written { at, key: Key::trusted("k"), record }];
-        let time = Time { started, wall_us: WALL_US, off_us: 5_000 };
+        let time = Time { started, wall_us: WALL_US, max_skew_us: 5_000 };
         let versions = Versions::of(&written, time);
         let read = |at_us| Done {
             client: 0,
@@ -325,22 +327,22 @@ mod tests {
         };
         let finds = |at_us| versions.check_deadlines(&[read(at_us)], &[Some("v".into())]);
         assert!(finds(56_000).is_ok());
-        let why = finds(57_000).unwrap_err();
+        let violation = finds(57_000).unwrap_err();
         assert_eq!(
-            (why.property, why.what.as_str()),
+            (violation.property, violation.what.as_str()),
             ("P17", "expired read: n1 returned \"v\" 1 ms after it expired")
         );
         // An empty read counts as expiry only once some clock has passed the expiry time.
-        let nothing = |at_us| versions.check_deadlines(&[read(at_us)], &[None]).unwrap();
-        assert_eq!((nothing(44_999), nothing(45_000)), (0, 1));
-        let history = |at_us| versions.history(&[read(at_us)], &[None], Nothing::Newest);
+        let empty_read = |at_us| versions.check_deadlines(&[read(at_us)], &[None]).unwrap();
+        assert_eq!((empty_read(44_999), empty_read(45_000)), (0, 1));
+        let history = |at_us| versions.history(&[read(at_us)], &[None], EmptyRead::Newest);
         assert_eq!(history(44_999)[0].outcome, Outcome::Ok(Answer::Found(None)));
         assert_eq!(history(45_000)[0].outcome, Outcome::Ok(found(version, None)));
     }
 
     #[test]
-    fn what_a_majority_acknowledged_was_written() {
-        let time = Time { started: Instant::now(), wall_us: WALL_US, off_us: 0 };
+    fn quorum_acknowledged_write_must_be_in_a_journal() {
+        let time = Time { started: Instant::now(), wall_us: WALL_US, max_skew_us: 0 };
         let versions = Versions::of(&[], time);
         let write = |value: &str, level, invoked, returned| Done {
             client: 0,
@@ -355,15 +357,15 @@ mod tests {
         let first = write("a", Level::Quorum, 1, 3);
         assert!(versions.check_writes(std::slice::from_ref(&first)).is_err());
         assert!(versions.check_writes(&[write("a", Level::One, 1, 3)]).is_ok());
-        let beside = write("b", Level::One, 2, 4);
-        assert!(versions.check_writes(&[first.clone(), beside]).is_ok());
+        let concurrent = write("b", Level::One, 2, 4);
+        assert!(versions.check_writes(&[first.clone(), concurrent]).is_ok());
         let later = write("b", Level::One, 4, 5);
         assert!(versions.check_writes(&[first, later]).is_err());
     }
 
     /// A write is reissued, and a concurrent write supersedes its second version everywhere.
     #[test]
-    fn a_write_whose_last_version_is_in_no_journal_has_none() {
+    fn reissued_write_missing_from_journals_has_unknown_version() {
         let started = Instant::now();
         let written = |value: &str, at| {
             let version = Version { timestamp: Timestamp(at), node: NodeId(1) };
@@ -371,7 +373,7 @@ mod tests {
             Written { at: started, key: Key::trusted("k"), record }
         };
         let journals = [written("a", 20), written("b", 10), written("c", 30)];
-        let time = Time { started, wall_us: WALL_US, off_us: 0 };
+        let time = Time { started, wall_us: WALL_US, max_skew_us: 0 };
         let versions = Versions::of(&journals, time);
         let write = |value: &str, invoked, returned| Done {
             client: 0,
@@ -384,9 +386,9 @@ mod tests {
             outcome: Outcome::Unknown(ANSWERED),
         };
         let known = |writes: &[Done]| -> Vec<bool> {
-            let values = writes.iter().map(|done| done.action.written().unwrap().map(Into::into));
-            let known = versions.history(writes, &values.collect::<Vec<_>>(), Nothing::Newest);
-            known.iter().map(|done| version_of(done).is_some()).collect()
+            let values = writes.iter().map(|op| op.action.written().unwrap().map(Into::into));
+            let known = versions.history(writes, &values.collect::<Vec<_>>(), EmptyRead::Newest);
+            known.iter().map(|op| version_of(op).is_some()).collect()
         };
         let [first, second] = [write("a", 1, 2), write("b", 3, 6)];
         // No concurrent write can have superseded it, so its version is known and violates P6.

@@ -20,8 +20,8 @@ const FLOOD: (usize, usize) = (400, 1_000);
 
 /// A client's pattern of sending commands and reading replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
-pub enum Manner {
-    Usual,
+pub enum Behavior {
+    Normal,
     /// Waits before it reads.
     Slow,
     ByteByByte,
@@ -31,7 +31,7 @@ pub enum Manner {
     Flooding,
 }
 
-impl Manner {
+impl Behavior {
     /// Draws a behavior. The expensive ones are rare.
     pub fn draw() -> Self {
         match thread_rng().gen_range(0..1_000) {
@@ -39,14 +39,14 @@ impl Manner {
             100..120 => Self::ByteByByte,
             120..140 => Self::HalfClosed,
             140 => Self::Flooding,
-            _ => Self::Usual,
+            _ => Self::Normal,
         }
     }
 
     /// Returns the coverage event to count once all replies have arrived.
-    pub fn sign(self) -> Option<Sometimes> {
+    pub fn coverage_event(self) -> Option<Sometimes> {
         match self {
-            Self::Usual | Self::Slow => None,
+            Self::Normal | Self::Slow => None,
             Self::ByteByByte => Some(Sometimes::ByteByByte),
             Self::HalfClosed => Some(Sometimes::HalfClosed),
             Self::Flooding => Some(Sometimes::Flooded),
@@ -60,8 +60,8 @@ impl Manner {
     }
 
     /// Returns the timeout for all replies. A flood needs several round trips.
-    pub fn patience(self, usual: Duration) -> Duration {
-        if self == Self::Flooding { 4 * usual } else { usual }
+    pub fn timeout(self, base: Duration) -> Duration {
+        if self == Self::Flooding { 4 * base } else { base }
     }
 
     /// Sends commands, and returns when the client should start reading.
@@ -69,17 +69,17 @@ impl Manner {
         self,
         stream: &mut TcpStream,
         commands: &[u8],
-        patience: Duration,
+        timeout: Duration,
     ) -> io::Result<()> {
         // A stream delivers at most one write per read.
-        let at_a_time = if self == Self::ByteByByte { 1 } else { usize::MAX };
-        for piece in commands.chunks(at_a_time) {
+        let chunk_size = if self == Self::ByteByByte { 1 } else { usize::MAX };
+        for piece in commands.chunks(chunk_size) {
             stream.write_all(piece).await?;
         }
         match self {
-            Self::Usual | Self::ByteByByte => {}
+            Self::Normal | Self::ByteByByte => {}
             Self::Slow => sleep(SLOW).await,
-            Self::Flooding => sleep(patience / 2).await,
+            Self::Flooding => sleep(timeout / 2).await,
             Self::HalfClosed => stream.shutdown().await?,
         }
         Ok(())

@@ -4,17 +4,17 @@
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     /// A simple string.
-    Word(String),
+    Simple(String),
     /// An integer.
-    Number(i64),
+    Integer(i64),
     /// An error. Its first word is the error code.
     Error(String),
     /// A bulk string.
-    Value(String),
+    Bulk(String),
     /// A null, in the encoding of this RESP version.
-    Nothing(u8),
+    Null(u8),
     /// An array, or a map flattened into keys and values.
-    Many(Vec<Reply>),
+    Array(Vec<Reply>),
 }
 
 /// Removes the first reply from the buffer. Returns `None` if it is incomplete.
@@ -37,27 +37,27 @@ fn parse(read: &[u8]) -> Result<Option<(Reply, &[u8])>, String> {
     let mut rest = &read[end + 2..];
     let number = || text.parse::<i64>().map_err(|_| format!("invalid integer {text:?}"));
     let reply = match kind {
-        "+" => Reply::Word(text.into()),
+        "+" => Reply::Simple(text.into()),
         "-" => Reply::Error(text.into()),
-        ":" => Reply::Number(number()?),
-        "_" => Reply::Nothing(3),
-        "$" | "*" if text == "-1" => Reply::Nothing(2),
+        ":" => Reply::Integer(number()?),
+        "_" => Reply::Null(3),
+        "$" | "*" if text == "-1" => Reply::Null(2),
         "$" => {
-            let length = usize::try_from(number()?).map_err(|why| why.to_string())?;
+            let length = usize::try_from(number()?).map_err(|error| error.to_string())?;
             let Some(value) = rest.get(..length + 2) else { return Ok(None) };
             rest = &rest[length + 2..];
             let value = value.strip_suffix(b"\r\n").ok_or("bulk string exceeds its length")?;
-            Reply::Value(String::from_utf8_lossy(value).into_owned())
+            Reply::Bulk(String::from_utf8_lossy(value).into_owned())
         }
         "*" | "%" => {
             let each = if kind == "%" { 2 } else { 1 };
-            let mut many = Vec::new();
+            let mut elements = Vec::new();
             for _ in 0..number()? * each {
                 let Some((reply, after)) = parse(rest)? else { return Ok(None) };
                 rest = after;
-                many.push(reply);
+                elements.push(reply);
             }
-            Reply::Many(many)
+            Reply::Array(elements)
         }
         _ => return Err(format!("{line:?}")),
     };
@@ -77,18 +77,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_taken_one_by_one_and_whole() {
+    fn replies_parse_wherever_the_input_is_split() {
         let all = b"+OK\r\n$2\r\na\n\r\n$-1\r\n-BUSY too many\r\n$0\r\n\r\n:3\r\n_\r\n%1\r\n+a\r\n*2\r\n:1\r\n_\r\n";
-        let word = |word: &str| Reply::Word(word.into());
+        let word = |word: &str| Reply::Simple(word.into());
         let expected = [
             word("OK"),
-            Reply::Value("a\n".into()),
-            Reply::Nothing(2),
+            Reply::Bulk("a\n".into()),
+            Reply::Null(2),
             Reply::Error("BUSY too many".into()),
-            Reply::Value(String::new()),
-            Reply::Number(3),
-            Reply::Nothing(3),
-            Reply::Many(vec![word("a"), Reply::Many(vec![Reply::Number(1), Reply::Nothing(3)])]),
+            Reply::Bulk(String::new()),
+            Reply::Integer(3),
+            Reply::Null(3),
+            Reply::Array(vec![word("a"), Reply::Array(vec![Reply::Integer(1), Reply::Null(3)])]),
         ];
         for cut in 0..=all.len() {
             let (mut read, mut found) = (all[..cut].to_vec(), Vec::new());

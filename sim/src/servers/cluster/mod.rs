@@ -17,7 +17,8 @@ use harness::{violation::Violation, world::INVARIANT};
 use kv::{
     core::{quorum::Level, types::NodeId},
     server::{
-        Durability, Ended, FatalError, Settings, Start, config::connection_limits::Places, serve,
+        Durability, Ended, FatalError, Settings, Start,
+        config::connection_limits::ConnectionLimits, serve,
     },
 };
 use madsim::{
@@ -26,7 +27,9 @@ use madsim::{
 };
 use pipes::{Network, end_process, watch};
 
-use super::{bit_rot::has_records, coverage::Sometimes, eligibility::ring_stays, recorder::Notes};
+use super::{
+    bit_rot::has_records, coverage::Sometimes, eligibility::ring_stays, recorder::Recorder,
+};
 use crate::{
     scenario::{self, Scenario},
     system::Happened,
@@ -38,13 +41,13 @@ const PEER_PORT: u16 = 17_000;
 /// The supervisor of a run's processes.
 pub struct Cluster {
     network: Arc<Network>,
-    notes: Arc<Notes>,
+    recorder: Arc<Recorder>,
     /// The scenario's cluster configuration.
     setup: scenario::Cluster,
     /// The settings of the initial members, without their addresses.
     settings: Settings,
     clocks: Vec<i64>,
-    folder: PathBuf,
+    dir: PathBuf,
     /// Whether every member keeps its id: the ring does not change, and no disk is corrupted.
     ring_stays: bool,
     processes: Processes,
@@ -70,24 +73,24 @@ struct Process {
     is_to_leave: Arc<AtomicBool>,
     /// The signal for a graceful shutdown.
     stop: Arc<watch::Sender<bool>>,
-    runs: Option<NodeHandle>,
+    handle: Option<NodeHandle>,
     starts: u32,
     /// Whether the process reported its exit. One that cannot write its journal exits without a report.
-    has_said: Arc<AtomicBool>,
+    has_reported_exit: Arc<AtomicBool>,
 }
 
 impl Process {
     fn new(settings: Settings) -> Self {
         let stop = Arc::new(watch::Sender::new(false));
         let (member, is_to_leave) = (Arc::default(), Arc::default());
-        let has_said = Arc::default();
-        Self { settings, member, is_to_leave, stop, runs: None, starts: 0, has_said }
+        let has_reported_exit = Arc::default();
+        Self { settings, member, is_to_leave, stop, handle: None, starts: 0, has_reported_exit }
     }
 
     /// Prepares for a start, which may use different settings than the last.
-    fn begins(&mut self, setup: &scenario::Cluster, node: u32) {
+    fn prepare_start(&mut self, setup: &scenario::Cluster, node: u32) {
         self.stop.send_replace(false);
-        self.has_said.store(false, Ordering::Relaxed);
+        self.has_reported_exit.store(false, Ordering::Relaxed);
         self.starts += 1;
         self.settings.node = setup.config(node, self.starts);
     }
@@ -100,12 +103,12 @@ pub fn machine(node: u32) -> IpAddr {
 }
 
 /// Returns a node's client address.
-pub fn client_of(node: u32) -> String {
+pub fn client_address(node: u32) -> String {
     format!("{}:{CLIENT_PORT}", machine(node))
 }
 
 /// Returns a node's peer address.
-pub fn peer_of(node: u32) -> String {
+pub fn peer_address(node: u32) -> String {
     format!("{}:{PEER_PORT}", machine(node))
 }
 
@@ -121,85 +124,88 @@ pub fn node_on(machine: IpAddr) -> Option<u32> {
 }
 
 /// Builds the violation for a process that exited on its own.
-fn unasked(node: u32) -> Violation {
+fn unexpected_exit(node: u32) -> Violation {
     Violation::new(INVARIANT, format!("unexpected exit: n{node} stopped on its own"))
 }
 
 /// Makes a node's next process start with an empty data directory.
-fn take_an_empty_folder(processes: &Processes, node: u32) {
+fn switch_to_empty_dir(processes: &Processes, node: u32) {
     let mut processes = processes.lock().expect("the lock is not poisoned");
     let data = processes.get_mut(&node).and_then(|one| one.settings.data.as_mut());
     data.into_iter().for_each(|data| data.as_mut_os_string().push(".empty"));
 }
 
 /// Describes a process's exit deterministically: without a backtrace or the path of the run's directory.
-fn how_it_ended(ended: &anyhow::Result<Ended>, data: Option<&Path>) -> String {
-    let how = ended.as_ref().map_or_else(|why| format!("{why:#}"), |how| format!("{how:?}"));
-    let folder = data.and_then(Path::parent).map(|folder| folder.display().to_string());
-    folder.map_or(how.clone(), |folder| how.replace(&folder, "DATA"))
+fn describe_exit(ended: &anyhow::Result<Ended>, data: Option<&Path>) -> String {
+    let description = ended
+        .as_ref()
+        .map_or_else(|error| format!("{error:#}"), |description| format!("{description:?}"));
+    let dir = data.and_then(Path::parent).map(|dir| dir.display().to_string());
+    dir.map_or(description.clone(), |dir| description.replace(&dir, "DATA"))
 }
 
 /// One run of a process, from start to exit.
-struct Life {
+struct ProcessRun {
     node: u32,
     ring_stays: bool,
     settings: Settings,
     member: Arc<AtomicU32>,
     is_to_leave: Arc<AtomicBool>,
-    has_said: Arc<AtomicBool>,
+    has_reported_exit: Arc<AtomicBool>,
     stop: watch::Receiver<bool>,
-    notes: Arc<Notes>,
+    recorder: Arc<Recorder>,
     processes: Processes,
 }
 
-impl Life {
-    async fn live(self) {
-        let (node, notes, mut stop) = (self.node, &self.notes, self.stop.clone());
+impl ProcessRun {
+    async fn run(self) {
+        let (node, recorder, mut stop) = (self.node, &self.recorder, self.stop.clone());
         let ready = |_, id: NodeId| {
-            notes.say(format!("n{node} serves as {id}"));
+            recorder.log(format!("n{node} serves as {id}"));
             let before = self.member.swap(id.0, Ordering::Relaxed);
             if self.ring_stays && before != 0 && before != id.0 {
-                let what = format!("identity changed: n{node} restarted with its data but as {id}");
-                notes.violated(Violation::new(INVARIANT, what));
+                let message =
+                    format!("identity changed: n{node} restarted with its data but as {id}");
+                recorder.violated(Violation::new(INVARIANT, message));
             }
         };
         let stopped = async move { drop(stop.wait_for(|stop| *stop).await) };
         // The runtime drops the previous process's tasks, and so closes its files, a moment after it exits.
         sleep(Duration::from_millis(1)).await;
         let ended = serve(self.settings.clone(), stopped, ready).await;
-        self.judge(ended);
+        self.check_exit(ended);
         end_process();
     }
 
     /// Checks that the process had a valid reason to exit.
-    fn judge(&self, ended: anyhow::Result<Ended>) {
-        let (node, notes, data) = (self.node, &self.notes, self.settings.data.as_deref());
-        let how = how_it_ended(&ended, data);
-        notes.say(format!("n{node} exited: {how}"));
-        notes.narrate("node", format!("n{node} exits: {how}"));
-        self.has_said.store(true, Ordering::Relaxed);
+    fn check_exit(&self, ended: anyhow::Result<Ended>) {
+        let (node, recorder, data) = (self.node, &self.recorder, self.settings.data.as_deref());
+        let description = describe_exit(&ended, data);
+        recorder.log(format!("n{node} exited: {description}"));
+        recorder.narrate("node", format!("n{node} exits: {description}"));
+        self.has_reported_exit.store(true, Ordering::Relaxed);
         let is_to_leave = self.is_to_leave.load(Ordering::Relaxed);
         let fatal = ended.as_ref().err().and_then(|error| error.downcast_ref().copied());
         match ended {
             Ok(Ended::Drained) if *self.stop.borrow() => {}
             // The join was aborted. The process may be replacing a member that lost its disk, so it is restarted.
             Ok(Ended::Cancelled) if !self.ring_stays => {}
-            Ok(Ended::Drained | Ended::Cancelled) => notes.violated(unasked(node)),
-            Ok(Ended::Left) if !is_to_leave => notes.violated(unasked(node)),
+            Ok(Ended::Drained | Ended::Cancelled) => recorder.violated(unexpected_exit(node)),
+            Ok(Ended::Left) if !is_to_leave => recorder.violated(unexpected_exit(node)),
             // The process reported a disk fault, and restarts once there is space.
-            Err(_) if pipes::disk().had_faults => notes.sometimes(Sometimes::EndedWithItsDisk),
+            Err(_) if pipes::disk().had_faults => recorder.sometimes(Sometimes::EndedWithItsDisk),
             // The joiner was silent for too long, and its error advises a restart.
             Err(_) if fatal == Some(FatalError::JoinCancelled) => {}
-            Err(_) if needs_an_empty_folder(fatal, data) => {
-                take_an_empty_folder(&self.processes, node);
+            Err(_) if needs_empty_dir(fatal, data) => {
+                switch_to_empty_dir(&self.processes, node);
             }
             Err(_) if !is_to_leave || !matches!(fatal, Some(FatalError::LeftCluster(_))) => {
-                let what = format!("unexpected exit: n{node} failed: {how}");
-                notes.violated(Violation::new(INVARIANT, what));
+                let message = format!("unexpected exit: n{node} failed: {description}");
+                recorder.violated(Violation::new(INVARIANT, message));
             }
             // The member left and does not return.
             _ => {
-                notes.sometimes(Sometimes::Ended);
+                recorder.sometimes(Sometimes::Ended);
                 self.processes.lock().expect("the lock is not poisoned").remove(&node);
             }
         }
@@ -211,10 +217,10 @@ impl Cluster {
     pub fn new(
         scenario: &Scenario,
         network: Arc<Network>,
-        notes: Arc<Notes>,
-        folder: PathBuf,
+        recorder: Arc<Recorder>,
+        dir: PathBuf,
     ) -> Self {
-        let first = (1..=scenario.cluster.nodes).map(peer_of);
+        let first = (1..=scenario.cluster.nodes).map(peer_address);
         let replication = scenario.cluster.replication;
         let settings = Settings {
             client: String::new(),
@@ -225,9 +231,9 @@ impl Cluster {
             data: None,
             durability: Durability::Always,
             accept_loss: false,
-            places: Places { clients: 1_000, operators: 4, greetings: 64 },
+            places: ConnectionLimits { clients: 1_000, operators: 4, greetings: 64 },
             most_client_memory: 64 << 20,
-            lost_lines: kv::log::Lost::default(),
+            lost_lines: kv::log::DroppedLines::default(),
             default_read: Level::Quorum,
             default_write: Level::Quorum,
             cluster_clients: false,
@@ -239,7 +245,7 @@ impl Cluster {
         let (setup, processes, outages) =
             (scenario.cluster.clone(), Arc::default(), Mutex::default());
         let ring_stays = ring_stays(scenario);
-        Self { network, notes, setup, settings, clocks, folder, ring_stays, processes, outages }
+        Self { network, recorder, setup, settings, clocks, dir, ring_stays, processes, outages }
     }
 
     fn with<T>(&self, change: impl FnOnce(&mut BTreeMap<u32, Process>) -> T) -> T {
@@ -248,7 +254,7 @@ impl Cluster {
 
     /// Adds and starts a node: an initial member, or a joiner.
     pub fn add(&self, node: u32, joins: bool) {
-        let (client, peer) = (client_of(node), peer_of(node));
+        let (client, peer) = (client_address(node), peer_address(node));
         let (Start::Form { members, .. } | Start::Join { members }) = &self.settings.start;
         let start = match joins {
             true => Start::Join { members: members.clone() },
@@ -260,7 +266,7 @@ impl Cluster {
             advertise_client: client,
             advertise_peer: peer,
             start,
-            data: Some(self.folder.join(format!("n{node}"))),
+            data: Some(self.dir.join(format!("n{node}"))),
             clock_offset_ms: self.clocks.get(node as usize - 1).copied().unwrap_or(0),
             ..self.settings.clone()
         };
@@ -280,60 +286,60 @@ impl Cluster {
         let (mut ended, mut was_silent) = (false, false);
         let started = self.with(|processes| {
             let process = processes.get_mut(&node)?;
-            if let Some(before) = &process.runs {
+            if let Some(before) = &process.handle {
                 ended = !self.network.runs(before);
                 if !ended {
                     return None;
                 }
-                was_silent = !process.has_said.load(Ordering::Relaxed);
+                was_silent = !process.has_reported_exit.load(Ordering::Relaxed);
             }
-            let runs = self.network.start(machine(node));
-            process.runs = Some(runs.clone());
-            process.begins(&self.setup, node);
-            let life = Life {
+            let handle = self.network.start(machine(node));
+            process.handle = Some(handle.clone());
+            process.prepare_start(&self.setup, node);
+            let process_run = ProcessRun {
                 node,
                 ring_stays: self.ring_stays,
                 settings: process.settings.clone(),
                 member: process.member.clone(),
                 is_to_leave: process.is_to_leave.clone(),
-                has_said: process.has_said.clone(),
+                has_reported_exit: process.has_reported_exit.clone(),
                 stop: process.stop.subscribe(),
-                notes: self.notes.clone(),
+                recorder: self.recorder.clone(),
                 processes: self.processes.clone(),
             };
-            Some((runs, life))
+            Some((handle, process_run))
         });
-        let Some((runs, life)) = started else { return };
+        let Some((handle, process_run)) = started else { return };
         if ended {
-            self.notes.sometimes(Sometimes::StartedAgain);
+            self.recorder.sometimes(Sometimes::StartedAgain);
         }
-        self.judge_disk(node, was_silent);
-        self.notes.say(format!("n{node} starts"));
-        self.notes.tell(Happened::Started(node));
+        self.check_silent_exit(node, was_silent);
+        self.recorder.log(format!("n{node} starts"));
+        self.recorder.record(Happened::Started(node));
         if outages.paused > 0 {
-            Handle::current().pause(runs.id());
+            Handle::current().pause(handle.id());
         }
-        drop(runs.spawn(life.live()));
+        drop(handle.spawn(process_run.run()));
     }
 
     /// Checks that a process that exited without a report had a full or failed disk.
-    fn judge_disk(&self, node: u32, was_silent: bool) {
+    fn check_silent_exit(&self, node: u32, was_silent: bool) {
         let mut had_faults = false;
         self.network.change_disk(machine(node), |disk| {
             had_faults = std::mem::replace(&mut disk.had_faults, disk.is_full);
         });
         if was_silent && !had_faults {
-            self.notes.violated(unasked(node));
+            self.recorder.violated(unexpected_exit(node));
         }
     }
 
     /// Restarts the members whose processes exited on their own, as a supervisor would.
-    pub fn start_again(&self) {
+    pub fn restart_exited(&self) {
         let ended = self.with(|processes| {
             let has_ended = |process: &Process| {
                 process.member.load(Ordering::Relaxed) > 0
                     && !*process.stop.borrow()
-                    && process.runs.as_ref().is_some_and(|runs| !self.network.runs(runs))
+                    && process.handle.as_ref().is_some_and(|handle| !self.network.runs(handle))
             };
             let ended = processes.iter().filter(|(_, process)| has_ended(process));
             ended.map(|(node, _)| *node).collect::<Vec<_>>()
@@ -343,15 +349,15 @@ impl Cluster {
 
     /// Restarts the joiners that exited before they became members. A joiner whose seed nodes have all gone is
     /// restarted with the current nodes as seeds.
-    pub fn help_joiners(&self) {
+    pub fn restart_joiners(&self) {
         let stranded = self.with(|processes| {
-            let there: Vec<String> = processes.keys().copied().map(peer_of).collect();
+            let seeds: Vec<String> = processes.keys().copied().map(peer_address).collect();
             let is_stranded = |process: &Process| match &process.settings.start {
-                Start::Join { members } => members.iter().all(|member| !there.contains(member)),
+                Start::Join { members } => members.iter().all(|member| !seeds.contains(member)),
                 Start::Form { .. } => false,
             };
             let has_ended = |process: &Process| {
-                process.runs.as_ref().is_some_and(|runs| !self.network.runs(runs))
+                process.handle.as_ref().is_some_and(|handle| !self.network.runs(handle))
             };
             let mut stranded = Vec::new();
             for (node, process) in processes.iter_mut() {
@@ -359,7 +365,7 @@ impl Cluster {
                     continue;
                 }
                 if is_stranded(process) {
-                    process.settings.start = Start::Join { members: there.clone() };
+                    process.settings.start = Start::Join { members: seeds.clone() };
                     stranded.push(*node);
                 } else if has_ended(process) {
                     stranded.push(*node);
@@ -376,9 +382,9 @@ impl Cluster {
         self.kill(node);
         let lost = self.with(|processes| processes.remove(&node));
         let Some(lost) = lost else { return };
-        self.notes.say(format!("n{node} fails permanently"));
+        self.recorder.log(format!("n{node} fails permanently"));
         let fate = if is_replaced { "its disk is replaced" } else { "it never returns" };
-        self.notes.narrate("change", format!("n{node} loses its disk; {fate}"));
+        self.recorder.narrate("change", format!("n{node} loses its disk; {fate}"));
         if is_replaced {
             // A different directory stands in for the new disk.
             let data = lost.settings.data.map(|data| data.with_extension("again"));
@@ -404,8 +410,8 @@ impl Cluster {
     /// Records whether the cluster accepted a member's leave.
     pub fn may_leave(&self, member: u32, may: bool) {
         self.with(|processes| {
-            let is_it = |process: &&Process| process.member.load(Ordering::Relaxed) == member;
-            for process in processes.values().filter(is_it) {
+            let is_member = |process: &&Process| process.member.load(Ordering::Relaxed) == member;
+            for process in processes.values().filter(is_member) {
                 process.is_to_leave.store(may, Ordering::Relaxed);
             }
         });
@@ -431,14 +437,14 @@ impl Cluster {
     pub fn server(&self, node: u32) -> Option<(String, u32)> {
         let member =
             self.with(|processes| Some(processes.get(&node)?.member.load(Ordering::Relaxed)))?;
-        (member > 0).then(|| (client_of(node), member))
+        (member > 0).then(|| (client_address(node), member))
     }
 
     /// Returns the node that last served under this member id.
     pub fn node_of(&self, member: u32) -> Option<u32> {
         self.with(|processes| {
-            let is_it = |of: &Process| of.member.load(Ordering::Relaxed) == member;
-            processes.iter().find(|(_, process)| is_it(process)).map(|(node, _)| *node)
+            let is_member = |of: &Process| of.member.load(Ordering::Relaxed) == member;
+            processes.iter().find(|(_, process)| is_member(process)).map(|(node, _)| *node)
         })
     }
 }
@@ -446,7 +452,7 @@ impl Cluster {
 /// Returns whether a process exited because its peers know another process under its member id, and an operator must
 /// discard its data. That happens if it restarted without its disk and has written records since. Without records it
 /// must continue on its own.
-fn needs_an_empty_folder(fatal: Option<FatalError>, data: Option<&Path>) -> bool {
+fn needs_empty_dir(fatal: Option<FatalError>, data: Option<&Path>) -> bool {
     matches!(fatal, Some(FatalError::IdTaken(_)))
         && data.is_some_and(|data| has_records(data).unwrap_or(true))
 }

@@ -29,12 +29,12 @@ impl Cluster {
     pub fn kill(&self, node: u32) {
         let killed = self.with(|processes| {
             let process = processes.get_mut(&node)?;
-            Some((process.runs.take()?, process.settings.data.clone()?))
+            Some((process.handle.take()?, process.settings.data.clone()?))
         });
         let Some((runs, data)) = killed else { return };
-        self.notes.say(format!("n{node} is killed"));
+        self.recorder.log(format!("n{node} is killed"));
         if self.network.runs(&runs) {
-            self.notes.tell(Happened::Stopped(node, 0));
+            self.recorder.record(Happened::Stopped(node, 0));
         }
         self.network.kill(&runs);
         let lost = [0.0, 0.5, 1.0][thread_rng().gen_range(0..3)];
@@ -58,12 +58,12 @@ impl Cluster {
     pub fn terminate(&self, node: u32) {
         let is_signalled = self.with(|processes| {
             let Some(process) = processes.get(&node) else { return false };
-            let runs = process.runs.as_ref().is_some_and(|runs| self.network.runs(runs));
+            let runs = process.handle.as_ref().is_some_and(|runs| self.network.runs(runs));
             runs && !process.stop.send_replace(true)
         });
         if is_signalled {
-            self.notes.sometimes(Sometimes::Terminated);
-            self.notes.narrate("fault", format!("n{node} receives SIGTERM"));
+            self.recorder.sometimes(Sometimes::Terminated);
+            self.recorder.narrate("fault", format!("n{node} receives SIGTERM"));
         }
     }
 
@@ -73,14 +73,14 @@ impl Cluster {
             outages.paused = if begins { outages.paused + 1 } else { outages.paused - 1 };
             outages.paused
         });
-        let runs = self.with(|processes| Some(processes.get(&node)?.runs.as_ref()?.id()));
+        let runs = self.with(|processes| Some(processes.get(&node)?.handle.as_ref()?.id()));
         match (runs, pauses) {
             (Some(runs), 0) => {
-                self.notes.say(format!("n{node} resumes"));
+                self.recorder.log(format!("n{node} resumes"));
                 Handle::current().resume(runs);
             }
             (Some(runs), 1) if begins => {
-                self.notes.say(format!("n{node} is paused"));
+                self.recorder.log(format!("n{node} is paused"));
                 Handle::current().pause(runs);
             }
             _ => {}
@@ -91,8 +91,10 @@ impl Cluster {
     pub async fn damage(self: Arc<Self>, node: u32, until: Instant) {
         self.outages(node, |outages| outages.down += 1);
         match self.damage_after_exit(node).await {
-            Ok(()) => self.notes.sometimes(Sometimes::Damaged),
-            Err(why) => self.notes.narrate("fault", format!("n{node}'s disk stays intact: {why}")),
+            Ok(()) => self.recorder.sometimes(Sometimes::Damaged),
+            Err(reason) => {
+                self.recorder.narrate("fault", format!("n{node}'s disk stays intact: {reason}"))
+            }
         }
         sleep_until(until).await;
         self.release(node);
@@ -104,7 +106,7 @@ impl Cluster {
         let runs = self.with(|processes| {
             let process = processes.get_mut(&node)?;
             process.stop.send_replace(true);
-            process.runs.clone()
+            process.handle.clone()
         });
         let runs = runs.ok_or(NO_SHUTDOWN)?;
         while self.network.runs(&runs) {
@@ -113,7 +115,7 @@ impl Cluster {
         let data = self.with(|processes| {
             let process = processes.get_mut(&node)?;
             // Another fault may have killed it meanwhile.
-            process.runs.take_if(|now| now.id() == runs.id())?;
+            process.handle.take_if(|now| now.id() == runs.id())?;
             process.settings.data.clone()
         });
         let is_damaged = rot(&data.ok_or(NO_SHUTDOWN)?);

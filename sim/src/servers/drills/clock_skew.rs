@@ -7,16 +7,16 @@ use harness::violation::Violation;
 use super::expect;
 use crate::servers::{
     Run,
-    cluster::{client_of, machine},
+    cluster::{client_address, machine},
 };
 
 const HOUR_US: i64 = 3_600_000_000;
 
 impl Run<'_> {
     pub(super) async fn skew_clock(&self, node: u32) -> Result<(), Violation> {
-        self.notes.narrate("fault", format!("the clock of n{node} jumps an hour ahead"));
+        self.recorder.narrate("fault", format!("the clock of n{node} jumps an hour ahead"));
         self.network.move_clock(machine(node), HOUR_US);
-        let address = format!(" {}@", client_of(node));
+        let address = format!(" {}@", client_address(node));
         expect(async || {
             let pong = self.text(node, &["PING"]).await;
             if !pong.starts_with("CLOCK ") {
@@ -35,7 +35,7 @@ impl Run<'_> {
             None
         })
         .await?;
-        self.notes.narrate("fault", format!("the clock of n{node} is corrected"));
+        self.recorder.narrate("fault", format!("the clock of n{node} is corrected"));
         self.network.move_clock(machine(node), -HOUR_US);
         self.await_full_mesh().await
     }

@@ -11,7 +11,7 @@ use super::{expect, process::DrillProcess, violated};
 use crate::servers::{
     Run,
     client::reply_parser::Reply,
-    cluster::{client_of, machine, peer_of},
+    cluster::{client_address, machine, peer_address},
 };
 
 /// The machine of the copy. No scenario has this many nodes.
@@ -49,7 +49,7 @@ impl Run<'_> {
         let data = settings.data.clone().expect("simulated servers have data directories");
         let copied = data.with_extension("copy");
         let take_copy = || {
-            self.notes.narrate("fault", format!("the data directory of n{node} is copied"));
+            self.recorder.narrate("fault", format!("the data directory of n{node} is copied"));
             copy_directory(&data, &copied).expect("the files of a node can be copied");
         };
         if !while_running {
@@ -57,19 +57,19 @@ impl Run<'_> {
         }
         let original =
             DrillProcess::start(&self.network, node, settings.clone(), Options::default());
-        self.notes.narrate("node", format!("n{node} starts from the original directory"));
+        self.recorder.narrate("node", format!("n{node} starts from the original directory"));
         self.await_full_mesh().await?;
         if while_running {
             take_copy();
         }
-        let (client, peer) = (client_of(SPARE), peer_of(SPARE));
+        let (client, peer) = (client_address(SPARE), peer_address(SPARE));
         let settings = Settings { client, peer, data: Some(copied), ..settings };
         let copy = DrillProcess::start(&self.network, SPARE, settings, Options::default());
-        self.notes
+        self.recorder
             .narrate("fault", format!("the copy of n{node} starts on the machine of n{SPARE}"));
         if takes_address {
-            self.notes.narrate("fault", format!("the copy takes over the address of n{node}"));
-            self.network.redirect(peer_of(node).parse().expect("an address"), machine(SPARE));
+            self.recorder.narrate("fault", format!("the copy takes over the address of n{node}"));
+            self.network.redirect(peer_address(node).parse().expect("an address"), machine(SPARE));
             for peer in self.cluster.nodes() {
                 self.network.break_streams(machine(peer), machine(node));
             }
@@ -109,10 +109,11 @@ impl Run<'_> {
 
     /// Reads a key that is its own value. Returns a violation if the reply is another value.
     async fn misread(&self, node: u32, key: &str) -> Option<Violation> {
-        let Some(Reply::Value(found)) = self.command(node, &["GET", key]).await else {
+        let Some(Reply::Bulk(found)) = self.command(node, &["GET", key]).await else {
             return None;
         };
-        let what = format!("wrong value: n{node} returned {found:?}, which belongs to another key");
-        (found != key).then(|| Violation::new("P0", what).about(key))
+        let message =
+            format!("wrong value: n{node} returned {found:?}, which belongs to another key");
+        (found != key).then(|| Violation::new("P0", message).about(key))
     }
 }

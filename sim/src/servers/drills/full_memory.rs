@@ -26,7 +26,7 @@ impl Run<'_> {
         let mut options = Options::default();
         options.max_memory = Some(limit);
         let _process = DrillProcess::start(&self.network, node, self.cluster.take(node), options);
-        self.notes.narrate("fault", format!("n{node} restarts with --max-memory {limit}"));
+        self.recorder.narrate("fault", format!("n{node} restarts with --max-memory {limit}"));
         self.await_full_mesh().await?;
 
         let (via, value) = (node % self.scenario.cluster.nodes + 1, "v".repeat(200));
@@ -46,19 +46,19 @@ impl Run<'_> {
                 "memory limit not enforced: n{via} filled n{node} to {used} bytes (limit {limit})"
             )));
         };
-        self.notes.narrate("fault", format!("n{via} rejects a write with OOM"));
+        self.recorder.narrate("fault", format!("n{via} rejects a write with OOM"));
 
-        let is_absent = |reply: &Reply| matches!(reply, Reply::Nothing(_));
+        let is_absent = |reply: &Reply| matches!(reply, Reply::Null(_));
         self.expect_reply(via, &["GET", &key(rejected)], is_absent).await?;
         for number in 0..rejected {
             // A key whose write timed out may be absent, and its delete rejected.
             let is_done = |reply: &Reply| match reply {
-                Reply::Error(why) => why.starts_with("OOM "),
-                other => matches!(other, Reply::Number(_)),
+                Reply::Error(error) => error.starts_with("OOM "),
+                other => matches!(other, Reply::Integer(_)),
             };
             self.expect_reply(via, &["DEL", &key(number)], is_done).await?;
         }
-        let is_ok = |reply: &Reply| matches!(reply, Reply::Word(_));
+        let is_ok = |reply: &Reply| matches!(reply, Reply::Simple(_));
         self.expect_reply(via, &["SET", &key(rejected), "v"], is_ok).await
     }
 

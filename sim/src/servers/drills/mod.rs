@@ -14,19 +14,19 @@ use harness::{tally::Topic, violation::Violation, world::INVARIANT};
 use madsim::time::{Instant, sleep};
 
 use super::{
-    LOOK_EVERY, Run,
+    POLL_INTERVAL, Run,
     client::{Connection, reply_parser::Reply},
-    cluster::client_of,
+    cluster::client_address,
     eligibility::is_possible,
-    recorder::Notes,
+    recorder::Recorder,
 };
 use crate::scenario::Drill;
 
 /// How long the cluster may take to react to a drill.
 const REACTION_TIMEOUT: Duration = Duration::from_secs(30);
 
-fn violated(what: String) -> Violation {
-    Violation::new(INVARIANT, what)
+fn violated(message: String) -> Violation {
+    Violation::new(INVARIANT, message)
 }
 
 /// Waits until `missing` has no complaint.
@@ -36,7 +36,7 @@ async fn expect(missing: impl AsyncFn() -> Option<String>) -> Result<(), Violati
         if Instant::now() >= deadline {
             return Err(violated(complaint));
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
@@ -48,7 +48,7 @@ impl Run<'_> {
         let drill = self.scenario.cluster.drill.filter(|of| is_possible(*of, self.scenario));
         let Some(drill) = drill else { return Ok(()) };
         self.phase("drill");
-        self.notes.count(Topic::Fault, <&str>::from(drill));
+        self.recorder.count(Topic::Fault, <&str>::from(drill));
         self.await_full_mesh().await?;
         match drill {
             Drill::ClonedDisk { node, while_running, takes_address } => {
@@ -61,14 +61,14 @@ impl Run<'_> {
 
     /// Sends one command to a node on a new connection. It is not part of the history.
     async fn command(&self, node: u32, words: &[&str]) -> Option<Reply> {
-        let (server, apart) = (client_of(node), Arc::new(Notes::new(false)));
-        Connection::open((server, node), &apart, self.patience).await?.ask(words).await
+        let (server, scratch) = (client_address(node), Arc::new(Recorder::new(false)));
+        Connection::open((server, node), &scratch, self.timeout).await?.request(words).await
     }
 
     /// Returns the text of a node's reply, or an empty string.
     async fn text(&self, node: u32, words: &[&str]) -> String {
         match self.command(node, words).await {
-            Some(Reply::Value(text) | Reply::Word(text) | Reply::Error(text)) => text,
+            Some(Reply::Bulk(text) | Reply::Simple(text) | Reply::Error(text)) => text,
             _ => String::new(),
         }
     }

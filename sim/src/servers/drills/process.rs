@@ -28,7 +28,7 @@ impl DrillProcess {
             // The files of a process that was just killed are closed a moment later.
             sleep(Duration::from_millis(1)).await;
             let ended = serve_with(settings, options, std::future::pending(), |_, _| {}).await;
-            report.get_or_init(|| ended.is_err_and(|why| why.is::<DuplicateMember>()));
+            report.get_or_init(|| ended.is_err_and(|error| error.is::<DuplicateMember>()));
             end_process();
         }));
         Self { network: network.clone(), handle, exit }

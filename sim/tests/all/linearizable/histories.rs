@@ -74,24 +74,24 @@ pub fn change() -> impl Strategy<Value = Change> {
 /// Runs plans on an atomic register: each takes effect at a single instant after its invocation.
 pub fn true_history(plans: &[Plan]) -> Vec<Done> {
     // All instants are distinct.
-    let moment = |at: u64, part: u64, place: usize| at * 64 + part * 16 + place as u64;
+    let moment = |at: u64, part: u64, index: usize| at * 64 + part * 16 + index as u64;
     let mut order: Vec<(u64, usize)> = plans
         .iter()
         .enumerate()
-        .map(|(place, plan)| (moment(plan.begins + plan.lasts.0, 1, place), place))
+        .map(|(index, plan)| (moment(plan.begins + plan.lasts.0, 1, index), index))
         .collect();
     order.sort_unstable();
     let mut held: Option<Record> = None;
     let mut history = BTreeMap::new();
-    for (turn, (_, place)) in order.into_iter().enumerate() {
-        let plan = &plans[place];
+    for (turn, (_, index)) in order.into_iter().enumerate() {
+        let plan = &plans[index];
         let node = NodeId(plan.node);
         let version = Version { timestamp: Timestamp(2 * turn as u64 + 2), node };
         let key = String::from("k");
         let level = Level::Linearizable;
         let (action, wrote) = match plan.kind {
             0..=2 => {
-                (Action::Put(key, format!("v{place}"), level), Some(Some(format!("v{place}"))))
+                (Action::Put(key, format!("v{index}"), level), Some(Some(format!("v{index}"))))
             }
             3 => (Action::Delete(key, level), Some(None)),
             _ => (Action::Get(key, level), None),
@@ -110,11 +110,11 @@ pub fn true_history(plans: &[Plan]) -> Vec<Done> {
             Outcome::Unknown(_) => plan.begins + 1,
             _ => plan.begins + plan.lasts.0 + plan.lasts.1,
         };
-        let (invoked, returned) = (moment(plan.begins, 0, place), moment(ends, 2, place));
+        let (invoked, returned) = (moment(plan.begins, 0, index), moment(ends, 2, index));
         history.insert(
-            place,
+            index,
             Done {
-                client: place as u32,
+                client: index as u32,
                 node: plan.node,
                 action,
                 invoked,
@@ -128,8 +128,8 @@ pub fn true_history(plans: &[Plan]) -> Vec<Done> {
     history.into_values().collect()
 }
 
-pub fn places(history: &[Done], which: impl Fn(&Done) -> bool) -> Vec<usize> {
-    (0..history.len()).filter(|place| which(&history[*place])).collect()
+pub fn indices_where(history: &[Done], which: impl Fn(&Done) -> bool) -> Vec<usize> {
+    (0..history.len()).filter(|index| which(&history[*index])).collect()
 }
 
 fn pick(from: &[usize], at: usize) -> Option<usize> {
@@ -137,8 +137,8 @@ fn pick(from: &[usize], at: usize) -> Option<usize> {
 }
 
 pub fn apply(history: &mut [Done], change: &Change) {
-    let ok_reads = places(history, |done| found_at(done).is_some());
-    let writes = places(history, |done| done.action.is_write());
+    let ok_reads = indices_where(history, |done| found_at(done).is_some());
+    let writes = indices_where(history, |done| done.action.is_write());
     match change {
         Change::Reread(read, write) => {
             let Some(read) = pick(&ok_reads, *read) else { return };
@@ -147,7 +147,7 @@ pub fn apply(history: &mut [Done], change: &Change) {
                 Outcome::Ok(Answer::Found(found.map(|write| written_by(history, write))));
         }
         Change::SwapVersions(one, other) => {
-            let named: Vec<usize> = places(history, |done| version(done).is_some());
+            let named: Vec<usize> = indices_where(history, |done| version(done).is_some());
             let (Some(one), Some(other)) = (pick(&named, *one), pick(&named, *other)) else {
                 return;
             };
@@ -175,10 +175,10 @@ pub fn apply(history: &mut [Done], change: &Change) {
                 End::UnknownDone | End::UnknownNever => Outcome::Unknown("timeout"),
             };
         }
-        Change::Delay(place, by) => {
-            let place = place % history.len();
-            history[place].invoked += by * 64;
-            history[place].returned = history[place].returned.map(|at| at + by * 64);
+        Change::Delay(index, by) => {
+            let index = index % history.len();
+            history[index].invoked += by * 64;
+            history[index].returned = history[index].returned.map(|at| at + by * 64);
         }
     }
 }

@@ -10,7 +10,7 @@ use sim::text::as_text::AsText as _;
 use std::{cell::Cell, collections::BTreeMap};
 
 use harness::tally::Tally;
-use histories::{apply, change, places, plan, true_history};
+use histories::{apply, change, indices_where, plan, true_history};
 use kv::core::{record::Version, time::Timestamp, types::NodeId};
 use proptest::{
     prelude::*,
@@ -30,7 +30,7 @@ fn p13_holds(history: &[Done]) -> bool {
 }
 
 /// Asserts that both checkers agree on random histories of up to `operations` operations.
-fn judge_alike(
+fn assert_checkers_agree(
     operations: usize,
     p13: impl Fn(&[Done]) -> bool,
     stateright: impl Fn(&[Done]) -> bool,
@@ -63,8 +63,8 @@ fn judge_alike(
 
 /// Returns whether some order of versions satisfies P13.
 fn some_versions_hold(history: &[Done]) -> bool {
-    let writes = places(history, |done| done.action.is_write());
-    orders(writes.len()).iter().any(|order| {
+    let writes = indices_where(history, |done| done.action.is_write());
+    permutations(writes.len()).iter().any(|order| {
         let versions = writes.iter().zip(order).map(|(place, turn)| {
             let node = NodeId(history[*place].node);
             let Action::Put(_, value, _) = &history[*place].action else {
@@ -91,10 +91,10 @@ fn some_versions_hold(history: &[Done]) -> bool {
 }
 
 /// Returns all permutations of `0..count`.
-fn orders(count: usize) -> Vec<Vec<usize>> {
+fn permutations(count: usize) -> Vec<Vec<usize>> {
     let Some(fewer) = count.checked_sub(1) else { return vec![Vec::new()] };
     let mut all = Vec::new();
-    for order in orders(fewer) {
+    for order in permutations(fewer) {
         for at in 0..count {
             let mut longer = order.clone();
             longer.insert(at, fewer);
@@ -116,12 +116,12 @@ fn without_deletes(history: &[Done]) -> Vec<Done> {
 }
 
 #[test]
-fn p13_judges_versions_as_stateright_judges_a_register_that_tells_them() {
-    judge_alike(8, p13_holds, testers::versions_hold);
+fn p13_agrees_with_stateright_on_versioned_register() {
+    assert_checkers_agree(8, p13_holds, testers::versions_hold);
 }
 
 #[test]
-fn p13_holds_for_some_versions_just_where_stateright_lets_the_values_pass() {
+fn p13_agrees_with_stateright_on_value_only_register() {
     let p13 = |history: &[Done]| some_versions_hold(&without_deletes(history));
-    judge_alike(7, p13, |history| testers::values_hold(&without_deletes(history)));
+    assert_checkers_agree(7, p13, |history| testers::values_hold(&without_deletes(history)));
 }

@@ -86,28 +86,28 @@ impl SequentialSpec for Versioned {
 /// return, and indeterminate reads are omitted.
 fn moments(history: &[Done]) -> Vec<(usize, bool)> {
     let mut moments = Vec::new();
-    for (place, done) in history.iter().enumerate() {
+    for (index, done) in history.iter().enumerate() {
         let is_ok =
             matches!(done.outcome, Outcome::Ok(Answer::Written(_)) | Outcome::Ok(Answer::Found(_)));
         let is_unknown = matches!(done.outcome, Outcome::Unknown(_)) && done.action.is_write();
         if is_ok || is_unknown {
-            moments.push((done.invoked, place, true));
+            moments.push((done.invoked, index, true));
         }
         if let (true, Some(returned)) = (is_ok, done.returned) {
-            moments.push((returned, place, false));
+            moments.push((returned, index, false));
         }
     }
     moments.sort_unstable();
-    moments.into_iter().map(|(_, place, begins)| (place, begins)).collect()
+    moments.into_iter().map(|(_, index, begins)| (index, begins)).collect()
 }
 
 pub fn versions_hold(history: &[Done]) -> bool {
     let mut tester = LinearizabilityTester::new(Versioned::default());
-    for (place, begins) in moments(history) {
-        let done = &history[place];
+    for (index, begins) in moments(history) {
+        let done = &history[index];
         let told = match begins {
-            true => tester.on_invoke(place, (done.action.clone(), NodeId(done.node))),
-            false => tester.on_return(place, done.outcome.clone()),
+            true => tester.on_invoke(index, (done.action.clone(), NodeId(done.node))),
+            false => tester.on_return(index, done.outcome.clone()),
         };
         told.expect("each operation is a thread of its own");
     }
@@ -117,18 +117,18 @@ pub fn versions_hold(history: &[Done]) -> bool {
 /// Returns whether the history is linearizable for stateright's own register, which has no versions or deletes.
 pub fn values_hold(history: &[Done]) -> bool {
     let mut tester = LinearizabilityTester::new(Register(None));
-    for (place, begins) in moments(history) {
-        let done = &history[place];
+    for (index, begins) in moments(history) {
+        let done = &history[index];
         let told = match (begins, &done.action, &done.outcome) {
             (true, Action::Put(_, value, _), _) => {
-                tester.on_invoke(place, RegisterOp::Write(Some(Value::trusted(value))))
+                tester.on_invoke(index, RegisterOp::Write(Some(Value::trusted(value))))
             }
-            (true, ..) => tester.on_invoke(place, RegisterOp::Read),
+            (true, ..) => tester.on_invoke(index, RegisterOp::Read),
             (false, _, Outcome::Ok(Answer::Found(found))) => {
                 let value = found.as_ref().and_then(|record| record.value.clone());
-                tester.on_return(place, RegisterRet::ReadOk(value))
+                tester.on_return(index, RegisterRet::ReadOk(value))
             }
-            (false, ..) => tester.on_return(place, RegisterRet::WriteOk),
+            (false, ..) => tester.on_return(index, RegisterRet::WriteOk),
         };
         told.expect("each operation is a thread of its own");
     }

@@ -18,13 +18,13 @@ use serde::Deserialize;
 
 use self::{
     report::Report,
-    window::{Failed, Policy, Window, is_from_the_future},
+    window::{Policy, RestoreError, Window, is_from_the_future},
 };
-use super::format::Parts;
+use super::format::BackupDir;
 use crate::{
     cli::{
         args::NodeArgs,
-        client::{Connection, Progress, reason, say},
+        client::{Connection, Progress, error_message, print_line},
     },
     core::{
         quorum::Level,
@@ -32,14 +32,14 @@ use crate::{
         time::Timestamp,
         types::{Key, Limits, Value, length},
     },
-    resp::codec::reply_parser::Answer,
+    resp::codec::reply_parser::RespValue,
 };
 
 /// Maximum records in flight.
 const WINDOW: usize = 256;
 /// Approximate limit on the bytes of values in flight.
 const WINDOW_BYTES: usize = 4 * 1024 * 1024;
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 #[derive(Args)]
 pub struct RestoreArgs {
@@ -75,29 +75,29 @@ impl RestoreArgs {
 
 /// The size limits in the RING reply.
 #[derive(Deserialize)]
-struct Agreed {
+struct RingLimits {
     max_key: usize,
     max_value: usize,
 }
 
 /// Restores a backup.
 pub fn run(args: &RestoreArgs) -> Result<bool> {
-    let parts = Parts::open(&args.dir)?;
-    let RestoreArgs { anew, undelete, overwrite, .. } = *args;
-    let policy = Policy { anew, undelete, overwrite, has_waited: false };
+    let parts = BackupDir::open(&args.dir)?;
+    let RestoreArgs { anew: as_new_writes, undelete, overwrite, .. } = *args;
+    let policy = Policy { as_new_writes, undelete, overwrite, has_waited: false };
     let mut restore = Restore { args, policy, connection: None, report: Report::default() };
     // Connect first, so that a wrong address fails before the entire backup is verified.
     restore.connection = Some(restore.connect()?);
     let mut progress = Progress::default();
     let limits = restore.limits()?;
-    let (cluster, total) = check(args, &parts, &limits, &mut progress)?;
+    let (cluster, total) = verify_backup(args, &parts, &limits, &mut progress)?;
     let (mut window, mut bytes) = (Vec::new(), 0);
-    let began = now();
-    let passes = Parts::all().flat_map(|slots| TURNS.map(move |turn| (slots.clone(), turn)));
-    for (slots, turn) in passes {
+    let started = now();
+    let passes = BackupDir::all().flat_map(|slots| PASSES.map(move |pass| (slots.clone(), pass)));
+    for (slots, pass) in passes {
         let mut part = parts.read(&slots)?;
         while let Some((key, record)) = part.next()? {
-            if Turn::of(&record, began) != turn {
+            if Pass::of(&record, started) != pass {
                 continue;
             }
             bytes += record.value.as_ref().map_or(0, |value| value.as_bytes().len());
@@ -114,8 +114,8 @@ pub fn run(args: &RestoreArgs) -> Result<bool> {
     }
     progress.end();
     match args.node.json {
-        true => say(&restore.report.json(&cluster, anew))?,
-        false => say(&restore.report.text())?,
+        true => print_line(&restore.report.json(&cluster, as_new_writes))?,
+        false => print_line(&restore.report.text())?,
     }
     Ok(restore.report.is_complete())
 }
@@ -123,23 +123,23 @@ pub fn run(args: &RestoreArgs) -> Result<bool> {
 /// The passes over each part, in order. Old tombstones and expired values go last: the cluster may purge them
 /// immediately, and would then reject older records as below its GC horizon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Turn {
+enum Pass {
     /// Values without an expiry time.
-    First,
+    Persistent,
     /// Values that may expire while the restore runs.
-    Second,
+    Expiring,
     /// Tombstones and expired values.
-    Last,
+    Dead,
 }
 
-const TURNS: [Turn; 3] = [Turn::First, Turn::Second, Turn::Last];
+const PASSES: [Pass; 3] = [Pass::Persistent, Pass::Expiring, Pass::Dead];
 
-impl Turn {
+impl Pass {
     fn of(record: &Record, now: Timestamp) -> Self {
         match record.value.as_ref().map(Value::deadline) {
-            Some(None) => Self::First,
-            _ if !record.is_gone(now) => Self::Second,
-            _ => Self::Last,
+            Some(None) => Self::Persistent,
+            _ if !record.is_gone(now) => Self::Expiring,
+            _ => Self::Dead,
         }
     }
 }
@@ -152,33 +152,32 @@ fn now() -> Timestamp {
 
 /// A tally of the records that exceed the cluster's size limits.
 #[derive(Default)]
-struct TooLong {
+struct SizeCheck {
     records: u64,
     /// The limits under which all records would fit.
-    needs: Limits,
+    required: Limits,
 }
 
-impl TooLong {
-    fn look(&mut self, key: &Key, record: &Record, limits: &Limits) {
+impl SizeCheck {
+    fn observe(&mut self, key: &Key, record: &Record, limits: &Limits) {
         let value = record.value.as_ref().map_or(&b""[..], Value::as_bytes);
-        let is_taken =
-            Key::new(key.as_bytes(), limits).is_ok() && Value::new(value, limits).is_ok();
-        self.records += u64::from(!is_taken);
-        self.needs.key = self.needs.key.max(length(key.as_bytes()));
-        self.needs.value = self.needs.value.max(length(value));
+        let fits = Key::new(key.as_bytes(), limits).is_ok() && Value::new(value, limits).is_ok();
+        self.records += u64::from(!fits);
+        self.required.key = self.required.key.max(length(key.as_bytes()));
+        self.required.value = self.required.value.max(length(value));
     }
 
     /// Fails if any record is too long, so that a restore that cannot complete writes nothing.
-    fn refuse(&self, limits: &Limits) -> Result<()> {
-        let (records, needs) = (self.records, self.needs);
+    fn ensure_all_fit(&self, limits: &Limits) -> Result<()> {
+        let (records, required) = (self.records, self.required);
         ensure!(
             records == 0,
             "{records} records exceed this cluster's limits (--max-key {}, --max-value {}); nothing was \
              restored; use a cluster created with --max-key {} --max-value {}",
             limits.key,
             limits.value,
-            needs.key,
-            needs.value
+            required.key,
+            required.value
         );
         Ok(())
     }
@@ -186,15 +185,15 @@ impl TooLong {
 
 /// Verifies the checksums and the record sizes of the entire backup, before anything is written. Returns the source
 /// cluster's id and the number of records.
-fn check(
+fn verify_backup(
     args: &RestoreArgs,
-    parts: &Parts,
+    parts: &BackupDir,
     limits: &Limits,
     progress: &mut Progress,
 ) -> Result<(String, u64)> {
-    let (all, mut total, mut cluster) = (Parts::all().count(), 0, None);
-    let mut too_long = TooLong::default();
-    for (at, slots) in Parts::all().enumerate() {
+    let (total_parts, mut total, mut cluster) = (BackupDir::all().count(), 0, None);
+    let mut size_check = SizeCheck::default();
+    for (index, slots) in BackupDir::all().enumerate() {
         let mut part = parts.read(&slots)?;
         let first = cluster.get_or_insert_with(|| part.cluster.clone());
         ensure!(
@@ -205,11 +204,12 @@ fn check(
         );
         while let Some((key, record)) = part.next()? {
             total += 1;
-            too_long.look(&key, &record, limits);
+            size_check.observe(&key, &record, limits);
         }
-        progress.show(&format_args!("verified file {} of {all}, {total} records", at + 1));
+        progress
+            .show(&format_args!("verified file {} of {total_parts}, {total} records", index + 1));
     }
-    too_long.refuse(limits)?;
+    size_check.ensure_all_fit(limits)?;
     Ok((cluster.unwrap_or_default(), total))
 }
 
@@ -223,69 +223,71 @@ struct Restore<'a> {
 impl Restore<'_> {
     /// Connects and sets the consistency level.
     fn connect(&self) -> Result<Connection> {
-        let mut connection = Connection::to(&self.args.node.connect)?;
+        let mut connection = Connection::connect(&self.args.node.connect)?;
         let level = self.args.level.to_string();
-        match connection.ask(&["CONSISTENCY", "READ", &level, "WRITE", &level])? {
-            Answer::Text(_) => Ok(connection),
-            other => Err(anyhow!(reason(other))),
+        match connection.request(&["CONSISTENCY", "READ", &level, "WRITE", &level])? {
+            RespValue::Text(_) => Ok(connection),
+            other => Err(anyhow!(error_message(other))),
         }
     }
 
     /// Fetches the cluster's size limits.
     fn limits(&mut self) -> Result<Limits> {
         let connection = self.connection.as_mut().expect("connected by the caller");
-        match connection.ask(&["RING"])? {
-            Answer::Bytes(ring) => {
-                let Agreed { max_key, max_value } = serde_json::from_slice(&ring)?;
+        match connection.request(&["RING"])? {
+            RespValue::Bytes(ring) => {
+                let RingLimits { max_key, max_value } = serde_json::from_slice(&ring)?;
                 Ok(Limits { key: max_key, value: max_value })
             }
-            other => Err(anyhow!(reason(other))),
+            other => Err(anyhow!(error_message(other))),
         }
     }
 
     /// Restores a window of records, retrying until each has an outcome.
     fn write(&mut self, records: Vec<(Key, Record)>) -> Result<()> {
         let timeout = Duration::from_secs(self.args.timeout.into());
-        let (mut window, mut moved) = (Window::new(records), Instant::now());
+        let (mut window, mut last_progress) = (Window::new(records), Instant::now());
         while !window.is_done() {
             let before = self.report.total();
-            let tried = self.attempt(&mut window);
+            let result = self.attempt(&mut window);
             if self.report.total() > before {
-                moved = Instant::now();
+                last_progress = Instant::now();
             }
-            match tried {
+            match result {
                 Ok(()) => {}
-                Err(Failed::Transient(_)) if moved.elapsed() <= timeout => {
-                    std::thread::sleep(PAUSE)
+                Err(RestoreError::Transient(_)) if last_progress.elapsed() <= timeout => {
+                    std::thread::sleep(RETRY_DELAY)
                 }
-                Err(Failed::Transient(why))
-                    if !self.policy.has_waited && is_from_the_future(&why.to_string()) =>
+                Err(RestoreError::Transient(error))
+                    if !self.policy.has_waited && is_from_the_future(&error.to_string()) =>
                 {
-                    (self.policy.has_waited, moved) = (true, Instant::now());
+                    (self.policy.has_waited, last_progress) = (true, Instant::now());
                 }
-                Err(Failed::Transient(why) | Failed::Permanent(why)) => {
-                    let again = match self.args.anew || self.args.undelete || self.args.overwrite {
+                Err(RestoreError::Transient(error) | RestoreError::Permanent(error)) => {
+                    let advice = match self.args.anew || self.args.undelete || self.args.overwrite {
                         true => {
                             "running the command again may rewrite keys that clients have changed since"
                         }
                         false => "it is safe to run the command again",
                     };
                     let restored = self.report.restored();
-                    return Err(why.context(format!("{restored} records were restored; {again}")));
+                    return Err(
+                        error.context(format!("{restored} records were restored; {advice}"))
+                    );
                 }
             }
         }
         Ok(())
     }
 
-    fn attempt(&mut self, window: &mut Window) -> Result<(), Failed> {
+    fn attempt(&mut self, window: &mut Window) -> Result<(), RestoreError> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
-            None => self.connect().map_err(Failed::Transient)?,
+            None => self.connect().map_err(RestoreError::Transient)?,
         };
-        let tried = window.attempt(&mut connection, self.policy, &mut self.report);
+        let result = window.attempt(&mut connection, self.policy, &mut self.report);
         // After a connection error, replies may still be in flight, so the connection is not reused.
-        let rejected = tried.map_err(Failed::Transient)?;
+        let rejected = result.map_err(RestoreError::Transient)?;
         self.connection = Some(connection);
         rejected.map_or(Ok(()), Err)
     }

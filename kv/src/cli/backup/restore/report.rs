@@ -81,12 +81,12 @@ impl Report {
         self.records[Outcome::Rejected as usize] == 0
     }
 
-    pub fn json(&self, cluster: &str, anew: bool) -> Value {
+    pub fn json(&self, cluster: &str, as_new_writes: bool) -> Value {
         let accepted = [&RESTORED[..], &SUPERSEDED, &[Outcome::Expired]].concat();
         let records = |outcomes: &[Outcome]| sum(&self.records, outcomes);
         json!({
             "cluster": cluster,
-            "anew": anew,
+            "anew": as_new_writes,
             "records": records(&accepted),
             "values": sum(&self.values, &accepted),
             "too_late": records(&[Outcome::Rejected, Outcome::RejectedAndRewritten]),

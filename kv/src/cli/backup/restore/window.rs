@@ -5,14 +5,14 @@ use anyhow::{Context as _, Result, anyhow};
 
 use super::report::{Outcome, Report};
 use crate::{
-    cli::client::{Connection, reason},
+    cli::client::{Connection, error_message},
     core::{
         record::Record,
         time::RECORD_AHEAD,
         time::Timestamp,
         types::{Key, Value},
     },
-    resp::codec::reply_parser::Answer,
+    resp::codec::reply_parser::RespValue,
 };
 
 /// Codes of transient errors: the node is busy, is starting, or cannot reach enough replicas.
@@ -25,7 +25,7 @@ pub fn is_from_the_future(error: &str) -> bool {
 }
 
 /// The failure of an attempt.
-pub enum Failed {
+pub enum RestoreError {
     /// A retry may succeed.
     Transient(anyhow::Error),
     /// A retry cannot succeed.
@@ -36,7 +36,7 @@ pub enum Failed {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Policy {
     /// Rewrite records whose version is rejected.
-    pub anew: bool,
+    pub as_new_writes: bool,
     /// Rewrite values whose key has no value.
     pub undelete: bool,
     /// Rewrite values whose key has no value or a different one.
@@ -47,7 +47,7 @@ pub struct Policy {
 
 /// How a key compares with its record in the backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Found {
+enum KeyState {
     Same,
     Absent,
     OtherValue,
@@ -55,20 +55,20 @@ enum Found {
 
 impl Policy {
     /// Returns the intended outcome of a record. `is_live` means that it is a value that has not expired.
-    fn decide(self, is_rejected: bool, is_live: bool, found: Found) -> Outcome {
+    fn decide(self, is_rejected: bool, is_live: bool, found: KeyState) -> Outcome {
         let rewrites = is_live
             && match found {
-                Found::Same => false,
-                Found::Absent => self.undelete || self.overwrite,
-                Found::OtherValue => self.overwrite,
+                KeyState::Same => false,
+                KeyState::Absent => self.undelete || self.overwrite,
+                KeyState::OtherValue => self.overwrite,
             };
         match found {
-            _ if is_rejected && (self.anew || rewrites) => Outcome::RejectedAndRewritten,
+            _ if is_rejected && (self.as_new_writes || rewrites) => Outcome::RejectedAndRewritten,
             _ if rewrites => Outcome::Rewritten,
-            Found::Same if !is_rejected || self.undelete || self.overwrite => Outcome::Applied,
+            KeyState::Same if !is_rejected || self.undelete || self.overwrite => Outcome::Applied,
             _ if is_rejected => Outcome::Rejected,
-            Found::Absent => Outcome::SupersededByDelete,
-            Found::Same | Found::OtherValue => Outcome::SupersededByValue,
+            KeyState::Absent => Outcome::SupersededByDelete,
+            KeyState::Same | KeyState::OtherValue => Outcome::SupersededByValue,
         }
     }
 }
@@ -82,7 +82,7 @@ pub struct Window {
     /// written its key since.
     pending: Vec<usize>,
     /// The error reply to report for the current attempt.
-    failure: Option<Failed>,
+    failure: Option<RestoreError>,
 }
 
 impl Window {
@@ -104,7 +104,7 @@ impl Window {
         connection: &mut Connection,
         policy: Policy,
         report: &mut Report,
-    ) -> Result<Option<Failed>> {
+    ) -> Result<Option<RestoreError>> {
         self.failure = None;
         let merged = self.merge(connection, policy)?;
         let mut rewrites = Vec::new();
@@ -117,9 +117,10 @@ impl Window {
             }
         }
         let commands: Vec<_> = rewrites.iter().map(|(at, _)| rewrite(&self.records[*at])).collect();
-        for ((index, outcome), answer) in rewrites.into_iter().zip(connection.ask_all(&commands)?) {
+        for ((index, outcome), answer) in rewrites.into_iter().zip(connection.pipeline(&commands)?)
+        {
             match answer {
-                Answer::Error(why) => self.fail(why),
+                RespValue::Error(error) => self.fail(error),
                 _ => self.settle(index, outcome, report),
             }
         }
@@ -130,17 +131,18 @@ impl Window {
     fn merge(&mut self, connection: &mut Connection, policy: Policy) -> Result<Vec<(usize, bool)>> {
         let commands: Vec<_> = self.pending.iter().map(|at| restore(&self.records[*at])).collect();
         let mut merged = Vec::new();
-        for (index, answer) in self.pending.clone().into_iter().zip(connection.ask_all(&commands)?)
+        for (index, answer) in self.pending.clone().into_iter().zip(connection.pipeline(&commands)?)
         {
-            if matches!(answer, Answer::Text(_)) {
+            if matches!(answer, RespValue::Text(_)) {
                 merged.push((index, false));
                 continue;
             }
-            let why = reason(answer);
+            let error = error_message(answer);
             // A record from a clock that was ahead must not block the rest of the restore.
-            match why.starts_with("TOOLATE") || (policy.has_waited && is_from_the_future(&why)) {
+            match error.starts_with("TOOLATE") || (policy.has_waited && is_from_the_future(&error))
+            {
                 true => merged.push((index, true)),
-                false => self.fail(why),
+                false => self.fail(error),
             }
         }
         Ok(merged)
@@ -156,7 +158,7 @@ impl Window {
         let keys = merged.iter().map(|(index, _)| self.records[*index].0.as_bytes());
         let reads: Vec<[&[u8]; 2]> =
             keys.flat_map(|key| [[&b"GET"[..], key], [b"PEXPIRETIME", key]]).collect();
-        let answers = connection.ask_all(&reads)?;
+        let answers = connection.pipeline(&reads)?;
         // Read the node's clock after the keys, so that any value that a read found expired is also expired at `now`.
         let now = node_time(connection)?;
         let mut decided = Vec::new();
@@ -164,16 +166,16 @@ impl Window {
             let record = &self.records[*index].1;
             let live = record.value.as_ref().filter(|_| !record.is_gone(now));
             let found = match (&answers[0], &answers[1]) {
-                (Answer::Error(why), _) | (_, Answer::Error(why)) => {
-                    self.fail(why.clone());
+                (RespValue::Error(error), _) | (_, RespValue::Error(error)) => {
+                    self.fail(error.clone());
                     continue;
                 }
-                (Answer::Bytes(bytes), Answer::Number(expiry)) if *expiry != NO_SUCH_KEY => {
+                (RespValue::Bytes(bytes), RespValue::Number(expiry)) if *expiry != NO_SUCH_KEY => {
                     let is_same = record.value.as_ref().is_some_and(|v| equals(v, bytes, *expiry));
-                    if is_same { Found::Same } else { Found::OtherValue }
+                    if is_same { KeyState::Same } else { KeyState::OtherValue }
                 }
-                _ if live.is_some() => Found::Absent,
-                _ => Found::Same,
+                _ if live.is_some() => KeyState::Absent,
+                _ => KeyState::Same,
             };
             let outcome = match policy.decide(*is_rejected, live.is_some(), found) {
                 Outcome::Applied if record.value.is_some() && live.is_none() => Outcome::Expired,
@@ -190,11 +192,11 @@ impl Window {
     }
 
     /// Records an error reply. The first permanent error takes precedence over all others.
-    fn fail(&mut self, why: String) {
-        if !matches!(self.failure, Some(Failed::Permanent(_))) {
-            let is_transient = TRANSIENT.iter().any(|code| why.starts_with(code));
-            let kind = if is_transient { Failed::Transient } else { Failed::Permanent };
-            self.failure = Some(kind(anyhow!(why)));
+    fn fail(&mut self, error: String) {
+        if !matches!(self.failure, Some(RestoreError::Permanent(_))) {
+            let is_transient = TRANSIENT.iter().any(|code| error.starts_with(code));
+            let kind = if is_transient { RestoreError::Transient } else { RestoreError::Permanent };
+            self.failure = Some(kind(anyhow!(error)));
         }
     }
 }
@@ -210,9 +212,9 @@ fn equals(value: &Value, bytes: &[u8], expiry: i64) -> bool {
 }
 
 fn node_time(connection: &mut Connection) -> Result<Timestamp> {
-    let parts = match connection.ask(&["TIME"])? {
-        Answer::All(parts) => parts,
-        other => return Err(anyhow!(reason(other))),
+    let parts = match connection.request(&["TIME"])? {
+        RespValue::All(parts) => parts,
+        other => return Err(anyhow!(error_message(other))),
     };
     let mut numbers = parts.into_iter().map(|part| part.text()?.parse::<u64>().ok());
     let mut micros = || numbers.next()??.checked_mul(1_000_000)?.checked_add(numbers.next()??);
@@ -224,34 +226,34 @@ fn rewrite((key, record): &(Key, Record)) -> Command {
     let Some(value) = &record.value else {
         return [b"DEL", key.as_bytes()].map(<[u8]>::to_vec).to_vec();
     };
-    let mut words = [b"SET", key.as_bytes(), value.as_bytes()].map(<[u8]>::to_vec).to_vec();
+    let mut command = [b"SET", key.as_bytes(), value.as_bytes()].map(<[u8]>::to_vec).to_vec();
     if let Some(deadline) = value.deadline() {
-        words.extend([b"PXAT".to_vec(), deadline.as_millis().to_string().into_bytes()]);
+        command.extend([b"PXAT".to_vec(), deadline.as_millis().to_string().into_bytes()]);
     }
-    words
+    command
 }
 
 /// Builds the command that merges a record with its original version.
 fn restore((key, Record { version, value }): &(Key, Record)) -> Command {
-    let mut words = [b"RECORDS", &b"RESTORE"[..], key.as_bytes()].map(<[u8]>::to_vec).to_vec();
+    let mut command = [b"RECORDS", &b"RESTORE"[..], key.as_bytes()].map(<[u8]>::to_vec).to_vec();
     let numbers = [version.timestamp.0.to_string(), version.node.to_string()];
-    words.extend(numbers.map(String::into_bytes));
-    words.extend(value.as_ref().map(|value| value.as_bytes().to_vec()));
+    command.extend(numbers.map(String::into_bytes));
+    command.extend(value.as_ref().map(|value| value.as_bytes().to_vec()));
     let deadline = value.as_ref().and_then(Value::deadline);
-    words.extend(deadline.map(|deadline| deadline.as_millis().to_string().into_bytes()));
-    words
+    command.extend(deadline.map(|deadline| deadline.as_millis().to_string().into_bytes()));
+    command
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Found::*, Outcome::*, *};
+    use super::{KeyState::*, Outcome::*, *};
 
     #[test]
     fn restore_flags_rewrite_only_the_records_they_select() {
         let none = Policy::default();
         let policies = [
             none,
-            Policy { anew: true, ..none },
+            Policy { as_new_writes: true, ..none },
             Policy { undelete: true, ..none },
             Policy { overwrite: true, ..none },
         ];

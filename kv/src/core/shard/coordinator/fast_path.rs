@@ -16,7 +16,7 @@ use crate::core::{
 
 /// A fast-path request: a get, or a put without a TTL. Its borrowed key and value must be within the size limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Local<'a> {
+pub struct LocalRequest<'a> {
     /// The slot of the key.
     pub slot: Slot,
     /// The key.
@@ -29,14 +29,14 @@ pub struct Local<'a> {
 
 /// The outcome of a fast-path request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Done<'a> {
+pub enum LocalOutcome<'a> {
     /// The put was stored and journaled under this version.
     Written(Version),
     /// The value that the get found, if any.
     Found(Option<&'a [u8]>),
 }
 
-impl Local<'_> {
+impl LocalRequest<'_> {
     /// Returns whether `node` can serve the request without any other replica.
     #[inline]
     pub fn is_local_to(&self, node: NodeId, owners: &Owners) -> bool {
@@ -48,8 +48,8 @@ impl Local<'_> {
 impl Shard {
     /// Prefetches the records that a batch of requests will access. This affects only performance.
     #[inline]
-    pub fn expect_local<'a>(&self, requests: impl Iterator<Item = &'a Local<'a>>) {
-        self.store.fetch(requests.map(|request| (request.slot, request.key)));
+    pub fn prefetch_local<'a>(&self, requests: impl Iterator<Item = &'a LocalRequest<'a>>) {
+        self.store.prefetch(requests.map(|request| (request.slot, request.key)));
     }
 
     /// Executes a request immediately. Returns `None` if nothing was applied, in which case the caller must submit it
@@ -58,22 +58,26 @@ impl Shard {
     /// No reply is emitted. As with any output, the caller must hold back the outcome until all of this shard's journal
     /// entries are durable.
     #[inline]
-    pub fn local(&mut self, request: &Local<'_>, env: &mut impl Env) -> Option<Done<'_>> {
-        let Local { slot, key, value, level: _ } = *request;
+    pub fn local(
+        &mut self,
+        request: &LocalRequest<'_>,
+        env: &mut impl Env,
+    ) -> Option<LocalOutcome<'_>> {
+        let LocalRequest { slot, key, value, level: _ } = *request;
         if !request.is_local_to(self.config.node, self.ring.owners(slot)) {
             return None;
         }
         if value.is_none() {
             let found = self.store.find(slot, key).and_then(|record| record.value_at(env.now()));
-            return Some(Done::Found(found));
+            return Some(LocalOutcome::Found(found));
         }
         let version = self.issue_version(env).ok()?;
         let record = RecordRef { key, version, value, deadline: None };
         // At or below the GC horizon, an absent key may have had a newer tombstone.
-        let is_new = version.timestamp > self.graves.horizon(slot);
-        (is_new && self.store.merge_ref(slot, &record)).then(|| {
+        let is_above_horizon = version.timestamp > self.gc.horizon(slot);
+        (is_above_horizon && self.store.merge_ref(slot, &record)).then(|| {
             env.persist_record(&record);
-            Done::Written(version)
+            LocalOutcome::Written(version)
         })
     }
 }

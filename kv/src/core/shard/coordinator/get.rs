@@ -11,13 +11,13 @@
 //! write-back; Terry et al., "Session Guarantees for Weakly Consistent Replicated Data" (1994).
 
 use crate::core::{
-    env::{Env, Failure, Note, Reply},
+    env::{Counter, Env, Failure, Reply},
     message::KeyRequest,
     quorum::{Level, Tally},
     record::{Record, Version},
     shard::state::{
         Pending, Shard,
-        requests::{Answer, Get, GetPhase, doubt, newest, reply_found},
+        requests::{Get, GetPhase, ReadResponse, newest, reply_found, suspect_horizon},
     },
     time::Timestamp,
     types::{Key, NodeId, OpId, RequestId, Slot},
@@ -37,52 +37,52 @@ impl Shard {
         if owners.are_only(self.config.node) && at_least.is_none() {
             return reply_found(request, self.store.get_in(slot, key.as_bytes()), env);
         }
-        let phase = GetPhase::asking(owners.clone());
-        let sure_upto = Timestamp::default();
-        let get = Get { request, key, slot, level, at_least, sure_upto, phase, hedges: 0 };
-        self.begin_round_of_reads(op, get, env);
+        let phase = GetPhase::querying(owners.clone());
+        let verified_upto = Timestamp::default();
+        let get = Get { request, key, slot, level, at_least, verified_upto, phase, hedges: 0 };
+        self.begin_read_round(op, get, env);
     }
 
     /// Restarts a get on the current ring, discarding the responses from older epochs.
-    pub(crate) fn begin_get(&mut self, op: OpId, mut get: Get, env: &mut impl Env) {
-        get.phase = GetPhase::asking(self.ring.owners(get.slot).clone());
-        (get.sure_upto, get.hedges) = (Timestamp::default(), 0);
-        self.begin_round_of_reads(op, get, env);
+    pub(crate) fn restart_get(&mut self, op: OpId, mut get: Get, env: &mut impl Env) {
+        get.phase = GetPhase::querying(self.ring.owners(get.slot).clone());
+        (get.verified_upto, get.hedges) = (Timestamp::default(), 0);
+        self.begin_read_round(op, get, env);
     }
 
     /// Repeats the read under a new operation id, so that late responses to the first read, which may predate a purge,
     /// are ignored.
-    fn read_again(&mut self, get: &Get, sure_upto: Timestamp, env: &mut impl Env) {
-        env.note(Note::ReadDoubted);
+    fn read_again(&mut self, get: &Get, verified_upto: Timestamp, env: &mut impl Env) {
+        env.note(Counter::ReadDoubted);
         let op = self.issue_op();
-        let phase = GetPhase::asking(self.ring.owners(get.slot).clone());
-        self.begin_round_of_reads(op, Get { phase, sure_upto, hedges: 0, ..get.clone() }, env);
+        let phase = GetPhase::querying(self.ring.owners(get.slot).clone());
+        self.begin_read_round(op, Get { phase, verified_upto, hedges: 0, ..get.clone() }, env);
     }
 
-    fn begin_round_of_reads(&mut self, op: OpId, mut get: Get, env: &mut impl Env) {
+    fn begin_read_round(&mut self, op: OpId, mut get: Get, env: &mut impl Env) {
         let me = self.config.node;
         let is_owner = match &get.phase {
-            GetPhase::Asking { answered, .. } => answered.owners().position(me).is_some(),
+            GetPhase::Querying { answered, .. } => answered.owners().position(me).is_some(),
             GetPhase::Repairing { .. } => false,
         };
         if is_owner {
             let record = self.store.get_in(get.slot, get.key.as_bytes());
             let horizon = self.horizon_of(get.slot, record.as_ref());
-            Self::take_answer(&mut get, Answer { from: me, record, horizon }, env);
+            Self::add_read_response(&mut get, ReadResponse { from: me, record, horizon }, env);
         }
-        if self.answer_get(op, &mut get, env) {
+        if self.advance_get(op, &mut get, env) {
             return;
         }
-        if let GetPhase::Asking { answered, .. } = &get.phase {
-            for owner in answered.to_ask(get.level, first_choice(op), &self.silent) {
+        if let GetPhase::Querying { answered, .. } = &get.phase {
+            for owner in answered.select_replicas(get.level, first_choice(op), &self.silent) {
                 self.send(owner, KeyRequest::Read { op, key: get.key.clone() }, env);
             }
         }
-        self.keep(op, Pending::Get(get), env);
+        self.track_pending(op, Pending::Get(get), env);
     }
 
     /// Handles a replica's response to a read request.
-    pub(crate) fn found(
+    pub(crate) fn on_read_response(
         &mut self,
         from: NodeId,
         op: OpId,
@@ -93,29 +93,29 @@ impl Shard {
         self.clock.observe(record.as_ref().map_or(horizon, |r| r.version.timestamp), env);
         let mut get = match self.pending.remove(&op) {
             Some(Pending::Get(get)) => get,
-            Some(Pending::Put(put)) => return self.version_told(from, op, put, env),
-            Some(Pending::List(list)) => {
-                self.pending.insert(op, Pending::List(list));
+            Some(Pending::Put(put)) => return self.on_version_response(from, op, put, env),
+            Some(Pending::Scan(list)) => {
+                self.pending.insert(op, Pending::Scan(list));
                 return;
             }
-            None => return env.note(Note::LateAnswer),
+            None => return env.note(Counter::LateAnswer),
         };
-        Self::take_answer(&mut get, Answer { from, record, horizon }, env);
-        if !self.answer_get(op, &mut get, env) {
+        Self::add_read_response(&mut get, ReadResponse { from, record, horizon }, env);
+        if !self.advance_get(op, &mut get, env) {
             self.pending.insert(op, Pending::Get(get));
         }
     }
 
-    fn take_answer(get: &mut Get, answer: Answer, env: &mut impl Env) {
+    fn add_read_response(get: &mut Get, answer: ReadResponse, env: &mut impl Env) {
         match &mut get.phase {
-            GetPhase::Asking { answered, answers } => {
+            GetPhase::Querying { answered, answers } => {
                 if answered.count(answer.from) {
                     answers.push(answer);
                 }
             }
             // The response is late, but a replica that already holds the record counts toward the repair.
             GetPhase::Repairing { record, holding } => {
-                env.note(Note::LateAnswer);
+                env.note(Counter::LateAnswer);
                 if answer.has(Some(record), env.now()) {
                     holding.count(answer.from);
                 }
@@ -124,9 +124,9 @@ impl Shard {
     }
 
     /// Replies, or starts read repair, once enough replicas have responded. Returns whether the operation is finished.
-    fn answer_get(&mut self, op: OpId, get: &mut Get, env: &mut impl Env) -> bool {
+    fn advance_get(&mut self, op: OpId, get: &mut Get, env: &mut impl Env) -> bool {
         match &mut get.phase {
-            GetPhase::Asking { answered, answers } => {
+            GetPhase::Querying { answered, answers } => {
                 if !answered.meets_for_read(get.level) {
                     return false;
                 }
@@ -134,12 +134,12 @@ impl Shard {
                 if get.level == Level::Session
                     && newest.as_ref().map(|record| record.version) < get.at_least
                 {
-                    return self.ask_next(op, get, env);
+                    return self.query_next_replica(op, get, env);
                 }
                 if get.level.is_majority()
                     && let Some(upto) =
-                        doubt(answers, answered.owners(), newest.as_ref(), env.now())
-                    && newest.as_ref().is_some_and(|r| r.version.timestamp > get.sure_upto)
+                        suspect_horizon(answers, answered.owners(), newest.as_ref(), env.now())
+                    && newest.as_ref().is_some_and(|r| r.version.timestamp > get.verified_upto)
                 {
                     self.read_again(get, upto, env);
                     return true;
@@ -152,7 +152,7 @@ impl Shard {
                     reply_found(get.request, newest, env);
                     return true;
                 }
-                let (holders, stale): (Vec<&Answer>, Vec<&Answer>) =
+                let (holders, stale): (Vec<&ReadResponse>, Vec<&ReadResponse>) =
                     answers.iter().partition(|answer| answer.has(newest.as_ref(), env.now()));
                 let mut holding = Tally::new(answered.owners().clone());
                 for holder in holders {
@@ -163,43 +163,43 @@ impl Shard {
                     reply_found(get.request, newest, env);
                     return true;
                 };
-                env.note(Note::ReadRepaired);
+                env.note(Counter::ReadRepaired);
                 let stale = stale.iter().map(|answer| answer.from).collect();
-                self.write_back(op, get, record, holding, stale, env)
+                self.begin_read_repair(op, get, record, holding, stale, env)
             }
-            GetPhase::Repairing { .. } => get.answer_if_repaired(env),
+            GetPhase::Repairing { .. } => get.reply_if_repaired(env),
         }
     }
 
     /// Tries the next replica when all responses to a SESSION read are older than what the connection has seen. Returns
     /// whether the operation is finished.
-    fn ask_next(&self, op: OpId, get: &Get, env: &mut impl Env) -> bool {
-        let GetPhase::Asking { answered, answers } = &get.phase else { return false };
+    fn query_next_replica(&self, op: OpId, get: &Get, env: &mut impl Env) -> bool {
+        let GetPhase::Querying { answered, answers } = &get.phase else { return false };
         // Every response is empty, with a GC horizon that covers the version seen.
-        let is_collected = |seen: Version| {
+        let is_purged = |seen: Version| {
             let mut all = answers.iter();
             all.all(|answer| answer.record.is_none() && seen.timestamp <= answer.horizon)
         };
-        if get.at_least.is_some_and(is_collected) && answered.meets_in_old(Level::Quorum) {
+        if get.at_least.is_some_and(is_purged) && answered.meets_in_old(Level::Quorum) {
             // The key was deleted, and a majority has purged the tombstone. The other replicas may be down.
             env.reply(get.request, Reply::Found(None));
             return true;
         }
         match answered.next_old(first_choice(op)) {
             Some(owner) => {
-                env.note(Note::SessionBehind);
+                env.note(Counter::SessionBehind);
                 self.send(owner, KeyRequest::Read { op, key: get.key.clone() }, env);
                 false
             }
             None => {
-                env.note(Note::SessionStale);
+                env.note(Counter::SessionStale);
                 env.reply(get.request, Reply::Failed(Failure::Stale));
                 true
             }
         }
     }
 
-    fn write_back(
+    fn begin_read_repair(
         &mut self,
         op: OpId,
         get: &mut Get,
@@ -210,20 +210,20 @@ impl Shard {
     ) -> bool {
         let me = self.config.node;
         if stale.contains(&me) {
-            if self.store_write(get.slot, &get.key, &record, get.sure_upto, env).is_err() {
+            if self.store_write(get.slot, &get.key, &record, get.verified_upto, env).is_err() {
                 // This node adopted a higher GC horizon since its own response. Nothing would retry the local write, so
                 // repeat the read.
-                self.read_again(get, self.graves.horizon(get.slot), env);
+                self.read_again(get, self.gc.horizon(get.slot), env);
                 return true;
             }
             holding.count(me);
         }
         for node in stale.into_iter().filter(|node| *node != me) {
-            self.send(node, get.written_back(op, &record), env);
+            self.send(node, get.repair_request(op, &record), env);
         }
         get.hedges = 0;
         get.phase = GetPhase::Repairing { record, holding };
-        self.answer_get(op, get, env)
+        self.advance_get(op, get, env)
     }
 
     /// Sends the read or the repair to every replica that has not responded, queried or not, with exponential backoff.
@@ -231,24 +231,24 @@ impl Shard {
         get.hedges += 1;
         let bytes = match &get.phase {
             // The first hedge is early, to reach other replicas. Later ones allow time for a maximum-size response.
-            GetPhase::Asking { .. } if get.hedges == 1 => 0,
-            GetPhase::Asking { .. } => self.ring.limits().value,
+            GetPhase::Querying { .. } if get.hedges == 1 => 0,
+            GetPhase::Querying { .. } => self.ring.limits().value,
             GetPhase::Repairing { record, .. } => record.bytes(&get.key),
         };
         let is_write = matches!(get.phase, GetPhase::Repairing { .. });
-        if !self.is_to_hedge(get.hedges, bytes, is_write) {
+        if !self.should_hedge(get.hedges, bytes, is_write) {
             return;
         }
         match &get.phase {
-            GetPhase::Asking { answered, .. } => {
-                env.note(Note::ReadHedged);
+            GetPhase::Querying { answered, .. } => {
+                env.note(Counter::ReadHedged);
                 self.send_reads(op, &get.key, answered, env);
             }
             GetPhase::Repairing { record, holding } => {
-                env.note(Note::RepairHedged);
+                env.note(Counter::RepairHedged);
                 // If this node is missing, it rejected the record.
                 for owner in holding.missing().filter(|owner| *owner != self.config.node) {
-                    self.send(owner, get.written_back(op, record), env);
+                    self.send(owner, get.repair_request(op, record), env);
                 }
             }
         }
@@ -274,16 +274,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn however_reads_and_writes_take_turns_each_owner_is_read_as_often() {
+    fn first_choice_spreads_reads_evenly_for_any_interleaving() {
         for (every, owners) in (1..=16).flat_map(|every| (2..=5).map(move |owners| (every, owners)))
         {
-            let mut asked = vec![0; owners];
+            let mut reads = vec![0; owners];
             for read in 0..6_000 {
-                asked[first_choice(OpId { shard: 0, sequence: read * every }) % owners] += 1;
+                reads[first_choice(OpId { shard: 0, sequence: read * every }) % owners] += 1;
             }
             let fair = 6_000 / owners;
-            let is_fair = |asked: &usize| asked.abs_diff(fair) < fair / 5;
-            assert!(asked.iter().all(is_fair), "one read per {every} operations: {asked:?}");
+            let is_fair = |reads: &usize| reads.abs_diff(fair) < fair / 5;
+            assert!(reads.iter().all(is_fair), "one read per {every} operations: {reads:?}");
         }
     }
 }

@@ -13,7 +13,7 @@
 //! writers as in Lynch and Shvartsman, "Robust Emulation of Shared Memory" (1997).
 
 use crate::core::{
-    env::{Env, Failure, Note, Reply},
+    env::{Counter, Env, Failure, Reply},
     message::KeyRequest,
     quorum::{Level, Tally},
     record::{Record, Version},
@@ -22,10 +22,10 @@ use crate::core::{
         replica::TooLate,
         state::{
             Pending, Shard,
-            requests::{Issue, Put, PutPhase},
+            requests::{Attempt, Put, PutPhase},
         },
     },
-    time::{ClockDoubt, Timestamp},
+    time::{ClockError, Timestamp},
     types::{Key, NodeId, OpId, RequestId, Slot, Value},
 };
 
@@ -48,21 +48,21 @@ impl Shard {
             }
             // The store has a newer version or rejected the record, so take the general path.
             let acknowledged = Tally::new(owners);
-            let phase = PutPhase::Writing { record, acknowledged, issue: Issue::First };
+            let phase = PutPhase::Writing { record, acknowledged, attempt: Attempt::First };
             let put = Put { request, key, slot, level, phase, hedges: 0 };
             return self.begin_writing(op, put, env);
         }
-        let phase = PutPhase::Asking { value, answered: Tally::new(owners) };
+        let phase = PutPhase::Querying { value, answered: Tally::new(owners) };
         let put = Put { request, key, slot, level, phase, hedges: 0 };
         if level == Level::Linearizable {
-            self.ask_versions(op, put, env);
+            self.query_versions(op, put, env);
         } else {
             self.write(op, put, env);
         }
     }
 
     /// Writes a record from a backup to all replicas under its original version.
-    pub(crate) fn put_back(
+    pub(crate) fn put_restored(
         &mut self,
         request: RequestId,
         (key, slot): (Key, Slot),
@@ -70,17 +70,21 @@ impl Shard {
         level: Level,
         env: &mut impl Env,
     ) {
-        let doubt = self.guard.judge(self.peers(), &self.clock, env);
-        let doubt = doubt.and_then(|()| self.guard.judge_record(record.version.timestamp, env));
-        if let Err(doubt) = doubt {
-            env.note(Note::ClockRefused);
-            env.reply(request, Reply::Failed(Failure::Clock(doubt)));
+        let clock_check = self.guard.check_write(self.peer_count(), &self.clock, env);
+        let clock_check =
+            clock_check.and_then(|()| self.guard.check_record(record.version.timestamp, env));
+        if let Err(clock_check) = clock_check {
+            env.note(Counter::ClockRefused);
+            env.reply(request, Reply::Failed(Failure::Clock(clock_check)));
             return;
         }
         let acknowledged = Tally::new(self.ring.owners(slot).clone());
         // A restore is never reissued, so newer records win.
-        let phase =
-            PutPhase::Writing { record, acknowledged, issue: Issue::Restored(NodeSet::default()) };
+        let phase = PutPhase::Writing {
+            record,
+            acknowledged,
+            attempt: Attempt::Restored(NodeSet::default()),
+        };
         let put = Put { request, key, slot, level, phase, hedges: 0 };
         let op = self.issue_op();
         self.begin_writing(op, put, env);
@@ -88,40 +92,45 @@ impl Shard {
 
     /// Restarts a put on the current ring. The put keeps its version, if any, but responses from older epochs are
     /// discarded.
-    pub(crate) fn begin_put(&mut self, op: OpId, mut put: Put, env: &mut impl Env) {
-        let nobody = Tally::new(self.ring.owners(put.slot).clone());
+    pub(crate) fn restart_put(&mut self, op: OpId, mut put: Put, env: &mut impl Env) {
+        let empty_tally = Tally::new(self.ring.owners(put.slot).clone());
         // Reset the backoff: peers that learn of the ring slightly later drop what is sent now.
         put.hedges = 0;
-        let may_be_beaten = put.may_be_beaten();
+        let may_reissue = put.may_reissue();
         match &mut put.phase {
-            PutPhase::Asking { answered, .. } => {
-                *answered = nobody;
-                self.ask_versions(op, put, env);
+            PutPhase::Querying { answered, .. } => {
+                *answered = empty_tally;
+                self.query_versions(op, put, env);
             }
-            PutPhase::Writing { record, acknowledged, issue } => {
-                *acknowledged = nobody;
-                match issue {
-                    Issue::Restored(late) => *late = NodeSet::default(),
+            PutPhase::Writing { record, acknowledged, attempt } => {
+                *acknowledged = empty_tally;
+                match attempt {
+                    Attempt::Restored(rejected_by) => *rejected_by = NodeSet::default(),
                     // Other nodes may have owned the key since, and acknowledged a newer write.
-                    Issue::Sole if !is_sole(acknowledged.owners(), self.config.node) => {
+                    Attempt::SoleReplica
+                        if !is_sole_replica(acknowledged.owners(), self.config.node) =>
+                    {
                         // Of two pipelined writes, the first must not be reissued above the second.
                         let newest = self.store.version(put.key.as_bytes());
                         let later = newest.filter(|newest| *newest > record.version);
                         let is_ours = later.is_some_and(|later| later.node == self.config.node);
-                        if is_ours && may_be_beaten {
+                        if is_ours && may_reissue {
                             return env.reply(put.request, Reply::Failed(Failure::Timeout));
                         }
-                        *issue = Issue::First;
+                        *attempt = Attempt::First;
                     }
-                    Issue::First | Issue::Beaten | Issue::Sole | Issue::Again => {}
+                    Attempt::First
+                    | Attempt::Superseded
+                    | Attempt::SoleReplica
+                    | Attempt::Reissued => {}
                 }
                 self.begin_writing(op, put, env);
             }
         }
     }
 
-    fn ask_versions(&mut self, op: OpId, mut put: Put, env: &mut impl Env) {
-        if let PutPhase::Asking { answered, .. } = &mut put.phase {
+    fn query_versions(&mut self, op: OpId, mut put: Put, env: &mut impl Env) {
+        if let PutPhase::Querying { answered, .. } = &mut put.phase {
             // This node's clock is already past every version that it stores, so no lookup is needed.
             answered.count(self.config.node);
             if answered.meets(put.level) {
@@ -130,20 +139,20 @@ impl Shard {
             }
         }
         self.send_put(op, &put, env);
-        self.keep(op, Pending::Put(put), env);
+        self.track_pending(op, Pending::Put(put), env);
     }
 
     /// Counts a replica's response in the first phase of a LINEARIZABLE put. The clock has already observed its
     /// version.
-    pub(crate) fn version_told(
+    pub(crate) fn on_version_response(
         &mut self,
         from: NodeId,
         op: OpId,
         mut put: Put,
         env: &mut impl Env,
     ) {
-        let PutPhase::Asking { answered, .. } = &mut put.phase else {
-            env.note(Note::LateAnswer);
+        let PutPhase::Querying { answered, .. } = &mut put.phase else {
+            env.note(Counter::LateAnswer);
             self.pending.insert(op, Pending::Put(put));
             return;
         };
@@ -159,62 +168,62 @@ impl Shard {
     /// Issues a version for a request, or fails the request if the clock is untrusted.
     fn first_version(&mut self, request: RequestId, env: &mut impl Env) -> Option<Version> {
         let version = self.issue_version(env);
-        if let Err(doubt) = version {
-            env.note(Note::ClockRefused);
-            env.reply(request, Reply::Failed(Failure::Clock(doubt)));
+        if let Err(error) = version {
+            env.note(Counter::ClockRefused);
+            env.reply(request, Reply::Failed(Failure::Clock(error)));
         }
         version.ok()
     }
 
     /// Issues a version above all that this shard has seen, provided that the clock is trusted.
     #[inline]
-    pub(crate) fn issue_version(&mut self, env: &mut impl Env) -> Result<Version, ClockDoubt> {
+    pub(crate) fn issue_version(&mut self, env: &mut impl Env) -> Result<Version, ClockError> {
         if self.guard.check_for_jump(env) {
-            env.note(Note::ClockJumped);
+            env.note(Counter::ClockJumped);
             self.probe(env);
         }
-        self.guard.judge(self.peers(), &self.clock, env)?;
+        self.guard.check_write(self.peer_count(), &self.clock, env)?;
         Ok(Version { timestamp: self.clock.issue(env), node: self.config.node })
     }
 
     /// Assigns the first version and starts the write phase.
     fn write(&mut self, op: OpId, mut put: Put, env: &mut impl Env) {
         let Some(version) = self.first_version(put.request, env) else { return };
-        if let PutPhase::Asking { value, answered } = &mut put.phase {
+        if let PutPhase::Querying { value, answered } = &mut put.phase {
             let record = Record { version, value: value.take() };
             let owners = answered.owners();
-            let is_sole = is_sole(owners, self.config.node);
-            let issue = if is_sole { Issue::Sole } else { Issue::First };
+            let is_sole_replica = is_sole_replica(owners, self.config.node);
+            let attempt = if is_sole_replica { Attempt::SoleReplica } else { Attempt::First };
             let acknowledged = Tally::new(owners.clone());
-            put.phase = PutPhase::Writing { record, acknowledged, issue };
+            put.phase = PutPhase::Writing { record, acknowledged, attempt };
         }
         self.begin_writing(op, put, env);
     }
 
     fn begin_writing(&mut self, op: OpId, mut put: Put, env: &mut impl Env) {
         let me = self.config.node;
-        if let PutPhase::Writing { record, acknowledged, issue } = &put.phase
+        if let PutPhase::Writing { record, acknowledged, attempt } = &put.phase
             && acknowledged.owners().position(me).is_some()
         {
-            let again = issue.is_last();
+            let again = attempt.is_last();
             match self.store_write(put.slot, &put.key, record, Timestamp(0), env) {
                 Ok(newer) => drop(put.acknowledge(me, again, newer.is_some())),
-                Err(TooLate) if put.note_refusal(me) => {
-                    return env.reply(put.request, Reply::Failed(put.too_late()));
+                Err(TooLate) if put.record_rejection(me) => {
+                    return env.reply(put.request, Reply::Failed(put.rejection_failure()));
                 }
                 Err(TooLate) => {}
             }
         }
         self.send_put(op, &put, env);
         match put.is_acknowledged() {
-            true => self.end_put(op, put, env),
-            false => self.keep(op, Pending::Put(put), env),
+            true => self.complete_or_reissue(op, put, env),
+            false => self.track_pending(op, Pending::Put(put), env),
         }
     }
 
     /// Handles a replica's acknowledgement of a put or a read repair. `newer` is the replica's version, if that is
     /// higher.
-    pub(crate) fn written(
+    pub(crate) fn on_write_ack(
         &mut self,
         from: NodeId,
         op: OpId,
@@ -225,32 +234,32 @@ impl Shard {
         if let Some(newer) = newer {
             self.clock.observe(newer.timestamp, env);
         }
-        let is_over = match self.pending.get_mut(&op) {
+        let is_complete = match self.pending.get_mut(&op) {
             Some(Pending::Put(put)) => {
                 if !put.acknowledge(from, again, newer.is_some()) {
-                    env.note(Note::LateAnswer);
+                    env.note(Counter::LateAnswer);
                 }
                 put.is_acknowledged()
             }
-            Some(Pending::Get(get)) => get.repaired(from, env),
-            Some(Pending::List(_)) => false,
+            Some(Pending::Get(get)) => get.on_repair_ack(from, env),
+            Some(Pending::Scan(_)) => false,
             None => {
-                env.note(Note::LateAnswer);
-                self.trailed(from, op, again);
+                env.note(Counter::LateAnswer);
+                self.on_trailing_ack(from, op, again);
                 false
             }
         };
-        if is_over && let Some(Pending::Put(put)) = self.pending.remove(&op) {
-            self.end_put(op, put, env);
+        if is_complete && let Some(Pending::Put(put)) = self.pending.remove(&op) {
+            self.complete_or_reissue(op, put, env);
         }
     }
 
     /// Handles a replica's rejection of a record at or below its GC horizon.
-    pub(crate) fn too_late(&mut self, from: NodeId, op: OpId, env: &mut impl Env) {
+    pub(crate) fn on_write_rejected(&mut self, from: NodeId, op: OpId, env: &mut impl Env) {
         if let Some(Pending::Put(put)) = self.pending.get_mut(&op)
-            && put.note_refusal(from)
+            && put.record_rejection(from)
         {
-            env.reply(put.request, Reply::Failed(put.too_late()));
+            env.reply(put.request, Reply::Failed(put.rejection_failure()));
             self.pending.remove(&op);
         }
     }
@@ -260,34 +269,34 @@ impl Shard {
     /// The second version is the successor of the highest timestamp that this shard has seen. It does not read the wall
     /// clock, so the clock guard does not apply: however far ahead the version is, some replica already holds one as
     /// far ahead.
-    pub(crate) fn end_put(&mut self, op: OpId, mut put: Put, env: &mut impl Env) {
-        let PutPhase::Writing { record, acknowledged, issue } = &mut put.phase else { return };
-        if *issue != Issue::Beaten {
+    pub(crate) fn complete_or_reissue(&mut self, op: OpId, mut put: Put, env: &mut impl Env) {
+        let PutPhase::Writing { record, acknowledged, attempt } = &mut put.phase else { return };
+        if *attempt != Attempt::Superseded {
             env.reply(put.request, Reply::Written(record.version));
-            self.trail(op, put, env);
+            self.track_trailing(op, put, env);
             return;
         }
-        env.note(Note::WriteReissued);
+        env.note(Counter::WriteReissued);
         record.version.timestamp = self.clock.issue_next(env);
         *acknowledged = Tally::new(acknowledged.owners().clone());
-        *issue = Issue::Again;
+        *attempt = Attempt::Reissued;
         put.hedges = 0;
         self.begin_writing(op, put, env);
     }
 
     /// Retries the local write of a restored record that this node rejected before it had pulled the key. Returns
     /// whether that succeeded and the put now meets its level.
-    pub(crate) fn takes_it_after_all(&mut self, put: &mut Put, env: &mut impl Env) -> bool {
+    pub(crate) fn retry_local_restore(&mut self, put: &mut Put, env: &mut impl Env) -> bool {
         let me = self.config.node;
-        let PutPhase::Writing { record, acknowledged, issue: Issue::Restored(_) } = &put.phase
+        let PutPhase::Writing { record, acknowledged, attempt: Attempt::Restored(_) } = &put.phase
         else {
             return false;
         };
         if !acknowledged.missing().any(|owner| owner == me) {
             return false;
         }
-        let written = self.store_write(put.slot, &put.key, record, Timestamp(0), env);
-        written.is_ok_and(|newer| put.acknowledge(me, true, newer.is_some()))
+        let result = self.store_write(put.slot, &put.key, record, Timestamp(0), env);
+        result.is_ok_and(|newer| put.acknowledge(me, true, newer.is_some()))
             && put.is_acknowledged()
     }
 
@@ -295,15 +304,15 @@ impl Shard {
     pub(crate) fn hedge_put(&mut self, op: OpId, put: &mut Put, env: &mut impl Env) {
         put.hedges += 1;
         let bytes = match &put.phase {
-            PutPhase::Asking { .. } if put.hedges == 1 => 0,
+            PutPhase::Querying { .. } if put.hedges == 1 => 0,
             // The responses carry the entire record.
-            PutPhase::Asking { .. } => self.ring.limits().value,
+            PutPhase::Querying { .. } => self.ring.limits().value,
             PutPhase::Writing { record, .. } => record.bytes(&put.key),
         };
-        if self.is_to_hedge(put.hedges, bytes, put.is_writing()) {
+        if self.should_hedge(put.hedges, bytes, put.is_writing()) {
             env.note(match put.phase {
-                PutPhase::Asking { .. } => Note::VersionsHedged,
-                PutPhase::Writing { .. } => Note::WriteHedged,
+                PutPhase::Querying { .. } => Counter::VersionsHedged,
+                PutPhase::Writing { .. } => Counter::WriteHedged,
             });
             self.send_put(op, put, env);
         }
@@ -312,13 +321,13 @@ impl Shard {
     /// Sends the current phase's request to every replica that has not responded.
     fn send_put(&self, op: OpId, put: &Put, env: &mut impl Env) {
         match &put.phase {
-            PutPhase::Asking { answered, .. } => {
+            PutPhase::Querying { answered, .. } => {
                 for owner in answered.missing() {
                     self.send(owner, KeyRequest::Read { op, key: put.key.clone() }, env);
                 }
             }
-            PutPhase::Writing { record, acknowledged, issue } => {
-                let again = issue.is_last();
+            PutPhase::Writing { record, acknowledged, attempt } => {
+                let again = attempt.is_last();
                 // If this node is missing, it rejected the record, which it may later receive from the others.
                 let me = self.config.node;
                 for owner in acknowledged.missing().filter(|owner| *owner != me) {
@@ -333,6 +342,6 @@ impl Shard {
 }
 
 /// Returns whether a node is the only old replica.
-fn is_sole(owners: &Owners, node: NodeId) -> bool {
+fn is_sole_replica(owners: &Owners, node: NodeId) -> bool {
     owners.members(owners.old()).eq([node])
 }

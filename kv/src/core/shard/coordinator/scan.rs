@@ -6,13 +6,13 @@
 
 use super::get::first_choice;
 use crate::core::{
-    env::{Env, Note},
+    env::{Counter, Env},
     message::{ShardBody, SlotsAnswer, SlotsRequest},
     quorum::Level,
     record::Listed,
     shard::state::{
         Pending, Shard,
-        scans::{List, Outcome},
+        scans::{Outcome, Scan},
     },
     time::Timestamp,
     types::{NodeId, OpId, RequestId, Slot},
@@ -20,108 +20,115 @@ use crate::core::{
 
 impl Shard {
     /// Scans a slot from a hash position.
-    pub(crate) fn list(&mut self, asked: (RequestId, Slot, u32), env: &mut impl Env) {
+    pub(crate) fn scan(&mut self, target: (RequestId, Slot, u32), env: &mut impl Env) {
         let op = self.issue_op();
-        self.ask_for_keys(op, asked, Timestamp::default(), env);
+        self.begin_scan_round(op, target, Timestamp::default(), env);
     }
 
     /// Restarts a scan on the current ring.
-    pub(crate) fn begin_list(&mut self, op: OpId, list: &List, env: &mut impl Env) {
-        let asked = (list.request, list.slot, list.from);
-        self.ask_for_keys(op, asked, Timestamp::default(), env);
+    pub(crate) fn restart_scan(&mut self, op: OpId, scan: &Scan, env: &mut impl Env) {
+        let target = (scan.request, scan.slot, scan.from);
+        self.begin_scan_round(op, target, Timestamp::default(), env);
     }
 
-    fn ask_for_keys(
+    fn begin_scan_round(
         &mut self,
         op: OpId,
-        asked: (RequestId, Slot, u32),
-        sure_upto: Timestamp,
+        target: (RequestId, Slot, u32),
+        verified_upto: Timestamp,
         env: &mut impl Env,
     ) {
-        let mut list = List::new(asked, self.ring.owners(asked.1).clone(), sure_upto);
+        let mut scan = Scan::new(target, self.ring.owners(target.1).clone(), verified_upto);
         let me = self.config.node;
-        if list.answered.owners().position(me).is_some() {
-            list.hear(me, self.keys_of(list.slot, list.from, env.now()));
+        if scan.answered.owners().position(me).is_some() {
+            scan.add_response(me, self.scan_page(scan.slot, scan.from, env.now()));
         }
-        if self.is_listed(&list, env) {
+        if self.advance_scan(&scan, env) {
             return;
         }
-        let owners = list.answered.to_ask(Level::Quorum, first_choice(op), &self.silent);
-        self.ask_owners(op, &list, owners, env);
-        self.keep(op, Pending::List(list), env);
+        let owners = scan.answered.select_replicas(Level::Quorum, first_choice(op), &self.silent);
+        self.send_scan(op, &scan, owners, env);
+        self.track_pending(op, Pending::Scan(scan), env);
     }
 
     /// Replies once enough replicas have responded, or repeats the scan under a new operation id, so that responses
     /// that may predate a purge are ignored. Returns whether this operation is finished.
-    fn is_listed(&mut self, list: &List, env: &mut impl Env) -> bool {
-        match list.outcome() {
+    fn advance_scan(&mut self, scan: &Scan, env: &mut impl Env) -> bool {
+        match scan.outcome() {
             None => return false,
-            Some(Outcome::Reply(reply)) => env.reply(list.request, reply),
-            Some(Outcome::Doubted(upto)) => {
-                env.note(Note::ReadDoubted);
+            Some(Outcome::Reply(reply)) => env.reply(scan.request, reply),
+            Some(Outcome::Recheck(upto)) => {
+                env.note(Counter::ReadDoubted);
                 let op = self.issue_op();
-                self.ask_for_keys(op, (list.request, list.slot, list.from), upto, env);
+                self.begin_scan_round(op, (scan.request, scan.slot, scan.from), upto, env);
             }
         }
         true
     }
 
-    fn ask_owners(&self, op: OpId, list: &List, owners: Vec<NodeId>, env: &mut impl Env) {
-        let (slot, from) = (list.slot, list.from);
+    fn send_scan(&self, op: OpId, scan: &Scan, owners: Vec<NodeId>, env: &mut impl Env) {
+        let (slot, from) = (scan.slot, scan.from);
         for owner in owners {
-            self.ask_slots(owner, SlotsRequest::List { op, slot, from }, env);
+            self.send_slots_request(owner, SlotsRequest::List { op, slot, from }, env);
         }
     }
 
     /// Returns this replica's page of a slot, from a hash position.
-    fn keys_of(&self, slot: Slot, from: u32, now: Timestamp) -> Listed {
+    fn scan_page(&self, slot: Slot, from: u32, now: Timestamp) -> Listed {
         let listed = self.store.list(slot, from, self.config.bounds.keys_listed, now);
-        Listed { horizon: self.graves.horizon(slot), ..listed }
+        Listed { horizon: self.gc.horizon(slot), ..listed }
     }
 
     /// Sends the scan to every replica that has not responded: early at first, then rarely, because a response can hold
     /// thousands of keys.
-    pub(crate) fn hedge_list(&self, op: OpId, list: &mut List, env: &mut impl Env) {
-        list.hedges += 1;
-        let seldom = self.config.request_timeout.0 / 3 / self.hedge_after().0.max(1);
+    pub(crate) fn hedge_scan(&self, op: OpId, scan: &mut Scan, env: &mut impl Env) {
+        scan.hedges += 1;
+        let resend_ticks = self.config.request_timeout.0 / 3 / self.hedge_after().0.max(1);
         // Retry early a few times, because the replica may learn of our ring slightly later.
-        let is_soon = matches!(list.hedges, 1 | 4 | 16);
-        if is_soon || u64::from(list.hedges).is_multiple_of(seldom.max(2)) {
-            env.note(Note::ReadHedged);
-            self.ask_owners(op, list, list.answered.missing().collect(), env);
+        let is_soon = matches!(scan.hedges, 1 | 4 | 16);
+        if is_soon || u64::from(scan.hedges).is_multiple_of(resend_ticks.max(2)) {
+            env.note(Counter::ReadHedged);
+            self.send_scan(op, scan, scan.answered.missing().collect(), env);
         }
     }
 
     /// Serves a coordinator's scan request.
-    pub(crate) fn asked_for_keys(
+    pub(crate) fn on_scan_request(
         &self,
         from: NodeId,
         shard: u16,
-        (op, slot, place): (OpId, Slot, u32),
+        (op, slot, position): (OpId, Slot, u32),
         env: &mut impl Env,
     ) {
         if slot.0 < self.ring.size() && self.owns(slot, env) {
             // A replica with an untrusted clock reports no value as expired.
-            let is_sure = self.guard.judge(self.peers(), &self.clock, env).is_ok();
-            let now = if is_sure { env.now() } else { Timestamp::default() };
-            let listed = self.keys_of(slot, place, now);
+            let is_clock_trusted =
+                self.guard.check_write(self.peer_count(), &self.clock, env).is_ok();
+            let now = if is_clock_trusted { env.now() } else { Timestamp::default() };
+            let listed = self.scan_page(slot, position, now);
             let answer = SlotsAnswer::Listed { op, listed };
             self.send(from, ShardBody::SlotsAnswer { shard, answer }, env);
         }
     }
 
     /// Handles a replica's scan response.
-    pub(crate) fn keys_told(&mut self, from: NodeId, op: OpId, listed: Listed, env: &mut impl Env) {
-        let mut list = match self.pending.remove(&op) {
-            Some(Pending::List(list)) => list,
+    pub(crate) fn on_scan_response(
+        &mut self,
+        from: NodeId,
+        op: OpId,
+        listed: Listed,
+        env: &mut impl Env,
+    ) {
+        let mut scan = match self.pending.remove(&op) {
+            Some(Pending::Scan(scan)) => scan,
             other => {
                 self.pending.extend(other.map(|other| (op, other)));
-                return env.note(Note::LateAnswer);
+                return env.note(Counter::LateAnswer);
             }
         };
-        list.hear(from, listed);
-        if !self.is_listed(&list, env) {
-            self.pending.insert(op, Pending::List(list));
+        scan.add_response(from, listed);
+        if !self.advance_scan(&scan, env) {
+            self.pending.insert(op, Pending::Scan(scan));
         }
     }
 }

@@ -12,13 +12,16 @@
 use std::iter::once_with;
 
 use crate::core::{
-    env::{Env, Note},
-    message::{Lack, Part, ShardBody, SlotsAnswer, SlotsRequest},
+    env::{Counter, Env},
+    message::{PulledPage, ShardBody, SlotPull, SlotsAnswer, SlotsRequest},
     node_map::NodeMap,
     ring::{NodeSet, slot_of},
     shard::state::{
         Shard,
-        pulls::{Clears, Pull, Rest, SILENT_ROUNDS, by_owners, by_progress, index_of},
+        pulls::{
+            Clearing, Pull, PullDetails, SILENT_ROUNDS, index_of, memoize_by_owners,
+            memoize_by_progress,
+        },
     },
     time::Timestamp,
     types::{Key, NodeId, Slot},
@@ -28,14 +31,14 @@ impl Shard {
     /// Runs a round of pulls: requests the next few slots from the idle old replicas, and periodically from the silent
     /// ones.
     pub(crate) fn pull_round(&mut self, env: &mut impl Env) {
-        self.clear_some(env);
-        self.pulls.asked.values_mut().for_each(|rounds| *rounds += 1);
+        self.clear_leftovers(env);
+        self.pulls.requested.values_mut().for_each(|rounds| *rounds += 1);
         self.pulls.rounds = self.pulls.rounds.wrapping_add(1);
         if self.pulls.rounds.is_multiple_of(SILENT_ROUNDS) {
             // Some responses may have been lost.
-            self.pulls.slots.iter_mut().for_each(|(_, pull)| pull.asked = NodeSet::default());
+            self.pulls.slots.iter_mut().for_each(|(_, pull)| pull.requested = NodeSet::default());
         }
-        self.pull_from(
+        self.send_pulls(
             (usize::MAX, usize::MAX),
             |rounds| rounds.is_none_or(|n| n % SILENT_ROUNDS == 0),
             env,
@@ -49,102 +52,110 @@ impl Shard {
     /// records do. That limit is lifted for a replica with a different number of `shards`, which responds in several
     /// parts: each part would trigger a request for slots that the others left out, and pages would arrive several
     /// times.
-    fn pull_on(&mut self, answered: usize, shards: u16, env: &mut impl Env) {
-        const LEAST: usize = 32;
-        let slots = if shards == self.config.shards { LEAST.max(2 * answered) } else { usize::MAX };
-        self.pull_from((slots, 1), |rounds| rounds.is_none(), env);
+    fn continue_pull(&mut self, answered: usize, shards: u16, env: &mut impl Env) {
+        const MIN_SLOTS: usize = 32;
+        let slots =
+            if shards == self.config.shards { MIN_SLOTS.max(2 * answered) } else { usize::MAX };
+        self.send_pulls((slots, 1), |rounds| rounds.is_none(), env);
     }
 
     /// Requests up to `max_slots` slots, each from up to `max_sources` old replicas. `is_due` selects the replicas by
     /// the age in rounds of their unanswered request, if any.
-    fn pull_from(
+    fn send_pulls(
         &mut self,
-        (slots_at_once, sources_at_once): (usize, usize),
+        (max_slots, max_sources): (usize, usize),
         is_due: impl Fn(Option<u32>) -> bool,
         env: &mut impl Env,
     ) {
         if self.pulls.slots.is_empty() {
             return;
         }
-        let rounds = |node: &NodeId| self.pulls.asked.get(node).copied();
+        let rounds = |node: &NodeId| self.pulls.requested.get(node).copied();
         let members = self.ring.states().iter();
         let others = members.filter(|(id, state)| state.is_old() && *id != self.config.node);
         let due = others.map(|(id, _)| id).filter(|id| is_due(rounds(id)));
-        let mut lacks: NodeMap<Vec<Lack>> = due.map(|id| (id, Vec::new())).collect();
+        let mut lacks: NodeMap<Vec<SlotPull>> = due.map(|id| (id, Vec::new())).collect();
         if lacks.is_empty() {
             return;
         }
         let mut slots = std::mem::take(&mut self.pulls.slots);
-        let mut due_and_silent = by_owners(&self.ring, |owners| {
+        let mut due_and_silent = memoize_by_owners(&self.ring, |owners| {
             let due = owners.positions(|id| *id != self.config.node && is_due(rounds(id)));
             (due, owners.positions(|id| rounds(id) >= Some(SILENT_ROUNDS)))
         });
-        let mut sources_of = by_progress(&self.ring, move |slot, owners, pull| {
+        let mut sources_of = memoize_by_progress(&self.ring, move |slot, owners, pull| {
             let (due, silent) = due_and_silent(slot);
-            pull.sources(slot, owners, silent, sources_at_once).and(due).without(pull.asked)
+            pull.sources(slot, owners, silent, max_sources).and(due).without(pull.requested)
         });
-        let most = slots.len().min(slots_at_once);
-        let open = slots.iter_mut().filter(|(_, pull)| pull.rest.clears.is_none());
+        let limit = slots.len().min(max_slots);
+        let open = slots.iter_mut().filter(|(_, pull)| pull.details.clearing.is_none());
         let open = open.take(self.config.bounds.slots_pulled);
         let to_ask = open.map(|(slot, pull)| (*slot, sources_of(*slot, pull), pull));
-        for (slot, sources, pull) in to_ask.filter(|(_, of, _)| !of.is_empty()).take(most) {
-            pull.asked = pull.asked.or(sources);
-            let (digest, begun) = (self.store.digest(slot), self.attempt(pull));
+        for (slot, sources, pull) in to_ask.filter(|(_, of, _)| !of.is_empty()).take(limit) {
+            pull.requested = pull.requested.or(sources);
+            let (digest, begun) = (self.store.digest(slot), self.pull_attempt_id(pull));
             for node in self.ring.owners(slot).members(sources) {
                 let lacks = lacks.get_mut(node).expect("every due replica has a request list");
-                lacks.reserve(if lacks.is_empty() { most } else { 0 });
-                let after = || pull.rest.after.get(&node).cloned();
-                lacks.extend(once_with(|| Lack { slot, after: after(), digest, begun }));
+                lacks.reserve(if lacks.is_empty() { limit } else { 0 });
+                let after = || pull.details.after.get(&node).cloned();
+                lacks.extend(once_with(|| SlotPull { slot, after: after(), digest, begun }));
             }
         }
         drop(sources_of);
         self.pulls.slots = slots;
         for (node, lacks) in lacks.into_iter().filter(|(_, lacks)| !lacks.is_empty()) {
-            match self.pulls.asked.get(&node) {
-                Some(_) => env.note(Note::PullHedged),
-                None => drop(self.pulls.asked.insert(node, 0)),
+            match self.pulls.requested.get(&node) {
+                Some(_) => env.note(Counter::PullHedged),
+                None => drop(self.pulls.requested.insert(node, 0)),
             }
-            self.ask_slots(node, SlotsRequest::Pull { lacks }, env);
+            self.send_slots_request(node, SlotsRequest::Pull { lacks }, env);
         }
     }
 
     /// Returns an id that distinguishes this attempt to pull a slot from earlier ones, including those before a
     /// restart. Responses to those do not reflect what this node holds now.
-    pub(crate) fn attempt(&self, pull: &Pull) -> u32 {
+    pub(crate) fn pull_attempt_id(&self, pull: &Pull) -> u32 {
         let first = self.incarnation.0.wrapping_mul(1 << 8).wrapping_add(self.nonce as u32);
-        first.wrapping_add(pull.rest.begun)
+        first.wrapping_add(pull.details.restarts)
     }
 
     /// Serves a new replica's pull request.
-    pub(crate) fn pulled_from(
+    pub(crate) fn on_pull_request(
         &mut self,
         from: NodeId,
         shard: u16,
-        lacks: Vec<Lack>,
+        lacks: Vec<SlotPull>,
         env: &mut impl Env,
     ) {
         let mut parts = Vec::with_capacity(lacks.len().min(self.config.bounds.slots_pulled));
-        let mut room = self.room(self.config.page);
+        let mut budget = self.message_budget(self.config.page);
         let me = self.config.node;
-        let mut is_ours = by_owners(&self.ring, |owners| owners.is_old(me) && owners.is_new(from));
-        for Lack { slot, after, digest, begun } in lacks {
+        let mut is_ours =
+            memoize_by_owners(&self.ring, |owners| owners.is_old(me) && owners.is_new(from));
+        for SlotPull { slot, after, digest, begun } in lacks {
             if slot.0 >= self.ring.size() || !is_ours(slot) {
                 continue;
             }
-            let horizon = self.graves.horizon(slot);
+            let horizon = self.gc.horizon(slot);
             if digest == self.store.digest(slot) {
                 // Thousands of these are built in a row. `extend` constructs each in place, which `push` does not.
-                let nothing =
-                    || Part { slot, after, records: Vec::new(), is_last: true, horizon, begun };
-                parts.extend(once_with(nothing));
+                let empty_part = || PulledPage {
+                    slot,
+                    after,
+                    records: Vec::new(),
+                    is_last: true,
+                    horizon,
+                    begun,
+                };
+                parts.extend(once_with(empty_part));
                 continue;
             }
-            let (records, is_last) = self.store.page(slot, after.as_ref(), &mut room);
+            let (records, is_last) = self.store.page(slot, after.as_ref(), &mut budget);
             if !is_last {
-                env.note(Note::PullPaged);
+                env.note(Counter::PullPaged);
             }
-            parts.push(Part { slot, after, records, is_last, horizon, begun });
-            if room.is_over() {
+            parts.push(PulledPage { slot, after, records, is_last, horizon, begun });
+            if budget.is_exhausted() {
                 break;
             }
         }
@@ -155,60 +166,62 @@ impl Shard {
     }
 
     /// Adopts an old replica's GC horizon for a slot. Returns false if leftover records must be cleared first.
-    fn takes_over(
+    fn adopt_horizon(
         &mut self,
         slot: Slot,
         pull: &mut Pull,
         horizon: Timestamp,
         env: &mut impl Env,
     ) -> bool {
-        if pull.rest.clears.is_some() {
+        if pull.details.clearing.is_some() {
             return false;
         }
-        let is_unfinished = self.graves.unfinished.contains_key(&slot);
-        if (horizon <= self.graves.horizon(slot) && !is_unfinished) || self.is_old_owner(slot) {
+        let is_unfinished = self.gc.unfinished.contains_key(&slot);
+        if (horizon <= self.gc.horizon(slot) && !is_unfinished) || self.is_old_owner(slot) {
             return true;
         }
-        let horizon = horizon.max(self.graves.horizon(slot));
+        let horizon = horizon.max(self.gc.horizon(slot));
         // Versions issued here from now on must be above the horizon.
         self.clock.observe(horizon, env);
         // Records that arrived since the request may be below the horizon too, and were not checked against it.
         let is_clear = self.store.count(slot) == 0;
         if is_clear {
-            self.forget_up_to(slot, horizon, Vec::new(), env);
+            self.purge_up_to(slot, horizon, Vec::new(), env);
         } else {
             let (clears, begun) =
-                (Some(Clears { upto: horizon, after: None }), pull.rest.begun + 1);
+                (Some(Clearing { upto: horizon, after: None }), pull.details.restarts + 1);
             *pull = Pull::default();
-            *pull.rest = Rest { clears, begun, ..Rest::default() };
+            *pull.details =
+                PullDetails { clearing: clears, restarts: begun, ..PullDetails::default() };
             self.pulls.clearing += 1;
         }
         is_clear
     }
 
     /// Drops a batch of leftover records that may have been deleted since.
-    fn clear_some(&mut self, env: &mut impl Env) {
+    fn clear_leftovers(&mut self, env: &mut impl Env) {
         if self.pulls.clearing == 0 {
             return;
         }
-        let mut room = self.config.bounds.pages * self.config.short_page();
+        let mut budget = self.config.bounds.pages * self.config.short_page();
         let mut slots = std::mem::take(&mut self.pulls.slots);
-        for (slot, pull) in slots.iter_mut().filter(|(_, pull)| pull.rest.clears.is_some()) {
-            let Some(Clears { upto, after }) = pull.rest.clears.as_mut().filter(|_| room > 0)
+        for (slot, pull) in slots.iter_mut().filter(|(_, pull)| pull.details.clearing.is_some()) {
+            let Some(Clearing { upto, after }) =
+                pull.details.clearing.as_mut().filter(|_| budget > 0)
             else {
                 continue;
             };
-            let (versions, is_last) = self.store.versions(*slot, after.as_ref(), room);
-            room -= versions.len();
+            let (versions, is_last) = self.store.versions(*slot, after.as_ref(), budget);
+            budget -= versions.len();
             *after = versions.last().map(|(key, _)| key.clone());
             let old = versions.into_iter().filter(|(_, version)| version.timestamp <= *upto);
             let keys: Vec<Key> = old.map(|(key, _)| key).collect();
             if !keys.is_empty() {
-                env.note(Note::LeftoversForgotten);
+                env.note(Counter::LeftoversForgotten);
             }
-            self.forget_some(*slot, *upto, keys, is_last, env);
+            self.purge_page(*slot, *upto, keys, is_last, env);
             if is_last {
-                pull.rest.clears = None;
+                pull.details.clearing = None;
                 self.pulls.clearing -= 1;
             }
         }
@@ -216,30 +229,31 @@ impl Shard {
     }
 
     /// Handles a pull response from one shard of an old replica.
-    pub(crate) fn pulled(
+    pub(crate) fn on_pull_response(
         &mut self,
         from: NodeId,
         of: (u16, u16),
-        parts: Vec<Part>,
+        parts: Vec<PulledPage>,
         env: &mut impl Env,
     ) {
-        self.pulls.answered(&self.ring, from, of);
-        let (before, clearing, mut goes_on) = (self.pulls.len(), self.pulls.clearing, false);
+        self.pulls.on_response(&self.ring, from, of);
+        let (before, clearing, mut has_progressed) = (self.pulls.len(), self.pulls.clearing, false);
         let (mut slots, mut last) = (std::mem::take(&mut self.pulls.slots), 0);
-        let mut is_over = vec![false; slots.len()];
-        for &Part { slot, ref after, ref records, is_last, horizon, begun } in &parts {
-            let Some(place) = index_of(slot, &slots, last) else { continue };
-            last = place;
-            let (_, pull) = &mut slots[place];
-            if !is_over[place]
-                && (self.attempt(pull), pull.rest.after.get(&from)) == (begun, after.as_ref())
-                && self.takes_over(slot, pull, horizon, env)
+        let mut is_complete = vec![false; slots.len()];
+        for &PulledPage { slot, ref after, ref records, is_last, horizon, begun } in &parts {
+            let Some(index) = index_of(slot, &slots, last) else { continue };
+            last = index;
+            let (_, pull) = &mut slots[index];
+            if !is_complete[index]
+                && (self.pull_attempt_id(pull), pull.details.after.get(&from))
+                    == (begun, after.as_ref())
+                && self.adopt_horizon(slot, pull, horizon, env)
             {
                 // A duplicate response must not trigger another request. Nor must an empty one: a round requests many
                 // empty slots at once, whereas a follow-up requests only a few.
-                goes_on |= !records.is_empty();
+                has_progressed |= !records.is_empty();
                 if let Some((key, _)) = records.last() {
-                    pull.rest.after.insert(from, key.clone());
+                    pull.details.after.insert(from, key.clone());
                 }
                 for (key, record) in records {
                     if slot_of(key.as_bytes(), self.ring.size()) == slot {
@@ -249,28 +263,28 @@ impl Shard {
                 let owners = self.ring.owners(slot);
                 if let (true, Some(at)) = (is_last, owners.position(from)) {
                     pull.done.insert(at);
-                    if !pull.rest.after.is_empty() {
-                        pull.rest.after.remove(&from);
+                    if !pull.details.after.is_empty() {
+                        pull.details.after.remove(&from);
                     }
                 }
-                is_over[place] = pull.is_done(owners);
+                is_complete[index] = pull.is_done(owners);
             }
         }
-        let mut is_over = is_over.into_iter();
-        slots.retain(|_| is_over.next() == Some(false));
+        let mut is_complete = is_complete.into_iter();
+        slots.retain(|_| is_complete.next() == Some(false));
         self.pulls.slots = slots;
-        self.pulls.go_on(&self.ring, &self.config);
+        self.pulls.activate_queued(&self.ring, &self.config);
         if self.pulls.len() < before {
-            env.note(Note::SlotsPulled);
+            env.note(Counter::SlotsPulled);
         }
         // Start clearing now. Waiting for the next round each time would dominate the duration of a join.
         if self.pulls.clearing > clearing {
-            self.clear_some(env);
-            goes_on = true;
+            self.clear_leftovers(env);
+            has_progressed = true;
         }
-        if goes_on {
-            self.pull_on(parts.len(), of.1, env);
+        if has_progressed {
+            self.continue_pull(parts.len(), of.1, env);
         }
-        self.tell_if_synced(env);
+        self.report_if_synced(env);
     }
 }

@@ -13,24 +13,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::core::{
-    env::{Env, Note},
-    message::{Compared, Range, ShardBody, SlotsAnswer, SlotsRequest},
+    env::{Counter, Env},
+    message::{Range, RangeDiff, ShardBody, SlotsAnswer, SlotsRequest},
     record::{Record, Version},
     ring::{MemberState, slot_of},
     shard::state::{
         Shard,
-        anti_entropy::{Comparisons, Cursor, IDLE_EXCHANGES, Pass},
+        anti_entropy::{AntiEntropyState, Cursor, IDLE_EXCHANGES, Pass},
     },
-    store::Room,
+    store::PageBudget,
     time::Micros,
     types::{Epoch, Key, NodeId, Slot},
 };
 
 /// The ticks without a response after which a request is resent, and after which a pass is abandoned.
-const ASKED_AGAIN: u32 = 1;
-const SILENT_TICKS: u32 = 6;
+const RESEND_AFTER_TICKS: u32 = 1;
+const ABANDON_AFTER_TICKS: u32 = 6;
 /// Limits the records sent after one response: this many full messages in total, and this many messages per slot.
-pub(crate) const MOST_MESSAGES: usize = 16;
+pub(crate) const MAX_MESSAGES: usize = 16;
 
 impl Shard {
     /// Returns whether this node and a peer both replicate a slot. On a joint ring, only the old replica set counts.
@@ -42,107 +42,110 @@ impl Shard {
     }
 
     /// Returns whether a slot maps to this shard.
-    pub(crate) fn has(&self, slot: Slot) -> bool {
+    pub(crate) fn handles_slot(&self, slot: Slot) -> bool {
         slot.0 % self.config.shards == self.config.shard
     }
 
-    fn versions_at_once(&self) -> usize {
+    fn versions_per_message(&self) -> usize {
         (4 * self.config.page).min(self.config.bounds.versions_compared)
     }
 
     /// Handles the anti-entropy timer: abandons unresponsive passes, resumes throttled ones, and begins a pass with the
     /// next peer.
-    pub(crate) fn sync_tick(&mut self, env: &mut impl Env) {
+    pub(crate) fn anti_entropy_tick(&mut self, env: &mut impl Env) {
         if self.has_paused(env.uptime()) {
-            self.sync.forget();
+            self.anti_entropy.reset();
         }
-        self.sync.ticked = env.uptime();
-        for pass in self.sync.passes.values_mut() {
-            pass.silent += u32::from(pass.awaits());
+        self.anti_entropy.last_tick = env.uptime();
+        for pass in self.anti_entropy.passes.values_mut() {
+            pass.silent_ticks += u32::from(pass.is_waiting());
             pass.credit = IDLE_EXCHANGES;
         }
-        let Comparisons { passes, lacked, .. } = &mut self.sync;
+        let AntiEntropyState { passes, missing: lacked, .. } = &mut self.anti_entropy;
         passes.retain(|peer, pass| {
-            let goes_on = pass.silent < SILENT_TICKS;
-            if !goes_on {
+            let is_alive = pass.silent_ticks < ABANDON_AFTER_TICKS;
+            if !is_alive {
                 lacked.remove(peer);
             }
-            goes_on
+            is_alive
         });
-        let peers: Vec<NodeId> = self.sync.passes.keys().copied().collect();
-        peers.into_iter().for_each(|peer| self.ask_again(peer, env));
+        let peers: Vec<NodeId> = self.anti_entropy.passes.keys().copied().collect();
+        peers.into_iter().for_each(|peer| self.resume_pass(peer, env));
         self.begin_pass(|_| true, env);
     }
 
     /// Resends a pass's overdue requests, and resumes it if it was waiting for the tick.
-    fn ask_again(&mut self, peer: NodeId, env: &mut impl Env) {
-        let Some(pass) = self.sync.passes.get_mut(&peer) else { return };
-        if pass.silent >= ASKED_AGAIN {
-            pass.asked.clear();
-            if !pass.is_listed {
+    fn resume_pass(&mut self, peer: NodeId, env: &mut impl Env) {
+        let Some(pass) = self.anti_entropy.passes.get_mut(&peer) else { return };
+        if pass.silent_ticks >= RESEND_AFTER_TICKS {
+            pass.requested.clear();
+            if !pass.has_all_diffs {
                 let number = pass.number;
-                self.ask_digest(peer, number, env);
+                self.request_root_digest(peer, number, env);
             }
         }
-        self.compare_on(peer, env);
+        self.advance_pass(peer, env);
     }
 
     /// Begins a pass with the next peer whose last result satisfies `is_wanted`.
     fn begin_pass(&mut self, is_wanted: impl Fn(Option<&u64>) -> bool, env: &mut impl Env) {
         // While one pass is fetching records, a second would fetch the same ones.
-        if self.sync.fills() || self.sync.passes.len() >= self.config.bounds.passes {
+        if self.anti_entropy.is_fetching()
+            || self.anti_entropy.passes.len() >= self.config.bounds.passes
+        {
             return;
         }
-        let Comparisons { peers, begun, passes, lacked, .. } = &self.sync;
+        let AntiEntropyState { peers, passes_started: begun, passes, missing: lacked, .. } =
+            &self.anti_entropy;
         let turn = usize::try_from(*begun).unwrap_or_default();
         let mut next = (0..peers.len()).map(|at| peers[(turn + at) % peers.len()]);
         let is_next = |peer: &NodeId| !passes.contains_key(peer) && is_wanted(lacked.get(peer));
         let Some(peer) = next.find(is_next) else { return };
-        self.sync.begun += 1;
-        let number = self.round_id(self.sync.begun);
-        self.sync.passes.insert(peer, Pass::new(number));
-        self.ask_digest(peer, number, env);
+        self.anti_entropy.passes_started += 1;
+        let number = self.round_id(self.anti_entropy.passes_started);
+        self.anti_entropy.passes.insert(peer, Pass::new(number));
+        self.request_root_digest(peer, number, env);
     }
 
     /// Starts the next exchange of a pass, or completes the pass.
-    pub(crate) fn compare_on(&mut self, peer: NodeId, env: &mut impl Env) {
-        let Some(mut pass) = self.sync.passes.remove(&peer) else { return };
-        let is_clean = self.sync.lacked.get(&peer) == Some(&0);
-        if pass.is_listed && pass.slots.is_empty() {
-            if !pass.left_out {
-                self.sync.lacked.insert(peer, pass.lacked);
+    pub(crate) fn advance_pass(&mut self, peer: NodeId, env: &mut impl Env) {
+        let Some(mut pass) = self.anti_entropy.passes.remove(&peer) else { return };
+        let is_clean = self.anti_entropy.missing.get(&peer) == Some(&0);
+        if pass.has_all_diffs && pass.slots.is_empty() {
+            if !pass.has_deferred {
+                self.anti_entropy.missing.insert(peer, pass.missing);
             }
             // Move straight on to a peer that has no result yet, instead of waiting one tick for each.
             self.begin_pass(|lacked| lacked.is_none(), env);
             return;
         }
-        if !pass.slots.is_empty() && pass.asked.is_empty() && !(is_clean && pass.credit == 0) {
+        if !pass.slots.is_empty() && pass.requested.is_empty() && !(is_clean && pass.credit == 0) {
             pass.credit = pass.credit.saturating_sub(1);
             self.send_ranges(peer, &mut pass, env);
         }
-        self.sync.passes.insert(peer, pass);
+        self.anti_entropy.passes.insert(peer, pass);
     }
 
     /// Sends our versions of the next few slots, or of a part of one.
     fn send_ranges(&self, peer: NodeId, pass: &mut Pass, env: &mut impl Env) {
-        let (mut ranges, mut room) = (Vec::new(), self.versions_at_once());
+        let (mut ranges, mut budget) = (Vec::new(), self.versions_per_message());
         for (slot, Cursor { after, .. }) in
             pass.slots.iter().take(self.config.bounds.ranges_compared)
         {
-            let (versions, is_last) = self.store.versions(*slot, after.as_ref(), room);
-            room -= versions.len();
+            let (versions, is_last) = self.store.versions(*slot, after.as_ref(), budget);
+            budget -= versions.len();
             let upto = versions.last().map(|(key, _)| key.clone()).filter(|_| !is_last);
-            pass.asked.insert(*slot);
+            pass.requested.insert(*slot);
             ranges.push(Range { slot: *slot, after: after.clone(), upto, versions });
-            if room == 0 {
+            if budget == 0 {
                 break;
             }
         }
         if ranges.iter().any(|range| range.upto.is_some()) || ranges.len() < pass.slots.len() {
-            env.note(Note::SyncPaged);
+            env.note(Counter::SyncPaged);
         }
         let pass = pass.number;
-        self.ask_slots(peer, SlotsRequest::Versions { pass, ranges }, env);
+        self.send_slots_request(peer, SlotsRequest::Versions { pass, ranges }, env);
     }
 
     /// Answers a peer's versions with the records that it lacks, and requests those that we lack.
@@ -154,13 +157,13 @@ impl Shard {
         ranges: Vec<Range>,
         env: &mut impl Env,
     ) {
-        let mut room = self.room(self.versions_at_once());
-        let parts: Vec<Compared> = ranges
+        let mut budget = self.message_budget(self.versions_per_message());
+        let parts: Vec<RangeDiff> = ranges
             .into_iter()
-            .filter(|range| self.has(range.slot))
+            .filter(|range| self.handles_slot(range.slot))
             .map(|range| match self.shares(range.slot, from) {
-                true => self.compare_range(range, &mut room),
-                false => Compared::nothing(range, true),
+                true => self.compare_range(range, &mut budget),
+                false => RangeDiff::nothing(range, true),
             })
             .collect();
         let answer = SlotsAnswer::Newer { pass, parts };
@@ -168,67 +171,69 @@ impl Shard {
     }
 
     /// Compares a range, stopping early if the records that the peer lacks exhaust the budget.
-    fn compare_range(&self, range: Range, room: &mut Room) -> Compared {
-        if room.is_over() {
-            return Compared::nothing(range, false);
+    fn compare_range(&self, range: Range, budget: &mut PageBudget) -> RangeDiff {
+        if budget.is_exhausted() {
+            return RangeDiff::nothing(range, false);
         }
         let Range { slot, after, upto, versions } = range;
         let theirs: BTreeMap<Key, Version> = versions.into_iter().collect();
         // Each local record either has an entry in `theirs` or consumes budget, which bounds how many need reading.
-        let most = theirs.len() + room.records;
-        let (ours, is_all) = self.store.versions(slot, after.as_ref(), most);
+        let limit = theirs.len() + budget.records;
+        let (ours, is_all) = self.store.versions(slot, after.as_ref(), limit);
         let is_in_range = |key: &Key| upto.as_ref().is_none_or(|upto| key <= upto);
-        let (mut reached, mut records, mut is_cut) = (after.clone(), Vec::new(), !is_all);
+        let (mut reached, mut records, mut is_truncated) = (after.clone(), Vec::new(), !is_all);
         for (key, version) in &ours {
             if !is_in_range(key) {
-                is_cut = false;
+                is_truncated = false;
                 break;
             }
             if theirs.get(key).is_none_or(|theirs| version > theirs) {
-                if room.is_over() {
-                    is_cut = true;
+                if budget.is_exhausted() {
+                    is_truncated = true;
                     break;
                 }
                 let Some(record) = self.store.get(key) else { continue };
-                room.take(record.bytes(key));
+                budget.take(record.bytes(key));
                 records.push((key.clone(), record));
             }
             reached = Some(key.clone());
         }
-        let upto = if is_cut { reached } else { upto };
-        let is_compared = |key: &Key| !is_cut || upto.as_ref().is_some_and(|upto| key <= upto);
+        let upto = if is_truncated { reached } else { upto };
+        let is_compared =
+            |key: &Key| !is_truncated || upto.as_ref().is_some_and(|upto| key <= upto);
         // Do not request records that one of our own passes is about to fetch.
-        let mut passes = self.sync.passes.values();
-        let is_filled = passes.any(|pass| pass.fills() && pass.slots.contains_key(&slot));
+        let mut passes = self.anti_entropy.passes.values();
+        let is_being_fetched =
+            passes.any(|pass| pass.is_fetching() && pass.slots.contains_key(&slot));
         let lacks = |(key, version): &(&Key, &Version)| {
-            !is_filled
+            !is_being_fetched
                 && is_compared(key)
                 && self.store.version(key.as_bytes()).is_none_or(|ours| **version > ours)
                 // Only a request of our own can show whether such a record was deleted.
-                && !self.is_too_late(slot, key, **version)
+                && !self.may_be_purged(slot, key, **version)
         };
         let want = theirs.iter().filter(lacks).map(|(key, _)| key.clone()).collect();
-        let is_last = !is_cut && upto.is_none();
-        Compared { slot, after, upto, is_last, records, want }
+        let is_last = !is_truncated && upto.is_none();
+        RangeDiff { slot, after, upto, is_last, records, want }
     }
 
     /// Handles a peer's response to our versions: merges its newer records, sends those that it lacks, and continues
     /// the pass.
-    pub(crate) fn newer(
+    pub(crate) fn on_versions_response(
         &mut self,
         from: NodeId,
         number: u64,
-        parts: Vec<Compared>,
+        parts: Vec<RangeDiff>,
         env: &mut impl Env,
     ) {
-        let pass = self.sync.passes.remove(&from);
+        let pass = self.anti_entropy.passes.remove(&from);
         let (mut pass, other) = match pass {
             Some(pass) if pass.number == number => (Some(pass), None),
             other => (None, other),
         };
-        let mut bytes_left = self.bytes_at_once();
-        for Compared { slot, after, upto, is_last, records, want } in parts {
-            if !self.has(slot) || !self.shares(slot, from) {
+        let mut bytes_left = self.max_bytes_per_response();
+        for RangeDiff { slot, after, upto, is_last, records, want } in parts {
+            if !self.handles_slot(slot) || !self.shares(slot, from) {
                 continue;
             }
             let cursor = pass.as_mut().and_then(|pass| pass.slots.get_mut(&slot));
@@ -238,24 +243,24 @@ impl Shard {
             // A duplicate response is merged, but does not advance the pass.
             let Some(pass) = pass.as_mut().filter(|_| is_awaited) else { continue };
             let Some(cursor) = pass.slots.get_mut(&slot) else { continue };
-            pass.silent = 0;
-            pass.lacked += lacked;
-            pass.asked.remove(&slot);
-            cursor.more = cursor.more.saturating_sub(merged);
+            pass.silent_ticks = 0;
+            pass.missing += lacked;
+            pass.requested.remove(&slot);
+            cursor.surplus = cursor.surplus.saturating_sub(merged);
             cursor.after = upto;
             if is_last {
                 pass.slots.remove(&slot);
             }
             if lacked > 0 {
-                self.sync.lacked.insert(from, pass.lacked);
+                self.anti_entropy.missing.insert(from, pass.missing);
             }
             if lacked > 0 || sent > 0 {
                 pass.credit = IDLE_EXCHANGES;
             }
         }
         if let Some(pass) = pass.or(other) {
-            self.sync.passes.insert(from, pass);
-            self.compare_on(from, env);
+            self.anti_entropy.passes.insert(from, pass);
+            self.advance_pass(from, env);
         }
     }
 
@@ -263,7 +268,7 @@ impl Shard {
     ///
     /// Records from an old replica on a joint ring bypass the horizon check, because nothing is purged while the ring
     /// is joint.
-    pub(crate) fn delta(
+    pub(crate) fn on_delta(
         &mut self,
         (from, epoch): (NodeId, Epoch),
         slot: Slot,
@@ -287,15 +292,15 @@ impl Shard {
     ) -> (u64, u64) {
         let (mut merged, mut lacked) = (0, 0);
         for (key, record) in records {
-            if !is_vouched_for && self.is_too_late(slot, &key, record.version) {
-                env.note(Note::TooLate);
+            if !is_vouched_for && self.may_be_purged(slot, &key, record.version) {
+                env.note(Counter::TooLate);
                 continue;
             }
             // Ignore a key that does not hash to the slot that the message names.
             if slot_of(key.as_bytes(), self.ring.size()) == slot
                 && self.merge(slot, &key, &record, env)
             {
-                env.note(Note::RecordSynced);
+                env.note(Counter::RecordSynced);
                 merged += 1;
                 lacked += u64::from(self.is_settled(record.version, env));
             }
@@ -309,8 +314,8 @@ impl Shard {
     }
 
     /// Returns the maximum number of bytes to send after one response.
-    pub(crate) fn bytes_at_once(&self) -> usize {
-        self.config.bounds.bytes_sent.saturating_mul(MOST_MESSAGES)
+    pub(crate) fn max_bytes_per_response(&self) -> usize {
+        self.config.bounds.bytes_sent.saturating_mul(MAX_MESSAGES)
     }
 
     /// Sends the records of `keys`, up to about `bytes_left`. Returns how many of them are too old to be writes in
@@ -324,13 +329,14 @@ impl Shard {
     ) -> usize {
         let (mut settled, mut messages) = (0, 0);
         let mut keys = keys.iter().peekable();
-        while keys.peek().is_some() && messages < MOST_MESSAGES && *bytes_left > 0 {
-            let (mut room, mut records) = (self.room(self.config.bounds.records_sent), Vec::new());
-            while !room.is_over()
+        while keys.peek().is_some() && messages < MAX_MESSAGES && *bytes_left > 0 {
+            let (mut budget, mut records) =
+                (self.message_budget(self.config.bounds.records_sent), Vec::new());
+            while !budget.is_exhausted()
                 && let Some(key) = keys.next()
             {
                 let Some(record) = self.store.get(key) else { continue };
-                room.take(record.bytes(key));
+                budget.take(record.bytes(key));
                 settled += usize::from(self.is_settled(record.version, env));
                 records.push((key.clone(), record));
             }
@@ -338,7 +344,7 @@ impl Shard {
                 self.send(to, ShardBody::Delta { slot, records }, env);
                 messages += 1;
             }
-            *bytes_left = bytes_left.saturating_sub(self.config.bounds.bytes_sent - room.bytes);
+            *bytes_left = bytes_left.saturating_sub(self.config.bounds.bytes_sent - budget.bytes);
         }
         settled
     }
@@ -347,7 +353,7 @@ impl Shard {
     pub(crate) fn has_paused(&self, uptime: Micros) -> bool {
         let limit = 2 * (self.config.sync_every.0 + self.config.request_timeout.0);
         let has_ticks = self.config.sync_every.0 > 0;
-        has_ticks && uptime.0.saturating_sub(self.sync.ticked.0) > limit
+        has_ticks && uptime.0.saturating_sub(self.anti_entropy.last_tick.0) > limit
     }
 
     /// Returns the peers whose last complete pass found records missing here, or that have no complete pass since the
@@ -356,11 +362,11 @@ impl Shard {
         if self.config.sync_every.0 == 0 {
             return BTreeSet::new();
         }
-        let is_open = |peer: &NodeId| {
-            let is_clean = self.sync.lacked.get(peer) == Some(&0);
+        let is_pending = |peer: &NodeId| {
+            let is_clean = self.anti_entropy.missing.get(peer) == Some(&0);
             self.ring.members()[peer].state != MemberState::Evicted
                 && (!is_clean || self.has_paused(uptime))
         };
-        self.sync.peers.iter().copied().filter(is_open).collect()
+        self.anti_entropy.peers.iter().copied().filter(is_pending).collect()
     }
 }

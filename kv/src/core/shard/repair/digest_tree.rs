@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::core::{
-    env::{Env, Note},
+    env::{Counter, Env},
     message::{ShardBody, SlotsAnswer, SlotsRequest},
     shard::state::{
         Shard,
@@ -21,15 +21,15 @@ use crate::core::{
 };
 
 /// A shard's index, and the shard count of its node.
-type Part = (u16, u16);
+type ShardIndex = (u16, u16);
 
 /// Returns whether a slot maps to a shard.
-fn is_in(slot: Slot, (part, parts): Part) -> bool {
+fn is_in(slot: Slot, (part, parts): ShardIndex) -> bool {
     parts > 0 && slot.0 % parts == part
 }
 
 impl Shard {
-    fn part(&self) -> Part {
+    fn part(&self) -> ShardIndex {
         (self.config.shard, self.config.shards)
     }
 
@@ -43,7 +43,7 @@ impl Shard {
     }
 
     /// Returns the group digests over the slots shared with a peer's shard.
-    pub(crate) fn groups_shared(&self, peer: NodeId, theirs: Part) -> [u64; GROUPS] {
+    pub(crate) fn groups_shared(&self, peer: NodeId, theirs: ShardIndex) -> [u64; GROUPS] {
         let (shard, shards) = self.part();
         let has_ours = theirs.1 > 0 && shards % theirs.1 == 0 && shard % theirs.1 == theirs.0;
         match has_ours && self.shares_all(peer) {
@@ -53,62 +53,78 @@ impl Shard {
     }
 
     /// Returns the slots of a group that are shared with a peer's shard, including empty ones.
-    fn slots_shared(&self, group: u8, peer: NodeId, theirs: Part) -> impl Iterator<Item = Slot> {
+    fn slots_shared(
+        &self,
+        group: u8,
+        peer: NodeId,
+        theirs: ShardIndex,
+    ) -> impl Iterator<Item = Slot> {
         let first = u16::from(group).saturating_mul(GROUP_SLOTS);
         let upto = first.saturating_add(GROUP_SLOTS).min(self.ring.size());
-        let is_shared =
-            move |slot: &Slot| self.has(*slot) && is_in(*slot, theirs) && self.shares(*slot, peer);
+        let is_shared = move |slot: &Slot| {
+            self.handles_slot(*slot) && is_in(*slot, theirs) && self.shares(*slot, peer)
+        };
         (first..upto).map(Slot).filter(is_shared)
     }
 
     /// Requests a peer's root digest over the shared slots.
-    pub(crate) fn ask_digest(&self, peer: NodeId, pass: u64, env: &mut impl Env) {
-        self.ask_slots(peer, SlotsRequest::Compare { shards: self.config.shards, pass }, env);
+    pub(crate) fn request_root_digest(&self, peer: NodeId, pass: u64, env: &mut impl Env) {
+        self.send_slots_request(
+            peer,
+            SlotsRequest::Compare { shards: self.config.shards, pass },
+            env,
+        );
     }
 
     /// Returns whether this shard is catching up. Most differences are then about to disappear, so it ignores digest
     /// requests and lets the peer retry.
     fn is_catching_up(&self, env: &impl Env) -> bool {
-        self.sync.fills() || self.has_paused(env.uptime())
+        self.anti_entropy.is_fetching() || self.has_paused(env.uptime())
     }
 
     /// Sends a peer's shard the root digest over the shared slots.
-    pub(crate) fn tell_digest(&self, from: NodeId, theirs: Part, pass: u64, env: &mut impl Env) {
+    pub(crate) fn send_root_digest(
+        &self,
+        from: NodeId,
+        theirs: ShardIndex,
+        pass: u64,
+        env: &mut impl Env,
+    ) {
         if self.is_catching_up(env) {
             return;
         }
-        let digest = whole(&self.groups_shared(from, theirs));
+        let digest = root_digest(&self.groups_shared(from, theirs));
         let (part, parts) = self.part();
         let answer = SlotsAnswer::Digest { pass, part, parts, digest };
         self.send(from, ShardBody::SlotsAnswer { shard: theirs.0, answer }, env);
     }
 
     /// Handles the root digest of a peer's shard, and sends our group digests if it differs.
-    pub(crate) fn digest_told(
+    pub(crate) fn on_root_digest(
         &mut self,
         from: NodeId,
         pass: u64,
-        theirs: Part,
+        theirs: ShardIndex,
         digest: u64,
         env: &mut impl Env,
     ) {
-        if !self.is_awaited(from, pass, theirs) {
+        if !self.awaits_digests(from, pass, theirs) {
             return;
         }
         let groups = self.groups_shared(from, theirs);
-        if whole(&groups) == digest {
-            return self.listed(from, theirs, BTreeMap::new(), env);
+        if root_digest(&groups) == digest {
+            return self.add_differing_slots(from, theirs, BTreeMap::new(), env);
         }
         let ((part, parts), shards) = (theirs, self.config.shards);
         let request = SlotsRequest::Groups { shards, pass, part, parts, groups: groups.to_vec() };
-        self.ask_slots(from, request, env);
+        self.send_slots_request(from, request, env);
     }
 
     /// Answers a peer's group digests with our slot digests and record counts for the groups that differ.
     pub(crate) fn compare_groups(
         &self,
         from: NodeId,
-        theirs: Part,
+        theirs: ShardIndex,
         pass: u64,
         groups: &[u64],
         env: &mut impl Env,
@@ -117,8 +133,8 @@ impl Shard {
             return;
         }
         let ours = (0u8..).zip(self.groups_shared(from, theirs));
-        let differ = ours.filter(|(at, ours)| groups.get(usize::from(*at)) != Some(ours));
-        let groups: Vec<u8> = differ.map(|(at, _)| at).collect();
+        let differing = ours.filter(|(at, ours)| groups.get(usize::from(*at)) != Some(ours));
+        let groups: Vec<u8> = differing.map(|(at, _)| at).collect();
         let slots = groups.iter().flat_map(|group| self.slots_shared(*group, from, theirs));
         let count = |slot: Slot| u32::try_from(self.store.count(slot)).unwrap_or(u32::MAX);
         let slots = slots.map(|slot| (slot, self.store.digest(slot), count(slot)));
@@ -129,66 +145,67 @@ impl Shard {
     }
 
     /// Handles a peer shard's slot digests for the groups that differ.
-    pub(crate) fn differ(
+    pub(crate) fn on_slot_digests(
         &mut self,
         from: NodeId,
         pass: u64,
-        theirs: Part,
+        theirs: ShardIndex,
         (groups, slots): (Vec<u8>, Vec<(Slot, u64, u32)>),
         env: &mut impl Env,
     ) {
-        if !self.is_awaited(from, pass, theirs) {
+        if !self.awaits_digests(from, pass, theirs) {
             return;
         }
         let held: BTreeMap<Slot, (u64, u32)> =
             slots.into_iter().map(|(slot, digest, count)| (slot, (digest, count))).collect();
-        let mut differ = BTreeMap::new();
+        let mut differing = BTreeMap::new();
         for group in groups.into_iter().collect::<BTreeSet<u8>>() {
             for slot in self.slots_shared(group, from, theirs) {
                 let (digest, count) = held.get(&slot).copied().unwrap_or_default();
                 if digest != self.store.digest(slot) {
                     let more = (count as usize).saturating_sub(self.store.count(slot)) as u64;
-                    differ.insert(slot, Cursor { after: None, more });
+                    differing.insert(slot, Cursor { after: None, surplus: more });
                 }
             }
         }
-        if !differ.is_empty() {
-            env.note(Note::SlotDiffered);
+        if !differing.is_empty() {
+            env.note(Counter::SlotDiffered);
         }
-        self.listed(from, theirs, differ, env);
+        self.add_differing_slots(from, theirs, differing, env);
     }
 
     /// Returns whether a pass is waiting to learn which slots of a peer's shard differ.
-    fn is_awaited(&self, from: NodeId, number: u64, theirs: Part) -> bool {
+    fn awaits_digests(&self, from: NodeId, number: u64, theirs: ShardIndex) -> bool {
         let is_part = theirs.0 < theirs.1 && may_share(self.part(), theirs);
-        let pass = self.sync.passes.get(&from).filter(|pass| pass.number == number);
-        let is_heard = |pass: &Pass| pass.parts == theirs.1 && pass.heard.contains(&theirs.0);
-        is_part && pass.is_some_and(|pass| !is_heard(pass))
+        let pass = self.anti_entropy.passes.get(&from).filter(|pass| pass.number == number);
+        let has_reported =
+            |pass: &Pass| pass.peer_shards == theirs.1 && pass.reported_shards.contains(&theirs.0);
+        is_part && pass.is_some_and(|pass| !has_reported(pass))
     }
 
     /// Adds the differing slots of a peer's shard to the pass, and continues it.
-    fn listed(
+    fn add_differing_slots(
         &mut self,
         from: NodeId,
-        (part, parts): Part,
+        (part, parts): ShardIndex,
         slots: BTreeMap<Slot, Cursor>,
         env: &mut impl Env,
     ) {
         let shards = self.config.shards;
-        let Some(pass) = self.sync.passes.get_mut(&from) else { return };
-        if pass.parts != parts {
-            pass.parts = parts;
-            pass.heard.clear();
+        let Some(pass) = self.anti_entropy.passes.get_mut(&from) else { return };
+        if pass.peer_shards != parts {
+            pass.peer_shards = parts;
+            pass.reported_shards.clear();
         }
-        pass.heard.insert(part);
-        pass.silent = 0;
-        pass.is_listed = pass.heard.len() == usize::from(parts / gcd(shards, parts));
+        pass.reported_shards.insert(part);
+        pass.silent_ticks = 0;
+        pass.has_all_diffs = pass.reported_shards.len() == usize::from(parts / gcd(shards, parts));
         pass.slots.extend(slots);
-        self.compare_on(from, env);
+        self.advance_pass(from, env);
     }
 }
 
 /// Returns the root digest: the XOR of the group digests.
-fn whole(groups: &[u64; GROUPS]) -> u64 {
+fn root_digest(groups: &[u64; GROUPS]) -> u64 {
     groups.iter().fold(0, |all, group| all ^ group)
 }

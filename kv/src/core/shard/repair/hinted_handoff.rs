@@ -16,7 +16,7 @@
 use std::collections::{BTreeMap, btree_map};
 
 use crate::core::{
-    env::{Entry, Env, Note, ShardTimer},
+    env::{Counter, Entry, Env, ShardTimer},
     message::{ShardBody, SlotsAnswer, SlotsRequest},
     record::{Hint, Record, Version},
     shard::state::{
@@ -29,21 +29,21 @@ use crate::core::{
 };
 
 /// The maximum total size of the answered puts that still await acknowledgements.
-const MOST_TRAILING_BYTES: usize = 32 << 20;
+const MAX_TRAILING_BYTES: usize = 32 << 20;
 
 /// Records to send, grouped by replica.
-type Parcels = BTreeMap<NodeId, Vec<(Key, Record)>>;
+type HintBatches = BTreeMap<NodeId, Vec<(Key, Record)>>;
 
 impl Shard {
     /// Keeps an answered put until its remaining acknowledgements arrive or it times out.
-    pub(crate) fn trail(&mut self, op: OpId, put: Put, env: &mut impl Env) {
+    pub(crate) fn track_trailing(&mut self, op: OpId, put: Put, env: &mut impl Env) {
         if self.config.max_hints == 0 || put.is_complete() {
             return;
         }
-        let most = self.config.max_in_flight.max(1);
+        let limit = self.config.max_in_flight.max(1);
         self.hints.trailing_bytes += put.bytes();
         let is_full = |hints: &Hints| {
-            hints.trailing.len() >= most || hints.trailing_bytes > MOST_TRAILING_BYTES
+            hints.trailing.len() >= limit || hints.trailing_bytes > MAX_TRAILING_BYTES
         };
         while is_full(&self.hints)
             && let Some((_, oldest)) = self.hints.trailing.pop_first()
@@ -52,11 +52,11 @@ impl Shard {
             self.hint(&oldest, env);
         }
         self.hints.trailing.insert(op, put);
-        self.timeout.began(op, self.config.request_timeout, env);
+        self.timeout.register(op, self.config.request_timeout, env);
     }
 
     /// Counts a replica's acknowledgement of a put that has already been answered.
-    pub(crate) fn trailed(&mut self, from: NodeId, op: OpId, again: bool) {
+    pub(crate) fn on_trailing_ack(&mut self, from: NodeId, op: OpId, again: bool) {
         if let btree_map::Entry::Occupied(mut put) = self.hints.trailing.entry(op) {
             put.get_mut().acknowledge(from, again, false);
             if put.get().is_complete() {
@@ -69,31 +69,31 @@ impl Shard {
     pub(crate) fn hint(&mut self, put: &Put, env: &mut impl Env) {
         let PutPhase::Writing { record, acknowledged, .. } = &put.phase else { return };
         let version = record.version;
-        if self.config.max_hints == 0 || self.is_too_old(version, env) {
+        if self.config.max_hints == 0 || self.is_hint_expired(version, env) {
             return;
         }
         let held = self.store.version(put.key.as_bytes());
         let hint = match held.is_some_and(|held| held >= version) {
             // A leaving node hands over the slot, including this record, so no hint is needed.
-            true if self.is_going() => return,
+            true if self.is_departing() => return,
             true => Hint::Held(version),
             false => Hint::Kept(record.clone()),
         };
         let me = self.config.node;
         for owner in acknowledged.missing().filter(|owner| *owner != me) {
-            self.keep_hint(owner, &put.key, &hint, env);
+            self.store_hint(owner, &put.key, &hint, env);
         }
-        self.arm_hints(env);
+        self.arm_hint_timer(env);
     }
 
-    fn keep_hint(&mut self, owner: NodeId, key: &Key, hint: &Hint, env: &mut impl Env) {
+    fn store_hint(&mut self, owner: NodeId, key: &Key, hint: &Hint, env: &mut impl Env) {
         let before = self.hints.get(owner, key).map(Hint::version);
         let is_full = self.hints.weight() >= self.config.max_hints;
         if is_full && self.hints.would_grow(owner, key, hint) {
             // No bookkeeping is needed: the slot's digests differ until the replica has the record.
-            env.note(Note::HintRefused);
+            env.note(Counter::HintRefused);
         } else if before.is_none_or(|before| before < hint.version()) {
-            env.note(Note::HintKept);
+            env.note(Counter::HintKept);
             env.persist(Entry::Hint(owner, key.clone(), hint.clone()));
             self.hints.insert(owner, key.clone(), hint.clone());
         }
@@ -104,7 +104,7 @@ impl Shard {
         self.hints.insert(owner, key.clone(), hint.clone());
     }
 
-    pub(crate) fn arm_hints(&mut self, env: &mut impl Env) {
+    pub(crate) fn arm_hint_timer(&mut self, env: &mut impl Env) {
         if !self.hints.is_armed && !self.hints.is_empty() {
             self.hints.is_armed = true;
             env.set_timer(ShardTimer::Hint, self.config.request_timeout);
@@ -115,17 +115,17 @@ impl Shard {
     pub(crate) fn hint_tick(&mut self, env: &mut impl Env) {
         self.hints.is_armed = false;
         self.hint_round(env);
-        self.arm_hints(env);
+        self.arm_hint_timer(env);
     }
 
     /// Sends a page of hints to each replica that has any waiting.
     pub(crate) fn hint_round(&mut self, env: &mut impl Env) {
         // A leaving node has no page limit, because new hints could otherwise arrive faster than they are sent.
-        let pages = if self.is_going() { usize::MAX } else { self.config.bounds.pages };
+        let pages = if self.is_departing() { usize::MAX } else { self.config.bounds.pages };
         let owners = self.hints.owners();
         self.hints.pages = owners.iter().map(|owner| (*owner, pages)).collect();
         owners.into_iter().for_each(|owner| self.send_hints(owner, env));
-        self.tell_if_synced(env);
+        self.report_if_synced(env);
     }
 
     /// Sends the next page of a replica's hints, and drops those that are expired or obsolete.
@@ -135,52 +135,52 @@ impl Shard {
         };
         *pages -= 1;
         let me = self.config.node;
-        let (mut over, mut parcels, mut room) =
-            (Vec::new(), Parcels::new(), self.room(self.config.short_page()));
-        for (key, hint) in self.hints.of(owner).take(self.config.bounds.hints_looked_at) {
-            if room.is_over() {
+        let (mut finished, mut batches, mut budget) =
+            (Vec::new(), HintBatches::new(), self.message_budget(self.config.short_page()));
+        for (key, hint) in self.hints.for_owner(owner).take(self.config.bounds.hints_looked_at) {
+            if budget.is_exhausted() {
                 break;
             }
-            if self.is_too_old(hint.version(), env) {
-                env.note(Note::HintExpired);
-                over.push(key.clone());
+            if self.is_hint_expired(hint.version(), env) {
+                env.note(Counter::HintExpired);
+                finished.push(key.clone());
                 continue;
             }
-            let Some((record, to)) = self.addressed(owner, key, hint) else {
-                over.push(key.clone());
+            let Some((record, to)) = self.route_hint(owner, key, hint) else {
+                finished.push(key.clone());
                 continue;
             };
-            room.take(record.bytes(key));
+            budget.take(record.bytes(key));
             if to.contains(&me) {
-                over.push(key.clone());
+                finished.push(key.clone());
             }
             for node in to {
-                parcels.entry(node).or_default().push((key.clone(), record.clone()));
+                batches.entry(node).or_default().push((key.clone(), record.clone()));
             }
         }
-        for (key, record) in parcels.remove(&me).into_iter().flatten() {
-            env.note(Note::HintRerouted);
+        for (key, record) in batches.remove(&me).into_iter().flatten() {
+            env.note(Counter::HintRerouted);
             let slot = self.ring.slot_of(key.as_bytes());
             _ = self.store_write(slot, &key, &record, Timestamp(0), env);
         }
-        for (node, records) in parcels {
-            self.ask_slots(node, SlotsRequest::Hints { records }, env);
+        for (node, records) in batches {
+            self.send_slots_request(node, SlotsRequest::Hints { records }, env);
         }
-        self.forget_hints(owner, over, env);
+        self.drop_hints(owner, finished, env);
     }
 
     /// Returns the record to send for a hint, and its recipients. Returns `None` if the hint is obsolete, because the
     /// replicas have the record or will get it through anti-entropy or a handover.
-    fn addressed(&self, owner: NodeId, key: &Key, hint: &Hint) -> Option<(Record, Vec<NodeId>)> {
-        let is_for_owner = self.is_for_owner(owner, key);
+    fn route_hint(&self, owner: NodeId, key: &Key, hint: &Hint) -> Option<(Record, Vec<NodeId>)> {
+        let goes_to_target = self.goes_to_target(owner, key);
         match hint {
-            Hint::Held(_) if is_for_owner => {
+            Hint::Held(_) if goes_to_target => {
                 // If the record is gone, all replicas have it: a node drops a slot only after they confirm.
                 self.store.get(key.as_bytes()).map(|record| (record, vec![owner]))
             }
             // Anti-entropy or the handover of the slot delivers the record.
             Hint::Held(_) => None,
-            Hint::Kept(record) if is_for_owner => Some((record.clone(), vec![owner])),
+            Hint::Kept(record) if goes_to_target => Some((record.clone(), vec![owner])),
             Hint::Kept(record) => {
                 let owners = self.ring.owners(self.ring.slot_of(key.as_bytes()));
                 let all: Vec<NodeId> = owners.members(owners.new_set()).collect();
@@ -191,23 +191,23 @@ impl Shard {
     }
 
     /// Returns whether a hint goes only to its original target.
-    fn is_for_owner(&self, owner: NodeId, key: &Key) -> bool {
+    fn goes_to_target(&self, owner: NodeId, key: &Key) -> bool {
         let owners = self.ring.owners(self.ring.slot_of(key.as_bytes()));
-        !self.is_going() && owners.position(owner).is_some()
+        !self.is_departing() && owners.position(owner).is_some()
     }
 
     /// Returns whether this node is not a member, or will not be one after the current ring change.
-    fn is_going(&self) -> bool {
+    fn is_departing(&self) -> bool {
         let member = self.ring.members().get(&self.config.node);
         member.is_none_or(|member| !member.state.is_new())
     }
 
     /// Returns whether a hint has expired. Its age is that of its version, so a restart does not extend it.
-    fn is_too_old(&self, version: Version, env: &impl Env) -> bool {
+    fn is_hint_expired(&self, version: Version, env: &impl Env) -> bool {
         version.timestamp.plus(self.config.hint_for) < env.now()
     }
 
-    fn forget_hints(&mut self, owner: NodeId, keys: Vec<Key>, env: &mut impl Env) {
+    fn drop_hints(&mut self, owner: NodeId, keys: Vec<Key>, env: &mut impl Env) {
         if !keys.is_empty() {
             keys.iter().for_each(|key| self.hints.remove(owner, key));
             env.persist(Entry::HintsOver(owner, keys));
@@ -215,7 +215,7 @@ impl Shard {
     }
 
     /// Stores and acknowledges hints from a peer.
-    pub(crate) fn hinted(
+    pub(crate) fn on_hints(
         &mut self,
         from: NodeId,
         shard: u16,
@@ -225,7 +225,7 @@ impl Shard {
         let mut versions = Vec::new();
         for (key, record) in records {
             let slot = self.ring.slot_of(key.as_bytes());
-            if self.has(slot) && self.owns(slot, env) {
+            if self.handles_slot(slot) && self.owns(slot, env) {
                 // A hint that the GC horizon rejects is acknowledged too.
                 _ = self.store_write(slot, &key, &record, Timestamp(0), env);
                 versions.push((key, record.version));
@@ -238,26 +238,26 @@ impl Shard {
     }
 
     /// Handles a replica's acknowledgement of hints: drops them and sends the next page.
-    pub(crate) fn taken(
+    pub(crate) fn on_hints_ack(
         &mut self,
         from: NodeId,
         versions: Vec<(Key, Version)>,
         env: &mut impl Env,
     ) {
         for owner in self.hints.owners() {
-            let is_over = |(key, version): &&(Key, Version)| {
+            let is_delivered = |(key, version): &&(Key, Version)| {
                 self.hints.get(owner, key).is_some_and(|hint| hint.version() <= *version)
-                    && (owner == from || !self.is_for_owner(owner, key))
+                    && (owner == from || !self.goes_to_target(owner, key))
             };
-            let over: Vec<Key> =
-                versions.iter().filter(is_over).map(|(key, _)| key.clone()).collect();
-            if !over.is_empty() {
-                env.note(if owner == from { Note::HintTaken } else { Note::HintRerouted });
-                self.forget_hints(owner, over, env);
+            let finished: Vec<Key> =
+                versions.iter().filter(is_delivered).map(|(key, _)| key.clone()).collect();
+            if !finished.is_empty() {
+                env.note(if owner == from { Counter::HintTaken } else { Counter::HintRerouted });
+                self.drop_hints(owner, finished, env);
                 self.send_hints(owner, env);
             }
         }
-        self.tell_if_synced(env);
+        self.report_if_synced(env);
     }
 
     /// Returns the hint stored for a replica and key.

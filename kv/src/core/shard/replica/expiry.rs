@@ -6,7 +6,7 @@
 //! distrusts its clock waits.
 
 use crate::core::{
-    env::{Env, Note, ShardTimer},
+    env::{Counter, Env, ShardTimer},
     shard::state::Shard,
     time::Micros,
 };
@@ -25,48 +25,48 @@ const NEXT_ROUND: Micros = Micros(100_000);
 impl Shard {
     /// Arms the expiry timer, unless it is already armed or no value has a TTL.
     fn arm_expiry(&mut self, after: Micros, env: &mut impl Env) {
-        if !self.expires && self.store.mortal() > 0 {
-            self.expires = true;
+        if !self.is_expiry_timer_armed && self.store.expiring() > 0 {
+            self.is_expiry_timer_armed = true;
             env.set_timer(ShardTimer::Expire, after);
         }
     }
 
     /// Schedules an expiry sweep if any value has a TTL.
-    pub(crate) fn watch_deadlines(&mut self, env: &mut impl Env) {
+    pub(crate) fn schedule_expiry(&mut self, env: &mut impl Env) {
         self.arm_expiry(NEXT_ROUND, env);
     }
 
     /// Runs one step of the sweep if the clock is trusted, and rearms the timer.
     pub(crate) fn expire_tick(&mut self, env: &mut impl Env) {
-        self.expires = false;
-        let has_backlog = self.trusts_its_clock(env) && !self.sweep_expired(env);
+        self.is_expiry_timer_armed = false;
+        let has_backlog = self.is_clock_trusted(env) && !self.sweep_expired(env);
         self.arm_expiry(if has_backlog { NEXT_STEP } else { NEXT_ROUND }, env);
     }
 
     /// One bounded step of the sweep. Returns whether the sweep is complete.
     fn sweep_expired(&mut self, env: &mut impl Env) -> bool {
-        let mut budget = self.store.mortal().clamp(MIN_STEP_WORK, MAX_STEP_WORK);
+        let mut budget = self.store.expiring().clamp(MIN_STEP_WORK, MAX_STEP_WORK);
         let (before, mut is_complete) = (self.expired, false);
         while budget > 0 && !is_complete {
-            let gone;
-            (gone, is_complete) = self.store.expire(BATCH, env.now());
-            self.expired += gone;
-            budget = budget.saturating_sub(BATCH + gone * EXPIRY_COST);
+            let expired_now;
+            (expired_now, is_complete) = self.store.expire(BATCH, env.now());
+            self.expired += expired_now;
+            budget = budget.saturating_sub(BATCH + expired_now * EXPIRY_COST);
         }
         if self.expired > before {
-            env.note(Note::Expired);
+            env.note(Counter::Expired);
         }
         is_complete
     }
 
     /// Returns whether the clock is reliable enough to discard data. A clock that jumped must be measured again, and
     /// one that cannot be compared with the peers' may jump back.
-    pub(crate) fn trusts_its_clock(&mut self, env: &mut impl Env) -> bool {
+    pub(crate) fn is_clock_trusted(&mut self, env: &mut impl Env) -> bool {
         let has_jumped = self.guard.check_for_jump(env);
         if has_jumped {
-            env.note(Note::ClockJumped);
+            env.note(Counter::ClockJumped);
             self.probe(env);
         }
-        !has_jumped && self.guard.judge(self.peers(), &self.clock, env).is_ok()
+        !has_jumped && self.guard.check_write(self.peer_count(), &self.clock, env).is_ok()
     }
 }

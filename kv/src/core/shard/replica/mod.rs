@@ -5,7 +5,7 @@ pub(super) mod tombstone_gc;
 
 use super::state::Shard;
 use crate::core::{
-    env::{Entry, Env, Note},
+    env::{Counter, Entry, Env},
     message::{KeyAnswer, KeyRequest},
     record::{Record, Version},
     time::Timestamp,
@@ -17,7 +17,7 @@ pub(super) struct TooLate;
 
 impl Shard {
     /// Serves a coordinator's read or write of a key.
-    pub(super) fn key_request(
+    pub(super) fn on_key_request(
         &mut self,
         from: NodeId,
         slot: Slot,
@@ -54,16 +54,20 @@ impl Shard {
         slot: Slot,
         key: &Key,
         record: &Record,
-        sure_upto: Timestamp,
+        verified_upto: Timestamp,
         env: &mut impl Env,
     ) -> Result<Option<Version>, TooLate> {
-        if self.graves.horizon(slot) > sure_upto && self.is_too_late(slot, key, record.version) {
-            env.note(Note::TooLate);
+        if self.gc.horizon(slot) > verified_upto && self.may_be_purged(slot, key, record.version) {
+            env.note(Counter::TooLate);
             // An absent key is equivalent to this tombstone, so a delete succeeds. But a previously acknowledged delete
             // may be newer and purged, so report the horizon, above which the coordinator reissues.
-            let forgotten =
-                Version { timestamp: self.graves.horizon(slot), node: self.config.node };
-            return if record.is_gone(env.now()) { Ok(Some(forgotten)) } else { Err(TooLate) };
+            let horizon_version =
+                Version { timestamp: self.gc.horizon(slot), node: self.config.node };
+            return if record.is_gone(env.now()) {
+                Ok(Some(horizon_version))
+            } else {
+                Err(TooLate)
+            };
         }
         match self.merge(slot, key, record, env) {
             true => Ok(None),
@@ -73,7 +77,7 @@ impl Shard {
 
     /// Returns the horizon for a read response: the slot's GC horizon if there is no record, and zero otherwise.
     pub(super) fn horizon_of(&self, slot: Slot, record: Option<&Record>) -> Timestamp {
-        record.map_or(self.graves.horizon(slot), |_| Timestamp::default())
+        record.map_or(self.gc.horizon(slot), |_| Timestamp::default())
     }
 
     /// Merges a record into the store and journals it if it wins. Returns whether it won.
@@ -94,7 +98,7 @@ impl Shard {
         let won = self.store.merge(slot, key.as_bytes(), record);
         if won {
             env.persist(Entry::Record(key.clone(), record.clone()));
-            self.watch_deadlines(env);
+            self.schedule_expiry(env);
         }
         won
     }
@@ -104,7 +108,7 @@ impl Shard {
     pub(super) fn owns(&self, slot: Slot, env: &mut impl Env) -> bool {
         let owns = self.ring.owners(slot).position(self.config.node).is_some();
         if !owns {
-            env.note(Note::NotOwner);
+            env.note(Counter::NotOwner);
         }
         owns
     }

@@ -14,17 +14,17 @@ pub(crate) const IDLE_EXCHANGES: u32 = 64;
 
 /// A shard's anti-entropy state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Comparisons {
+pub(crate) struct AntiEntropyState {
     /// The peers that this shard compares itself with.
     pub(crate) peers: Vec<NodeId>,
     /// The pass counter, which identifies responses to older passes and rotates through the peers.
-    pub(crate) begun: u64,
+    pub(crate) passes_started: u64,
     pub(crate) passes: BTreeMap<NodeId, Pass>,
     /// The number of records that the last complete pass with each peer found missing here, or that the current pass
     /// has found so far. A peer is absent if it has not been compared with on this ring, or did not respond.
-    pub(crate) lacked: BTreeMap<NodeId, u64>,
+    pub(crate) missing: BTreeMap<NodeId, u64>,
     /// The monotonic clock at the last tick.
-    pub(crate) ticked: Micros,
+    pub(crate) last_tick: Micros,
 }
 
 /// An anti-entropy pass in progress with one peer.
@@ -32,22 +32,22 @@ pub(crate) struct Comparisons {
 pub(crate) struct Pass {
     pub(crate) number: u64,
     /// The ticks spent waiting for the peer since its last response.
-    pub(crate) silent: u32,
+    pub(crate) silent_ticks: u32,
     /// The exchanges left until the next tick, while the pass finds nothing.
     pub(crate) credit: u32,
     /// The peer's shard count, and its shards that have reported which slots differ. A restart may change the count.
-    pub(crate) parts: u16,
-    pub(crate) heard: BTreeSet<u16>,
+    pub(crate) peer_shards: u16,
+    pub(crate) reported_shards: BTreeSet<u16>,
     /// Whether all of the peer's relevant shards have reported.
-    pub(crate) is_listed: bool,
+    pub(crate) has_all_diffs: bool,
     /// The slots that differ and are still to be compared.
     pub(crate) slots: BTreeMap<Slot, Cursor>,
     /// The slots among those with a request in flight.
-    pub(crate) asked: BTreeSet<Slot>,
+    pub(crate) requested: BTreeSet<Slot>,
     /// The number of records found missing here.
-    pub(crate) lacked: u64,
+    pub(crate) missing: u64,
     /// Whether a slot was deferred to a later pass, in which case this pass cannot prove that nothing is missing.
-    pub(crate) left_out: bool,
+    pub(crate) has_deferred: bool,
 }
 
 /// The progress of a pass within one slot.
@@ -55,7 +55,7 @@ pub(crate) struct Pass {
 pub(crate) struct Cursor {
     pub(crate) after: Option<Key>,
     /// How many more records the peer has in the slot.
-    pub(crate) more: u64,
+    pub(crate) surplus: u64,
 }
 
 /// Returns the peers that share slots with a node. On a joint ring only the old replicas take part; the new ones pull.
@@ -68,7 +68,7 @@ fn peers(ring: &Ring, me: NodeId) -> Vec<NodeId> {
     }
 }
 
-impl Comparisons {
+impl AntiEntropyState {
     /// Creates the state for a node's initial ring.
     pub(crate) fn new(ring: &Ring, me: NodeId) -> Self {
         Self { peers: peers(ring, me), ..Self::default() }
@@ -76,29 +76,29 @@ impl Comparisons {
 
     /// Resets the state for a new ring.
     pub(crate) fn adopt(&mut self, ring: &Ring, me: NodeId) {
-        self.forget();
+        self.reset();
         self.peers = peers(ring, me);
     }
 
     /// Discards all passes and their results, which a new ring or a pause of this node invalidates.
-    pub(crate) fn forget(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.passes.clear();
-        self.lacked.clear();
+        self.missing.clear();
     }
 
     /// Returns whether any pass is fetching missing records.
-    pub(crate) fn fills(&self) -> bool {
-        self.passes.values().any(Pass::fills)
+    pub(crate) fn is_fetching(&self) -> bool {
+        self.passes.values().any(Pass::is_fetching)
     }
 
     /// Returns a lower bound on the missing records, from the slots that are still to be compared. Peers whose last
     /// pass found nothing are ignored, so that writes in flight do not count.
-    pub(crate) fn behind(&self) -> u64 {
-        let is_clean = |peer: &NodeId| self.lacked.get(peer) == Some(&0);
+    pub(crate) fn records_behind(&self) -> u64 {
+        let is_clean = |peer: &NodeId| self.missing.get(peer) == Some(&0);
         let open = self.passes.iter().filter(|(peer, _)| !is_clean(peer));
-        let more = open.map(|(_, pass)| pass.slots.values().map(|cursor| cursor.more).sum());
+        let surplus = open.map(|(_, pass)| pass.slots.values().map(|cursor| cursor.surplus).sum());
         // The peers may have the same records, so take the maximum rather than the sum.
-        more.max().unwrap_or(0)
+        surplus.max().unwrap_or(0)
     }
 }
 
@@ -106,33 +106,33 @@ impl Pass {
     pub(crate) fn new(number: u64) -> Self {
         Self {
             number,
-            silent: 0,
+            silent_ticks: 0,
             credit: IDLE_EXCHANGES,
-            parts: 0,
-            heard: BTreeSet::new(),
-            is_listed: false,
+            peer_shards: 0,
+            reported_shards: BTreeSet::new(),
+            has_all_diffs: false,
             slots: BTreeMap::new(),
-            asked: BTreeSet::new(),
-            lacked: 0,
-            left_out: false,
+            requested: BTreeSet::new(),
+            missing: 0,
+            has_deferred: false,
         }
     }
 
     /// Defers a slot to a later pass.
-    pub(crate) fn leave_out(&mut self, slot: Slot) {
+    pub(crate) fn defer(&mut self, slot: Slot) {
         if self.slots.remove(&slot).is_some() {
-            self.asked.remove(&slot);
-            self.left_out = true;
+            self.requested.remove(&slot);
+            self.has_deferred = true;
         }
     }
 
     /// Returns whether this pass is fetching missing records.
-    pub(crate) fn fills(&self) -> bool {
-        self.lacked > 0 && self.silent == 0
+    pub(crate) fn is_fetching(&self) -> bool {
+        self.missing > 0 && self.silent_ticks == 0
     }
 
-    pub(crate) fn awaits(&self) -> bool {
-        !self.is_listed || !self.asked.is_empty()
+    pub(crate) fn is_waiting(&self) -> bool {
+        !self.has_all_diffs || !self.requested.is_empty()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::sparse::{Sparse, Usual};
+use super::sparse::{ConstDefault, Sparse};
 use crate::core::{
     ring::{NodeSet, Ring},
     shard::config::ShardConfig,
@@ -12,8 +12,8 @@ use crate::core::{
 
 /// A shard's outstanding handovers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Gives {
-    pub(crate) slots: BTreeMap<Slot, Give>,
+pub(crate) struct Handovers {
+    pub(crate) slots: BTreeMap<Slot, Handover>,
     /// The nodes with an unanswered offer, and that offer's age in rounds.
     pub(crate) offered: BTreeMap<NodeId, u32>,
     /// Slots that every recipient has confirmed and that are being dropped. A newer ring cancels the drop, because the
@@ -22,16 +22,16 @@ pub(crate) struct Gives {
 }
 
 /// The progress of one slot's handover, allocated on first use.
-pub(crate) type Give = Sparse<Begun>;
+pub(crate) type Handover = Sparse<HandoverProgress>;
 
-impl Usual for Begun {
-    const USUAL: &Self =
+impl ConstDefault for HandoverProgress {
+    const DEFAULT: &Self =
         &Self { confirmed: NodeSet::EMPTY, differ: NodeSet::EMPTY, after: BTreeMap::new() };
 }
 
 /// The replicas' responses to the handover of one slot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Begun {
+pub(crate) struct HandoverProgress {
     /// The replicas that have every record, as positions in the replica list.
     pub(crate) confirmed: NodeSet,
     /// The replicas that reported a different digest. They are offered pages of versions.
@@ -40,12 +40,15 @@ pub(crate) struct Begun {
     pub(crate) after: BTreeMap<NodeId, Key>,
 }
 
-impl Gives {
+impl Handovers {
     /// Lists the handovers that a ring requires of a shard with this store.
-    pub(crate) fn of(ring: &Ring, config: &ShardConfig, store: &Store) -> Self {
+    pub(crate) fn for_ring(ring: &Ring, config: &ShardConfig, store: &Store) -> Self {
         let is_lost = |slot: &Slot| !ring.owners(*slot).is_new(config.node);
-        let slots =
-            store.slots_that(is_lost).into_iter().map(|slot| (slot, Give::default())).collect();
+        let slots = store
+            .slots_matching(is_lost)
+            .into_iter()
+            .map(|slot| (slot, Handover::default()))
+            .collect();
         Self { slots, offered: BTreeMap::new(), drops: BTreeSet::new() }
     }
 

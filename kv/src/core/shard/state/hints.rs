@@ -9,7 +9,7 @@ use crate::core::{
 };
 
 /// The record size that counts as one hint toward the limit.
-const USUAL_BYTES: usize = 256;
+const BYTES_PER_HINT: usize = 256;
 
 /// A shard's hints, and the completed puts that may still become hints.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -41,12 +41,12 @@ impl Hints {
 
     /// Like [`Self::len`], but a large record counts as several hints.
     pub(crate) fn weight(&self) -> usize {
-        self.count.max(self.bytes / USUAL_BYTES)
+        self.count.max(self.bytes / BYTES_PER_HINT)
     }
 
     /// Returns whether a hint is new, or larger than the one that it would replace.
     pub(crate) fn would_grow(&self, owner: NodeId, key: &Key, hint: &Hint) -> bool {
-        self.get(owner, key).is_none_or(|before| bytes(key, before) < bytes(key, hint))
+        self.get(owner, key).is_none_or(|previous| bytes(key, previous) < bytes(key, hint))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -59,7 +59,7 @@ impl Hints {
     }
 
     /// Returns the hints for a replica in key order.
-    pub(crate) fn of(&self, owner: NodeId) -> impl Iterator<Item = (&Key, &Hint)> {
+    pub(crate) fn for_owner(&self, owner: NodeId) -> impl Iterator<Item = (&Key, &Hint)> {
         self.waiting.get(&owner).into_iter().flatten()
     }
 
@@ -70,11 +70,11 @@ impl Hints {
     /// Stores a hint, replacing any previous one for that replica and key.
     pub(crate) fn insert(&mut self, owner: NodeId, key: Key, hint: Hint) {
         self.bytes += bytes(&key, &hint);
-        let of_owner = self.waiting.entry(owner).or_default();
-        match of_owner.get_mut(&key) {
-            Some(before) => self.bytes -= bytes(&key, &std::mem::replace(before, hint)),
+        let owner_hints = self.waiting.entry(owner).or_default();
+        match owner_hints.get_mut(&key) {
+            Some(previous) => self.bytes -= bytes(&key, &std::mem::replace(previous, hint)),
             None => {
-                of_owner.insert(key, hint);
+                owner_hints.insert(key, hint);
                 self.count += 1;
             }
         }

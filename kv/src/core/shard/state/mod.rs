@@ -16,22 +16,22 @@ use std::{
 };
 
 use self::{
-    anti_entropy::Comparisons,
-    handovers::Gives,
+    anti_entropy::AntiEntropyState,
+    handovers::Handovers,
     hints::Hints,
     pulls::Pulls,
     requests::{Get, Put},
-    scans::List,
-    tombstone_gc::Graves,
+    scans::Scan,
+    tombstone_gc::GcState,
 };
 use super::config::ShardConfig;
 use crate::core::{
     clock::{ClockGuard, HybridClock},
-    env::{Env, Failure, Note, Reply, ShardTimer},
+    env::{Counter, Env, Failure, Reply, ShardTimer},
     message::{Body, Message, ShardBody, SlotsRequest},
     record::{Record, Version},
     ring::Ring,
-    store::{Room, Store},
+    store::{PageBudget, Store},
     time::{Micros, Timestamp},
     types::{Epoch, Incarnation, Key, NodeId, OpId, RequestId, Slot},
 };
@@ -41,7 +41,7 @@ use crate::core::{
 pub(super) enum Pending {
     Put(Put),
     Get(Get),
-    List(List),
+    Scan(Scan),
 }
 
 impl Pending {
@@ -49,16 +49,16 @@ impl Pending {
         match self {
             Self::Put(put) => put.request,
             Self::Get(get) => get.request,
-            Self::List(list) => list.request,
+            Self::Scan(list) => list.request,
         }
     }
 
     /// Fails the request with a timeout, or with `Unavailable` if it is a write that has no version yet.
-    pub(super) fn give_up(&self, env: &mut impl Env) {
+    pub(super) fn reply_timed_out(&self, env: &mut impl Env) {
         let (failure, note) = match self {
-            Self::Put(put) => put.given_up(),
+            Self::Put(put) => put.timeout_failure(),
             Self::Get(get) => (Failure::Timeout, get.timeout_note()),
-            Self::List(_) => (Failure::Timeout, Note::ReadTimedOut),
+            Self::Scan(_) => (Failure::Timeout, Counter::ReadTimedOut),
         };
         env.note(note);
         env.reply(self.request(), Reply::Failed(failure));
@@ -82,7 +82,7 @@ impl Generation {
     }
 
     /// Registers a new operation, arming the timer if necessary.
-    pub(super) fn began(&mut self, op: OpId, period: Micros, env: &mut impl Env) {
+    pub(super) fn register(&mut self, op: OpId, period: Micros, env: &mut impl Env) {
         if self.before.is_none() {
             self.before = Some(op.next());
             env.set_timer(self.timer, period);
@@ -123,24 +123,24 @@ pub struct Shard {
     pub(super) pending: BTreeMap<OpId, Pending>,
     pub(super) hedge: Generation,
     pub(super) timeout: Generation,
-    pub(super) sync: Comparisons,
-    pub(super) graves: Graves,
+    pub(super) anti_entropy: AntiEntropyState,
+    pub(super) gc: GcState,
     /// Advances with each clock probe, to rotate through the peers.
     pub(super) probe_round: usize,
     /// The number of consecutive probe ticks at which too few peer clocks had been measured.
-    pub(super) hasty: u8,
+    pub(super) fast_probes: u8,
     /// The slots that the current ring requires this shard to pull and to hand over.
     pub(super) pulls: Pulls,
-    pub(super) gives: Gives,
+    pub(super) handovers: Handovers,
     /// Whether the timer for pulls and handovers is armed.
-    pub(super) moves: bool,
+    pub(super) is_transfer_timer_armed: bool,
     pub(super) hints: Hints,
     /// Whether the expiry timer is armed.
-    pub(super) expires: bool,
+    pub(super) is_expiry_timer_armed: bool,
     /// The number of values that expired into tombstones.
     pub(super) expired: usize,
     /// Whether this shard has reported to the topology that its transfers for this ring are complete.
-    pub(super) told: bool,
+    pub(super) has_reported_synced: bool,
 }
 
 impl Shard {
@@ -149,14 +149,14 @@ impl Shard {
     pub fn new(
         config: ShardConfig,
         ring: Arc<Ring>,
-        floor: Timestamp,
+        high_water_mark: Timestamp,
         incarnation: Incarnation,
     ) -> Self {
         Self {
             incarnation,
             nonce: 0,
             store: Store::new(config.seed, ring.size()),
-            clock: HybridClock::recovered(floor),
+            clock: HybridClock::recovered(high_water_mark),
             guard: ClockGuard::new(config.max_clock_drift),
             silent: Arc::default(),
             round_trip: 0,
@@ -164,17 +164,17 @@ impl Shard {
             pending: BTreeMap::new(),
             hedge: Generation::new(ShardTimer::Hedge),
             timeout: Generation::new(ShardTimer::Timeout),
-            sync: Comparisons::new(&ring, config.node),
-            graves: Graves::default(),
+            anti_entropy: AntiEntropyState::new(&ring, config.node),
+            gc: GcState::default(),
             probe_round: 0,
-            hasty: 0,
+            fast_probes: 0,
             pulls: Pulls::default(),
-            gives: Gives::default(),
-            moves: false,
+            handovers: Handovers::default(),
+            is_transfer_timer_armed: false,
             hints: Hints::default(),
-            expires: false,
+            is_expiry_timer_armed: false,
             expired: 0,
-            told: false,
+            has_reported_synced: false,
             config,
             ring,
         }
@@ -204,20 +204,20 @@ impl Shard {
 
     /// Restores a slot's GC horizon from the journal.
     pub fn restore_horizon(&mut self, slot: Slot, horizon: Timestamp) {
-        self.graves.raise(slot, horizon);
+        self.gc.raise_horizon(slot, horizon);
     }
 
     /// Returns a slot's GC horizon: the timestamp up to which its tombstones may have been purged.
     pub fn horizon(&self, slot: Slot) -> Timestamp {
-        self.graves.horizon(slot)
+        self.gc.horizon(slot)
     }
 
     /// Tracks an operation as in flight, and arms the hedge and timeout timers.
-    pub(super) fn keep(&mut self, op: OpId, pending: Pending, env: &mut impl Env) {
+    pub(super) fn track_pending(&mut self, op: OpId, pending: Pending, env: &mut impl Env) {
         self.pending.insert(op, pending);
         let hedge_after = self.hedge_after();
-        self.hedge.began(op, hedge_after, env);
-        self.timeout.began(op, self.config.request_timeout, env);
+        self.hedge.register(op, hedge_after, env);
+        self.timeout.register(op, self.config.request_timeout, env);
     }
 
     pub(super) fn issue_op(&mut self) -> OpId {
@@ -239,15 +239,16 @@ impl Shard {
 
     /// Returns whether to resend a request of `bytes` bytes on its `nth` hedge tick. Resends back off exponentially,
     /// and start only after the payload has had time to arrive and, for a write, to be fsynced.
-    pub(super) fn is_to_hedge(&self, nth: u32, bytes: usize, is_write: bool) -> bool {
+    pub(super) fn should_hedge(&self, nth: u32, bytes: usize, is_write: bool) -> bool {
         /// The assumed throughput of a shared link.
         const BYTES_PER_MICRO: u64 = 10;
         let after = self.hedge_after().0.max(1);
         // The measured round trip includes no fsync, while the configured default allows for both.
-        let syncs = if is_write { self.config.hedge_after.0.saturating_sub(after) } else { 0 };
-        let on_the_way = (bytes as u64 / BYTES_PER_MICRO + syncs) / after;
-        let late = u64::from(nth).saturating_sub(on_the_way);
-        late.is_power_of_two()
+        let fsync_allowance =
+            if is_write { self.config.hedge_after.0.saturating_sub(after) } else { 0 };
+        let transit_ticks = (bytes as u64 / BYTES_PER_MICRO + fsync_allowance) / after;
+        let overdue_ticks = u64::from(nth).saturating_sub(transit_ticks);
+        overdue_ticks.is_power_of_two()
     }
 
     pub(super) fn send(&self, to: NodeId, body: impl Into<Body>, env: &mut impl Env) {
@@ -255,7 +256,7 @@ impl Shard {
     }
 
     /// Sends a multi-slot request to all shards of a peer.
-    pub(super) fn ask_slots(&self, to: NodeId, request: SlotsRequest, env: &mut impl Env) {
+    pub(super) fn send_slots_request(&self, to: NodeId, request: SlotsRequest, env: &mut impl Env) {
         self.send(to, ShardBody::SlotsRequest { shard: self.config.shard, request }, env);
     }
 
@@ -290,9 +291,9 @@ impl Shard {
         &self,
         slot: Slot,
         after: Option<&Key>,
-        room: &mut Room,
+        message_budget: &mut PageBudget,
     ) -> (Vec<(Key, Record)>, bool) {
-        self.store.page(slot, after, room)
+        self.store.page(slot, after, message_budget)
     }
 
     /// Returns up to `limit` live keys following `after` in key order, and the key to resume after if more may follow.
@@ -300,10 +301,10 @@ impl Shard {
         &self,
         slot: Slot,
         after: Option<&Key>,
-        most: usize,
+        limit: usize,
         now: Timestamp,
     ) -> (Vec<Key>, Option<Key>) {
-        self.store.live_keys(slot, after, most, now)
+        self.store.live_keys(slot, after, limit, now)
     }
 
     /// Returns whether this node is a replica of a slot. On a joint ring, only the old replica set counts.
@@ -312,8 +313,8 @@ impl Shard {
     }
 
     /// Returns the budget for one message of at most `records` records.
-    pub(super) fn room(&self, records: usize) -> Room {
-        Room { records, bytes: self.config.bounds.bytes_sent }
+    pub(super) fn message_budget(&self, records: usize) -> PageBudget {
+        PageBudget { records, bytes: self.config.bounds.bytes_sent }
     }
 
     /// Returns the number of records in a slot, excluding tombstones.
@@ -338,7 +339,7 @@ impl Shard {
 
     /// Returns the number of values that have a TTL, and the number that have expired.
     pub fn expiry(&self) -> (usize, usize) {
-        (self.store.mortal(), self.expired)
+        (self.store.expiring(), self.expired)
     }
 
     /// Returns the size of all records in bytes, including tombstones.
@@ -348,8 +349,8 @@ impl Shard {
 
     /// Returns whether a response to this operation may still matter: the operation is in flight or has not begun.
     pub fn may_await(&self, op: OpId) -> bool {
-        let is_under_way = self.pending.contains_key(&op) || self.hints.trailing.contains_key(&op);
-        is_under_way || op >= self.next_op
+        let is_in_flight = self.pending.contains_key(&op) || self.hints.trailing.contains_key(&op);
+        is_in_flight || op >= self.next_op
     }
 
     /// Returns whether this replica's clock has reached a timestamp.
@@ -358,13 +359,13 @@ impl Shard {
     }
 
     /// Returns the number of slots still to pull, and the number still to hand over or drop.
-    pub fn moving(&self) -> (usize, usize) {
-        (self.pulls.len(), self.gives.len())
+    pub fn pending_transfers(&self) -> (usize, usize) {
+        (self.pulls.len(), self.handovers.len())
     }
 
     /// Returns whether all of this shard's handovers and hints are delivered. It may still be dropping the records.
     pub fn has_handed_over(&self) -> bool {
-        self.gives.is_handed_over() && self.hints.is_empty()
+        self.handovers.is_handed_over() && self.hints.is_empty()
     }
 
     /// Returns the number of requests in flight.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::sparse::{Sparse, Usual};
+use super::sparse::{ConstDefault, Sparse};
 use crate::core::{
     ring::{NodeSet, Owners, Ring},
     shard::config::ShardConfig,
@@ -19,11 +19,11 @@ pub(crate) struct Pulls {
     /// The slots that are being pulled now, in ascending order.
     pub(crate) slots: Vec<(Slot, Pull)>,
     /// The number of slots queued behind them.
-    later: usize,
+    queued: usize,
     /// The slot at which the search for queued slots resumes.
     next: u16,
     /// The nodes with an unanswered request, and that request's age in rounds.
-    pub(crate) asked: BTreeMap<NodeId, u32>,
+    pub(crate) requested: BTreeMap<NodeId, u32>,
     /// The round counter.
     pub(crate) rounds: u32,
     /// The number of active slots whose leftover records are being cleared.
@@ -36,29 +36,29 @@ pub(crate) struct Pull {
     /// The old replicas that have sent all their records, as positions in the replica list.
     pub(crate) done: NodeSet,
     /// The replicas with a request in flight.
-    pub(crate) asked: NodeSet,
-    pub(crate) rest: Sparse<Rest>,
+    pub(crate) requested: NodeSet,
+    pub(crate) details: Sparse<PullDetails>,
 }
 
 /// The part of a pull's state that only a non-empty slot needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Rest {
+pub(crate) struct PullDetails {
     /// The last key received from each old replica that has more to send.
     pub(crate) after: BTreeMap<NodeId, Key>,
     /// Set while leftover records are being cleared. The pull resumes afterwards.
-    pub(crate) clears: Option<Clears>,
+    pub(crate) clearing: Option<Clearing>,
     /// The number of times that clearing restarted the pull. A response to an earlier attempt is invalid, because it
     /// was compared with the slot's contents before the clearing.
-    pub(crate) begun: u32,
+    pub(crate) restarts: u32,
 }
 
-impl Usual for Rest {
-    const USUAL: &Self = &Self { after: BTreeMap::new(), clears: None, begun: 0 };
+impl ConstDefault for PullDetails {
+    const DEFAULT: &Self = &Self { after: BTreeMap::new(), clearing: None, restarts: 0 };
 }
 
 /// The progress of clearing a slot's leftover records, which may have been deleted since.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Clears {
+pub(crate) struct Clearing {
     /// Records up to this timestamp are dropped.
     pub(crate) upto: Timestamp,
     /// The last key examined.
@@ -67,39 +67,39 @@ pub(crate) struct Clears {
 
 impl Pulls {
     /// Lists the pulls that a ring requires of a shard.
-    pub(crate) fn of(ring: &Ring, config: &ShardConfig) -> Self {
+    pub(crate) fn for_ring(ring: &Ring, config: &ShardConfig) -> Self {
         let mut pulls = Self { next: config.shard, ..Self::default() };
         // Most members gain nothing by a change, and a ring has far fewer owner sets than slots.
         if ring.is_joint() && ring.owner_sets().any(|owners| owners.pulls(config.node)) {
-            pulls.later = wanted(ring, config, config.shard).count();
-            pulls.go_on(ring, config);
+            pulls.queued = slots_to_pull(ring, config, config.shard).count();
+            pulls.activate_queued(ring, config);
         }
         pulls
     }
 
     /// Activates queued slots as active ones complete. A ring change may queue thousands.
-    pub(crate) fn go_on(&mut self, ring: &Ring, config: &ShardConfig) {
+    pub(crate) fn activate_queued(&mut self, ring: &Ring, config: &ShardConfig) {
         let open = self.slots.len() - self.clearing;
-        let room = config.bounds.slots_pulled.saturating_sub(open).min(self.later);
-        self.slots.reserve(room);
-        for (slot, done) in wanted(ring, config, self.next).take(room) {
+        let capacity = config.bounds.slots_pulled.saturating_sub(open).min(self.queued);
+        self.slots.reserve(capacity);
+        for (slot, done) in slots_to_pull(ring, config, self.next).take(capacity) {
             self.next = slot.0.saturating_add(config.shards);
-            self.later -= 1;
+            self.queued -= 1;
             self.slots.push((slot, Pull { done, ..Pull::default() }));
         }
     }
 
     /// Records a response from one shard of an old replica, so that its slots can be requested again. The replica's
     /// other shards respond separately.
-    pub(crate) fn answered(&mut self, ring: &Ring, from: NodeId, (shard, shards): (u16, u16)) {
-        self.asked.remove(&from);
-        let mut position = by_owners(ring, |owners| owners.position(from));
+    pub(crate) fn on_response(&mut self, ring: &Ring, from: NodeId, (shard, shards): (u16, u16)) {
+        self.requested.remove(&from);
+        let mut position = memoize_by_owners(ring, |owners| owners.position(from));
         for (slot, pull) in &mut self.slots {
             if let Some(at) = position(*slot)
-                && pull.asked.contains(at)
+                && pull.requested.contains(at)
                 && slot.0.checked_rem(shards) == Some(shard)
             {
-                pull.asked.remove(at);
+                pull.requested.remove(at);
             }
         }
     }
@@ -109,13 +109,13 @@ impl Pulls {
     }
 
     /// Returns whether a slot is being pulled or is queued.
-    pub(crate) fn awaits(&self, slot: Slot, owners: &Owners, node: NodeId) -> bool {
+    pub(crate) fn is_pending(&self, slot: Slot, owners: &Owners, node: NodeId) -> bool {
         index_of(slot, &self.slots, 0).is_some()
-            || (slot.0 >= self.next && Pull::of(owners, node).is_some())
+            || (slot.0 >= self.next && Pull::for_slot(owners, node).is_some())
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.slots.len() + self.later
+        self.slots.len() + self.queued
     }
 }
 
@@ -128,59 +128,67 @@ pub(crate) fn index_of(slot: Slot, slots: &[(Slot, Pull)], guess: usize) -> Opti
 }
 
 /// Memoizes the last result of a function of a slot's replicas. All slots between two tokens have the same replicas.
-pub(crate) fn by_owners<T: Copy>(ring: &Ring, of: impl Fn(&Owners) -> T) -> impl FnMut(Slot) -> T {
+pub(crate) fn memoize_by_owners<T: Copy>(
+    ring: &Ring,
+    compute: impl Fn(&Owners) -> T,
+) -> impl FnMut(Slot) -> T {
     let mut last: Option<(&Arc<Owners>, T)> = None;
     move |slot| {
         let owners = ring.owners(slot);
         match last {
             Some((same, result)) if Arc::ptr_eq(same, owners) => result,
-            _ => last.insert((owners, of(owners))).1,
+            _ => last.insert((owners, compute(owners))).1,
         }
     }
 }
 
 /// Memoizes a function of a slot's replicas, its first source, and its pull's `done` and `requested` sets. Neighboring
 /// slots usually have the same progress.
-pub(crate) fn by_progress(
+pub(crate) fn memoize_by_progress(
     ring: &Ring,
-    mut of: impl FnMut(Slot, &Owners, &Pull) -> NodeSet,
+    mut compute: impl FnMut(Slot, &Owners, &Pull) -> NodeSet,
 ) -> impl FnMut(Slot, &Pull) -> NodeSet {
     const TURNS: usize = 8;
-    let mut known = [None; TURNS];
-    let mut count = by_owners(ring, |owners| owners.old().len());
+    let mut cache = [None; TURNS];
+    let mut count = memoize_by_owners(ring, |owners| owners.old().len());
     move |slot, pull| {
         let owners = ring.owners(slot);
-        let turn = turn(slot, count(slot));
-        let known = &mut known[turn % TURNS];
-        let this = (Arc::as_ptr(owners), turn);
-        match known {
-            Some((that, done, asked, result))
-                if *that == this && *done == pull.done && *asked == pull.asked =>
+        let first_source = first_source(slot, count(slot));
+        let cache = &mut cache[first_source % TURNS];
+        let this = (Arc::as_ptr(owners), first_source);
+        match cache {
+            Some((that, done, requested, result))
+                if *that == this && *done == pull.done && *requested == pull.requested =>
             {
                 *result
             }
-            _ => known.insert((this, pull.done, pull.asked, of(slot, owners, pull))).3,
+            _ => cache.insert((this, pull.done, pull.requested, compute(slot, owners, pull))).3,
         }
     }
 }
 
 /// Returns which of `old` replicas is tried first. It varies by slot, to spread the load.
 #[inline]
-fn turn(slot: Slot, old: usize) -> usize {
+fn first_source(slot: Slot, old: usize) -> usize {
     usize::from(slot.0 % old as u16)
 }
 
 /// Returns the slots that a shard must pull, starting at its slot `from`, each with the replicas that already count as
 /// done.
-fn wanted(ring: &Ring, config: &ShardConfig, from: u16) -> impl Iterator<Item = (Slot, NodeSet)> {
-    let mut done = by_owners(ring, |owners| Pull::of(owners, config.node).map(|pull| pull.done));
+fn slots_to_pull(
+    ring: &Ring,
+    config: &ShardConfig,
+    from: u16,
+) -> impl Iterator<Item = (Slot, NodeSet)> {
+    let mut done =
+        memoize_by_owners(ring, |owners| Pull::for_slot(owners, config.node).map(|pull| pull.done));
     let slots = (from..ring.size()).step_by(usize::from(config.shards)).map(Slot);
     slots.filter_map(move |slot| Some((slot, done(slot)?)))
 }
 
 impl Pull {
     /// Returns the initial state of a node's pull of a slot with these replicas, or `None` if it has nothing to pull.
-    fn of(owners: &Owners, node: NodeId) -> Option<Self> {
+    fn for_slot(owners: &Owners, node: NodeId) -> Option<Self> {
         if !owners.pulls(node) {
             return None;
         }
@@ -192,7 +200,7 @@ impl Pull {
 
     #[inline]
     pub(crate) fn is_done(&self, owners: &Owners) -> bool {
-        self.done.and(owners.old()).len() >= owners.needed()
+        self.done.and(owners.old()).len() >= owners.pull_quorum()
     }
 
     /// Returns the positions of the old replicas to request next: as many as are still needed, up to `limit`,
@@ -203,16 +211,16 @@ impl Pull {
         slot: Slot,
         owners: &Owners,
         silent: NodeSet,
-        most: usize,
+        limit: usize,
     ) -> NodeSet {
-        let missing = (owners.needed() - self.done.and(owners.old()).len()).min(most);
+        let missing = (owners.pull_quorum() - self.done.and(owners.old()).len()).min(limit);
         // The old replicas come first in the replica list.
         let old = owners.old().len();
-        let (mut at, mut count) = (turn(slot, old), 0);
-        let (mut sources, answer) =
+        let (mut at, mut count) = (first_source(slot, old), 0);
+        let (mut sources, responsive) =
             (NodeSet::EMPTY, owners.old().without(self.done).without(silent));
         for _ in 0..old {
-            if count < missing && answer.contains(at) {
+            if count < missing && responsive.contains(at) {
                 sources.insert(at);
                 count += 1;
             }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::resolve::{self, Heard};
+use super::resolve::{self, ReplicaResponse};
 use crate::core::{
-    env::{Env, Failure, Note, Reply},
+    env::{Counter, Env, Failure, Reply},
     message::KeyRequest,
     quorum::{Level, Tally},
     record::{Record, Version},
@@ -28,7 +28,7 @@ pub(crate) struct Put {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum PutPhase {
     /// The coordinator reads the replicas' versions, and its clock observes them. Nothing is written yet.
-    Asking {
+    Querying {
         /// The value to write, or `None` for a delete.
         value: Option<Value>,
         /// The replicas that responded, at the epoch at which this round began.
@@ -41,31 +41,31 @@ pub(crate) enum PutPhase {
         /// The replicas that acknowledged this attempt, at the epoch at which this round began.
         acknowledged: Tally,
         /// The current attempt.
-        issue: Issue,
+        attempt: Attempt,
     },
 }
 
 /// The attempt that a write is in, which determines whether it can get another version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Issue {
+pub(crate) enum Attempt {
     /// The first attempt. No replica has reported a newer version.
     First,
     /// The first attempt, for which a replica reported a newer version. The clock has observed that version.
-    Beaten,
+    Superseded,
     /// The first attempt, coordinated by the key's only old replica. That replica holds every acknowledged write, so
     /// only a concurrent write can supersede this one, which is allowed.
-    Sole,
+    SoleReplica,
     /// The second and last attempt. Its version is above every write that was acknowledged before this write began.
-    Again,
+    Reissued,
     /// A record from a backup, which keeps its original version. The set holds the replicas that rejected it because it
     /// may have been deleted since.
     Restored(NodeSet),
 }
 
-impl Issue {
+impl Attempt {
     /// Returns whether the version is final, whatever the replicas report.
     pub(crate) fn is_last(self) -> bool {
-        matches!(self, Self::Again | Self::Restored(_))
+        matches!(self, Self::Reissued | Self::Restored(_))
     }
 }
 
@@ -73,17 +73,18 @@ impl Put {
     /// Returns whether the put may still be assigned a version.
     pub(crate) fn awaits_version(&self) -> bool {
         match self.phase {
-            PutPhase::Asking { .. } => true,
-            PutPhase::Writing { issue: Issue::First | Issue::Beaten | Issue::Sole, .. } => {
-                self.may_be_beaten()
-            }
+            PutPhase::Querying { .. } => true,
+            PutPhase::Writing {
+                attempt: Attempt::First | Attempt::Superseded | Attempt::SoleReplica,
+                ..
+            } => self.may_reissue(),
             PutPhase::Writing { .. } => false,
         }
     }
 
     /// Returns whether the put is reissued if a replica holds a newer version. ONE and SESSION promise no write order,
     /// and LINEARIZABLE reads a majority's versions before it assigns one.
-    pub(crate) fn may_be_beaten(&self) -> bool {
+    pub(crate) fn may_reissue(&self) -> bool {
         match self.level {
             Level::Quorum | Level::All => true,
             Level::One | Level::Session | Level::Linearizable => false,
@@ -93,23 +94,23 @@ impl Put {
     /// Counts a replica's acknowledgement; `newer` is set if the replica holds a newer version. Returns false if the
     /// acknowledgement is for another attempt.
     pub(crate) fn acknowledge(&mut self, from: NodeId, again: bool, newer: bool) -> bool {
-        let may_be_beaten = self.may_be_beaten();
-        let PutPhase::Writing { acknowledged, issue, .. } = &mut self.phase else { return false };
-        if again != issue.is_last() {
+        let may_reissue = self.may_reissue();
+        let PutPhase::Writing { acknowledged, attempt, .. } = &mut self.phase else { return false };
+        if again != attempt.is_last() {
             return false;
         }
         acknowledged.count(from);
-        if newer && may_be_beaten && *issue == Issue::First {
-            *issue = Issue::Beaten;
+        if newer && may_reissue && *attempt == Attempt::First {
+            *attempt = Attempt::Superseded;
         }
         true
     }
 
     /// Returns the failure to report when the record is at or below a replica's GC horizon. A client write starts with
     /// the current time, so it has been in flight for the entire grace period, and other replicas may have accepted it.
-    pub(crate) fn too_late(&self) -> Failure {
+    pub(crate) fn rejection_failure(&self) -> Failure {
         match self.phase {
-            PutPhase::Writing { issue: Issue::Restored(_), .. } => Failure::TooLate,
+            PutPhase::Writing { attempt: Attempt::Restored(_), .. } => Failure::TooLate,
             _ => Failure::Timeout,
         }
     }
@@ -120,23 +121,24 @@ impl Put {
     /// A client write fails at the first rejection. A restore fails only when too few replicas remain that could accept
     /// it. Only old replicas' rejections count: an incoming replica rejects any old record that it lacks, and pulls it
     /// soon if the others have it.
-    pub(crate) fn note_refusal(&mut self, by: NodeId) -> bool {
-        let PutPhase::Writing { acknowledged, issue: Issue::Restored(late), .. } = &mut self.phase
+    pub(crate) fn record_rejection(&mut self, by: NodeId) -> bool {
+        let PutPhase::Writing { acknowledged, attempt: Attempt::Restored(rejected_by), .. } =
+            &mut self.phase
         else {
             return true;
         };
         if let Some(at) = acknowledged.owners().position(by)
             && acknowledged.owners().old().contains(at)
         {
-            late.insert(at);
+            rejected_by.insert(at);
         }
-        let mut at_most = acknowledged.clone();
+        let mut best_case = acknowledged.clone();
         for (at, owner) in acknowledged.owners().all().iter().enumerate() {
-            if !late.contains(at) {
-                at_most.count(*owner);
+            if !rejected_by.contains(at) {
+                best_case.count(*owner);
             }
         }
-        !at_most.meets(self.level)
+        !best_case.meets(self.level)
     }
 
     /// Returns whether the put has a version, in which case replicas may have stored it.
@@ -147,7 +149,7 @@ impl Put {
     /// Returns the size of the put's payload in bytes.
     pub(crate) fn bytes(&self) -> usize {
         match &self.phase {
-            PutPhase::Asking { value, .. } => {
+            PutPhase::Querying { value, .. } => {
                 value.as_ref().map_or(0, |value| value.as_bytes().len())
             }
             PutPhase::Writing { record, .. } => record.bytes(&self.key),
@@ -157,7 +159,7 @@ impl Put {
     /// Returns whether enough replicas have acknowledged to meet the consistency level.
     pub(crate) fn is_acknowledged(&self) -> bool {
         match &self.phase {
-            PutPhase::Asking { .. } => false,
+            PutPhase::Querying { .. } => false,
             PutPhase::Writing { acknowledged, .. } => acknowledged.meets(self.level),
         }
     }
@@ -165,16 +167,16 @@ impl Put {
     /// Returns whether all replicas have acknowledged.
     pub(crate) fn is_complete(&self) -> bool {
         match &self.phase {
-            PutPhase::Asking { .. } => false,
+            PutPhase::Querying { .. } => false,
             PutPhase::Writing { acknowledged, .. } => acknowledged.is_complete(),
         }
     }
 
     /// Returns the failure and counter for a timeout. A put without a version has written nothing.
-    pub(crate) fn given_up(&self) -> (Failure, Note) {
+    pub(crate) fn timeout_failure(&self) -> (Failure, Counter) {
         match self.phase {
-            PutPhase::Asking { .. } => (Failure::Unavailable, Note::VersionsTimedOut),
-            PutPhase::Writing { .. } => (Failure::Timeout, Note::WriteTimedOut),
+            PutPhase::Querying { .. } => (Failure::Unavailable, Counter::VersionsTimedOut),
+            PutPhase::Writing { .. } => (Failure::Timeout, Counter::WriteTimedOut),
         }
     }
 }
@@ -189,7 +191,7 @@ pub(crate) struct Get {
     /// At SESSION, the oldest version that the client may be returned.
     pub(crate) at_least: Option<Version>,
     /// A value up to this timestamp that a replica still holds is known not to have been deleted.
-    pub(crate) sure_upto: Timestamp,
+    pub(crate) verified_upto: Timestamp,
     pub(crate) phase: GetPhase,
     /// The number of hedge ticks so far.
     pub(crate) hedges: u32,
@@ -198,11 +200,11 @@ pub(crate) struct Get {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum GetPhase {
     /// The coordinator queries the replicas.
-    Asking {
+    Querying {
         /// The replicas that responded.
         answered: Tally,
         /// Their responses, in order of arrival.
-        answers: Vec<Answer>,
+        answers: Vec<ReadResponse>,
     },
     /// Read repair: the responses differed, and the newest record has been sent to the stale replicas.
     Repairing {
@@ -215,25 +217,25 @@ pub(crate) enum GetPhase {
 
 impl GetPhase {
     /// Returns the initial phase, with no responses.
-    pub(crate) fn asking(owners: Arc<Owners>) -> Self {
-        Self::Asking { answered: Tally::new(owners), answers: Vec::new() }
+    pub(crate) fn querying(owners: Arc<Owners>) -> Self {
+        Self::Querying { answered: Tally::new(owners), answers: Vec::new() }
     }
 }
 
 /// One replica's response to a read.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Answer {
+pub(crate) struct ReadResponse {
     pub(crate) from: NodeId,
     pub(crate) record: Option<Record>,
     /// The replica's GC horizon. If it has no record, it may have purged a tombstone up to this timestamp.
     pub(crate) horizon: Timestamp,
 }
 
-impl Answer {
+impl ReadResponse {
     /// Reduces the response to what version resolution needs.
-    fn heard(&self, owners: &Owners) -> Heard {
+    fn summary(&self, owners: &Owners) -> ReplicaResponse {
         let version = self.record.as_ref().map(|record| record.version);
-        Heard { is_old: owners.is_old(self.from), version, horizon: self.horizon }
+        ReplicaResponse { is_old: owners.is_old(self.from), version, horizon: self.horizon }
     }
 
     /// Returns whether the replica holds this record. A purged tombstone counts as held.
@@ -247,8 +249,8 @@ impl Answer {
 }
 
 /// Returns the newest record among the responses.
-pub(crate) fn newest(answers: &[Answer], owners: &Owners) -> Option<Record> {
-    let newest = resolve::newest(answers.iter().map(|answer| answer.heard(owners)))?;
+pub(crate) fn newest(answers: &[ReadResponse], owners: &Owners) -> Option<Record> {
+    let newest = resolve::newest(answers.iter().map(|answer| answer.summary(owners)))?;
     answers[newest].record.clone()
 }
 
@@ -259,41 +261,41 @@ pub(crate) fn reply_found(request: RequestId, found: Option<Record>, env: &mut i
 }
 
 /// Returns the GC horizon of a replica that may have purged a tombstone for the newest value, if there is one.
-pub(crate) fn doubt(
-    answers: &[Answer],
+pub(crate) fn suspect_horizon(
+    answers: &[ReadResponse],
     owners: &Owners,
     newest: Option<&Record>,
     now: Timestamp,
 ) -> Option<Timestamp> {
     let value = newest.filter(|newest| !newest.is_gone(now))?;
-    resolve::doubt(answers.iter().map(|answer| answer.heard(owners)), value.version)
+    resolve::suspect_horizon(answers.iter().map(|answer| answer.summary(owners)), value.version)
 }
 
 impl Get {
     /// Builds the read-repair write for a stale replica.
-    pub(crate) fn written_back(&self, op: OpId, record: &Record) -> KeyRequest {
-        let (key, record, sure_upto) = (self.key.clone(), record.clone(), self.sure_upto);
-        KeyRequest::Write { op, again: false, key, record, sure_upto }
+    pub(crate) fn repair_request(&self, op: OpId, record: &Record) -> KeyRequest {
+        let (key, record, verified_upto) = (self.key.clone(), record.clone(), self.verified_upto);
+        KeyRequest::Write { op, again: false, key, record, sure_upto: verified_upto }
     }
 
     /// Returns the counter to increment when this get times out.
-    pub(crate) fn timeout_note(&self) -> Note {
+    pub(crate) fn timeout_note(&self) -> Counter {
         match self.phase {
-            GetPhase::Asking { .. } => Note::ReadTimedOut,
-            GetPhase::Repairing { .. } => Note::RepairTimedOut,
+            GetPhase::Querying { .. } => Counter::ReadTimedOut,
+            GetPhase::Repairing { .. } => Counter::RepairTimedOut,
         }
     }
 
     /// Counts a replica's acknowledgement of the read repair. Returns whether the get is complete.
-    pub(crate) fn repaired(&mut self, from: NodeId, env: &mut impl Env) -> bool {
+    pub(crate) fn on_repair_ack(&mut self, from: NodeId, env: &mut impl Env) -> bool {
         if let GetPhase::Repairing { holding, .. } = &mut self.phase {
             holding.count(from);
         }
-        self.answer_if_repaired(env)
+        self.reply_if_repaired(env)
     }
 
     /// Replies if a majority of the replicas holds the newest record. Returns whether it replied.
-    pub(crate) fn answer_if_repaired(&self, env: &mut impl Env) -> bool {
+    pub(crate) fn reply_if_repaired(&self, env: &mut impl Env) -> bool {
         let GetPhase::Repairing { record, holding } = &self.phase else { return false };
         let enough = holding.meets(Level::Quorum);
         if enough {

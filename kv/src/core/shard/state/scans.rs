@@ -5,11 +5,11 @@ use std::{
     sync::Arc,
 };
 
-use super::resolve::{Heard, doubt, newest};
+use super::resolve::{ReplicaResponse, newest, suspect_horizon};
 use crate::core::{
     env::Reply,
     quorum::{Level, Tally},
-    record::{Listed, Version, place_of},
+    record::{Listed, Version, scan_position},
     ring::Owners,
     time::Timestamp,
     types::{Key, NodeId, RequestId, Slot},
@@ -17,7 +17,7 @@ use crate::core::{
 
 /// A scan in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct List {
+pub(crate) struct Scan {
     pub(crate) request: RequestId,
     pub(crate) slot: Slot,
     /// The hash position at which the scan starts.
@@ -25,9 +25,9 @@ pub(crate) struct List {
     /// The replicas that responded, at the epoch at which this round began.
     pub(crate) answered: Tally,
     /// Their responses.
-    told: Vec<Told>,
+    responses: Vec<ScanResponse>,
     /// A value up to this timestamp that a replica still holds is known not to have been deleted.
-    sure_upto: Timestamp,
+    verified_upto: Timestamp,
     /// The lowest hash position at which a response was truncated.
     next: Option<u32>,
     /// The number of hedge ticks so far.
@@ -36,7 +36,7 @@ pub(crate) struct List {
 
 /// One replica's page of the slot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Told {
+struct ScanResponse {
     is_old: bool,
     horizon: Timestamp,
     /// The version of each key, and whether it is live.
@@ -50,28 +50,28 @@ pub(crate) enum Outcome {
     Reply(Reply),
     /// A purged tombstone up to this timestamp may have deleted one of the values, so the replicas must be queried
     /// again.
-    Doubted(Timestamp),
+    Recheck(Timestamp),
 }
 
-impl List {
+impl Scan {
     pub(crate) fn new(
         (request, slot, from): (RequestId, Slot, u32),
         owners: Arc<Owners>,
-        sure_upto: Timestamp,
+        verified_upto: Timestamp,
     ) -> Self {
-        let (told, answered) = (Vec::new(), Tally::new(owners));
-        Self { request, slot, from, answered, told, sure_upto, next: None, hedges: 0 }
+        let (responses, answered) = (Vec::new(), Tally::new(owners));
+        Self { request, slot, from, answered, responses, verified_upto, next: None, hedges: 0 }
     }
 
     /// Adds a replica's response, unless it is a duplicate.
-    pub(crate) fn hear(&mut self, from: NodeId, listed: Listed) {
+    pub(crate) fn add_response(&mut self, from: NodeId, listed: Listed) {
         if !self.answered.count(from) {
             return;
         }
         let keys = listed.keys.into_iter();
         let keys = keys.map(|(key, version, is_live)| (key, (version, is_live))).collect();
         let is_old = self.answered.owners().is_old(from);
-        self.told.push(Told { is_old, horizon: listed.horizon, keys });
+        self.responses.push(ScanResponse { is_old, horizon: listed.horizon, keys });
         self.next = [self.next, listed.next].into_iter().flatten().min();
     }
 
@@ -81,30 +81,38 @@ impl List {
         if !self.answered.meets(Level::Quorum) {
             return None;
         }
-        let is_known = |key: &&Key| self.next.is_none_or(|next| place_of(key.as_bytes()) < next);
-        let keys = self.told.iter().flat_map(|told| told.keys.keys()).filter(is_known);
-        let (mut live, mut doubted) = (Vec::new(), None);
+        let is_known =
+            |key: &&Key| self.next.is_none_or(|next| scan_position(key.as_bytes()) < next);
+        let keys = self.responses.iter().flat_map(|response| response.keys.keys()).filter(is_known);
+        let (mut live, mut recheck_horizon) = (Vec::new(), None);
         for key in keys.collect::<BTreeSet<&Key>>() {
             let Some(version) = self.live_version(key) else { continue };
-            let upto = doubt(self.heard(key), version);
-            doubted = doubted.max(upto.filter(|_| version.timestamp > self.sure_upto));
+            let upto = suspect_horizon(self.responses_for(key), version);
+            recheck_horizon =
+                recheck_horizon.max(upto.filter(|_| version.timestamp > self.verified_upto));
             live.push(key.clone());
         }
-        Some(doubted.map_or(Outcome::Reply(Reply::Listed(live, self.next)), Outcome::Doubted))
+        Some(
+            recheck_horizon
+                .map_or(Outcome::Reply(Reply::Listed(live, self.next)), Outcome::Recheck),
+        )
     }
 
     /// Returns a key's newest version if it is live. Replicas' clocks may disagree on whether a value has expired; it
     /// counts as expired if any replica reports so.
     fn live_version(&self, key: &Key) -> Option<Version> {
-        let (version, _) = *self.told[newest(self.heard(key))?].keys.get(key)?;
-        let mut all = self.told.iter().filter_map(|told| told.keys.get(key));
+        let (version, _) = *self.responses[newest(self.responses_for(key))?].keys.get(key)?;
+        let mut all = self.responses.iter().filter_map(|response| response.keys.get(key));
         all.all(|(other, is_live)| *is_live || *other != version).then_some(version)
     }
 
-    fn heard<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = Heard> + Clone + 'a {
-        self.told.iter().map(|told| {
-            let version = told.keys.get(key).map(|(version, _)| *version);
-            Heard { is_old: told.is_old, version, horizon: told.horizon }
+    fn responses_for<'a>(
+        &'a self,
+        key: &'a Key,
+    ) -> impl Iterator<Item = ReplicaResponse> + Clone + 'a {
+        self.responses.iter().map(|response| {
+            let version = response.keys.get(key).map(|(version, _)| *version);
+            ReplicaResponse { is_old: response.is_old, version, horizon: response.horizon }
         })
     }
 }

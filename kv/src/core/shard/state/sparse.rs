@@ -6,39 +6,39 @@ use std::{
 };
 
 /// A type with a constant default value.
-pub(crate) trait Usual: Clone + 'static {
+pub(crate) trait ConstDefault: Clone + 'static {
     /// The default value.
-    const USUAL: &Self;
+    const DEFAULT: &Self;
 }
 
 /// A value that is allocated only when first modified, because one step may create thousands of them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sparse<T>(Option<Box<T>>);
 
-impl<T: Usual> Deref for Sparse<T> {
+impl<T: ConstDefault> Deref for Sparse<T> {
     type Target = T;
 
     #[inline]
     fn deref(&self) -> &T {
-        self.0.as_deref().unwrap_or(T::USUAL)
+        self.0.as_deref().unwrap_or(T::DEFAULT)
     }
 }
 
-impl<T: Usual> DerefMut for Sparse<T> {
+impl<T: ConstDefault> DerefMut for Sparse<T> {
     fn deref_mut(&mut self) -> &mut T {
-        self.0.get_or_insert_with(|| Box::new(T::USUAL.clone()))
+        self.0.get_or_insert_with(|| Box::new(T::DEFAULT.clone()))
     }
 }
 
-impl<T: Usual + PartialEq> PartialEq for Sparse<T> {
+impl<T: ConstDefault + PartialEq> PartialEq for Sparse<T> {
     fn eq(&self, other: &Self) -> bool {
         **self == **other
     }
 }
 
-impl<T: Usual + Eq> Eq for Sparse<T> {}
+impl<T: ConstDefault + Eq> Eq for Sparse<T> {}
 
-impl<T: Usual + Hash> Hash for Sparse<T> {
+impl<T: ConstDefault + Hash> Hash for Sparse<T> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (**self).hash(state);
     }

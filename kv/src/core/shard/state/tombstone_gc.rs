@@ -11,7 +11,7 @@ use crate::core::{
 
 /// A shard's GC horizons and the progress of its tombstone GC.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Graves {
+pub(crate) struct GcState {
     /// Each slot's GC horizon. No later tombstone has been purged.
     pub(crate) horizons: BTreeMap<Slot, Timestamp>,
     /// Slots that are only partly cleared up to their horizon, with the horizon that the journal records for them.
@@ -31,7 +31,7 @@ pub(crate) struct Graves {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Round {
     pub(crate) number: u64,
-    pub(crate) slots: BTreeMap<Slot, Due>,
+    pub(crate) slots: BTreeMap<Slot, GcCandidates>,
     /// The number of ticks since the round began.
     pub(crate) waited: u32,
     /// Records read to find its tombstones, and tombstones purged so far.
@@ -41,20 +41,20 @@ pub(crate) struct Round {
 
 /// One slot's tombstones in a round.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Due {
+pub(crate) struct GcCandidates {
     pub(crate) tombstones: Vec<(Key, Version)>,
     /// The replicas that responded, as positions in the replica list.
     pub(crate) answered: NodeSet,
 }
 
-impl Graves {
+impl GcState {
     /// Returns the timestamp up to which a slot's tombstones may have been purged.
     pub(crate) fn horizon(&self, slot: Slot) -> Timestamp {
         self.horizons.get(&slot).copied().unwrap_or_default()
     }
 
     /// Advances a slot's GC horizon to at least `to`.
-    pub(crate) fn raise(&mut self, slot: Slot, to: Timestamp) {
+    pub(crate) fn raise_horizon(&mut self, slot: Slot, to: Timestamp) {
         let horizon = self.horizons.entry(slot).or_default();
         *horizon = to.max(*horizon);
     }

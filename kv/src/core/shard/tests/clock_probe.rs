@@ -3,19 +3,19 @@
 use super::*;
 
 /// Fires n1's probe timer `ticks` times without replies, and returns the delay after each.
-fn waits(world: &mut World, looks: usize) -> Vec<u64> {
-    let look = |_| {
+fn probe_delays(world: &mut World, ticks: usize) -> Vec<u64> {
+    let tick = |_| {
         world.effects.timers.clear();
         world.step(1, Input::Timer(ShardTimer::Probe));
         let mut timers = world.effects.timers.iter();
         timers.find(|(timer, _)| *timer == ShardTimer::Probe).unwrap().1.0
     };
-    (0..looks).map(look).collect()
+    (0..ticks).map(tick).collect()
 }
 
 impl World {
     /// Replaces n1 with a shard whose clock guard is enabled.
-    fn judging(&mut self, shard: u16) {
+    fn enable_clock_guard(&mut self, shard: u16) {
         let mut config = shard_of(1, 2, &ring(3, 3)).config;
         (config.max_clock_drift, config.probe_every) = (Micros(80_000), Micros(100_000));
         config.shard = shard;
@@ -24,7 +24,7 @@ impl World {
     }
 
     /// Delivers probe replies from both of n1's peers.
-    fn hear_the_time(&mut self) {
+    fn receive_probe_replies(&mut self) {
         let epoch = self.shards[&NodeId(1)].epoch();
         for peer in [2, 3] {
             let (sent, now) = (self.effects.uptime(), self.effects.now());
@@ -35,56 +35,56 @@ impl World {
 }
 
 #[test]
-fn the_first_shard_asks_for_the_time_and_others_while_they_know_too_little() {
-    for (shard, asks) in [(0, [2, 2]), (1, [2, 0])] {
+fn other_shards_probe_only_until_clocks_are_measured() {
+    for (shard, expected) in [(0, [2, 2]), (1, [2, 0])] {
         let mut world = World::new(3, 3);
-        world.judging(shard);
-        let mut asked = || {
+        world.enable_clock_guard(shard);
+        let mut probes_sent = || {
             world.waiting.clear();
             world.step(1, Input::Timer(ShardTimer::Probe));
             let count = world.waiting.len();
-            world.hear_the_time();
+            world.receive_probe_replies();
             count
         };
-        assert_eq!([asked(), asked()], asks, "shard {shard}");
+        assert_eq!([probes_sent(), probes_sent()], expected, "shard {shard}");
     }
 }
 
 #[test]
-fn a_node_that_starts_writes_as_soon_as_its_peers_told_the_time() {
+fn writes_are_accepted_once_probes_are_answered() {
     let mut world = World::new(3, 3);
-    world.judging(0);
+    world.enable_clock_guard(0);
     world.shards.get_mut(&NodeId(1)).unwrap().start(&mut world.effects);
     assert_eq!(world.effects.sent.len(), 2, "it probes immediately");
     world.effects.sent.clear();
-    world.hear_the_time();
+    world.receive_probe_replies();
     world.put(1, "v", Level::One);
     assert!(matches!(world.replies()[..], [Reply::Written(_)]));
 }
 
 #[test]
-fn peers_that_do_not_answer_are_asked_in_haste_only_a_few_times() {
+fn fast_probing_slows_after_few_attempts() {
     let mut world = World::new(3, 3);
-    world.judging(0);
-    assert_eq!(waits(&mut world, 6), [5_000, 5_000, 5_000, 5_000, 25_000, 25_000]);
-    world.hear_the_time();
-    assert_eq!(waits(&mut world, 2), [100_000, 100_000]);
+    world.enable_clock_guard(0);
+    assert_eq!(probe_delays(&mut world, 6), [5_000, 5_000, 5_000, 5_000, 25_000, 25_000]);
+    world.receive_probe_replies();
+    assert_eq!(probe_delays(&mut world, 2), [100_000, 100_000]);
 }
 
 /// Otherwise the node could wrongly distrust its own clock, and reject writes.
 #[test]
-fn the_time_that_an_earlier_incarnation_asked_for_is_not_measured() {
+fn probe_reply_to_earlier_incarnation_is_ignored() {
     let mut world = World::new(3, 3);
-    world.judging(0);
+    world.enable_clock_guard(0);
     let earlier = world.shards[&NodeId(1)].clone();
     let later = Shard::new(earlier.clone().config, ring(3, 3), Timestamp(0), Incarnation(2));
     world.shards.insert(NodeId(1), later.clone());
-    for (asker, measured) in [(earlier, 0), (later, 1)] {
-        let ShardBody::Probe { shard, sent } = asker.probe_at(world.effects.uptime()) else {
+    for (prober, measured) in [(earlier, 0), (later, 1)] {
+        let ShardBody::Probe { shard, sent } = prober.probe_at(world.effects.uptime()) else {
             panic!("expected a probe")
         };
         let body = ShardBody::ProbeReply { shard, sent, now: world.effects.now() };
-        world.step(1, Input::Message(NodeId(2), Message { epoch: asker.epoch(), body }));
+        world.step(1, Input::Message(NodeId(2), Message { epoch: prober.epoch(), body }));
         assert_eq!(world.shards[&NodeId(1)].clocks().offsets().len(), measured);
     }
 }

@@ -7,11 +7,11 @@ use crate::core::{
 };
 
 /// The time at which the value has expired, in microseconds after the start of the test.
-const OVER: u64 = 6_000;
+const EXPIRED_AT: u64 = 6_000;
 
 impl World {
     /// Stores a value that expires after the fifth millisecond.
-    pub(super) fn put_for_a_while(&mut self, node: u32) {
+    pub(super) fn put_with_ttl(&mut self, node: u32) {
         let deadline = Deadline::try_from(1_005).unwrap();
         let value = Some(Value::trusted("v").until(Some(deadline)));
         let put = Request::Put { key: Key::trusted("k"), value, level: Level::Quorum };
@@ -28,17 +28,17 @@ impl World {
 }
 
 #[test]
-fn a_value_is_read_until_its_deadline_and_becomes_a_tombstone_of_its_version() {
+fn expired_value_becomes_tombstone_with_same_version() {
     let mut world = World::new(3, 3);
-    world.put_for_a_while(1);
+    world.put_with_ttl(1);
     assert!(world.effects.timers.iter().any(|(timer, _)| *timer == ShardTimer::Expire));
-    world.effects.now = OVER - 1;
+    world.effects.now = EXPIRED_AT - 1;
     assert_eq!(world.reads(2).as_deref(), Some("v"));
     world.effects.timers.clear();
     world.step(3, Input::Timer(ShardTimer::Expire));
     assert_eq!(world.effects.timers.len(), 1, "the timer is rearmed");
     assert_eq!(world.held(3).as_deref(), Some("v"));
-    world.effects.now = OVER;
+    world.effects.now = EXPIRED_AT;
     assert_eq!(world.reads(2), None);
     let version = world.shards[&NodeId(3)].version("k");
     let digests = world.shards[&NodeId(3)].digests();
@@ -49,7 +49,7 @@ fn a_value_is_read_until_its_deadline_and_becomes_a_tombstone_of_its_version() {
     // One replica has a tombstone and the others an expired value, which needs no repair.
     world.effects.notes.clear();
     assert_eq!(world.reads(1), None);
-    assert!(!world.effects.notes.contains(&Note::ReadRepaired));
+    assert!(!world.effects.notes.contains(&Counter::ReadRepaired));
     // No value with a TTL is left, so the timer is not rearmed.
     world.effects.timers.clear();
     world.step(3, Input::Timer(ShardTimer::Expire));
@@ -71,7 +71,7 @@ fn with_expired(total: usize, nth: usize) -> Shard {
 
 /// Runs one expiry step. Returns the number of values expired so far, and the delay before the next step.
 fn expiry_step(shard: &mut Shard) -> (usize, Micros) {
-    let mut effects = Effects { now: OVER, ..Effects::default() };
+    let mut effects = Effects { now: EXPIRED_AT, ..Effects::default() };
     shard.handle(Input::Timer(ShardTimer::Expire), &mut effects);
     (shard.expiry().1, effects.timers[0].1)
 }
@@ -94,10 +94,10 @@ fn few_expired_values_among_many_are_found_in_one_step() {
 }
 
 #[test]
-fn who_doubts_its_clock_ends_nothing() {
+fn expiry_waits_while_clock_is_untrusted() {
     let mut world = World::new(3, 3);
-    world.put_for_a_while(1);
-    world.effects.now = OVER;
+    world.put_with_ttl(1);
+    world.effects.now = EXPIRED_AT;
     world.shards.get_mut(&NodeId(3)).unwrap().guard = ClockGuard::new(Micros(1));
     world.step(3, Input::Timer(ShardTimer::Expire));
     assert_eq!(world.held(3).as_deref(), Some("v"));
@@ -106,7 +106,7 @@ fn who_doubts_its_clock_ends_nothing() {
 
 /// Regression test for simulation seed 1638.
 #[test]
-fn a_clock_that_jumps_for_a_moment_ends_nothing() {
+fn clock_jump_expires_nothing() {
     for nodes in [1, 3] {
         let mut world = World::new(nodes, nodes);
         let mut config = world.shards[&NodeId(1)].config.clone();
@@ -119,18 +119,18 @@ fn a_clock_that_jumps_for_a_moment_ends_nothing() {
             let body = ShardBody::ProbeReply { shard: 0, sent, now };
             world.step(1, Input::Message(NodeId(peer), Message { epoch, body }));
         }
-        world.put_for_a_while(1);
+        world.put_with_ttl(1);
         assert_eq!(world.held(1).as_deref(), Some("v"));
-        world.effects.jumped_by = OVER;
+        world.effects.jumped_by = EXPIRED_AT;
         world.step(1, Input::Timer(ShardTimer::Expire));
         assert_eq!(world.held(1).as_deref(), Some("v"), "{nodes} nodes");
     }
 }
 
 #[test]
-fn an_owner_that_shows_a_value_says_that_it_lacks_the_tombstone() {
+fn gc_query_reports_unexpired_value_as_lacking() {
     let mut world = World::new(3, 3);
-    world.put_for_a_while(1);
+    world.put_with_ttl(1);
     let version = world.shards[&NodeId(1)].version("k").unwrap();
     let tombstones = vec![(slot_of_k(), vec![(Key::trusted("k"), version)])];
     let mut lacks = |now| {
@@ -138,7 +138,7 @@ fn an_owner_that_shows_a_value_says_that_it_lacks_the_tombstone() {
         let request = SlotsRequest::Tombstones { round: 1, slots: tombstones.clone() };
         let body = ShardBody::SlotsRequest { shard: 0, request };
         let epoch = world.shards[&NodeId(2)].epoch();
-        world.hear(2, NodeId(1), Message { epoch, body: body.into() });
+        world.receive(2, NodeId(1), Message { epoch, body: body.into() });
         let (_, _, answer) = world.waiting.pop().unwrap();
         match answer.body {
             Body::Shard(ShardBody::SlotsAnswer {
@@ -147,14 +147,14 @@ fn an_owner_that_shows_a_value_says_that_it_lacks_the_tombstone() {
             other => panic!("{other}"),
         }
     };
-    assert_eq!(lacks(OVER - 1), 1);
-    assert_eq!(lacks(OVER), 0, "an expired value counts as the tombstone");
+    assert_eq!(lacks(EXPIRED_AT - 1), 1);
+    assert_eq!(lacks(EXPIRED_AT), 0, "an expired value counts as the tombstone");
 }
 
 #[test]
-fn a_shard_that_restarts_with_values_that_have_deadlines_looks_for_them_unasked() {
+fn expiry_timer_is_armed_after_restart() {
     let mut world = World::new(1, 1);
-    world.put_for_a_while(1);
+    world.put_with_ttl(1);
     let record = world.shards[&NodeId(1)].record("k").unwrap();
     let (mut restarted, mut effects) = (shard_of(1, 1, &ring(1, 1)), Effects::default());
     restarted.restore(&Key::trusted("k"), &record);

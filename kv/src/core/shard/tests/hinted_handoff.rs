@@ -18,8 +18,8 @@ fn owners(ring: &Ring) -> Vec<NodeId> {
     ring.owners(slot_of_k()).all().to_vec()
 }
 
-fn noted(world: &World, note: Note) -> usize {
-    world.effects.notes.iter().filter(|noted| **noted == note).count()
+fn count_notes(world: &World, note: Counter) -> usize {
+    world.effects.notes.iter().filter(|count_notes| **count_notes == note).count()
 }
 
 /// Returns the joint ring in which a member leaves, and the final ring after it.
@@ -34,11 +34,12 @@ fn without(ring: &Ring, node: NodeId) -> (Arc<Ring>, Arc<Ring>) {
 
 /// Times out a put that reaches no replica, from a coordinator that is not a replica. Returns the coordinator and the
 /// cluster.
-fn unheard(nodes: usize, is_it: impl Fn(NodeId) -> bool) -> (u32, World) {
+fn undelivered_put(nodes: usize, is_eligible: impl Fn(NodeId) -> bool) -> (u32, World) {
     let mut world = world(nodes, 8);
     let owners = owners(&ring(nodes, 3));
     let members = (1..=u32::try_from(nodes).unwrap()).map(NodeId);
-    let outsider = members.into_iter().find(|node| !owners.contains(node) && is_it(*node)).unwrap();
+    let outsider =
+        members.into_iter().find(|node| !owners.contains(node) && is_eligible(*node)).unwrap();
     world.put(outsider.0, "v", Level::Quorum);
     world.waiting.clear();
     world.step(outsider.0, Input::Timer(ShardTimer::Timeout));
@@ -48,7 +49,7 @@ fn unheard(nodes: usize, is_it: impl Fn(NodeId) -> bool) -> (u32, World) {
 }
 
 #[test]
-fn a_hint_of_many_bytes_weighs_as_much_as_several() {
+fn large_hint_counts_as_several() {
     let mut world = world(3, 9);
     let hints = &mut world.shards.get_mut(&NodeId(1)).unwrap().hints;
     let version = Version { timestamp: Timestamp(1), node: NodeId(1) };
@@ -58,7 +59,7 @@ fn a_hint_of_many_bytes_weighs_as_much_as_several() {
 }
 
 #[test]
-fn an_owner_that_was_away_gets_what_it_missed_and_no_slot_is_compared() {
+fn hint_repairs_returning_replica_without_anti_entropy() {
     let mut world = world(3, 8);
     world.put(1, "v", Level::Quorum);
     world.deliver(|_, to, _| to == 2);
@@ -78,7 +79,7 @@ fn an_owner_that_was_away_gets_what_it_missed_and_no_slot_is_compared() {
 }
 
 #[test]
-fn answered_puts_that_are_still_awaited_are_as_few_as_those_under_way() {
+fn trailing_puts_are_bounded_by_in_flight_limit() {
     let mut world = world(3, 8);
     (0..3).for_each(|_| world.put(1, "v", Level::One));
     assert_eq!(hints(&world, 1), (2, world.shards[&NodeId(1)].config.max_in_flight));
@@ -91,11 +92,11 @@ fn a_hint_is_written_once() {
     let shard = world.shards.get_mut(&NodeId(1)).unwrap();
     let put = shard.hints.trailing.values().next().unwrap().clone();
     (0..3).for_each(|_| shard.hint(&put, &mut world.effects));
-    assert_eq!(noted(&world, Note::HintKept), 2, "one for each of the other owners");
+    assert_eq!(count_notes(&world, Counter::HintKept), 2, "one for each of the other owners");
 }
 
 #[test]
-fn a_put_that_all_owners_acknowledged_leaves_no_hint() {
+fn fully_acknowledged_put_leaves_no_hint() {
     let mut world = world(3, 8);
     for level in [Level::One, Level::Quorum, Level::All] {
         world.put(1, "v", level);
@@ -103,12 +104,12 @@ fn a_put_that_all_owners_acknowledged_leaves_no_hint() {
         assert_eq!(hints(&world, 1), (0, 0), "{level}");
     }
     world.step(1, Input::Timer(ShardTimer::Timeout));
-    assert_eq!(noted(&world, Note::HintKept), 0);
+    assert_eq!(count_notes(&world, Counter::HintKept), 0);
 }
 
 #[test]
-fn a_write_that_no_owner_heard_of_is_kept_by_its_coordinator_and_survives_a_restart() {
-    let (outsider, mut world) = unheard(4, |_| true);
+fn hint_for_undelivered_write_survives_restart() {
+    let (outsider, mut world) = undelivered_put(4, |_| true);
     let entries = std::mem::take(&mut world.effects.entries);
     let mut restarted = shard_of(outsider, 1, &ring(4, 3));
     for entry in &entries {
@@ -129,12 +130,12 @@ fn a_write_that_no_owner_heard_of_is_kept_by_its_coordinator_and_survives_a_rest
 }
 
 #[test]
-fn a_hint_for_an_owner_that_left_goes_to_the_owners_of_now() {
+fn hint_for_former_replica_goes_to_current_replicas() {
     let first = ring(5, 3);
     let left = owners(&first)[0];
     let (joint, last) = without(&first, left);
     let stays_out = |node: NodeId| !owners(&last).contains(&node);
-    let (outsider, mut world) = unheard(5, stays_out);
+    let (outsider, mut world) = undelivered_put(5, stays_out);
     // Keep only the hint for the leaving replica.
     for owner in owners(&first).into_iter().filter(|owner| *owner != left) {
         let shard = world.shards.get_mut(&NodeId(outsider)).unwrap();
@@ -151,12 +152,12 @@ fn a_hint_for_an_owner_that_left_goes_to_the_owners_of_now() {
     for owner in owners(&last) {
         assert_eq!(world.held(owner.0).as_deref(), Some("v"), "{owner}");
     }
-    assert!(noted(&world, Note::HintRerouted) > 0);
+    assert!(count_notes(&world, Counter::HintRerouted) > 0);
 }
 
 #[test]
-fn who_leaves_is_not_done_before_an_owner_has_what_it_keeps_for_others() {
-    let (outsider, mut world) = unheard(4, |_| true);
+fn leave_waits_for_hint_delivery() {
+    let (outsider, mut world) = undelivered_put(4, |_| true);
     let (joint, _) = without(&ring(4, 3), NodeId(outsider));
     (1..=4).for_each(|node| world.step(node, Input::Ring(joint.clone())));
     world.effects.synced.clear();
@@ -164,8 +165,10 @@ fn who_leaves_is_not_done_before_an_owner_has_what_it_keeps_for_others() {
     assert!(!world.shards[&NodeId(outsider)].has_handed_over());
     assert_eq!(world.effects.synced, []);
     // The other two replicas are down.
-    let taker = owners(&joint)[1].0;
-    world.waiting.retain(|(from, to, _)| [outsider, taker].contains(&to.0) && from.0 == outsider);
+    let recipient = owners(&joint)[1].0;
+    world
+        .waiting
+        .retain(|(from, to, _)| [outsider, recipient].contains(&to.0) && from.0 == outsider);
     world.deliver(|_, _, name| name == "hints");
     world.deliver(|_, _, name| name == "taken");
     assert_eq!(hints(&world, outsider), (0, 0));
@@ -173,13 +176,13 @@ fn who_leaves_is_not_done_before_an_owner_has_what_it_keeps_for_others() {
 }
 
 #[test]
-fn there_are_no_more_hints_than_there_is_room_for_and_who_lacks_one_is_found_by_its_digest() {
+fn hint_beyond_limit_is_left_to_anti_entropy() {
     let mut world = world(3, 1);
     world.put(1, "v", Level::One);
     world.waiting.clear();
     world.step(1, Input::Timer(ShardTimer::Timeout));
     assert_eq!(hints(&world, 1), (1, 0));
-    assert_eq!(noted(&world, Note::HintRefused), 1);
+    assert_eq!(count_notes(&world, Counter::HintRefused), 1);
     (1..=3).for_each(|node| world.step(node, Input::Timer(ShardTimer::Sync)));
     world.deliver_all();
     assert_eq!([2, 3].map(|node| world.held(node)), [Some("v".into()), Some("v".into())]);
@@ -187,8 +190,8 @@ fn there_are_no_more_hints_than_there_is_room_for_and_who_lacks_one_is_found_by_
 
 /// Counting from when the process saw the replica go down would let every restart extend a hint's life.
 #[test]
-fn a_hint_is_as_old_as_its_version_whenever_the_node_started() {
-    let (outsider, mut world) = unheard(4, |_| true);
+fn hint_age_is_not_reset_by_restart() {
+    let (outsider, mut world) = undelivered_put(4, |_| true);
     let mut restarted = shard_of(outsider, 1, &ring(4, 3));
     for entry in &world.effects.entries {
         if let Entry::Hint(owner, key, hint) = entry {
@@ -201,11 +204,11 @@ fn a_hint_is_as_old_as_its_version_whenever_the_node_started() {
     world.shards.insert(NodeId(outsider), restarted);
     world.step(outsider, Input::Timer(ShardTimer::Hint));
     assert_eq!((world.waiting.len(), hints(&world, outsider)), (0, (0, 0)));
-    assert_eq!(noted(&world, Note::HintExpired), 3);
+    assert_eq!(count_notes(&world, Counter::HintExpired), 3);
 }
 
 #[test]
-fn a_round_sends_so_many_pages_of_hints_to_an_owner_and_the_next_one_goes_on() {
+fn hint_round_is_limited_in_pages() {
     let mut world = world(3, 16);
     let version = Version { timestamp: world.effects.now(), node: NodeId(1) };
     let shard = world.shards.get_mut(&NodeId(1)).unwrap();
@@ -225,7 +228,7 @@ fn a_round_sends_so_many_pages_of_hints_to_an_owner_and_the_next_one_goes_on() {
 
 /// Otherwise a node under write load could gain hints faster than it delivers them, and never finish leaving.
 #[test]
-fn who_leaves_gets_rid_of_all_its_hints_at_once() {
+fn leaving_node_sends_all_hints_at_once() {
     let mut world = world(4, 16);
     let (joint, _) = without(&ring(4, 3), NodeId(1));
     let version = Version { timestamp: world.effects.now(), node: NodeId(1) };
@@ -235,14 +238,14 @@ fn who_leaves_gets_rid_of_all_its_hints_at_once() {
         let hint = Hint::Kept(Record { version, value: Some(Value::trusted("v")) });
         shard.restore_hint(NodeId(2), &Key::trusted(&number.to_string()), &hint);
     }
-    shard.arm_hints(&mut world.effects);
+    shard.arm_hint_timer(&mut world.effects);
     (1..=4).for_each(|node| world.step(node, Input::Ring(joint.clone())));
     world.deliver_all();
     assert_eq!(hints(&world, 1).0, 0);
 }
 
 #[test]
-fn an_owner_keeps_no_second_copy_of_a_record_for_its_hints() {
+fn hint_on_replica_does_not_copy_record() {
     let mut world = world(3, 8);
     world.put(1, "v", Level::One);
     world.step(1, Input::Timer(ShardTimer::Timeout));
@@ -255,7 +258,7 @@ fn large_value() -> String {
 }
 
 #[test]
-fn answered_puts_become_hints_at_once_if_they_hold_too_many_bytes() {
+fn trailing_puts_become_hints_at_byte_limit() {
     let (mut world, value) = (world(3, 8), large_value());
     world.shards.get_mut(&NodeId(1)).unwrap().config.max_in_flight = 100;
     let awaited = [(); 6].map(|()| {
@@ -267,7 +270,7 @@ fn answered_puts_become_hints_at_once_if_they_hold_too_many_bytes() {
 }
 
 #[test]
-fn puts_that_are_no_longer_awaited_leave_their_room_to_later_ones() {
+fn finished_trailing_puts_release_their_bytes() {
     let ends: [fn(&mut World); 2] =
         [World::deliver_all, |world| world.step(1, Input::Timer(ShardTimer::Timeout))];
     for end in ends {
@@ -283,8 +286,8 @@ fn puts_that_are_no_longer_awaited_leave_their_room_to_later_ones() {
 }
 
 #[test]
-fn records_that_only_hints_hold_count_as_memory_until_owners_have_them() {
-    let (outsider, mut world) = unheard(4, |_| true);
+fn hint_records_count_as_memory_until_delivered() {
+    let (outsider, mut world) = undelivered_put(4, |_| true);
     let bytes = |world: &World| world.shards[&NodeId(outsider)].hint_bytes();
     assert_eq!(bytes(&world), 3 * ("k".len() + "v".len()));
     world.step(outsider, Input::Timer(ShardTimer::Hint));

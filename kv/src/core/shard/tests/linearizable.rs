@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_linearizable_put_is_larger_than_what_a_majority_told() {
+fn linearizable_put_supersedes_majority_versions() {
     let mut world = World::new(3, 3);
     // n2 and n3 hold a version far ahead of n1's clock.
     world.effects.now = 5_000_000;
@@ -22,7 +22,7 @@ fn a_linearizable_put_is_larger_than_what_a_majority_told() {
 }
 
 #[test]
-fn a_linearizable_put_that_no_majority_answers_is_unavailable_and_writes_nothing() {
+fn linearizable_put_without_majority_is_unavailable_and_writes_nothing() {
     let mut world = World::new(3, 3);
     world.put(1, "v", Level::Linearizable);
     world.step(1, Input::Timer(ShardTimer::Hedge));
@@ -34,7 +34,7 @@ fn a_linearizable_put_that_no_majority_answers_is_unavailable_and_writes_nothing
 }
 
 #[test]
-fn a_linearizable_put_that_wrote_times_out_as_any_other() {
+fn linearizable_put_times_out_in_write_phase() {
     let mut world = World::new(3, 3);
     world.put(1, "v", Level::Linearizable);
     world.deliver(|_, _, name| name == "read");
@@ -44,7 +44,7 @@ fn a_linearizable_put_that_wrote_times_out_as_any_other() {
 }
 
 #[test]
-fn a_linearizable_put_asks_anew_on_a_newer_ring_until_it_has_a_version() {
+fn linearizable_put_requeries_on_new_ring_until_versioned() {
     let mut world = World::new(3, 3);
     let first = world.shards[&NodeId(1)].ring.clone();
     let next = Arc::new(first.next(first.members().clone()).unwrap());

@@ -22,14 +22,14 @@ use super::*;
 use crate::core::{
     clock::ClockGuard,
     env::{
-        Clients, Clock, Entry, Failure, Journal, Network, Note, Progress, Reply, Request,
+        Clients, Clock, Counter, Entry, Failure, Journal, Network, Progress, Reply, Request,
         ShardTimer, Timers, Trace,
     },
     message::{Body, KeyAnswer, KeyRequest, Message, ShardBody, SlotsAnswer, SlotsRequest},
     quorum::Level,
     record::{Record, Version},
     ring::{Member, MemberState, RING_SIZE, Ring, slot_of},
-    time::{ClockDoubt, Micros, Timestamp},
+    time::{ClockError, Micros, Timestamp},
     types::{Epoch, Incarnation, Key, NodeId, OpId, RequestId, Slot, Value},
 };
 
@@ -44,7 +44,7 @@ struct Effects {
     entries: Vec<Entry>,
     synced: Vec<Epoch>,
     timers: Vec<(ShardTimer, Micros)>,
-    notes: Vec<Note>,
+    notes: Vec<Counter>,
 }
 
 impl Clock for Effects {
@@ -88,7 +88,7 @@ impl Progress for Effects {
 }
 
 impl Trace for Effects {
-    fn note(&mut self, note: Note) {
+    fn note(&mut self, note: Counter) {
         self.notes.push(note);
     }
 }
@@ -143,7 +143,7 @@ impl World {
     }
 
     /// Creates a joint ring in which n2 joins n1, so that both will replicate every key.
-    fn joined_by_a_second() -> Self {
+    fn with_joining_node() -> Self {
         let mut world = Self::new(2, 2);
         let ring = world.shards[&NodeId(1)].ring.clone();
         let mut members = ring.members().clone();
@@ -195,13 +195,13 @@ impl World {
         let now: Vec<(NodeId, NodeId, Message)> = now;
         let count = now.len();
         for (from, to, message) in now {
-            self.hear(to.0, from, message);
+            self.receive(to.0, from, message);
         }
         count
     }
 
     /// Delivers one message, routing it as the node would.
-    fn hear(&mut self, node: u32, from: NodeId, message: Message) {
+    fn receive(&mut self, node: u32, from: NodeId, message: Message) {
         let Message { epoch, body } = message;
         let input = match body {
             Body::KeyRequest(body) => {
@@ -221,13 +221,13 @@ impl World {
     }
 
     /// Delivers all messages, except that those for node `down` are lost.
-    fn deliver_all_but(&mut self, away: u32) {
-        while self.deliver(|_, to, _| to != away) > 0 {}
+    fn deliver_all_but(&mut self, down: u32) {
+        while self.deliver(|_, to, _| to != down) > 0 {}
         self.waiting.clear();
     }
 
     /// Fires the hedge timer 16 times, and returns the number of messages sent at each tick.
-    fn asks_again(&mut self, node: u32) -> [usize; 16] {
+    fn resends_per_tick(&mut self, node: u32) -> [usize; 16] {
         std::array::from_fn(|_| {
             self.waiting.clear();
             self.step(node, Input::Timer(ShardTimer::Hedge));
@@ -255,7 +255,7 @@ fn value_of(reply: &Reply) -> Option<&str> {
 }
 
 #[test]
-fn a_put_at_quorum_is_answered_when_a_majority_has_it() {
+fn quorum_put_completes_at_majority() {
     let mut world = World::new(3, 3);
     world.put(1, "v", Level::Quorum);
     assert!(world.replies().is_empty(), "one of three is not a majority");
@@ -267,10 +267,10 @@ fn a_put_at_quorum_is_answered_when_a_majority_has_it() {
 
 /// Peer links use the size to send small messages first.
 #[test]
-fn a_message_weighs_what_its_records_do() {
+fn message_size_counts_record_bytes() {
     let weight = |world: &World, name: &str| {
-        let said = world.waiting.iter().find(|(.., message)| message.body.name() == name);
-        said.map(|(.., message)| message.body.bytes())
+        let sent = world.waiting.iter().find(|(.., message)| message.body.name() == name);
+        sent.map(|(.., message)| message.body.bytes())
     };
     for (value, write, found) in [(Some("value"), 6, 5), (None, 1, 0)] {
         let mut world = World::new(3, 3);
@@ -293,27 +293,27 @@ fn a_message_weighs_what_its_records_do() {
 
 /// The simulator's traces rely on this.
 #[test]
-fn a_message_names_the_operation_that_it_is_about() {
+fn message_carries_its_operation_id() {
     let mut world = World::new(3, 3);
     let first = OpId::first_of(0, Incarnation(1));
     assert!(world.shards[&NodeId(1)].may_await(first), "the operation has not begun");
     world.put(1, "v", Level::All);
     for name in ["write", "written"] {
         assert!(world.waiting.iter().all(|(.., message)| message.body.op() == Some(first)));
-        assert_eq!(world.deliver(|_, _, said| said == name), 2);
+        assert_eq!(world.deliver(|_, _, sent| sent == name), 2);
     }
     assert!(!world.shards[&NodeId(1)].may_await(first), "the operation is complete");
     assert!(world.shards[&NodeId(1)].may_await(first.next()));
 }
 
 #[test]
-fn who_is_told_that_nothing_was_done_can_rely_on_it() {
+fn only_unapplied_failures_are_definite() {
     assert!(Failure::Busy.is_definite() && Failure::Stale.is_definite());
     assert!(!Failure::Timeout.is_definite() && !Failure::TooLate.is_definite());
 }
 
 #[test]
-fn an_acknowledgement_that_comes_twice_counts_once() {
+fn duplicate_ack_counts_once() {
     let mut world = World::new(5, 5);
     world.put(1, "v", Level::Quorum);
     world.deliver(|_, to, _| to == 2);
@@ -326,7 +326,7 @@ fn an_acknowledgement_that_comes_twice_counts_once() {
 }
 
 #[test]
-fn a_request_of_an_earlier_epoch_is_fenced_and_begins_anew_with_its_version() {
+fn fenced_request_restarts_with_same_version() {
     let mut world = World::new(3, 3);
     let first = world.shards[&NodeId(1)].ring.clone();
     let next = Arc::new(first.next(first.members().clone()).unwrap());
@@ -335,7 +335,7 @@ fn a_request_of_an_earlier_epoch_is_fenced_and_begins_anew_with_its_version() {
     world.put(1, "v", Level::Quorum);
     let version = world.shards[&NodeId(1)].version("k");
     world.deliver(|_, _, name| name == "write");
-    assert_eq!(world.effects.notes.iter().filter(|note| **note == Note::Fenced).count(), 2);
+    assert_eq!(world.effects.notes.iter().filter(|note| **note == Counter::Fenced).count(), 2);
     assert_eq!((world.held(2), world.held(3)), (None, None));
     world.deliver_all();
     assert!(world.replies().is_empty());
@@ -346,7 +346,7 @@ fn a_request_of_an_earlier_epoch_is_fenced_and_begins_anew_with_its_version() {
 }
 
 #[test]
-fn answers_of_an_earlier_epoch_do_not_count() {
+fn acks_from_earlier_epoch_do_not_count() {
     let mut world = World::new(3, 3);
     world.put(1, "v", Level::Quorum);
     world.deliver(|_, _, name| name == "write");
@@ -358,7 +358,7 @@ fn answers_of_an_earlier_epoch_do_not_count() {
 }
 
 #[test]
-fn on_a_joint_ring_a_put_needs_both_majorities() {
+fn joint_ring_put_needs_both_majorities() {
     let mut world = World::new(4, 3);
     let first = world.shards[&NodeId(1)].ring.clone();
     let mut members: BTreeMap<NodeId, Member> = first.members().clone();
@@ -376,7 +376,7 @@ fn on_a_joint_ring_a_put_needs_both_majorities() {
 }
 
 #[test]
-fn a_request_beyond_the_bound_is_refused_as_busy() {
+fn request_beyond_in_flight_limit_fails_busy() {
     let mut world = World::new(3, 3);
     (0..3).for_each(|_| world.get(1, Level::All));
     assert_eq!(world.replies(), [Reply::Failed(Failure::Busy)]);
@@ -384,7 +384,7 @@ fn a_request_beyond_the_bound_is_refused_as_busy() {
 }
 
 #[test]
-fn a_request_is_given_up_at_the_second_firing_at_the_latest() {
+fn request_times_out_by_second_timer_tick() {
     let mut world = World::new(3, 3);
     world.put(1, "v", Level::Quorum);
     let armed = world.effects.timers.iter().filter(|(timer, _)| *timer == ShardTimer::Timeout);
@@ -404,35 +404,35 @@ fn a_request_is_given_up_at_the_second_firing_at_the_latest() {
 }
 
 #[test]
-fn silent_owners_are_asked_again_ever_more_rarely() {
+fn hedging_backs_off_exponentially() {
     let mut world = World::new(3, 3);
     world.put(1, "v", Level::Quorum);
-    assert_eq!(world.asks_again(1), [2, 2, 0, 2, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 2]);
+    assert_eq!(world.resends_per_tick(1), [2, 2, 0, 2, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 2]);
 }
 
 /// A large value must not be resent before it can have arrived.
 #[test]
-fn owners_have_time_to_get_a_large_value() {
+fn hedging_allows_transit_time_for_large_value() {
     let mut world = World::new(3, 3);
     world.put(1, &"v".repeat(10_000), Level::Quorum);
     // A link carries ten bytes per microsecond, and a hedge tick is 100 microseconds.
-    assert_eq!(world.asks_again(1), [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 2, 0, 2, 0, 0]);
+    assert_eq!(world.resends_per_tick(1), [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 2, 0, 2, 0, 0]);
 }
 
 #[test]
-fn anti_entropy_brings_a_replica_what_it_missed_and_then_rests() {
+fn anti_entropy_repairs_missed_write_then_idles() {
     let mut world = World::new(2, 2);
     world.put(1, "v", Level::One);
     world.waiting.clear();
     world.step(2, Input::Timer(ShardTimer::Sync));
     world.deliver_all();
     assert_eq!(world.held(2), Some("v".into()));
-    assert!(world.effects.notes.contains(&Note::RecordSynced));
+    assert!(world.effects.notes.contains(&Counter::RecordSynced));
     world.effects.notes.clear();
     world.step(2, Input::Timer(ShardTimer::Sync));
     world.step(1, Input::Timer(ShardTimer::Sync));
     world.deliver_all();
-    assert!(!world.effects.notes.contains(&Note::SlotDiffered));
+    assert!(!world.effects.notes.contains(&Counter::SlotDiffered));
 }
 
 #[test]
@@ -449,7 +449,7 @@ fn anti_entropy_merges_a_key_only_into_its_own_slot() {
 }
 
 #[test]
-fn what_is_read_elsewhere_moves_the_clock_on() {
+fn replicated_write_advances_clock() {
     let mut world = World::new(3, 3);
     let body = KeyRequest::Write {
         op: OpId { shard: 0, sequence: 1 },
@@ -461,7 +461,7 @@ fn what_is_read_elsewhere_moves_the_clock_on() {
         },
         sure_upto: Timestamp(0),
     };
-    world.hear(1, NodeId(3), Message { epoch: Epoch(1), body: body.into() });
+    world.receive(1, NodeId(3), Message { epoch: Epoch(1), body: body.into() });
     world.put(1, "v", Level::One);
     assert_eq!(
         world.held(1),
@@ -471,7 +471,7 @@ fn what_is_read_elsewhere_moves_the_clock_on() {
 }
 
 /// Returns the hedge delay after measuring these round trips to a peer.
-fn hedged_after(round_trips: &[u64]) -> u64 {
+fn hedge_delay(round_trips: &[u64]) -> u64 {
     let mut world = World::new(3, 3);
     let epoch = world.shards[&NodeId(1)].epoch();
     for round_trip in round_trips {
@@ -486,7 +486,7 @@ fn hedged_after(round_trips: &[u64]) -> u64 {
 }
 
 #[test]
-fn owners_are_late_after_four_round_trips_within_bounds() {
+fn hedge_delay_is_four_round_trips_within_bounds() {
     // The request timeout is 1,000, and a hedged request needs time for its response.
     for (round_trips, after) in [
         (&[][..], 100),
@@ -498,7 +498,7 @@ fn owners_are_late_after_four_round_trips_within_bounds() {
         (&[50, 9_000], 224),
         (&[9_000, 50], 200),
     ] {
-        assert_eq!(hedged_after(round_trips), after, "{round_trips:?}");
+        assert_eq!(hedge_delay(round_trips), after, "{round_trips:?}");
     }
     let mut shard = shard_of(1, 1, &ring(3, 3));
     (shard.config.request_timeout, shard.round_trip) = (Micros(10_000), 9_000);

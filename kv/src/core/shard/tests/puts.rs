@@ -20,7 +20,7 @@ fn ahead(nodes: usize, writer: u32) -> (World, Version) {
 
 /// Returns whether a write was reissued, and asserts that it happened at most once.
 fn reissued(world: &World) -> bool {
-    let count = world.effects.notes.iter().filter(|note| **note == Note::WriteReissued).count();
+    let count = world.effects.notes.iter().filter(|note| **note == Counter::WriteReissued).count();
     assert!(count <= 1, "a write is reissued at most once");
     count == 1
 }
@@ -39,7 +39,7 @@ fn written(replies: &[Reply]) -> Version {
 }
 
 #[test]
-fn a_put_at_quorum_beats_what_a_majority_was_told_before_though_its_clock_is_behind() {
+fn quorum_put_with_slow_clock_supersedes_earlier_write() {
     let (mut world, ahead) = ahead(3, 3);
     world.put(1, "v", Level::Quorum);
     assert!(world.held(1) == Some("v".into()) && !reissued(&world));
@@ -55,7 +55,7 @@ fn a_put_at_quorum_beats_what_a_majority_was_told_before_though_its_clock_is_beh
 }
 
 #[test]
-fn a_put_at_all_is_issued_again_when_all_have_told() {
+fn put_at_all_is_reissued_after_all_acks() {
     let (mut world, ahead) = ahead(3, 3);
     world.put(1, "v", Level::All);
     world.deliver(|_, to, _| to == 2);
@@ -67,7 +67,7 @@ fn a_put_at_all_is_issued_again_when_all_have_told() {
 }
 
 #[test]
-fn where_clocks_agree_nothing_is_issued_again() {
+fn no_reissue_when_clocks_agree() {
     let mut world = World::new(3, 3);
     for (node, level) in [(1, Level::Quorum), (2, Level::Quorum), (3, Level::All)] {
         world.put(node, "v", level);
@@ -78,7 +78,7 @@ fn where_clocks_agree_nothing_is_issued_again() {
 }
 
 #[test]
-fn an_acknowledgement_of_the_first_issue_does_not_count_for_the_second() {
+fn reissued_write_ignores_acks_of_first_attempt() {
     let (mut world, _) = ahead(3, 3);
     world.put(1, "v", Level::Quorum);
     world.deliver(|_, _, name| name == "write");
@@ -86,13 +86,13 @@ fn an_acknowledgement_of_the_first_issue_does_not_count_for_the_second() {
     assert!(reissued(&world));
     assert_eq!(world.deliver(|from, _, name| name == "written" && from == 3), 1);
     assert!(world.replies().is_empty(), "n3 has the first version only");
-    assert!(world.effects.notes.contains(&Note::LateAnswer));
+    assert!(world.effects.notes.contains(&Counter::LateAnswer));
     world.deliver_all();
     written(&world.replies());
 }
 
 #[test]
-fn a_put_is_issued_again_once_for_what_is_newer_then_was_written_at_the_same_time() {
+fn reissue_happens_once_despite_concurrent_newer_write() {
     let (mut world, first) = ahead(3, 3);
     world.put(1, "v", Level::Quorum);
     world.deliver(|_, to, _| to == 2);
@@ -111,7 +111,7 @@ fn a_put_is_issued_again_once_for_what_is_newer_then_was_written_at_the_same_tim
 }
 
 #[test]
-fn what_an_owner_told_on_an_older_ring_is_kept() {
+fn newer_version_reported_on_older_ring_still_causes_reissue() {
     let (mut world, ahead) = ahead(5, 3);
     world.put(1, "v", Level::Quorum);
     world.deliver(|_, to, _| to == 2);
@@ -127,7 +127,7 @@ fn what_an_owner_told_on_an_older_ring_is_kept() {
 }
 
 #[test]
-fn what_the_coordinator_itself_holds_on_a_newer_ring_counts_as_told() {
+fn coordinators_own_newer_version_causes_reissue_after_ring_change() {
     let (mut world, ahead) = ahead(3, 2);
     world.put(1, "v", Level::Quorum);
     world.waiting.clear();
@@ -144,7 +144,7 @@ fn what_the_coordinator_itself_holds_on_a_newer_ring_counts_as_told() {
 }
 
 #[test]
-fn a_second_issue_begins_anew_on_a_newer_ring_with_its_version() {
+fn reissued_write_keeps_its_version_across_ring_change() {
     let (mut world, ahead) = ahead(3, 3);
     world.put(1, "v", Level::Quorum);
     world.deliver(|_, to, _| to == 2);
@@ -159,7 +159,7 @@ fn a_second_issue_begins_anew_on_a_newer_ring_with_its_version() {
 }
 
 #[test]
-fn a_put_goes_on_though_an_owner_tells_its_version_late() {
+fn linearizable_put_survives_late_version_response() {
     let mut world = World::new(3, 3);
     world.put(1, "v", Level::Linearizable);
     world.deliver(|_, _, name| name == "read");
@@ -171,7 +171,7 @@ fn a_put_goes_on_though_an_owner_tells_its_version_late() {
 }
 
 #[test]
-fn what_owners_told_on_an_older_ring_does_not_count_on_the_next() {
+fn version_responses_from_older_ring_do_not_count() {
     let mut world = World::new(5, 5);
     world.put(1, "v", Level::Linearizable);
     world.deliver(|_, to, name| name == "read" && to == 2);
@@ -186,7 +186,7 @@ fn what_owners_told_on_an_older_ring_does_not_count_on_the_next() {
 }
 
 #[test]
-fn a_put_at_another_level_has_one_version() {
+fn one_and_linearizable_puts_are_never_reissued() {
     let (mut world, ahead) = ahead(3, 3);
     world.put(1, "v", Level::One);
     world.deliver_all();
@@ -207,19 +207,19 @@ fn a_put_at_another_level_has_one_version() {
 }
 
 #[test]
-fn what_an_owner_told_moves_the_clock_on_though_nobody_waits_for_it() {
+fn late_ack_still_advances_clock() {
     let (mut world, ahead) = ahead(3, 3);
     let newer = Some(ahead);
     let answer = KeyAnswer::Written { op: OpId { shard: 0, sequence: 9 }, again: false, newer };
     let message = Message { epoch: Epoch(1), body: answer.into() };
     world.step(1, Input::Message(NodeId(2), message));
-    assert!(world.effects.notes.contains(&Note::LateAnswer));
+    assert!(world.effects.notes.contains(&Counter::LateAnswer));
     world.put(1, "v", Level::One);
     assert!(written(&world.replies()) > ahead);
 }
 
 #[test]
-fn after_a_pause_no_put_gets_another_version() {
+fn pause_prevents_reissue() {
     let (mut world, _) = ahead(3, 3);
     world.put(1, "v", Level::Quorum);
     world.step(1, Input::Paused);
@@ -239,7 +239,7 @@ fn after_a_pause_no_put_gets_another_version() {
 
 /// A new version could overwrite what the client has written since.
 #[test]
-fn a_put_that_its_client_gave_up_gets_no_other_version() {
+fn abandoned_put_gets_no_new_version() {
     let (mut world, ahead) = ahead(3, 3);
     world.put(1, "given up", Level::Quorum);
     world.step(1, Input::GivenUp(RequestId(2)..=RequestId(9)));
@@ -272,7 +272,7 @@ fn two_writes_while_a_slot_moves() -> (World, u32, Arc<Ring>) {
 
 /// Of two pipelined writes, the first must not win while the key's only replica hands it over.
 #[test]
-fn writes_of_the_only_owner_keep_their_order_while_their_slot_moves() {
+fn sole_replica_keeps_write_order_during_handover() {
     let (mut world, ..) = two_writes_while_a_slot_moves();
     // The second write overtakes the first.
     world.waiting.reverse();
@@ -284,7 +284,7 @@ fn writes_of_the_only_owner_keep_their_order_while_their_slot_moves() {
 
 /// The order must also hold if the ring change completes before the other member has acknowledged.
 #[test]
-fn of_two_writes_that_outlive_the_move_of_their_slot_the_first_does_not_win() {
+fn sole_replica_keeps_write_order_after_handover_completes() {
     let (mut world, owner, joint) = two_writes_while_a_slot_moves();
     world.waiting.clear();
     let mut members = joint.members().clone();
@@ -299,7 +299,7 @@ fn of_two_writes_that_outlive_the_move_of_their_slot_the_first_does_not_win() {
 
 /// The other member is already the only replica, and has acknowledged a write that the later one must supersede.
 #[test]
-fn who_does_not_know_yet_that_it_is_no_owner_writes_what_is_newer() {
+fn former_sole_replica_reissues_above_new_replicas_write() {
     let mut world = World::new(2, 1);
     let owner = *world.owners().first().unwrap();
     let next_owner = 3 - owner;

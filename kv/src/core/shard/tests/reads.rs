@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_quorum_read_that_finds_owners_differ_repairs_a_majority_before_it_answers() {
+fn read_repair_reaches_majority_before_reply() {
     let mut world = World::new(4, 3);
     let owners = world.shards[&NodeId(1)].ring.owners(ring(4, 3).slot_of("k")).all().to_vec();
     let outsider = (1..=4).find(|node| !owners.contains(&NodeId(*node))).unwrap();
@@ -20,7 +20,7 @@ fn a_quorum_read_that_finds_owners_differ_repairs_a_majority_before_it_answers()
     world.effects.notes.clear();
     while world.deliver(|from, _, name| name == "found" && from == holder) > 0 {}
     world.deliver(|_, _, name| name == "found");
-    assert!(world.effects.notes.contains(&Note::ReadRepaired));
+    assert!(world.effects.notes.contains(&Counter::ReadRepaired));
     assert!(world.replies().is_empty(), "the repair is in flight");
     world.deliver(|_, _, name| name == "write");
     world.deliver(|_, _, name| name == "written");
@@ -31,7 +31,7 @@ fn a_quorum_read_that_finds_owners_differ_repairs_a_majority_before_it_answers()
 
 /// A replica lacks a value that is at its GC horizon, so the read is repeated.
 #[test]
-fn who_is_asked_once_more_has_as_much_time_as_before() {
+fn repeated_read_restarts_hedge_backoff() {
     let mut world = World::new(3, 3);
     let (key, value) = (Key::trusted("k"), Some(Value::trusted("v")));
     let version = Version { timestamp: Timestamp(1), node: NodeId(1) };
@@ -44,13 +44,13 @@ fn who_is_asked_once_more_has_as_much_time_as_before() {
     world.get(1, Level::Quorum);
     world.deliver(|_, _, name| name == "read");
     world.deliver(|_, _, name| name == "found");
-    assert!(world.effects.notes.contains(&Note::ReadDoubted));
+    assert!(world.effects.notes.contains(&Counter::ReadDoubted));
     // The first tick covers only earlier requests.
-    assert_eq!(world.asks_again(1)[..10], [0, 2, 2, 0, 2, 0, 0, 0, 2, 0]);
+    assert_eq!(world.resends_per_tick(1)[..10], [0, 2, 2, 0, 2, 0, 0, 0, 2, 0]);
 }
 
 #[test]
-fn a_session_read_goes_from_owner_to_owner_until_one_is_new_enough() {
+fn session_read_tries_replicas_until_one_is_current() {
     let mut world = World::new(3, 3);
     world.put(1, "v", Level::One);
     world.waiting.clear();
@@ -67,47 +67,47 @@ fn a_session_read_goes_from_owner_to_owner_until_one_is_new_enough() {
     }
     world.deliver_all();
     assert_eq!(world.replies().iter().find_map(value_of), Some("v"));
-    assert!(world.effects.notes.contains(&Note::SessionBehind));
+    assert!(world.effects.notes.contains(&Counter::SessionBehind));
 }
 
 #[test]
-fn a_session_read_that_finds_every_owner_older_says_so() {
+fn session_read_fails_stale_when_all_replicas_are_older() {
     let mut world = World::new(3, 3);
     let lost = Version { timestamp: Timestamp::from_micros(1), node: NodeId(9) };
     world.get_at_least(1, Some(lost));
     world.deliver_all();
     assert_eq!(world.replies(), [Reply::Failed(Failure::Stale)]);
-    assert!(world.effects.notes.contains(&Note::SessionStale));
+    assert!(world.effects.notes.contains(&Counter::SessionStale));
     assert_eq!(world.shards[&NodeId(1)].in_flight(), 0);
 }
 
 #[test]
-fn a_read_does_not_wait_for_an_owner_that_did_not_answer_lately() {
+fn read_avoids_silent_replicas() {
     let mut world = World::new(3, 3);
     world.put(1, "v", Level::All);
     world.deliver_all();
     world.replies();
-    let asked = |world: &mut World, silent: &[u32]| {
+    let queried = |world: &mut World, silent: &[u32]| {
         let silent = Arc::new(silent.iter().copied().map(NodeId).collect());
         world.step(1, Input::Silent(silent));
-        let mut asked = BTreeSet::new();
+        let mut queried = BTreeSet::new();
         for _ in 0..10 {
             world.get(1, Level::Quorum);
-            asked.extend(world.waiting.iter().map(|(_, to, _)| to.0));
+            queried.extend(world.waiting.iter().map(|(_, to, _)| to.0));
             world.deliver_all();
         }
-        asked
+        queried
     };
-    assert_eq!(asked(&mut world, &[2]), BTreeSet::from([3]));
-    assert_eq!(asked(&mut world, &[2, 3]), BTreeSet::from([2, 3]), "a quorum needs a silent one");
-    assert_eq!(asked(&mut world, &[]), BTreeSet::from([2, 3]));
+    assert_eq!(queried(&mut world, &[2]), BTreeSet::from([3]));
+    assert_eq!(queried(&mut world, &[2, 3]), BTreeSet::from([2, 3]), "a quorum needs a silent one");
+    assert_eq!(queried(&mut world, &[]), BTreeSet::from([2, 3]));
     assert_eq!(world.replies().len(), 30);
 }
 
 /// The coordinator rejects its own read repair. Without a second read it would time out.
 #[test]
-fn who_takes_over_meanwhile_that_deletes_were_forgotten_reads_once_more() {
-    let mut world = World::joined_by_a_second();
+fn read_repeats_when_local_horizon_advances() {
+    let mut world = World::with_joining_node();
     let version = Version { timestamp: Timestamp::from_micros(1_000), node: NodeId(1) };
     let value = Record { version, value: Some(Value::trusted("v")) };
     world.shards.get_mut(&NodeId(1)).unwrap().restore(&Key::trusted("k"), &value);
@@ -120,7 +120,7 @@ fn who_takes_over_meanwhile_that_deletes_were_forgotten_reads_once_more() {
 }
 
 #[test]
-fn silent_owners_are_asked_once_at_once_and_again_when_the_largest_answer_could_have_come() {
+fn read_hedges_early_then_allows_for_largest_response() {
     let requests: [fn(&mut World); 2] =
         [|world| world.get(1, Level::Quorum), |world| world.put(1, "v", Level::Linearizable)];
     for request in requests {
@@ -128,6 +128,6 @@ fn silent_owners_are_asked_once_at_once_and_again_when_the_largest_answer_could_
         // A value may have 200 bytes, and a link carries ten per microsecond, so a response may take ten ticks.
         world.shards.get_mut(&NodeId(1)).unwrap().config.hedge_after = Micros(2);
         request(&mut world);
-        assert_eq!(world.asks_again(1), [2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 2, 0, 2, 0, 0]);
+        assert_eq!(world.resends_per_tick(1), [2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 2, 0, 2, 0, 0]);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::core::{
-    message::{Lack, Offer, Part},
+    message::{Offer, PulledPage, SlotPull},
     shard::state::pulls::SILENT_ROUNDS,
 };
 
@@ -20,7 +20,7 @@ struct Change {
 
 impl Change {
     /// Starts the change, optionally with a record that only n3 holds.
-    fn begun(only_of_n3: Option<&str>) -> Self {
+    fn start(only_on_n3: Option<&str>) -> Self {
         let mut world = World::new(4, 3);
         let mut members: BTreeMap<NodeId, Member> = world.shards[&NodeId(1)].ring.members().clone();
         let state = |members: &mut BTreeMap<NodeId, Member>, node, state| {
@@ -35,7 +35,7 @@ impl Change {
         for number in 0..KEYS {
             (1..=3).for_each(|node| world.hold(node, &key(number)));
         }
-        if let Some(key) = only_of_n3 {
+        if let Some(key) = only_on_n3 {
             world.hold(3, key);
         }
         (1..=4).for_each(|node| world.step(node, Input::Ring(joint.clone())));
@@ -46,7 +46,9 @@ impl Change {
     fn rounds(&mut self, nth: u64, offers: bool) {
         let mut sent = 0u64;
         for _ in 0..5_000 {
-            if self.moving(4) == (0, 0) && (!offers || self.moving(3) == (0, 0)) {
+            if self.pending_transfers(4) == (0, 0)
+                && (!offers || self.pending_transfers(3) == (0, 0))
+            {
                 return;
             }
             (2..=4).for_each(|node| self.world.step(node, Input::Timer(ShardTimer::Pull)));
@@ -64,17 +66,17 @@ impl Change {
     }
 
     /// Returns the joint ring of a following change, which puts n1 in this state.
-    fn next_in_which_n1_is(&self, state: MemberState) -> Arc<Ring> {
+    fn next_ring_with_n1(&self, state: MemberState) -> Arc<Ring> {
         let mut members = self.last.members().clone();
         members.get_mut(&NodeId(1)).unwrap().state = state;
         Arc::new(self.last.next(members).unwrap())
     }
 
-    fn moving(&self, node: u32) -> (usize, usize) {
-        self.world.shards[&NodeId(node)].moving()
+    fn pending_transfers(&self, node: u32) -> (usize, usize) {
+        self.world.shards[&NodeId(node)].pending_transfers()
     }
 
-    fn lacks(&self, node: u32) -> Vec<String> {
+    fn missing_keys(&self, node: u32) -> Vec<String> {
         let shard = &self.world.shards[&NodeId(node)];
         (0..KEYS).map(key).filter(|key| shard.version(key).is_none()).collect()
     }
@@ -90,34 +92,38 @@ impl World {
 }
 
 #[test]
-fn who_gains_a_slot_pulls_it_page_by_page_and_all_of_it_though_messages_are_lost() {
+fn pull_fetches_all_pages_despite_message_loss() {
     for nth in [3, 5, 1_000] {
-        let mut change = Change::begun(None);
-        assert_eq!(change.moving(4).0, usize::from(RING_SIZE), "empty slots are pulled too");
+        let mut change = Change::start(None);
+        assert_eq!(
+            change.pending_transfers(4).0,
+            usize::from(RING_SIZE),
+            "empty slots are pulled too"
+        );
         change.rounds(nth, false);
-        assert_eq!(change.moving(4).0, 0, "one message of {nth} is lost");
-        assert_eq!(change.lacks(4), Vec::<String>::new());
-        assert!(change.world.effects.notes.contains(&Note::PullPaged));
+        assert_eq!(change.pending_transfers(4).0, 0, "one message of {nth} is lost");
+        assert_eq!(change.missing_keys(4), Vec::<String>::new());
+        assert!(change.world.effects.notes.contains(&Counter::PullPaged));
     }
 }
 
 #[test]
-fn who_leaves_hands_over_what_it_alone_has_and_what_comes_after_the_first_page() {
+fn handover_delivers_unique_record_from_any_page() {
     for only in ["{tag}", "{tag}3x", "{tag}9"] {
-        let mut change = Change::begun(Some(only));
+        let mut change = Change::start(Some(only));
         change.rounds(3, true);
-        assert_eq!(change.moving(3), (0, 0));
+        assert_eq!(change.pending_transfers(3), (0, 0));
         for node in [1, 2, 4] {
             assert!(change.world.shards[&NodeId(node)].version(only).is_some(), "n{node}: {only}");
         }
-        assert!(change.world.effects.notes.contains(&Note::OfferPaged));
-        assert!(!change.world.effects.notes.contains(&Note::SlotDropped), "the ring is joint");
+        assert!(change.world.effects.notes.contains(&Counter::OfferPaged));
+        assert!(!change.world.effects.notes.contains(&Counter::SlotDropped), "the ring is joint");
     }
 }
 
 #[test]
-fn who_starts_while_slots_move_tells_that_it_has_nothing_to_do() {
-    let change = Change::begun(None);
+fn start_on_joint_ring_without_transfers_reports_synced() {
+    let change = Change::start(None);
     let joint = change.world.shards[&NodeId(1)].ring.clone();
     let mut effects = Effects::default();
     shard_of(1, 1, &joint).start(&mut effects);
@@ -127,8 +133,8 @@ fn who_starts_while_slots_move_tells_that_it_has_nothing_to_do() {
 impl World {
     /// Returns the offers in the queued messages.
     fn offers(&self) -> Vec<Offer> {
-        let said = self.waiting.iter().map(|(.., message)| &message.body);
-        let offers = said.filter_map(|body| match body {
+        let sent = self.waiting.iter().map(|(.., message)| &message.body);
+        let offers = sent.filter_map(|body| match body {
             Body::Shard(ShardBody::SlotsRequest {
                 request: SlotsRequest::Offer { offers },
                 ..
@@ -140,11 +146,11 @@ impl World {
 }
 
 #[test]
-fn who_holds_the_same_is_told_a_digest_and_no_versions() {
-    let mut change = Change::begun(None);
+fn handover_to_equal_replica_sends_only_digest() {
+    let mut change = Change::start(None);
     change.rounds(u64::MAX, false);
-    change.world.shards.get_mut(&NodeId(3)).unwrap().gives.offered.clear();
-    while change.moving(3) != (0, 0) {
+    change.world.shards.get_mut(&NodeId(3)).unwrap().handovers.offered.clear();
+    while change.pending_transfers(3) != (0, 0) {
         change.world.step(3, Input::Timer(ShardTimer::Pull));
         while !change.world.waiting.is_empty() {
             let offers = change.world.offers();
@@ -155,7 +161,7 @@ fn who_holds_the_same_is_told_a_digest_and_no_versions() {
 }
 
 #[test]
-fn offers_are_bounded_and_come_again_after_some_rounds_of_silence() {
+fn offers_are_bounded_and_resent_after_silence() {
     let mut world = World::new(4, 3);
     (0..9).for_each(|number| world.hold(3, &number.to_string()));
     let shard = world.shards.get_mut(&NodeId(3)).unwrap();
@@ -165,7 +171,7 @@ fn offers_are_bounded_and_come_again_after_some_rounds_of_silence() {
     let offered = world.offers().len();
     assert_eq!(
         offered,
-        2 * world.waiting.iter().filter(|(.., said)| said.body.name() == "offer").count()
+        2 * world.waiting.iter().filter(|(.., sent)| sent.body.name() == "offer").count()
     );
     let mut rounds = 0;
     world.waiting.clear();
@@ -177,7 +183,7 @@ fn offers_are_bounded_and_come_again_after_some_rounds_of_silence() {
 }
 
 #[test]
-fn slots_that_wait_for_a_silent_owner_keep_no_others_from_their_turn() {
+fn handover_to_silent_replica_does_not_starve_other_slots() {
     const SLOTS: usize = 9;
     let mut world = World::new(4, 3);
     (0..SLOTS).for_each(|number| world.hold(3, &number.to_string()));
@@ -190,7 +196,8 @@ fn slots_that_wait_for_a_silent_owner_keep_no_others_from_their_turn() {
         while world.deliver(|from, to, _| from != 4 && to != 4) > 0 {}
         world.waiting.clear();
     }
-    let confirmed = world.shards[&NodeId(3)].gives.slots.values().map(|give| give.confirmed.len());
+    let confirmed =
+        world.shards[&NodeId(3)].handovers.slots.values().map(|give| give.confirmed.len());
     assert_eq!(confirmed.collect::<Vec<_>>(), [2; SLOTS], "all but n4 have them");
 }
 
@@ -202,36 +209,36 @@ pub(super) fn leaving(shard: &Shard, node: u32) -> Arc<Ring> {
 }
 
 #[test]
-fn records_go_only_to_those_who_are_to_have_them() {
-    let mut change = Change::begun(None);
+fn pull_is_served_only_to_new_replicas() {
+    let mut change = Change::start(None);
     let epoch = change.world.shards[&NodeId(1)].epoch();
     for (from, answers) in [(4, 1), (3, 0)] {
         change.world.waiting.clear();
         let slot = slot_of(&key(0), RING_SIZE);
         let request =
-            SlotsRequest::Pull { lacks: vec![Lack { slot, after: None, digest: 0, begun: 0 }] };
+            SlotsRequest::Pull { lacks: vec![SlotPull { slot, after: None, digest: 0, begun: 0 }] };
         let body = ShardBody::SlotsRequest { shard: 0, request };
-        change.world.hear(1, NodeId(from), Message { epoch, body: body.into() });
+        change.world.receive(1, NodeId(from), Message { epoch, body: body.into() });
         assert_eq!(change.world.waiting.len(), answers, "n{from}");
     }
 }
 
 #[test]
 fn a_joining_member_awaits_each_of_its_slots() {
-    let change = Change::begun(None);
+    let change = Change::start(None);
     let shard = &change.world.shards[&NodeId(4)];
     for slot in (0..RING_SIZE).map(Slot) {
-        assert!(shard.pulls.awaits(slot, shard.ring.owners(slot), NodeId(4)), "{slot:?}");
+        assert!(shard.pulls.is_pending(slot, shard.ring.owners(slot), NodeId(4)), "{slot:?}");
     }
 }
 
 #[test]
-fn an_offer_is_about_more_than_one_record() {
-    let mut change = Change::begun(None);
+fn offer_batches_several_versions() {
+    let mut change = Change::start(None);
     change.rounds(u64::MAX, false);
     // All three recipients have reported a different digest.
     change.world.waiting.clear();
-    let gives = &mut change.world.shards.get_mut(&NodeId(3)).unwrap().gives;
+    let gives = &mut change.world.shards.get_mut(&NodeId(3)).unwrap().handovers;
     gives.offered.clear();
     gives.slots.values_mut().for_each(|give| give.differ = (0..4).collect());
     change.world.step(3, Input::Timer(ShardTimer::Pull));
@@ -244,25 +251,26 @@ fn an_offer_is_about_more_than_one_record() {
 }
 
 #[test]
-fn the_next_page_is_pulled_as_soon_as_one_came() {
-    let mut change = Change::begun(None);
-    while change.lacks(4).len() == KEYS {
+fn pull_requests_next_page_immediately() {
+    let mut change = Change::start(None);
+    while change.missing_keys(4).len() == KEYS {
         change.world.step(4, Input::Timer(ShardTimer::Pull));
         change.world.deliver_all();
     }
-    assert_eq!(change.lacks(4), Vec::<String>::new());
+    assert_eq!(change.missing_keys(4), Vec::<String>::new());
 }
 
 #[test]
-fn the_next_page_is_asked_of_about_as_many_slots_as_the_last_one_had() {
-    let asked_after = |answered: usize, shards: u16| {
-        let mut change = Change::begun(None);
+fn pull_request_size_follows_previous_response() {
+    let requested_after = |answered: usize, shards: u16| {
+        let mut change = Change::start(None);
         let shard = &change.world.shards[&NodeId(4)];
         let (epoch, records) = (shard.epoch(), change.world.shards[&NodeId(1)].records());
-        let of_n1 = change.world.pulled().into_iter().filter(|((to, _), _)| *to == NodeId(1));
-        let part = |((_, slot), begun)| {
+        let of_n1 =
+            change.world.pull_requests().into_iter().filter(|((to, _), _)| *to == NodeId(1));
+        let part = |((_, slot), attempt)| {
             let (records, horizon) = (records.clone(), Timestamp(0));
-            Part { slot, after: None, records, is_last: true, horizon, begun }
+            PulledPage { slot, after: None, records, is_last: true, horizon, begun: attempt }
         };
         let answer = SlotsAnswer::Pulled {
             of: (0, shards),
@@ -270,25 +278,25 @@ fn the_next_page_is_asked_of_about_as_many_slots_as_the_last_one_had() {
         };
         change.world.waiting.clear();
         let body = ShardBody::SlotsAnswer { shard: 0, answer };
-        change.world.hear(4, NodeId(1), Message { epoch, body: body.into() });
-        change.world.pulled().len()
+        change.world.receive(4, NodeId(1), Message { epoch, body: body.into() });
+        change.world.pull_requests().len()
     };
-    assert_eq!((asked_after(1, 1), asked_after(20, 1)), (32, 40));
+    assert_eq!((requested_after(1, 1), requested_after(20, 1)), (32, 40));
     // With several shards, a limited request would make the omitted slots arrive twice.
-    assert!(asked_after(1, 2) > 32);
+    assert!(requested_after(1, 2) > 32);
 }
 
 #[test]
-fn what_a_joining_member_pulls_is_not_handed_over_too() {
-    let mut change = Change::begun(None);
+fn pulled_records_are_not_also_handed_over() {
+    let mut change = Change::start(None);
     change.rounds(u64::MAX, true);
-    assert_eq!((change.moving(3), change.moving(4)), ((0, 0), (0, 0)));
-    assert!(!change.world.effects.notes.contains(&Note::RecordHandedOver));
+    assert_eq!((change.pending_transfers(3), change.pending_transfers(4)), ((0, 0), (0, 0)));
+    assert!(!change.world.effects.notes.contains(&Counter::RecordHandedOver));
 }
 
 #[test]
-fn a_slot_is_dropped_when_every_owner_has_it_and_not_before() {
-    let mut change = Change::begun(None);
+fn slot_is_dropped_only_after_all_replicas_confirm() {
+    let mut change = Change::start(None);
     change.rounds(1_000, true);
     (1..=4).for_each(|node| change.world.step(node, Input::Ring(change.last.clone())));
     for _ in 0..100 {
@@ -296,15 +304,15 @@ fn a_slot_is_dropped_when_every_owner_has_it_and_not_before() {
         while change.world.deliver(|from, to, _| (from, to) != (3, 4)) > 0 {}
         change.world.waiting.clear();
     }
-    assert_eq!(change.lacks(3), Vec::<String>::new(), "n4 did not confirm");
+    assert_eq!(change.missing_keys(3), Vec::<String>::new(), "n4 did not confirm");
     change.rounds(1_000, true);
-    assert_eq!(change.lacks(3).len(), KEYS);
-    assert_eq!(change.lacks(4), Vec::<String>::new());
+    assert_eq!(change.missing_keys(3).len(), KEYS);
+    assert_eq!(change.missing_keys(4), Vec::<String>::new());
 }
 
 #[test]
-fn what_others_have_is_handed_over_before_it_is_forgotten() {
-    let mut change = Change::begun(None);
+fn handover_completes_before_slot_is_dropped() {
+    let mut change = Change::start(None);
     change.rounds(1_000, true);
     let many = 100 * change.world.shards[&NodeId(3)].config.page;
     for number in KEYS..many {
@@ -315,16 +323,16 @@ fn what_others_have_is_handed_over_before_it_is_forgotten() {
     while change.world.deliver(|_, _, _| true) > 0 {}
     assert!(change.world.shards[&NodeId(3)].has_handed_over());
     change.world.step(3, Input::Timer(ShardTimer::Pull));
-    assert_eq!(change.moving(3), (0, 1), "the slot is dropped in batches");
+    assert_eq!(change.pending_transfers(3), (0, 1), "the slot is dropped in batches");
     let held = change.world.shards[&NodeId(3)].counts().0;
     assert!(0 < held && held < many, "{held} of {many}");
 }
 
 #[test]
-fn while_a_change_is_under_way_old_owners_get_what_is_given_up_too() {
-    let mut change = Change::begun(None);
+fn handover_on_joint_ring_includes_old_replicas() {
+    let mut change = Change::start(None);
     change.rounds(1_000, true);
-    let joint = change.next_in_which_n1_is(MemberState::Leaving);
+    let joint = change.next_ring_with_n1(MemberState::Leaving);
     // n3 learns that it has left only after the next change has begun.
     (1..=4).for_each(|node| change.world.step(node, Input::Ring(joint.clone())));
     for _ in 0..100 {
@@ -332,36 +340,36 @@ fn while_a_change_is_under_way_old_owners_get_what_is_given_up_too() {
         while change.world.deliver(|from, to, _| (from, to) != (3, 1)) > 0 {}
         change.world.waiting.clear();
     }
-    assert_eq!(change.lacks(3), Vec::<String>::new(), "a cancel would keep n1 a replica");
+    assert_eq!(change.missing_keys(3), Vec::<String>::new(), "a cancel would keep n1 a replica");
     change.rounds(1_000, true);
-    assert_eq!(change.lacks(3).len(), KEYS);
+    assert_eq!(change.missing_keys(3).len(), KEYS);
 }
 
 #[test]
-fn nobody_waits_for_an_owner_who_is_evicted_to_take_what_is_given_up() {
-    let mut change = Change::begun(None);
+fn handover_does_not_wait_for_evicted_replica() {
+    let mut change = Change::start(None);
     change.rounds(1_000, true);
-    let joint = change.next_in_which_n1_is(MemberState::Evicted);
+    let joint = change.next_ring_with_n1(MemberState::Evicted);
     (2..=4).for_each(|node| change.world.step(node, Input::Ring(joint.clone())));
     change.world.waiting.retain(|(_, to, _)| *to != NodeId(1));
     change.rounds(1_000, true);
-    assert_eq!(change.lacks(3).len(), KEYS);
+    assert_eq!(change.missing_keys(3).len(), KEYS);
 }
 
 /// A response to a request from before a crash must not complete the pull after it.
 #[test]
-fn a_pull_after_a_restart_is_told_from_the_one_before() {
-    let change = Change::begun(None);
+fn pull_attempt_id_changes_on_restart() {
+    let change = Change::start(None);
     let shard = &change.world.shards[&NodeId(4)];
     let mut next = shard.clone();
     next.incarnation = Incarnation(shard.incarnation.0 + 1);
-    let attempt = |shard: &Shard| shard.attempt(&shard.pulls.slots[0].1);
+    let attempt = |shard: &Shard| shard.pull_attempt_id(&shard.pulls.slots[0].1);
     assert_ne!(attempt(shard), attempt(&next));
 }
 
 impl World {
     /// Returns the attempt id for each replica and slot in the queued pull requests.
-    fn pulled(&self) -> BTreeMap<(NodeId, Slot), u32> {
+    fn pull_requests(&self) -> BTreeMap<(NodeId, Slot), u32> {
         let asked = self.waiting.iter().flat_map(|(_, to, message)| match &message.body {
             Body::Shard(ShardBody::SlotsRequest {
                 request: SlotsRequest::Pull { lacks }, ..
@@ -374,16 +382,16 @@ impl World {
 
 /// A response from one shard must not cause the other shards' slots to be requested and sent twice.
 #[test]
-fn a_slot_is_asked_for_once_though_other_shards_of_its_owner_answer_first() {
-    let Change { mut world, .. } = Change::begun(None);
-    let asked = world.pulled();
+fn pull_requests_slot_once_from_multi_shard_replica() {
+    let Change { mut world, .. } = Change::start(None);
+    let asked = world.pull_requests();
     let owners: BTreeSet<NodeId> = asked.keys().map(|(owner, _)| *owner).collect();
     let epoch = world.shards[&NodeId(4)].epoch();
     for owner in &owners {
         let of_first_shard = asked.iter().filter(|((of, slot), _)| of == owner && slot.0 % 2 == 0);
-        let parts = of_first_shard.map(|((_, slot), begun)| {
+        let parts = of_first_shard.map(|((_, slot), attempt)| {
             let (after, records, horizon) = (None, Vec::new(), Timestamp(0));
-            Part { slot: *slot, after, records, is_last: true, horizon, begun: *begun }
+            PulledPage { slot: *slot, after, records, is_last: true, horizon, begun: *attempt }
         });
         let answer = SlotsAnswer::Pulled { of: (0, 2), parts: parts.collect() };
         let message = Message { epoch, body: ShardBody::SlotsAnswer { shard: 0, answer } };
@@ -391,14 +399,14 @@ fn a_slot_is_asked_for_once_though_other_shards_of_its_owner_answer_first() {
     }
     world.waiting.clear();
     world.step(4, Input::Timer(ShardTimer::Pull));
-    let next = world.pulled();
+    let next = world.pull_requests();
     assert!(!next.is_empty(), "the next slots are requested");
     assert!(next.keys().all(|slot| !asked.contains_key(slot)));
 }
 
 #[test]
-fn an_owner_that_still_pulls_a_slot_is_offered_it_again_in_the_next_round() {
-    let Change { mut world, .. } = Change::begun(None);
+fn slot_being_pulled_is_offered_again_next_round() {
+    let Change { mut world, .. } = Change::start(None);
     for round in 0..2 {
         let offered = world.deliver(|from, to, name| (from, to, name) == (3, 4, "offer"));
         assert_eq!(offered, 1, "round {round}");
@@ -409,15 +417,15 @@ fn an_owner_that_still_pulls_a_slot_is_offered_it_again_in_the_next_round() {
 
 #[test]
 fn records_that_are_handed_over_are_counted() {
-    let mut change = Change::begun(Some("{tag}only"));
+    let mut change = Change::start(Some("{tag}only"));
     change.rounds(u64::MAX, true);
-    assert!(change.world.effects.notes.contains(&Note::RecordHandedOver));
+    assert!(change.world.effects.notes.contains(&Counter::RecordHandedOver));
 }
 
 #[test]
-fn leftovers_of_several_slots_are_cleared_in_turn_even_at_one_record_a_round() {
-    let Change { mut world, .. } = Change::begun(None);
-    let asked: BTreeSet<Slot> = world.pulled().into_keys().map(|(_, slot)| slot).collect();
+fn leftovers_of_several_slots_are_cleared_in_turn() {
+    let Change { mut world, .. } = Change::start(None);
+    let asked: BTreeSet<Slot> = world.pull_requests().into_keys().map(|(_, slot)| slot).collect();
     let tags = (0..).map(|tag| format!("{{{tag}}}"));
     for tag in tags.filter(|tag| asked.contains(&slot_of(tag, RING_SIZE))).take(2) {
         (0..3).for_each(|number| world.hold(4, &format!("{tag}{number}")));
@@ -444,9 +452,9 @@ fn leftovers_of_several_slots_are_cleared_in_turn_even_at_one_record_a_round() {
 }
 
 #[test]
-fn the_next_page_is_offered_as_soon_as_one_is_confirmed() {
+fn handover_offers_next_page_immediately() {
     let last = key(KEYS);
-    let Change { mut world, .. } = Change::begun(Some(&last));
+    let Change { mut world, .. } = Change::start(Some(&last));
     world.deliver_all();
     assert!(world.shards[&NodeId(1)].version(&last).is_some(), "no timer has to fire");
 }

@@ -16,7 +16,7 @@ fn restore(world: &mut World, record: &Record, level: Level) -> Vec<Reply> {
 }
 
 #[test]
-fn a_restored_record_keeps_its_version_and_loses_to_what_is_newer() {
+fn restore_keeps_version_and_loses_to_newer_record() {
     let mut world = World::new(3, 3);
     let old = record(1_000, Some("old"));
     assert_eq!(restore(&mut world, &old, Level::Quorum), [Reply::Written(old.version)]);
@@ -52,14 +52,14 @@ fn a_record_from_the_future_is_refused() {
         let request = Request::Restore { key, record: record.clone(), level: Level::One };
         shard.handle(Input::Request(RequestId(4), slot_of_k(), request), &mut effects);
         let (_, reply) = effects.replies.pop().unwrap();
-        let is_refused = matches!(reply, Reply::Failed(Failure::Clock(ClockDoubt::RecordAhead(_))));
+        let is_refused = matches!(reply, Reply::Failed(Failure::Clock(ClockError::RecordAhead(_))));
         assert_eq!(reply == Reply::Written(record.version), is_taken, "{micros}");
         assert_eq!(is_refused, !is_taken, "{micros}");
     }
 }
 
 #[test]
-fn silent_owners_are_told_of_a_restored_record_ever_more_rarely() {
+fn restore_resends_with_backoff() {
     let mut world = World::new(3, 3);
     let request = Request::Restore {
         key: Key::trusted("k"),
@@ -67,44 +67,44 @@ fn silent_owners_are_told_of_a_restored_record_ever_more_rarely() {
         level: Level::All,
     };
     world.step(1, Input::Request(RequestId(3), slot_of_k(), request));
-    assert_eq!(world.asks_again(1)[..9], [2, 2, 0, 2, 0, 0, 0, 2, 0]);
+    assert_eq!(world.resends_per_tick(1)[..9], [2, 2, 0, 2, 0, 0, 0, 2, 0]);
 }
 
 /// A premature TOOLATE would make `restore --anew` write the old value over a newer one.
 #[test]
-fn a_restored_record_that_one_owner_may_have_forgotten_is_judged_by_the_others() {
+fn restore_survives_rejection_by_minority() {
     let horizon = Timestamp::from_micros(9_000_000);
-    let forgets = |world: &mut World, node| {
+    let set_horizon = |world: &mut World, node| {
         world.shards.get_mut(&NodeId(node)).unwrap().restore_horizon(slot_of_k(), horizon);
     };
     let old = record(1_000, Some("old"));
-    for coordinator_forgets in [true, false] {
+    for is_coordinator_purged in [true, false] {
         let mut world = World::new(3, 3);
         world.put(2, "new", Level::Quorum);
-        let away = if coordinator_forgets { 1 } else { 3 };
-        world.deliver(|_, to, _| to != away);
-        world.deliver_all_but(away);
-        forgets(&mut world, away);
+        let down = if is_coordinator_purged { 1 } else { 3 };
+        world.deliver(|_, to, _| to != down);
+        world.deliver_all_but(down);
+        set_horizon(&mut world, down);
         world.replies();
         assert_eq!(restore(&mut world, &old, Level::Quorum), [Reply::Written(old.version)]);
         assert_eq!(world.held(2).as_deref(), Some("new"));
     }
     let mut world = World::new(3, 3);
-    [2, 3].into_iter().for_each(|node| forgets(&mut world, node));
+    [2, 3].into_iter().for_each(|node| set_horizon(&mut world, node));
     let too_late = [Reply::Failed(Failure::TooLate)];
     assert_eq!(restore(&mut world, &old, Level::Quorum), too_late, "a majority rejects it");
 }
 
 /// Stores the newer value on a node.
-fn has_new(world: &mut World, node: u32) {
+fn seed_newer_value(world: &mut World, node: u32) {
     let new = record(2_000, Some("new"));
     world.shards.get_mut(&NodeId(node)).unwrap().restore(&Key::trusted("k"), &new);
 }
 
 /// Creates a cluster in which n1 has the newer value, and the joining n2 has only a GC horizon above it.
-fn joined_by_one_that_lacks_it() -> World {
-    let mut world = World::joined_by_a_second();
-    has_new(&mut world, 1);
+fn joining_without_value() -> World {
+    let mut world = World::with_joining_node();
+    seed_newer_value(&mut world, 1);
     let joiner = world.shards.get_mut(&NodeId(2)).unwrap();
     joiner.restore_horizon(slot_of_k(), Timestamp::from_micros(9_000_000));
     world
@@ -113,11 +113,11 @@ fn joined_by_one_that_lacks_it() -> World {
 /// A joining node has not pulled the newer value yet. Its rejection must not make `restore --anew` overwrite that
 /// value.
 #[test]
-fn a_restored_record_that_a_new_owner_may_have_forgotten_is_judged_by_the_old_ones() {
-    let mut world = joined_by_one_that_lacks_it();
+fn restore_survives_rejection_by_incoming_replica() {
+    let mut world = joining_without_value();
     let old = record(1_000, Some("old"));
     assert_eq!(restore(&mut world, &old, Level::Quorum), [], "the outcome is still open");
-    has_new(&mut world, 2);
+    seed_newer_value(&mut world, 2);
     world.step(1, Input::Timer(ShardTimer::Hedge));
     world.deliver_all();
     assert_eq!(world.replies(), [Reply::Written(old.version)]);
@@ -126,15 +126,15 @@ fn a_restored_record_that_a_new_owner_may_have_forgotten_is_judged_by_the_old_on
 
 /// Without a local retry, the restore would time out.
 #[test]
-fn a_new_owner_that_refused_a_restored_record_takes_it_once_it_has_pulled_the_key() {
-    let mut world = joined_by_one_that_lacks_it();
+fn restore_retries_locally_after_pull() {
+    let mut world = joining_without_value();
     let old = record(1_000, Some("old"));
     let (key, level) = (Key::trusted("k"), Level::Quorum);
     let request = Request::Restore { key, record: old.clone(), level };
     world.step(2, Input::Request(RequestId(3), slot_of_k(), request));
     world.deliver_all();
     assert_eq!(world.replies(), [], "the outcome is still open");
-    has_new(&mut world, 2);
+    seed_newer_value(&mut world, 2);
     world.step(2, Input::Timer(ShardTimer::Hedge));
     assert_eq!(world.replies(), [Reply::Written(old.version)]);
 }

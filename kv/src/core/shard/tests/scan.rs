@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 
 use super::{
-    tombstone_gc::{joined_by_one_that_has, old},
+    tombstone_gc::{joining_with_leftovers, record_at},
     *,
 };
 use crate::core::{
-    record::{Listed, place_of},
-    shard::state::scans::{List, Outcome},
+    record::{Listed, scan_position},
+    shard::state::scans::{Outcome, Scan},
 };
 
 impl World {
     /// Scans the test keys' slot through a node, from a hash position. Returns the keys and the next position.
-    fn list(&mut self, node: u32, from: u32) -> (BTreeSet<String>, Option<u32>) {
+    fn scan(&mut self, node: u32, from: u32) -> (BTreeSet<String>, Option<u32>) {
         self.replies();
         self.step(node, Input::List(RequestId(3), slot_of("{k}", RING_SIZE), from));
         self.deliver_all();
@@ -26,14 +26,14 @@ impl World {
     }
 
     /// Writes a key at QUORUM, delivering the record only to the replicas that satisfy `receives`.
-    fn put_of(&mut self, key: &str, value: Option<&str>, hears: impl Fn(u32) -> bool) {
+    fn put_key(&mut self, key: &str, value: Option<&str>, receives: impl Fn(u32) -> bool) {
         let request = Request::Put {
             key: Key::trusted(key),
             value: value.map(Value::trusted),
             level: Level::Quorum,
         };
         self.step(1, Input::Request(RequestId(1), slot_of("{k}", RING_SIZE), request));
-        self.deliver(|_, to, name| name == "write" && hears(to));
+        self.deliver(|_, to, name| name == "write" && receives(to));
         // The other writes are lost.
         self.waiting.retain(|(_, _, message)| message.body.name() != "write");
         self.deliver_all();
@@ -41,9 +41,9 @@ impl World {
 }
 
 #[test]
-fn keys_are_asked_for_again_on_the_next_ring() {
+fn scan_restarts_on_new_ring() {
     let mut world = World::new(3, 3);
-    world.put_of("{k}1", Some("v"), |_| true);
+    world.put_key("{k}1", Some("v"), |_| true);
     world.replies();
     world.step(1, Input::List(RequestId(3), slot_of("{k}", RING_SIZE), 0));
     world.waiting.clear();
@@ -55,10 +55,10 @@ fn keys_are_asked_for_again_on_the_next_ring() {
 }
 
 #[test]
-fn silent_owners_are_asked_for_keys_soon_and_then_seldom() {
+fn scan_hedges_early_then_rarely() {
     let mut world = World::new(3, 3);
     world.step(1, Input::List(RequestId(3), slot_of("{k}", RING_SIZE), 0));
-    assert_eq!(world.asks_again(1)[..9], [2, 0, 2, 2, 0, 2, 0, 0, 2]);
+    assert_eq!(world.resends_per_tick(1)[..9], [2, 0, 2, 2, 0, 2, 0, 0, 2]);
 }
 
 fn names(all: &[&str]) -> BTreeSet<String> {
@@ -66,32 +66,32 @@ fn names(all: &[&str]) -> BTreeSet<String> {
 }
 
 #[test]
-fn a_key_is_listed_whoever_missed_it_and_one_that_was_deleted_is_not() {
+fn scan_resolves_missed_writes_and_deletes() {
     let mut world = World::new(3, 3);
-    world.put_of("{k}1", Some("v"), |_| true);
-    world.put_of("{k}2", Some("v"), |to| to == 2);
-    world.put_of("{k}3", Some("v"), |_| true);
-    world.put_of("{k}3", None, |to| to == 3);
+    world.put_key("{k}1", Some("v"), |_| true);
+    world.put_key("{k}2", Some("v"), |to| to == 2);
+    world.put_key("{k}3", Some("v"), |_| true);
+    world.put_key("{k}3", None, |to| to == 3);
     for node in 1..=3 {
-        assert_eq!(world.list(node, 0), (names(&["{k}1", "{k}2"]), None), "n{node}");
+        assert_eq!(world.scan(node, 0), (names(&["{k}1", "{k}2"]), None), "n{node}");
     }
 }
 
 /// The old replicas have deleted the key and purged its tombstone, and the incoming replica has a leftover value.
 /// (Simulation seed 20008755.)
 #[test]
-fn a_key_that_was_deleted_is_not_listed_for_what_a_new_owner_has_of_before() {
-    let mut world = joined_by_one_that_has(&[old(0, Some("v"))]);
+fn scan_ignores_leftovers_of_incoming_replica() {
+    let mut world = joining_with_leftovers(&[record_at(0, Some("v"))]);
     for node in [4, 1] {
-        assert_eq!(world.list(node, 0), (names(&["{k}other"]), None), "n{node}");
+        assert_eq!(world.scan(node, 0), (names(&["{k}other"]), None), "n{node}");
     }
 }
 
 /// A replica lacks a value that is at its GC horizon, so the scan is repeated.
 #[test]
-fn a_key_as_old_as_what_was_collected_is_listed() {
+fn scan_returns_key_exactly_at_horizon() {
     let mut world = World::new(3, 3);
-    let value = old(1, Some("v"));
+    let value = record_at(1, Some("v"));
     let slot = slot_of("{k}", RING_SIZE);
     for (node, shard) in &mut world.shards {
         match node.0 {
@@ -99,19 +99,19 @@ fn a_key_as_old_as_what_was_collected_is_listed() {
             _ => shard.restore(&Key::trusted("{k}1"), &value),
         }
     }
-    assert_eq!(world.list(1, 0), (names(&["{k}1"]), None));
-    assert!(world.effects.notes.contains(&Note::ReadDoubted));
+    assert_eq!(world.scan(1, 0), (names(&["{k}1"]), None));
+    assert!(world.effects.notes.contains(&Counter::ReadDoubted));
 }
 
 #[test]
-fn pages_one_after_the_other_have_all_keys_of_a_slot_and_each_once() {
+fn scan_pages_return_each_key_once() {
     let mut world = World::new(3, 3);
     let keys: BTreeSet<String> = (0..700).map(|n| format!("{{k}}{n}")).collect();
-    keys.iter().for_each(|key| world.put_of(key, Some("v"), |_| true));
+    keys.iter().for_each(|key| world.put_key(key, Some("v"), |_| true));
     let (mut found, mut next, mut pages) = (BTreeSet::new(), Some(0), 0);
     while let Some(from) = next {
         // Use a different coordinator for each page.
-        let (page, more) = world.list(1 + pages % 3, from);
+        let (page, more) = world.scan(1 + pages % 3, from);
         assert!(page.len() <= 256 && more.is_none_or(|more| more > from));
         for key in page {
             assert!(found.insert(key), "a key was returned twice");
@@ -123,24 +123,24 @@ fn pages_one_after_the_other_have_all_keys_of_a_slot_and_each_once() {
 
 /// The replica whose page was truncated may have a tombstone for the key.
 #[test]
-fn a_key_that_an_owner_left_out_is_not_told() {
+fn scan_page_ends_at_shortest_response() {
     let mut keys = ["{k}1", "{k}2"].map(Key::trusted);
-    keys.sort_by_key(|key| place_of(key.as_bytes()));
+    keys.sort_by_key(|key| scan_position(key.as_bytes()));
     let version = Version { timestamp: Timestamp(1), node: NodeId(1) };
     let some = |keys: &[Key]| keys.iter().map(|key| (key.clone(), version, true)).collect();
     let slot = slot_of("{k}", RING_SIZE);
-    let mut list =
-        List::new((RequestId(1), slot, 0), ring(3, 3).owners(slot).clone(), Timestamp(0));
-    let left_out = place_of(keys[1].as_bytes());
-    list.hear(NodeId(1), Listed { keys: some(&keys), ..Listed::default() });
+    let mut scan =
+        Scan::new((RequestId(1), slot, 0), ring(3, 3).owners(slot).clone(), Timestamp(0));
+    let left_out = scan_position(keys[1].as_bytes());
+    scan.add_response(NodeId(1), Listed { keys: some(&keys), ..Listed::default() });
     let (keys_of_2, next) = (some(&keys[..1]), Some(left_out));
-    list.hear(NodeId(2), Listed { keys: keys_of_2, next, ..Listed::default() });
+    scan.add_response(NodeId(2), Listed { keys: keys_of_2, next, ..Listed::default() });
     let reply = Reply::Listed(vec![keys[0].clone()], Some(left_out));
-    assert_eq!(list.outcome(), Some(Outcome::Reply(reply)));
+    assert_eq!(scan.outcome(), Some(Outcome::Reply(reply)));
 }
 
 #[test]
-fn an_answer_about_a_record_says_nothing_of_keys() {
+fn scan_ignores_read_response_with_its_id() {
     let mut world = World::new(3, 3);
     world.step(1, Input::List(RequestId(3), slot_of("{k}", RING_SIZE), 0));
     let op = world.shards[&NodeId(1)].pending.keys().next().copied().unwrap();
@@ -152,9 +152,9 @@ fn an_answer_about_a_record_says_nothing_of_keys() {
 }
 
 #[test]
-fn too_few_owners_tell_nothing() {
+fn scan_without_majority_times_out() {
     let mut world = World::new(3, 3);
-    world.put_of("{k}1", Some("v"), |_| true);
+    world.put_key("{k}1", Some("v"), |_| true);
     world.replies();
     world.step(1, Input::List(RequestId(3), slot_of("{k}", RING_SIZE), 0));
     for _ in 0..2 {
@@ -165,7 +165,7 @@ fn too_few_owners_tell_nothing() {
 }
 
 #[test]
-fn who_is_asked_for_a_slot_that_there_is_not_says_nothing() {
+fn scan_of_out_of_range_slot_is_ignored() {
     let mut world = World::new(3, 3);
     let op = OpId { shard: 0, sequence: 1 };
     for (slot, answers) in [(RING_SIZE - 1, 1), (RING_SIZE, 0), (u16::MAX, 0)] {
@@ -178,9 +178,9 @@ fn who_is_asked_for_a_slot_that_there_is_not_says_nothing() {
 
 /// A replica whose clock is ahead must not hide live keys from a SCAN at a healthy node.
 #[test]
-fn an_owner_whose_clock_may_be_off_does_not_say_what_is_over() {
+fn scan_ignores_expiry_by_untrusted_clock() {
     let mut world = World::new(3, 3);
-    world.put_for_a_while(1);
+    world.put_with_ttl(1);
     world.replies();
     world.step(1, Input::List(RequestId(3), slot_of_k(), 0));
     let now = world.effects.now;
@@ -198,9 +198,9 @@ fn an_owner_whose_clock_may_be_off_does_not_say_what_is_over() {
 }
 
 #[test]
-fn owners_that_are_far_away_are_asked_for_keys_at_every_other_turn() {
+fn scan_hedges_distant_replicas_every_other_tick() {
     let mut world = World::new(3, 3);
     world.shards.get_mut(&NodeId(1)).unwrap().config.hedge_after = TIMEOUT;
     world.step(1, Input::List(RequestId(3), slot_of("{k}", RING_SIZE), 0));
-    assert_eq!(world.asks_again(1)[..6], [2, 2, 0, 2, 0, 2]);
+    assert_eq!(world.resends_per_tick(1)[..6], [2, 2, 0, 2, 0, 2]);
 }

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::core::shard::{
-    replica::tombstone_gc::{BACKLOG_DELAY, GIVEN_UP, MAX_EFFORT, MAX_ROUND_BYTES},
-    state::requests::{Answer, newest},
+    replica::tombstone_gc::{ABANDON_AFTER_TICKS, BACKLOG_DELAY, MAX_EFFORT, MAX_ROUND_BYTES},
+    state::requests::{ReadResponse, newest},
 };
 
 /// A duration longer than the GC grace period.
@@ -14,7 +14,7 @@ fn slot() -> Slot {
 }
 
 /// Returns a record written `at` microseconds after the start of the test.
-pub(super) fn old(at: u64, value: Option<&str>) -> Record {
+pub(super) fn record_at(at: u64, value: Option<&str>) -> Record {
     let version = Version { timestamp: Timestamp::from_micros(1_000_000 + at), node: NodeId(1) };
     Record { version, value: value.map(Value::trusted) }
 }
@@ -32,7 +32,7 @@ impl World {
     }
 
     /// Fires the GC timer on every node, and delivers all resulting messages.
-    fn collect(&mut self) {
+    fn run_gc(&mut self) {
         for node in self.shards.keys().map(|node| node.0).collect::<Vec<_>>() {
             self.step(node, Input::Timer(ShardTimer::Collect));
         }
@@ -55,14 +55,14 @@ impl World {
         self.shards.values().all(|shard| shard.records().is_empty())
     }
 
-    fn say(&mut self, from: u32, to: u32, body: impl Into<Body>) {
+    fn send_from(&mut self, from: u32, to: u32, body: impl Into<Body>) {
         let epoch = self.shards[&NodeId(to)].epoch();
-        self.hear(to, NodeId(from), Message { epoch, body: body.into() });
+        self.receive(to, NodeId(from), Message { epoch, body: body.into() });
     }
 
     fn write(&mut self, to: u32, record: Record) {
         let (op, key) = (OpId { shard: 0, sequence: 1 }, Key::trusted("k"));
-        self.say(
+        self.send_from(
             1,
             to,
             KeyRequest::Write { op, again: false, key, record, sure_upto: Timestamp(0) },
@@ -83,26 +83,26 @@ fn deleted() -> World {
 }
 
 /// Like [`deleted`], with the tombstone purged.
-fn collected() -> World {
+fn purged() -> World {
     let mut world = deleted();
-    world.collect();
+    world.run_gc();
     assert!(world.holds_nothing(), "{:?}", world.version(1));
     world
 }
 
 #[test]
-fn a_tombstone_that_every_owner_has_is_forgotten_when_it_is_old() {
+fn gc_purges_old_tombstone_held_by_all_replicas() {
     let mut world = deleted();
     world.effects.now -= LONG;
-    world.collect();
+    world.run_gc();
     assert!(!world.holds_nothing(), "the tombstone is within the grace period");
     world.wait(LONG);
-    world.collect();
+    world.run_gc();
     assert!(world.holds_nothing());
 }
 
 #[test]
-fn deletes_are_remembered_for_ever_where_no_time_is_set() {
+fn zero_grace_period_disables_gc() {
     let collects = |grace| {
         let (mut shard, mut effects) = (shard_of(1, 1, &ring(1, 1)), Effects::default());
         shard.config.gc_grace = Micros(grace);
@@ -113,7 +113,7 @@ fn deletes_are_remembered_for_ever_where_no_time_is_set() {
 }
 
 #[test]
-fn tombstones_are_looked_for_often_within_the_time_for_which_they_are_kept() {
+fn gc_runs_sixteen_passes_per_grace_period() {
     let mut world = World::new(1, 1);
     world.step(1, Input::Timer(ShardTimer::Collect));
     let config = world.shards[&NodeId(1)].config.clone();
@@ -129,25 +129,25 @@ fn tombstones_are_looked_for_often_within_the_time_for_which_they_are_kept() {
 
 /// A clock that is ahead would make a recent tombstone look old.
 #[test]
-fn who_doubts_its_clock_collects_nothing() {
+fn gc_waits_while_clock_is_untrusted() {
     let mut world = deleted();
     let first = world.owners()[0];
     world.shards.get_mut(&NodeId(first)).unwrap().guard = ClockGuard::new(Micros(1));
-    world.collect();
+    world.run_gc();
     assert!(!world.holds_nothing(), "no peer clock was measured");
 }
 
 #[test]
-fn one_node_alone_forgets_its_tombstones_too() {
+fn gc_purges_on_single_node() {
     let mut world = World::new(1, 1);
     world.delete(1, Level::One);
     world.wait(LONG);
-    world.collect();
+    world.run_gc();
     assert!(world.holds_nothing());
 }
 
 #[test]
-fn an_owner_that_is_away_or_lacks_the_tombstone_keeps_it_everywhere() {
+fn gc_waits_for_replica_that_is_down_or_lacks_tombstone() {
     let mut world = World::new(3, 3);
     let owners = world.owners();
     let last = owners[2];
@@ -157,13 +157,13 @@ fn an_owner_that_is_away_or_lacks_the_tombstone_keeps_it_everywhere() {
     world.deliver(|_, to, _| to != last);
     world.waiting.clear();
     world.wait(LONG);
-    world.collect();
+    world.run_gc();
     assert_eq!(world.held(last).as_deref(), Some("v"));
     assert!(
         owners[..2].iter().all(|owner| world.version(*owner).is_some()),
         "a replica lacks the tombstone"
     );
-    assert!(world.effects.notes.contains(&Note::TombstoneLacked));
+    assert!(world.effects.notes.contains(&Counter::TombstoneLacked));
     for _ in 0..100 {
         world.step(owners[0], Input::Timer(ShardTimer::Collect));
         world.deliver(|_, to, _| to != last);
@@ -173,14 +173,14 @@ fn an_owner_that_is_away_or_lacks_the_tombstone_keeps_it_everywhere() {
 }
 
 #[test]
-fn owners_that_are_silent_about_tombstones_are_given_up_after_some_turns() {
+fn gc_round_is_abandoned_when_replicas_stay_silent() {
     let mut world = deleted();
     let first = world.owners()[0];
     world.step(first, Input::Timer(ShardTimer::Collect));
     // Other slots remain to be examined.
-    world.shards.get_mut(&NodeId(first)).unwrap().graves.next = Some((Slot(0), None));
+    world.shards.get_mut(&NodeId(first)).unwrap().gc.next = Some((Slot(0), None));
     let mut turns = 0;
-    while world.shards[&NodeId(first)].graves.round.is_some() {
+    while world.shards[&NodeId(first)].gc.round.is_some() {
         world.step(first, Input::Timer(ShardTimer::Collect));
         turns += 1;
     }
@@ -190,49 +190,49 @@ fn owners_that_are_silent_about_tombstones_are_given_up_after_some_turns() {
     assert_eq!(world.effects.timers.last(), Some(&(ShardTimer::Collect, config.pull_every)));
     // The round does not wait as long for replicas that appear to be down.
     let others: BTreeSet<NodeId> = world.owners()[1..].iter().copied().map(NodeId).collect();
-    world.shards.get_mut(&NodeId(first)).unwrap().graves.next = None;
+    world.shards.get_mut(&NodeId(first)).unwrap().gc.next = None;
     world.step(first, Input::Timer(ShardTimer::Collect));
     world.step(first, Input::Silent(Arc::new(others)));
-    for turn in 1..=GIVEN_UP {
-        assert!(world.shards[&NodeId(first)].graves.round.is_some(), "turn {turn}");
+    for turn in 1..=ABANDON_AFTER_TICKS {
+        assert!(world.shards[&NodeId(first)].gc.round.is_some(), "turn {turn}");
         world.step(first, Input::Timer(ShardTimer::Collect));
     }
-    assert!(world.shards[&NodeId(first)].graves.round.is_none());
+    assert!(world.shards[&NodeId(first)].gc.round.is_none());
 }
 
 /// Otherwise a cluster with intercontinental latencies would never purge a tombstone.
 #[test]
-fn an_owner_that_answers_late_about_tombstones_is_heard() {
+fn gc_round_accepts_slow_response() {
     let mut world = deleted();
     let first = world.owners()[0];
     world.step(first, Input::Timer(ShardTimer::Collect));
-    (0..=GIVEN_UP).for_each(|_| world.step(first, Input::Timer(ShardTimer::Collect)));
+    (0..=ABANDON_AFTER_TICKS).for_each(|_| world.step(first, Input::Timer(ShardTimer::Collect)));
     world.deliver_all();
     assert!(world.holds_nothing());
 }
 
 #[test]
-fn what_a_collected_tombstone_hid_does_not_come_back_from_a_late_message() {
-    let mut world = collected();
-    world.write(2, old(0, Some("v")));
+fn gc_horizon_rejects_delayed_write() {
+    let mut world = purged();
+    world.write(2, record_at(0, Some("v")));
     let answers = world.deliver(|from, _, name| from == 2 && name == "too-late");
     assert_eq!((answers, world.version(2)), (1, None));
-    let records = vec![(Key::trusted("k"), old(0, Some("v")))];
-    world.say(1, 2, ShardBody::Delta { slot: slot(), records });
+    let records = vec![(Key::trusted("k"), record_at(0, Some("v")))];
+    world.send_from(1, 2, ShardBody::Delta { slot: slot(), records });
     assert_eq!(world.version(2), None);
-    world.write(2, old(2 * LONG, Some("new")));
+    world.write(2, record_at(2 * LONG, Some("new")));
     assert_eq!(world.held(2).as_deref(), Some("new"), "a record above the horizon is accepted");
 }
 
 #[test]
-fn an_answer_from_before_a_tombstone_was_collected_does_not_bring_back_what_it_hid() {
+fn anti_entropy_response_from_before_purge_resurrects_nothing() {
     let mut world = World::new(3, 3);
     let owners = world.owners();
     let (first, last) = (owners[0], owners[2]);
     let restore = |world: &mut World, node: u32, record: Record| {
         world.shards.get_mut(&NodeId(node)).unwrap().restore(&Key::trusted("k"), &record);
     };
-    restore(&mut world, last, old(0, Some("v")));
+    restore(&mut world, last, record_at(0, Some("v")));
     // The first replica runs anti-entropy with the last, whose response is delayed.
     while !world.waiting.iter().any(|(_, _, message)| message.body.name() == "newer") {
         world.step(first, Input::Timer(ShardTimer::Sync));
@@ -244,10 +244,10 @@ fn an_answer_from_before_a_tombstone_was_collected_does_not_bring_back_what_it_h
     }
     let late = std::mem::take(&mut world.waiting);
     for owner in &owners {
-        restore(&mut world, *owner, old(1, None));
+        restore(&mut world, *owner, record_at(1, None));
     }
     world.wait(LONG);
-    world.collect();
+    world.run_gc();
     assert!(world.holds_nothing());
     world.waiting = late;
     world.deliver_all();
@@ -255,11 +255,11 @@ fn an_answer_from_before_a_tombstone_was_collected_does_not_bring_back_what_it_h
 }
 
 #[test]
-fn an_owner_that_lacks_an_old_record_gets_it_though_its_slot_forgot_newer_deletes() {
-    let mut world = collected();
+fn anti_entropy_repairs_live_record_below_horizon() {
+    let mut world = purged();
     let behind = world.owners()[1];
     let key = (0..).map(|n| format!("{{k}}{n}")).next().unwrap();
-    let record = old(0, Some("old, and not deleted"));
+    let record = record_at(0, Some("old, and not deleted"));
     for node in world.owners().into_iter().filter(|node| *node != behind) {
         world.shards.get_mut(&NodeId(node)).unwrap().restore(&Key::trusted(&key), &record);
     }
@@ -271,7 +271,7 @@ fn an_owner_that_lacks_an_old_record_gets_it_though_its_slot_forgot_newer_delete
 }
 
 #[test]
-fn a_read_finds_nothing_at_every_level_while_some_owners_have_forgotten_the_tombstone() {
+fn read_finds_nothing_while_tombstone_is_partly_purged() {
     for level in [Level::Quorum, Level::All, Level::Linearizable] {
         let mut world = deleted();
         let first = world.owners()[0];
@@ -288,13 +288,13 @@ fn a_read_finds_nothing_at_every_level_while_some_owners_have_forgotten_the_tomb
             };
             assert!(found.as_ref().is_none_or(|found| found.value.is_none()), "{found:?}");
         }
-        assert!(!world.effects.notes.contains(&Note::ReadRepaired), "a purge counts as held");
+        assert!(!world.effects.notes.contains(&Counter::ReadRepaired), "a purge counts as held");
     }
 }
 
 /// The coordinator reads its own value. Before the others respond, they receive a tombstone and purge it.
 #[test]
-fn a_value_that_was_deleted_and_forgotten_while_owners_were_asked_is_not_found() {
+fn read_concurrent_with_delete_and_purge_finds_nothing() {
     for level in [Level::Quorum, Level::All, Level::Linearizable] {
         let mut world = World::new(3, 3);
         let restore = |world: &mut World, record: &Record| {
@@ -302,28 +302,28 @@ fn a_value_that_was_deleted_and_forgotten_while_owners_were_asked_is_not_found()
                 shard.restore(&Key::trusted("k"), record);
             }
         };
-        restore(&mut world, &old(0, Some("v")));
+        restore(&mut world, &record_at(0, Some("v")));
         world.get(1, level);
         let asked = std::mem::take(&mut world.waiting);
-        restore(&mut world, &old(1, None));
+        restore(&mut world, &record_at(1, None));
         world.wait(LONG);
-        world.collect();
+        world.run_gc();
         assert!(world.holds_nothing());
         world.replies();
         world.waiting = asked;
         world.deliver_all();
         assert_eq!(world.replies(), [Reply::Found(None)], "at {level}");
-        assert!(world.effects.notes.contains(&Note::ReadDoubted));
+        assert!(world.effects.notes.contains(&Counter::ReadDoubted));
     }
 }
 
 /// A replica that lacks an old value reports a GC horizon above it. That alone does not mean that the value was
 /// deleted.
 #[test]
-fn a_value_that_an_owner_lacks_is_found_though_its_slot_forgot_newer_deletes() {
-    let mut world = collected();
+fn read_repairs_live_value_below_horizon() {
+    let mut world = purged();
     let behind = world.owners()[1];
-    let record = old(0, Some("old, and not deleted"));
+    let record = record_at(0, Some("old, and not deleted"));
     for (node, shard) in &mut world.shards {
         if *node != NodeId(behind) {
             shard.restore(&Key::trusted("k"), &record);
@@ -331,14 +331,14 @@ fn a_value_that_an_owner_lacks_is_found_though_its_slot_forgot_newer_deletes() {
     }
     world.replies();
     // The third replica is down, so the read needs the stale one.
-    let away = world.owners()[2];
+    let down = world.owners()[2];
     for node in [world.owners()[0], behind] {
         world.get(node, Level::Quorum);
-        world.deliver_all_but(away);
+        world.deliver_all_but(down);
         // Both rounds of the read may have gone to the replica that is down.
         for _ in 0..2 {
             world.step(node, Input::Timer(ShardTimer::Hedge));
-            world.deliver_all_but(away);
+            world.deliver_all_but(down);
         }
         assert_eq!(world.replies(), [Reply::Found(Some(record.clone()))], "by n{node}");
         assert_eq!(world.version(behind), Some(record.version), "read repair restores the value");
@@ -347,38 +347,38 @@ fn a_value_that_an_owner_lacks_is_found_though_its_slot_forgot_newer_deletes() {
 }
 
 #[test]
-fn a_session_that_saw_a_key_finds_nothing_when_its_tombstone_was_collected() {
+fn session_read_finds_nothing_after_purge() {
     let mut world = deleted();
     let tombstone = world.version(1);
-    world.collect();
-    for seen in [Some(old(0, None).version), tombstone] {
+    world.run_gc();
+    for seen in [Some(record_at(0, None).version), tombstone] {
         world.get_at_least(1, seen);
         world.deliver_all();
         assert_eq!(world.replies().pop(), Some(Reply::Found(None)), "{seen:?}");
     }
     // The read must not wait for a replica that is down.
-    let away = world.owners().into_iter().find(|owner| *owner != 1).unwrap();
+    let down = world.owners().into_iter().find(|owner| *owner != 1).unwrap();
     for _ in 0..8 {
         world.get_at_least(1, tombstone);
-        world.deliver_all_but(away);
+        world.deliver_all_but(down);
         // There is no reply yet if the read went to the replica that is down.
         let reply = world.replies().pop();
         assert!(reply.is_none_or(|reply| reply == Reply::Found(None)));
         world.step(1, Input::Timer(ShardTimer::Hedge));
-        world.deliver_all_but(away);
+        world.deliver_all_but(down);
         world.step(1, Input::GivenUp(RequestId(0)..=RequestId(9)));
         world.replies();
     }
-    world.get_at_least(1, Some(old(2 * LONG, None).version));
+    world.get_at_least(1, Some(record_at(2 * LONG, None).version));
     world.deliver_all();
     assert_eq!(world.replies().pop(), Some(Reply::Failed(Failure::Stale)), "above the horizon");
 }
 
 #[test]
-fn a_record_of_a_backup_that_may_have_been_deleted_is_refused() {
-    let mut world = collected();
+fn restore_below_horizon_is_rejected() {
+    let mut world = purged();
     world.replies();
-    let (key, record) = (Key::trusted("k"), old(0, Some("v")));
+    let (key, record) = (Key::trusted("k"), record_at(0, Some("v")));
     let restore = Request::Restore { key, record, level: Level::Quorum };
     world.step(1, Input::Request(RequestId(3), slot(), restore));
     world.deliver_all();
@@ -388,7 +388,7 @@ fn a_record_of_a_backup_that_may_have_been_deleted_is_refused() {
 
 /// The failure must be TIMEOUT. TOOLATE is only for restores. (Full-server simulation, seed 1770.)
 #[test]
-fn a_write_that_was_under_way_for_longer_than_deletes_are_remembered_has_no_known_outcome() {
+fn write_delayed_past_grace_period_times_out() {
     let mut world = World::new(4, 3);
     let owners = world.owners();
     let outsider = (1..=4).find(|node| !owners.contains(node)).unwrap();
@@ -398,7 +398,7 @@ fn a_write_that_was_under_way_for_longer_than_deletes_are_remembered_has_no_know
     world.delete(owners[0], Level::All);
     world.deliver_all();
     world.wait(LONG);
-    world.collect();
+    world.run_gc();
     world.replies();
     world.waiting = late;
     world.deliver_all();
@@ -408,7 +408,7 @@ fn a_write_that_was_under_way_for_longer_than_deletes_are_remembered_has_no_know
 
 /// Creates a cluster in which n1, n2 and n3 have deleted the key and purged its tombstone. Then n4 joins with
 /// `leftovers` for the key, and n3 leaves.
-pub(super) fn joined_by_one_that_has(had: &[Record]) -> World {
+pub(super) fn joining_with_leftovers(leftovers: &[Record]) -> World {
     let mut world = World::new(4, 3);
     let first = world.shards[&NodeId(1)].ring.clone();
     let state = |ring: &Ring, states: &[(u32, MemberState)]| {
@@ -425,14 +425,17 @@ pub(super) fn joined_by_one_that_has(had: &[Record]) -> World {
     for node in 1..=4 {
         let shard = world.shards.get_mut(&NodeId(node)).unwrap();
         if node < 4 {
-            shard.restore(&Key::trusted("k"), &old(1, None));
+            shard.restore(&Key::trusted("k"), &record_at(1, None));
         }
-        had.iter().filter(|_| node == 4).for_each(|had| shard.restore(&Key::trusted("k"), had));
-        let other = old(LONG, Some("of n4 alone, and younger"));
+        leftovers
+            .iter()
+            .filter(|_| node == 4)
+            .for_each(|leftovers| shard.restore(&Key::trusted("k"), leftovers));
+        let other = record_at(LONG, Some("of n4 alone, and younger"));
         shard.restore(&Key::trusted("{k}other"), &other);
     }
     world.wait(LONG);
-    world.collect();
+    world.run_gc();
     assert_eq!(world.version(1), None);
     let mut joint = state(&three, &[(3, MemberState::Leaving)]);
     let joiner = Member { state: MemberState::Joining, ..first.members()[&NodeId(4)].clone() };
@@ -445,9 +448,9 @@ pub(super) fn joined_by_one_that_has(had: &[Record]) -> World {
 
 /// The read is repeated, and a value that a replica still holds then was not deleted.
 #[test]
-fn a_value_as_old_as_what_was_collected_is_found() {
+fn read_finds_value_exactly_at_horizon() {
     let mut world = World::new(3, 3);
-    let value = old(1, Some("v"));
+    let value = record_at(1, Some("v"));
     for node in 1..=3 {
         let shard = world.shards.get_mut(&NodeId(node)).unwrap();
         match node {
@@ -463,17 +466,17 @@ fn a_value_as_old_as_what_was_collected_is_found() {
     }
     world.deliver_all();
     assert_eq!(world.replies().iter().find_map(value_of), Some("v"));
-    assert!(world.effects.notes.contains(&Note::ReadDoubted));
+    assert!(world.effects.notes.contains(&Counter::ReadDoubted));
 }
 
 #[test]
-fn what_an_old_owner_hands_over_was_not_deleted() {
-    let mut world = joined_by_one_that_has(&[]);
+fn handover_from_old_replica_bypasses_horizon() {
+    let mut world = joining_with_leftovers(&[]);
     let epoch = world.shards[&NodeId(4)].epoch();
-    let horizon = old(9, None).version.timestamp;
+    let horizon = record_at(9, None).version.timestamp;
     world.shards.get_mut(&NodeId(4)).unwrap().restore_horizon(slot(), horizon);
     for (epoch, is_taken) in [(Epoch(epoch.0 - 1), false), (epoch, true)] {
-        let records = vec![(Key::trusted("{k}late"), old(5, Some("v")))];
+        let records = vec![(Key::trusted("{k}late"), record_at(5, Some("v")))];
         let body = ShardBody::Delta { slot: slot(), records };
         world.step(4, Input::Message(NodeId(1), Message { epoch, body }));
         let version = world.shards[&NodeId(4)].version("{k}late");
@@ -483,13 +486,13 @@ fn what_an_old_owner_hands_over_was_not_deleted() {
 
 /// A slot may hold millions of leftovers.
 #[test]
-fn what_was_deleted_since_is_forgotten_some_records_at_a_time() {
-    let mut world = joined_by_one_that_has(&[]);
+fn leftovers_are_cleared_in_batches() {
+    let mut world = joining_with_leftovers(&[]);
     let shard = world.shards.get_mut(&NodeId(4)).unwrap();
     shard.config.bounds.pages = 3;
-    let at_a_time = 3 * shard.config.page;
+    let batch_size = 3 * shard.config.page;
     for number in 10..30 {
-        shard.restore(&Key::trusted(&format!("{{k}}{number}")), &old(0, Some("v")));
+        shard.restore(&Key::trusted(&format!("{{k}}{number}")), &record_at(0, Some("v")));
     }
     let held = |world: &World| world.shards[&NodeId(4)].counts().0;
     let all = held(&world);
@@ -497,10 +500,10 @@ fn what_was_deleted_since_is_forgotten_some_records_at_a_time() {
         world.step(4, Input::Timer(ShardTimer::Pull));
         world.deliver_all();
     }
-    assert_eq!(held(&world), all - at_a_time, "clearing starts immediately");
+    assert_eq!(held(&world), all - batch_size, "clearing starts immediately");
     // A restart at this point must not treat the slot as cleared.
     let Some(Entry::Collected(_, horizon, keys)) = world.effects.entries.last() else { panic!() };
-    assert_eq!((*horizon, keys.len()), (Timestamp::default(), at_a_time));
+    assert_eq!((*horizon, keys.len()), (Timestamp::default(), batch_size));
     // Nor must a newer ring.
     let ring = world.shards[&NodeId(1)].ring.clone();
     let next = Arc::new(ring.next(ring.members().clone()).unwrap());
@@ -513,7 +516,7 @@ fn what_was_deleted_since_is_forgotten_some_records_at_a_time() {
 
 /// A tombstone with exactly the horizon's timestamp may have been purged.
 #[test]
-fn what_a_new_owner_holds_counts_if_it_is_later_than_what_was_collected() {
+fn incoming_replicas_record_counts_only_above_horizon() {
     let first = ring(4, 3);
     let mut members = first.members().clone();
     members.get_mut(&NodeId(3)).unwrap().state = MemberState::Leaving;
@@ -524,17 +527,17 @@ fn what_a_new_owner_holds_counts_if_it_is_later_than_what_was_collected() {
         let version = Version { timestamp: Timestamp(time), node: NodeId(1) };
         let record = Some(Record { version, value: None });
         let answers = [
-            Answer { from: NodeId(1), record: None, horizon: Timestamp(5) },
-            Answer { from: NodeId(4), record, horizon: Timestamp(0) },
+            ReadResponse { from: NodeId(1), record: None, horizon: Timestamp(5) },
+            ReadResponse { from: NodeId(4), record, horizon: Timestamp(0) },
         ];
         assert_eq!(newest(&answers, owners).is_some(), counts, "{time}");
     }
 }
 
 #[test]
-fn nothing_is_collected_while_slots_move() {
+fn gc_is_suspended_on_joint_ring() {
     let mut world = World::new(3, 2);
-    let tombstone = old(1, None);
+    let tombstone = record_at(1, None);
     (1..=3).for_each(|node| {
         world.shards.get_mut(&NodeId(node)).unwrap().restore(&Key::trusted("k"), &tombstone);
     });
@@ -558,8 +561,8 @@ fn nothing_is_collected_while_slots_move() {
 
 /// n4 has a leftover value that n1, n2 and n3 have since deleted and purged. Then n4 joins and n3 leaves.
 #[test]
-fn who_gains_a_slot_forgets_what_was_deleted_since_it_had_it() {
-    let mut world = joined_by_one_that_has(&[old(0, Some("v"))]);
+fn pull_drops_leftovers_deleted_since() {
+    let mut world = joining_with_leftovers(&[record_at(0, Some("v"))]);
     // n4 is already a replica, and knows nothing of the delete.
     world.replies();
     world.get(4, Level::Quorum);
@@ -567,29 +570,29 @@ fn who_gains_a_slot_forgets_what_was_deleted_since_it_had_it() {
     world.deliver(|_, _, name| name == "found");
     assert_eq!(world.replies(), [Reply::Found(None)]);
     world.pull();
-    assert_eq!((world.shards[&NodeId(4)].moving().0, world.held(4)), (0, None));
-    assert!(world.effects.notes.contains(&Note::LeftoversForgotten));
+    assert_eq!((world.shards[&NodeId(4)].pending_transfers().0, world.held(4)), (0, None));
+    assert!(world.effects.notes.contains(&Counter::LeftoversForgotten));
     assert!(world.shards[&NodeId(4)].version("{k}other").is_some());
 }
 
 /// An old replica reports twice that its digest equals the new replica's. The first response makes the new replica
 /// clear the slot. If the second then completed the pull, an acknowledged write would be lost.
 #[test]
-fn an_answer_of_before_a_slot_was_forgotten_does_not_end_its_pull() {
-    let mut world = joined_by_one_that_has(&[]);
-    let (live, record) = (Key::trusted("{k}live"), old(0, Some("old, and not deleted")));
+fn pull_ignores_response_from_before_clearing() {
+    let mut world = joining_with_leftovers(&[]);
+    let (live, record) = (Key::trusted("{k}live"), record_at(0, Some("old, and not deleted")));
     world.shards.values_mut().for_each(|shard| shard.restore(&live, &record));
-    let asks_for_it = |(_, _, message): &(NodeId, NodeId, Message)| match &message.body {
+    let requests_slot = |(_, _, message): &(NodeId, NodeId, Message)| match &message.body {
         Body::Shard(ShardBody::SlotsRequest { request: SlotsRequest::Pull { lacks }, .. }) => {
             lacks.iter().any(|lack| lack.slot == slot())
         }
         _ => false,
     };
-    while !world.waiting.iter().any(asks_for_it) {
+    while !world.waiting.iter().any(requests_slot) {
         world.deliver_all();
         world.step(4, Input::Timer(ShardTimer::Pull));
     }
-    world.waiting.retain(asks_for_it);
+    world.waiting.retain(requests_slot);
     let asked = world.waiting.clone();
     world.waiting.extend(asked);
     world.deliver(|_, _, name| name == "pull");
@@ -603,44 +606,44 @@ fn an_answer_of_before_a_slot_was_forgotten_does_not_end_its_pull() {
     world.deliver_all();
     world.pull();
     let shard = &world.shards[&NodeId(4)];
-    assert_eq!((shard.moving().0, shard.record(live.as_bytes())), (0, Some(record)));
+    assert_eq!((shard.pending_transfers().0, shard.record(live.as_bytes())), (0, Some(record)));
 }
 
 #[test]
-fn what_comes_to_a_new_owner_while_it_asks_may_have_been_deleted_too() {
-    let mut world = joined_by_one_that_has(&[]);
+fn pull_clears_old_record_that_arrived_after_request() {
+    let mut world = joining_with_leftovers(&[]);
     world.step(4, Input::Timer(ShardTimer::Pull));
     world.deliver(|from, _, name| from == 4 && name == "pull");
     // A backup is restored. The old replicas reject the record, but the new one knows of no delete.
-    world.write(4, old(0, Some("v")));
+    world.write(4, record_at(0, Some("v")));
     assert_eq!(world.held(4).as_deref(), Some("v"));
     world.deliver_all();
     world.pull();
-    assert_eq!((world.shards[&NodeId(4)].moving().0, world.held(4)), (0, None));
+    assert_eq!((world.shards[&NodeId(4)].pending_transfers().0, world.held(4)), (0, None));
 }
 
 #[test]
-fn only_the_first_owner_of_a_slot_asks_about_its_tombstones() {
+fn only_first_replica_drives_gc() {
     let mut world = deleted();
     (1..=3).for_each(|node| world.step(node, Input::Timer(ShardTimer::Collect)));
-    let askers: BTreeSet<u32> = world.waiting.iter().map(|(from, ..)| from.0).collect();
-    assert_eq!(askers, [world.owners()[0]].into());
+    let senders: BTreeSet<u32> = world.waiting.iter().map(|(from, ..)| from.0).collect();
+    assert_eq!(senders, [world.owners()[0]].into());
 }
 
 #[test]
-fn a_round_collects_a_quarter_of_the_pages_that_a_round_may_have() {
+fn gc_round_reads_quarter_of_page_limit() {
     let mut world = World::new(1, 1);
     let shard = world.shards.get_mut(&NodeId(1)).unwrap();
     (shard.config.bounds.pages, shard.config.page) = (12, 5);
-    (0..40).for_each(|n| shard.restore(&Key::trusted(&format!("{{k}}{n}")), &old(0, None)));
+    (0..40).for_each(|n| shard.restore(&Key::trusted(&format!("{{k}}{n}")), &record_at(0, None)));
     world.wait(LONG);
-    world.collect();
+    world.run_gc();
     assert_eq!(world.shards[&NodeId(1)].records().len(), 40 - 3 * 5);
 }
 
 #[test]
-fn a_shard_that_may_not_collect_looks_again_no_sooner_than_an_idle_one() {
-    let [idle, joint] = [World::new(2, 2), World::joined_by_a_second()].map(|mut world| {
+fn suspended_gc_polls_at_idle_rate() {
+    let [idle, joint] = [World::new(2, 2), World::with_joining_node()].map(|mut world| {
         world.step(1, Input::Timer(ShardTimer::Collect));
         world.effects.timers.pop()
     });
@@ -655,7 +658,7 @@ fn with_backlog(nodes: usize, count: usize, nth: usize, key_length: usize) -> Wo
         shard.config.pull_every = Micros(20 * BACKLOG_DELAY.0);
         for number in 0..count {
             let key = Key::trusted(&format!("{{k}}{number:0key_length$}"));
-            shard.restore(&key, &old(0, (number % nth != 0).then_some("v")));
+            shard.restore(&key, &record_at(0, (number % nth != 0).then_some("v")));
         }
     }
     world.wait(LONG);
@@ -703,7 +706,7 @@ fn gc_does_not_hurry_over_tombstones_that_an_owner_lacks() {
     let other = world.owners()[1];
     world.shards.insert(NodeId(other), shard_of(other, 1, &ring(2, 2)));
     assert_eq!(gc_step(&mut world).0, 0);
-    assert_eq!(world.effects.notes.iter().filter(|n| **n == Note::TombstoneLacked).count(), 1);
+    assert_eq!(world.effects.notes.iter().filter(|n| **n == Counter::TombstoneLacked).count(), 1);
 }
 
 #[test]
@@ -723,6 +726,6 @@ fn gc_skips_slots_with_an_owner_that_seems_down() {
     world.step(owners[0], Input::Timer(ShardTimer::Collect));
     assert!(world.waiting.is_empty());
     world.step(owners[0], Input::Silent(Arc::default()));
-    world.collect();
+    world.run_gc();
     assert!(world.holds_nothing());
 }

@@ -20,7 +20,7 @@ fn proposes(world: &mut World, node: u32, client: &str) -> u64 {
 }
 
 #[test]
-fn the_last_round_decides_a_ring_and_the_next_ring_begins_with_the_first() {
+fn max_round_decides_and_next_epoch_restarts_at_one() {
     let mut world = promised(u64::MAX - 1);
     assert_eq!(proposes(&mut world, 1, "node1:8"), u64::MAX);
     world.settle(&[1, 2, 3]);
@@ -29,7 +29,7 @@ fn the_last_round_decides_a_ring_and_the_next_ring_begins_with_the_first() {
 }
 
 #[test]
-fn rounds_stay_at_the_last_one_and_then_only_a_higher_id_outbids_a_promise() {
+fn saturated_round_is_outbid_only_by_higher_node_id() {
     for (node, epoch) in [(1, 1), (3, 2)] {
         let mut world = promised(u64::MAX);
         assert_eq!(proposes(&mut world, node, "other:9"), u64::MAX);

@@ -14,11 +14,11 @@ fn instances(ring: &Ring, address: &str) -> Vec<u64> {
 }
 
 #[test]
-fn of_two_processes_at_one_address_the_one_that_asks_last_joins() {
+fn latest_join_request_from_an_address_wins() {
     let mut world = World::new(3, &ring(3, 2));
     // Nothing is proposed in between.
     for instance in [9, 7] {
-        world.nodes[0].want(join("x:1", instance));
+        world.nodes[0].request_change(join("x:1", instance));
     }
     world.step(1, TopologyInput::Gone(BTreeSet::new()));
     world.settle(&[1, 2, 3]);
@@ -30,24 +30,24 @@ fn of_two_processes_at_one_address_the_one_that_asks_last_joins() {
 }
 
 #[test]
-fn who_joins_is_told_the_ring_that_has_it() {
+fn decided_ring_is_sent_to_the_joiner() {
     let mut world = World::new(3, &ring(3, 2));
     world.step(1, TopologyInput::Change(join("x:1", 9)));
-    let mut told = BTreeSet::new();
-    while !world.waiting.is_empty() {
-        let (from, to, message) = world.waiting.remove(0);
+    let mut recipients = BTreeSet::new();
+    while !world.in_flight.is_empty() {
+        let (from, to, message) = world.in_flight.remove(0);
         if matches!(message.body, TopologyBody::Ring(_)) {
-            told.insert(to.0);
+            recipients.insert(to.0);
         }
         if to.0 <= 3 {
             world.step(to.0, TopologyInput::Message(from, message));
         }
     }
-    assert_eq!(told, [2, 3, 4].into());
+    assert_eq!(recipients, [2, 3, 4].into());
 }
 
 #[test]
-fn a_joiner_that_starts_again_while_the_ring_is_joint_takes_its_own_place() {
+fn restarted_joiner_replaces_itself_in_joint_ring() {
     let mut world = World::new(3, &ring(3, 2));
     world.step(1, TopologyInput::Change(join("x:1", 9)));
     world.settle(&[1, 2, 3]);
@@ -66,10 +66,10 @@ fn a_joiner_that_starts_again_while_the_ring_is_joint_takes_its_own_place() {
 }
 
 #[test]
-fn a_process_that_asked_before_the_ring_was_decided_does_not_drive_out_the_one_that_joins() {
+fn stale_join_request_does_not_displace_current_joiner() {
     let mut world = World::new(3, &ring(3, 2));
     // n2 holds the request of an earlier process, which has died.
-    world.nodes[1].want(join("x:1", 9));
+    world.nodes[1].request_change(join("x:1", 9));
     world.step(1, TopologyInput::Change(join("x:1", 7)));
     world.settle(&[1, 2, 3]);
     assert_eq!(instances(world.nodes[1].ring(), "x:1"), [7]);
@@ -79,25 +79,25 @@ fn a_process_that_asked_before_the_ring_was_decided_does_not_drive_out_the_one_t
 }
 
 #[test]
-fn processes_that_want_to_join_do_not_crowd_out_an_operator() {
+fn pending_join_limit_does_not_block_operator_changes() {
     let mut topology = World::new(1, &ring(3, 2)).nodes.remove(0);
-    (0..200).for_each(|n| topology.want(join(&format!("x{n}:1"), n + 1)));
-    assert_eq!(topology.wanted.len(), MOST_JOINS);
-    topology.want(Change::Leave(NodeId(2)));
-    assert!(topology.wanted.contains_key(&Change::Leave(NodeId(2))));
+    (0..200).for_each(|n| topology.request_change(join(&format!("x{n}:1"), n + 1)));
+    assert_eq!(topology.pending.len(), MAX_PENDING_JOINS);
+    topology.request_change(Change::Leave(NodeId(2)));
+    assert!(topology.pending.contains_key(&Change::Leave(NodeId(2))));
 }
 
 #[test]
-fn a_process_whose_join_was_given_up_is_refused_and_another_one_is_not() {
+fn cancelled_joiner_is_rejected_but_new_instance_is_allowed() {
     let joint = after(&ring(3, 1), &[join("node4:1", 4)]);
-    let given_up = after(&joint, &[Change::Cancel(joint.epoch())]);
-    assert_eq!(given_up.allows(&join("node4:1", 4)), Err(ChangeError::GivenUp));
-    assert_eq!(given_up.allows(&join("node4:1", 5)), Ok(()));
+    let cancelled = after(&joint, &[Change::Cancel(joint.epoch())]);
+    assert_eq!(cancelled.allows(&join("node4:1", 4)), Err(ChangeError::GivenUp));
+    assert_eq!(cancelled.allows(&join("node4:1", 5)), Ok(()));
 }
 
 /// If the joiner died after the eviction, fewer than R members would remain.
 #[test]
-fn a_joining_member_does_not_count_as_a_replacement() {
+fn eviction_does_not_count_joiner_as_replacement() {
     let mut world = World::new(3, &ring(3, 3));
     world.step(1, TopologyInput::Change(join("x:1", 9)));
     world.settle(&[1, 2, 3]);
@@ -113,7 +113,7 @@ fn a_joining_member_does_not_count_as_a_replacement() {
 
 /// Without the eviction, the change would wait forever for the dead member.
 #[test]
-fn one_that_a_change_waits_for_is_evicted_where_a_joiner_could_take_its_place() {
+fn dead_member_blocking_change_is_evicted_if_joiner_replaces_it() {
     let changes = [join("x:1", 9), Change::Leave(NodeId(4))];
     let joint = after(&ring(4, 3), &changes);
     let mut topology = World::new(3, &joint).nodes.remove(0);
@@ -124,7 +124,7 @@ fn one_that_a_change_waits_for_is_evicted_where_a_joiner_could_take_its_place() 
 #[test]
 fn proposer_admits_one_of_several_joiners_at_replication_three() {
     let mut world = World::new(3, &ring(3, 3));
-    (1..=3).for_each(|n| world.nodes[0].want(join(&format!("x{n}:1"), n)));
+    (1..=3).for_each(|n| world.nodes[0].request_change(join(&format!("x{n}:1"), n)));
     world.step(1, TopologyInput::Gone(BTreeSet::new()));
     world.settle(&[1, 2, 3]);
     assert_eq!(world.nodes[2].ring().members().len(), 4);
@@ -135,11 +135,11 @@ fn joiner_that_withdraws_is_dropped_and_the_leave_goes_on() {
     let joint = after(&ring(4, 3), &[join("x:1", 9), Change::Leave(NodeId(4))]);
     let mut world = World::new(5, &joint);
     world.step(1, TopologyInput::Withdraw(join("x:1", 9)));
-    assert!(world.waiting.is_empty(), "only the joiner itself withdraws");
+    assert!(world.in_flight.is_empty(), "only the joiner itself withdraws");
     world.step(5, TopologyInput::Withdraw(join("x:1", 9)));
     world.settle(&[1, 2, 3, 4, 5]);
     let ring = world.nodes[0].ring();
-    assert!(ring.gave_up(9) && joint.may_be_followed_by(ring));
+    assert!(ring.is_join_cancelled(9) && joint.may_be_followed_by(ring));
     assert_eq!(ring.members()[&NodeId(4)].state, MemberState::Leaving);
 }
 
@@ -150,7 +150,7 @@ fn late_withdrawal_or_death_report_evicts_no_active_member() {
     for (ring, is_dropped) in [(joint, true), (joined, false)] {
         let mut world = World::new(4, &ring);
         world.step(4, TopologyInput::Withdraw(join("x:1", 9)));
-        assert_eq!(!world.waiting.is_empty(), is_dropped);
+        assert_eq!(!world.in_flight.is_empty(), is_dropped);
         let mut effects = Effects::default();
         world.nodes[0].set_dead_joiners([NodeId(4)].into(), &mut effects);
         assert_eq!(!effects.sent.is_empty(), is_dropped);

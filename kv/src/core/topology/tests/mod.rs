@@ -6,9 +6,9 @@ mod pauses;
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{pending_changes::MOST_JOINS, step::WANTED_FOR, *};
+use super::{pending_changes::MAX_PENDING_JOINS, step::PENDING_EPOCHS, *};
 use crate::core::{
-    env::{Clock, Entry, Journal, Network, Note, Publish, Timers, TopologyTimer, Trace},
+    env::{Clock, Counter, Entry, Journal, Network, Publish, Timers, TopologyTimer, Trace},
     message::{Body, Message, Paxos, TopologyBody},
     ring::{Acceptor, Change, ChangeError, Joiner, MemberState, RING_SIZE, Ring},
     time::{Micros, Timestamp},
@@ -20,7 +20,7 @@ use crate::core::{
 struct Effects {
     sent: Vec<(NodeId, Message<TopologyBody>)>,
     timers: Vec<TopologyTimer>,
-    notes: Vec<Note>,
+    notes: Vec<Counter>,
     confirmed: Vec<(u64, Epoch)>,
 }
 
@@ -54,7 +54,7 @@ impl Journal for Effects {
 }
 
 impl Trace for Effects {
-    fn note(&mut self, note: Note) {
+    fn note(&mut self, note: Counter) {
         self.notes.push(note);
     }
 }
@@ -80,10 +80,10 @@ fn after(ring: &Ring, changes: &[Change]) -> Arc<Ring> {
 struct World {
     nodes: Vec<Topology>,
     armed: Vec<BTreeSet<TopologyTimer>>,
-    notes: Vec<Note>,
+    notes: Vec<Counter>,
     /// Each confirmed ring, as node, era and epoch.
     confirmed: Vec<(u32, u64, Epoch)>,
-    waiting: Vec<(NodeId, NodeId, Message<TopologyBody>)>,
+    in_flight: Vec<(NodeId, NodeId, Message<TopologyBody>)>,
 }
 
 impl World {
@@ -102,7 +102,7 @@ impl World {
             armed: (1..=nodes).map(|_| BTreeSet::new()).collect(),
             notes: Vec::new(),
             confirmed: Vec::new(),
-            waiting: Vec::new(),
+            in_flight: Vec::new(),
         }
     }
 
@@ -118,13 +118,13 @@ impl World {
         }
         self.notes.extend(effects.notes);
         self.confirmed.extend(effects.confirmed.into_iter().map(|(era, at)| (node, era, at)));
-        self.waiting.extend(effects.sent.into_iter().map(|(to, m)| (NodeId(node), to, m)));
+        self.in_flight.extend(effects.sent.into_iter().map(|(to, m)| (NodeId(node), to, m)));
     }
 
     /// Delivers messages among these nodes until none remain. All other messages are lost.
     fn settle(&mut self, among: &[u32]) {
-        while !self.waiting.is_empty() {
-            let (from, to, message) = self.waiting.remove(0);
+        while !self.in_flight.is_empty() {
+            let (from, to, message) = self.in_flight.remove(0);
             if among.contains(&from.0) && among.contains(&to.0) {
                 if message.epoch > self.nodes[to.0 as usize - 1].ring().epoch() {
                     self.step(to.0, TopologyInput::Seen(from, message.epoch));
@@ -136,10 +136,10 @@ impl World {
 
     /// Delivers the first message from one node to another.
     fn deliver(&mut self, from: u32, to: u32) {
-        let is_it =
+        let is_match =
             |(sender, receiver, _): &(NodeId, NodeId, _)| (sender.0, receiver.0) == (from, to);
-        let place = self.waiting.iter().position(is_it).unwrap();
-        let (from, to, message) = self.waiting.remove(place);
+        let index = self.in_flight.iter().position(is_match).unwrap();
+        let (from, to, message) = self.in_flight.remove(index);
         self.step(to.0, TopologyInput::Message(from, message));
     }
 
@@ -154,7 +154,7 @@ impl World {
 }
 
 #[test]
-fn a_change_is_decided_by_a_majority_and_told_to_all() {
+fn majority_decides_a_change() {
     let mut world = World::new(3, &ring(3, 2));
     world.step(1, TopologyInput::Change(Change::Leave(NodeId(3))));
     world.settle(&[1, 2]);
@@ -163,7 +163,7 @@ fn a_change_is_decided_by_a_majority_and_told_to_all() {
 }
 
 #[test]
-fn whoever_speaks_of_an_older_ring_is_told_the_new_one() {
+fn sender_with_older_epoch_is_sent_current_ring() {
     let first = ring(3, 2);
     let next = after(&first, &[Change::Leave(NodeId(3))]);
     for body in
@@ -172,21 +172,23 @@ fn whoever_speaks_of_an_older_ring_is_told_the_new_one() {
         assert!(!body.has_ring());
         let mut world = World::new(3, &next);
         world.step(1, TopologyInput::Message(NodeId(2), Message { epoch: first.epoch(), body }));
-        let [(_, NodeId(2), told)] = &world.waiting[..] else { panic!("{:?}", world.waiting) };
-        assert!(told.body.has_ring());
+        let [(_, NodeId(2), reply)] = &world.in_flight[..] else { panic!("{:?}", world.in_flight) };
+        assert!(reply.body.has_ring());
     }
 }
 
 #[test]
-fn on_a_final_ring_nobody_has_anything_to_report() {
+fn final_ring_has_no_progress_reports() {
     let world = World::new(3, &ring(3, 2));
     assert!(!world.nodes[0].has_synced(NodeId(2)) && !world.nodes[0].is_synced());
 }
 
 #[test]
-fn nobody_leaves_where_the_others_are_one_too_few_for_all_replicas() {
+fn leave_that_drops_below_r_members_is_rejected() {
     let leaves = |members, replication| {
-        ring(members, replication).allows(&Change::Leave(NodeId(1))).map_err(|why| why.to_string())
+        ring(members, replication)
+            .allows(&Change::Leave(NodeId(1)))
+            .map_err(|error| error.to_string())
     };
     assert_eq!(leaves(4, 3), Ok(()));
     let too_few = ChangeError::TooFew { stay: 2, replication: 3 };
@@ -196,7 +198,7 @@ fn nobody_leaves_where_the_others_are_one_too_few_for_all_replicas() {
 }
 
 #[test]
-fn one_of_three_decides_nothing_and_tries_again_later() {
+fn proposer_without_majority_retries_later() {
     let mut world = World::new(3, &ring(3, 2));
     world.step(1, TopologyInput::Change(Change::Leave(NodeId(3))));
     world.settle(&[1]);
@@ -209,13 +211,13 @@ fn one_of_three_decides_nothing_and_tries_again_later() {
 /// A node could decide the ring that omits it, and exit before any member learns of it. A member that needs it as an
 /// acceptor could then never decide.
 #[test]
-fn who_is_a_member_no_more_stays_until_the_others_know_it() {
+fn departed_node_is_released_once_majority_has_its_ring() {
     let first = ring(3, 1);
     let joint = after(&first, &[Change::Leave(NodeId(3))]);
     let last = Arc::new(joint.after(&BTreeSet::new(), true).unwrap());
     let mut world = World::new(3, &joint);
     world.step(3, TopologyInput::Install(last));
-    world.waiting.clear();
+    world.in_flight.clear();
     assert!(!world.nodes[2].is_member() && !world.nodes[2].is_released());
     for _ in 0..3 {
         world.fire(3, TopologyTimer::Report);
@@ -231,14 +233,14 @@ fn who_is_a_member_no_more_stays_until_the_others_know_it() {
 }
 
 #[test]
-fn a_ring_that_a_majority_took_is_decided_though_its_proposer_is_gone() {
+fn accepted_ring_is_decided_after_its_proposer_dies() {
     let mut world = World::new(3, &ring(3, 1));
     world.step(1, TopologyInput::Change(Change::Leave(NodeId(3))));
     // n2 promises and accepts the ring, but its `Accepted` never reaches n1.
     for (from, to) in [(1, 2), (2, 1), (1, 2)] {
         world.deliver(from, to);
     }
-    world.waiting.clear();
+    world.in_flight.clear();
     world.step(3, TopologyInput::Change(Change::Leave(NodeId(2))));
     world.settle(&[2, 3]);
     let ring = world.nodes[2].ring();
@@ -248,7 +250,7 @@ fn a_ring_that_a_majority_took_is_decided_though_its_proposer_is_gone() {
 
 /// The peer that first announced a newer ring may be dead, and must not be queried forever.
 #[test]
-fn a_ring_is_fetched_from_whoever_showed_it_last() {
+fn ring_is_fetched_from_most_recent_sender() {
     let first = ring(3, 2);
     let joint = after(&first, &[Change::Leave(NodeId(2))]);
     let mut world = World::new(3, &first);
@@ -264,24 +266,24 @@ fn a_ring_is_fetched_from_whoever_showed_it_last() {
 
 /// Without this, ten members that all adopt the same proposal preempt each other forever.
 #[test]
-fn who_hears_another_propose_waits_once_more() {
+fn proposer_skips_a_turn_after_hearing_a_rival() {
     let mut world = World::new(3, &ring(3, 2));
     world.step(1, TopologyInput::Change(Change::Leave(NodeId(3))));
     // n2 promises, and receives nothing more.
-    let prepare = world.waiting.iter().position(|(_, to, _)| *to == NodeId(2)).unwrap();
-    let (from, to, message) = world.waiting.remove(prepare);
+    let prepare = world.in_flight.iter().position(|(_, to, _)| *to == NodeId(2)).unwrap();
+    let (from, to, message) = world.in_flight.remove(prepare);
     world.step(to.0, TopologyInput::Message(from, message));
     world.step(2, TopologyInput::Change(Change::Leave(NodeId(3))));
-    world.waiting.clear();
+    world.in_flight.clear();
     world.fire(2, TopologyTimer::Propose);
-    assert!(world.waiting.is_empty(), "n2 heard n1 propose after its timer was armed");
+    assert!(world.in_flight.is_empty(), "n2 heard n1 propose after its timer was armed");
     world.fire(2, TopologyTimer::Propose);
-    assert!(!world.waiting.is_empty());
+    assert!(!world.in_flight.is_empty());
 }
 
 /// A cancellation without an epoch would cancel one change after another.
 #[test]
-fn a_change_is_given_up_once() {
+fn cancel_applies_only_to_its_epoch() {
     let first = ring(3, 1);
     let joint = after(&first, &[Change::Evict(NodeId(3))]);
     let mut world = World::new(2, &joint);
@@ -297,7 +299,7 @@ fn a_change_is_given_up_once() {
 
 /// Cancelling must not need a majority of the new members.
 #[test]
-fn a_change_whose_new_members_are_dead_is_given_up() {
+fn cancel_succeeds_when_new_members_are_dead() {
     let first = ring(3, 3);
     let joint = after(&first, &[Change::Evict(NodeId(1))]);
     let mut world = World::new(2, &joint);
@@ -307,7 +309,7 @@ fn a_change_whose_new_members_are_dead_is_given_up() {
 }
 
 #[test]
-fn who_joins_and_is_to_go_at_once_is_left_out() {
+fn joiner_removed_in_same_proposal_is_omitted() {
     let first = ring(3, 1);
     let join = |instance| Change::Join(Joiner::new("node4:1", instance));
     let both: BTreeSet<Change> = [join(1), join(2)].into();
@@ -324,7 +326,7 @@ fn who_joins_and_is_to_go_at_once_is_left_out() {
 
 /// A joiner that gets no response retries, and its join may have completed by then.
 #[test]
-fn a_process_that_asks_to_join_twice_is_one_member() {
+fn duplicate_join_request_adds_one_member() {
     let join = Change::Join(Joiner::new("node4:1", 4));
     let twice: BTreeSet<Change> = [join.clone()].into();
     let joint = after(&ring(3, 1), &[join]);
@@ -336,7 +338,7 @@ fn a_process_that_asks_to_join_twice_is_one_member() {
 
 /// Two evictions that are each allowed could together remove all members, and the change would never complete.
 #[test]
-fn evictions_that_together_leave_nobody_are_made_one_by_one() {
+fn concurrent_evictions_keep_the_last_member() {
     let joint = after(&ring(3, 1), &[Change::Evict(NodeId(2))]);
     let rest: BTreeSet<Change> = [1, 3].map(|n| Change::Evict(NodeId(n))).into();
     let next = joint.after(&rest, false).unwrap();
@@ -349,36 +351,36 @@ fn evictions_that_together_leave_nobody_are_made_one_by_one() {
 
 /// A member that holds an old join request must not readmit a process that has since joined and been evicted.
 #[test]
-fn a_change_that_was_asked_for_long_ago_is_forgotten() {
+fn pending_change_expires_after_two_epochs() {
     let mut ring = ring(3, 1);
     let mut world = World::new(3, &ring);
     let join = Change::Join(Joiner::new("node4:1", 7));
     world.step(1, TopologyInput::Change(join));
-    world.waiting.clear();
-    for _ in 0..=WANTED_FOR {
+    world.in_flight.clear();
+    for _ in 0..=PENDING_EPOCHS {
         ring = Arc::new(ring.next(ring.members().clone()).unwrap());
         world.step(1, TopologyInput::Install(ring.clone()));
-        world.waiting.clear();
+        world.in_flight.clear();
     }
     world.fire(1, TopologyTimer::Propose);
-    assert!(world.waiting.is_empty());
+    assert!(world.in_flight.is_empty());
 }
 
 /// A member that received the same request, and missed the cancellation, must not make the change later.
 #[test]
-fn a_change_that_others_gave_up_is_forgotten() {
+fn pending_change_is_dropped_after_cancellation_elsewhere() {
     let leave = || TopologyInput::Change(Change::Leave(NodeId(3)));
     let mut world = World::new(3, &ring(3, 1));
     world.step(1, leave());
-    world.waiting.clear();
+    world.in_flight.clear();
     world.step(2, leave());
     world.settle(&[2, 3]);
     assert_eq!((world.epoch(1), world.epoch(2), world.epoch(3)), (1, 2, 2));
     world.step(2, TopologyInput::Change(Change::Cancel(Epoch(2))));
     world.settle(&[2, 3]);
-    let given_up = world.nodes[1].ring().clone();
-    assert_eq!((given_up.epoch(), given_up.is_joint()), (Epoch(3), false));
-    world.step(1, TopologyInput::Install(given_up));
+    let cancelled = world.nodes[1].ring().clone();
+    assert_eq!((cancelled.epoch(), cancelled.is_joint()), (Epoch(3), false));
+    world.step(1, TopologyInput::Install(cancelled));
     world.settle(&[1, 2, 3]);
     world.fire(1, TopologyTimer::Propose);
     world.settle(&[1, 2, 3]);
@@ -387,11 +389,11 @@ fn a_change_that_others_gave_up_is_forgotten() {
 
 /// A leave that is rejected because another member leaves must not proceed later, when a third one joins.
 #[test]
-fn a_change_that_another_one_rules_out_is_forgotten() {
+fn pending_change_is_dropped_once_disallowed() {
     let first = ring(4, 3);
     let mut world = World::new(4, &first);
     world.step(2, TopologyInput::Change(Change::Leave(NodeId(2))));
-    world.waiting.clear();
+    world.in_flight.clear();
     let joint = after(&first, &[Change::Leave(NodeId(1))]);
     world.step(2, TopologyInput::Install(joint.clone()));
     let last = Arc::new(joint.after(&BTreeSet::new(), true).unwrap());
@@ -402,15 +404,15 @@ fn a_change_that_another_one_rules_out_is_forgotten() {
     for ring in [last, joins, joined] {
         world.step(2, TopologyInput::Install(ring));
     }
-    world.waiting.clear();
+    world.in_flight.clear();
     if world.armed[1].contains(&TopologyTimer::Propose) {
         world.fire(2, TopologyTimer::Propose);
     }
-    assert!(world.waiting.is_empty() && world.nodes[1].ballot().is_none());
+    assert!(world.in_flight.is_empty() && world.nodes[1].ballot().is_none());
 }
 
 #[test]
-fn a_proposal_that_may_not_follow_is_not_taken() {
+fn acceptor_ignores_illegal_successor_ring() {
     let first = ring(3, 2);
     let joint = after(&first, &[Change::Leave(NodeId(3))]);
     let last = Arc::new(joint.after(&BTreeSet::new(), true).unwrap());
@@ -418,21 +420,21 @@ fn a_proposal_that_may_not_follow_is_not_taken() {
     let ballot = Ballot { round: 1, node: NodeId(2) };
     let skipping = Message { epoch: Epoch(1), body: Paxos::Accept { ballot, ring: last }.into() };
     world.step(1, TopologyInput::Message(NodeId(2), skipping));
-    assert!(world.waiting.is_empty());
+    assert!(world.in_flight.is_empty());
     assert_eq!(*world.nodes[0].acceptor(), Acceptor::default());
 }
 
 #[test]
-fn a_ring_of_another_size_or_replication_or_with_other_limits_is_not_taken() {
+fn ring_with_different_size_replication_or_limits_is_ignored() {
     let mut world = World::new(1, &ring(3, 2));
     let epoch = |ring: &Ring| ring.epoch();
     let mut value = serde_json::to_value(&*ring(3, 2)).unwrap();
     let addresses: Vec<String> = (1..=3).map(|n| format!("node{n}:1")).collect();
-    let usual = Limits::default();
-    let longer = Limits { value: 1_000, ..usual };
+    let default_limits = Limits::default();
+    let longer = Limits { value: 1_000, ..default_limits };
     for (name, replication, size, limits) in [
-        ("size", 2, 8, usual),
-        ("replication", 3, RING_SIZE, usual),
+        ("size", 2, 8, default_limits),
+        ("replication", 3, RING_SIZE, default_limits),
         ("limits", 2, RING_SIZE, longer),
     ] {
         let other = Ring::form(&addresses, replication, size).unwrap();
@@ -445,33 +447,33 @@ fn a_ring_of_another_size_or_replication_or_with_other_limits_is_not_taken() {
         assert_eq!(epoch(world.nodes[0].ring()), Epoch(1), "{name}");
     }
     value["epoch"] = u64::MAX.into();
-    let why = serde_json::from_value::<Ring>(value).unwrap_err().to_string();
-    assert!(why.contains("epoch 18446744073709551615 exceeds the maximum of 4611"), "{why}");
+    let error = serde_json::from_value::<Ring>(value).unwrap_err().to_string();
+    assert!(error.contains("epoch 18446744073709551615 exceeds the maximum of 4611"), "{error}");
 }
 
 #[test]
-fn who_speaks_of_an_epoch_that_nobody_has_is_not_believed_for_ever() {
+fn fetch_abandons_peer_that_claims_nonexistent_epoch() {
     let mut world = World::new(1, &ring(3, 2));
     world.step(1, TopologyInput::Seen(NodeId(2), Epoch(1_000_000)));
     world.step(1, TopologyInput::Seen(NodeId(3), Epoch(2)));
     world.fire(1, TopologyTimer::Fetch);
     world.step(1, TopologyInput::Seen(NodeId(3), Epoch(2)));
-    world.waiting.clear();
+    world.in_flight.clear();
     world.fire(1, TopologyTimer::Fetch);
-    let asked: Vec<NodeId> = world.waiting.iter().map(|(_, to, _)| *to).collect();
+    let asked: Vec<NodeId> = world.in_flight.iter().map(|(_, to, _)| *to).collect();
     assert_eq!(asked, [NodeId(3)]);
 }
 
 /// If the address that sorts last won, a member that already has that address would propose forever.
 #[test]
-fn of_two_addresses_for_clients_the_one_that_is_said_last_counts() {
+fn latest_announced_client_address_wins() {
     let mut world = World::new(3, &ring(3, 2));
-    let says = |address: &str| TopologyInput::Change(Change::Client(NodeId(1), address.into()));
+    let announce = |address: &str| TopologyInput::Change(Change::Client(NodeId(1), address.into()));
     world.step(1, TopologyInput::Change(Change::Client(NodeId(2), "node2:9".into())));
-    world.step(1, says("node1:9"));
-    world.waiting.clear();
-    world.step(1, says("node1:8"));
-    world.waiting.clear();
+    world.step(1, announce("node1:9"));
+    world.in_flight.clear();
+    world.step(1, announce("node1:8"));
+    world.in_flight.clear();
     world.fire(1, TopologyTimer::Propose);
     world.settle(&[1, 2, 3]);
     let client = |node| world.nodes[1].ring().members()[&NodeId(node)].client.clone();
@@ -483,7 +485,7 @@ fn of_two_addresses_for_clients_the_one_that_is_said_last_counts() {
 }
 
 #[test]
-fn a_leaving_member_does_not_count_as_a_replacement() {
+fn eviction_does_not_count_leaver_as_replacement() {
     for (members, is_evicted) in [(4, false), (5, true)] {
         let joint = after(&ring(members, 3), &[Change::Leave(NodeId(4))]);
         let mut topology = World::new(1, &joint).nodes.remove(0);
@@ -494,7 +496,7 @@ fn a_leaving_member_does_not_count_as_a_replacement() {
 }
 
 #[test]
-fn a_member_is_not_evicted_twice() {
+fn evicted_member_is_not_evicted_again() {
     let joint = after(&ring(5, 3), &[Change::Evict(NodeId(3))]);
     let mut topology = World::new(1, &joint).nodes.remove(0);
     topology.gone = [NodeId(3)].into();
@@ -502,23 +504,23 @@ fn a_member_is_not_evicted_twice() {
 }
 
 #[test]
-fn a_node_that_left_asks_every_member_once_before_it_asks_any_again() {
+fn departed_node_polls_members_round_robin() {
     let joint = after(&ring(10, 1), &[Change::Leave(NodeId(10))]);
     let last = Arc::new(joint.after(&BTreeSet::new(), true).unwrap());
     let mut world = World::new(10, &joint);
     world.step(10, TopologyInput::Install(last));
-    world.waiting.clear();
+    world.in_flight.clear();
     (0..3).for_each(|_| world.fire(10, TopologyTimer::Report));
-    let mut asked: Vec<u32> = world.waiting.iter().map(|(_, to, _)| to.0).collect();
+    let mut asked: Vec<u32> = world.in_flight.iter().map(|(_, to, _)| to.0).collect();
     asked.sort_unstable();
     assert_eq!(asked, Vec::from_iter(1..=9));
 }
 
 #[test]
-fn a_proposer_sends_nothing_to_itself() {
+fn proposer_sends_nothing_to_itself() {
     let mut world = World::new(3, &ring(3, 2));
     world.step(1, TopologyInput::Change(Change::Leave(NodeId(3))));
-    while let Some(&(from, to, _)) = world.waiting.first() {
+    while let Some(&(from, to, _)) = world.in_flight.first() {
         assert_ne!(from, to);
         world.deliver(from.0, to.0);
     }
@@ -526,15 +528,15 @@ fn a_proposer_sends_nothing_to_itself() {
 }
 
 #[test]
-fn the_timer_of_an_earlier_proposal_does_not_cut_the_next_one_short() {
+fn stale_timer_does_not_preempt_next_proposal() {
     let mut world = World::new(3, &ring(3, 2));
     let moves_to = |address: &str| TopologyInput::Change(Change::Client(NodeId(1), address.into()));
     world.step(1, moves_to("node1:8"));
     world.settle(&[1, 2, 3]);
     world.step(1, moves_to("node1:9"));
-    assert!(!std::mem::take(&mut world.waiting).is_empty(), "the proposal starts at once");
+    assert!(!std::mem::take(&mut world.in_flight).is_empty(), "the proposal starts at once");
     world.fire(1, TopologyTimer::Propose);
-    assert!(world.waiting.is_empty(), "the responses may still be in flight");
+    assert!(world.in_flight.is_empty(), "the responses may still be in flight");
     world.fire(1, TopologyTimer::Propose);
-    assert!(!world.waiting.is_empty());
+    assert!(!world.in_flight.is_empty());
 }

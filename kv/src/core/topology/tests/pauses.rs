@@ -3,16 +3,16 @@
 use super::*;
 
 #[test]
-fn after_a_pause_a_majority_says_that_the_ring_is_the_newest_and_answers_of_before_do_not_count() {
+fn confirmation_needs_majority_and_ignores_earlier_eras() {
     let ring = ring(5, 3);
     let mut world = World::new(5, &ring);
     world.step(1, TopologyInput::Paused(7));
-    assert_eq!(world.waiting.len(), 4);
-    let early = world.waiting.clone();
+    assert_eq!(world.in_flight.len(), 4);
+    let early = world.in_flight.clone();
     world.settle(&[1, 2]);
     assert_eq!(world.confirmed, [], "two of five are not a majority");
     world.step(1, TopologyInput::Paused(8));
-    world.waiting = early;
+    world.in_flight = early;
     world.settle(&[1, 2, 3, 4, 5]);
     assert_eq!(world.confirmed, [], "the responses belong to the previous era");
     assert!(world.armed[0].contains(&TopologyTimer::Confirm));
@@ -20,16 +20,19 @@ fn after_a_pause_a_majority_says_that_the_ring_is_the_newest_and_answers_of_befo
     world.settle(&[1, 2, 3]);
     assert_eq!(world.confirmed, [(1, 8, Epoch(1))]);
     world.step(1, TopologyInput::Timer(TopologyTimer::Confirm));
-    assert!(world.waiting.is_empty() && world.confirmed.len() == 1, "the confirmation is complete");
+    assert!(
+        world.in_flight.is_empty() && world.confirmed.len() == 1,
+        "the confirmation is complete"
+    );
 }
 
 #[test]
-fn a_node_that_was_away_while_the_ring_changed_is_told_and_asks_again_of_the_new_one() {
+fn confirmation_restarts_on_ring_learned_after_pause() {
     let ring = ring(3, 3);
     let mut world = World::new(4, &ring);
     let next = after(&ring, &[Change::Join(Joiner::new("node4:1", 4))]);
     (2..=4).for_each(|node| world.step(node, TopologyInput::Install(next.clone())));
-    world.waiting.clear();
+    world.in_flight.clear();
     world.step(1, TopologyInput::Paused(7));
     world.settle(&[1, 2, 3, 4]);
     assert_eq!(world.nodes[0].ring().epoch(), next.epoch());
@@ -37,13 +40,13 @@ fn a_node_that_was_away_while_the_ring_changed_is_told_and_asks_again_of_the_new
 }
 
 #[test]
-fn a_node_that_was_evicted_meanwhile_is_never_confirmed_and_the_only_member_is_at_once() {
+fn confirmation_fails_when_evicted_and_is_immediate_when_alone() {
     let three = ring(3, 3);
     let mut world = World::new(3, &three);
     let joint = after(&three, &[Change::Evict(NodeId(1))]);
     let last = Arc::new(joint.after(&BTreeSet::new(), true).unwrap());
     [2, 3].into_iter().for_each(|node| world.step(node, TopologyInput::Install(last.clone())));
-    world.waiting.clear();
+    world.in_flight.clear();
     world.step(1, TopologyInput::Paused(7));
     world.settle(&[1, 2, 3]);
     world.step(1, TopologyInput::Timer(TopologyTimer::Confirm));

@@ -46,7 +46,8 @@ impl Blocker {
         if !ring.can_lose(down) {
             return forced(Cause::OwnersDown);
         }
-        let members: BTreeSet<NodeId> = awaited(ring).intersection(down).copied().collect();
+        let members: BTreeSet<NodeId> =
+            required_members(ring).intersection(down).copied().collect();
         if members.is_empty() {
             return None;
         }
@@ -91,14 +92,14 @@ impl Blocker {
 
 /// Returns the members without which the change in progress cannot finish: those that must report progress, and those
 /// that receive slots from a leaving member.
-fn awaited(ring: &Ring) -> BTreeSet<NodeId> {
-    let mut awaited = ring.reporters();
+fn required_members(ring: &Ring) -> BTreeSet<NodeId> {
+    let mut required_members = ring.reporters();
     for owners in ring.owner_sets() {
         if owners.all().iter().any(|id| ring.members()[id].state == MemberState::Leaving) {
-            awaited.extend(owners.members(owners.new_set()));
+            required_members.extend(owners.members(owners.new_set()));
         }
     }
-    awaited
+    required_members
 }
 
 fn names(members: &BTreeSet<NodeId>) -> String {

@@ -16,32 +16,32 @@ use crate::{
     },
     resp::command::RingCommand,
     server::{
-        cluster::{clock_skew, join::keep_out},
-        config::settings::NO_PLACE_YET,
+        cluster::{clock_skew, join::evict_if_admitted},
+        config::settings::NOT_A_MEMBER_YET,
         state::Server,
     },
 };
 
 /// The reason why a `RING` command was rejected. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
-pub enum Refusal {
+pub enum RingError {
     /// This node is no longer a member.
     #[error("{me} is no longer a member; connect to a member{}", such_as(.other))]
-    NoMember {
+    NotMember {
         /// This node.
         me: NodeId,
         /// The client address of a member, if one is known.
         other: Option<String>,
     },
     /// This process has not joined a ring yet.
-    #[error("{NO_PLACE_YET}")]
-    NoPlaceYet,
+    #[error("{NOT_A_MEMBER_YET}")]
+    NotJoinedYet,
     /// The ring does not allow the change.
     #[error(transparent)]
     NotAllowed(#[from] ChangeError),
     /// The eviction would remove every member.
     #[error("cannot evict every member; at least one must remain")]
-    NobodyStays,
+    EvictsAll,
     /// A member to be evicted is responding.
     #[error(
         "{node} seems alive: {meant}; nothing was done. If it is down, retry in a few seconds. To evict it anyway, \
@@ -51,14 +51,14 @@ pub enum Refusal {
         /// The member.
         node: NodeId,
         /// The operation that the operator probably intended.
-        meant: Meant,
+        meant: Suggestion,
     },
     /// A forced eviction names the node that received it.
     #[error("{0} received this command, so it is not lost; connect to a member that will remain")]
-    IsAsked(NodeId),
+    EvictsSelf(NodeId),
     /// The address to join is this node's own.
     #[error("{member} is {me} itself; give the peer address of another member")]
-    IsItself {
+    JoinsSelf {
         /// This node.
         me: NodeId,
         /// The address that was given.
@@ -80,21 +80,23 @@ fn such_as(other: &Option<String>) -> String {
 
 /// The probable intent of an operator who evicts a live member.
 #[derive(Debug)]
-pub enum Meant {
+pub enum Suggestion {
     /// To cancel its join.
     Cancel,
     /// Nothing: it is already leaving.
-    Nothing,
+    AlreadyLeaving,
     /// To make it leave.
     Leave(NodeId),
 }
 
-impl fmt::Display for Meant {
+impl fmt::Display for Suggestion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Meant::Cancel => f.write_str("use `orrery cancel` to cancel its join"),
-            Meant::Nothing => f.write_str("it is already leaving, and handing over its data"),
-            Meant::Leave(node) => {
+            Suggestion::Cancel => f.write_str("use `orrery cancel` to cancel its join"),
+            Suggestion::AlreadyLeaving => {
+                f.write_str("it is already leaving, and handing over its data")
+            }
+            Suggestion::Leave(node) => {
                 write!(f, "use `orrery leave {node}`, so that it hands over its data")
             }
         }
@@ -127,7 +129,7 @@ pub enum WouldLose {
 /// # Errors
 ///
 /// The command was rejected, and nothing was changed.
-pub fn run(server: &Arc<Server>, command: &RingCommand<'_>) -> Result<String, Refusal> {
+pub fn run(server: &Arc<Server>, command: &RingCommand<'_>) -> Result<String, RingError> {
     let ring = server.node.ring();
     match command {
         RingCommand::Show => Ok(format!("{:#}", describe(server))),
@@ -144,19 +146,19 @@ pub fn run(server: &Arc<Server>, command: &RingCommand<'_>) -> Result<String, Re
 }
 
 /// Checks that this node is a member, because only members can propose changes.
-fn check_is_member(server: &Server, ring: &Ring) -> Result<(), Refusal> {
+fn check_is_member(server: &Server, ring: &Ring) -> Result<(), RingError> {
     let me = server.node.id();
     match ring.members().contains_key(&me) {
         true => Ok(()),
         false => {
             let members = ring.members().values();
             let other = members.map(|m| m.client.as_str()).find(|client| !client.is_empty());
-            Err(Refusal::NoMember { me, other: other.map(str::to_string) })
+            Err(RingError::NotMember { me, other: other.map(str::to_string) })
         }
     }
 }
 
-fn leave(server: &Server, ring: &Ring, node: NodeId) -> Result<String, Refusal> {
+fn leave(server: &Server, ring: &Ring, node: NodeId) -> Result<String, RingError> {
     check_is_member(server, ring)?;
     let change = Change::Leave(node);
     ring.allows(&change)?;
@@ -164,19 +166,19 @@ fn leave(server: &Server, ring: &Ring, node: NodeId) -> Result<String, Refusal> 
     Ok("OK".into())
 }
 
-fn evict(server: &Server, ring: &Ring, nodes: &[NodeId], force: bool) -> Result<String, Refusal> {
+fn evict(server: &Server, ring: &Ring, nodes: &[NodeId], force: bool) -> Result<String, RingError> {
     check_is_member(server, ring)?;
     let changes: Vec<Change> = nodes.iter().copied().map(Change::Evict).collect();
     for change in &changes {
         ring.allows(change)?;
     }
     if ring.members().keys().all(|id| nodes.contains(id)) {
-        return Err(Refusal::NobodyStays);
+        return Err(RingError::EvictsAll);
     }
     if !force {
         // Members that are already being evicted passed this check earlier.
         let stays = |node: &&NodeId| !ring.reflects(&Change::Evict(**node));
-        check_seem_gone(server, ring, nodes.iter().filter(stays))?;
+        check_not_alive(server, ring, nodes.iter().filter(stays))?;
     }
     changes.into_iter().for_each(|change| server.node.change(change));
     Ok("OK".into())
@@ -184,48 +186,48 @@ fn evict(server: &Server, ring: &Ring, nodes: &[NodeId], force: bool) -> Result<
 
 /// Checks that none of `nodes` is alive. Evicting a live member is rarely intended: it does not hand over the data that
 /// only it holds, and then rejoins.
-fn check_seem_gone<'a>(
+fn check_not_alive<'a>(
     server: &Server,
     ring: &Ring,
     nodes: impl IntoIterator<Item = &'a NodeId>,
-) -> Result<(), Refusal> {
+) -> Result<(), RingError> {
     let health = server.node.health();
     let seems_alive = |node: &NodeId| {
         // Check the link too: it closes as soon as a process exits, while the failure detector needs seconds.
-        let answers = health.get(node) == Some(&Health::Alive) && server.links.is_up(*node);
-        *node == server.node.id() || answers
+        let is_responding = health.get(node) == Some(&Health::Alive) && server.links.is_up(*node);
+        *node == server.node.id() || is_responding
     };
     let Some(alive) = nodes.into_iter().find(|node| seems_alive(node)) else { return Ok(()) };
     let meant = match ring.members().get(alive).map(|member| member.state) {
-        Some(MemberState::Joining) => Meant::Cancel,
-        Some(MemberState::Leaving) => Meant::Nothing,
-        Some(MemberState::Active | MemberState::Evicted) | None => Meant::Leave(*alive),
+        Some(MemberState::Joining) => Suggestion::Cancel,
+        Some(MemberState::Leaving) => Suggestion::AlreadyLeaving,
+        Some(MemberState::Active | MemberState::Evicted) | None => Suggestion::Leave(*alive),
     };
-    Err(Refusal::SeemsAlive { node: *alive, meant })
+    Err(RingError::SeemsAlive { node: *alive, meant })
 }
 
 /// Cancels the change in progress, and the joins that are queued at this node.
-fn cancel(server: &Arc<Server>, ring: &Ring) -> Result<String, Refusal> {
+fn cancel(server: &Arc<Server>, ring: &Ring) -> Result<String, RingError> {
     check_is_member(server, ring)?;
     let change = Change::Cancel(ring.epoch());
     let allowed = ring.allows(&change);
-    let has_place = |instance| ring.members().values().any(|m| m.instance == instance);
-    let refused = server.waiting.refuse_all(has_place, Instant::now());
-    let mut given_up = Vec::new();
+    let is_member = |instance| ring.members().values().any(|m| m.instance == instance);
+    let refused = server.pending_joins.cancel_all(is_member, Instant::now());
+    let mut cancelled = Vec::new();
     match &allowed {
         Ok(()) => {
             server.node.change(change);
-            given_up.push(format!("the change of epoch {}", ring.epoch().0));
+            cancelled.push(format!("the change of epoch {}", ring.epoch().0));
         }
-        Err(why) if refused.is_empty() => return Err(why.clone().into()),
+        Err(error) if refused.is_empty() => return Err(error.clone().into()),
         Err(_) => {}
     }
     for (instance, address) in refused {
         info!(%address, "operator cancelled a pending join");
-        given_up.push(format!("the join of the process at {address}"));
-        server.spawn(keep_out(server.clone(), instance));
+        cancelled.push(format!("the join of the process at {address}"));
+        server.spawn(evict_if_admitted(server.clone(), instance));
     }
-    Ok(format!("OK, cancelled: {}", given_up.join(", ")))
+    Ok(format!("OK, cancelled: {}", cancelled.join(", ")))
 }
 
 /// Forces an eviction without consensus, because the members needed for it are permanently lost.
@@ -234,45 +236,45 @@ fn accept_loss(
     ring: &Ring,
     nodes: &[NodeId],
     force: bool,
-) -> Result<String, Refusal> {
+) -> Result<String, RingError> {
     check_is_member(server, ring)?;
     let me = server.node.id();
     if nodes.contains(&me) {
-        return Err(Refusal::IsAsked(me));
+        return Err(RingError::EvictsSelf(me));
     }
     let forced = ring.forced(me, &nodes.iter().copied().collect())?;
     if !force {
-        check_seem_gone(server, ring, nodes)?;
+        check_not_alive(server, ring, nodes)?;
     }
-    let gone = nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let stay = forced.members().keys().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let told = format!(
-        "ring {} without {gone} is in force at {me}; its members: {stay}. Data that only {gone} held is lost, \
+    let evicted = nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let remaining = forced.members().keys().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let message = format!(
+        "ring {} without {evicted} is in force at {me}; its members: {remaining}. Data that only {evicted} held is lost, \
          possibly including acknowledged writes. Reads may miss other writes until the remaining members \
-         complete anti-entropy. Never start {gone} again with an old ring: such members could still agree \
+         complete anti-entropy. Never start {evicted} again with an old ring: such members could still agree \
          on a ring of their own. New nodes may join",
         forced.epoch().0,
     );
     warn!(
         epoch = forced.epoch().0,
-        evicted = %gone,
-        members = %stay,
+        evicted = %evicted,
+        members = %remaining,
         "operator forced an eviction; data held only by the evicted members is lost, and they must never be restarted \
          with their old data"
     );
     server.node.install(forced.into());
-    Ok(told)
+    Ok(message)
 }
 
-fn join(server: &Server, member: &str) -> Result<String, Refusal> {
+fn join(server: &Server, member: &str) -> Result<String, RingError> {
     let me = server.node.id();
-    let own = server.door.client_address.to_string();
+    let own = server.process.client_address.to_string();
     if [&server.settings.advertise_peer, &server.client, &own].contains(&&member.to_string()) {
-        return Err(Refusal::IsItself { me, member: member.to_string() });
+        return Err(RingError::JoinsSelf { me, member: member.to_string() });
     }
-    has_nothing_to_lose(server)
-        .map_err(|why| Refusal::WouldLose { why, member: member.to_string() })?;
-    server.join_others(member.to_string());
+    check_can_join(server)
+        .map_err(|why| RingError::WouldLose { why, member: member.to_string() })?;
+    server.join_other_cluster(member.to_string());
     Ok("OK".into())
 }
 
@@ -281,7 +283,7 @@ fn join(server: &Server, member: &str) -> Result<String, Refusal> {
 /// # Errors
 ///
 /// Its ring has other members, or it holds records.
-pub fn has_nothing_to_lose(server: &Server) -> Result<(), WouldLose> {
+pub fn check_can_join(server: &Server) -> Result<(), WouldLose> {
     let (me, ring) = (server.node.id(), server.node.ring());
     let others = ring.members().keys().filter(|id| **id != me).count();
     if others > 0 {
@@ -295,13 +297,13 @@ pub fn has_nothing_to_lose(server: &Server) -> Result<(), WouldLose> {
 }
 
 /// Returns the number of slots of which each member is an old or a new replica.
-fn slots_of_members(ring: &Ring) -> BTreeMap<NodeId, usize> {
+fn slots_per_member(ring: &Ring) -> BTreeMap<NodeId, usize> {
     let mut counts: BTreeMap<NodeId, usize> = ring.members().keys().map(|id| (*id, 0)).collect();
     // All slots between two tokens share one replica set.
     let slots: Vec<&Arc<Owners>> = (0..ring.size()).map(|slot| ring.owners(Slot(slot))).collect();
-    for alike in slots.chunk_by(|one, next| Arc::ptr_eq(one, next)) {
-        for owner in alike[0].all() {
-            *counts.entry(*owner).or_default() += alike.len();
+    for group in slots.chunk_by(|one, next| Arc::ptr_eq(one, next)) {
+        for owner in group[0].all() {
+            *counts.entry(*owner).or_default() += group.len();
         }
     }
     counts
@@ -309,10 +311,10 @@ fn slots_of_members(ring: &Ring) -> BTreeMap<NodeId, usize> {
 
 fn describe(server: &Server) -> Value {
     let ring = server.node.ring();
-    let counts = slots_of_members(&ring);
+    let counts = slots_per_member(&ring);
     let health = server.node.health();
     let clocks = clock_skew::measured(&server.node).ahead_us;
-    let all: usize = counts.values().sum();
+    let total: usize = counts.values().sum();
     let members: Vec<Value> = ring
         .members()
         .iter()
@@ -329,12 +331,12 @@ fn describe(server: &Server) -> Value {
                 "clock_offset_us": clocks.get(id),
                 "tokens": member.tokens.len(),
                 "slots": slots,
-                "share": slots as f64 / all.max(1) as f64,
+                "share": slots as f64 / total.max(1) as f64,
             })
         })
         .collect();
     let (to_pull, to_hand_over) = server.node.moving();
-    let behind = server.node.behind();
+    let behind = server.node.lag();
     let to_compare: Vec<String> = behind.peers_to_compare.iter().map(ToString::to_string).collect();
     let down = health.iter().filter(|(_, health)| **health == Health::Down).map(|(id, _)| *id);
     let blocker = Blocker::find(&ring, &down.collect());

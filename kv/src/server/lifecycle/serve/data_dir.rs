@@ -8,7 +8,7 @@ use tracing::info;
 
 use crate::server::{
     config::{options::Options, settings::Settings},
-    storage::data_dir::{Home, InUse, last_journal, owner_of},
+    storage::data_dir::{DataDir, InUse, last_journal, owner_of},
 };
 
 /// Maximum characters of a hostname in a directory name, which is limited to 255 bytes.
@@ -69,7 +69,8 @@ pub fn has_journal(data: Option<&Path>, options: &Options) -> Result<bool> {
 /// Returns the error message for `--require-data` without data.
 pub fn missing(data: Option<&Path>) -> String {
     let Some(data) = data else { return "data is required, but no data directory is set".into() };
-    let cause = std::fs::read_dir(data).err().map(|why| format!(" ({why})")).unwrap_or_default();
+    let cause =
+        std::fs::read_dir(data).err().map(|error| format!(" ({error})")).unwrap_or_default();
     format!(
         "--require-data: {} holds no member's data{cause}; nothing was changed. Check that its volume is mounted and that \
          --data is right; to start as a new node, omit --require-data",
@@ -82,15 +83,15 @@ pub fn missing(data: Option<&Path>) -> String {
 /// # Errors
 ///
 /// See [`DataDir::lock_dir`].
-pub fn take(settings: &mut Settings, options: &Options) -> Result<Option<Home>> {
+pub fn lock(settings: &mut Settings, options: &Options) -> Result<Option<DataDir>> {
     let Some(data) = &mut settings.data else { return Ok(None) };
-    match (Home::take(data), &options.fallback_data) {
-        (Err(why), Some(fallback)) if why.is::<InUse>() && !options.require_data => {
+    match (DataDir::lock_dir(data), &options.fallback_data) {
+        (Err(error), Some(fallback)) if error.is::<InUse>() && !options.require_data => {
             info!(dir = ?fallback, "default data directory is in use; using a new one");
             data.clone_from(fallback);
-            Home::take(data).map(Some)
+            DataDir::lock_dir(data).map(Some)
         }
-        (taken, _) => taken.map(Some),
+        (locked, _) => locked.map(Some),
     }
 }
 

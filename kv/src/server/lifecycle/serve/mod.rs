@@ -13,9 +13,9 @@ use bytes::BytesMut;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use self::startup::{First, HeadStart, first};
+use self::startup::{SalvagedRecords, StartupPlan, plan_startup};
 use super::{
-    member::{self, Over},
+    member::{self, MemberExit},
     watchdog,
 };
 use crate::{
@@ -30,10 +30,10 @@ use crate::{
             settings::{Ended, Settings, Start},
         },
         host::timers::Timers,
-        net::framing::{HANDSHAKE, answer, read_frame},
-        platform::{JoinSet, TcpListener, TcpStream, blocking, expect_many},
-        state::{Door, Server},
-        storage::data_dir::{Home, Kept},
+        net::framing::{HANDSHAKE_TIMEOUT, read_frame, write_frame},
+        platform::{JoinSet, TcpListener, TcpStream, blocking, raise_backlog},
+        state::{ProcessState, Server},
+        storage::data_dir::{DataDir, OpenJournal},
     },
     wire::{self, Join, Refusal, Welcome},
 };
@@ -79,28 +79,28 @@ pub async fn serve_with(
     let client_listener = TcpListener::bind(&settings.client).await.with_context(|| {
         format!("cannot listen for clients at {} (see --client)", settings.client)
     })?;
-    expect_many(&peer_listener)?;
-    expect_many(&client_listener)?;
+    raise_backlog(&peer_listener)?;
+    raise_backlog(&client_listener)?;
     let client_address = client_listener.local_addr()?;
     // After the ports: a second start of a running node fails there, and does not move on to another directory.
-    let (mut settings, of_options) = (settings, options.clone());
-    let take = move || data_dir::take(&mut settings, &of_options).map(|home| (home, settings));
-    let (home, settings) = blocking(take).await?;
+    let (mut settings, task_options) = (settings, options.clone());
+    let take = move || data_dir::lock(&mut settings, &task_options).map(|dir| (dir, settings));
+    let (dir, settings) = blocking(take).await?;
     let peer_listener = Arc::new(peer_listener);
-    let door = Arc::new(Door::new(settings, &options, client_address));
-    let doorkeeper = tokio::spawn(door.clone().listen(client_listener));
-    tokio::spawn(info::watch_rate(Arc::downgrade(&door)));
-    tokio::spawn(watchdog::look(Arc::downgrade(&door)));
+    let process = Arc::new(ProcessState::new(settings, &options, client_address));
+    let listener_task = tokio::spawn(process.clone().listen(client_listener));
+    tokio::spawn(info::sample_ops_per_sec(Arc::downgrade(&process)));
+    tokio::spawn(watchdog::run(Arc::downgrade(&process)));
     let ended = async {
-        let (settings, of_home) = (door.settings.clone(), home.clone());
-        let first = move || first(&settings, of_home.as_ref(), options.require_data, formed);
-        let first = blocking(first).await?;
-        live(&door, home, first, peer_listener.clone(), stop, &mut ready).await
+        let (settings, task_dir) = (process.settings.clone(), dir.clone());
+        let plan = move || plan_startup(&settings, task_dir.as_ref(), options.require_data, formed);
+        let plan = blocking(plan).await?;
+        run_memberships(&process, dir, plan, peer_listener.clone(), stop, &mut ready).await
     };
     let ended = ended.await;
-    door.close();
+    process.close();
     // The last membership's tasks drop the listener a moment later. Wait, so that both ports are free on return.
-    let _ = doorkeeper.await;
+    let _ = listener_task.await;
     for _ in 0..1_000 {
         if Arc::strong_count(&peer_listener) == 1 {
             break;
@@ -125,127 +125,136 @@ async fn first_ring(settings: &Settings, options: &Options) -> Result<Option<Res
 }
 
 /// Runs memberships until one ends with an exit of the process.
-async fn live(
-    door: &Arc<Door>,
-    home: Option<Home>,
-    First { mut known, mut next, mut kept, mut head_start }: First,
+async fn run_memberships(
+    process: &Arc<ProcessState>,
+    dir: Option<DataDir>,
+    StartupPlan { mut known, mut next, mut open_journal, mut salvaged }: StartupPlan,
     peer_listener: Arc<TcpListener>,
     stop: impl Future<Output = ()>,
     ready: &mut impl FnMut(SocketAddr, NodeId),
 ) -> Result<Ended> {
-    let (settings, home) = (&door.settings, home.as_ref());
-    let mut stop = std::pin::pin!(stop_or_loss(stop, home));
+    let (settings, dir) = (&process.settings, dir.as_ref());
+    let mut stop = std::pin::pin!(stop_or_loss(stop, dir));
     // A process without records of that cluster may join any other.
-    let mut cluster = head_start.cluster.filter(|_| head_start.records.counts().0 > 0);
-    if let (Some(identity), None) = (&next, &kept) {
+    let mut cluster = salvaged.cluster.filter(|_| salvaged.records.counts().0 > 0);
+    if let (Some(identity), None) = (&next, &open_journal) {
         tokio::select! {
             biased;
-            checked = bootstrap::check(identity, &head_start.records) => checked?,
+            checked = bootstrap::check(identity, &salvaged.records) => checked?,
             () = &mut stop => return Ok(Ended::Drained),
         }
     }
     loop {
-        let (came_back, records) = (kept.is_some(), std::mem::take(&mut head_start));
-        let (identity, kept) = match next.take() {
+        let (is_restart, records) = (open_journal.is_some(), std::mem::take(&mut salvaged));
+        let (identity, open_journal) = match next.take() {
             Some(identity) => {
-                if let (Some(home), None) = (home, &kept) {
-                    kept = Some(create_journal(home, identity.clone(), records).await?);
+                if let (Some(dir), None) = (dir, &open_journal) {
+                    open_journal = Some(create_journal(dir, identity.clone(), records).await?);
                 }
-                (identity, kept.take())
+                (identity, open_journal.take())
             }
             None => {
-                let join = settings.join(settings.told_to_clients(door.client_address), cluster);
-                let joined = join_anew(&join, &known, home, records, &peer_listener, stop.as_mut());
+                let join = settings.join_request(
+                    settings.advertised_client_address(process.client_address),
+                    cluster,
+                );
+                let joined =
+                    join_as_new_member(&join, &known, dir, records, &peer_listener, stop.as_mut());
                 let Some(joined) = joined.await? else { return Ok(Ended::Drained) };
                 joined
             }
         };
-        let (me, door) = (identity.me, door.clone());
+        let (me, process) = (identity.me, process.clone());
         cluster = Some(identity.ring.cluster());
-        let (server, timers, heard) = blocking(|| Server::new(door, identity, kept)).await?;
+        let (server, timers, events) =
+            blocking(|| Server::new(process, identity, open_journal)).await?;
         spawn_tasks(&server, timers, peer_listener.clone());
-        let over = member::attend(&server, came_back, heard, stop.as_mut(), ready).await;
+        let exit = member::run(&server, is_restart, events, stop.as_mut(), ready).await;
         server.end().await;
-        home.iter().try_for_each(|home| home.lock.check())?;
-        known = whom_to_ask(&server, known);
-        next = match over? {
-            Over::Ended(ended) => return Ok(ended),
-            Over::Refused => {
+        dir.iter().try_for_each(|dir| dir.lock.check())?;
+        known = join_addresses(&server, known);
+        next = match exit? {
+            MemberExit::Ended(ended) => return Ok(ended),
+            MemberExit::Refused => {
                 // Records that are only in memory are lost in any case.
-                check_may_join_anew(me, home.map_or(0, |_| server.node.counts().0))?;
+                check_may_rejoin(me, dir.map_or(0, |_| server.node.counts().0))?;
                 None
             }
-            Over::JoinsAnew { brings_records } => {
+            MemberExit::Rejoin { brings_records } => {
                 // Otherwise its records would be in memory twice.
                 drop(server);
-                head_start = read_again(home.filter(|_| brings_records), settings).await?;
+                salvaged = reload_records(dir.filter(|_| brings_records), settings).await?;
                 None
             }
-            Over::Joined(identity) => Some(identity),
+            MemberExit::Joined(identity) => Some(identity),
         };
     }
 }
 
 /// Completes when `stop` does, or when the loss of the data directory forces a stop.
-async fn stop_or_loss(stop: impl Future<Output = ()>, home: Option<&Home>) {
-    let Some(home) = home else { return stop.await };
+async fn stop_or_loss(stop: impl Future<Output = ()>, dir: Option<&DataDir>) {
+    let Some(dir) = dir else { return stop.await };
     tokio::select! {
         biased;
         () = stop => {}
-        () = home.lock.lost() => {}
+        () = dir.lock.lost() => {}
     }
 }
 
 /// Creates the journal of a process that is already in a ring.
-async fn create_journal(home: &Home, identity: Identity, records: HeadStart) -> Result<Kept> {
-    let create = move |home: &Home| {
-        let begun = home.begin(identity.instance, records.for_ring(&identity.ring))?;
-        home.finish(begun, &identity)
+async fn create_journal(
+    dir: &DataDir,
+    identity: Identity,
+    records: SalvagedRecords,
+) -> Result<OpenJournal> {
+    let create = move |dir: &DataDir| {
+        let staged = dir.stage(identity.instance, records.for_bootstrap(&identity.ring))?;
+        dir.commit(staged, &identity)
     };
-    home.blocking(create).await
+    dir.blocking(create).await
 }
 
 /// Reads back the records of the membership that has just ended.
-async fn read_again(home: Option<&Home>, settings: &Settings) -> Result<HeadStart> {
-    let Some(home) = home else { return Ok(HeadStart::default()) };
+async fn reload_records(dir: Option<&DataDir>, settings: &Settings) -> Result<SalvagedRecords> {
+    let Some(dir) = dir else { return Ok(SalvagedRecords::default()) };
     let config = settings.node.clone();
-    home.blocking(move |home| home.find(&config).map(HeadStart::found)).await
+    dir.blocking(move |dir| dir.find(&config).map(SalvagedRecords::from_last_member)).await
 }
 
 /// Joins a cluster as a new member, with the records of the previous membership. Returns `None` if `stop` completes
 /// first.
-async fn join_anew(
+async fn join_as_new_member(
     join: &Join,
     known: &[String],
-    home: Option<&Home>,
-    head_start: HeadStart,
+    dir: Option<&DataDir>,
+    salvaged: SalvagedRecords,
     peers: &TcpListener,
     mut stop: Pin<&mut impl Future<Output = ()>>,
-) -> Result<Option<(Identity, Option<Kept>)>> {
+) -> Result<Option<(Identity, Option<OpenJournal>)>> {
     // Write the journal before joining: that can take long, and the cluster cancels the join of a silent node.
-    let (before, records) = head_start.for_others();
+    let (origin, records) = salvaged.for_join();
     let instance = join.instance;
-    let begun = match home {
-        Some(home) => Some(home.blocking(move |home| home.begin(instance, records)).await?),
+    let staged = match dir {
+        Some(dir) => Some(dir.blocking(move |dir| dir.stage(instance, records)).await?),
         None => None,
     };
     let joined = tokio::select! {
         biased;
         () = &mut stop => None,
-        joined = ask_for_a_place(join, known) => Some(joined),
-        never = turn_away(peers) => match never {},
+        joined = request_membership(join, known) => Some(joined),
+        never = reject_handshakes(peers) => match never {},
     };
-    let is_ours = |identity: Identity| before.check(&identity.ring).map(|()| identity);
-    match (joined.map(|joined| joined.and_then(is_ours)).transpose(), home.zip(begun)) {
-        (Ok(Some(identity)), Some((home, begun))) => {
+    let is_ours = |identity: Identity| origin.check(&identity.ring).map(|()| identity);
+    match (joined.map(|joined| joined.and_then(is_ours)).transpose(), dir.zip(staged)) {
+        (Ok(Some(identity)), Some((dir, staged))) => {
             let member = identity.clone();
-            let kept = home.blocking(move |home| home.finish(begun, &member)).await?;
-            Ok(Some((identity, Some(kept))))
+            let open_journal = dir.blocking(move |dir| dir.commit(staged, &member)).await?;
+            Ok(Some((identity, Some(open_journal))))
         }
         (Ok(Some(identity)), None) => Ok(Some((identity, None))),
-        (ended, begun) => {
-            if let Some((home, begun)) = begun {
-                home.blocking(|_| begun.remove()).await;
+        (ended, staged) => {
+            if let Some((dir, staged)) = staged {
+                dir.blocking(|_| staged.remove()).await;
             }
             ended.map(|_| None)
         }
@@ -254,15 +263,15 @@ async fn join_anew(
 
 /// Rejects all handshakes while this process is not in a ring. Members connect to check that it is reachable, and other
 /// new processes may try to join through it.
-async fn turn_away(peers: &TcpListener) -> Infallible {
-    let mut greeted = JoinSet::new();
+async fn reject_handshakes(peers: &TcpListener) -> Infallible {
+    let mut handshakes = JoinSet::new();
     loop {
         tokio::select! {
             biased;
-            Some(_) = greeted.join_next() => {}
+            Some(_) = handshakes.join_next() => {}
             accepted = peers.accept() => match accepted {
-                Ok((stream, _)) if greeted.len() < MOST_GREETED => {
-                    greeted.spawn(timeout(HANDSHAKE, say_no(stream)));
+                Ok((stream, _)) if handshakes.len() < MAX_REJECTED_HANDSHAKES => {
+                    handshakes.spawn(timeout(HANDSHAKE_TIMEOUT, reject_handshake(stream)));
                 }
                 Ok(_) => {}
                 Err(_) => sleep(Duration::from_millis(100)).await,
@@ -272,12 +281,12 @@ async fn turn_away(peers: &TcpListener) -> Infallible {
 }
 
 /// Maximum number of handshakes being rejected at a time.
-const MOST_GREETED: usize = 16;
+const MAX_REJECTED_HANDSHAKES: usize = 16;
 
-async fn say_no(mut peer: TcpStream) {
+async fn reject_handshake(mut peer: TcpStream) {
     let greeting = read_frame(&mut peer, &mut BytesMut::new(), wire::MAX_GREETING).await;
     if let Ok(Some(_)) = greeting {
-        let _ = answer(&mut peer, &Welcome::Refused(Refusal::NotAMember)).await;
+        let _ = write_frame(&mut peer, &Welcome::Refused(Refusal::NotAMember)).await;
     }
 }
 
@@ -294,7 +303,7 @@ fn spawn_tasks(server: &Arc<Server>, timers: Arc<Timers>, peer_listener: Arc<Tcp
 /// Checks that a process whose id was rejected may rejoin as a new member. It may not if its journal has records,
 /// because they would be deleted. A process that was rejected, and killed before it rejoined, leaves a journal without
 /// records.
-fn check_may_join_anew(me: NodeId, records: usize) -> Result<()> {
+fn check_may_rejoin(me: NodeId, records: usize) -> Result<()> {
     ensure!(records == 0, FatalError::IdTaken(me));
     warn!(node = %me, "peers rejected this id; rejoining as a new member");
     Ok(())
@@ -303,7 +312,7 @@ fn check_may_join_anew(me: NodeId, records: usize) -> Result<()> {
 /// Returns the addresses through which to rejoin: the members of the last ring, all other peers that connected, and the
 /// addresses known before. A node that was alone in its first ring knows the cluster only from the peers that rejected
 /// it.
-fn whom_to_ask(server: &Server, before: Vec<String>) -> Vec<String> {
+fn join_addresses(server: &Server, before: Vec<String>) -> Vec<String> {
     let (ring, peers) = (server.node.ring(), server.node.ports().directory().peers());
     let members = ring.members().values().map(|member| member.address.clone());
     let met = peers.values().map(|peer| peer.address.clone());
@@ -314,9 +323,9 @@ fn whom_to_ask(server: &Server, before: Vec<String>) -> Vec<String> {
 }
 
 /// Joins a cluster as a new member, through any of `members`.
-async fn ask_for_a_place(join: &Join, members: &[String]) -> Result<Identity> {
+async fn request_membership(join: &Join, members: &[String]) -> Result<Identity> {
     info!(members = %members.join(","), "requesting to join");
-    let ring = join::ask_until_told(join, members).await?;
+    let ring = join::join_any(join, members).await?;
     identity(ring, join.instance)
 }
 
@@ -331,7 +340,7 @@ mod tests {
     use rustix::fs::{CWD, Mode, mkfifoat};
 
     use super::*;
-    use crate::server::Running;
+    use crate::server::EmbeddedServer;
 
     /// The test's runtime has one thread, so a reply proves that opening the journal does not occupy it.
     #[tokio::test]
@@ -340,7 +349,7 @@ mod tests {
         let [client, peer] = free.map(|listener| listener.local_addr().unwrap().to_string());
         let data = tempfile::tempdir().unwrap();
         let settings = Settings { data: Some(data.path().into()), ..Settings::new(&client, peer) };
-        let mut node = Running::start(settings.clone());
+        let mut node = EmbeddedServer::start(settings.clone());
         node.ready().await.unwrap();
         node.stop().await.unwrap();
 
@@ -357,7 +366,7 @@ mod tests {
             stream.write_all(b"INFO\r\n").unwrap();
             stream.read_exact(&mut [0])
         });
-        let mut node = Running::start(settings);
+        let mut node = EmbeddedServer::start(settings);
         node.ready().await.unwrap();
         probe.join().unwrap().expect("a reply while the journal is being opened");
         node.stop().await.unwrap();

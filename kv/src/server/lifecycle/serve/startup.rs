@@ -16,66 +16,66 @@ use crate::{
         config::fatal::FatalError,
         config::{
             identity::Identity,
-            settings::{Settings, Start, USUAL_REPLICATION},
+            settings::{DEFAULT_REPLICATION, Settings, Start},
         },
-        storage::data_dir::{Found, Home, Kept},
+        storage::data_dir::{DataDir, LastMember, OpenJournal},
     },
 };
 
 /// The initial state of a process.
-pub struct First {
+pub struct StartupPlan {
     /// Peer addresses through which it can join.
     pub known: Vec<String>,
     /// Its identity, or `None` if it has to join.
     pub next: Option<Identity>,
-    pub kept: Option<Kept>,
-    pub head_start: HeadStart,
+    pub open_journal: Option<OpenJournal>,
+    pub salvaged: SalvagedRecords,
 }
 
 /// Records from an earlier membership of this process.
 #[derive(Default)]
-pub struct HeadStart {
+pub struct SalvagedRecords {
     pub records: Recovered,
     /// The cluster that they belong to, if that is certain. Members with corrupt journals may bootstrap a new one.
     pub cluster: Option<ClusterId>,
 }
 
-impl HeadStart {
+impl SalvagedRecords {
     /// Takes the records of a member, bound to the cluster of its ring.
-    fn whole(records: Recovered) -> Self {
+    fn of_member(records: Recovered) -> Self {
         Self { cluster: records.ring().map(|ring| ring.cluster()), records }
     }
 
     /// Takes the records of the last member in a data directory.
-    pub fn found(last: Found) -> Self {
+    pub fn from_last_member(last: LastMember) -> Self {
         match last {
-            Found::Member(_, kept) => Self::whole(kept.recovered),
-            Found::Damaged(damaged) => Self::whole(damaged.recovered),
-            Found::Nothing => Self::default(),
+            LastMember::Member(_, open_journal) => Self::of_member(open_journal.recovered),
+            LastMember::Corrupt(salvage) => Self::of_member(salvage.recovered),
+            LastMember::Nothing => Self::default(),
         }
     }
 
     /// Returns the records with which an initial member of `ring` may start.
-    pub fn for_ring(self, ring: &Ring) -> Recovered {
+    pub fn for_bootstrap(self, ring: &Ring) -> Recovered {
         let is_alone = |ring: &Ring| ring.members().len() == 1;
         let was_alone = self.records.ring().is_some_and(|ring| is_alone(ring));
         self.records.without_identity(was_alone && is_alone(ring))
     }
 
     /// Returns the records with which a joining node may start, and their origin.
-    pub fn for_others(self) -> (Belongs, Recovered) {
-        let belongs = Belongs { cluster: self.cluster, records: self.records.counts().0 };
-        (belongs, self.records.without_identity(false))
+    pub fn for_join(self) -> (RecordOrigin, Recovered) {
+        let origin = RecordOrigin { cluster: self.cluster, records: self.records.counts().0 };
+        (origin, self.records.without_identity(false))
     }
 }
 
 /// The number of salvaged records, and their cluster if that is certain.
-pub struct Belongs {
+pub struct RecordOrigin {
     cluster: Option<ClusterId>,
     records: usize,
 }
 
-impl Belongs {
+impl RecordOrigin {
     /// Checks that a member of `ring` may start with the records.
     ///
     /// # Errors
@@ -94,44 +94,48 @@ impl Belongs {
 }
 
 /// Determines the initial state of a process from its settings and its data directory.
-pub fn first(
+pub fn plan_startup(
     settings: &Settings,
-    home: Option<&Home>,
+    dir: Option<&DataDir>,
     require_data: bool,
     formed: Option<Result<Identity>>,
-) -> Result<First> {
+) -> Result<StartupPlan> {
     let (Start::Form { members, .. } | Start::Join { members }) = settings.start.clone();
-    let head_start = HeadStart::default();
-    let mut first = First { known: members, next: None, kept: None, head_start };
-    match home.map(|home| home.find(&settings.node)).transpose()? {
+    let salvaged = SalvagedRecords::default();
+    let mut plan = StartupPlan { known: members, next: None, open_journal: None, salvaged };
+    match dir.map(|dir| dir.find(&settings.node)).transpose()? {
         None => {
             warn!("running in memory only; this node's records are lost when it exits");
-            first.next = formed.transpose()?;
+            plan.next = formed.transpose()?;
         }
-        Some(Found::Nothing) if require_data => bail!(data_dir::missing(settings.data.as_deref())),
-        Some(Found::Nothing) => first.next = formed.transpose()?,
+        Some(LastMember::Nothing) if require_data => {
+            bail!(data_dir::missing(settings.data.as_deref()))
+        }
+        Some(LastMember::Nothing) => plan.next = formed.transpose()?,
         // It may hold the only copy of some records, if it joined with those of a corrupt journal.
-        Some(Found::Member(Identity { ring, me, instance }, kept)) if ring.gave_up(instance) => {
-            first.head_start = HeadStart::whole(kept.recovered);
+        Some(LastMember::Member(Identity { ring, me, instance }, open_journal))
+            if ring.is_join_cancelled(instance) =>
+        {
+            plan.salvaged = SalvagedRecords::of_member(open_journal.recovered);
             info!(node = %me, "previous join was cancelled; retrying");
-            first.known.extend(ring.members().values().map(|member| member.address.clone()));
+            plan.known.extend(ring.members().values().map(|member| member.address.clone()));
         }
-        Some(Found::Member(identity, journal)) => {
+        Some(LastMember::Member(identity, journal)) => {
             check_member(settings, &identity, &journal)?;
-            say_what_stays(settings, &identity.ring);
-            (first.next, first.kept) = (Some(identity), Some(*journal));
+            warn_about_ignored_settings(settings, &identity.ring);
+            (plan.next, plan.open_journal) = (Some(identity), Some(*journal));
         }
-        Some(Found::Damaged(damaged)) => {
+        Some(LastMember::Corrupt(salvage)) => {
             let forms_alone = formed_alone(settings);
-            let others = damaged.others(settings.accept_loss, forms_alone)?;
-            match damaged.recovered.ring().filter(|_| others.is_empty()) {
+            let others = salvage.rejoin_addresses(settings.accept_loss, forms_alone)?;
+            match salvage.recovered.ring().filter(|_| others.is_empty()) {
                 // Continue alone, with the readable records.
-                Some(ring) => first.next = Some(bootstrap::alone(settings, ring)?),
+                Some(ring) => plan.next = Some(bootstrap::form_alone(settings, ring)?),
                 // The old ring is unreadable too. Use a new cluster id, so as not to be mistaken for that cluster.
                 None if others.is_empty() => {
                     let formed = formed.transpose()?;
-                    let alone = formed.map(|formed| bootstrap::alone(settings, &formed.ring));
-                    first.next = alone.transpose()?;
+                    let alone = formed.map(|formed| bootstrap::form_alone(settings, &formed.ring));
+                    plan.next = alone.transpose()?;
                 }
                 None => {
                     if let Start::Join { .. } = settings.start {
@@ -140,20 +144,20 @@ pub fn first(
                              replaced, start with an empty data directory"
                         );
                     }
-                    first.known = others;
+                    plan.known = others;
                 }
             }
-            first.head_start = HeadStart { records: damaged.recovered, cluster: None };
+            plan.salvaged = SalvagedRecords { records: salvage.recovered, cluster: None };
         }
     }
-    Ok(first)
+    Ok(plan)
 }
 
 /// Warns about settings that differ from the limits and the replication factor with which the cluster was formed.
-fn say_what_stays(settings: &Settings, ring: &Ring) {
+fn warn_about_ignored_settings(settings: &Settings, ring: &Ring) {
     if let Start::Form { replication, .. } = settings.start
         && replication != ring.replication()
-        && replication != USUAL_REPLICATION
+        && replication != DEFAULT_REPLICATION
     {
         warn!(
             replication,
@@ -161,11 +165,11 @@ fn say_what_stays(settings: &Settings, ring: &Ring) {
             "ignoring --replication; it is fixed when a cluster is formed"
         );
     }
-    let (told, agreed) = (settings.node.limits, ring.limits());
-    if told != agreed && told != Limits::default() {
+    let (configured, agreed) = (settings.node.limits, ring.limits());
+    if configured != agreed && configured != Limits::default() {
         warn!(
-            max_key = told.key,
-            max_value = told.value,
+            max_key = configured.key,
+            max_value = configured.value,
             cluster_max_key = agreed.key,
             cluster_max_value = agreed.value,
             "ignoring --max-key and --max-value; they are fixed when a cluster is formed"
@@ -182,10 +186,10 @@ fn formed_alone(Settings { start, advertise_peer, .. }: &Settings) -> bool {
 fn check_member(
     settings: &Settings,
     Identity { ring, me, .. }: &Identity,
-    kept: &Kept,
+    open_journal: &OpenJournal,
 ) -> Result<()> {
     let Some(member) = ring.members().get(me) else {
-        let (records, was_evicted) = (kept.recovered.counts().0, kept.was_evicted);
+        let (records, was_evicted) = (open_journal.recovered.counts().0, open_journal.was_evicted);
         ensure!(records > 0 || was_evicted, FatalError::LeftCluster(*me));
         let then = if was_evicted { "rejoin" } else { "exit" };
         info!(node = %me, records, then, "restarting as a former member; handing over its records");
@@ -227,15 +231,15 @@ mod tests {
 
     /// Joining removes the old journal, which may hold the only copy.
     #[test]
-    fn records_of_another_cluster_stay_where_they_are() {
+    fn records_of_another_cluster_block_the_join() {
         let ring = |name| Ring::form(&["h1:1".into()], 1, RING_SIZE).unwrap().named(name).unwrap();
         let begins_in = |name| {
             let mut held = Recovered::default();
             held.take(Entry::Ring(Arc::new(ring("one"))));
             let version = Version { timestamp: Timestamp(1), node: NodeId(1) };
             held.take(Entry::Record(Key::trusted("k"), Record { version, value: None }));
-            let (belongs, records) = HeadStart::whole(held).for_others();
-            belongs.check(&ring(name)).map(|()| records.counts().0)
+            let (origin, records) = SalvagedRecords::of_member(held).for_join();
+            origin.check(&ring(name)).map(|()| records.counts().0)
         };
         assert_eq!(begins_in("one").unwrap(), 1);
         assert!(begins_in("another").unwrap_err().to_string().contains("nothing was changed"));

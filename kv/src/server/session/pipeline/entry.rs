@@ -1,8 +1,10 @@
 //! Pipeline entry: collects the results of one command's requests, and encodes its reply.
 
 use super::{
-    reply_kind::{Next, Shape},
-    results::{TOO_MANY_KEYS, TOO_MUCH, Told, bulk_or_null, held_of, scanned},
+    reply_kind::{FollowUp, ReplyKind},
+    results::{
+        CommandResults, REPLY_TOO_LARGE, TOO_MANY_KEYS, bulk_or_null, encode_scan, size_of_keys,
+    },
 };
 use crate::{
     core::{
@@ -19,155 +21,165 @@ pub(crate) struct Entry {
     pub(crate) first: u32,
     /// The number of requests, and how many of them have no reply yet.
     pub(crate) count: u32,
-    pub(crate) missing: u32,
-    pub(crate) shape: Shape,
+    pub(crate) pending: u32,
+    pub(crate) kind: ReplyKind,
     /// The results so far.
-    pub(crate) told: Told,
+    pub(crate) results: CommandResults,
     /// The command gets no reply, because the client disabled replies or a follow-up command replies for it.
     pub(crate) is_silent: bool,
 }
 
 impl Entry {
     /// Returns the request for a slot's next page, if the command lists all keys and the slot has more.
-    pub(crate) fn next_page(&self, sequence: u32, part: u32, reply: &Reply) -> Option<Next> {
-        let (Shape::Keys(_) | Shape::Flush, Reply::Listed(_, Some(from))) = (&self.shape, reply)
+    pub(crate) fn next_page(&self, sequence: u32, part: u32, reply: &Reply) -> Option<FollowUp> {
+        let (ReplyKind::Keys(_) | ReplyKind::Flush, Reply::Listed(_, Some(from))) =
+            (&self.kind, reply)
         else {
             return None;
         };
         let slot = Slot(u16::try_from(part).expect("there is a request for each slot"));
-        Some(Next::Page { sequence, slot, from: *from })
+        Some(FollowUp::Page { sequence, slot, from: *from })
     }
 
     /// Takes the keys of a FLUSHALL once the listing is complete, with its `is_silent` flag. This entry then sends no
     /// reply.
     pub(crate) fn take_flushed(&mut self) -> Option<(Vec<Key>, bool)> {
-        let is_known = self.missing == 0 && matches!(self.shape, Shape::Flush);
-        if !is_known || self.told.is_refused() {
+        let is_listed = self.pending == 0 && matches!(self.kind, ReplyKind::Flush);
+        if !is_listed || self.results.is_error() {
             return None;
         }
-        let keys = self.told.much.take().unwrap_or_default().keys;
+        let keys = self.results.bulk.take().unwrap_or_default().keys;
         Some((keys, std::mem::replace(&mut self.is_silent, true)))
     }
 
     /// Records the reply to request number `part`. Returns the number of additional bytes held.
-    pub(crate) fn heard(&mut self, part: usize, reply: Reply) -> usize {
+    pub(crate) fn record_reply(&mut self, part: usize, reply: Reply) -> usize {
         let value = match reply {
             Reply::Failed(failure) => {
-                self.told.failed(failure);
+                self.results.record_failure(failure);
                 return 0;
             }
             Reply::Found(Some(record)) => record.value,
             Reply::Found(None) => None,
             Reply::Written(_) => {
-                self.told.is_written = true;
+                self.results.is_written = true;
                 None
             }
-            Reply::Listed(..) if self.told.is_too_much => return 0,
+            Reply::Listed(..) if self.results.is_too_large => return 0,
             Reply::Listed(mut keys, next) => {
-                if let Shape::Keys(pattern) = &self.shape {
+                if let ReplyKind::Keys(pattern) = &self.kind {
                     keys.retain(|key| pattern.matches(key.as_bytes()));
                 }
-                let bytes = held_of(&keys);
-                match self.shape {
-                    Shape::Keys(_) | Shape::Flush => self.told.much().keys.append(&mut keys),
-                    _ => self.told.much().slots[part] = (keys, next),
+                let bytes = size_of_keys(&keys);
+                match self.kind {
+                    ReplyKind::Keys(_) | ReplyKind::Flush => {
+                        self.results.bulk().keys.append(&mut keys)
+                    }
+                    _ => self.results.bulk().slots[part] = (keys, next),
                 }
-                self.told.much().bytes += bytes;
+                self.results.bulk().bytes += bytes;
                 return bytes;
             }
         };
         let length = value.as_ref().map_or(0, |value| value.as_bytes().len());
-        self.told.found += u32::from(value.is_some());
-        match self.shape {
-            Shape::Get | Shape::Look(_) => {
-                self.told.value = value;
+        self.results.found += u32::from(value.is_some());
+        match self.kind {
+            ReplyKind::Get | ReplyKind::Query(_) => {
+                self.results.value = value;
                 return length;
             }
-            Shape::Mget if !self.told.is_too_much => {
-                let much = self.told.much();
-                much.values[part] = value;
-                much.bytes += length;
+            ReplyKind::Mget if !self.results.is_too_large => {
+                let bulk = self.results.bulk();
+                bulk.values[part] = value;
+                bulk.bytes += length;
                 return length;
             }
-            Shape::Mget
-            | Shape::Written
-            | Shape::Exists
-            | Shape::Del(_)
-            | Shape::Scan(_)
-            | Shape::Keys(_)
-            | Shape::Flush
-            | Shape::Literal(_) => {}
+            ReplyKind::Mget
+            | ReplyKind::Written
+            | ReplyKind::Exists
+            | ReplyKind::Del(_)
+            | ReplyKind::Scan(_)
+            | ReplyKind::Keys(_)
+            | ReplyKind::Flush
+            | ReplyKind::Literal(_) => {}
         }
         0
     }
 
     /// Drops results that exceed the size limit. Returns the number of bytes freed.
-    pub(crate) fn forget_values(&mut self) -> usize {
-        let held = self.held();
-        (self.told.much, self.told.is_too_much) = (None, true);
-        held
+    pub(crate) fn drop_results(&mut self) -> usize {
+        let held_bytes = self.held_bytes();
+        (self.results.bulk, self.results.is_too_large) = (None, true);
+        held_bytes
     }
 
     /// Returns the number of bytes held.
-    pub(crate) fn held(&self) -> usize {
-        match &self.shape {
-            Shape::Literal(bytes) => bytes.len(),
-            Shape::Mget => {
-                let values = self.told.much.as_ref().map_or(0, |much| much.values.len());
-                values * size_of::<Option<Value>>() + self.told.bytes()
+    pub(crate) fn held_bytes(&self) -> usize {
+        match &self.kind {
+            ReplyKind::Literal(bytes) => bytes.len(),
+            ReplyKind::Mget => {
+                let values = self.results.bulk.as_ref().map_or(0, |bulk| bulk.values.len());
+                values * size_of::<Option<Value>>() + self.results.bytes()
             }
-            Shape::Get | Shape::Look(_) => {
-                self.told.value.as_ref().map_or(0, |value| value.as_bytes().len())
+            ReplyKind::Get | ReplyKind::Query(_) => {
+                self.results.value.as_ref().map_or(0, |value| value.as_bytes().len())
             }
-            Shape::Scan(_) | Shape::Keys(_) | Shape::Flush => self.told.bytes(),
-            Shape::Written | Shape::Exists | Shape::Del(_) => 0,
+            ReplyKind::Scan(_) | ReplyKind::Keys(_) | ReplyKind::Flush => self.results.bytes(),
+            ReplyKind::Written | ReplyKind::Exists | ReplyKind::Del(_) => 0,
         }
     }
 
-    pub(crate) fn lists(&self) -> bool {
-        matches!(self.shape, Shape::Scan(_) | Shape::Keys(_) | Shape::Flush)
+    pub(crate) fn lists_keys(&self) -> bool {
+        matches!(self.kind, ReplyKind::Scan(_) | ReplyKind::Keys(_) | ReplyKind::Flush)
     }
 
     /// Returns whether this is a DEL whose reads are complete and whose writes have not started. The writes are sent as
     /// soon as this holds, so it holds only once.
-    pub(crate) fn has_just_read(&self) -> bool {
-        matches!(self.shape, Shape::Del(_)) && self.missing == self.count / 2
+    pub(crate) fn is_ready_to_delete(&self) -> bool {
+        matches!(self.kind, ReplyKind::Del(_)) && self.pending == self.count / 2
     }
 
     /// Returns the tombstone writes of a DEL whose reads are complete, or `None` if a read failed.
-    pub(crate) fn tombstones(&mut self) -> Option<Next> {
-        let Shape::Del(keys) = &mut self.shape else { return None };
-        if self.told.failure.is_some() {
-            self.missing = 0;
+    pub(crate) fn tombstones(&mut self) -> Option<FollowUp> {
+        let ReplyKind::Del(keys) = &mut self.kind else { return None };
+        if self.results.failure.is_some() {
+            self.pending = 0;
             return None;
         }
         let first = self.first.wrapping_add(self.count / 2);
-        Some(Next::Tombstones { first, keys: std::mem::take(keys) })
+        Some(FollowUp::Tombstones { first, keys: std::mem::take(keys) })
     }
 
     /// Encodes the reply. For MGET, encodes only the array header, and returns the values for the caller to encode.
     pub(crate) fn encode(self, out: &mut Vec<u8>, dialect: Dialect) -> Option<Vec<Option<Value>>> {
-        let (mut told, shape) = (self.told, self.shape);
-        match shape {
-            Shape::Literal(bytes) => out.extend_from_slice(&bytes),
-            _ if told.failure.is_some() => {
-                told.failure.iter().for_each(|failure| reply::error(out, &told.why(failure)));
+        let (mut results, kind) = (self.results, self.kind);
+        match kind {
+            ReplyKind::Literal(bytes) => out.extend_from_slice(&bytes),
+            _ if results.failure.is_some() => {
+                results
+                    .failure
+                    .iter()
+                    .for_each(|failure| reply::error(out, &results.error_message(failure)));
             }
-            Shape::Get => bulk_or_null(out, told.value.as_ref(), dialect),
-            Shape::Look(facet) => facet.encode(out, told.value.as_ref(), dialect),
-            Shape::Exists | Shape::Del(_) => reply::integer(out, told.found as usize),
-            Shape::Written => reply::simple(out, "OK"),
-            Shape::Mget | Shape::Scan(_) if told.is_too_much => reply::error(out, TOO_MUCH),
-            Shape::Keys(_) | Shape::Flush if told.is_too_much => reply::error(out, TOO_MANY_KEYS),
-            Shape::Flush => {}
-            Shape::Keys(_) => {
-                let keys = &told.much().keys;
+            ReplyKind::Get => bulk_or_null(out, results.value.as_ref(), dialect),
+            ReplyKind::Query(query) => query.encode(out, results.value.as_ref(), dialect),
+            ReplyKind::Exists | ReplyKind::Del(_) => reply::integer(out, results.found as usize),
+            ReplyKind::Written => reply::simple(out, "OK"),
+            ReplyKind::Mget | ReplyKind::Scan(_) if results.is_too_large => {
+                reply::error(out, REPLY_TOO_LARGE)
+            }
+            ReplyKind::Keys(_) | ReplyKind::Flush if results.is_too_large => {
+                reply::error(out, TOO_MANY_KEYS)
+            }
+            ReplyKind::Flush => {}
+            ReplyKind::Keys(_) => {
+                let keys = &results.bulk().keys;
                 reply::array(out, keys.len());
                 keys.iter().for_each(|key| reply::bulk(out, key.as_bytes()));
             }
-            Shape::Scan(scan) => scanned(out, &scan, &told.much().slots),
-            Shape::Mget => {
-                let values = std::mem::take(&mut told.much().values);
+            ReplyKind::Scan(scan) => encode_scan(out, &scan, &results.bulk().slots),
+            ReplyKind::Mget => {
+                let values = std::mem::take(&mut results.bulk().values);
                 reply::array(out, values.len());
                 return Some(values);
             }

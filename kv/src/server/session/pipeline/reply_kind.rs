@@ -3,20 +3,20 @@
 use crate::{
     core::types::{Key, Slot},
     resp::{
-        command::{scan::Scan, value_query::Facet},
+        command::{scan::Scan, value_query::ValueQuery},
         glob::Pattern,
     },
 };
 
 /// The kind of reply that a command needs.
 #[derive(Debug)]
-pub enum Shape {
+pub enum ReplyKind {
     /// An already encoded reply.
     Literal(Vec<u8>),
     /// A value or null.
     Get,
     /// A property of a value, such as its length or TTL.
-    Look(Facet),
+    Query(ValueQuery),
     /// `OK`, once all writes have succeeded.
     Written,
     /// An array of values or nulls.
@@ -44,7 +44,7 @@ pub enum Access {
 
 /// Requests to send as a result of a reply.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Next {
+pub enum FollowUp {
     /// The tombstone writes of a DEL whose reads are complete.
     Tombstones {
         /// The first request's sequence number.

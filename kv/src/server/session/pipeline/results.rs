@@ -16,33 +16,33 @@ use crate::{
 
 /// Results of one command's requests, reduced to what its reply needs.
 #[derive(Debug, Default)]
-pub struct Told {
+pub struct CommandResults {
     /// The number of keys that have a value.
     pub found: u32,
     /// The value, for a command that reads one.
     pub value: Option<Value>,
     /// Results of MGET, SCAN, KEYS and FLUSHALL. Boxed, because most commands have none.
-    pub much: Option<Box<Much>>,
+    pub bulk: Option<Box<BulkResults>>,
     /// The failure to report.
     pub failure: Option<Failure>,
     /// At least one write succeeded.
     pub is_written: bool,
     /// The results exceeded the size limit, and were dropped.
-    pub is_too_much: bool,
+    pub is_too_large: bool,
 }
 
 /// The rest of an MGET reply whose header is already encoded.
 #[derive(Debug, Default)]
-pub struct Leaving {
+pub struct ReplyRemainder {
     /// The values not yet encoded.
     pub values: vec::IntoIter<Option<Value>>,
     /// The bytes charged for the reply until it is fully encoded.
-    pub held: usize,
+    pub held_bytes: usize,
 }
 
 /// Results of a command that returns or lists many items.
 #[derive(Debug, Default)]
-pub struct Much {
+pub struct BulkResults {
     /// The values of MGET, in request order.
     pub values: Vec<Option<Value>>,
     /// For SCAN: each slot's keys, and the cursor of its next page, if any.
@@ -53,24 +53,24 @@ pub struct Much {
     pub bytes: usize,
 }
 
-impl Told {
+impl CommandResults {
     /// Returns the bulk results, allocating them on first use.
-    pub fn much(&mut self) -> &mut Much {
-        self.much.get_or_insert_default()
+    pub fn bulk(&mut self) -> &mut BulkResults {
+        self.bulk.get_or_insert_default()
     }
 
     /// Returns the size of the bulk results, in bytes.
     pub fn bytes(&self) -> usize {
-        self.much.as_ref().map_or(0, |much| much.bytes)
+        self.bulk.as_ref().map_or(0, |bulk| bulk.bytes)
     }
 
     /// Returns whether the command's reply is certain to be an error.
-    pub fn is_refused(&self) -> bool {
-        self.failure.is_some() || self.is_too_much
+    pub fn is_error(&self) -> bool {
+        self.failure.is_some() || self.is_too_large
     }
 
     /// Records a failure. An indeterminate failure takes precedence over a definite one.
-    pub fn failed(&mut self, failure: Failure) {
+    pub fn record_failure(&mut self, failure: Failure) {
         if self.failure.is_none_or(|before| before.is_definite() && !failure.is_definite()) {
             self.failure = Some(failure);
         }
@@ -78,7 +78,7 @@ impl Told {
 
     /// Returns the error reply. A definite failure covers only its own request, so it becomes PARTIAL if another write
     /// succeeded.
-    pub fn why(&self, failure: &Failure) -> String {
+    pub fn error_message(&self, failure: &Failure) -> String {
         let text = failure.to_string();
         match text.split_once(' ') {
             Some((code, _)) if self.is_written && failure.is_definite() => {
@@ -94,19 +94,19 @@ const PARTIAL: &str =
     "PARTIAL only some keys were written; retry the command, or read the keys to find out which";
 
 /// The error for a reply that would exceed the size limit.
-pub const TOO_MUCH: &str = "ERR reply too large; request fewer keys";
+pub const REPLY_TOO_LARGE: &str = "ERR reply too large; request fewer keys";
 
 /// The error for a KEYS or FLUSHALL whose key list would exceed the size limit.
 pub const TOO_MANY_KEYS: &str = "ERR too many keys for one command; use SCAN to list them in pages";
 
 /// Returns the bytes charged for holding `keys`.
-pub fn held_of(keys: &[Key]) -> usize {
+pub fn size_of_keys(keys: &[Key]) -> usize {
     keys.iter().map(|key| size_of::<Key>() + key.as_bytes().len()).sum()
 }
 
 /// Encodes a SCAN reply with the keys up to and including the first slot that has more pages. A later SCAN lists the
 /// slots after it again.
-pub fn scanned(out: &mut Vec<u8>, scan: &Scan, slots: &[(Vec<Key>, Option<u32>)]) {
+pub fn encode_scan(out: &mut Vec<u8>, scan: &Scan, slots: &[(Vec<Key>, Option<u32>)]) {
     let complete = slots.iter().take_while(|(_, next)| next.is_none()).count();
     let slot = usize::from(scan.cursor.slot.0) + complete;
     let next = match (slots.get(complete), u16::try_from(slot)) {
@@ -114,8 +114,8 @@ pub fn scanned(out: &mut Vec<u8>, scan: &Scan, slots: &[(Vec<Key>, Option<u32>)]
         (None, Ok(slot)) if slot < RING_SIZE => Cursor { slot: Slot(slot), from: 0 },
         _ => Cursor::START,
     };
-    let told = slots.iter().take(complete + 1).flat_map(|(keys, _)| keys);
-    let keys: Vec<&Key> = told.filter(|key| scan.wants(key.as_bytes())).collect();
+    let listed = slots.iter().take(complete + 1).flat_map(|(keys, _)| keys);
+    let keys: Vec<&Key> = listed.filter(|key| scan.wants(key.as_bytes())).collect();
     reply::array(out, 2);
     reply::bulk(out, next.number().to_string().as_bytes());
     reply::array(out, keys.len());

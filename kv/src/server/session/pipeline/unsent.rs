@@ -6,11 +6,11 @@ use crate::core::types::{Key, Slot, Value};
 
 /// Maximum number of commands, and of requests, in flight per session. At the limit, no further command starts. A
 /// command that needs more requests sends them in waves.
-pub const MOST_IN_FLIGHT: usize = 512;
+pub const MAX_IN_FLIGHT: usize = 512;
 
 /// A command's unsent requests, and the sequence number of the next one.
 #[derive(Debug, Default)]
-pub struct Rest {
+pub struct UnsentRequests {
     pub(crate) next: u32,
     pub(crate) requests: Requests,
     /// Further pages of slots, each with its sequence number and cursor. They wait here for the session's next turn.
@@ -32,7 +32,7 @@ impl Default for Requests {
     }
 }
 
-impl Rest {
+impl UnsentRequests {
     /// Returns the number of unsent requests.
     pub fn len(&self) -> usize {
         match &self.requests {
@@ -43,7 +43,7 @@ impl Rest {
     }
 
     /// Returns the memory use in bytes, excluding the heap data of keys and values too long to be inline.
-    pub fn held(&self) -> usize {
+    pub fn held_bytes(&self) -> usize {
         match &self.requests {
             Requests::Reads(keys) | Requests::Tombstones(keys) => keys.len() * size_of::<Key>(),
             Requests::Writes(pairs) => pairs.len() * size_of::<(Key, Value)>(),

@@ -21,7 +21,7 @@ use tracing::{info, warn};
 
 use self::lock::LOCK;
 pub use self::lock::{DirLock, is_in_use};
-use super::salvage::Damaged;
+use super::salvage::Salvage;
 use crate::{
     core::{
         env::Entry,
@@ -33,14 +33,14 @@ use crate::{
     node::{config::NodeConfig, durability::recovery::Recovered},
     server::{
         config::identity::Identity,
-        platform::{self, Folder},
+        platform::{self, Directory},
     },
 };
 
-const MEMBER: &str = "member-";
+const MEMBER_PREFIX: &str = "member-";
 
 /// The file that marks a staged journal, whose process is not a member yet.
-const BEGUN: &str = "begun";
+const STAGED_MARKER: &str = "begun";
 
 /// Lists the `member-*` subdirectories of a data directory with their numbers, oldest first. Omits journals that are
 /// staged for a join.
@@ -48,19 +48,21 @@ const BEGUN: &str = "begun";
 /// # Errors
 ///
 /// The directory cannot be read.
-pub fn members_in(path: &Path) -> Result<Vec<(u32, PathBuf)>> {
-    let mut members = folders_in(path)?;
-    members.retain(|(_, path)| !path.join(BEGUN).exists());
+pub fn member_dirs(path: &Path) -> Result<Vec<(u32, PathBuf)>> {
+    let mut members = all_member_dirs(path)?;
+    members.retain(|(_, path)| !path.join(STAGED_MARKER).exists());
     Ok(members)
 }
 
 /// Like [`member_dirs`], including staged journals.
-fn folders_in(path: &Path) -> Result<Vec<(u32, PathBuf)>> {
+fn all_member_dirs(path: &Path) -> Result<Vec<(u32, PathBuf)>> {
     let mut members = Vec::new();
     for entry in fs::read_dir(path).with_context(|| path.display().to_string())? {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        if let Some(number) = name.strip_prefix(MEMBER).and_then(|number| number.parse().ok()) {
+        if let Some(number) =
+            name.strip_prefix(MEMBER_PREFIX).and_then(|number| number.parse().ok())
+        {
             members.push((number, path));
         }
     }
@@ -70,19 +72,19 @@ fn folders_in(path: &Path) -> Result<Vec<(u32, PathBuf)>> {
 
 /// Counts the files of all journals in a data directory, which estimates the descriptors needed to open them. Returns 0
 /// if the directory cannot be read.
-pub fn files_in(path: &Path) -> usize {
-    let members = folders_in(path).unwrap_or_default().into_iter();
+pub fn count_journal_files(path: &Path) -> usize {
+    let members = all_member_dirs(path).unwrap_or_default().into_iter();
     members.map(|(_, path)| fs::read_dir(path).map_or(0, Iterator::count)).sum()
 }
 
 /// Returns the directory of the latest member that left a journal, if there is one.
 pub fn last_journal(path: &Path) -> Option<PathBuf> {
-    let members = members_in(path).unwrap_or_default().into_iter().rev();
+    let members = member_dirs(path).unwrap_or_default().into_iter().rev();
     members.map(|(_, path)| path).find(|path| has_journal(path).unwrap_or(true))
 }
 
 fn has_journal(member_dir: &Path) -> Result<bool> {
-    Ok(journal::log::is_there(&journal::directory::Folder::open_to_read(member_dir)?)?)
+    Ok(journal::log::exists(&journal::directory::Directory::open_to_read(member_dir)?)?)
 }
 
 /// Returns the peer address of the member whose data this is, if that can be determined.
@@ -93,9 +95,9 @@ pub fn owner_of(path: &Path) -> Option<String> {
 /// Returns whether a node has used this directory. Its lock file may have been removed as stale.
 fn is_data_dir(path: &Path) -> bool {
     let is_members = |(_, path): &(u32, PathBuf)| {
-        path.join(BEGUN).exists() || has_journal(path).unwrap_or(false)
+        path.join(STAGED_MARKER).exists() || has_journal(path).unwrap_or(false)
     };
-    path.join(LOCK).exists() || folders_in(path).unwrap_or_default().iter().any(is_members)
+    path.join(LOCK).exists() || all_member_dirs(path).unwrap_or_default().iter().any(is_members)
 }
 
 /// Another process has locked the data directory.
@@ -105,29 +107,29 @@ pub struct InUse(PathBuf);
 
 /// A locked data directory.
 #[derive(Clone, Debug)]
-pub struct Home {
+pub struct DataDir {
     path: PathBuf,
     /// Shared with the thread that writes the journal.
     pub lock: Arc<DirLock>,
     /// The number of the current member directory. Higher numbers are left over from joins that failed.
-    found: Arc<AtomicU32>,
+    current: Arc<AtomicU32>,
 }
 
 /// A journal staged for a join. It holds the salvaged records, but no member id yet.
-pub struct Begun {
+pub struct StagedJournal {
     path: PathBuf,
-    log: Log<Folder>,
+    log: Log<Directory>,
     recovered: Recovered,
 }
 
 /// An open journal, and the state recovered from it.
-pub struct Kept {
+pub struct OpenJournal {
     /// The member directory.
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     pub recovered: Recovered,
     /// Whether the journal shows that the member was evicted.
     pub was_evicted: bool,
-    pub log: Log<Folder>,
+    pub log: Log<Directory>,
     /// Entries to write first.
     pub pending: Pending,
     /// The directory's lock, which must be held while writing to the journal.
@@ -135,37 +137,37 @@ pub struct Kept {
 }
 
 /// The last membership found in a data directory.
-pub enum Found {
+pub enum LastMember {
     /// The process has never been a member.
     Nothing,
     /// The process can continue as this member.
-    Member(Identity, Box<Kept>),
+    Member(Identity, Box<OpenJournal>),
     /// Acknowledged data is lost, so the process can only rejoin as a new member.
-    Damaged(Damaged),
+    Corrupt(Salvage),
 }
 
 /// Builds the error, with advice, for a data directory that cannot be created, read or written.
-fn unusable(path: &Path, why: &io::Error) -> anyhow::Error {
-    let first = match why.kind() {
+fn unusable(path: &Path, error: &io::Error) -> anyhow::Error {
+    let remedy = match error.kind() {
         ErrorKind::PermissionDenied => "give this user read and write access, or ",
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "free some space, or ",
         ErrorKind::AlreadyExists | ErrorKind::NotADirectory => "a file is in the way; ",
         _ => "",
     };
     anyhow!(
-        "cannot use data directory {}: {why}; {first}choose another directory with --data",
+        "cannot use data directory {}: {error}; {remedy}choose another directory with --data",
         path.display()
     )
 }
 
-impl Home {
+impl DataDir {
     /// Locks a data directory, and creates it if it is missing.
     ///
     /// # Errors
     ///
     /// The directory cannot be created or written, is locked by another process ([`InUse`]), or holds unrelated files.
-    pub fn take(path: &Path) -> Result<Self> {
-        let unusable = |why: io::Error| unusable(path, &why);
+    pub fn lock_dir(path: &Path) -> Result<Self> {
+        let unusable = |error: io::Error| unusable(path, &error);
         create_private_dir(path).map_err(unusable)?;
         // Listed first: a process that starts at the same time creates the lock file before any other.
         let entries = fs::read_dir(path).and_then(Iterator::collect::<io::Result<Vec<_>>>);
@@ -178,11 +180,11 @@ impl Home {
                 name.display()
             );
         }
-        let lock = DirLock::acquire(path).map_err(|why| match why.kind() {
+        let lock = DirLock::acquire(path).map_err(|error| match error.kind() {
             ErrorKind::WouldBlock => InUse(path.to_path_buf()).into(),
-            _ => unusable(why),
+            _ => unusable(error),
         })?;
-        Ok(Self { path: path.to_path_buf(), lock: Arc::new(lock), found: Arc::default() })
+        Ok(Self { path: path.to_path_buf(), lock: Arc::new(lock), current: Arc::default() })
     }
 
     /// Runs file I/O in this directory off the runtime's workers. The directory stays locked until it is done.
@@ -190,8 +192,8 @@ impl Home {
         &self,
         work: impl FnOnce(&Self) -> T + Send + 'static,
     ) -> T {
-        let home = self.clone();
-        platform::blocking(move || work(&home)).await
+        let dir = self.clone();
+        platform::blocking(move || work(&dir)).await
     }
 
     /// Recovers the last membership, for a node with this configuration.
@@ -199,32 +201,34 @@ impl Home {
     /// # Errors
     ///
     /// The journal cannot be read, or is foreign or too new. Nothing was changed.
-    pub fn find(&self, config: &NodeConfig) -> Result<Found> {
-        for (number, path) in members_in(&self.path)?.into_iter().rev() {
-            let shown = path.display();
-            let folder = Folder::open(&path).with_context(|| shown.to_string())?;
+    pub fn find(&self, config: &NodeConfig) -> Result<LastMember> {
+        for (number, path) in member_dirs(&self.path)?.into_iter().rev() {
+            let display_path = path.display();
+            let dir = Directory::open(&path).with_context(|| display_path.to_string())?;
             // A process that exited before it became a member leaves no journal.
-            if !journal::log::is_there(&folder)? {
+            if !journal::log::exists(&dir)? {
                 continue;
             }
             let started = Instant::now();
-            let (opened, (recovered, rings), entries) = read(folder, config, &shown.to_string());
+            let (opened, (recovered, rings), entries) =
+                replay(dir, config, &display_path.to_string());
             let log = match opened {
                 Ok(log) => log,
                 Err(journal::Error::Damaged(damage)) => {
-                    self.found.store(number, Ordering::Relaxed);
+                    self.current.store(number, Ordering::Relaxed);
                     let was_evicted = recovered.member().is_some_and(|me| rings.evicted(me));
-                    return Ok(Found::Damaged(Damaged { recovered, damage, was_evicted }));
+                    return Ok(LastMember::Corrupt(Salvage { recovered, damage, was_evicted }));
                 }
-                Err(why) => {
-                    return Err(why).with_context(|| format!("cannot open the journal in {shown}"));
+                Err(error) => {
+                    return Err(error)
+                        .with_context(|| format!("cannot open the journal in {display_path}"));
                 }
             };
             let (Some(me), Some(ring)) = (recovered.member(), recovered.ring().cloned()) else {
                 continue;
             };
             info!(
-                dir = %shown,
+                dir = %display_path,
                 node = %me,
                 epoch = ring.epoch().0,
                 records = recovered.counts().0,
@@ -232,40 +236,41 @@ impl Home {
                 elapsed = %format!("{:.1?}", started.elapsed()),
                 "journal replayed"
             );
-            let patience = config.evict_after.duration();
-            if !patience.is_zero() && started.elapsed() > patience / 2 {
+            let evict_after = config.evict_after.duration();
+            if !evict_after.is_zero() && started.elapsed() > evict_after / 2 {
                 warn!(
-                    evict_after = ?patience,
+                    evict_after = ?evict_after,
                     "journal replay took more than half of --evict-after; raise it, or a slower restart gets this node evicted"
                 );
             }
             if !log.had_mark() {
                 warn!(
-                    dir = %shown,
+                    dir = %display_path,
                     "file `mark` is missing or corrupt, so a lost journal tail cannot be detected; if files were \
                      removed, start with an empty data directory"
                 );
             }
-            self.found.store(number, Ordering::Relaxed);
+            self.current.store(number, Ordering::Relaxed);
             // The previous process may have crashed just before this cleanup.
             self.remove_others(number);
-            let identity = Identity { ring, me, instance: log.folder() };
+            let identity = Identity { ring, me, instance: log.directory_id() };
             let was_evicted = rings.evicted(me);
             let pending = Pending::default();
             let lock = self.lock.clone();
             owner::record(&path, &identity);
-            let kept = Kept { folder: path, recovered, was_evicted, log, pending, lock };
-            return Ok(Found::Member(identity, Box::new(kept)));
+            let open_journal =
+                OpenJournal { dir: path, recovered, was_evicted, log, pending, lock };
+            return Ok(LastMember::Member(identity, Box::new(open_journal)));
         }
-        Ok(Found::Nothing)
+        Ok(LastMember::Nothing)
     }
 
     /// Removes all member directories except `keep`.
-    fn remove_others(&self, kept: u32) {
-        let others = folders_in(&self.path).unwrap_or_default().into_iter();
-        for (_, path) in others.filter(|(number, _)| *number != kept) {
-            if let Err(why) = remove_unused(&path) {
-                warn!(dir = ?path, error = %why, "failed to remove an obsolete journal");
+    fn remove_others(&self, keep: u32) {
+        let others = all_member_dirs(&self.path).unwrap_or_default().into_iter();
+        for (_, path) in others.filter(|(number, _)| *number != keep) {
+            if let Err(error) = remove_unused(&path) {
+                warn!(dir = ?path, error = %error, "failed to remove an obsolete journal");
             }
         }
     }
@@ -276,25 +281,28 @@ impl Home {
     /// # Errors
     ///
     /// The disk fails or is full. The partial journal is removed.
-    pub fn begin(&self, instance: u64, head_start: Recovered) -> Result<Begun> {
-        let found = self.found.load(Ordering::Relaxed);
-        for (_, unused) in folders_in(&self.path)?.into_iter().filter(|(other, _)| *other > found) {
+    pub fn stage(&self, instance: u64, salvaged: Recovered) -> Result<StagedJournal> {
+        let current = self.current.load(Ordering::Relaxed);
+        for (_, unused) in
+            all_member_dirs(&self.path)?.into_iter().filter(|(other, _)| *other > current)
+        {
             remove_unused(&unused).with_context(|| unused.display().to_string())?;
         }
-        let path = self.path.join(format!("{MEMBER}{:04}", found + 1));
-        let begin = || -> Result<Log<Folder>> {
+        let path = self.path.join(format!("{MEMBER_PREFIX}{:04}", current + 1));
+        let stage = || -> Result<Log<Directory>> {
             let made = fs::DirBuilder::new().mode(0o700).create(&path);
             let made = made.and_then(|()| File::open(&self.path)?.sync_all());
-            made.map_err(|why| unusable(&self.path, &why))?;
-            File::create(path.join(BEGUN))?;
+            made.map_err(|error| unusable(&self.path, &error))?;
+            File::create(path.join(STAGED_MARKER))?;
             File::open(&path)?.sync_all()?;
-            let mut log = Log::open(Folder::open(&path)?, platform::journal(), instance, |_| {})?;
+            let mut log =
+                Log::open(Directory::open(&path)?, platform::journal_settings(), instance, |_| {})?;
             let (mut pending, mut written) = (Pending::default(), Ok(()));
-            head_start.head_start(|entry| {
+            salvaged.salvaged_entries(|entry| {
                 // After an error, do not accumulate the remaining entries in memory.
                 if written.is_ok() {
                     pending.push(&entry);
-                    if pending.size() >= AT_ONCE {
+                    if pending.size() >= WRITE_CHUNK_BYTES {
                         written = log.write(&mut pending);
                     }
                 }
@@ -308,9 +316,9 @@ impl Home {
             log.sync()?;
             Ok(log)
         };
-        let log = begin().with_context(|| format!("cannot create a journal in {}", path.display()));
+        let log = stage().with_context(|| format!("cannot create a journal in {}", path.display()));
         let log = log.inspect_err(|_| drop(remove_unused(&path)))?;
-        Ok(Begun { path, log, recovered: head_start })
+        Ok(StagedJournal { path, log, recovered: salvaged })
     }
 
     /// Commits a staged journal to the member that the process has become, and removes the journals of its earlier
@@ -319,31 +327,31 @@ impl Home {
     /// # Errors
     ///
     /// The disk fails or is full.
-    pub fn finish(&self, begun: Begun, identity: &Identity) -> Result<Kept> {
-        let Begun { path, mut log, mut recovered } = begun;
+    pub fn commit(&self, staged: StagedJournal, identity: &Identity) -> Result<OpenJournal> {
+        let StagedJournal { path, mut log, mut recovered } = staged;
         let mut pending = Pending::default();
-        let who = [Entry::Ring(identity.ring.clone()), Entry::Member(identity.me)];
-        let mut finish = || -> Result<()> {
+        let identity_entries = [Entry::Ring(identity.ring.clone()), Entry::Member(identity.me)];
+        let mut commit = || -> Result<()> {
             // Write the identity twice. Until the first compaction, one corrupt page then cannot hide whose journal
             // this is.
             for _ in 0..2 {
-                who.iter().for_each(|entry| pending.push(entry));
+                identity_entries.iter().for_each(|entry| pending.push(entry));
                 log.write(&mut pending)?;
             }
             log.sync()?;
             // The commit point: from here on the journal belongs to a member.
-            fs::remove_file(path.join(BEGUN))?;
+            fs::remove_file(path.join(STAGED_MARKER))?;
             Ok(File::open(&path)?.sync_all()?)
         };
         let finished =
-            finish().with_context(|| format!("cannot write the journal in {}", path.display()));
+            commit().with_context(|| format!("cannot write the journal in {}", path.display()));
         finished.inspect_err(|_| drop(remove_unused(&path)))?;
         owner::record(&path, identity);
-        who.into_iter().for_each(|entry| recovered.take(entry));
-        let number = self.found.fetch_add(1, Ordering::Relaxed) + 1;
+        identity_entries.into_iter().for_each(|entry| recovered.take(entry));
+        let number = self.current.fetch_add(1, Ordering::Relaxed) + 1;
         self.remove_others(number);
         let lock = self.lock.clone();
-        Ok(Kept { folder: path, recovered, was_evicted: false, log, pending, lock })
+        Ok(OpenJournal { dir: path, recovered, was_evicted: false, log, pending, lock })
     }
 }
 
@@ -352,7 +360,7 @@ impl Home {
 fn remove_unused(path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path)? {
         let entry = entry?;
-        if entry.file_name() != BEGUN {
+        if entry.file_name() != STAGED_MARKER {
             fs::remove_file(entry.path())?;
         }
     }
@@ -360,7 +368,7 @@ fn remove_unused(path: &Path) -> io::Result<()> {
     fs::remove_dir_all(path)
 }
 
-impl Begun {
+impl StagedJournal {
     /// Removes the journal after a failed join.
     pub fn remove(self) {
         drop(self.log);
@@ -369,18 +377,18 @@ impl Begun {
 }
 
 /// Bytes of salvaged records per write.
-const AT_ONCE: usize = 8 * 1024 * 1024;
+const WRITE_CHUNK_BYTES: usize = 8 * 1024 * 1024;
 
 /// The membership history in a journal.
 #[derive(Default)]
-struct Rings {
+struct RingHistory {
     epochs: BTreeSet<Epoch>,
     /// The epoch and state of each member in the last ring that contains it.
     last: BTreeMap<NodeId, (Epoch, MemberState)>,
 }
 
-impl Rings {
-    fn note(&mut self, entry: &Entry) {
+impl RingHistory {
+    fn record(&mut self, entry: &Entry) {
         let Entry::Ring(ring) = entry else { return };
         let epoch = ring.epoch();
         self.epochs.insert(epoch);
@@ -411,44 +419,45 @@ impl Rings {
 
 /// Opens and replays a journal, and also returns the number of entries. A second thread applies the entries, which
 /// takes about as long as reading them.
-fn read(
-    folder: Folder,
+fn replay(
+    dir: Directory,
     config: &NodeConfig,
-    shown: &str,
-) -> (Result<Log<Folder>, journal::Error>, (Recovered, Rings), u64) {
-    const AT_ONCE: usize = 512;
-    const BYTES_AT_ONCE: usize = 1 << 20;
-    let (mut recovered, mut rings) = (Recovered::of_server(config), Rings::default());
-    let take = |some: Vec<Entry>| {
-        for entry in some {
-            rings.note(&entry);
+    display_path: &str,
+) -> (Result<Log<Directory>, journal::Error>, (Recovered, RingHistory), u64) {
+    const CHUNK_ENTRIES: usize = 512;
+    const CHUNK_BYTES: usize = 1 << 20;
+    let (mut recovered, mut rings) = (Recovered::of_server(config), RingHistory::default());
+    let apply = |chunk: Vec<Entry>| {
+        for entry in chunk {
+            rings.record(&entry);
             recovered.take(entry);
         }
     };
-    let read = |send: &mut dyn FnMut(Vec<Entry>)| {
-        let (mut entries, mut bytes, mut told) = (0_u64, 0, Instant::now());
-        let mut some = Vec::with_capacity(AT_ONCE);
-        let mut hand_over =
-            |some: &mut Vec<Entry>| send(std::mem::replace(some, Vec::with_capacity(AT_ONCE)));
-        let opened = Log::open(folder, platform::journal(), 0, |entry| {
+    let replay = |send: &mut dyn FnMut(Vec<Entry>)| {
+        let (mut entries, mut bytes, mut logged_at) = (0_u64, 0, Instant::now());
+        let mut chunk = Vec::with_capacity(CHUNK_ENTRIES);
+        let mut hand_over = |chunk: &mut Vec<Entry>| {
+            send(std::mem::replace(chunk, Vec::with_capacity(CHUNK_ENTRIES)))
+        };
+        let opened = Log::open(dir, platform::journal_settings(), 0, |entry| {
             entries += 1;
             if let Entry::Record(key, record) = &entry {
                 bytes += record.bytes(key);
             }
-            some.push(entry);
-            if some.len() == AT_ONCE || bytes >= BYTES_AT_ONCE {
+            chunk.push(entry);
+            if chunk.len() == CHUNK_ENTRIES || bytes >= CHUNK_BYTES {
                 bytes = 0;
-                hand_over(&mut some);
-                if told.elapsed() >= Duration::from_secs(1) {
-                    told = Instant::now();
-                    info!(dir = %shown, entries, "replaying the journal");
+                hand_over(&mut chunk);
+                if logged_at.elapsed() >= Duration::from_secs(1) {
+                    logged_at = Instant::now();
+                    info!(dir = %display_path, entries, "replaying the journal");
                 }
             }
         });
-        hand_over(&mut some);
+        hand_over(&mut chunk);
         (opened, entries)
     };
-    let (opened, entries) = platform::piped(read, take);
+    let (opened, entries) = platform::run_pipelined(replay, apply);
     (opened, (recovered, rings), entries)
 }
 
@@ -459,7 +468,7 @@ mod tests {
 
     /// Otherwise the node would exit as if it had left, although no operator removed it.
     #[test]
-    fn who_missed_the_ring_in_which_it_was_evicted_was_evicted_all_the_same() {
+    fn member_that_missed_its_eviction_ring_counts_as_evicted() {
         let nothing = BTreeSet::new();
         let first = Ring::form(&["h1:1", "h2:1", "h3:1"].map(String::from), 1, RING_SIZE).unwrap();
         let out = |change: Change| {
@@ -468,9 +477,9 @@ mod tests {
             [Arc::new(joint), Arc::new(without)]
         };
         let me = NodeId(2);
-        let evicted = |heard: &[&Arc<Ring>]| {
-            let mut rings = Rings::default();
-            heard.iter().for_each(|ring| rings.note(&Entry::Ring((*ring).clone())));
+        let evicted = |seen: &[&Arc<Ring>]| {
+            let mut rings = RingHistory::default();
+            seen.iter().for_each(|ring| rings.record(&Entry::Ring((*ring).clone())));
             rings.evicted(me)
         };
         let first = &Arc::new(first.clone());

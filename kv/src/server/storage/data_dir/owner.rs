@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, fs, path::Path};
 
 use crate::{
     core::env::Entry,
-    journal::{directory::Folder, scan::scan},
+    journal::{directory::Directory, scan::scan},
     server::config::identity::Identity,
 };
 
@@ -32,7 +32,7 @@ fn cached(member_dir: &Path) -> Option<String> {
 }
 
 fn from_journal(member_dir: &Path) -> Option<String> {
-    let mut scan = scan(&Folder::open_to_read(member_dir).ok()?).ok()?;
+    let mut scan = scan(&Directory::open_to_read(member_dir).ok()?).ok()?;
     let (mut me, mut addresses) = (None, BTreeMap::new());
     // If the member is running, segments may change under the scan. The entries read until then still count.
     let _ = scan.entries(|entry| match entry {

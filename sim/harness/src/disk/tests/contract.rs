@@ -4,18 +4,18 @@ use std::io::ErrorKind;
 
 use super::*;
 
-fn kind<T>(done: std::io::Result<T>) -> ErrorKind {
-    done.map(drop).unwrap_err().kind()
+fn kind<T>(result: std::io::Result<T>) -> ErrorKind {
+    result.map(drop).unwrap_err().kind()
 }
 
 #[test]
-fn files_have_plain_names_and_are_listed_in_order() {
+fn file_names_are_validated_and_listed_in_order() {
     let disk = Disk::default();
     for name in ["", ".", "..", "a/b", "a\0", &"n".repeat(256)] {
         assert_eq!(kind(disk.create(name)), ErrorKind::InvalidFilename, "{name:?}");
     }
-    safe_file(&disk, "b", b"first");
-    safe_file(&disk, "a", b"second");
+    durable_file(&disk, "b", b"first");
+    durable_file(&disk, "a", b"second");
     assert_eq!(disk.names().unwrap(), ["a", "b"]);
     assert_eq!(kind(disk.create("b")), ErrorKind::AlreadyExists);
     assert_eq!(kind(disk.open("c")), ErrorKind::NotFound);
@@ -28,9 +28,9 @@ fn files_have_plain_names_and_are_listed_in_order() {
 }
 
 #[test]
-fn a_file_that_is_open_outlives_its_name() {
+fn open_file_survives_unlink() {
     let disk = Disk::default();
-    let file = safe_file(&disk, "a", b"old");
+    let file = durable_file(&disk, "a", b"old");
     disk.remove("a").unwrap();
     disk.sync_names().unwrap();
     let next = disk.create("a").unwrap();
@@ -46,7 +46,7 @@ fn a_file_that_is_open_outlives_its_name() {
 }
 
 #[test]
-fn no_file_grows_beyond_its_bound() {
+fn file_size_is_bounded() {
     let file = Disk::default().create("a").unwrap();
     for at in [1 << 28, u64::MAX] {
         assert_eq!(kind(file.write_at(at, b"x")), ErrorKind::FileTooLarge);
@@ -56,15 +56,15 @@ fn no_file_grows_beyond_its_bound() {
 }
 
 #[test]
-fn a_killed_process_leaves_what_it_wrote_and_its_files_are_dead() {
+fn kill_keeps_cached_writes_and_invalidates_handles() {
     let disk = Disk::default();
     let file = disk.create("a").unwrap();
     file.write_at(0, b"text").unwrap();
     disk.kill();
     assert_eq!(disk.seen()["a"], b"text");
     assert_eq!(disk.safe().len(), 0, "a kill makes nothing durable");
-    for done in [file.sync(), file.write_at(0, b"x"), file.length().map(drop)] {
-        assert_eq!(kind(done), ErrorKind::Other);
+    for result in [file.sync(), file.write_at(0, b"x"), file.length().map(drop)] {
+        assert_eq!(kind(result), ErrorKind::Other);
     }
     let again = disk.open("a").unwrap();
     again.sync().unwrap();
@@ -73,9 +73,9 @@ fn a_killed_process_leaves_what_it_wrote_and_its_files_are_dead() {
 }
 
 #[test]
-fn a_copy_is_another_disk_with_the_same_to_lose() {
+fn copy_is_independent_and_includes_unsynced_state() {
     let disk = Disk::default();
-    let file = safe_file(&disk, "a", &sectors(20));
+    let file = durable_file(&disk, "a", &sectors(20));
     file.write_at(0, &[99; 20 * 512]).unwrap();
     disk.create("b").unwrap();
     let copy = disk.copy();
@@ -87,9 +87,9 @@ fn a_copy_is_another_disk_with_the_same_to_lose() {
 }
 
 #[test]
-fn it_counts_what_it_does() {
+fn counters_track_writes_fsyncs_and_power_failures() {
     let disk = Disk::default();
-    let file = safe_file(&disk, "a", b"four");
+    let file = durable_file(&disk, "a", b"four");
     file.write_at(0, &sectors(4)).unwrap();
     disk.create("b").unwrap();
     let counts = disk.counts();

@@ -17,20 +17,20 @@ fn after_power_loss(disk: &Disk) -> Disk {
 }
 
 #[test]
-fn a_bit_at_rest_flips_and_is_told() {
+fn bit_flip_corrupts_data_at_rest_and_is_reported() {
     for seed in 0..100 {
         let disk = Disk::default();
-        safe_file(&disk, "a", &sectors(3));
-        safe_file(&disk, "b", &[9; 100]).write_at(0, b"x").unwrap();
+        durable_file(&disk, "a", &sectors(3));
+        durable_file(&disk, "b", &[9; 100]).write_at(0, b"x").unwrap();
         let before = disk.seen();
         let Some(Damage::Flipped { place, bit }) = disk.flip_bit(&mut random(seed)) else {
             panic!("something is at rest");
         };
         assert_eq!(place.file, "a", "the sector of b is dirty");
         let at = usize::try_from(place.at).unwrap();
-        let mut wanted = before.clone();
-        wanted.get_mut("a").unwrap()[at] ^= 1 << bit;
-        assert_eq!((disk.seen(), &disk.safe()["a"]), (wanted.clone(), &wanted["a"]));
+        let mut expected = before.clone();
+        expected.get_mut("a").unwrap()[at] ^= 1 << bit;
+        assert_eq!((disk.seen(), &disk.safe()["a"]), (expected.clone(), &expected["a"]));
         assert_eq!(disk.damaged(), std::slice::from_ref(&place));
         assert_eq!(disk.damage(), [Damage::Flipped { place, bit }]);
     }
@@ -38,9 +38,9 @@ fn a_bit_at_rest_flips_and_is_told() {
 }
 
 #[test]
-fn only_what_is_at_rest_can_be_named_for_a_flip() {
+fn flip_bit_at_rejects_data_not_at_rest() {
     let disk = Disk::default();
-    let file = safe_file(&disk, "a", &sectors(2));
+    let file = durable_file(&disk, "a", &sectors(2));
     let flip = |name: &str, at, bit| disk.flip_bit_at(name, at, bit).map_err(|error| error.kind());
     assert_eq!(flip("b", 0, 0), Err(ErrorKind::NotFound));
     for (at, bit) in [(1_024, 0), (u64::MAX, 0), (0, 8)] {
@@ -53,9 +53,9 @@ fn only_what_is_at_rest_can_be_named_for_a_flip() {
 }
 
 #[test]
-fn damage_lasts_until_its_bytes_are_written_again() {
+fn corruption_lasts_until_durably_overwritten() {
     let disk = Disk::default();
-    let file = safe_file(&disk, "a", &[1; 100]);
+    let file = durable_file(&disk, "a", &[1; 100]);
     disk.flip_bit_at("a", 10, 0).unwrap();
     file.write_at(100, &[1; 100]).unwrap();
     file.sync().unwrap();
@@ -72,12 +72,12 @@ fn damage_lasts_until_its_bytes_are_written_again() {
 }
 
 #[test]
-fn two_sectors_at_rest_change_places() {
+fn sector_swap_exchanges_two_sectors_at_rest() {
     let mut between_files = 0;
     for seed in 0..100 {
         let disk = Disk::default();
-        safe_file(&disk, "a", &sectors(3));
-        safe_file(&disk, "b", &[9; 1_024]);
+        durable_file(&disk, "a", &sectors(3));
+        durable_file(&disk, "b", &[9; 1_024]);
         let before = disk.seen();
         let Some(Damage::Swapped(one, other)) = disk.swap_sectors(&mut random(seed)) else {
             panic!("some sectors differ");
@@ -95,17 +95,17 @@ fn two_sectors_at_rest_change_places() {
     }
     assert!((10..90).contains(&between_files));
     let disk = Disk::default();
-    safe_file(&disk, "a", &[1; 1_024]);
+    durable_file(&disk, "a", &[1; 1_024]);
     assert_eq!(disk.swap_sectors(&mut random(0)), None, "the sectors are equal");
 }
 
 #[test]
-fn a_misdirected_write_is_missing_in_one_place_and_overwrites_another() {
+fn misdirected_write_misses_its_target_and_overwrites_another() {
     let (mut same_file, mut other_file) = (0, 0);
     for seed in 0..100 {
         let disk = Disk::default();
-        let file = safe_file(&disk, "a", &sectors(4));
-        safe_file(&disk, "b", &[9; 700]);
+        let file = durable_file(&disk, "a", &sectors(4));
+        durable_file(&disk, "b", &[9; 700]);
         disk.misdirect_next_write(&mut random(seed));
         file.write_at(512, &[77; 512]).unwrap();
         assert_eq!(disk.damage(), [], "no fsync has succeeded yet");
@@ -131,7 +131,7 @@ fn a_misdirected_write_is_missing_in_one_place_and_overwrites_another() {
 }
 
 #[test]
-fn a_misdirected_write_of_the_only_sector_is_only_missing() {
+fn misdirected_write_without_another_sector_is_only_lost() {
     let disk = Disk::default();
     let file = disk.create("a").unwrap();
     disk.misdirect_next_write(&mut random(1));
@@ -142,27 +142,27 @@ fn a_misdirected_write_of_the_only_sector_is_only_missing() {
 }
 
 #[test]
-fn a_lying_disk_loses_a_write_that_it_said_is_safe() {
+fn lost_write_is_reported_durable_but_not_persisted() {
     let disk = Disk::default();
-    let file = safe_file(&disk, "a", &sectors(3));
+    let file = durable_file(&disk, "a", &sectors(3));
     disk.lose_next_write();
     file.write_at(512, &[7; 512]).unwrap();
     file.write_at(1_024, &[8; 512]).unwrap();
     file.sync().unwrap();
     assert_eq!(disk.damage(), [Damage::Lost(place("a", 512, 512))]);
     assert_eq!(disk.seen()["a"], [[1; 512], [7; 512], [8; 512]].concat());
-    let wanted = [[1; 512], [2; 512], [8; 512]].concat();
-    assert_eq!(after_power_loss(&disk).seen()["a"], wanted);
+    let expected = [[1; 512], [2; 512], [8; 512]].concat();
+    assert_eq!(after_power_loss(&disk).seen()["a"], expected);
     disk.drop_cache();
-    assert_eq!(disk.seen()["a"], wanted, "dropping the cache exposes the loss");
+    assert_eq!(disk.seen()["a"], expected, "dropping the cache exposes the loss");
     assert_eq!(disk.damaged(), [place("a", 512, 512)]);
 }
 
 #[test]
-fn what_is_lost_before_the_sync_is_no_damage() {
+fn lost_write_before_fsync_is_not_corruption() {
     for seed in 0..50 {
         let disk = Disk::default();
-        let file = safe_file(&disk, "a", &sectors(3));
+        let file = durable_file(&disk, "a", &sectors(3));
         disk.lose_next_write();
         file.write_at(0, &[7; 512]).unwrap();
         disk.power_off(&mut random(seed));
@@ -171,9 +171,9 @@ fn what_is_lost_before_the_sync_is_no_damage() {
 }
 
 #[test]
-fn a_dropped_cache_keeps_what_is_still_to_be_written() {
+fn dropping_the_cache_keeps_dirty_sectors() {
     let disk = Disk::default();
-    let file = safe_file(&disk, "a", &sectors(2));
+    let file = durable_file(&disk, "a", &sectors(2));
     file.write_at(1_000, &[7; 1_000]).unwrap();
     let before = disk.seen();
     disk.drop_cache();
@@ -181,12 +181,12 @@ fn a_dropped_cache_keeps_what_is_still_to_be_written() {
 }
 
 #[test]
-fn a_full_disk_takes_the_part_for_which_there_is_room() {
+fn full_disk_writes_the_part_that_fits() {
     let disk = Disk::default();
-    let file = safe_file(&disk, "a", &[1; 100]);
+    let file = durable_file(&disk, "a", &[1; 100]);
     assert_eq!(disk.used_bytes(), 1_024, "one sector for the file, and one for its bytes");
     disk.set_capacity(Some(1_024 + 512));
-    let full = |done: std::io::Result<()>| done.unwrap_err().kind() == ErrorKind::StorageFull;
+    let full = |result: std::io::Result<()>| result.unwrap_err().kind() == ErrorKind::StorageFull;
     assert!(full(file.write_at(100, &[2; 2_000])));
     assert_eq!(disk.seen()["a"], [vec![1; 100], vec![2; 924]].concat());
     assert!(full(disk.create("b").map(drop)) && !disk.seen().contains_key("b"));
@@ -200,9 +200,9 @@ fn a_full_disk_takes_the_part_for_which_there_is_room() {
 }
 
 #[test]
-fn removed_files_make_room_when_no_power_loss_can_bring_them_back() {
+fn unlink_frees_space_only_after_directory_fsync() {
     let disk = Disk::default();
-    drop(safe_file(&disk, "a", &sectors(4)));
+    drop(durable_file(&disk, "a", &sectors(4)));
     disk.set_capacity(Some(disk.used_bytes()));
     disk.remove("a").unwrap();
     assert_eq!(disk.create("b").unwrap_err().kind(), ErrorKind::StorageFull);
@@ -212,11 +212,11 @@ fn removed_files_make_room_when_no_power_loss_can_bring_them_back() {
 
 /// The trap that PostgreSQL hit in 2018: retrying a failed fsync is not enough.
 #[test]
-fn after_a_failed_sync_the_next_one_says_that_all_is_safe_and_it_is_not() {
+fn retried_fsync_succeeds_without_persisting_dropped_sectors() {
     let mut partly = 0;
     for seed in 0..50 {
         let disk = Disk::default();
-        let file = safe_file(&disk, "a", &sectors(3));
+        let file = durable_file(&disk, "a", &sectors(3));
         disk.fail_next_sync(&mut random(seed));
         file.write_at(0, &[7; 1_536]).unwrap();
         assert_eq!(file.sync().unwrap_err().kind(), ErrorKind::Other);
@@ -238,23 +238,23 @@ fn after_a_failed_sync_the_next_one_says_that_all_is_safe_and_it_is_not() {
 }
 
 #[test]
-fn a_write_that_a_failed_sync_dropped_comes_back_from_no_power_loss() {
+fn power_failure_after_failed_fsync_tears_no_sector() {
     for seed in 0..50 {
         let disk = Disk::default();
-        let file = safe_file(&disk, "a", &sectors(1));
+        let file = durable_file(&disk, "a", &sectors(1));
         disk.fail_next_sync(&mut random(seed));
         file.write_at(0, &[7; 600]).unwrap();
         file.sync().unwrap_err();
         disk.power_off(&mut random(seed));
         let bytes = &disk.seen()["a"];
-        let whole = |sector: &[u8]| [1, 7, 0].iter().any(|of| sector.iter().all(|b| b == of));
-        assert!(bytes.chunks(512).all(whole), "seed {seed}: the failed sync tore nothing");
+        let is_untorn = |sector: &[u8]| [1, 7, 0].iter().any(|of| sector.iter().all(|b| b == of));
+        assert!(bytes.chunks(512).all(is_untorn), "seed {seed}: the failed sync tore nothing");
         assert_eq!(disk.damaged(), []);
     }
 }
 
 #[test]
-fn names_are_not_safe_after_a_sync_of_them_failed_and_a_later_one_helps() {
+fn failed_directory_fsync_can_be_retried() {
     let disk = Disk::default();
     disk.create("a").unwrap();
     disk.fail_next_sync(&mut random(1));
@@ -265,7 +265,7 @@ fn names_are_not_safe_after_a_sync_of_them_failed_and_a_later_one_helps() {
 }
 
 #[test]
-fn a_healed_disk_has_room_and_no_delay_and_what_was_to_go_wrong_does_not() {
+fn healing_clears_capacity_latency_and_armed_faults() {
     let disk = Disk::default();
     disk.set_capacity(Some(0));
     disk.set_latency_us(90);
@@ -273,6 +273,6 @@ fn a_healed_disk_has_room_and_no_delay_and_what_was_to_go_wrong_does_not() {
     disk.fail_next_sync(&mut random(1));
     assert_eq!(disk.latency_us(), 90);
     disk.heal();
-    safe_file(&disk, "a", b"text");
+    durable_file(&disk, "a", b"text");
     assert_eq!((disk.latency_us(), disk.damage(), disk.damaged()), (0, vec![], vec![]));
 }

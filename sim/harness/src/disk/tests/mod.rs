@@ -13,7 +13,7 @@ fn random(seed: u64) -> Random {
 }
 
 /// Creates a fully durable file with these bytes.
-fn safe_file(disk: &Disk, name: &str, bytes: &[u8]) -> File {
+fn durable_file(disk: &Disk, name: &str, bytes: &[u8]) -> File {
     let file = disk.create(name).unwrap();
     file.write_at(0, bytes).unwrap();
     file.sync().unwrap();

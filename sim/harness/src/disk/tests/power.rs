@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::*;
 
 /// Returns copies of a disk after many different power failures, each with its seed.
-fn losses(disk: &Disk) -> impl Iterator<Item = (u64, Disk)> {
+fn power_failures(disk: &Disk) -> impl Iterator<Item = (u64, Disk)> {
     (0..400).map(|seed| {
         let copy = disk.copy();
         copy.power_off(&mut random(seed));
@@ -14,8 +14,8 @@ fn losses(disk: &Disk) -> impl Iterator<Item = (u64, Disk)> {
 }
 
 /// Returns the distinct contents of one file after those power failures.
-fn left(disk: &Disk, name: &str) -> BTreeSet<Vec<u8>> {
-    losses(disk)
+fn surviving_contents(disk: &Disk, name: &str) -> BTreeSet<Vec<u8>> {
+    power_failures(disk)
         .map(|(_, disk)| disk.seen().remove(name).expect("the directory entry is durable"))
         .collect()
 }
@@ -26,46 +26,46 @@ fn changed(old: &[u8], new: &[u8]) -> Vec<bool> {
 }
 
 #[test]
-fn what_is_safe_is_there() {
+fn durable_data_survives_power_failure() {
     let disk = Disk::default();
-    safe_file(&disk, "a", &sectors(9));
-    for (seed, after) in losses(&disk) {
+    durable_file(&disk, "a", &sectors(9));
+    for (seed, after) in power_failures(&disk) {
         assert_eq!(after.seen(), disk.seen(), "seed {seed}");
         assert_eq!((after.safe(), after.damaged()), (disk.safe(), vec![]), "seed {seed}");
     }
 }
 
 #[test]
-fn a_later_sector_survives_while_an_earlier_one_is_lost_and_the_reverse() {
+fn unsynced_sectors_survive_independently() {
     let disk = Disk::default();
-    let file = safe_file(&disk, "a", &sectors(2));
+    let file = durable_file(&disk, "a", &sectors(2));
     file.write_at(0, &[7; 512]).unwrap();
     file.write_at(512, &[7; 512]).unwrap();
     let patterns: BTreeSet<Vec<bool>> =
-        left(&disk, "a").iter().map(|bytes| changed(&sectors(2), bytes)).collect();
+        surviving_contents(&disk, "a").iter().map(|bytes| changed(&sectors(2), bytes)).collect();
     assert_eq!(patterns.len(), 4, "expected neither, either and both: {patterns:?}");
 }
 
 #[test]
-fn a_sector_is_as_any_of_the_writes_since_the_sync_left_it() {
+fn sector_keeps_any_of_its_last_four_versions() {
     let disk = Disk::default();
-    let file = safe_file(&disk, "a", b"0");
+    let file = durable_file(&disk, "a", b"0");
     for text in ["1", "2", "3", "4", "5"] {
         file.write_at(0, text.as_bytes()).unwrap();
     }
-    let found: Vec<Vec<u8>> = left(&disk, "a").into_iter().collect();
+    let found: Vec<Vec<u8>> = surviving_contents(&disk, "a").into_iter().collect();
     assert_eq!(found, [b"0", b"2", b"3", b"4", b"5"], "the last four versions can survive");
 }
 
 #[test]
-fn at_most_one_sector_of_a_file_is_torn_and_what_did_not_change_stays() {
+fn tear_hits_one_sector_and_preserves_unchanged_bytes() {
     let disk = Disk::default();
-    let file = safe_file(&disk, "a", &[1; 1_024]);
+    let file = durable_file(&disk, "a", &[1; 1_024]);
     // The first byte of each sector stays the same.
     file.write_at(1, &[2; 511]).unwrap();
     file.write_at(513, &[2; 511]).unwrap();
     let (mut begins_new, mut begins_old) = (0, 0);
-    for (seed, _) in losses(&disk) {
+    for (seed, _) in power_failures(&disk) {
         let copy = disk.copy();
         let loss = copy.power_off(&mut random(seed));
         let bytes = &copy.seen()["a"];
@@ -84,12 +84,12 @@ fn at_most_one_sector_of_a_file_is_torn_and_what_did_not_change_stays() {
 }
 
 #[test]
-fn a_file_that_grew_is_short_or_has_zeros() {
+fn unsynced_growth_is_truncated_or_zero_filled() {
     let disk = Disk::default();
-    let file = safe_file(&disk, "a", &[1; 100]);
+    let file = durable_file(&disk, "a", &[1; 100]);
     file.write_at(100, &[2; 1_900]).unwrap();
-    let found = left(&disk, "a");
-    let has = |what: &dyn Fn(&Vec<u8>) -> bool| found.iter().any(what);
+    let found = surviving_contents(&disk, "a");
+    let has = |predicate: &dyn Fn(&Vec<u8>) -> bool| found.iter().any(predicate);
     assert!(has(&|bytes| bytes.len() == 100) && has(&|bytes| bytes.len() == 2_000));
     assert!(has(&|bytes| (101..2_000).contains(&bytes.len())));
     assert!(has(&|bytes| bytes.len() > 600 && bytes[512..600] == [0; 88]), "a hole");
@@ -99,46 +99,46 @@ fn a_file_that_grew_is_short_or_has_zeros() {
 }
 
 #[test]
-fn a_name_that_was_not_synced_may_vanish_though_its_bytes_were() {
+fn synced_file_may_vanish_without_directory_fsync() {
     let disk = Disk::default();
     let file = disk.create("a").unwrap();
     file.write_at(0, b"text").unwrap();
     file.sync().unwrap();
     let found: BTreeSet<Option<Vec<u8>>> =
-        losses(&disk).map(|(_, disk)| disk.seen().remove("a")).collect();
+        power_failures(&disk).map(|(_, disk)| disk.seen().remove("a")).collect();
     assert_eq!(found, [None, Some(b"text".to_vec())].into());
 }
 
 #[test]
-fn changes_of_names_survive_in_their_order() {
+fn directory_operations_survive_as_a_prefix() {
     let disk = Disk::default();
-    safe_file(&disk, "old", b"");
+    durable_file(&disk, "old", b"");
     disk.create("new").unwrap();
     disk.rename("old", "older").unwrap();
     disk.remove("new").unwrap();
     disk.create("last").unwrap();
     let found: BTreeSet<String> =
-        losses(&disk).map(|(_, disk)| disk.names().unwrap().join(" ")).collect();
-    let wanted = ["old", "new old", "new older", "older", "last older"];
-    assert_eq!(found, wanted.map(String::from).into());
+        power_failures(&disk).map(|(_, disk)| disk.names().unwrap().join(" ")).collect();
+    let expected = ["old", "new old", "new older", "older", "last older"];
+    assert_eq!(found, expected.map(String::from).into());
 }
 
 #[test]
-fn a_file_that_took_a_name_without_a_sync_may_be_found_empty() {
+fn rename_without_file_fsync_may_leave_an_empty_file() {
     let disk = Disk::default();
-    safe_file(&disk, "a", b"old");
+    durable_file(&disk, "a", b"old");
     disk.create("a.new").unwrap().write_at(0, b"new").unwrap();
     disk.rename("a.new", "a").unwrap();
     disk.sync_names().unwrap();
-    let found = left(&disk, "a");
+    let found = surviving_contents(&disk, "a");
     assert!(found.contains(&b""[..]) && found.contains(&b"\0\0\0"[..]), "{found:?}");
     assert!(!found.contains(&b"old"[..]), "the old one is gone");
 }
 
 #[test]
-fn files_from_before_are_dead() {
+fn power_failure_invalidates_handles() {
     let disk = Disk::default();
-    let file = safe_file(&disk, "a", b"text");
+    let file = durable_file(&disk, "a", b"text");
     disk.power_off(&mut random(1));
     file.sync().unwrap_err();
     file.read_at(0, &mut [0]).unwrap_err();
@@ -146,13 +146,13 @@ fn files_from_before_are_dead() {
 }
 
 #[test]
-fn a_seed_gives_the_same_bytes_again() {
+fn faults_are_deterministic_per_seed() {
     let after = |seed: u64| {
         let disk = Disk::default();
         let mut random = random(seed);
-        let file = safe_file(&disk, "a", &sectors(30));
+        let file = durable_file(&disk, "a", &sectors(30));
         file.write_at(700, &[7; 9_000]).unwrap();
-        safe_file(&disk, "b", &sectors(3)).write_at(0, &[8; 5_000]).unwrap();
+        durable_file(&disk, "b", &sectors(3)).write_at(0, &[8; 5_000]).unwrap();
         disk.fail_next_sync(&mut random);
         file.sync().unwrap_err();
         disk.misdirect_next_write(&mut random);

@@ -64,46 +64,46 @@ type Values = BTreeSet<u8>;
 
 /// A model of a file, with the values that each byte may have after a power failure.
 #[derive(Clone, Debug, Default)]
-struct Kept {
+struct ModelFile {
     bytes: Vec<Values>,
-    may: Vec<Values>,
-    safe_length: usize,
+    possible: Vec<Values>,
+    synced_length: usize,
 }
 
-impl Kept {
+impl ModelFile {
     fn write(&mut self, at: usize, bytes: &[u8]) {
         let length = self.bytes.len().max(at + bytes.len());
         self.bytes.resize(length, [0].into());
-        self.may.resize(length, [0].into());
+        self.possible.resize(length, [0].into());
         for (at, byte) in (at..).zip(bytes) {
             self.bytes[at] = [*byte].into();
-            self.may[at].insert(*byte);
+            self.possible[at].insert(*byte);
         }
     }
 
     fn sync(&mut self) {
-        self.may.clone_from(&self.bytes);
-        self.safe_length = self.bytes.len();
+        self.possible.clone_from(&self.bytes);
+        self.synced_length = self.bytes.len();
     }
 
     /// Adopts the contents that survived a power failure. Corrupt bytes keep all their possible values.
-    fn take(&mut self, left: &[u8], damaged: impl Fn(usize) -> bool) {
+    fn take(&mut self, survived: &[u8], damaged: impl Fn(usize) -> bool) {
         let of = |(at, byte): (usize, &u8)| match damaged(at) {
-            true => self.may[at].clone(),
+            true => self.possible[at].clone(),
             false => [*byte].into(),
         };
-        self.bytes = left.iter().enumerate().map(of).collect();
+        self.bytes = survived.iter().enumerate().map(of).collect();
         self.sync();
     }
 
     /// Returns whether a power failure may leave these contents. Corrupt bytes are unconstrained.
-    fn allows(&self, left: &[u8], damaged: impl Fn(usize) -> bool) -> bool {
-        (self.safe_length..=self.bytes.len()).contains(&left.len())
-            && left
+    fn allows(&self, survived: &[u8], damaged: impl Fn(usize) -> bool) -> bool {
+        (self.synced_length..=self.bytes.len()).contains(&survived.len())
+            && survived
                 .iter()
-                .zip(&self.may)
+                .zip(&self.possible)
                 .enumerate()
-                .all(|(at, (byte, may))| may.contains(byte) || damaged(at))
+                .all(|(at, (byte, possible))| possible.contains(byte) || damaged(at))
     }
 }
 
@@ -121,7 +121,7 @@ fn damaged(disk: &Disk) -> BTreeSet<(String, usize)> {
 /// The reference model of a disk.
 #[derive(Default)]
 struct Model {
-    files: Vec<Kept>,
+    files: Vec<ModelFile>,
     /// The directory's state after each operation since the last directory fsync.
     names: Vec<Names>,
 }
@@ -135,7 +135,7 @@ impl Model {
         self.names.last().unwrap()
     }
 
-    fn file(&mut self, name: &str) -> Option<&mut Kept> {
+    fn file(&mut self, name: &str) -> Option<&mut ModelFile> {
         let id = *self.now().get(name)?;
         Some(&mut self.files[id])
     }
@@ -151,28 +151,28 @@ impl Model {
         let (seen, damaged) = (disk.seen(), damaged(disk));
         seen.keys().eq(self.now().keys())
             && self.now().iter().all(|(name, id)| {
-                let (wanted, found) = (&self.files[*id].bytes, &seen[*name]);
+                let (expected, found) = (&self.files[*id].bytes, &seen[*name]);
                 let is_right = |at: usize| {
-                    wanted[at].contains(&found[at]) || damaged.contains(&(name.to_string(), at))
+                    expected[at].contains(&found[at]) || damaged.contains(&(name.to_string(), at))
                 };
-                wanted.len() == found.len() && (0..wanted.len()).all(is_right)
+                expected.len() == found.len() && (0..expected.len()).all(is_right)
             })
     }
 
     /// Adopts the disk's state after a power failure, and returns whether the model allows it.
     fn take_power_loss(&mut self, disk: &Disk) -> bool {
-        let (left, damaged) = (disk.seen(), damaged(disk));
+        let (survived, damaged) = (disk.seen(), damaged(disk));
         let fits = |names: &&Names| {
-            names.len() == left.len()
+            names.len() == survived.len()
                 && names.iter().all(|(name, id)| {
                     let damaged = |at: usize| damaged.contains(&(name.to_string(), at));
-                    left.get(*name).is_some_and(|bytes| self.files[*id].allows(bytes, damaged))
+                    survived.get(*name).is_some_and(|bytes| self.files[*id].allows(bytes, damaged))
                 })
         };
         let Some(names) = self.names.iter().rev().find(fits).cloned() else { return false };
         for (name, id) in &names {
             let damaged = |at: usize| damaged.contains(&(name.to_string(), at));
-            self.files[*id].take(&left[*name], damaged);
+            self.files[*id].take(&survived[*name], damaged);
         }
         self.names = vec![names];
         true
@@ -185,7 +185,7 @@ impl Model {
                 let (name, id) = (NAMES[name], self.files.len());
                 let is_free = !self.now().contains_key(name);
                 if is_free {
-                    self.files.push(Kept::default());
+                    self.files.push(ModelFile::default());
                     self.change(|names| {
                         names.insert(name, id);
                     });
