@@ -15,7 +15,7 @@ use sim::{
 };
 
 /// Builds a fault-free scenario with R = 3 on a fast network, with the seed's settings and clients.
-fn quiet(seed: u64, nodes: u32, operations: usize) -> Scenario {
+fn fault_free(seed: u64, nodes: u32, operations: usize) -> Scenario {
     let (replication, operations) = (Some(3), Some(operations));
     let fixed = Fixed { nodes: Some(nodes), replication, operations, ..Fixed::default() };
     let mut scenario = generate::scenario(seed, &fixed);
@@ -37,8 +37,8 @@ fn assert_passes(scenario: &Scenario) -> Verdict {
     verdict
 }
 
-fn happened(verdict: &Verdict, what: Sometimes) -> bool {
-    verdict.tally.count(Topic::Event, what.into()) > 0
+fn happened(verdict: &Verdict, event: Sometimes) -> bool {
+    verdict.tally.count(Topic::Event, event.into()) > 0
 }
 
 /// Crashes a node at every point of every step under load, one run per point. Returns the number of points.
@@ -64,13 +64,13 @@ fn crash_everywhere(base: &Scenario, node: u32, at_ms: u64) -> usize {
 #[test]
 fn crash_at_every_point_of_put_delete_and_join() {
     const BEGIN_MS: u64 = 100;
-    let mut base = quiet(0, 3, 1);
+    let mut base = fault_free(0, 3, 1);
     let config = &mut base.cluster.config;
     (config.shards, config.page) = (1, 256);
     (base.cluster.slots, base.cluster.sync_us, base.heal_at_ms) = (32, (50, 500), 400);
     base.cluster.shards.clear();
-    assert!(base.cluster.journal.is_some(), "the crashes should tear what was written");
-    let asked = |(node, action)| Operation { client: 0, after_us: 1_000, node, action };
+    assert!(base.cluster.journal.is_some(), "torn writes require a journal");
+    let to_operation = |(node, action)| Operation { client: 0, after_us: 1_000, node, action };
     let actions = [
         (1, Action::Put("a".into(), "1".into(), Level::Quorum)),
         (2, Action::Put("b".into(), "2".into(), Level::Linearizable)),
@@ -78,12 +78,12 @@ fn crash_at_every_point_of_put_delete_and_join() {
         (1, Action::Get("a".into(), Level::Quorum)),
         (3, Action::Get("b".into(), Level::Linearizable)),
     ];
-    base.operations = actions.map(asked).into();
+    base.operations = actions.map(to_operation).into();
     base.operations[0].after_us = (BEGIN_MS + 1) * 1_000;
     base.changes = vec![ChangeAsked { at_ms: BEGIN_MS + 4, kind: ChangeKind::Join }];
-    let calm = assert_passes(&base);
-    assert!(calm.history.iter().all(|done| done.outcome.answer().is_some()));
-    assert_eq!(calm.tally.count(Topic::Event, "final ring"), 1);
+    let baseline = assert_passes(&base);
+    assert!(baseline.history.iter().all(|done| done.outcome.answer().is_some()));
+    assert_eq!(baseline.tally.count(Topic::Event, "final ring"), 1);
     for node in 1..=4 {
         let points = crash_everywhere(&base, node, BEGIN_MS);
         println!("n{node}: {points} crash points");
@@ -94,11 +94,11 @@ fn crash_at_every_point_of_put_delete_and_join() {
 #[test]
 fn joins_grow_cluster_beyond_twenty_peers() {
     for seed in 0..5 {
-        let mut scenario = quiet(seed, 3, 200);
+        let mut scenario = fault_free(seed, 3, 200);
         // The ring needs enough slots for every member's tokens.
         scenario.cluster.slots = 1_024;
         let every_ms = scenario.heal_at_ms / 20;
-        let join = |turn| ChangeAsked { at_ms: turn * every_ms, kind: ChangeKind::Join };
+        let join = |index| ChangeAsked { at_ms: index * every_ms, kind: ChangeKind::Join };
         scenario.changes = (0..20).map(join).collect();
         let joined = assert_passes(&scenario).tally.count(Topic::Event, "a process joined");
         assert!(joined >= 20, "seed {seed}: only {joined} joined");
@@ -110,10 +110,10 @@ fn two_owners_are_replaced_concurrently_under_message_loss() {
     use ChangeKind::{Join, Leave};
     let mut released = 0;
     for seed in 0..50 {
-        let mut scenario = quiet(seed, 5, 200);
+        let mut scenario = fault_free(seed, 5, 200);
         scenario.network.usual.loss = 300;
-        let asked = |kind| ChangeAsked { at_ms: scenario.heal_at_ms / 4, kind };
-        scenario.changes = [Join, Join, Leave(1), Leave(2)].map(asked).into();
+        let to_request = |kind| ChangeAsked { at_ms: scenario.heal_at_ms / 4, kind };
+        scenario.changes = [Join, Join, Leave(1), Leave(2)].map(to_request).into();
         released += assert_passes(&scenario).tally.count(Topic::Event, "a member was released");
     }
     assert!(released > 50, "only {released} of 100 members left");
@@ -123,17 +123,17 @@ fn two_owners_are_replaced_concurrently_under_message_loss() {
 fn repeated_restarts_during_one_way_partition() {
     let mut restarts = 0;
     for seed in 0..50 {
-        let mut scenario = quiet(seed, 3, 200);
+        let mut scenario = fault_free(seed, 3, 200);
         let for_ms = scenario.heal_at_ms / 2;
-        let crash = |turn: u64| Fault {
-            at_ms: 100 + turn * for_ms / 40,
+        let crash = |index: u64| Fault {
+            at_ms: 100 + index * for_ms / 40,
             for_ms: 1,
             kind: FaultKind::Crash(vec![1]),
         };
         scenario.faults = (0..40).map(crash).collect();
-        let unheard = FaultKind::OneWay(vec![1], vec![2, 3]);
-        scenario.faults.push(Fault { at_ms: 100, for_ms, kind: unheard });
+        let one_way = FaultKind::OneWay(vec![1], vec![2, 3]);
+        scenario.faults.push(Fault { at_ms: 100, for_ms, kind: one_way });
         restarts += assert_passes(&scenario).tally.count(Topic::Event, Sometimes::Restarted.into());
     }
-    assert!(restarts > 1_000, "only {restarts} of 2000 starts found something in the journal");
+    assert!(restarts > 1_000, "only {restarts} of 2000 restarts recovered journal entries");
 }

@@ -1,5 +1,5 @@
-//! A seed gives one event log, byte for byte: twice on one thread, on a fresh thread, in a fresh
-//! process, alone and in the middle of a sweep.
+//! Determinism: a seed yields a byte-identical event log when rerun on the same thread, on a new thread, in a new
+//! process, and as part of a sweep.
 
 use std::{fs, process::Command, thread};
 
@@ -16,29 +16,29 @@ fn log(seed: u64) -> String {
 }
 
 /// Asserts that two logs are equal, reporting the first event that differs.
-pub fn same(one: &str, other: &str, what: &str) {
+pub fn same(one: &str, other: &str, context: &str) {
     if let Some(difference) = first_difference(one, other) {
-        panic!("{what}: {difference}");
+        panic!("{context}: {difference}");
     }
 }
 
 #[test]
 fn logs_are_identical_across_threads_and_processes() {
     let dir = tempfile::tempdir().unwrap();
-    let swept = Command::new(env!("CARGO_BIN_EXE_sim"))
+    let output = Command::new(env!("CARGO_BIN_EXE_sim"))
         .args(["--seeds", &SEEDS.to_string(), "--jobs", "3", "--logs"])
         .arg(dir.path())
         .output()
         .unwrap();
-    assert!(swept.status.success(), "{}", String::from_utf8_lossy(&swept.stdout));
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
     for seed in 0..SEEDS {
         let first = log(seed);
         assert!(first.lines().count() > 20, "the log of seed {seed} is nearly empty");
-        same(&first, &log(seed), &format!("seed {seed}, a second time on one thread"));
+        same(&first, &log(seed), &format!("seed {seed}, rerun on the same thread"));
         let fresh = thread::spawn(move || log(seed)).join().unwrap();
         same(&first, &fresh, &format!("seed {seed}, on a fresh thread"));
         let other = fs::read_to_string(dir.path().join(format!("seed-{seed}.log"))).unwrap();
-        same(&first, &other, &format!("seed {seed}, within a sweep of another process"));
+        same(&first, &other, &format!("seed {seed}, in a sweep in another process"));
     }
 }
 
@@ -49,9 +49,9 @@ fn different_seeds_give_different_logs_and_hashes() {
     assert_ne!(one.text, other.text);
     assert_ne!(one.hash, other.hash);
     // The hash covers the same events whether or not the text is kept.
-    let silent = run(&generate::scenario(1, &Fixed::default()), false);
-    assert_eq!(silent.hash, one.hash);
-    assert_eq!(silent.events, one.events);
+    let without_text = run(&generate::scenario(1, &Fixed::default()), false);
+    assert_eq!(without_text.hash, one.hash);
+    assert_eq!(without_text.events, one.events);
 }
 
 #[test]

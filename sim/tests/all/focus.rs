@@ -43,7 +43,7 @@ fn each_focus_passes_and_exercises_its_mechanism() {
             tally.merge(&verdict.tally);
         }
         for (topic, name) in expected_counters(focus) {
-            assert!(tally.count(topic, name) > 0, "{focus:?} never shows {name:?}");
+            assert!(tally.count(topic, name) > 0, "{focus:?} never counted {name:?}");
         }
     }
 }
@@ -66,12 +66,12 @@ fn focused_scenario_round_trips_through_text() {
 fn hunt_scenarios_do_not_depend_on_job_count() {
     let logs = |seed, jobs| {
         let hashes = Mutex::new(BTreeSet::new());
-        let noted = |scenario: &Scenario, keep_text| {
+        let run_and_record = |scenario: &Scenario, keep_text| {
             let verdict = run(scenario, keep_text);
             hashes.lock().unwrap().insert(verdict.hash);
             verdict
         };
-        hunt::<Store>(Hunt { seed, runs: 100, jobs }, focus::scenario, noted, |_, _| {});
+        hunt::<Store>(Hunt { seed, runs: 100, jobs }, focus::scenario, run_and_record, |_, _| {});
         hashes.into_inner().unwrap()
     };
     assert_eq!(logs(1, 1), logs(1, 3));
@@ -80,18 +80,19 @@ fn hunt_scenarios_do_not_depend_on_job_count() {
 
 #[test]
 fn hunt_failure_does_not_depend_on_job_count() {
-    let fails_alone = |scenario: &Scenario, keep_text| {
+    let fail_if_single_node = |scenario: &Scenario, keep_text| {
         let mut verdict = run(scenario, keep_text);
         if scenario.cluster.nodes == 1 {
-            verdict.violation = Some(Violation::new("P0", "a node is alone".to_string()));
+            verdict.violation =
+                Some(Violation::new("P0", "the cluster has a single node".to_string()));
         }
         verdict
     };
     let first = |jobs| {
-        let what = Hunt { seed: 1, runs: 1_000, jobs };
-        let hunted = hunt::<Store>(what, focus::scenario, fails_alone, |_, _| {});
-        let (scenario, number, _) = hunted.failed.expect("some clusters have one node");
-        assert_eq!(number, hunted.runs);
+        let options = Hunt { seed: 1, runs: 1_000, jobs };
+        let report = hunt::<Store>(options, focus::scenario, fail_if_single_node, |_, _| {});
+        let (scenario, number, _) = report.failed.expect("some clusters have one node");
+        assert_eq!(number, report.runs);
         (scenario, number)
     };
     assert_eq!(first(1), first(8));

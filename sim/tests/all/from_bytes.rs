@@ -14,15 +14,17 @@ use sim::{commands::fuzz, generate::from_bytes, runner::nodes::run_caught};
 fn scenarios_from_arbitrary_bytes_pass() {
     let rng_seed = RngSeed::Fixed(15);
     let config = Config { cases: 300, failure_persistence: None, rng_seed, ..Config::default() };
-    let run = Cell::new(0);
-    let ran = TestRunner::new(config).run(&vec(any::<u8>(), 1..600), |input| {
+    let decoded = Cell::new(0);
+    let result = TestRunner::new(config).run(&vec(any::<u8>(), 1..600), |input| {
         let Some(scenario) = from_bytes::scenario(&input) else { return Ok(()) };
-        run.set(run.get() + 1);
+        decoded.set(decoded.get() + 1);
         let violation = run_caught(&scenario, false).violation;
-        violation.map_or(Ok(()), |what| Err(TestCaseError::fail(what.to_string())))
+        violation.map_or(Ok(()), |failure| Err(TestCaseError::fail(failure.to_string())))
     });
-    match ran {
-        Ok(()) => assert!(run.get() > 150, "{} of 300 inputs are scenarios", run.get()),
+    match result {
+        Ok(()) => {
+            assert!(decoded.get() > 150, "{} of 300 inputs decoded to scenarios", decoded.get())
+        }
         Err(TestError::Fail(_, input)) => fuzz::cluster(&input),
         Err(abort) => panic!("{abort}"),
     }
@@ -31,7 +33,7 @@ fn scenarios_from_arbitrary_bytes_pass() {
 #[test]
 fn fuzz_corpus_files_pass_their_targets() {
     let corpora = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus");
-    for (name, body) in sim::fuzz::TARGETS {
+    for (name, target) in sim::fuzz::TARGETS {
         let dir = corpora.join(name);
         let mut files: Vec<_> =
             fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().path()).collect();
@@ -39,7 +41,7 @@ fn fuzz_corpus_files_pass_their_targets() {
         assert!(!files.is_empty(), "{} is empty", dir.display());
         for file in files {
             println!("{}", file.display());
-            body(&fs::read(&file).unwrap());
+            target(&fs::read(&file).unwrap());
         }
     }
 }

@@ -19,8 +19,8 @@ const SPEC: JournalSpec = JournalSpec {
     cut_starts: 0,
 };
 
-fn count(verdict: &Verdict, what: Sometimes) -> u64 {
-    verdict.tally.count(Topic::Event, what.into())
+fn count(verdict: &Verdict, event: Sometimes) -> u64 {
+    verdict.tally.count(Topic::Event, event.into())
 }
 
 fn with_journals(seed: u64, spec: JournalSpec) -> Scenario {
@@ -38,11 +38,11 @@ fn journals_of_idle_cluster_quiesce() {
     scenario.heal_at_ms += 60_000;
     let idle = run(&scenario, false);
     assert_eq!((&busy.violation, &idle.violation), (&None, &None));
-    let more = |what| count(&idle, what) - count(&busy, what);
-    let (written, cleaned) = (more(Sometimes::Written), more(Sometimes::Cleaned));
+    let while_idle = |event| count(&idle, event) - count(&busy, event);
+    let (written, compactions) = (while_idle(Sometimes::Written), while_idle(Sometimes::Cleaned));
     // Five nodes idle for a minute and write only clock high-water marks.
     assert!(written < 5 * 60 * 10, "{written} writes");
-    assert!(cleaned <= written, "{cleaned} cleanings of {written} writes");
+    assert!(compactions <= written, "{compactions} compactions for {written} writes");
 }
 
 #[test]
@@ -60,10 +60,10 @@ fn repeated_cluster_crashes_lose_no_acknowledged_write() {
         lost += count(&verdict, Sometimes::Lost);
         survived += count(&verdict, Sometimes::Survived);
     }
-    assert!(started > 500 && cut > 20, "{started} starts, {cut} of them cut off");
+    assert!(started > 500 && cut > 20, "{started} starts, {cut} of them interrupted");
     assert!(
         lost > 20 && survived > 20,
-        "{lost} lost something, {survived} found more than was safe"
+        "{lost} restarts lost unsynced entries, {survived} recovered some"
     );
 }
 
@@ -71,7 +71,7 @@ fn repeated_cluster_crashes_lose_no_acknowledged_write() {
 fn full_disk_stops_node_until_space_is_freed() {
     // Start while the journals still grow; later they recycle their existing segments.
     let full = |node| Fault { at_ms: 100, for_ms: 3_000, kind: FaultKind::FullDisk(node) };
-    let mut ended = 0;
+    let mut exits = 0;
     for seed in 0..10 {
         let mut scenario = with_journals(seed, SPEC);
         scenario.faults = vec![full(1), full(2)];
@@ -79,9 +79,9 @@ fn full_disk_stops_node_until_space_is_freed() {
         assert_eq!(verdict.violation, None, "seed {seed}");
         // Every process that exited was restarted, and the last one keeps running.
         assert!(count(&verdict, Sometimes::Started) >= count(&verdict, Sometimes::FullDisk));
-        ended += count(&verdict, Sometimes::FullDisk);
+        exits += count(&verdict, Sometimes::FullDisk);
     }
-    assert!(ended > 10, "{ended} processes ended");
+    assert!(exits > 10, "{exits} processes exited on a full disk");
 }
 
 #[test]
@@ -95,7 +95,12 @@ fn slow_disks_reduce_fsyncs_without_violations() {
     assert_eq!((&quick.violation, &slow.violation), (&None, &None));
     let syncs = |verdict| count(verdict, Sometimes::Synced);
     // Each slow disk completes at most two fsyncs per second.
-    assert!(syncs(&slow) < syncs(&quick), "{} and {}", syncs(&slow), syncs(&quick));
+    assert!(
+        syncs(&slow) < syncs(&quick),
+        "{} fsyncs on slow disks, {} on fast ones",
+        syncs(&slow),
+        syncs(&quick)
+    );
 }
 
 #[test]
@@ -108,10 +113,10 @@ fn journal_spec_is_optional_and_validated() {
     assert_eq!(count(&verdict, Sometimes::Written), 0);
     let text = with_journals(1, SPEC).text();
     assert!(text.contains("segment_pages: 3"), "{text}");
-    let wrong = text.replace("segment_pages: 3", "segment_pages: 2");
-    let why = Scenario::parse(&wrong).unwrap_err().to_string();
-    assert_eq!(why, "cluster.journal.segment_pages is 2, but must be from 3 to 1024");
-    let never = with_journals(1, JournalSpec { sync_fails_one_in: Some(0), ..SPEC }).text();
-    let why = Scenario::parse(&never).unwrap_err().to_string();
-    assert!(why.contains("sync_fails_one_in is 0, but must be from 1 to"), "{why}");
+    let too_small = text.replace("segment_pages: 3", "segment_pages: 2");
+    let error = Scenario::parse(&too_small).unwrap_err().to_string();
+    assert_eq!(error, "cluster.journal.segment_pages is 2, but must be from 3 to 1024");
+    let zero_rate = with_journals(1, JournalSpec { sync_fails_one_in: Some(0), ..SPEC }).text();
+    let error = Scenario::parse(&zero_rate).unwrap_err().to_string();
+    assert!(error.contains("sync_fails_one_in is 0, but must be from 1 to"), "{error}");
 }

@@ -71,8 +71,8 @@ impl Run {
         self.durable_before = std::mem::replace(&mut self.durable, self.newest.clone());
     }
 
-    fn count(&mut self, what: &'static str) {
-        *self.counts.entry(what).or_default() += 1;
+    fn count(&mut self, event: &'static str) {
+        *self.counts.entry(event).or_default() += 1;
     }
 
     /// Opens the journal and checks its contents. Returns whether the journal is usable.
@@ -90,7 +90,7 @@ impl Run {
         let damaged = match opened {
             Ok(log) => {
                 if log.counts().cut_pages > 0 {
-                    self.count("a torn end was cut");
+                    self.count("torn tail truncated");
                 }
                 self.log = Some(log);
                 false
@@ -99,14 +99,14 @@ impl Run {
             Err(Error::Damaged(_) | Error::Unreadable { .. } | Error::Foreign { .. }) => true,
             // The process exits, and its successor finds the same state.
             Err(Error::Disk { .. } | Error::Full { .. }) => {
-                self.count("ended by the disk");
+                self.count("exited on disk error");
                 return false;
             }
-            Err(why) => panic!("{why}"),
+            Err(error) => panic!("{error}"),
         };
         if damaged {
             assert!(!self.disk.damage().is_empty(), "an intact disk is reported as corrupt");
-            self.count("damage was told");
+            self.count("corruption reported");
             return false;
         }
         // As in the store, the greater version wins.
@@ -120,25 +120,28 @@ impl Run {
             }
             newest
         };
-        let has = newest(&found);
+        let recovered = newest(&found);
         // Corruption of the last batch looks like a torn write until a later batch records that it was durable.
-        let is_broken = !self.disk.damage().is_empty();
-        let (must, opened) = match is_broken {
+        let is_corrupted = !self.disk.damage().is_empty();
+        let (required, opened) = match is_corrupted {
             true => (&self.durable_before, self.opened_before),
             false => (&self.durable, self.opened),
         };
-        for (key, record) in must {
-            let held = has.get(key).map(|held| held.version);
+        for (key, record) in required {
+            let held = recovered.get(key).map(|held| held.version);
             let version = Some(record.version);
-            assert!(held >= version, "{key:?}: {version:?} was safe, and {held:?} is read");
+            assert!(
+                held >= version,
+                "{key:?}: {version:?} was durable, but {held:?} was recovered"
+            );
         }
-        assert!(incarnation >= opened, "an incarnation would be given out again");
+        assert!(incarnation >= opened, "an incarnation would be reused");
         // Recovered records must survive from here on, even those that were not durable before.
-        self.newest = has;
+        self.newest = recovered;
         self.mark_durable();
         self.pending = Pending::default();
         self.pending.push(&Entry::Opened(Incarnation(incarnation + 1)));
-        let log = self.log.as_mut().expect("it is open");
+        let log = self.log.as_mut().expect("the journal is open");
         // The incarnation must be durable before anything depends on it.
         if log.write(&mut self.pending).is_ok() && log.sync().is_ok() {
             self.opened_before = self.opened;
@@ -147,7 +150,7 @@ impl Run {
             return true;
         }
         self.log = None;
-        self.count("failed while it was opened");
+        self.count("failed during open");
         false
     }
 
@@ -175,24 +178,24 @@ impl Run {
                 true
             }
             8 => log.prepare().is_ok(),
-            _ => self.clean(),
+            _ => self.compact(),
         }
     }
 
     /// Compacts the next batch of the oldest segment.
-    fn clean(&mut self) -> bool {
+    fn compact(&mut self) -> bool {
         let Some(log) = &mut self.log else { return false };
         if !log.is_compacting() && log.used_bytes() <= SEGMENTS * log.segment_bytes() {
             return true;
         }
         let (pending, newest) = (&mut self.pending, &self.newest);
-        let cleaned = log.compact(|entry| {
+        let compacted = log.compact(|entry| {
             let Entry::Record(key, record) = &entry else { return };
             if newest.get(key) == Some(record) {
                 pending.push(&entry);
             }
         });
-        let is_last = match cleaned {
+        let is_last = match compacted {
             Ok(is_last) => is_last == Some(true),
             Err(_) => return false,
         };
@@ -201,7 +204,7 @@ impl Run {
             if log.write(&mut self.pending).is_err() {
                 return false;
             }
-            self.count("cleaned");
+            self.count("segment compacted");
         }
         true
     }
@@ -233,7 +236,7 @@ fn run(seed: u64, processes: u32, mut fault: impl FnMut(&mut Run)) -> Run {
             time += 1;
             fault(&mut run);
             if !run.step(time) {
-                run.count("ended by the disk");
+                run.count("exited on disk error");
                 break;
             }
         }
@@ -244,9 +247,9 @@ fn run(seed: u64, processes: u32, mut fault: impl FnMut(&mut Run)) -> Run {
     run
 }
 
-fn sum(all: &mut BTreeMap<&'static str, u64>, run: &Run) {
-    for (what, count) in &run.counts {
-        *all.entry(what).or_default() += count;
+fn add_counts(all: &mut BTreeMap<&'static str, u64>, run: &Run) {
+    for (event, count) in &run.counts {
+        *all.entry(event).or_default() += count;
     }
 }
 
@@ -254,18 +257,18 @@ fn sum(all: &mut BTreeMap<&'static str, u64>, run: &Run) {
 fn power_loss_preserves_durable_records() {
     let mut counts = BTreeMap::new();
     for seed in 0..400 {
-        sum(&mut counts, &run(seed, 8, |_| {}));
+        add_counts(&mut counts, &run(seed, 8, |_| {}));
     }
-    assert!(counts["cleaned"] > 500, "{counts:?}");
-    assert!(counts["a torn end was cut"] > 50, "{counts:?}");
-    assert!(!counts.contains_key("damage was told"), "{counts:?}");
+    assert!(counts["segment compacted"] > 500, "{counts:?}");
+    assert!(counts["torn tail truncated"] > 50, "{counts:?}");
+    assert!(!counts.contains_key("corruption reported"), "{counts:?}");
 }
 
 #[test]
 fn full_disk_or_failed_fsync_exits_without_data_loss() {
     let mut counts = BTreeMap::new();
     for seed in 0..400 {
-        sum(
+        add_counts(
             &mut counts,
             &run(seed, 8, |run| match run.random.random_range(0..100_u32) {
                 0 => {
@@ -278,8 +281,8 @@ fn full_disk_or_failed_fsync_exits_without_data_loss() {
             }),
         );
     }
-    assert!(counts["ended by the disk"] > 500, "{counts:?}");
-    assert!(!counts.contains_key("damage was told"), "{counts:?}");
+    assert!(counts["exited on disk error"] > 500, "{counts:?}");
+    assert!(!counts.contains_key("corruption reported"), "{counts:?}");
 }
 
 /// Space for the mark must be allocated before its first write, when the disk may be full.
@@ -315,20 +318,20 @@ fn full_disk_fills_last_segment_without_data_loss() {
     let mut log = open(&mut Vec::new());
     write(&mut log, 1).unwrap();
     disk.set_capacity(Some(disk.used_bytes()));
-    assert!(!log.prepare().unwrap(), "there is nothing more to do");
+    assert!(!log.prepare().unwrap(), "a full disk allows no preallocation");
     assert!(log.is_low_on_space());
     // One of the four pages is the segment header.
     write(&mut log, 2).unwrap();
     write(&mut log, 3).unwrap();
     assert!(matches!(write(&mut log, 4), Err(Error::Full { .. })));
-    let wanted = [1, 2, 3].map(|number| Entry::Opened(Incarnation(number)));
+    let expected = [1, 2, 3].map(|number| Entry::Opened(Incarnation(number)));
     for has_room in [false, true] {
         if has_room {
             disk.set_capacity(None);
         }
         let mut found = Vec::new();
         let mut log = open(&mut found);
-        assert_eq!(found, wanted);
+        assert_eq!(found, expected);
         assert_eq!(write(&mut log, 5).is_ok(), has_room);
     }
 }
@@ -337,7 +340,7 @@ fn full_disk_fills_last_segment_without_data_loss() {
 fn corruption_is_reported_or_harmless() {
     let mut counts = BTreeMap::new();
     for seed in 0..1_500 {
-        sum(
+        add_counts(
             &mut counts,
             &run(seed, 6, |run| {
                 if run.random.random_range(0..150_u32) > 0 {
@@ -351,7 +354,7 @@ fn corruption_is_reported_or_harmless() {
             }),
         );
     }
-    assert!(counts["damage was told"] > 100, "{counts:?}");
+    assert!(counts["corruption reported"] > 100, "{counts:?}");
 }
 
 /// Compaction writes entries of its own, which must not trigger further compaction forever.
@@ -379,12 +382,13 @@ fn compaction_of_mostly_dead_journal_terminates() {
         // Mimic the server's journal thread while it is idle.
         for _ in 0..4 * WRITES {
             let newest = record(WRITES);
-            let again = |entry| {
+            let reappend = |entry| {
                 if entry == newest {
                     pending.push(&entry);
                 }
             };
-            match log.maintain(false, || 64, |records| vec![true; records.len()], again).unwrap() {
+            match log.maintain(false, || 64, |records| vec![true; records.len()], reappend).unwrap()
+            {
                 MaintenanceStep::Nothing => break,
                 MaintenanceStep::Prepared | MaintenanceStep::Cleaned(false) => {}
                 MaintenanceStep::Cleaned(true) => {
@@ -396,11 +400,11 @@ fn compaction_of_mostly_dead_journal_terminates() {
         assert_eq!(
             log.maintain(false, || 64, |records| vec![true; records.len()], drop).unwrap(),
             MaintenanceStep::Nothing,
-            "{pages} pages: without end"
+            "{pages} pages: compaction does not terminate"
         );
-        let cleaned = log.counts().cleaned;
+        let compacted = log.counts().cleaned;
         // Each compaction frees all pages of a segment except the header, and uses one.
-        assert!(cleaned <= WRITES / (pages - 2) + 1, "{pages} pages: {cleaned} cleanings");
+        assert!(compacted <= WRITES / (pages - 2) + 1, "{pages} pages: {compacted} compactions");
         assert!(log.used_bytes() <= 3 * log.segment_bytes(), "{pages} pages");
     }
 }

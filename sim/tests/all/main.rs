@@ -22,14 +22,17 @@ mod sweep;
 
 #[test]
 fn every_test_file_is_declared_as_a_module() {
-    let (here, dir) =
+    let (main_source, dir) =
         (include_str!("main.rs"), Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/all"));
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_stem().unwrap().to_str().unwrap();
-        let is_tests = path.extension().is_some_and(|extension| extension == "rs");
-        if is_tests && name != "main" {
-            assert!(here.contains(&format!("\nmod {name};\n")), "main.rs does not name {name}");
+        let is_rust_file = path.extension().is_some_and(|extension| extension == "rs");
+        if is_rust_file && name != "main" {
+            assert!(
+                main_source.contains(&format!("\nmod {name};\n")),
+                "main.rs does not declare mod {name}"
+            );
         }
     }
 }

@@ -26,8 +26,8 @@ fn unsupported_file_version_is_rejected_first() {
     let scenario = generate::scenario(3, &Fixed::default());
     let text = scenario.text();
     let other = text.replacen("version: 1,", "version: 2, unheard_of: true,", 1);
-    let why = Scenario::parse(&other).unwrap_err().to_string();
-    assert!(why.starts_with("line 2, ") && why.contains("has version 2"), "{why}");
+    let error = Scenario::parse(&other).unwrap_err().to_string();
+    assert!(error.starts_with("line 2, ") && error.contains("has version 2"), "{error}");
     assert_eq!(Scenario::parse(&text.replacen("version: 1,", "", 1)).unwrap(), scenario);
 }
 
@@ -42,62 +42,62 @@ fn parsed_scenario_runs_like_its_seed() {
 fn parse_error_reports_line_and_column() {
     let fixed = Fixed { nodes: Some(4), operations: Some(5), ..Fixed::default() };
     let good = generate::scenario(0, &fixed).text();
-    let wrong = |from: &str, to: &str| {
+    let error_after_edit = |from: &str, to: &str| {
         let text = good.replacen(from, to, 1);
-        assert!(text != good, "{from:?} is in the text");
+        assert!(text != good, "{from:?} is missing from the text");
         Scenario::parse(&text).unwrap_err().to_string()
     };
-    assert_eq!(wrong("seed: 0,", "seed: x,"), "line 3, column 11: Expected integer");
-    let unknown = wrong("seed: 0,", "sede: 0,");
+    assert_eq!(error_after_edit("seed: 0,", "seed: x,"), "line 3, column 11: Expected integer");
+    let unknown = error_after_edit("seed: 0,", "sede: 0,");
     assert!(unknown.starts_with("line 3, column 9: ") && unknown.contains("sede"), "{unknown}");
-    let cut = Scenario::parse(&good[..good.len() / 2]).unwrap_err().to_string();
-    assert!(cut.starts_with("line "), "{cut}");
-    let nodes = wrong("nodes: 4", "nodes: 0");
+    let truncated = Scenario::parse(&good[..good.len() / 2]).unwrap_err().to_string();
+    assert!(truncated.starts_with("line "), "{truncated}");
+    let nodes = error_after_edit("nodes: 4", "nodes: 0");
     assert_eq!(nodes, "line 5, column 16: cluster.nodes is 0, but must be from 1 to 100");
-    assert!(wrong("probe_every", "probe_evry").contains("probe_evry"));
+    assert!(error_after_edit("probe_every", "probe_evry").contains("probe_evry"));
 }
 
 #[test]
 fn out_of_range_values_are_rejected_by_name() {
     let good = generate::scenario(3, &Fixed { operations: Some(5), ..Fixed::default() });
-    let refused = |corrupt: &dyn Fn(&mut Scenario)| {
+    let parse_error = |corrupt: &dyn Fn(&mut Scenario)| {
         let mut bad = good.clone();
         corrupt(&mut bad);
-        let why = Scenario::parse(&bad.text()).expect_err("the scenario is invalid").to_string();
-        match why.split_once(": ") {
-            Some((place, why)) if place.starts_with("line ") => why.to_string(),
-            _ => why,
+        let error = Scenario::parse(&bad.text()).expect_err("the scenario is invalid").to_string();
+        match error.split_once(": ") {
+            Some((location, error)) if location.starts_with("line ") => error.to_string(),
+            _ => error,
         }
     };
-    let text = refused(&|bad| bad.network.usual.loss = u32::MAX);
+    let text = parse_error(&|bad| bad.network.usual.loss = u32::MAX);
     assert_eq!(text, "a link's loss is 4294967295, but must be from 0 to 1000");
-    let text = refused(&|bad| bad.cluster.config.max_in_flight = 0);
+    let text = parse_error(&|bad| bad.cluster.config.max_in_flight = 0);
     assert_eq!(text, "cluster.config.max_in_flight is 0, but must be from 1 to 1000000");
-    let text = refused(&|bad| bad.cluster.config.limits.key = 0);
+    let text = parse_error(&|bad| bad.cluster.config.limits.key = 0);
     assert_eq!(text, "cluster.config.limits.key is 0, but must be from 1 to 512");
-    let text = refused(&|bad| bad.cluster.config.pull_every = Micros(0));
+    let text = parse_error(&|bad| bad.cluster.config.pull_every = Micros(0));
     assert_eq!(text, "cluster.config.pull_every is 0, but must be from 1000 to 3600000000");
-    let text = refused(&|bad| bad.network.usual.latency_us = (2, 1));
+    let text = parse_error(&|bad| bad.network.usual.latency_us = (2, 1));
     assert_eq!(text, "a link's latency_us: (2, 1) is not a range of microseconds up to 3600000000");
-    let text = refused(&|bad| bad.operations[0].after_us = u64::MAX);
+    let text = parse_error(&|bad| bad.operations[0].after_us = u64::MAX);
     assert!(text.starts_with("an operation's after_us is 18446744073709551615"), "{text}");
-    assert!(refused(&|bad| bad.cluster.opened = u32::MAX).starts_with("cluster.opened is"));
-    let text = refused(&|bad| bad.converge_within_ms = 0);
+    assert!(parse_error(&|bad| bad.cluster.opened = u32::MAX).starts_with("cluster.opened is"));
+    let text = parse_error(&|bad| bad.converge_within_ms = 0);
     assert_eq!(text, "converge_within_ms is 0, but must be from 1000 to 3600000");
     // Running this scenario would exhaust memory.
-    let text = refused(&|bad| {
+    let text = parse_error(&|bad| {
         (bad.heal_at_ms, bad.cluster.config.probe_every) = (3_600_000, Micros(1_000));
     });
     assert!(text.starts_with("timers would fire "), "{text}");
     let fault = |kind| Fault { at_ms: 0, for_ms: 1, kind };
-    for (kind, names) in [
+    for (kind, expected_prefix) in [
         (FaultKind::Flapping(vec![1], 0), "a flapping partition's period is 0"),
         (FaultKind::Slow(1, u64::MAX), "a slow node's delay is"),
         (FaultKind::ClockJump(1, i64::MIN), "a clock's jump is -9223372036854775808"),
         (FaultKind::Storm { loss: 0, duplicate: 1_001, reorder: 0 }, "a storm's duplicate is 1001"),
     ] {
-        let text = refused(&|bad| bad.faults.push(fault(kind.clone())));
-        assert!(text.starts_with(names), "{text}");
+        let text = parse_error(&|bad| bad.faults.push(fault(kind.clone())));
+        assert!(text.starts_with(expected_prefix), "{text}");
     }
 }
 
@@ -105,34 +105,34 @@ fn out_of_range_values_are_rejected_by_name() {
 fn duplicate_values_and_unknown_nodes_are_rejected_with_location() {
     let fixed = Fixed { nodes: Some(3), operations: Some(5), ..Fixed::default() };
     let good = Scenario { changes: Vec::new(), ..generate::scenario(3, &fixed) };
-    let ask_n1 = |operation| Operation { node: 1, ..operation };
-    let operations = good.operations.into_iter().map(ask_n1).collect();
+    let via_n1 = |operation| Operation { node: 1, ..operation };
+    let operations = good.operations.into_iter().map(via_n1).collect();
     let good = Scenario { operations, stale: None, cut_off: Vec::new(), ..good };
-    let refused = |corrupt: &dyn Fn(&mut Scenario)| {
+    let parse_error = |corrupt: &dyn Fn(&mut Scenario)| {
         let mut bad = good.clone();
         corrupt(&mut bad);
         let text = bad.text();
-        let why = Scenario::parse(&text).expect_err("the scenario is invalid").to_string();
-        let line: usize = why["line ".len()..why.find(',').unwrap()].parse().unwrap();
-        (text.lines().nth(line - 1).unwrap().trim().to_string(), why)
+        let error = Scenario::parse(&text).expect_err("the scenario is invalid").to_string();
+        let line: usize = error["line ".len()..error.find(',').unwrap()].parse().unwrap();
+        (text.lines().nth(line - 1).unwrap().trim().to_string(), error)
     };
     let put = |value: &str| Action::Put("k".into(), value.into(), Level::Quorum);
-    let (line, why) = refused(&|bad| {
+    let (line, error) = parse_error(&|bad| {
         bad.operations[1].action = put("same");
         bad.operations[4].action = put("same");
     });
-    assert!(why.contains("operations 1 and 4 both write \"same\" to \"k\""), "{why}");
+    assert!(error.contains("operations 1 and 4 both write \"same\" to \"k\""), "{error}");
     assert!(line.contains("same") || line.starts_with('('), "{line}");
     let change = |kind| ChangeAsked { at_ms: 1, kind };
-    let (_, why) = refused(&|bad| bad.changes.push(change(ChangeKind::Leave(9))));
+    let (_, error) = parse_error(&|bad| bad.changes.push(change(ChangeKind::Leave(9))));
     assert!(
-        why.ends_with(
+        error.ends_with(
             "a change refers to node 9; valid nodes are 1 to 4, those beyond 3 only if they join"
         ),
-        "{why}"
+        "{error}"
     );
-    let (_, why) = refused(&|bad| bad.operations[2].node = 7);
-    assert!(why.ends_with("an operation refers to node 7; valid nodes are 1 to 3"), "{why}");
+    let (_, error) = parse_error(&|bad| bad.operations[2].node = 7);
+    assert!(error.ends_with("an operation refers to node 7; valid nodes are 1 to 3"), "{error}");
 }
 
 #[test]
@@ -145,17 +145,21 @@ fn invalid_script_is_rejected_or_reported() {
         cut_off: Vec::new(),
         ..generate::scenario(1, &fixed)
     };
-    let refused = |script| {
-        let why = Scenario::parse(&scripted(script).text()).unwrap_err().to_string();
-        why.split_once(": ").expect("a place").1.to_string()
+    let parse_error = |script| {
+        let error = Scenario::parse(&scripted(script).text()).unwrap_err().to_string();
+        error.split_once(": ").expect("the error has a location").1.to_string()
     };
     let wire = |to| Wire { from: 1, to, says: "write 9.9".into(), after: 0 };
-    assert!(refused(vec![Step::Ask(1_000_000)]).contains("invokes operation 1000000"));
-    assert_eq!(refused(vec![Step::Ask(0), Step::Ask(0)]), "the script invokes operation 0 twice");
-    assert!(refused(vec![Step::Crash(0)]).contains("node 0"));
-    assert!(refused(vec![Step::Deliver(wire(4))]).contains("node 4"));
+    assert!(parse_error(vec![Step::Ask(1_000_000)]).contains("invokes operation 1000000"));
+    assert_eq!(
+        parse_error(vec![Step::Ask(0), Step::Ask(0)]),
+        "the script invokes operation 0 twice"
+    );
+    assert!(parse_error(vec![Step::Crash(0)]).contains("node 0"));
+    assert!(parse_error(vec![Step::Deliver(wire(4))]).contains("node 4"));
     for step in [Step::Deliver(wire(2)), Step::Lose(wire(2)), Step::Fire(1, "Hedge".into())] {
-        let violation = run(&scripted(vec![step]), false).violation.expect("it does not fit");
+        let violation =
+            run(&scripted(vec![step]), false).violation.expect("the step cannot be executed");
         assert_eq!(violation.property, "script");
         assert!(violation.what.starts_with("step 0 cannot be executed"), "{violation}");
     }
@@ -167,8 +171,8 @@ fn invalid_script_is_rejected_or_reported() {
 fn excessive_clock_skew_is_outside_fault_budget() {
     let mut scenario = generate::scenario(7, &Fixed::default());
     assert_eq!(generate::unfair(&scenario), None);
-    let most = i64::try_from(scenario.cluster.config.max_clock_drift.0).unwrap();
-    scenario.cluster.clocks[0].offset_us = 3 * most;
+    let max_drift_us = i64::try_from(scenario.cluster.config.max_clock_drift.0).unwrap();
+    scenario.cluster.clocks[0].offset_us = 3 * max_drift_us;
     assert!(generate::unfair(&scenario).unwrap().starts_with("a clock's skew exceeds"));
 }
 
@@ -176,34 +180,34 @@ fn excessive_clock_skew_is_outside_fault_budget() {
 #[test]
 fn replay_records_its_world_and_never_overwrites_input() {
     let sim = |args: &[&str]| {
-        let done = Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().unwrap();
+        let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        (done.status.code(), text(&done.stdout), text(&done.stderr))
+        (output.status.code(), text(&output.stdout), text(&output.stderr))
     };
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_string();
     let (file, log) = (path("full.ron"), path("a.log"));
-    let (code, told, why) = sim(&["replay", "--seed", "1", "--world", "full", "--save", &file]);
-    assert_eq!(code, Some(0), "{why}");
-    assert!(told.lines().next().unwrap().contains(" full server"), "{told}");
-    let (code, again, why) = sim(&["replay", &file, "--log", &log]);
-    assert_eq!(code, Some(0), "{why}");
-    assert_eq!(told, again);
+    let (code, trace, stderr) = sim(&["replay", "--seed", "1", "--world", "full", "--save", &file]);
+    assert_eq!(code, Some(0), "{stderr}");
+    assert!(trace.lines().next().unwrap().contains(" full server"), "{trace}");
+    let (code, replayed, stderr) = sim(&["replay", &file, "--log", &log]);
+    assert_eq!(code, Some(0), "{stderr}");
+    assert_eq!(trace, replayed);
     let before = std::fs::read(&file).unwrap();
     for args in [["replay", &file, "--log", &file], ["replay", &file, "--save", &file]] {
-        let (code, _, why) = sim(&args);
-        assert!(code == Some(2) && why.contains("a file of their own"), "{why}");
+        let (code, _, stderr) = sim(&args);
+        assert!(code == Some(2) && stderr.contains("a file of their own"), "{stderr}");
     }
-    let (code, _, why) = sim(&["replay", "--seed", "1", "--log", &log, "--save", &log]);
-    assert!(code == Some(2) && why.contains("a file of their own"), "{why}");
+    let (code, _, stderr) = sim(&["replay", "--seed", "1", "--log", &log, "--save", &log]);
+    assert!(code == Some(2) && stderr.contains("a file of their own"), "{stderr}");
     assert_eq!(std::fs::read(&file).unwrap(), before);
 }
 
 #[test]
 fn invalid_input_exits_with_code_2() {
     let sim = |args: &[&str]| {
-        let done = Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().unwrap();
-        (done.status.code(), String::from_utf8_lossy(&done.stderr).into_owned())
+        let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().unwrap();
+        (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("bad.ron");
@@ -263,8 +267,8 @@ fn unusual_membership_changes_pass() {
             operations: Some(60),
             ..Fixed::default()
         };
-        let asked = |kind: &ChangeKind| ChangeAsked { at_ms: 100, kind: *kind };
-        let changes: Vec<ChangeAsked> = kinds.iter().map(asked).collect();
+        let to_request = |kind: &ChangeKind| ChangeAsked { at_ms: 100, kind: *kind };
+        let changes: Vec<ChangeAsked> = kinds.iter().map(to_request).collect();
         for seed in 0..if nodes == 100 { 2 } else { 20 } {
             let base = generate::scenario(seed, &fixed);
             let verdict = run(&with_changes(base, changes.clone()), false);
@@ -290,20 +294,20 @@ fn replay_reports_unsupported_parts_of_a_file() {
         edit(&mut scenario);
         std::fs::write(&file, scenario.text()).unwrap();
         let args = ["replay", "--world", world, file.to_str().unwrap()];
-        let done = Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().unwrap();
-        (done.status.code(), String::from_utf8(done.stderr).unwrap())
+        let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().unwrap();
+        (output.status.code(), String::from_utf8(output.stderr).unwrap())
     };
-    for (action, why) in [
+    for (action, expected) in [
         (Action::PutFor("a".into(), "x".into(), 0, Level::All), "TTL of operation 0 is 0 ms"),
         (Action::Get("k".repeat(51), Level::All), "has 51 characters"),
     ] {
-        let (code, said) = replay("full", &|it| it.operations[0].action = action.clone());
-        assert!(code == Some(2) && said.contains(why), "{said}");
+        let (code, stderr) = replay("full", &|edited| edited.operations[0].action = action.clone());
+        assert!(code == Some(2) && stderr.contains(expected), "{stderr}");
     }
     let long_tail = Fault { at_ms: 0, for_ms: 9, kind: FaultKind::LongTail };
-    let (code, said) = replay("full", &|it| it.faults.push(long_tail.clone()));
-    assert!(code == Some(0) && said.contains("leave out 1 of the faults"), "{said}");
+    let (code, stderr) = replay("full", &|edited| edited.faults.push(long_tail.clone()));
+    assert!(code == Some(0) && stderr.contains("leave out 1 of the faults"), "{stderr}");
     let kill = |node| ChangeAsked { at_ms: 100, kind: ChangeKind::Kill(node) };
-    let (_, said) = replay("node", &|it| it.changes = [1, 2, 3].map(kill).into());
-    assert!(said.contains("exceeds the fault budget"), "{said}");
+    let (_, stderr) = replay("node", &|edited| edited.changes = [1, 2, 3].map(kill).into());
+    assert!(stderr.contains("exceeds the fault budget"), "{stderr}");
 }

@@ -19,8 +19,8 @@ use sim::{
     system::{Happened, Store, Verdict},
 };
 
-/// Three replicas on a fast network, with these faults. At each of the given times, in milliseconds, a new client writes at ALL
-/// through n1.
+/// Three replicas on a fast network, with these faults. At each of the given times, in milliseconds, a new client
+/// writes at ALL through n1.
 fn scenario(faults: &[(Range<u64>, FaultKind)], writes_ms: &[u64]) -> Scenario {
     let fixed = Fixed { nodes: Some(3), replication: Some(3), ..Fixed::default() };
     let mut scenario = World::Full.fit(generate::scenario(0, &fixed));
@@ -66,14 +66,16 @@ impl Run {
 
     /// The times of the matching events, in milliseconds since the load began.
     fn times_ms(&self, is_match: impl Fn(&Happened) -> bool) -> Vec<u64> {
-        let told = self.verdict.told.iter();
-        let mut load = told.skip_while(|(_, event)| !matches!(event, Happened::Phase("load")));
-        let (began, _) = load.next().unwrap();
-        load.filter(|(_, event)| is_match(event)).map(|(at, _)| (at - began) / 1_000).collect()
+        let events = self.verdict.told.iter();
+        let mut load = events.skip_while(|(_, event)| !matches!(event, Happened::Phase("load")));
+        let (load_start_us, _) = load.next().unwrap();
+        load.filter(|(_, event)| is_match(event))
+            .map(|(at, _)| (at - load_start_us) / 1_000)
+            .collect()
     }
 
     fn starts_ms(&self, node: u32) -> Vec<u64> {
-        self.times_ms(|event| matches!(event, Happened::Started(of) if *of == node))
+        self.times_ms(|event| matches!(event, Happened::Started(started) if *started == node))
     }
 
     /// Returns the latency of the operation at this index of the history, in milliseconds.

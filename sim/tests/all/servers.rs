@@ -26,9 +26,9 @@ fn log(seed: u64) -> String {
 }
 
 fn sim(args: &[&str]) -> String {
-    let done = Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().unwrap();
-    let out = String::from_utf8_lossy(&done.stdout).into_owned();
-    assert!(done.status.success(), "{out}{}", String::from_utf8_lossy(&done.stderr));
+    let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().unwrap();
+    let out = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success(), "{out}{}", String::from_utf8_lossy(&output.stderr));
     out
 }
 
@@ -41,35 +41,35 @@ fn full_server_logs_are_identical_across_processes() {
     for seed in 0..SEEDS {
         let first = log(seed);
         assert!(first.lines().count() > 20, "the log of seed {seed} is nearly empty");
-        same(&first, &log(seed), &format!("seed {seed}, a second time on one thread"));
+        same(&first, &log(seed), &format!("seed {seed}, rerun on the same thread"));
         let other = fs::read_to_string(dir.path().join(format!("seed-{seed}.log"))).unwrap();
-        same(&first, &other, &format!("seed {seed}, within a sweep of another process"));
+        same(&first, &other, &format!("seed {seed}, in a sweep in another process"));
     }
 }
 
 #[test]
 fn trace_includes_server_log_lines() {
-    let story = sim(&["replay", "--world", "full", "--seed", "3"]);
-    assert!(story.contains("serving clients node=n1 address=10.0.0.1:7000"), "{story}");
+    let trace = sim(&["replay", "--world", "full", "--seed", "3"]);
+    assert!(trace.contains("serving clients node=n1 address=10.0.0.1:7000"), "{trace}");
 }
 
 #[test]
 fn server_disk_meets_contract_and_loses_unsynced_writes() {
     Runtime::with_seed_and_config(0, madsim::Config::default()).block_on(async {
         Network::install(Link::default());
-        let [kept, lost] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-        contract::check(&Directory::open(kept.path()).unwrap());
-        let file = Directory::open(lost.path()).unwrap().create("file").unwrap();
+        let [other_host, failed_host] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        contract::check(&Directory::open(other_host.path()).unwrap());
+        let file = Directory::open(failed_host.path()).unwrap().create("file").unwrap();
         let write = |sector: u64, byte: u8| file.write_at(sector * 512, &[byte; 512]).unwrap();
         (0..3).for_each(|sector| write(sector, b'a'));
         file.sync().unwrap();
         (0..3).for_each(|sector| write(sector, b'b'));
         write(1, b'c');
         // Power loss on another host must not affect this file.
-        lose_power(kept.path(), || true).unwrap();
+        lose_power(other_host.path(), || true).unwrap();
         // The callback runs once per sector, latest write first, so the first sector comes last.
         let mut fates = [true, true, false].into_iter();
-        lose_power(lost.path(), || fates.next().unwrap()).unwrap();
+        lose_power(failed_host.path(), || fates.next().unwrap()).unwrap();
         let mut found = [0; 1_536];
         file.read_at(0, &mut found).unwrap();
         assert_eq!([0, 1, 2].map(|sector| found[sector * 512 + 7]), *b"baa");

@@ -31,38 +31,42 @@ fn reduce_randomly(scenario: &mut Scenario, random: &mut Random) {
     keep_random_subset(&mut scenario.operations, random);
     for _ in 0..random.random_range(0..5) {
         let clusters = Store::simpler_clusters(&scenario.cluster, scenario.cluster.nodes);
-        let place = random.random_range(0..clusters.len());
-        scenario.cluster = clusters[place].clone();
+        let index = random.random_range(0..clusters.len());
+        scenario.cluster = clusters[index].clone();
     }
 }
 
 #[test]
 fn scenario_subset_within_fault_budget_passes() {
-    let (mut run, mut random) = (0, Random::new(0, "parts"));
+    let (mut checked, mut random) = (0, Random::new(0, "parts"));
     for seed in 0..150 {
         let mut scenario = generate::scenario(seed, &generate::Fixed::default());
-        assert!(Store::is_fair(&scenario), "seed {seed} is not fair itself");
+        assert!(Store::is_fair(&scenario), "seed {seed} exceeds the fault budget before reduction");
         reduce_randomly(&mut scenario, &mut random);
         // Skip scenarios that would fail validation if loaded from a file.
         if Store::is_fair(&scenario) && Scenario::parse(&scenario.text()).is_ok() {
-            run += 1;
+            checked += 1;
             let violation = run_caught(&scenario, false).violation;
             assert_eq!(violation, None, "{}", scenario.text());
         }
     }
-    assert!(run > 75, "{run} of 150 are fair");
+    assert!(checked > 75, "{checked} of 150 scenarios are within the fault budget");
 }
 
 /// The shrinker must not spend its budget on settings and fault times while hundreds of operations remain.
 #[test]
 fn shrinker_removes_irrelevant_operations_first() {
     let mut all = (0..).map(|seed| generate::scenario(seed, &generate::Fixed::default()));
-    let large = all.find(|it| it.operations.len() > 500 && it.faults.len() > 5).unwrap();
-    let written = large.operations[300..].iter().find(|it| it.action.written().flatten().is_some());
+    let large = all
+        .find(|candidate| candidate.operations.len() > 500 && candidate.faults.len() > 5)
+        .unwrap();
+    let written = large.operations[300..]
+        .iter()
+        .find(|operation| operation.action.written().flatten().is_some());
     let culprit = &written.unwrap().action;
     let run = |scenario: &Scenario, _| {
         let fails = scenario.operations.iter().any(|operation| operation.action == *culprit);
-        let violation = fails.then(|| Violation::new("P0", "it was written".to_string()));
+        let violation = fails.then(|| Violation::new("P0", "the culprit was written".to_string()));
         Verdict { violation, ..Verdict::default() }
     };
     let runs = OnceLock::new();
@@ -81,13 +85,15 @@ fn shrinker_shortens_keys_and_values_and_drops_ttls() {
     let (key, value) = ("{tag}a long key".to_string(), format!("culprit{}", ".".repeat(99)));
     scenario.operations[0].action = Action::PutFor(key, value, 7, Level::Quorum);
     let run = |scenario: &Scenario, _| {
-        let mut values = scenario.operations.iter().filter_map(|it| it.action.written().flatten());
+        let mut values =
+            scenario.operations.iter().filter_map(|operation| operation.action.written().flatten());
         let fails = values.any(|value| value.starts_with("culprit"));
-        let violation = fails.then(|| Violation::new("P0", "it was written".to_string()));
+        let violation = fails.then(|| Violation::new("P0", "the culprit was written".to_string()));
         Verdict { violation, ..Verdict::default() }
     };
     let small = shrink::<Store>(&scenario, AMPLE_BUDGET, run, |_| {}).unwrap().scenario;
-    let actions: Vec<Action> = small.operations.into_iter().map(|it| it.action).collect();
+    let actions: Vec<Action> =
+        small.operations.into_iter().map(|operation| operation.action).collect();
     assert_eq!(actions, [Action::Put("a".into(), "culprit".into(), Level::Quorum)]);
 }
 
@@ -107,10 +113,12 @@ fn shrunk_trace_fits_a_screen() {
             verdict
         };
         let mut all = (0..1_000).map(generate::focus::scenario);
-        let large = all.find(|it| it.changes.is_empty() && run(it, false).violation.is_some());
+        let large = all.find(|candidate| {
+            candidate.changes.is_empty() && run(candidate, false).violation.is_some()
+        });
         let small = shrink::<Store>(&large.unwrap(), AMPLE_BUDGET, run, |_| {}).unwrap();
-        let told = story::<Store>(&small.scenario, &run(&small.scenario, true), 100);
-        assert!(small.is_done && told.lines().count() <= 50, "{told}");
-        insta::assert_snapshot!(name, told);
+        let trace = story::<Store>(&small.scenario, &run(&small.scenario, true), 100);
+        assert!(small.is_done && trace.lines().count() <= 50, "{trace}");
+        insta::assert_snapshot!(name, trace);
     }
 }

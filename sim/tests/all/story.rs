@@ -83,7 +83,7 @@ fn missed_write() -> (Scenario, Verdict) {
     };
     let found =
         KeyAnswer::Found { op: op(5), record: Some(old.clone()), horizon: Timestamp(0) }.into();
-    let told = vec![
+    let events = vec![
         (0, Happened::Phase("load")),
         (0, Happened::Started(1)),
         (1_000, Happened::Invoked(0)),
@@ -131,7 +131,7 @@ fn missed_write() -> (Scenario, Verdict) {
         violation: Some(violation.shown_by("k", &[1, 2])),
         hash: 0x1234,
         text: Some(String::new()),
-        told,
+        told: events,
         events: 27,
         tally: Default::default(),
         history,
@@ -150,13 +150,13 @@ fn missed_write() -> (Scenario, Verdict) {
 }
 
 #[test]
-fn a_story_is_one_list_in_the_order_of_time_with_short_names() {
+fn failure_trace_is_chronological_with_short_names() {
     let (scenario, verdict) = missed_write();
     insta::assert_snapshot!(story::<Store>(&scenario, &verdict, WIDTH));
 }
 
 #[test]
-fn a_story_of_a_run_that_held_names_the_keys() {
+fn passing_trace_names_the_keys() {
     let (scenario, mut verdict) = missed_write();
     (verdict.violation, verdict.held) = (None, Vec::new());
     insta::assert_snapshot!(story::<Store>(&scenario, &verdict, WIDTH));
@@ -176,9 +176,9 @@ fn trace_omits_faults_of_unstarted_processes() {
         (40_000, Happened::FaultEnded(pause(1))),
     ];
     let story = story::<Store>(&scenario, &verdict, WIDTH);
-    for (node, is_told) in [(1, true), (4, false)] {
+    for (node, is_shown) in [(1, true), (4, false)] {
         let texts = [pause(node).beginning(), pause(node).ending()];
-        assert_eq!(texts.map(|text| story.contains(&text)), [is_told; 2], "{story}");
+        assert_eq!(texts.map(|text| story.contains(&text)), [is_shown; 2], "{story}");
     }
 }
 
@@ -186,31 +186,32 @@ fn trace_omits_faults_of_unstarted_processes() {
 fn json_trace_has_structured_requests_and_outcomes() {
     let scenario = generate::scenario(7, &Fixed::default());
     let verdict = run(&scenario, true);
-    let told = json::<Store>(&scenario, &verdict);
-    let history = told["history"].as_array().unwrap();
+    let trace = json::<Store>(&scenario, &verdict);
+    let history = trace["history"].as_array().unwrap();
     assert_eq!(history.len(), verdict.history.len());
-    let mut ended = BTreeSet::new();
-    for (told, done) in history.iter().zip(&verdict.history) {
-        let asked: Action = serde_json::from_value(told["asked"].clone()).unwrap();
-        assert_eq!(asked, done.action);
-        let outcome = told["outcome"].as_object().unwrap();
-        assert_eq!(outcome.len(), 1, "{told}");
-        ended.extend(outcome.keys().cloned());
+    let mut outcome_kinds = BTreeSet::new();
+    for (entry, done) in history.iter().zip(&verdict.history) {
+        let action: Action = serde_json::from_value(entry["asked"].clone()).unwrap();
+        assert_eq!(action, done.action);
+        let outcome = entry["outcome"].as_object().unwrap();
+        assert_eq!(outcome.len(), 1, "{entry}");
+        outcome_kinds.extend(outcome.keys().cloned());
         if let Outcome::Ok(Answer::Written(version)) = &done.outcome {
-            assert_eq!(told["outcome"]["ok"]["written"], version.to_string());
+            assert_eq!(entry["outcome"]["ok"]["written"], version.to_string());
         }
     }
-    assert!(ended.contains("ok") && ended.len() > 1, "{ended:?}");
+    assert!(outcome_kinds.contains("ok") && outcome_kinds.len() > 1, "{outcome_kinds:?}");
 }
 
 /// Returns the timestamps of a trace, in order of appearance.
-fn moments(text: &str) -> Vec<f64> {
+fn timestamps(text: &str) -> Vec<f64> {
     // A timestamp follows the marker and ends at column 12.
-    let moment = |line: &str| line.get(1..12).map(|start| start.trim_start().to_string());
-    let is_whole = |start: &String| start.split_once('.').is_some_and(|(_, us)| us.len() == 3);
+    let timestamp_field = |line: &str| line.get(1..12).map(|start| start.trim_start().to_string());
+    let has_three_decimals =
+        |start: &String| start.split_once('.').is_some_and(|(_, us)| us.len() == 3);
     text.lines()
-        .filter_map(moment)
-        .filter(is_whole)
+        .filter_map(timestamp_field)
+        .filter(has_three_decimals)
         .filter_map(|start| start.parse().ok())
         .collect()
 }
@@ -227,24 +228,27 @@ fn trace_is_bounded_ordered_and_free_of_debug_output() {
             .enumerate()
             .filter(|(_, done)| version_of(done).is_some())
             .collect();
-        let Some((place, done)) = ok.get(ok.len() / 2) else { continue };
-        let (place, key) = (*place, done.action.key().to_string());
-        let what = format!("op {place} is as it should be, which it should not");
-        verdict.violation = Some(Violation::new("P3", what).shown_by(&key, &[place]));
+        let Some((index, done)) = ok.get(ok.len() / 2) else { continue };
+        let (index, key) = (*index, done.action.key().to_string());
+        let what = format!("op {index} is marked as a violation by this test");
+        verdict.violation = Some(Violation::new("P3", what).shown_by(&key, &[index]));
         let text = story::<Store>(&scenario, &verdict, WIDTH);
         assert!(text.starts_with(&format!("seed {seed}: ")), "{text}");
-        let said = text.lines().rev().find(|line| line.starts_with("FAILED ")).unwrap();
-        assert!(said.starts_with(&format!("FAILED P3 quorum-visibility: op {place} is")), "{text}");
-        assert!(text.contains(&format!("op {place} ")), "{text}");
+        let failure_line = text.lines().rev().find(|line| line.starts_with("FAILED ")).unwrap();
+        assert!(
+            failure_line.starts_with(&format!("FAILED P3 quorum-visibility: op {index} is")),
+            "{text}"
+        );
+        assert!(text.contains(&format!("op {index} ")), "{text}");
         assert!(text.lines().any(|line| line.starts_with('>')), "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= WIDTH), "{text}");
-        for ours in ["Some(", "None", " { ", "Micros", "NodeId", "175921860", "17000000"] {
-            assert!(!text.contains(ours), "{ours}\n{text}");
+        for debug_output in ["Some(", "None", " { ", "Micros", "NodeId", "175921860", "17000000"] {
+            assert!(!text.contains(debug_output), "{debug_output}\n{text}");
         }
-        let moments = moments(&text);
-        assert!(moments.is_sorted() && moments.len() > 1, "{text}");
+        let timestamps = timestamps(&text);
+        assert!(timestamps.is_sorted() && timestamps.len() > 1, "{text}");
         assert!(text.lines().count() < 150, "{text}");
         with_faults += usize::from(text.contains("  fault "));
     }
-    assert!(with_faults > 5, "{with_faults} stories told of faults");
+    assert!(with_faults > 5, "{with_faults} traces mention faults");
 }

@@ -10,12 +10,12 @@ use sim::{
 
 fn assert_sweep_passes_with_coverage(level: Option<Level>) {
     let fixed = Fixed { level, ..Fixed::default() };
-    let what = Sweep { from: 0, seeds: 400, jobs: 2, stop_at_first: false, logs: None };
-    let swept =
-        sweep(&what, |seed, _| run(&generate::scenario(seed, &fixed), false), |_| {}).unwrap();
-    assert_eq!(swept.seeds, 400);
-    assert!(swept.failed.is_empty(), "{:?}", swept.failed);
-    assert_eq!(swept.tally.missing(&gates(level)), Vec::<String>::new());
+    let options = Sweep { from: 0, seeds: 400, jobs: 2, stop_at_first: false, logs: None };
+    let report =
+        sweep(&options, |seed, _| run(&generate::scenario(seed, &fixed), false), |_| {}).unwrap();
+    assert_eq!(report.seeds, 400);
+    assert!(report.failed.is_empty(), "{:?}", report.failed);
+    assert_eq!(report.tally.missing(&gates(level)), Vec::<String>::new());
 }
 
 #[test]
@@ -50,8 +50,11 @@ fn extreme_cluster_sizes_pass() {
                 config.sync_every = Micros::from_millis(3_000);
                 config.probe_every = Micros::from_millis(1_000);
             }
-            let failed = run(&scenario, false).violation;
-            assert!(failed.is_none(), "N = {nodes}, R = {replication}, seed {seed}: {failed:?}");
+            let violation = run(&scenario, false).violation;
+            assert!(
+                violation.is_none(),
+                "N = {nodes}, R = {replication}, seed {seed}: {violation:?}"
+            );
         }
     }
 }

@@ -36,9 +36,9 @@ type Counts = BTreeMap<String, u64>;
 /// Runs a scenario and counts the messages of each kind from `from_us` on.
 fn run_counting_messages(scenario: &Scenario, from_us: u64) -> (Verdict, Counts) {
     let meter = Rc::new(RefCell::new(Meter::new(from_us)));
-    let counting = meter.clone();
+    let shared_meter = meter.clone();
     let verdict =
-        run_metered(scenario, move |at, message| counting.borrow_mut().count(at, message));
+        run_metered(scenario, move |at, message| shared_meter.borrow_mut().count(at, message));
     let meter = meter.borrow();
     let messages = meter
         .counts()
@@ -53,19 +53,21 @@ fn assert_matches_baseline(name: &str, counts: &Counts, tolerance: impl Fn(f64) 
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/costs/{name}.txt"));
     if std::env::var_os("RENEW_COSTS").is_some() {
         let mut text = String::new();
-        counts.iter().for_each(|(what, count)| writeln!(text, "{count} {what}").unwrap());
+        counts.iter().for_each(|(metric, count)| writeln!(text, "{count} {metric}").unwrap());
         return fs::write(&path, text).unwrap();
     }
     let text = fs::read_to_string(&path).unwrap();
-    let before = text.lines().map(|line| line.split_once(' ').unwrap());
-    let before: Counts =
-        before.map(|(count, what)| (what.to_string(), count.parse().unwrap())).collect();
+    let baseline = text.lines().map(|line| line.split_once(' ').unwrap());
+    let baseline: Counts =
+        baseline.map(|(count, metric)| (metric.to_string(), count.parse().unwrap())).collect();
     let mut changed = String::new();
-    for what in before.keys().chain(counts.keys().filter(|what| !before.contains_key(*what))) {
-        let of = |counts: &Counts| counts.get(what).copied().unwrap_or_default() as f64;
-        let (was, is) = (of(&before), of(counts));
-        if (is - was).abs() > tolerance(was) {
-            writeln!(changed, "{what}: {was} before, {is} now").unwrap();
+    for metric in
+        baseline.keys().chain(counts.keys().filter(|metric| !baseline.contains_key(*metric)))
+    {
+        let count_in = |counts: &Counts| counts.get(metric).copied().unwrap_or_default() as f64;
+        let (expected, actual) = (count_in(&baseline), count_in(counts));
+        if (actual - expected).abs() > tolerance(expected) {
+            writeln!(changed, "{metric}: {expected} before, {actual} now").unwrap();
         }
     }
     assert!(
@@ -76,7 +78,7 @@ fn assert_matches_baseline(name: &str, counts: &Counts, tolerance: impl Fn(f64) 
 
 /// Builds a small cluster whose clients write their keys and later apply an action to each. Message bounds are low, so
 /// that the limits of a large cluster are reached here too.
-fn small(later: impl Fn(String) -> Action) -> Scenario {
+fn small_cluster(later: impl Fn(String) -> Action) -> Scenario {
     let mut scenario = Scenario { seed: 1, ..idle(MEMBERS) };
     scenario.cluster.replication = 3;
     scenario.cluster.slots = 64;
@@ -107,18 +109,18 @@ fn small(later: impl Fn(String) -> Action) -> Scenario {
         let action = if number < KEYS { first() } else { later(key) };
         Operation { client, after_us, node: (client + number) % MEMBERS + 1, action }
     };
-    let of_client = |client| (0..2 * KEYS).map(move |number| operation(client, number));
-    scenario.operations = (0..CLIENTS).flat_map(of_client).collect();
+    let client_operations = |client| (0..2 * KEYS).map(move |number| operation(client, number));
+    scenario.operations = (0..CLIENTS).flat_map(client_operations).collect();
     scenario
 }
 
 /// Returns named scenarios that each isolate one event, with no randomness.
 fn single_event_scenarios() -> Vec<(&'static str, Scenario)> {
-    let writes = || small(|key| Action::Put(key, "second".into(), Level::Quorum));
-    let reads = || small(|key| Action::Get(key, Level::Quorum));
+    let writes = || small_cluster(|key| Action::Put(key, "second".into(), Level::Quorum));
+    let reads = || small_cluster(|key| Action::Get(key, Level::Quorum));
     let changes =
         |kind| Scenario { changes: vec![ChangeAsked { at_ms: EVENT_AT_MS, kind }], ..reads() };
-    let breaks = |kind| {
+    let with_fault = |kind| {
         let fault = Fault { at_ms: EVENT_AT_MS, for_ms: 5_000, kind };
         Scenario { faults: vec![fault], ..writes() }
     };
@@ -126,16 +128,19 @@ fn single_event_scenarios() -> Vec<(&'static str, Scenario)> {
         ("nothing", Scenario { operations: Vec::new(), ..idle(IDLE) }),
         ("reads", reads()),
         ("writes", writes()),
-        ("deletes", small(|key| Action::Delete(key, Level::Quorum))),
-        ("values that end", small(|key| Action::PutFor(key, "short".into(), 2_000, Level::Quorum))),
-        ("lists", small(Action::List)),
+        ("deletes", small_cluster(|key| Action::Delete(key, Level::Quorum))),
+        (
+            "values that end",
+            small_cluster(|key| Action::PutFor(key, "short".into(), 2_000, Level::Quorum)),
+        ),
+        ("lists", small_cluster(Action::List)),
         ("a join", changes(ChangeKind::Join)),
         ("a leave", changes(ChangeKind::Leave(2))),
         ("a death", changes(ChangeKind::Kill(2))),
-        ("a crash", breaks(FaultKind::Crash(vec![2]))),
-        ("a pause", breaks(FaultKind::Pause(2))),
-        ("a partition", breaks(FaultKind::Partition(vec![2]))),
-        ("a slow node", breaks(FaultKind::Slow(2, 40_000))),
+        ("a crash", with_fault(FaultKind::Crash(vec![2]))),
+        ("a pause", with_fault(FaultKind::Pause(2))),
+        ("a partition", with_fault(FaultKind::Partition(vec![2]))),
+        ("a slow node", with_fault(FaultKind::Slow(2, 40_000))),
     ]
 }
 
@@ -148,7 +153,10 @@ fn single_event_costs_match_baseline() {
         let notes =
             verdict.tally.of(Topic::Note).map(|(note, count)| (format!("times {note}"), count));
         all.extend(
-            counts.into_iter().chain(notes).map(|(what, count)| (format!("{name}: {what}"), count)),
+            counts
+                .into_iter()
+                .chain(notes)
+                .map(|(metric, count)| (format!("{name}: {metric}"), count)),
         );
     }
     assert_matches_baseline("alone", &all, |_| 0.0);
@@ -157,26 +165,26 @@ fn single_event_costs_match_baseline() {
 #[test]
 fn costs_under_load_and_faults_match_baseline() {
     let (all, fixed) = (Mutex::new(Counts::new()), Fixed::default());
-    let what = Sweep { from: 0, seeds: SEEDS, jobs: 2, stop_at_first: false, logs: None };
+    let options = Sweep { from: 0, seeds: SEEDS, jobs: 2, stop_at_first: false, logs: None };
     let run = |seed, _| {
         let (verdict, mut counts) = run_counting_messages(&generate::scenario(seed, &fixed), 0);
         let converged = verdict.converged_us.unwrap_or_default() / 1_000;
         counts.insert("milliseconds until all had converged".into(), converged);
         let mut all = all.lock().unwrap();
-        counts.into_iter().for_each(|(what, count)| *all.entry(what).or_default() += count);
+        counts.into_iter().for_each(|(metric, count)| *all.entry(metric).or_default() += count);
         verdict
     };
-    let swept = sweep(&what, run, |_| {}).unwrap();
+    let swept = sweep(&options, run, |_| {}).unwrap();
     assert!(swept.failed.is_empty(), "{:?}", swept.failed);
     let mut counts = all.into_inner().unwrap();
-    for (what, count) in swept.tally.of(Topic::Note) {
-        counts.insert(format!("times {what}"), count);
+    for (metric, count) in swept.tally.of(Topic::Note) {
+        counts.insert(format!("times {metric}"), count);
     }
     // 2% plus six standard deviations.
-    assert_matches_baseline("busy", &counts, |was| was / 50.0 + 6.0 * was.sqrt());
+    assert_matches_baseline("busy", &counts, |baseline| baseline / 50.0 + 6.0 * baseline.sqrt());
 }
 
-/// Keys expire eight times as fast as the base pace of GC, which is one record a round here, would purge them.
+/// Keys expire at eight times the base rate of GC, which here is one record per round.
 #[test]
 fn tombstone_gc_keeps_up_with_a_burst_of_short_lived_keys() {
     const BURST: u32 = 2_000;

@@ -42,9 +42,9 @@ pub enum Change {
     /// Two versions are swapped throughout the history.
     SwapVersions(usize, usize),
     /// A read reports a different version.
-    Retag(usize, u64),
+    SetVersion(usize, u64),
     /// A write reports a different outcome.
-    Retell(usize, End),
+    SetOutcome(usize, End),
     /// An operation is shifted later in time.
     Delay(usize, u64),
 }
@@ -65,8 +65,8 @@ pub fn change() -> impl Strategy<Value = Change> {
     prop_oneof![
         3 => (0usize..8, prop::option::weighted(0.8, 0usize..8)).prop_map(|(a, b)| Change::Reread(a, b)),
         2 => (0usize..8, 0usize..8).prop_map(|(a, b)| Change::SwapVersions(a, b)),
-        1 => (0usize..8, 0u64..20).prop_map(|(a, b)| Change::Retag(a, b)),
-        2 => (0usize..8, end).prop_map(|(a, b)| Change::Retell(a, b)),
+        1 => (0usize..8, 0u64..20).prop_map(|(a, b)| Change::SetVersion(a, b)),
+        2 => (0usize..8, end).prop_map(|(a, b)| Change::SetOutcome(a, b)),
         2 => (0usize..8, 1u64..9).prop_map(|(a, b)| Change::Delay(a, b)),
     ]
 }
@@ -74,19 +74,19 @@ pub fn change() -> impl Strategy<Value = Change> {
 /// Runs plans on an atomic register: each takes effect at a single instant after its invocation.
 pub fn true_history(plans: &[Plan]) -> Vec<Done> {
     // All instants are distinct.
-    let moment = |at: u64, part: u64, index: usize| at * 64 + part * 16 + index as u64;
+    let instant = |at: u64, part: u64, index: usize| at * 64 + part * 16 + index as u64;
     let mut order: Vec<(u64, usize)> = plans
         .iter()
         .enumerate()
-        .map(|(index, plan)| (moment(plan.begins + plan.lasts.0, 1, index), index))
+        .map(|(index, plan)| (instant(plan.begins + plan.lasts.0, 1, index), index))
         .collect();
     order.sort_unstable();
-    let mut held: Option<Record> = None;
+    let mut register: Option<Record> = None;
     let mut history = BTreeMap::new();
-    for (turn, (_, index)) in order.into_iter().enumerate() {
+    for (rank, (_, index)) in order.into_iter().enumerate() {
         let plan = &plans[index];
         let node = NodeId(plan.node);
-        let version = Version { timestamp: Timestamp(2 * turn as u64 + 2), node };
+        let version = Version { timestamp: Timestamp(2 * rank as u64 + 2), node };
         let key = String::from("k");
         let level = Level::Linearizable;
         let (action, wrote) = match plan.kind {
@@ -97,11 +97,11 @@ pub fn true_history(plans: &[Plan]) -> Vec<Done> {
             _ => (Action::Get(key, level), None),
         };
         if let (Some(value), End::Ok | End::UnknownDone) = (&wrote, plan.end) {
-            held = Some(Record { version, value: value.as_deref().map(types::Value::trusted) });
+            register = Some(Record { version, value: value.as_deref().map(types::Value::trusted) });
         }
         let outcome = match (plan.end, &wrote) {
             (End::Ok, Some(_)) => Outcome::Ok(Answer::Written(version)),
-            (End::Ok | End::UnknownDone, None) => Outcome::Ok(Answer::Found(held.clone())),
+            (End::Ok | End::UnknownDone, None) => Outcome::Ok(Answer::Found(register.clone())),
             (End::Failed, _) => Outcome::Failed("busy"),
             (End::UnknownDone | End::UnknownNever, _) => Outcome::Unknown("timeout"),
         };
@@ -110,7 +110,7 @@ pub fn true_history(plans: &[Plan]) -> Vec<Done> {
             Outcome::Unknown(_) => plan.begins + 1,
             _ => plan.begins + plan.lasts.0 + plan.lasts.1,
         };
-        let (invoked, returned) = (moment(plan.begins, 0, index), moment(ends, 2, index));
+        let (invoked, returned) = (instant(plan.begins, 0, index), instant(ends, 2, index));
         history.insert(
             index,
             Done {
@@ -128,12 +128,12 @@ pub fn true_history(plans: &[Plan]) -> Vec<Done> {
     history.into_values().collect()
 }
 
-pub fn indices_where(history: &[Done], which: impl Fn(&Done) -> bool) -> Vec<usize> {
-    (0..history.len()).filter(|index| which(&history[*index])).collect()
+pub fn indices_where(history: &[Done], predicate: impl Fn(&Done) -> bool) -> Vec<usize> {
+    (0..history.len()).filter(|index| predicate(&history[*index])).collect()
 }
 
-fn pick(from: &[usize], at: usize) -> Option<usize> {
-    (!from.is_empty()).then(|| from[at % from.len()])
+fn pick(indices: &[usize], choice: usize) -> Option<usize> {
+    (!indices.is_empty()).then(|| indices[choice % indices.len()])
 }
 
 pub fn apply(history: &mut [Done], change: &Change) {
@@ -147,26 +147,27 @@ pub fn apply(history: &mut [Done], change: &Change) {
                 Outcome::Ok(Answer::Found(found.map(|write| written_by(history, write))));
         }
         Change::SwapVersions(one, other) => {
-            let named: Vec<usize> = indices_where(history, |done| version(done).is_some());
-            let (Some(one), Some(other)) = (pick(&named, *one), pick(&named, *other)) else {
+            let versioned: Vec<usize> = indices_where(history, |done| version(done).is_some());
+            let (Some(one), Some(other)) = (pick(&versioned, *one), pick(&versioned, *other))
+            else {
                 return;
             };
             let (Some(one), Some(other)) = (version(&history[one]), version(&history[other]))
             else {
                 return;
             };
-            rename(history, |version| match version {
+            map_versions(history, |version| match version {
                 version if version == one => Version { timestamp: other.timestamp, ..version },
                 version if version == other => Version { timestamp: one.timestamp, ..version },
                 version => version,
             });
         }
-        Change::Retag(read, time) => {
+        Change::SetVersion(read, time) => {
             let Some(read) = pick(&ok_reads, *read) else { return };
             let timestamp = Timestamp(*time);
-            rename(&mut history[read..=read], |version| Version { timestamp, ..version });
+            map_versions(&mut history[read..=read], |version| Version { timestamp, ..version });
         }
-        Change::Retell(write, end) => {
+        Change::SetOutcome(write, end) => {
             let Some(write) = pick(&writes, *write) else { return };
             let version = written_by(history, write).version;
             history[write].outcome = match end {
@@ -199,11 +200,11 @@ fn written_by(history: &[Done], write: usize) -> Record {
     Record { version, value }
 }
 
-fn rename(history: &mut [Done], name: impl Fn(Version) -> Version) {
+fn map_versions(history: &mut [Done], map: impl Fn(Version) -> Version) {
     for done in history {
         match &mut done.outcome {
-            Outcome::Ok(Answer::Written(version)) => *version = name(*version),
-            Outcome::Ok(Answer::Found(Some(record))) => record.version = name(record.version),
+            Outcome::Ok(Answer::Written(version)) => *version = map(*version),
+            Outcome::Ok(Answer::Found(Some(record))) => record.version = map(record.version),
             Outcome::Ok(Answer::Found(None) | Answer::Listed(_))
             | Outcome::Failed(_)
             | Outcome::Unknown(_) => {}

@@ -1,7 +1,7 @@
 //! Differential test of P13 against stateright's linearizability checker, on small random histories of an atomic
 //! register and mutations of them.
 
-#![allow(clippy::print_stdout, reason = "the runner of the tests takes it")]
+#![allow(clippy::print_stdout, reason = "the test runner captures stdout")]
 
 mod histories;
 mod testers;
@@ -45,36 +45,39 @@ fn assert_checkers_agree(
         ..Config::default()
     };
     let mut runner = TestRunner::new_with_rng(config, random);
-    let (good, bad) = (Cell::new(0), Cell::new(0));
-    let ran = runner.run(&(plans, changes), |(plans, changes)| {
+    let (passed, failed) = (Cell::new(0), Cell::new(0));
+    let result = runner.run(&(plans, changes), |(plans, changes)| {
         let mut history = true_history(&plans);
         changes.iter().for_each(|change| apply(&mut history, change));
         let holds = p13(&history);
         prop_assert_eq!(holds, stateright(&history), "{:#?}", history);
-        prop_assert!(holds || !changes.is_empty(), "a true register failed: {:#?}", history);
-        let counted = if holds { &good } else { &bad };
+        prop_assert!(holds || !changes.is_empty(), "an unmodified history failed: {:#?}", history);
+        let counted = if holds { &passed } else { &failed };
         counted.set(counted.get() + 1);
         Ok(())
     });
-    ran.unwrap_or_else(|why| panic!("{why}"));
-    println!("{} histories held, {} failed", good.get(), bad.get());
-    assert!(good.get() > CASES / 10 && bad.get() > CASES / 10, "one verdict is rare");
+    result.unwrap_or_else(|error| panic!("{error}"));
+    println!("{} histories passed, {} failed", passed.get(), failed.get());
+    assert!(
+        passed.get() > CASES / 10 && failed.get() > CASES / 10,
+        "too few histories passed, or too few failed"
+    );
 }
 
 /// Returns whether some order of versions satisfies P13.
 fn some_versions_hold(history: &[Done]) -> bool {
     let writes = indices_where(history, |done| done.action.is_write());
     permutations(writes.len()).iter().any(|order| {
-        let versions = writes.iter().zip(order).map(|(place, turn)| {
-            let node = NodeId(history[*place].node);
-            let Action::Put(_, value, _) = &history[*place].action else {
+        let versions = writes.iter().zip(order).map(|(index, rank)| {
+            let node = NodeId(history[*index].node);
+            let Action::Put(_, value, _) = &history[*index].action else {
                 unreachable!("no deletes")
             };
-            (value.as_str(), Version { timestamp: Timestamp(*turn as u64 + 1), node })
+            (value.as_str(), Version { timestamp: Timestamp(*rank as u64 + 1), node })
         });
         let versions: BTreeMap<&str, Version> = versions.collect();
-        let mut told = history.to_vec();
-        for done in &mut told {
+        let mut relabeled = history.to_vec();
+        for done in &mut relabeled {
             match (&mut done.outcome, &done.action) {
                 (Outcome::Ok(Answer::Written(version)), Action::Put(_, value, _)) => {
                     *version = versions[value.as_str()];
@@ -86,7 +89,7 @@ fn some_versions_hold(history: &[Done]) -> bool {
                 _ => {}
             }
         }
-        p13_holds(&told)
+        p13_holds(&relabeled)
     })
 }
 

@@ -19,11 +19,11 @@ use stateright::semantics::{
 struct Versioned {
     value: Option<String>,
     /// The current version, or a lower bound if it has not been observed.
-    version: Held,
+    version: VersionState,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-enum Held {
+enum VersionState {
     #[default]
     Nothing,
     Known(Version),
@@ -35,22 +35,24 @@ impl Versioned {
     /// Returns the exclusive lower bound on future versions.
     fn floor(&self) -> Option<Version> {
         match self.version {
-            Held::Nothing => None,
-            Held::Known(version) => Some(version),
-            Held::Above(version, _) => version,
+            VersionState::Nothing => None,
+            VersionState::Known(version) => Some(version),
+            VersionState::Above(version, _) => version,
         }
     }
 
     fn read(&mut self, found: Option<&Record>) -> bool {
-        let Some(record) = found else { return matches!(self.version, Held::Nothing) };
+        let Some(record) = found else { return matches!(self.version, VersionState::Nothing) };
         let value = record.value.as_ref().map(|value| value.as_str());
-        let fits = match self.version {
-            Held::Nothing => false,
-            Held::Known(version) => version == record.version,
-            Held::Above(floor, node) => floor < Some(record.version) && node == record.version.node,
+        let is_valid = match self.version {
+            VersionState::Nothing => false,
+            VersionState::Known(version) => version == record.version,
+            VersionState::Above(floor, node) => {
+                floor < Some(record.version) && node == record.version.node
+            }
         };
-        self.version = Held::Known(record.version);
-        fits && value == self.value.as_deref()
+        self.version = VersionState::Known(record.version);
+        is_valid && value == self.value.as_deref()
     }
 }
 
@@ -60,7 +62,7 @@ impl SequentialSpec for Versioned {
 
     /// Applies an operation that never returned: a write with an unknown version.
     fn invoke(&mut self, (action, node): &Self::Op) -> Outcome {
-        self.version = Held::Above(self.floor(), *node);
+        self.version = VersionState::Above(self.floor(), *node);
         self.value = match action {
             Action::Put(_, value, _) => Some(value.clone()),
             Action::PutFor(..) | Action::Delete(..) | Action::Get(..) | Action::List(_) => None,
@@ -68,14 +70,14 @@ impl SequentialSpec for Versioned {
         Outcome::Unknown("in flight")
     }
 
-    fn is_valid_step(&mut self, (action, node): &Self::Op, told: &Outcome) -> bool {
-        match told {
+    fn is_valid_step(&mut self, (action, node): &Self::Op, outcome: &Outcome) -> bool {
+        match outcome {
             Outcome::Ok(Answer::Found(found)) => self.read(found.as_ref()),
             Outcome::Ok(Answer::Written(version)) => {
-                let fits = self.floor() < Some(*version);
+                let is_valid = self.floor() < Some(*version);
                 self.invoke(&(action.clone(), *node));
-                self.version = Held::Known(*version);
-                fits
+                self.version = VersionState::Known(*version);
+                is_valid
             }
             Outcome::Ok(Answer::Listed(_)) | Outcome::Failed(_) | Outcome::Unknown(_) => false,
         }
@@ -84,32 +86,32 @@ impl SequentialSpec for Versioned {
 
 /// Returns the invocations and returns of operations that may have taken effect, in order. Indeterminate writes have no
 /// return, and indeterminate reads are omitted.
-fn moments(history: &[Done]) -> Vec<(usize, bool)> {
-    let mut moments = Vec::new();
+fn events(history: &[Done]) -> Vec<(usize, bool)> {
+    let mut events = Vec::new();
     for (index, done) in history.iter().enumerate() {
         let is_ok =
             matches!(done.outcome, Outcome::Ok(Answer::Written(_)) | Outcome::Ok(Answer::Found(_)));
         let is_unknown = matches!(done.outcome, Outcome::Unknown(_)) && done.action.is_write();
         if is_ok || is_unknown {
-            moments.push((done.invoked, index, true));
+            events.push((done.invoked, index, true));
         }
         if let (true, Some(returned)) = (is_ok, done.returned) {
-            moments.push((returned, index, false));
+            events.push((returned, index, false));
         }
     }
-    moments.sort_unstable();
-    moments.into_iter().map(|(_, index, begins)| (index, begins)).collect()
+    events.sort_unstable();
+    events.into_iter().map(|(_, index, is_invocation)| (index, is_invocation)).collect()
 }
 
 pub fn versions_hold(history: &[Done]) -> bool {
     let mut tester = LinearizabilityTester::new(Versioned::default());
-    for (index, begins) in moments(history) {
+    for (index, is_invocation) in events(history) {
         let done = &history[index];
-        let told = match begins {
+        let result = match is_invocation {
             true => tester.on_invoke(index, (done.action.clone(), NodeId(done.node))),
             false => tester.on_return(index, done.outcome.clone()),
         };
-        told.expect("each operation is a thread of its own");
+        result.expect("each operation has its own thread id");
     }
     tester.is_consistent()
 }
@@ -117,9 +119,9 @@ pub fn versions_hold(history: &[Done]) -> bool {
 /// Returns whether the history is linearizable for stateright's own register, which has no versions or deletes.
 pub fn values_hold(history: &[Done]) -> bool {
     let mut tester = LinearizabilityTester::new(Register(None));
-    for (index, begins) in moments(history) {
+    for (index, is_invocation) in events(history) {
         let done = &history[index];
-        let told = match (begins, &done.action, &done.outcome) {
+        let result = match (is_invocation, &done.action, &done.outcome) {
             (true, Action::Put(_, value, _), _) => {
                 tester.on_invoke(index, RegisterOp::Write(Some(Value::trusted(value))))
             }
@@ -130,7 +132,7 @@ pub fn values_hold(history: &[Done]) -> bool {
             }
             (false, ..) => tester.on_return(index, RegisterRet::WriteOk),
         };
-        told.expect("each operation is a thread of its own");
+        result.expect("each operation has its own thread id");
     }
     tester.is_consistent()
 }
