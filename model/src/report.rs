@@ -86,16 +86,17 @@ pub fn explore(
         std::thread::sleep(PROGRESS_INTERVAL.min(started.elapsed() / 8));
     }
     let checker = checker.join();
-    let of = |expectation: Expectation, is_found: bool| -> Vec<&'static str> {
+    let names_where = |expectation: Expectation, is_found: bool| -> Vec<&'static str> {
         let of_kind = properties.iter().filter(|p| p.expectation == expectation);
         let names = of_kind.map(|property| property.name);
         names.filter(|name| checker.discovery(name).is_some() == is_found).collect()
     };
-    let (violated, possible) = (of(Expectation::Always, true), of(Expectation::Sometimes, true));
+    let (violated, possible) =
+        (names_where(Expectation::Always, true), names_where(Expectation::Sometimes, true));
     let is_cut_short = options.stop_at_first && !violated.is_empty();
     let (wanted, until) = match (is_cut_short, options.shortest_examples) {
         // The threads find violations in arbitrary order, so search for the shallowest one of any property.
-        (true, _) => ([violated, of(Expectation::Always, false)].concat(), Until::Any),
+        (true, _) => ([violated, names_where(Expectation::Always, false)].concat(), Until::Any),
         (false, true) => ([violated, possible.clone()].concat(), Until::All),
         (false, false) => (violated, Until::All),
     };
@@ -123,7 +124,7 @@ pub fn explore(
         is_complete: checker.is_done() && !is_cut_short,
         violated,
         seen,
-        impossible: of(Expectation::Sometimes, false),
+        impossible: names_where(Expectation::Sometimes, false),
         setup,
     }
 }

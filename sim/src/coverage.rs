@@ -282,7 +282,7 @@ pub fn never() -> Vec<(&'static str, &'static str)> {
     let events = Sometimes::VARIANTS.iter().map(|event| (event.into(), event.when()));
     let reason = |(name, when)| match when {
         At(_) => None,
-        Never(why) => Some((name, why)),
+        Never(reason) => Some((name, reason)),
     };
     notes.chain(events).filter_map(reason).collect()
 }

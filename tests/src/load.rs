@@ -162,10 +162,10 @@ impl<'a> Client<'a> {
 
     fn connection(
         &self,
-        at: usize,
+        offset: usize,
         current: Option<(u16, Connection)>,
     ) -> Option<(u16, Connection)> {
-        let wanted = self.load.node(self.number + at);
+        let wanted = self.load.node(self.number + offset);
         if let Some((node, connection)) = current
             && node == wanted
         {
@@ -184,8 +184,8 @@ impl<'a> Client<'a> {
         let current = self.writer.take();
         self.writer = self.connection(0, current);
         let Some((node, connection)) = &mut self.writer else { return };
-        let at = value as usize % KEYS;
-        let (key, history) = (key(self.number, at), &mut self.histories[at]);
+        let key_index = value as usize % KEYS;
+        let (key, history) = (key(self.number, key_index), &mut self.histories[key_index]);
         match connection.set::<_, _, ()>(key, value) {
             Ok(()) => {
                 history.written(value);
@@ -207,21 +207,23 @@ impl<'a> Client<'a> {
         let current = self.reader.take();
         self.reader = self.connection(1, current);
         let Some((node, connection)) = &mut self.reader else { return };
-        let at = value as usize % KEYS;
-        match connection.get::<_, Option<u64>>(key(self.number, at)) {
+        let key_index = value as usize % KEYS;
+        match connection.get::<_, Option<u64>>(key(self.number, key_index)) {
             Ok(found) => {
                 let verdict = match self.level {
                     // The value may be stale, but must have been written to this key.
                     Level::One => {
-                        match found.is_none_or(|f| f <= value && f % KEYS as u64 == at as u64) {
+                        match found
+                            .is_none_or(|f| f <= value && f % KEYS as u64 == key_index as u64)
+                        {
                             true => Ok(()),
                             false => Err(Violation::Early(found)),
                         }
                     }
-                    Level::Quorum | Level::Linearizable => self.histories[at].read(found),
+                    Level::Quorum | Level::Linearizable => self.histories[key_index].read(found),
                 };
                 verdict.unwrap_or_else(|error| {
-                    panic!("{} via node index {node}: {error}", key(self.number, at));
+                    panic!("{} via node index {node}: {error}", key(self.number, key_index));
                 });
                 self.load.done.fetch_add(1, Ordering::Relaxed);
             }
@@ -245,8 +247,8 @@ fn open(address: SocketAddr, level: Level) -> RedisResult<Connection> {
     Ok(connection)
 }
 
-fn key(client: usize, at: usize) -> String {
-    format!("c{client}-{at}")
+fn key(client: usize, key_index: usize) -> String {
+    format!("c{client}-{key_index}")
 }
 
 /// Runs the clients while `act` changes the ring, then checks every key's history through each node in `last`.
@@ -274,8 +276,8 @@ pub fn under_load(cluster: &Cluster, load: &Load, last: &[u16], act: impl FnOnce
     for node in last {
         let mut connection = cluster.connect(*node);
         for (number, histories) in histories.iter_mut().enumerate() {
-            for (at, history) in histories.iter_mut().enumerate() {
-                check_final_value(&mut connection, number, at, history);
+            for (key_index, history) in histories.iter_mut().enumerate() {
+                check_final_value(&mut connection, number, key_index, history);
             }
         }
     }
@@ -283,8 +285,13 @@ pub fn under_load(cluster: &Cluster, load: &Load, last: &[u16], act: impl FnOnce
 
 /// Checks that a key's final value agrees with its history. It must agree at once, except for writes at ONE, which may
 /// reach a majority only after anti-entropy.
-fn check_final_value(connection: &mut Connection, number: usize, at: usize, history: &mut History) {
-    let key = key(number, at);
+fn check_final_value(
+    connection: &mut Connection,
+    number: usize,
+    key_index: usize,
+    history: &mut History,
+) {
+    let key = key(number, key_index);
     let is_immediate = CLIENTS[number] != Level::One;
     eventually(&format!("the last write of {key}"), || match connection.get(&key) {
         Ok(found) => match history.read(found) {

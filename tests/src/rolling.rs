@@ -172,14 +172,15 @@ fn open(node: &str) -> redis::RedisResult<Connection> {
 fn slots(cluster: &Cluster) -> BTreeMap<String, u64> {
     let ring = eventually("a ring", || ring(0, cluster));
     let members = ring["members"].as_array().expect("members").iter();
-    let of = |member: &Value| Some((member["id"].as_str()?.to_string(), member["slots"].as_u64()?));
-    members.map(|member| of(member).expect("a member")).collect()
+    let slot_count =
+        |member: &Value| Some((member["id"].as_str()?.to_string(), member["slots"].as_u64()?));
+    members.map(|member| slot_count(member).expect("a member")).collect()
 }
 
 fn moved(before: &BTreeMap<String, u64>, after: &BTreeMap<String, u64>) -> u64 {
     let ids: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
-    let of = |slots: &BTreeMap<String, u64>, id| slots.get(id).copied().unwrap_or(0);
-    ids.into_iter().map(|id| of(before, id).abs_diff(of(after, id))).sum()
+    let count_in = |slots: &BTreeMap<String, u64>, id| slots.get(id).copied().unwrap_or(0);
+    ids.into_iter().map(|id| count_in(before, id).abs_diff(count_in(after, id))).sum()
 }
 
 /// Restarts the nodes of a cluster in turn, `trial.rounds` times in total. Calls `on_round` after each restart with the

@@ -8,7 +8,7 @@ const MAX_SHRINK_ITERS: u32 = 100_000;
 /// Returns a configuration that runs `cases` cases, unless `PROPTEST_CASES` overrides it.
 ///
 /// A failure prints the minimal failing input, which should become a named test. No seed file is written: a seed yields
-/// a different input as soon as a strategy changes, and a generated directory goes unnoticed.
+/// a different input as soon as a strategy changes, and a generated seed directory is easy to overlook.
 pub fn cases(cases: u32) -> ProptestConfig {
     let max_shrink_iters = MAX_SHRINK_ITERS;
     ProptestConfig {

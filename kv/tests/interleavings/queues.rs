@@ -140,8 +140,8 @@ fn loom_concurrent_replies_reach_their_sessions_once() {
             assert!(take(&of_first, &mut taken[0]));
         }
         assert!(take(&of_second, &mut taken[1]));
-        let mut sequences = taken.map(|of| of.iter().map(|(at, _)| *at).collect::<Vec<_>>());
-        sequences.iter_mut().for_each(|of| of.sort_unstable());
+        let mut sequences = taken.map(|items| items.iter().map(|(at, _)| *at).collect::<Vec<_>>());
+        sequences.iter_mut().for_each(|sequence| sequence.sort_unstable());
         assert_eq!(sequences, [vec![1, 11], vec![1]]);
     });
 }

@@ -19,23 +19,23 @@ use crate::actor::{ActorMessage, CLIENTS, Node, RingInput, actor_of, node_of};
 
 thread_local! {
     /// Set during a step, in which a panic is reported as a violated property.
-    static IS_STEP: Cell<bool> = const { Cell::new(false) };
+    static IN_STEP: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Silences panics of the core during a step. They are reported as violations of the invariant property instead.
 pub fn quiet_panics() {
     let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        if !IS_STEP.get() {
+        if !IN_STEP.get() {
             previous_hook(panic);
         }
     }));
 }
 
 fn quietly(act: impl FnOnce()) -> std::thread::Result<()> {
-    IS_STEP.set(true);
+    IN_STEP.set(true);
     let result = catch_unwind(AssertUnwindSafe(act));
-    IS_STEP.set(false);
+    IN_STEP.set(false);
     result
 }
 
@@ -43,30 +43,30 @@ impl ClusterModel {
     /// Returns the reaction of a node in this state to a stimulus, from the cache if possible.
     pub(super) fn reaction(
         &self,
-        at: usize,
+        node_index: usize,
         before: &Hashed<NodeState>,
         stimulus: &Stimulus<'_>,
     ) -> Arc<Reaction> {
         let mut hasher = DefaultHasher::new();
-        (at, stimulus).hash(&mut hasher);
+        (node_index, stimulus).hash(&mut hasher);
         let (state, stimulus_hash) = (before.fingerprint(), hasher.finish());
         let cached =
             self.reactions.partition(state).reactions.get(&(state, stimulus_hash)).cloned();
         cached.unwrap_or_else(|| {
-            let new = Arc::new(self.react(at, before, stimulus));
+            let new = Arc::new(self.react(node_index, before, stimulus));
             self.reactions.partition(state).reactions.insert((state, stimulus_hash), new.clone());
             new
         })
     }
 
     /// Runs the node's state machines on a stimulus.
-    fn react(&self, at: usize, before: &NodeState, stimulus: &Stimulus<'_>) -> Reaction {
-        let (node, id) = (self.node(at), Id::from(at));
+    fn react(&self, node_index: usize, before: &NodeState, stimulus: &Stimulus<'_>) -> Reaction {
+        let (node, id) = (self.node(node_index), Id::from(node_index));
         let (mut out, mut state) = (Out::new(), Cow::Borrowed(&before.state));
         let change = |input| (Id::from(CLIENTS), ActorMessage::Change(input));
         let loses_power = matches!(stimulus, Stimulus::LosesPower);
         let result = quietly(|| {
-            let (from, message_in) = match stimulus {
+            let (from, incoming) = match stimulus {
                 Stimulus::Fires(timer) => {
                     return node.on_timeout(id, &mut state, timer, &mut out);
                 }
@@ -83,13 +83,13 @@ impl ClusterModel {
                     (actor_of(envelope.from), ActorMessage::Peer(envelope.message.clone()))
                 }
                 Stimulus::Learns(ring) => change(RingInput::Install(self.rings[*ring].clone())),
-                Stimulus::Changes(wanted) => {
-                    change(RingInput::Change(self.setup.changes[*wanted].1.clone()))
+                Stimulus::Changes(index) => {
+                    change(RingInput::Change(self.setup.changes[*index].1.clone()))
                 }
             };
-            node.on_msg(id, &mut state, from, message_in, &mut out);
+            node.on_msg(id, &mut state, from, incoming, &mut out);
         });
-        let (effects, is_silent) = self.effects(at, out);
+        let (effects, is_silent) = self.effects(node_index, out);
         let mut reaction = Reaction {
             after: None,
             effects,
@@ -113,7 +113,7 @@ impl ClusterModel {
     }
 
     /// Returns the externally visible effects of a step, and whether it sent nothing and armed no timer.
-    pub(super) fn effects(&self, at: usize, out: Out<Node>) -> (Vec<Effect>, bool) {
+    pub(super) fn effects(&self, node_index: usize, out: Out<Node>) -> (Vec<Effect>, bool) {
         let (mut effects, mut is_silent) = (Vec::new(), true);
         for command in out {
             match command {
@@ -124,7 +124,7 @@ impl ClusterModel {
                     is_silent = false;
                     let exists = usize::from(to) < self.setup.clocks.len();
                     if exists && !self.setup.dead.contains(&node_of(to)) {
-                        let (from, to) = (node_of(Id::from(at)), node_of(to));
+                        let (from, to) = (node_of(Id::from(node_index)), node_of(to));
                         effects.push(Effect::Sends(Hashed::new(Envelope { from, to, message })));
                     }
                 }

@@ -153,7 +153,7 @@ fn shrinking_is_minimal_and_independent_of_job_count() {
     // The minimal case is an in-flight put, a get that observes it, and a get that does not.
     let Scenario { operations, faults, network, .. } = &one.scenario;
     assert!(operations.len() <= 3 && faults.is_empty(), "{}", one.scenario.text());
-    assert!(network.schedule.as_ref().is_some_and(|few| few.len() <= 5), "{network:?}");
+    assert!(network.schedule.as_ref().is_some_and(|schedule| schedule.len() <= 5), "{network:?}");
     let parsed = Scenario::parse(&one.scenario.text()).unwrap();
     let violation = run::<Buggy>(&parsed, false).violation.unwrap();
     assert_eq!(violation.property, "NeverBack");

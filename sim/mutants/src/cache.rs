@@ -90,7 +90,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("kept.json");
         let found = sites::find("fn f(a: u32, b: u32) -> bool {\n    a < b && b < a\n}").unwrap();
-        let of = |at: usize, text| Mutant {
+        let mutant_at = |at: usize, text| Mutant {
             number: 1,
             file: "f.rs".into(),
             line: String::new(),
@@ -104,9 +104,9 @@ mod tests {
             is_same: false,
         };
         let mut cache = VerdictCache::read(&path, 1, false);
-        assert_eq!(cache.words(&of(0, 1), &["unit"], false), []);
-        cache.note(&of(0, 1), &[("unit", verdict(Some("a test")))]).unwrap();
-        cache.note(&of(1, 1), &[("unit", verdict(None))]).unwrap();
+        assert_eq!(cache.words(&mutant_at(0, 1), &["unit"], false), []);
+        cache.note(&mutant_at(0, 1), &[("unit", verdict(Some("a test")))]).unwrap();
+        cache.note(&mutant_at(1, 1), &[("unit", verdict(None))]).unwrap();
         for (tree, text, no_cache, is_cached) in [
             (1, 1, false, [true, true]),
             (2, 1, false, [true, false]),
@@ -114,16 +114,20 @@ mod tests {
             (1, 1, true, [false, false]),
         ] {
             let cache = VerdictCache::read(&path, tree, no_cache);
-            let words = [0, 1].map(|at| !cache.words(&of(at, text), &["unit"], false).is_empty());
+            let words =
+                [0, 1].map(|at| !cache.words(&mutant_at(at, text), &["unit"], false).is_empty());
             assert_eq!(words, is_cached, "{tree} {text} {no_cache}");
         }
         let later = VerdictCache::read(&path, 2, false);
         assert_eq!(
-            later.words(&of(1, 1), &["unit"], true).len(),
+            later.words(&mutant_at(1, 1), &["unit"], true).len(),
             1,
             "explained survivors stay cached"
         );
         // Verdicts of an engine that no longer exists are ignored.
-        assert_eq!(VerdictCache::read(&path, 1, false).words(&of(0, 1), &["model"], false), []);
+        assert_eq!(
+            VerdictCache::read(&path, 1, false).words(&mutant_at(0, 1), &["model"], false),
+            []
+        );
     }
 }

@@ -113,7 +113,7 @@ pub fn all(tree: &Path, progress: impl Fn(String)) -> Result<Vec<Engine>> {
         test(tree, &[&["-p", "kv", "--no-default-features", "--lib"], &CHECKED[..]].concat())?;
     let trace = test(tree, &["-p", "model", "--test", "trace"])?;
     let costs = test(tree, &["-p", "sim", "--test", "costs"])?;
-    let words = |of: &[&str]| of.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let words = |args: &[&str]| args.iter().map(ToString::to_string).collect::<Vec<_>>();
     let seeds = SEEDS.to_string();
     let sweep = words(&["--jobs", "1", "--stop-at-first", "--json", "--seeds", &seeds]);
     let explore = words(&["--threads", "1", "--stop-at-first", "--json"]);
@@ -163,9 +163,9 @@ fn listed(program: &Path, filter: &str) -> Result<Vec<String>> {
 }
 
 /// Builds a test binary and returns its path.
-fn test(tree: &Path, of: &[&str]) -> Result<PathBuf> {
+fn test(tree: &Path, target_args: &[&str]) -> Result<PathBuf> {
     let (mut command, _) = cargo(tree, "test", MADSIM, "target");
-    command.args(FAST).args(of).args(["--no-run", "--message-format=json"]);
+    command.args(FAST).args(target_args).args(["--no-run", "--message-format=json"]);
     let built = succeeds(command.output().context("cannot run cargo")?)?;
     let output = String::from_utf8_lossy(&built.stdout);
     let mut programs = output.lines().filter_map(|line| {
@@ -173,7 +173,7 @@ fn test(tree: &Path, of: &[&str]) -> Result<PathBuf> {
         output["profile"]["test"].as_bool().filter(|is_test| *is_test)?;
         output["executable"].as_str().map(PathBuf::from)
     });
-    programs.next().with_context(|| format!("no test binary for {of:?}"))
+    programs.next().with_context(|| format!("no test binary for {target_args:?}"))
 }
 
 impl Engine {
@@ -352,13 +352,13 @@ mod tests {
 
     #[test]
     fn failure_name_is_parsed_from_each_output_format() {
-        let of = |output: &str| parse_failure(output);
+        let parse = |output: &str| parse_failure(output);
         let sweep = r#"{"failed": [{"seed": 4, "property": "P3"}]}"#;
-        assert_eq!(of(sweep), (Some("P3".into()), Some(5)));
+        assert_eq!(parse(sweep), (Some("P3".into()), Some(5)));
         let models = r#"{"models": [{"violated": []}, {"violated": ["P4"]}]}"#;
-        assert_eq!(of(models), (Some("P4".into()), None));
+        assert_eq!(parse(models), (Some("P4".into()), None));
         let tests = "test a::b ... ok\ntest a::c ... FAILED\n";
-        assert_eq!(of(tests), (Some("a::c".into()), None));
-        assert_eq!(of("test a::b ... "), (Some("crash".into()), None));
+        assert_eq!(parse(tests), (Some("a::c".into()), None));
+        assert_eq!(parse("test a::b ... "), (Some("crash".into()), None));
     }
 }

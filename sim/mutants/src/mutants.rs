@@ -170,14 +170,14 @@ fn is_near(error_lines: &BTreeMap<String, BTreeSet<usize>>, mutant: &Mutant, rea
 
 /// Returns all files of the core, with these mutants applied.
 fn changed(texts: &BTreeMap<String, String>, mutants: &[Mutant]) -> Vec<(String, String)> {
-    let of = |(file, text): (&String, &String)| {
+    let instrument_file = |(file, text): (&String, &String)| {
         let ours = mutants.iter().filter(|mutant| mutant.file == *file);
         let sites: Vec<(u32, &Site)> = ours.map(|mutant| (mutant.number, &mutant.site)).collect();
         let end = if *file == format!("{CORE}/mod.rs") { "\npub mod mutants;\n" } else { "" };
         (file.clone(), sites::changed(text, &sites) + end)
     };
     let switch = (format!("{CORE}/mutants.rs"), include_str!("switch.rs").to_string());
-    texts.iter().map(of).chain([switch]).collect()
+    texts.iter().map(instrument_file).chain([switch]).collect()
 }
 
 /// Returns the lines that have compile errors, by file.

@@ -58,10 +58,10 @@ impl Matrix {
     }
 
     /// Returns the number of survivors that change no simulated event, and the score without them.
-    fn score_of_others(&self) -> (usize, f64) {
-        let (caught, left): (Vec<&MutantResult>, _) =
+    fn score_without_identical(&self) -> (usize, f64) {
+        let (caught, survivors): (Vec<&MutantResult>, _) =
             self.results.iter().partition(|result| result.is_caught());
-        let same = left.iter().filter(|result| result.is_same()).count();
+        let same = survivors.iter().filter(|result| result.is_same()).count();
         (same, 100.0 * caught.len() as f64 / (self.results.len() - same).max(1) as f64)
     }
 
@@ -87,18 +87,22 @@ impl Matrix {
             }
         }
         let caught: Vec<_> = self.results.iter().map(MutantResult::catchers).collect();
-        let of = |engine| {
-            let by = caught.iter().filter(|by| by.contains(&engine));
-            (engine, by.clone().count(), by.filter(|by| by.len() == 1).count())
+        let totals = |engine| {
+            let detectors = caught.iter().filter(|detectors| detectors.contains(&engine));
+            (
+                engine,
+                detectors.clone().count(),
+                detectors.filter(|detectors| detectors.len() == 1).count(),
+            )
         };
-        engines.into_iter().map(of).collect()
+        engines.into_iter().map(totals).collect()
     }
 
     /// Returns how many mutants the simulation detected within this many seeds.
-    fn within(&self, seeds: u64) -> usize {
+    fn detected_within(&self, seeds: u64) -> usize {
         let verdicts = self.results.iter().flat_map(|result| &result.verdicts);
-        let ours = verdicts.filter(|(engine, _)| *engine == "simulation");
-        ours.filter(|(_, verdict)| verdict.seeds.is_some_and(|took| took <= seeds)).count()
+        let simulated = verdicts.filter(|(engine, _)| *engine == "simulation");
+        simulated.filter(|(_, verdict)| verdict.seeds.is_some_and(|needed| needed <= seeds)).count()
     }
 
     /// Renders `docs/reports/mutants.md`.
@@ -111,12 +115,12 @@ impl Matrix {
         );
         let (results, drawn, candidates) = (self.results.len(), self.drawn, self.candidates);
         let hours = self.took().as_secs_f64() / 3_600.0;
-        let (same, of_others) = self.score_of_others();
+        let (same, adjusted_score) = self.score_without_identical();
         let _ = writeln!(
             page,
             "Of {candidates} possible mutants, {drawn} were sampled and {results} compiled and ran. The engines detected **{:.1} %**.\n\
              Of the survivors, {same} are executed in {SEEDS} simulated runs without changing any event; excluding those, the score is\n\
-             {of_others:.1} %. Each survivor has an explanation below, from reading the code. The run took {hours:.1} core-hours,\n\
+             {adjusted_score:.1} %. Each survivor has an explanation below, from reading the code. The run took {hours:.1} core-hours,\n\
              without the build.\n\n\
              | engine | detected | by it alone |\n| --- | --- | --- |",
             self.score(),
@@ -128,7 +132,7 @@ impl Matrix {
                  within a given number of seeds:\n\n\
                  | seeds | mutants |\n| --- | --- |\n";
         for seeds in [1, 3, 10, 30, SEEDS] {
-            let _ = writeln!(page, "| {seeds} | {} |", self.within(seeds));
+            let _ = writeln!(page, "| {seeds} | {} |", self.detected_within(seeds));
         }
         page += "\n## By file\n\n| file | mutants | detected |\n| --- | --- | --- |\n";
         let mut files: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
@@ -159,18 +163,18 @@ impl Matrix {
     pub fn json(&self) -> Value {
         let results = self.results.iter().map(|result| {
             let verdicts = result.verdicts.iter().map(|(engine, verdict)| {
-                let of = json!({
+                let fields = json!({
                     "failed": verdict.failed, "seeds": verdict.seeds, "same_runs": verdict.is_same,
                     "seconds": verdict.took.as_secs_f64(),
                 });
-                ((*engine).to_string(), of)
+                ((*engine).to_string(), fields)
             });
             let verdicts: serde_json::Map<String, Value> = verdicts.collect();
             json!({ "mutant": result.mutant.name(), "judges": verdicts })
         });
         json!({
             "changes": self.candidates, "drawn": self.drawn, "caught_percent": self.score(),
-            "same_runs": self.score_of_others().0, "caught_percent_of_others": self.score_of_others().1,
+            "same_runs": self.score_without_identical().0, "caught_percent_of_others": self.score_without_identical().1,
             "mutants": results.collect::<Vec<_>>(),
         })
     }

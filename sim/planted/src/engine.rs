@@ -140,7 +140,7 @@ impl Found {
 
     /// Returns whether the failure is one of those expected. Any other is unrelated to the bug, or not understood.
     pub fn is_among(&self, may_fail: &[String]) -> bool {
-        self.properties().any(|of| may_fail.iter().any(|may| may == of))
+        self.properties().any(|checked| may_fail.iter().any(|may| may == checked))
     }
 
     /// Returns the violated properties. One model invariant may cover several.
@@ -155,7 +155,7 @@ impl Found {
         match &self.replay {
             Replay::None => true,
             Replay::As(property) => {
-                self.properties().any(|of| of == property) || may_fail.contains(property)
+                self.properties().any(|checked| checked == property) || may_fail.contains(property)
             }
             Replay::Impossible(_) => has_no_replay_header,
         }
@@ -227,7 +227,8 @@ fn shrink(mut command: Command, seed: u64, world: [&str; 2], file: &Path) -> Res
     command.args(["shrink", "--json", "--seed", &seed, "--budget", &budget]);
     command.args(world).arg("--save").arg(file);
     let small = json(&mut command)?;
-    let count = |of: &str| small[of].as_u64().with_context(|| format!("missing count of {of}"));
+    let count =
+        |field: &str| small[field].as_u64().with_context(|| format!("missing count of {field}"));
     let (operations, faults) = (count("operations")?, count("faults")? + count("changes")?);
     Ok(Shrunk { operations, faults, seconds: started.elapsed().as_secs_f64() })
 }

@@ -154,8 +154,9 @@ mod tests {
 
     #[test]
     fn speedup_compares_medians_and_is_zero_if_hunts_miss() {
-        let of = |seconds: &[f64], found| Searches { seconds: seconds.to_vec(), found };
-        let (plain, focused, hunt) = (of(&[9.0, 1.0, 6.0], 2), of(&[4.0], 1), of(&[2.0, 3.0], 2));
+        let searches = |seconds: &[f64], found| Searches { seconds: seconds.to_vec(), found };
+        let (plain, focused, hunt) =
+            (searches(&[9.0, 1.0, 6.0], 2), searches(&[4.0], 1), searches(&[2.0, 3.0], 2));
         let mut cost = BugCost { id: "a".into(), plain, focused, hunt };
         let line = "a: plain seeds 6.00 s (1 missed), focused seeds 4.00 s, hunts 2.00 s: 3.00 times faster";
         assert_eq!(cost.line(), line);

@@ -287,11 +287,11 @@ fn summary(rows: &[String], engine: Engine) -> Option<String> {
     }
     let found = ours.iter().filter(|row| !row[4].starts_with("NOT FOUND")).count();
     let numbers = |cell: usize, index: usize| {
-        let of = |row: &Vec<&str>| {
+        let parse_row = |row: &Vec<&str>| {
             let words = row.get(cell)?.split(' ').filter_map(|word| word.parse::<u64>().ok());
             words.take(index + 1).nth(index)
         };
-        let mut all: Vec<u64> = ours.iter().filter_map(of).collect();
+        let mut all: Vec<u64> = ours.iter().filter_map(parse_row).collect();
         all.sort_unstable();
         all.get(all.len().saturating_sub(1) / 2).copied()
     };

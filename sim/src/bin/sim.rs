@@ -163,8 +163,11 @@ impl WhichArgs {
         if world == World::Full {
             servers::check_commands(&scenario)?;
         }
-        let parts = |of: &Scenario| {
-            of.faults.len() + of.changes.len() + of.cut_off.len() + usize::from(of.stale.is_some())
+        let parts = |scenario: &Scenario| {
+            scenario.faults.len()
+                + scenario.changes.len()
+                + scenario.cut_off.len()
+                + usize::from(scenario.stale.is_some())
         };
         let (all, fitted) = (parts(&scenario), world.fit(scenario));
         if self.file.is_some() && parts(&fitted) < all {

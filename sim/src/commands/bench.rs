@@ -37,7 +37,7 @@ struct Round {
 pub fn command(as_json: bool) -> Result<bool> {
     let rounds = measure()?;
     let rate = |count: f64, cpu: Duration| count / cpu.as_secs_f64();
-    let median_of = |of: &dyn Fn(&Round) -> f64| median(rounds.iter().map(of).collect());
+    let median_of = |metric: &dyn Fn(&Round) -> f64| median(rounds.iter().map(metric).collect());
     let ours = median_of(&|round| rate(round.messages as f64, round.cpu));
     let bare = median_of(&|round| rate(round.messages as f64, round.bare_cpu));
     let ratio = median_of(&|round| round.bare_cpu.as_secs_f64() / round.cpu.as_secs_f64());

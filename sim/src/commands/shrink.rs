@@ -47,7 +47,7 @@ pub fn command(
     let shrunk = shrink::<Store>(
         scenario,
         budget,
-        |of, keep| world.run(of, keep),
+        |candidate, keep| world.run(candidate, keep),
         |shrunk| {
             // Save the best result so far, in case the process is interrupted.
             let _ = file::replace(&save, &file(shrunk, &commit));

@@ -62,7 +62,8 @@ fn is_purged(
 ) -> impl Fn(&Key, Version) -> bool {
     move |key, version| {
         let mut others = pending_purges.values().flatten();
-        collected.has(key, version) || others.any(|(_, of, known)| of == key && *known >= version)
+        collected.has(key, version)
+            || others.any(|(_, other_key, known)| other_key == key && *known >= version)
     }
 }
 
@@ -139,10 +140,10 @@ impl Watch<Store> for StoreWatch {
             .chain(recovered.keys())
             .find(differs)
             .expect("unequal maps differ in some key");
-        let of = |records: &BTreeMap<Key, Record>| {
+        let version_in = |records: &BTreeMap<Key, Record>| {
             format_version(records.get(key).map(|record| record.version))
         };
-        let (held, recovered) = (of(&held), of(&recovered));
+        let (held, recovered) = (version_in(&held), version_in(&recovered));
         let message =
             format!("bad recovery: {id} restarted with {held}, but its journal has {recovered}");
         Err(Violation::new("P2", message).about(key.as_str()))
@@ -350,7 +351,7 @@ fn check_purgeable(
     let entries = hosts.entries(id.0, 0);
     let written = entries.iter().flat_map(|entries| entries.iter().rev());
     let value = written.into_iter().find_map(|entry| match entry {
-        Entry::Record(of, record) if of == key && record.version == version => {
+        Entry::Record(entry_key, record) if entry_key == key && record.version == version => {
             Some(record.value.clone())
         }
         _ => None,

@@ -81,11 +81,11 @@ mod tests {
         let addresses: Vec<String> = (1..=5).map(|node| format!("node{node}:1")).collect();
         let ring = Ring::form(&addresses, 3, 256).unwrap();
         assert_eq!(check(&ring), Ok(()));
-        let of = |slot: Slot| {
+        let owners_of = |slot: Slot| {
             let all = successors(&ring, slot, MemberState::is_old);
             (all.clone(), all)
         };
-        assert_eq!(check_all(&ring, of), Ok(()));
+        assert_eq!(check_all(&ring, owners_of), Ok(()));
         let wrong: [fn(Owners) -> Owners; 4] = [
             // Wrong order.
             |(mut old, new)| {
@@ -102,7 +102,7 @@ mod tests {
             },
         ];
         for corrupt in wrong {
-            let violation = check_all(&ring, |slot| corrupt(of(slot))).unwrap_err();
+            let violation = check_all(&ring, |slot| corrupt(owners_of(slot))).unwrap_err();
             assert_eq!(violation.property, INVARIANT);
         }
     }

@@ -202,7 +202,8 @@ impl QuorumDurability {
         is_purged: IsPurged<'_>,
         ring: &Ring,
     ) -> Result<(), Violation> {
-        let evicted = ring.members().iter().filter(|(_, of)| of.state == MemberState::Evicted);
+        let evicted =
+            ring.members().iter().filter(|(_, member)| member.state == MemberState::Evicted);
         self.gone.extend(evicted.map(|(node, _)| *node));
         self.change = ring.is_joint().then(|| Change {
             epoch: ring.epoch(),

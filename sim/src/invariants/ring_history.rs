@@ -46,14 +46,14 @@ impl Rings {
 
     /// Returns the minimum size of a replica set, old or new, over all rings.
     pub fn least_owners(&self) -> usize {
-        let of = |ring: &Arc<Ring>| {
+        let owner_count = |ring: &Arc<Ring>| {
             let count = |include: fn(MemberState) -> bool| {
                 ring.members().values().filter(|member| include(member.state)).count()
             };
             let members = count(MemberState::is_old).min(count(MemberState::is_new));
             members.min(ring.replication())
         };
-        self.by_epoch.values().map(of).min().unwrap_or(0)
+        self.by_epoch.values().map(owner_count).min().unwrap_or(0)
     }
 
     /// Returns whether every ring had at least two members that were not joining.

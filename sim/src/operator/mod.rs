@@ -413,8 +413,8 @@ impl Operator<Store> for StoreOperator {
 
     fn asked(&mut self, world: &mut World<Store>, node: u32, action: &Action) {
         let key = Key::trusted(action.key());
-        let of = |node: &kv::node::Node<_>| node.inspect_key(&key, |shard| shard.epoch());
-        let epoch = inspect(&world.hosts, NodeId(node), of);
+        let epoch_of = |node: &kv::node::Node<_>| node.inspect_key(&key, |shard| shard.epoch());
+        let epoch = inspect(&world.hosts, NodeId(node), epoch_of);
         let newest = self.newest.epoch().0;
         match epoch.map_or(0, |epoch| newest.saturating_sub(epoch.0)) {
             0 => {}

@@ -64,7 +64,7 @@ impl StoreOperator {
         let address = self.newest.members().get(&node).map(|member| &member.address);
         for wanted in &mut self.pending {
             let is_dependent = match &wanted.change {
-                Change::Evict(of) => *of == node && wanted.is_dead,
+                Change::Evict(evicted) => *evicted == node && wanted.is_dead,
                 Change::Join(joiner) => Some(&joiner.address) == address,
                 Change::Leave(_) | Change::Cancel(_) | Change::Client(..) => false,
             };

@@ -127,7 +127,8 @@ fn is_beyond_horizon(
     version: Version,
 ) -> bool {
     let slot = ring.slot_of(key);
-    let of_slot = collected.iter().filter(|(of, _)| ring.slot_of(of.as_str()) == slot);
+    let of_slot =
+        collected.iter().filter(|(other_key, _)| ring.slot_of(other_key.as_str()) == slot);
     of_slot.map(|(_, last)| last.timestamp).max() >= Some(version.timestamp)
 }
 
@@ -167,9 +168,10 @@ pub fn difference(
     let members = ring.members().keys().copied();
     let digests: BTreeMap<NodeId, BTreeMap<Slot, u64>> = members
         .map(|node| {
-            let of = |shard| inspect(hosts, node, |n| n.inspect(shard, |shard| shard.digests()));
+            let digests_of =
+                |shard| inspect(hosts, node, |n| n.inspect(shard, |shard| shard.digests()));
             let shards = inspect(hosts, node, |node| node.shards()).unwrap_or(0);
-            (node, (0..shards).filter_map(of).flatten().collect())
+            (node, (0..shards).filter_map(digests_of).flatten().collect())
         })
         .collect();
     for slot in digests.values().flat_map(BTreeMap::keys) {

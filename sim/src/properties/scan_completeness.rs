@@ -72,7 +72,7 @@ pub fn check(
         if lists.is_empty() {
             continue;
         }
-        let of_key = written.iter().filter(|((of, _), _)| of.as_str() == key);
+        let of_key = written.iter().filter(|((written_key, _), _)| written_key.as_str() == key);
         let journals = of_key.map(|((_, version), value)| KeyState::new(*version, value.as_ref()));
         let clients = indices.iter().filter_map(|index| KeyState::from_op(&history[*index]));
         let states: Vec<KeyState> = journals.chain(clients).collect();

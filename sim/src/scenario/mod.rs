@@ -184,7 +184,7 @@ impl Setup for Cluster {
         if let Some(journal) = &self.journal {
             journal.check()?;
         }
-        self.shards.iter().try_for_each(|of| within("cluster.shards", *of, 1..=1_024))?;
+        self.shards.iter().try_for_each(|count| within("cluster.shards", *count, 1..=1_024))?;
         check_config(&self.config)
     }
 }

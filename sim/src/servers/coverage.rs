@@ -83,12 +83,12 @@ pub enum Sometimes {
 
 /// Returns the coverage assertions of a sweep. If clients use only one level, omits those that need another.
 pub fn gates(only: Option<Level>) -> Vec<Gate> {
-    let faults = FaultName::VARIANTS.iter().filter(|of| !UNSUPPORTED_FAULTS.contains(of));
-    let mut gates: Vec<Gate> = faults.map(|of| Gate::new(Topic::Fault, of.name())).collect();
+    let faults = FaultName::VARIANTS.iter().filter(|fault| !UNSUPPORTED_FAULTS.contains(fault));
+    let mut gates: Vec<Gate> = faults.map(|fault| Gate::new(Topic::Fault, fault.name())).collect();
     gates.extend(Drill::VARIANTS.iter().map(|name| Gate::new(Topic::Fault, *name)));
     for level in Level::EVERY.iter().filter(|level| only.is_none_or(|only| only == **level)) {
-        let of = |kind| Gate::new(Topic::Operation, format!("{kind} {level} ok"));
-        gates.extend(["put", "delete", "get"].map(of));
+        let ok_gate = |kind| Gate::new(Topic::Operation, format!("{kind} {level} ok"));
+        gates.extend(["put", "delete", "get"].map(ok_gate));
     }
     if only.is_none_or(|only| only == Level::Quorum) {
         gates.push(Gate::new(Topic::Operation, "list quorum ok"));
@@ -97,7 +97,7 @@ pub fn gates(only: Option<Level>) -> Vec<Gate> {
     // Exempt: a journal reuses its preallocated space, so a full disk stops a process in only one run in a thousand. A
     // joiner that is silent until its join is aborted is just as rare.
     let exempt = [Sometimes::EndedWithItsDisk, Sometimes::StartedAgain];
-    let events = Sometimes::VARIANTS.iter().filter(|of| !exempt.contains(of));
+    let events = Sometimes::VARIANTS.iter().filter(|event| !exempt.contains(event));
     gates.extend(events.map(|event| Gate::new(Topic::Event, <&str>::from(event))));
     gates
 }

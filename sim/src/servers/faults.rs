@@ -89,14 +89,14 @@ impl<'a> Faults<'a> {
     /// Ends a fault of the scenario. Overlapping faults stay in force.
     pub fn end(&self, fault: &Fault) {
         self.recorder.record(Happened::FaultEnded(fault.kind.clone()));
-        let ended = self.active().extract_if(.., |of| std::ptr::eq(of.fault, fault)).next();
+        let ended = self.active().extract_if(.., |entry| std::ptr::eq(entry.fault, fault)).next();
         self.update();
         self.apply(fault, &ended.expect("a fault begins before it ends").affected, false);
     }
 
     /// Switches a flapping partition off or on.
     pub fn flap(&self, fault: &Fault, is_on: bool) {
-        for active in self.active().iter_mut().filter(|of| std::ptr::eq(of.fault, fault)) {
+        for active in self.active().iter_mut().filter(|entry| std::ptr::eq(entry.fault, fault)) {
             active.is_on = is_on;
         }
         self.update();
@@ -108,8 +108,10 @@ impl<'a> Faults<'a> {
         self.network.heal();
         self.update();
         // `Network::heal` has reset the clocks.
-        for of in ended.iter().filter(|of| !matches!(of.fault.kind, FaultKind::ClockJump(..))) {
-            self.apply(of.fault, &of.affected, false);
+        for entry in
+            ended.iter().filter(|entry| !matches!(entry.fault.kind, FaultKind::ClockJump(..)))
+        {
+            self.apply(entry.fault, &entry.affected, false);
         }
         let tasks = std::mem::take(&mut *self.damaged.lock().expect("the lock is not poisoned"));
         for task in tasks {
@@ -172,18 +174,22 @@ impl<'a> Faults<'a> {
 
     /// Returns all nodes of the run, including those that have yet to join.
     fn machines(&self) -> impl Iterator<Item = u32> + use<> {
-        let joins = self.scenario.changes.iter().filter(|of| of.kind == ChangeKind::Join);
+        let joins = self.scenario.changes.iter().filter(|change| change.kind == ChangeKind::Join);
         1..=joins.fold(self.scenario.cluster.nodes, |nodes, _| nodes + 1)
     }
 
     /// Sets links and disks to the state that the active faults give them.
     fn update(&self) {
-        let kinds: Vec<&FaultKind> =
-            self.active().iter().filter(|of| of.is_on).map(|of| &of.fault.kind).collect();
+        let kinds: Vec<&FaultKind> = self
+            .active()
+            .iter()
+            .filter(|entry| entry.is_on)
+            .map(|entry| &entry.fault.kind)
+            .collect();
         self.set_links(&kinds);
         for node in self.machines() {
             let delay_us = kinds.iter().map(|kind| match kind {
-                FaultKind::SlowDisk(of, by_us) if *of == node => *by_us,
+                FaultKind::SlowDisk(slow_node, by_us) if *slow_node == node => *by_us,
                 _ => 0,
             });
             let sync_us = self.scenario.cluster.sync_us.1 + delay_us.sum::<u64>();

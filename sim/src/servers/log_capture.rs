@@ -39,8 +39,10 @@ impl Visit for Message {
 }
 
 impl Subscriber for LogCapture {
-    fn enabled(&self, of: &Metadata<'_>) -> bool {
-        of.is_event() && *of.level() <= Level::INFO && of.target().starts_with("kv")
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        metadata.is_event()
+            && *metadata.level() <= Level::INFO
+            && metadata.target().starts_with("kv")
     }
 
     fn new_span(&self, _: &Attributes<'_>) -> Id {

@@ -278,9 +278,9 @@ impl<'a> Run<'a> {
 
     fn clients(&self) -> Vec<JoinHandle<()>> {
         let operations = &self.scenario.operations;
-        let count = operations.iter().map(|of| of.client + 1).max().unwrap_or(0);
-        let of = |client: u32| -> VecDeque<Operation> {
-            operations.iter().filter(|of| of.client == client).cloned().collect()
+        let count = operations.iter().map(|operation| operation.client + 1).max().unwrap_or(0);
+        let operations_of = |client: u32| -> VecDeque<Operation> {
+            operations.iter().filter(|operation| operation.client == client).cloned().collect()
         };
         let run = |client| {
             let (cluster, recorder) = (self.cluster.clone(), self.recorder.clone());
@@ -289,7 +289,7 @@ impl<'a> Run<'a> {
                 recorder,
                 self.faults.stalls.clone(),
                 self.timeout,
-                of(client),
+                operations_of(client),
             ))
         };
         (0..count).map(run).collect()
@@ -298,7 +298,7 @@ impl<'a> Run<'a> {
     /// Returns the faults and ring changes in time order.
     fn events(&self) -> Vec<(u64, Event<'a>)> {
         let mut events = Vec::new();
-        for fault in self.scenario.faults.iter().filter(|of| of.at_ms < self.scenario.heal_at_ms) {
+        for fault in self.scenario.faults.iter().filter(|f| f.at_ms < self.scenario.heal_at_ms) {
             let sigterms = self.faults.sigterms(fault).into_iter();
             events.extend(sigterms.map(|(at, node)| (at, Event::Sigterm(node))));
             events.push((fault.at_ms, Event::Fault(fault, true)));
@@ -366,7 +366,7 @@ impl<'a> Run<'a> {
     }
 
     fn keys(&self) -> Vec<String> {
-        let keys = self.scenario.operations.iter().map(|of| of.action.key().to_string());
+        let keys = self.scenario.operations.iter().map(|op| op.action.key().to_string());
         keys.collect::<BTreeSet<String>>().into_iter().collect()
     }
 
@@ -448,7 +448,9 @@ impl<'a> Run<'a> {
                 scan_completeness::check(&certain, &by_version(written), &mut data.tally)
             })
             .and_then(|()| one_all_overlap::check(&newest, !self.cluster.ring_stays()))
-            .and_then(|()| audit.map_or(Ok(()), |of| convergence::check_audit(&newest, of.audit)))
+            .and_then(|()| {
+                audit.map_or(Ok(()), |phase| convergence::check_audit(&newest, phase.audit))
+            })
             .and_then(|()| checks::pipeline_order::check(&certain, &data.connections));
         Verdict {
             violation: data.violation.or(judged.err()),
@@ -479,7 +481,7 @@ fn by_version(written: Vec<Written>) -> BTreeMap<(Key, Version), Option<Value>> 
 /// early that replicas could reject a late handover.
 fn must_keep_all_writes(config: &NodeConfig, tally: &Tally) -> bool {
     let disks_lost = [Sometimes::Died, Sometimes::LostItsDisk, Sometimes::Damaged];
-    let was_seen = |of: Sometimes| tally.count(Topic::Event, of.into()) > 0;
+    let was_seen = |event: Sometimes| tally.count(Topic::Event, event.into()) > 0;
     config.gc_grace >= NodeConfig::default().gc_grace && !disks_lost.into_iter().any(was_seen)
 }
 

@@ -197,8 +197,11 @@ impl Operator {
                 return Some(format!("n{node} is on a joint ring: {}", ring["epoch"]));
             }
             let members = ring["members"].as_array().cloned().unwrap_or_default();
-            let is_member = |id: u32| members.iter().any(|of| of["id"] == NodeId(id).to_string());
-            if let Some(leaver) = self.leavers().iter().find(|of| is_member(of.member)) {
+            let is_member =
+                |id: u32| members.iter().any(|member| member["id"] == NodeId(id).to_string());
+            if let Some(leaver) =
+                self.leavers().iter().find(|candidate| is_member(candidate.member))
+            {
                 return Some(format!("n{} is still a member according to n{node}", leaver.member));
             }
             epochs.push(ring["epoch"].clone());

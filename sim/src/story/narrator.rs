@@ -105,8 +105,8 @@ impl Narrator<Store> for StoreNarrator {
         let violation = verdict.violation.as_ref();
         let marked: BTreeSet<usize> =
             violation.iter().flat_map(|violation| violation.operations.iter().copied()).collect();
-        let of = |index: &usize| version(verdict.history.get(*index)?);
-        let mut versions: BTreeSet<Version> = marked.iter().filter_map(of).collect();
+        let version_at = |index: &usize| version(verdict.history.get(*index)?);
+        let mut versions: BTreeSet<Version> = marked.iter().filter_map(version_at).collect();
         let shows_by_operations = marked
             .iter()
             .any(|index| verdict.history.get(*index).is_some_and(|d| d.returned_us.is_some()));
@@ -134,8 +134,8 @@ impl Narrator<Store> for StoreNarrator {
     /// Returns the writes whose versions the marked operations returned.
     fn related(&self, verdict: &Verdict, marked: &BTreeSet<usize>) -> BTreeSet<usize> {
         let history = &verdict.history;
-        let of = |index: &usize| version(history.get(*index)?);
-        let found: BTreeSet<Version> = marked.iter().filter_map(of).collect();
+        let version_at = |index: &usize| version(history.get(*index)?);
+        let found: BTreeSet<Version> = marked.iter().filter_map(version_at).collect();
         let is_write = |done: &Done| match &done.outcome {
             Outcome::Ok(Answer::Written(version)) => found.contains(version),
             Outcome::Ok(Answer::Found(_) | Answer::Listed(_))
@@ -225,7 +225,7 @@ impl Narrator<Store> for StoreNarrator {
             return Some(format!("{verb} {}", each.join(", ")).trim_end().to_string());
         }
         let key = self.key.as_deref()?;
-        let (_, record) = carried.into_iter().find(|(of, _)| of.as_str() == key)?;
+        let (_, record) = carried.into_iter().find(|(record_key, _)| record_key.as_str() == key)?;
         let is_relevant = self.versions.contains(&record.version);
         let is_first = is_relevant && from != to && !self.arrived.contains(&(to, record.version));
         if is_first && delivery.arrives {

@@ -55,7 +55,9 @@ pub fn stored_or_purged(
     let slot = ring.slot_of(key.as_str());
     stored_durably(hosts, id, key, version)
         || has_entry(hosts, id, |entry| match entry {
-            Entry::Collected(of, horizon, _) => *of == slot && *horizon >= version.timestamp,
+            Entry::Collected(entry_slot, horizon, _) => {
+                *entry_slot == slot && *horizon >= version.timestamp
+            }
             _ => false,
         })
 }
@@ -63,7 +65,7 @@ pub fn stored_or_purged(
 /// Returns whether a node ever durably stored this version of a key or a newer one.
 pub fn stored_durably(hosts: &Hosts<Store>, id: NodeId, key: &Key, version: Version) -> bool {
     has_entry(hosts, id, |entry| match entry {
-        Entry::Record(of, record) => record.version >= version && of == key,
+        Entry::Record(entry_key, record) => record.version >= version && entry_key == key,
         Entry::Collected(..)
         | Entry::Opened(_)
         | Entry::ClockFloor(_)

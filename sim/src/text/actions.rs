@@ -6,8 +6,8 @@ use kv::core::ring::{Change, MemberState, Ring};
 use crate::scenario::Action;
 
 /// Describes a requested membership change.
-pub fn change(of: &Change) -> String {
-    match of {
+pub fn change(change: &Change) -> String {
+    match change {
         Change::Join(joiner) => format!("join {}", joiner.address),
         Change::Leave(node) => format!("leave {node}"),
         Change::Evict(node) => format!("evict {node}"),
@@ -17,12 +17,12 @@ pub fn change(of: &Change) -> String {
 }
 
 /// Describes a decided ring.
-pub fn ring(of: &Ring) -> String {
+pub fn ring(ring: &Ring) -> String {
     let members_in = |wanted: MemberState| -> Vec<u32> {
-        let members = of.members().iter().filter(|(_, member)| member.state == wanted);
+        let members = ring.members().iter().filter(|(_, member)| member.state == wanted);
         members.map(|(id, _)| id.0).collect()
     };
-    let epoch = of.epoch().0;
+    let epoch = ring.epoch().0;
     let mut changes = Vec::new();
     for (state, verb) in [
         (MemberState::Joining, "joining"),
@@ -41,10 +41,10 @@ pub fn ring(of: &Ring) -> String {
 }
 
 /// Describes a client operation. Stories about a single key omit the key.
-pub fn action(of: &Action, with_key: bool) -> String {
-    let key = if with_key { format!(" {}", quoted(of.key())) } else { String::new() };
-    let level = of.level();
-    match of {
+pub fn action(action: &Action, with_key: bool) -> String {
+    let key = if with_key { format!(" {}", quoted(action.key())) } else { String::new() };
+    let level = action.level();
+    match action {
         Action::Put(_, value, _) => format!("put{key} {} at {level}", quoted(value)),
         Action::PutFor(_, value, ms, _) => {
             format!("put{key} {} with TTL {ms} ms at {level}", quoted(value))

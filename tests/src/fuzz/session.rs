@@ -58,14 +58,14 @@ impl FuzzInput<'_> {
 
     fn key(&mut self) -> u16 {
         match self.next() {
-            few @ 0..=230 => u16::from(few % 6),
+            byte @ 0..=230 => u16::from(byte % 6),
             high => u16::from(high - 230) * 80 + u16::from(self.next()) % 80,
         }
     }
 
     fn keys(&mut self) -> Vec<u16> {
         match self.next() {
-            few @ 0..=240 => (0..=few % 6).map(|_| self.key()).collect(),
+            byte @ 0..=240 => (0..=byte % 6).map(|_| self.key()).collect(),
             // Enough keys to exceed the limit on requests in flight.
             many => {
                 let from = self.key();

@@ -112,7 +112,7 @@ fn succeeds(args: &[&str]) {
 /// The header and record lines of each part of a backup. Their order, and with it the checksum, differs between backups.
 fn backup_lines(backup: &str) -> BTreeSet<String> {
     let files = fs::read_dir(backup).unwrap().map(|file| file.unwrap().path());
-    let parts = files.filter(|path| path.extension().is_some_and(|it| it == "jsonl"));
+    let parts = files.filter(|path| path.extension().is_some_and(|extension| extension == "jsonl"));
     let lines = parts.flat_map(|path| {
         let text = fs::read_to_string(&path).unwrap();
         let name = path.file_name().unwrap().display();

@@ -18,7 +18,7 @@ fn tool() -> Option<PathBuf> {
     let root = workspace().join("target/tools");
     let tool = root.join("bin").join(TOOL);
     let version = Command::new(&tool).arg("--version").output();
-    if version.is_ok_and(|it| it.stdout.trim_ascii().ends_with(TOOL_VERSION.as_bytes())) {
+    if version.is_ok_and(|output| output.stdout.trim_ascii().ends_with(TOOL_VERSION.as_bytes())) {
         return Some(tool);
     }
     let install = cargo()

@@ -241,13 +241,13 @@ fn file_of(files: &BTreeMap<Module, (PathBuf, SourceFile)>, mut path: Module) ->
 
 /// Returns the imports between files.
 fn imports(files: &BTreeMap<Module, (PathBuf, SourceFile)>) -> Vec<(&Module, &Module)> {
-    let of = |(module, (_, source_file)): (_, &'_ (PathBuf, SourceFile))| {
+    let dependencies_of = |(module, (_, source_file)): (_, &'_ (PathBuf, SourceFile))| {
         let module: &Module = module;
         let imported =
             source_file.imported.clone().into_iter().filter_map(|path| file_of(files, path));
         imported.filter(move |other| *other != module).map(move |other| (module, other)).collect()
     };
-    files.iter().flat_map(|file| -> Vec<(&Module, &Module)> { of(file) }).collect()
+    files.iter().flat_map(|file| -> Vec<(&Module, &Module)> { dependencies_of(file) }).collect()
 }
 
 #[test]

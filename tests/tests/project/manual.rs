@@ -139,8 +139,9 @@ fn monitoring_page_lists_exactly_the_info_and_ring_fields() {
     let ring: String = redis::cmd("RING").query(&mut connection).unwrap();
     let ring: Value = serde_json::from_str(&ring).unwrap();
     let documented = code_spans(section(&text, "RING fields"));
-    let fields =
-        [&ring, &ring["members"][0]].into_iter().flat_map(|of| of.as_object().unwrap().keys());
+    let fields = [&ring, &ring["members"][0]]
+        .into_iter()
+        .flat_map(|object| object.as_object().unwrap().keys());
     let missing: Vec<_> =
         fields.filter(|name| !info_fields.contains(*name) && !documented.contains(name)).collect();
     assert!(missing.is_empty(), "{path} does not describe the RING fields {missing:?}");

@@ -111,8 +111,8 @@ pub fn run(root: &Path) -> Result<()> {
 
 /// Returns the directory of the toolchain's LLVM tools, installing them if needed.
 fn tools() -> Result<PathBuf> {
-    let rustc_print = |of: &str| -> Result<String> {
-        let out = Command::new("rustc").args(["--print", of]).output().context("rustc")?;
+    let rustc_print = |item: &str| -> Result<String> {
+        let out = Command::new("rustc").args(["--print", item]).output().context("rustc")?;
         Ok(String::from_utf8_lossy(&out.stdout).trim().to_string())
     };
     let host = rustc_print("host-tuple")?;

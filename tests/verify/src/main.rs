@@ -111,7 +111,8 @@ fn lints() -> &'static str {
     let version = Command::new("rustc").arg("--version").output().map(|out| out.stdout);
     let version = String::from_utf8(version.unwrap_or_default()).unwrap_or_default();
     let minor = version.split('.').nth(1).and_then(|minor| minor.parse::<u32>().ok());
-    let known = env!("CARGO_PKG_RUST_VERSION").split('.').nth(1).and_then(|it| it.parse().ok());
+    let known =
+        env!("CARGO_PKG_RUST_VERSION").split('.').nth(1).and_then(|minor| minor.parse().ok());
     if minor > known { "-Wclippy::all" } else { "-Dwarnings" }
 }
 

@@ -131,7 +131,7 @@ impl Default for Bounds {
 pub enum Input {
     /// A client request for a key in this slot.
     Request(RequestId, Slot, Request),
-    /// A client request to scan a slot, starting at a hash position (`record::place_of`).
+    /// A client request to scan a slot, starting at a hash position (`record::scan_position`).
     List(RequestId, Slot, u32),
     /// A coordinator's request for a key in this slot.
     KeyRequest(NodeId, Slot, Message<KeyRequest>),

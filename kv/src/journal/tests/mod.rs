@@ -96,9 +96,9 @@ fn entries_survive_repeated_reopening() {
         assert_eq!(entries, all);
         assert_eq!((log.opening(), log.directory_id()), (round + 1, DIRECTORY_ID));
         for batch in 0..9 {
-            let some: Vec<Entry> = (0..batch).map(|n| record(n, round * 100 + batch)).collect();
-            write_and_sync(&mut log, &some);
-            all.extend(some);
+            let entries: Vec<Entry> = (0..batch).map(|n| record(n, round * 100 + batch)).collect();
+            write_and_sync(&mut log, &entries);
+            all.extend(entries);
         }
     }
     assert_eq!(open(dir.path()).unwrap().1, all);

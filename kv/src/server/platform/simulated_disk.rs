@@ -44,7 +44,7 @@ thread_local! {
 /// The files cannot be written.
 pub fn lose_power(dir: &Path, mut is_lost: impl FnMut() -> bool) -> io::Result<()> {
     let unsynced = UNSYNCED.take();
-    let (here, others) = unsynced.into_iter().partition(|of| of.dir.starts_with(dir));
+    let (here, others) = unsynced.into_iter().partition(|write| write.dir.starts_with(dir));
     UNSYNCED.set(others);
     let here: Vec<Unsynced> = here;
     let mut lost = BTreeMap::new();
@@ -159,7 +159,7 @@ impl DiskFile for OpenFile {
         if simnet::sync_fails() {
             return Err(io::Error::other("simulated fsync failure"));
         }
-        UNSYNCED.with_borrow_mut(|all| all.retain(|of| of.inode != self.inode));
+        UNSYNCED.with_borrow_mut(|all| all.retain(|write| write.inode != self.inode));
         Ok(())
     }
 }

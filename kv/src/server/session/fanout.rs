@@ -24,7 +24,7 @@ use crate::{
 /// Maximum number of slots per SCAN while the number of keys per slot cannot be estimated.
 const CAUTIOUS_SCAN_SLOTS: usize = 16;
 
-/// Records that one wave of list requests reads, at the average number of records in a slot.
+/// Target number of records per wave of list requests, assuming slots of average size.
 const RECORDS_PER_WAVE: usize = 8_192;
 
 impl Session {
@@ -81,8 +81,8 @@ impl Session {
         let (records, keys) = cluster_counts(&server);
         let slots = scan.count.saturating_mul(usize::from(RING_SIZE)) / keys.max(1);
         // A node that is still pulling slots underestimates the number of keys.
-        let is_filled = !ring.is_joint() && server.node.moving().0 == 0;
-        let limit = if is_filled { MAX_IN_FLIGHT } else { CAUTIOUS_SCAN_SLOTS };
+        let has_all_slots = !ring.is_joint() && server.node.moving().0 == 0;
+        let limit = if has_all_slots { MAX_IN_FLIGHT } else { CAUTIOUS_SCAN_SLOTS };
         // A reply ends at the first slot that has more pages, which is likely for a slot that already needed paging.
         let limit = if scan.cursor.from == 0 { limit.min(slots_per_wave(records)) } else { 1 };
         let slots = slots.clamp(1, limit.min(usize::from(RING_SIZE) - slot));
@@ -170,7 +170,7 @@ impl Session {
             return true;
         }
         let sequence = unsent.next;
-        let is_sent = match &mut unsent.requests {
+        let sent = match &mut unsent.requests {
             Requests::Reads(keys) => keys.next().map(|key| self.send_read(sequence, key)),
             Requests::Writes(pairs) => {
                 pairs.next().map(|(key, value)| self.send_write(sequence, key, Some(value)))
@@ -183,7 +183,7 @@ impl Session {
             }
         };
         unsent.next = sequence.wrapping_add(1);
-        is_sent.is_some()
+        sent.is_some()
     }
 
     fn send_read(&mut self, sequence: u32, key: Key) {

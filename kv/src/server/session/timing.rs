@@ -40,10 +40,10 @@ impl CommandTimer {
     pub fn begin(&mut self, first: u64, input: &[u8]) {
         let mut now = None;
         for (number, range) in self.parsed.drain(..).filter(|(number, _)| *number >= first) {
-            let from = &input[range];
-            let length = from.len().min(PREFIX_BYTES);
+            let command = &input[range];
+            let length = command.len().min(PREFIX_BYTES);
             let mut bytes = [0; PREFIX_BYTES];
-            bytes[..length].copy_from_slice(&from[..length]);
+            bytes[..length].copy_from_slice(&command[..length]);
             let start = *now.get_or_insert_with(Instant::now);
             let length = u8::try_from(length).expect("the prefix length fits in u8");
             self.running.push_back(RunningCommand { number, start, bytes, length });
@@ -56,10 +56,10 @@ impl CommandTimer {
     }
 
     /// Excludes a period in which the session did not poll for replies.
-    pub fn pause(&mut self, length: Duration) {
+    pub fn pause(&mut self, duration: Duration) {
         const SHORT: Duration = Duration::from_millis(1);
-        if length >= SHORT {
-            self.running.iter_mut().for_each(|running| running.start += length);
+        if duration >= SHORT {
+            self.running.iter_mut().for_each(|running| running.start += duration);
         }
     }
 

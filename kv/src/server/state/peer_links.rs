@@ -178,14 +178,14 @@ impl Links {
     /// Records a new status of a connected peer.
     pub fn reported(&self, peer: NodeId, status: Status) {
         self.update(|inner| {
-            inner.connected.get_mut(&peer).into_iter().for_each(|of| of.status = status)
+            inner.connected.get_mut(&peer).into_iter().for_each(|link| link.status = status)
         });
     }
 
     fn update(&self, change: impl FnOnce(&mut Inner)) {
         let mut inner = self.inner.lock();
         change(&mut inner);
-        let is_any_full = inner.connected.values().any(|of| of.status.memory >= Pressure::Full);
+        let is_any_full = inner.connected.values().any(|link| link.status.memory >= Pressure::Full);
         self.is_any_full.store(is_any_full, Relaxed);
     }
 
@@ -209,12 +209,12 @@ impl Links {
 
     /// Returns the last status of a peer, if the link to it is up.
     pub fn status(&self, peer: NodeId) -> Option<Status> {
-        self.inner.lock().connected.get(&peer).map(|of| of.status)
+        self.inner.lock().connected.get(&peer).map(|link| link.status)
     }
 
     /// Returns the protocol version of the link to a peer, if it is up.
     pub fn version(&self, peer: NodeId) -> Option<u16> {
-        self.inner.lock().connected.get(&peer).map(|of| of.version)
+        self.inner.lock().connected.get(&peer).map(|link| link.version)
     }
 
     /// Returns whether a peer's machine is reachable and no process listens there.
@@ -231,7 +231,7 @@ impl Links {
     /// Returns the connected peers under at least this memory pressure.
     pub fn peers_at(&self, pressure: Pressure) -> Vec<NodeId> {
         let inner = self.inner.lock();
-        let found = inner.connected.iter().filter(|(_, of)| of.status.memory >= pressure);
+        let found = inner.connected.iter().filter(|(_, link)| link.status.memory >= pressure);
         found.map(|(peer, _)| *peer).collect()
     }
 
@@ -246,7 +246,12 @@ impl Links {
 
     /// Returns the claims that a dial which begins now will decide.
     pub fn claims(&self, peer: NodeId) -> Claims {
-        self.inner.lock().processes.get(&peer).map(|of| of.claimants.claims()).unwrap_or_default()
+        self.inner
+            .lock()
+            .processes
+            .get(&peer)
+            .map(|process| process.claimants.claims())
+            .unwrap_or_default()
     }
 
     /// Waits until a process connects as this peer that is not the one at its address.
@@ -275,13 +280,14 @@ impl Links {
         self.inner.lock().processes_of(peer, instance).claimants.answered(lineage, before)
     }
 
-    /// Records where clients reach a member, once its process is known to be the one at the member's address. A duplicate's
-    /// address must not get into the ring. Returns whether it was recorded.
+    /// Records where clients reach a member, once its process is known to be the one at the member's address. A
+    /// duplicate's address must not get into the ring. Returns whether it was recorded.
     pub fn learn_client(&self, ring: &Ring, hello: &Hello, lineage: Option<&Lineage>) -> bool {
         let mut inner = self.inner.lock();
         let processes = inner.processes.get(&hello.from);
-        let is_verified = lineage
-            .is_none_or(|lineage| processes.is_some_and(|of| of.claimants.is_verified(lineage)));
+        let is_verified = lineage.is_none_or(|lineage| {
+            processes.is_some_and(|process| process.claimants.is_verified(lineage))
+        });
         if !is_verified || !ring.members().contains_key(&hello.from) {
             return false;
         }
@@ -292,7 +298,11 @@ impl Links {
 
     /// Returns whether a process that connected to us may still act as this peer.
     pub fn is_current(&self, peer: NodeId, lineage: &Lineage) -> bool {
-        self.inner.lock().processes.get(&peer).is_none_or(|of| of.claimants.check(lineage).is_ok())
+        self.inner
+            .lock()
+            .processes
+            .get(&peer)
+            .is_none_or(|process| process.claimants.check(lineage).is_ok())
     }
 
     /// Returns whether an instance may use a member id. It must be the one in the ring or, if the ring records none,

@@ -66,7 +66,7 @@ impl SlotMap {
             };
             last = Some((owners, node));
             match ranges.last_mut() {
-                Some((_, upto, of)) if *of == node => *upto = slot,
+                Some((_, upto, owner)) if *owner == node => *upto = slot,
                 _ => ranges.push((slot, slot, node)),
             }
         }
@@ -76,8 +76,8 @@ impl SlotMap {
 
     /// Returns the slot ranges of the node at this index.
     fn ranges_of(&self, node: usize) -> impl Iterator<Item = (u16, u16)> {
-        let of = self.ranges.iter().filter(move |(_, _, of)| *of == node);
-        of.map(|(first, last, _)| (*first, *last))
+        let owned = self.ranges.iter().filter(move |(_, _, owner)| *owner == node);
+        owned.map(|(first, last, _)| (*first, *last))
     }
 
     /// Returns the slots of which this node is the master.
@@ -206,7 +206,8 @@ pub enum Reach {
 /// If no member is known to serve, this node may be the one that is cut off. The silent members are then listed, so
 /// that clients can find the majority. The set is never empty, because clients reject an empty table.
 pub fn masters(ring: &Ring, me: NodeId, reach: impl Fn(NodeId) -> Reach) -> BTreeSet<NodeId> {
-    let known = ring.members().iter().filter(|(node, of)| **node == me || !of.client.is_empty());
+    let known =
+        ring.members().iter().filter(|(node, member)| **node == me || !member.client.is_empty());
     let all = |wanted| {
         known.clone().map(|(node, _)| *node).filter(|node| reach(*node) == wanted).collect()
     };
@@ -260,15 +261,15 @@ mod tests {
     fn silent_members_are_masters_only_if_none_is_known_to_serve() {
         use Reach::*;
         let ring = ring(3, 3);
-        let of = |reach: [Reach; 3]| -> Vec<u32> {
+        let nodes_for = |reach: [Reach; 3]| -> Vec<u32> {
             let found = masters(&ring, NodeId(1), |node| reach[node.0 as usize - 1]);
             found.iter().map(|node| node.0).collect()
         };
-        assert_eq!(of([Serving, Silent, Serving]), [1, 3]);
-        assert_eq!(of([Serving, Silent, NotServing]), [1]);
-        assert_eq!(of([NotServing, Serving, Serving]), [2, 3]);
-        assert_eq!(of([Silent, Silent, NotServing]), [1, 2]);
-        assert_eq!(of([NotServing, NotServing, NotServing]), [1]);
+        assert_eq!(nodes_for([Serving, Silent, Serving]), [1, 3]);
+        assert_eq!(nodes_for([Serving, Silent, NotServing]), [1]);
+        assert_eq!(nodes_for([NotServing, Serving, Serving]), [2, 3]);
+        assert_eq!(nodes_for([Silent, Silent, NotServing]), [1, 2]);
+        assert_eq!(nodes_for([NotServing, NotServing, NotServing]), [1]);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::{
     resp::{codec::reply, command::slowlog::SlowCommand},
 };
 
-/// The duration from which a command is logged as slow. It is Redis's default.
+/// Commands that take at least this long are logged as slow, as in Redis by default.
 pub const SLOW_THRESHOLD: Duration = Duration::from_millis(10);
 /// Maximum number of slow log entries, as in Redis.
 pub const SLOWLOG_MAX_LEN: usize = 128;
@@ -112,7 +112,7 @@ impl SlowLog {
                 }
             }
             SlowCommand::History(event_name) => {
-                let found = inner.events.iter().find(|(name, _)| is_named(event_name, name));
+                let found = inner.events.iter().find(|(name, _)| matches_name(event_name, name));
                 let history = found.into_iter().flat_map(|(_, events)| &events.history);
                 reply::array(out, history.clone().count());
                 for (at, ms) in history {
@@ -122,7 +122,8 @@ impl SlowLog {
             }
             SlowCommand::ForgetEvents(events) => {
                 let before = inner.events.len();
-                let is_selected = |name| events.iter().any(|event_name| is_named(event_name, name));
+                let is_selected =
+                    |name| events.iter().any(|event_name| matches_name(event_name, name));
                 inner.events.retain(|name, _| !events.is_empty() && !is_selected(name));
                 reply::integer(out, before - inner.events.len());
             }
@@ -130,7 +131,7 @@ impl SlowLog {
     }
 }
 
-fn is_named(event_name: &[u8], name: &str) -> bool {
+fn matches_name(event_name: &[u8], name: &str) -> bool {
     event_name == name.as_bytes()
 }
 

@@ -121,9 +121,9 @@ impl Tear {
 }
 
 /// Returns a full sector, zero-padded beyond the end of the file.
-fn sector(of: &[u8], index: usize, size: usize) -> Vec<u8> {
-    let from = (index * size).min(of.len());
-    let mut bytes = of[from..(from + size).min(of.len())].to_vec();
+fn sector(content: &[u8], index: usize, size: usize) -> Vec<u8> {
+    let from = (index * size).min(content.len());
+    let mut bytes = content[from..(from + size).min(content.len())].to_vec();
     bytes.resize(size, 0);
     bytes
 }

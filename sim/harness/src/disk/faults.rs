@@ -108,7 +108,7 @@ impl State {
         seed: u64,
     ) -> Option<Place> {
         let mut others = self.at_rest();
-        others.retain(|(of, sector)| *of != id || !own.contains(sector));
+        others.retain(|(file_id, sector)| *file_id != id || !own.contains(sector));
         if others.is_empty() {
             return None;
         }

@@ -289,19 +289,19 @@ impl Disk {
     /// Returns the contents of all files by name, as a process sees them.
     pub fn seen(&self) -> BTreeMap<String, Vec<u8>> {
         let state = self.0.borrow();
-        let of = |(name, id): (&String, &FileId)| {
+        let to_entry = |(name, id): (&String, &FileId)| {
             (name.clone(), state.files[id].content.cache().to_vec())
         };
-        state.names.current().iter().map(of).collect()
+        state.names.current().iter().map(to_entry).collect()
     }
 
     /// Returns the durable contents of all files by name: the state after a power failure that loses all unsynced data.
     pub fn safe(&self) -> BTreeMap<String, Vec<u8>> {
         let state = self.0.borrow();
-        let of = |(name, id): (&String, &FileId)| {
+        let to_entry = |(name, id): (&String, &FileId)| {
             (name.clone(), state.files[id].content.platter().to_vec())
         };
-        state.names.durable().iter().map(of).collect()
+        state.names.durable().iter().map(to_entry).collect()
     }
 
     /// Returns all corruption injected so far, in order, with the file names of that time. Some may have been

@@ -57,14 +57,15 @@ impl Names {
     /// Returns a file's name, for logs.
     pub(super) fn name(&self, id: FileId) -> String {
         let mut all = self.current.iter().chain(&self.durable);
-        all.find(|(_, of)| **of == id)
+        all.find(|(_, file_id)| **file_id == id)
             .map_or_else(|| "an unlinked file".to_string(), |(name, _)| name.clone())
     }
 
     /// Returns whether a file has a name, or could regain one after a power failure.
     pub(super) fn references(&self, id: FileId) -> bool {
-        let given = |change: &Change| matches!(change, Change::Create(_, of) if *of == id);
-        self.current.values().chain(self.durable.values()).any(|of| *of == id)
+        let given =
+            |change: &Change| matches!(change, Change::Create(_, file_id) if *file_id == id);
+        self.current.values().chain(self.durable.values()).any(|file_id| *file_id == id)
             || self.changes.iter().any(given)
     }
 

@@ -85,8 +85,9 @@ mod tests {
         let mut next = || -> Tally {
             let is_in =
                 |(place, _): &(usize, &&'static str)| random.random_range(0..1_u32 << place) == 0;
-            let some: Vec<&str> = NAMES.iter().enumerate().filter(is_in).map(|(_, n)| *n).collect();
-            Tally::of_events(&some)
+            let selected: Vec<&str> =
+                NAMES.iter().enumerate().filter(is_in).map(|(_, n)| *n).collect();
+            Tally::of_events(&selected)
         };
         let mut novelty = Novelty::default();
         for seed in 0..300 {

@@ -76,7 +76,7 @@ pub trait Simpler: System {
 }
 
 /// Accessors for one of a scenario's lists, from which items can be removed.
-struct Parts<C, A, W> {
+struct ListAccess<C, A, W> {
     count: fn(&Scenario<C, A, W>) -> usize,
     take: fn(&mut Scenario<C, A, W>, Range<usize>),
 }
@@ -132,18 +132,21 @@ where
         max_seeds: u64::MAX,
     };
     if scenario.script.is_empty() && scenario.network.schedule.is_none() {
-        let mut spread = scenario.clone();
-        spread.operations =
+        let mut independent = scenario.clone();
+        independent.operations =
             first.history.iter().enumerate().filter_map(to_independent_operation::<S>).collect();
-        shrinker.try_candidates(vec![spread]);
+        shrinker.try_candidates(vec![independent]);
         // Operations on other keys are usually irrelevant.
         if let Some(key) = &shrinker.best.violation.key.clone() {
-            let of_key = |from: &ScenarioOf<S>| {
+            let only_this_key = |from: &ScenarioOf<S>| {
                 let mut scenario = from.clone();
                 scenario.operations.retain(|operation| operation.action.key() == key);
                 scenario
             };
-            shrinker.try_candidates(vec![of_key(&shrinker.best.scenario), of_key(scenario)]);
+            shrinker.try_candidates(vec![
+                only_this_key(&shrinker.best.scenario),
+                only_this_key(scenario),
+            ]);
         }
         shrinker.shrink_to_fixed_point();
         // The scenario is small now, so replace the network's randomness with an explicit schedule.
@@ -202,18 +205,20 @@ where
     fn cut(&mut self, pieces: usize) {
         // A script refers to operations by index.
         if self.best.scenario.script.is_empty() {
-            let operations = Parts {
+            let operations = ListAccess {
                 count: |s| s.operations.len(),
-                take: |s, some| drop(s.operations.drain(some)),
+                take: |s, range| drop(s.operations.drain(range)),
             };
             self.remove_chunks(&operations, pieces);
         }
         self.shorten();
-        let changes =
-            Parts { count: |s| s.changes.len(), take: |s, some| drop(s.changes.drain(some)) };
+        let changes = ListAccess {
+            count: |s| s.changes.len(),
+            take: |s, range| drop(s.changes.drain(range)),
+        };
         self.remove_chunks(&changes, pieces);
         let faults =
-            Parts { count: |s| s.faults.len(), take: |s, some| drop(s.faults.drain(some)) };
+            ListAccess { count: |s| s.faults.len(), take: |s, range| drop(s.faults.drain(range)) };
         self.remove_chunks(&faults, pieces);
         self.shrink_schedule(pieces);
     }
@@ -239,7 +244,7 @@ where
 
     /// Removes unneeded chunks of a list: first all of it, then halves, and so on until there would be over `pieces`
     /// chunks.
-    fn remove_chunks(&mut self, parts: &Parts<S::Setup, S::Action, S::Wish>, pieces: usize) {
+    fn remove_chunks(&mut self, parts: &ListAccess<S::Setup, S::Action, S::Wish>, pieces: usize) {
         let mut size = (parts.count)(&self.best.scenario);
         while size > 0
             && size >= (parts.count)(&self.best.scenario) / pieces
@@ -255,8 +260,8 @@ where
                     (parts.take)(&mut scenario, end.saturating_sub(size)..*end);
                     scenario
                 };
-                let some = ends.iter().filter(|end| **end > 0).map(without).collect();
-                end = match self.try_candidates(some) {
+                let candidates = ends.iter().filter(|end| **end > 0).map(without).collect();
+                end = match self.try_candidates(candidates) {
                     Some(index) => ends[index].saturating_sub(size),
                     None => end.saturating_sub(size * ends.len()),
                 };
@@ -270,19 +275,19 @@ where
         if self.best.scenario.network.schedule.is_none() {
             return;
         }
-        let mut special = self.best.scenario.clone();
-        special.network.schedule.iter_mut().for_each(|schedule| {
+        let mut faults_only = self.best.scenario.clone();
+        faults_only.network.schedule.iter_mut().for_each(|schedule| {
             schedule.retain(|sent| !matches!(sent.fate, Fate::Arrives(_)));
         });
-        self.try_candidates(vec![special]);
+        self.try_candidates(vec![faults_only]);
         self.remove_chunks(
-            &Parts {
+            &ListAccess {
                 count: |s| s.network.schedule.as_ref().map_or(0, Vec::len),
-                take: |s, some| {
+                take: |s, range| {
                     s.network
                         .schedule
                         .iter_mut()
-                        .for_each(|schedule| drop(schedule.drain(some.clone())));
+                        .for_each(|schedule| drop(schedule.drain(range.clone())));
                 },
             },
             pieces,
@@ -292,12 +297,14 @@ where
     /// Moves healing earlier, which skips the operations that have not started by then.
     fn shorten(&mut self) {
         while !self.is_timed_out() {
-            let some = [1, 2, 4, 6, 7].map(|eighths| {
+            let candidates = [1, 2, 4, 6, 7].map(|eighths| {
                 let mut scenario = self.best.scenario.clone();
                 scenario.heal_at_ms = scenario.heal_at_ms * eighths / 8;
                 scenario
             });
-            if self.best.scenario.heal_at_ms < 8 || self.try_candidates(some.to_vec()).is_none() {
+            if self.best.scenario.heal_at_ms < 8
+                || self.try_candidates(candidates.to_vec()).is_none()
+            {
                 return;
             }
         }
@@ -362,12 +369,12 @@ where
         if scenario.check().is_err() || !S::is_fair(scenario) {
             return None;
         }
-        (0..seeds_to_try(scenario).min(self.max_seeds)).find_map(|more| {
+        (0..seeds_to_try(scenario).min(self.max_seeds)).find_map(|seed_offset| {
             if self.is_timed_out() {
                 return None;
             }
             let mut scenario = scenario.clone();
-            scenario.seed = scenario.seed.wrapping_add(more);
+            scenario.seed = scenario.seed.wrapping_add(seed_offset);
             runs.fetch_add(1, Ordering::Relaxed);
             // Use a fresh thread, so that a run cannot depend on the runs before it.
             let run = || caught(|| (self.run)(&scenario, false)).violation;
@@ -380,9 +387,15 @@ where
 /// Returns whether `other` is the same failure as `first`. Many bugs violate "invariant", so those are distinguished by
 /// the first words of their messages, ignoring numbers and names.
 fn is_same_failure(first: &Violation, other: &Violation) -> bool {
-    let words = |of: &Violation| -> Vec<String> {
+    let words = |violation: &Violation| -> Vec<String> {
         let is_word = |word: &&str| word.chars().all(char::is_alphabetic);
-        of.what.split_whitespace().filter(is_word).take(FIRST_WORDS).map(str::to_string).collect()
+        violation
+            .what
+            .split_whitespace()
+            .filter(is_word)
+            .take(FIRST_WORDS)
+            .map(str::to_string)
+            .collect()
     };
     match other.property == first.property {
         true => first.property != INVARIANT || words(first) == words(other),
@@ -401,7 +414,7 @@ fn renumbered<C: Clone, A: Clone, W: Clone>(
     scenario: &Scenario<C, A, W>,
 ) -> Vec<Scenario<C, A, W>> {
     let is_small = has_few_operations(scenario);
-    let schedule = scenario.network.schedule.as_ref().filter(|few| is_small && few.len() <= 5);
+    let schedule = scenario.network.schedule.as_ref().filter(|fates| is_small && fates.len() <= 5);
     let Some(schedule) = schedule else { return Vec::new() };
     let mut schedules = vec![Vec::new()];
     for sent in schedule {
@@ -426,7 +439,7 @@ fn renumbered<C: Clone, A: Clone, W: Clone>(
 /// Returns simplifications of a scenario, the most aggressive first.
 fn simpler<S: Simpler>(scenario: &ScenarioOf<S>) -> Vec<ScenarioOf<S>> {
     let mut all = Vec::new();
-    let mut with = |change: &dyn Fn(&mut ScenarioOf<S>)| {
+    let mut add_variant = |change: &dyn Fn(&mut ScenarioOf<S>)| {
         let mut simpler = scenario.clone();
         change(&mut simpler);
         if simpler != *scenario {
@@ -438,30 +451,30 @@ fn simpler<S: Simpler>(scenario: &ScenarioOf<S>) -> Vec<ScenarioOf<S>> {
     let cut_off = scenario.cut_off.iter().copied();
     let named = operations.chain(faults).chain(cut_off).max().unwrap_or(1);
     for cluster in S::simpler_clusters(&scenario.cluster, named) {
-        with(&|s| s.cluster = cluster.clone());
+        add_variant(&|s| s.cluster = cluster.clone());
     }
-    with(&|s| s.stale = None);
-    with(&|s| s.cut_off.clear());
-    with(&|s| s.network.links.clear());
-    with(&|s| s.operations.iter_mut().for_each(|operation| operation.after_us = 0));
-    with(&|s| s.operations.iter_mut().for_each(|operation| operation.after_us /= 2));
+    add_variant(&|s| s.stale = None);
+    add_variant(&|s| s.cut_off.clear());
+    add_variant(&|s| s.network.links.clear());
+    add_variant(&|s| s.operations.iter_mut().for_each(|operation| operation.after_us = 0));
+    add_variant(&|s| s.operations.iter_mut().for_each(|operation| operation.after_us /= 2));
     for index in 0..scenario.faults.len() {
-        with(&|s| s.faults[index].at_ms = 0);
-        with(&|s| s.faults[index].at_ms /= 2);
-        with(&|s| s.faults[index].for_ms /= 2);
+        add_variant(&|s| s.faults[index].at_ms = 0);
+        add_variant(&|s| s.faults[index].at_ms /= 2);
+        add_variant(&|s| s.faults[index].for_ms /= 2);
     }
     for index in 0..scenario.changes.len() {
-        with(&|s| s.changes[index].at_ms /= 2);
+        add_variant(&|s| s.changes[index].at_ms /= 2);
     }
     // Simplify individual operations only when few remain.
     if has_few_operations(scenario) {
         for operations in S::simpler_operations(&scenario.operations) {
-            with(&|s| s.operations.clone_from(&operations));
+            add_variant(&|s| s.operations.clone_from(&operations));
         }
         for index in 0..scenario.operations.len() {
-            with(&|s| s.operations[index].node = 1);
-            with(&|s| s.operations[index].after_us = 0);
-            with(&|s| s.operations[index].after_us /= 2);
+            add_variant(&|s| s.operations[index].node = 1);
+            add_variant(&|s| s.operations[index].after_us = 0);
+            add_variant(&|s| s.operations[index].after_us /= 2);
         }
     }
     all

@@ -23,9 +23,9 @@ pub fn pick<T: Clone>(from: &[T], random: &mut Random) -> T {
 }
 
 /// Picks a random non-empty subset of a non-empty list.
-pub fn subset<T: Clone>(of: &[T], random: &mut Random) -> Vec<T> {
-    let chosen: Vec<T> = of.iter().filter(|_| random.random_bool(0.5)).cloned().collect();
-    if chosen.is_empty() { vec![pick(of, random)] } else { chosen }
+pub fn subset<T: Clone>(items: &[T], random: &mut Random) -> Vec<T> {
+    let chosen: Vec<T> = items.iter().filter(|_| random.random_bool(0.5)).cloned().collect();
+    if chosen.is_empty() { vec![pick(items, random)] } else { chosen }
 }
 
 fn link(random: &mut Random) -> Link {
@@ -196,12 +196,12 @@ pub fn scenario<A: Clone, W>(
 }
 
 /// In some seeds, picks up to `most` nodes that stay partitioned after all other faults heal.
-pub fn cut_off(nodes: u32, most: u32, random: &mut Random) -> Vec<u32> {
-    if most == 0 || !random.random_bool(0.25) {
+pub fn cut_off(nodes: u32, max_count: u32, random: &mut Random) -> Vec<u32> {
+    if max_count == 0 || !random.random_bool(0.25) {
         return Vec::new();
     }
     let mut nodes: Vec<u32> = (1..=nodes).collect();
-    let count = random.random_range(1..=most);
+    let count = random.random_range(1..=max_count);
     (0..count).map(|_| nodes.swap_remove(random.random_range(0..nodes.len()))).collect()
 }
 

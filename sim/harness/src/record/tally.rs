@@ -113,7 +113,7 @@ impl Tally {
 
     /// Returns the value of a counter.
     pub fn count(&self, topic: Topic, name: &str) -> u64 {
-        self.of(topic).find(|(of, _)| *of == name).map_or(0, |(_, count)| count)
+        self.of(topic).find(|(other, _)| *other == name).map_or(0, |(_, count)| count)
     }
 
     /// Iterates over the counters of a topic, in name order.
@@ -145,7 +145,7 @@ pub(crate) struct HotCounters(Vec<(&'static str, u64)>);
 
 impl HotCounters {
     pub(crate) fn add(&mut self, name: &'static str) {
-        match self.0.iter_mut().find(|(of, _)| std::ptr::eq(*of, name)) {
+        match self.0.iter_mut().find(|(other, _)| std::ptr::eq(*other, name)) {
             Some((_, count)) => *count += 1,
             None => self.0.push((name, 1)),
         }

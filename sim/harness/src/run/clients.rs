@@ -117,8 +117,9 @@ impl<S: Judged> Run<'_, S> {
             matches!(op.outcome, Outcome::Unknown(NO_ANSWER))
                 && op.client != AUDITOR
                 && !self.answered[*index]
-                && host
-                    .is_some_and(|of| of.node.is_some() && of.starts == self.incarnations[*index])
+                && host.is_some_and(|host| {
+                    host.node.is_some() && host.starts == self.incarnations[*index]
+                })
         };
         let (index, op) = self.history.iter().enumerate().find(is_match)?;
         let message = format!("n{} never replied to operation {index}", op.node);
@@ -145,8 +146,8 @@ impl<S: Judged> Run<'_, S> {
         };
         // Compare names by address. The tally merges equal names later.
         let is_match =
-            |of: &(&str, &str)| std::ptr::eq(of.0, ended.0) && std::ptr::eq(of.1, ended.1);
-        match self.outcome_counts.iter_mut().find(|(of, _)| is_match(of)) {
+            |other: &(&str, &str)| std::ptr::eq(other.0, ended.0) && std::ptr::eq(other.1, ended.1);
+        match self.outcome_counts.iter_mut().find(|(other, _)| is_match(other)) {
             Some((_, count)) => *count += 1,
             None => self.outcome_counts.push((ended, 1)),
         }

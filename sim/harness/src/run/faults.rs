@@ -58,8 +58,12 @@ impl<S: Judged> Run<'_, S> {
                     let all: Vec<u32> = self.world.hosts.nodes().collect();
                     self.all_crashed.push((index, all));
                 }
-                let of = |(of, _): &(usize, Vec<u32>)| *of == index;
-                let nodes = self.all_crashed.iter().find(|all| of(all)).map(|(_, all)| all.clone());
+                let is_this_fault = |(other, _): &(usize, Vec<u32>)| *other == index;
+                let nodes = self
+                    .all_crashed
+                    .iter()
+                    .find(|all| is_this_fault(all))
+                    .map(|(_, all)| all.clone());
                 self.crash_or_restart(&nodes.unwrap_or_default(), on);
             }
             &FaultKind::CrashPoint { node, steps, outputs } if on => {

@@ -46,8 +46,8 @@ pub fn story<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>, width:
     push_line(&format!("{:>12}", "ms"), 0);
     for line in &lines {
         let mark = if line.is_marked { ">" } else { " " };
-        let (ms, of) = (ms(line.at_us), &line.label);
-        push_line(&format!("{mark}{ms:>11}  {of:<8}{}", line.text), INDENT);
+        let (ms, label) = (ms(line.at_us), &line.label);
+        push_line(&format!("{mark}{ms:>11}  {label:<8}{}", line.text), INDENT);
     }
     match &verdict.violation {
         Some(violation) => {

@@ -86,7 +86,7 @@ pub trait Number: Copy + PartialOrd + std::fmt::Debug {
     /// Returns `self - 1`.
     fn before(self) -> Self;
     /// Returns a uniform sample from `least..=most`.
-    fn between(least: Self, most: Self, random: &mut Random) -> Self;
+    fn between(low: Self, high: Self, random: &mut Random) -> Self;
 }
 
 impl<T: Number> Drawn<T> for Range<T> {
@@ -112,9 +112,9 @@ macro_rules! numbers {
                     self - 1
                 }
 
-                fn between(least: Self, most: Self, random: &mut Random) -> Self {
-                    let count = most.wrapping_sub(least).wrapping_add(1) as $unsigned;
-                    least.wrapping_add(random.$below(count) as Self)
+                fn between(low: Self, high: Self, random: &mut Random) -> Self {
+                    let count = high.wrapping_sub(low).wrapping_add(1) as $unsigned;
+                    low.wrapping_add(random.$below(count) as Self)
                 }
             }
         )*
@@ -134,9 +134,9 @@ impl Number for usize {
         self - 1
     }
 
-    fn between(least: Self, most: Self, random: &mut Random) -> Self {
+    fn between(low: Self, high: Self, random: &mut Random) -> Self {
         let place = |place: Self| u32::try_from(place).expect("lists are shorter than 2^32");
-        u32::between(place(least), place(most), random) as Self
+        u32::between(place(low), place(high), random) as Self
     }
 }
 
@@ -178,19 +178,19 @@ mod tests {
         for seed in 0..500 {
             let mut ours = Random::new(seed, "beside rand");
             let mut theirs = ours.0.clone();
-            let most = ours.random_range(1..=u32::MAX);
-            assert_eq!(most, theirs.random_range(1..=u32::MAX));
+            let upper = ours.random_range(1..=u32::MAX);
+            assert_eq!(upper, theirs.random_range(1..=u32::MAX));
             for _ in 0..40 {
                 // Large ranges sometimes need a second word.
-                assert_eq!(ours.random_range(0..most), theirs.random_range(0..most));
-                let wide = i64::MIN..=i64::from(most);
+                assert_eq!(ours.random_range(0..upper), theirs.random_range(0..upper));
+                let wide = i64::MIN..=i64::from(upper);
                 assert_eq!(ours.random_range(wide.clone()), theirs.random_range(wide));
                 let all = 0..=u64::MAX;
                 assert_eq!(ours.random_range(all.clone()), theirs.random_range(all));
                 assert_eq!(ours.random_range(-9..9), theirs.random_range(-9..9));
-                let place = 0..most as usize;
+                let place = 0..upper as usize;
                 assert_eq!(ours.random_range(place.clone()), theirs.random_range(place));
-                let chance = f64::from(most) / f64::from(u32::MAX);
+                let chance = f64::from(upper) / f64::from(u32::MAX);
                 assert_eq!(ours.random_bool(chance), theirs.random_bool(chance));
             }
         }

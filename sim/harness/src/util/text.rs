@@ -71,8 +71,8 @@ pub fn count<N: Display + PartialEq + From<u8>>(number: N, one: &str) -> String 
 }
 
 /// Formats a list of nodes: `n1, n2 and n3`.
-pub fn nodes(of: &[u32]) -> String {
-    let names: Vec<String> = of.iter().map(|node| format!("n{node}")).collect();
+pub fn nodes(ids: &[u32]) -> String {
+    let names: Vec<String> = ids.iter().map(|node| format!("n{node}")).collect();
     match names.split_last() {
         Some((last, [])) => last.clone(),
         Some((last, others)) => format!("{} and {last}", others.join(", ")),
@@ -81,10 +81,10 @@ pub fn nodes(of: &[u32]) -> String {
 }
 
 /// Quotes a string, truncating it if it is long.
-pub fn quoted(of: &str) -> String {
-    match of.chars().count() > MAX_QUOTED_CHARS {
-        true => format!("{:?}…", of.chars().take(MAX_QUOTED_CHARS).collect::<String>()),
-        false => format!("{of:?}"),
+pub fn quoted(text: &str) -> String {
+    match text.chars().count() > MAX_QUOTED_CHARS {
+        true => format!("{:?}…", text.chars().take(MAX_QUOTED_CHARS).collect::<String>()),
+        false => format!("{text:?}"),
     }
 }
 

@@ -245,12 +245,16 @@ impl<S: Watched> World<S> {
                 self.step(to, Some(Input::Message(from, message)));
             }
             QueuedEvent::Ask { to, ticket, ask } => self.step(to, Some(Input::Ask(ticket, ask))),
-            QueuedEvent::Timer { node, starts: of, timer } if of == starts => {
+            QueuedEvent::Timer { node, starts: event_starts, timer } if event_starts == starts => {
                 self.record(&Event::Fired(node, &timer));
                 self.step(node, Some(Input::Timer(timer)));
             }
-            QueuedEvent::Synced { node, starts: of } if of == starts => self.synced(node),
-            QueuedEvent::JournalIdle { node, starts: of, entries } if of == starts => {
+            QueuedEvent::Synced { node, starts: event_starts } if event_starts == starts => {
+                self.synced(node)
+            }
+            QueuedEvent::JournalIdle { node, starts: event_starts, entries }
+                if event_starts == starts =>
+            {
                 self.on_journal_idle(node, entries)
             }
             QueuedEvent::Change { node, change } => {
@@ -287,8 +291,11 @@ impl<S: Watched> World<S> {
     pub(super) fn step(&mut self, id: u32, mut input: Option<Input<S>>) {
         let at = self.at;
         let due_ticks = self.due_ticks(id);
-        let given =
-            self.trace.as_ref().and(input.as_ref()).map(|it| Box::new(Given::Input(it.clone())));
+        let given = self
+            .trace
+            .as_ref()
+            .and(input.as_ref())
+            .map(|input| Box::new(Given::Input(input.clone())));
         let Some(host) = self.host(id) else { return };
         let Some(node) = &mut host.node else { return };
         let entries_before = host.io.0.borrow().journal.len();

@@ -250,7 +250,7 @@ impl<S: Watched> World<S> {
 
     /// Makes a node's process exit after a disk error.
     fn disk_failed(&mut self, id: u32, error: &Failed) {
-        if self.exited.iter().all(|(of, _)| *of != id) {
+        if self.exited.iter().all(|(other, _)| *other != id) {
             self.record_journal_event(
                 id,
                 match error {

@@ -83,10 +83,10 @@ impl<E> Storage<E> {
     /// they represent.
     pub(crate) fn opened(&mut self, opened: Opened<E>) -> (Vec<E>, u64) {
         let Opened { journal, entries, mark } = opened;
-        let found = self.written.iter().rev().find(|(of, _)| *of <= mark);
+        let found = self.written.iter().rev().find(|(write_mark, _)| *write_mark <= mark);
         let upto = found.map_or(0, |(_, upto)| *upto);
         self.journal = Some(journal);
-        self.written.retain(|(of, end)| *of < mark && *end == upto);
+        self.written.retain(|(write_mark, end)| *write_mark < mark && *end == upto);
         self.written.push((mark, upto));
         (entries, upto)
     }
@@ -120,7 +120,7 @@ impl<E> Storage<E> {
         let Some(journal) = &mut self.journal else { return Ok(()) };
         journal.sync()?;
         let upto = self.written.last().map_or(0, |(_, upto)| *upto);
-        self.written.retain(|(_, of)| *of == upto);
+        self.written.retain(|(_, end)| *end == upto);
         Ok(())
     }
 }
@@ -166,8 +166,8 @@ impl DiskFaults {
     /// Flips a few bits in nonzero durable bytes, all within one block of a file.
     pub(crate) fn rot(&mut self, disk: &Disk) {
         let places = |(name, bytes): (String, Vec<u8>)| -> Vec<(String, u64)> {
-            let some = (0_u64..).zip(bytes).filter(|(_, byte)| *byte != 0);
-            some.map(|(at, _)| (name.clone(), at)).collect()
+            let nonzero = (0_u64..).zip(bytes).filter(|(_, byte)| *byte != 0);
+            nonzero.map(|(at, _)| (name.clone(), at)).collect()
         };
         let all: Vec<(String, u64)> = disk.safe().into_iter().flat_map(places).collect();
         if all.is_empty() {
@@ -177,7 +177,7 @@ impl DiskFaults {
         let block =
             first - first % ROT_BLOCK_BYTES..first - first % ROT_BLOCK_BYTES + ROT_BLOCK_BYTES;
         for _ in 0..self.random.random_range(1..=MAX_FLIPS) {
-            let near = all.iter().filter(|(of, at)| of == name && block.contains(at));
+            let near = all.iter().filter(|(file, at)| file == name && block.contains(at));
             let near: Vec<u64> = near.map(|(_, at)| *at).collect();
             let at = near[self.random.random_range(0..near.len())];
             // The flip fails, harmlessly, if the sector has a pending write.

@@ -112,7 +112,7 @@ impl<S: Watched> World<S> {
         // Replies are sent first, so that a client can learn of something that no peer receives.
         effects.messages.truncate(sent.saturating_sub(effects.replies.len()));
         effects.replies.truncate(sent);
-        if self.exited.iter().all(|(of, _)| *of != id) {
+        if self.exited.iter().all(|(other, _)| *other != id) {
             self.exited.push((id, CrashKind::Power));
             self.tally.sometimes(match sent < outputs {
                 true => Sometimes::StepCutShort,

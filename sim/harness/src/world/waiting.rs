@@ -33,7 +33,7 @@ impl<S: System> Pending<S> {
 
     /// Cancels the timers of a stopped node.
     pub(crate) fn stopped(&mut self, node: u32) {
-        self.timers.retain(|(of, _)| *of != node);
+        self.timers.retain(|(owner, _)| *owner != node);
     }
 
     pub(crate) fn take(&mut self, wire: &Wire) -> Result<InFlight<S>, Unfit> {
@@ -53,7 +53,8 @@ impl<S: System> Pending<S> {
 
     pub(crate) fn take_timer(&mut self, node: u32, name: &str) -> Result<S::Timer, Unfit> {
         let mut all = self.timers.iter();
-        let found = all.find(|(of, armed)| *of == node && S::timer_name(armed) == name).cloned();
+        let found =
+            all.find(|(owner, armed)| *owner == node && S::timer_name(armed) == name).cloned();
         let found = found.ok_or_else(|| Unfit::Timer { node, timer: name.to_string() })?;
         self.timers.remove(&found);
         Ok(found.1)

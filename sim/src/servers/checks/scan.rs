@@ -57,7 +57,7 @@ impl Listing {
             }
         }
         for key in &self.keys {
-            if !before.contains_key(key) && !expiring.iter().any(|(of, _)| of == key) {
+            if !before.contains_key(key) && !expiring.iter().any(|(other, _)| other == key) {
                 return violation("returned a key that does not exist", key);
             }
         }
@@ -70,10 +70,11 @@ impl Run<'_> {
     pub(crate) async fn check_scans(&self) -> Result<(), Violation> {
         let mut keys = self.keys();
         keys.push(FINAL_WRITE_KEY.into());
-        let with_deadline = self.scenario.operations.iter().filter_map(|of| match &of.action {
-            Action::PutFor(key, value, ..) => Some((key.as_str(), value.as_str())),
-            _ => None,
-        });
+        let with_deadline =
+            self.scenario.operations.iter().filter_map(|operation| match &operation.action {
+                Action::PutFor(key, value, ..) => Some((key.as_str(), value.as_str())),
+                _ => None,
+            });
         let with_deadline: BTreeSet<(&str, &str)> = with_deadline.collect();
         'nodes: for node in self.cluster.nodes() {
             let live = async || {

@@ -75,24 +75,25 @@ impl Versions {
                 let written = (key, value.as_str().to_string());
                 if let Some(deadline) = value.deadline() {
                     let expiry_us = (deadline.as_millis() * 1_000).saturating_sub(time.wall_us);
-                    let of: &mut BTreeMap<Version, u64> =
+                    let versions: &mut BTreeMap<Version, u64> =
                         expiring.entry(written.0.clone()).or_default();
-                    of.insert(*version, expiry_us.saturating_sub(time.max_skew_us));
+                    versions.insert(*version, expiry_us.saturating_sub(time.max_skew_us));
                     // A value is live until the end of its last millisecond.
                     expired_at.insert(written.clone(), expiry_us + 1_000 + time.max_skew_us);
                 }
-                let of: &mut BTreeSet<Version> = values.entry(written).or_default();
-                of.insert(*version);
+                let versions: &mut BTreeSet<Version> = values.entry(written).or_default();
+                versions.insert(*version);
             } else {
                 let at = at.duration_since(time.started).as_micros();
-                let of: &mut BTreeMap<Version, u64> = tombstones.entry(key).or_default();
-                of.entry(*version).or_insert(u64::try_from(at).unwrap_or(u64::MAX));
+                let versions: &mut BTreeMap<Version, u64> = tombstones.entry(key).or_default();
+                versions.entry(*version).or_insert(u64::try_from(at).unwrap_or(u64::MAX));
             }
         }
         // The tombstone of an expired value keeps its version, and is not a delete.
         for (key, tombstones) in &mut tombstones {
             let of_key = expiring.get(key);
-            tombstones.retain(|version, _| of_key.is_none_or(|of| !of.contains_key(version)));
+            tombstones
+                .retain(|version, _| of_key.is_none_or(|versions| !versions.contains_key(version)));
         }
         Self { values, tombstones, expiring, expired_at }
     }
@@ -116,8 +117,11 @@ impl Versions {
             }
             let Some(value) = value else {
                 let is_expired = |at: &u64| *at <= op.invoked_us;
-                missed +=
-                    u64::from(self.expiring.get(key).is_some_and(|of| of.values().any(is_expired)));
+                missed += u64::from(
+                    self.expiring
+                        .get(key)
+                        .is_some_and(|versions| versions.values().any(is_expired)),
+                );
                 continue;
             };
             let expired_at = self.expired_at.get(&(key.to_string(), value.clone()));

@@ -271,7 +271,11 @@ impl Connection {
                 self.last_reply = Some(reply);
                 return;
             }
-            (Some(Expected::Operation(_, _, version)), Reply::Null(of)) if of != version => false,
+            (Some(Expected::Operation(_, _, version)), Reply::Null(actual))
+                if actual != version =>
+            {
+                false
+            }
             (Some(Expected::Operation(index, action, _)), _) => {
                 self.record_outcome(*index, action, &reply);
                 return;
@@ -288,7 +292,7 @@ impl Connection {
             }
             (Some(Expected::Absent(version)), Reply::Array(many)) => {
                 self.recorder.sometimes(Sometimes::Waves);
-                many.len() == MANY_KEYS && many.iter().all(|of| *of == Reply::Null(*version))
+                many.len() == MANY_KEYS && many.iter().all(|item| *item == Reply::Null(*version))
             }
             (Some(Expected::Absent(_)), Reply::Error(error)) => {
                 NOT_APPLIED_CODES.iter().chain(&["TIMEOUT"]).any(|word| error.starts_with(word))
@@ -308,7 +312,8 @@ impl Connection {
 
     /// Records the outcomes of a multi-key command.
     fn record_outcomes(&self, all: &[(usize, Action)], version: u8, reply: &Reply) {
-        let has_right_null = |reply: &Reply| !matches!(reply, Reply::Null(of) if *of != version);
+        let has_right_null =
+            |reply: &Reply| !matches!(reply, Reply::Null(actual) if *actual != version);
         match reply {
             Reply::Array(found) if found.len() == all.len() && found.iter().all(has_right_null) => {
                 for ((index, action), found) in all.iter().zip(found) {
@@ -394,7 +399,7 @@ fn add_all(connection: &mut Connection, mut all: &[Action]) {
         let is_alone =
             matches!(first, Action::PutFor(..) | Action::List(_)) || thread_rng().gen_bool(0.5);
         let mut keys = BTreeSet::new();
-        let mergeable = all.iter().take_while(|of| is_same_kind(of) && keys.insert(of.key()));
+        let mergeable = all.iter().take_while(|next| is_same_kind(next) && keys.insert(next.key()));
         match if is_alone { 1 } else { mergeable.count() } {
             1 => {
                 connection.add(first);
@@ -423,7 +428,7 @@ pub async fn run(
             return;
         }
         let node = stalls.divert(first.client).unwrap_or(first.node);
-        if connection.as_ref().is_none_or(|(of, _)| *of != node) {
+        if connection.as_ref().is_none_or(|(connected, _)| *connected != node) {
             let Some(server) = cluster.server(node) else { continue };
             let opened = Connection::open(server, &recorder, client_timeout).await;
             connection = opened.map(|opened| (node, opened));

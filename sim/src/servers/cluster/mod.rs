@@ -273,7 +273,8 @@ impl Cluster {
         let process = Process::new(settings);
         self.with(|processes| processes.insert(node, process));
         let failures = self.setup.journal.map_or((0, 1), |journal| journal.failing_syncs());
-        self.network.change_disk(machine(node), |it| (it.failures, it.fails_one_in) = failures);
+        self.network
+            .change_disk(machine(node), |disk| (disk.failures, disk.fails_one_in) = failures);
         self.start(node);
     }
 
@@ -443,7 +444,7 @@ impl Cluster {
     /// Returns the node that last served under this member id.
     pub fn node_of(&self, member: u32) -> Option<u32> {
         self.with(|processes| {
-            let is_member = |of: &Process| of.member.load(Ordering::Relaxed) == member;
+            let is_member = |process: &Process| process.member.load(Ordering::Relaxed) == member;
             processes.iter().find(|(_, process)| is_member(process)).map(|(node, _)| *node)
         })
     }

@@ -45,7 +45,8 @@ impl Run<'_> {
     /// Runs the scenario's drill, if it has one.
     pub(super) async fn drill(&self) -> Result<(), Violation> {
         // Shrinking, or an edit of the file, may have left a cluster to which the drill does not apply.
-        let drill = self.scenario.cluster.drill.filter(|of| is_possible(*of, self.scenario));
+        let drill =
+            self.scenario.cluster.drill.filter(|planned| is_possible(*planned, self.scenario));
         let Some(drill) = drill else { return Ok(()) };
         self.phase("drill");
         self.recorder.count(Topic::Fault, <&str>::from(drill));

@@ -24,7 +24,7 @@ use crate::core::{
 type ShardIndex = (u16, u16);
 
 /// Returns whether a slot maps to a shard.
-fn is_in(slot: Slot, (part, parts): ShardIndex) -> bool {
+fn belongs_to_shard(slot: Slot, (part, parts): ShardIndex) -> bool {
     parts > 0 && slot.0 % parts == part
 }
 
@@ -45,10 +45,13 @@ impl Shard {
     /// Returns the group digests over the slots shared with a peer's shard.
     pub(crate) fn groups_shared(&self, peer: NodeId, theirs: ShardIndex) -> [u64; GROUPS] {
         let (shard, shards) = self.part();
-        let has_ours = theirs.1 > 0 && shards % theirs.1 == 0 && shard % theirs.1 == theirs.0;
-        match has_ours && self.shares_all(peer) {
+        let covers_our_shard =
+            theirs.1 > 0 && shards % theirs.1 == 0 && shard % theirs.1 == theirs.0;
+        match covers_our_shard && self.shares_all(peer) {
             true => *self.store.groups(),
-            false => self.store.groups_of(|slot| is_in(slot, theirs) && self.shares(slot, peer)),
+            false => self
+                .store
+                .groups_of(|slot| belongs_to_shard(slot, theirs) && self.shares(slot, peer)),
         }
     }
 
@@ -62,7 +65,7 @@ impl Shard {
         let first = u16::from(group).saturating_mul(GROUP_SLOTS);
         let upto = first.saturating_add(GROUP_SLOTS).min(self.ring.size());
         let is_shared = move |slot: &Slot| {
-            self.handles_slot(*slot) && is_in(*slot, theirs) && self.shares(*slot, peer)
+            self.handles_slot(*slot) && belongs_to_shard(*slot, theirs) && self.shares(*slot, peer)
         };
         (first..upto).map(Slot).filter(is_shared)
     }
@@ -133,8 +136,8 @@ impl Shard {
             return;
         }
         let ours = (0u8..).zip(self.groups_shared(from, theirs));
-        let differing = ours.filter(|(at, ours)| groups.get(usize::from(*at)) != Some(ours));
-        let groups: Vec<u8> = differing.map(|(at, _)| at).collect();
+        let differing = ours.filter(|(index, ours)| groups.get(usize::from(*index)) != Some(ours));
+        let groups: Vec<u8> = differing.map(|(index, _)| index).collect();
         let slots = groups.iter().flat_map(|group| self.slots_shared(*group, from, theirs));
         let count = |slot: Slot| u32::try_from(self.store.count(slot)).unwrap_or(u32::MAX);
         let slots = slots.map(|slot| (slot, self.store.digest(slot), count(slot)));
@@ -156,12 +159,12 @@ impl Shard {
         if !self.awaits_digests(from, pass, theirs) {
             return;
         }
-        let held: BTreeMap<Slot, (u64, u32)> =
+        let peer_slots: BTreeMap<Slot, (u64, u32)> =
             slots.into_iter().map(|(slot, digest, count)| (slot, (digest, count))).collect();
         let mut differing = BTreeMap::new();
         for group in groups.into_iter().collect::<BTreeSet<u8>>() {
             for slot in self.slots_shared(group, from, theirs) {
-                let (digest, count) = held.get(&slot).copied().unwrap_or_default();
+                let (digest, count) = peer_slots.get(&slot).copied().unwrap_or_default();
                 if digest != self.store.digest(slot) {
                     let more = (count as usize).saturating_sub(self.store.count(slot)) as u64;
                     differing.insert(slot, Cursor { after: None, surplus: more });

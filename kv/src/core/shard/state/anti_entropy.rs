@@ -42,7 +42,7 @@ pub(crate) struct Pass {
     pub(crate) has_all_diffs: bool,
     /// The slots that differ and are still to be compared.
     pub(crate) slots: BTreeMap<Slot, Cursor>,
-    /// The slots among those with a request in flight.
+    /// The subset of `slots` with a request in flight.
     pub(crate) requested: BTreeSet<Slot>,
     /// The number of records found missing here.
     pub(crate) missing: u64,

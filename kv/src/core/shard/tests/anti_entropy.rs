@@ -89,15 +89,15 @@ fn delta_is_ignored_by_non_replica() {
 
 #[test]
 fn node_lag_combines_shard_lags() {
-    let of = |number: usize, peer| Lag {
+    let lag_of = |number: usize, peer| Lag {
         slots_to_pull: number,
         slots_to_hand_over: 10 * number,
         peers_to_compare: [NodeId(peer)].into(),
         records_behind: 100 * number as u64,
     };
     let both = [NodeId(7), NodeId(8)].into();
-    assert!(Lag::default().is_caught_up() && !of(1, 7).is_caught_up());
-    assert_eq!(of(1, 7).combine(of(2, 8)), Lag { peers_to_compare: both, ..of(3, 7) });
+    assert!(Lag::default().is_caught_up() && !lag_of(1, 7).is_caught_up());
+    assert_eq!(lag_of(1, 7).combine(lag_of(2, 8)), Lag { peers_to_compare: both, ..lag_of(3, 7) });
 }
 
 #[test]

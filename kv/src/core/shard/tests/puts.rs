@@ -223,7 +223,11 @@ fn pause_prevents_reissue() {
     let (mut world, _) = ahead(3, 3);
     world.put(1, "v", Level::Quorum);
     world.step(1, Input::Paused);
-    assert_eq!(world.replies(), [Reply::Failed(Failure::Timeout)], "it may have taken effect");
+    assert_eq!(
+        world.replies(),
+        [Reply::Failed(Failure::Timeout)],
+        "the write may have taken effect"
+    );
     world.deliver_all();
     assert!(!reissued(&world) && world.replies().is_empty());
     // A put that already has its second version completes.
@@ -245,7 +249,11 @@ fn abandoned_put_gets_no_new_version() {
     world.step(1, Input::GivenUp(RequestId(2)..=RequestId(9)));
     assert!(world.replies().is_empty(), "the range excludes this request");
     world.step(1, Input::GivenUp(RequestId(0)..=RequestId(1)));
-    assert_eq!(world.replies(), [Reply::Failed(Failure::Timeout)], "it may have taken effect");
+    assert_eq!(
+        world.replies(),
+        [Reply::Failed(Failure::Timeout)],
+        "the write may have taken effect"
+    );
     world.deliver_all();
     assert!(!reissued(&world) && world.replies().is_empty());
     assert_eq!(world.shards[&NodeId(2)].version("k"), Some(ahead));
@@ -291,7 +299,11 @@ fn sole_replica_keeps_write_order_after_handover_completes() {
     members.remove(&NodeId(owner));
     let last = Arc::new(joint.next(members).unwrap());
     (1..=2).for_each(|node| world.step(node, Input::Ring(last.clone())));
-    assert_eq!(world.replies(), [Reply::Failed(Failure::Timeout)], "it may have been written");
+    assert_eq!(
+        world.replies(),
+        [Reply::Failed(Failure::Timeout)],
+        "the write may have taken effect"
+    );
     world.deliver_all();
     assert!(matches!(world.replies()[..], [Reply::Written(_)]));
     assert_eq!(world.held(3 - owner).as_deref(), Some("second"));

@@ -388,7 +388,8 @@ fn pull_requests_slot_once_from_multi_shard_replica() {
     let owners: BTreeSet<NodeId> = asked.keys().map(|(owner, _)| *owner).collect();
     let epoch = world.shards[&NodeId(4)].epoch();
     for owner in &owners {
-        let of_first_shard = asked.iter().filter(|((of, slot), _)| of == owner && slot.0 % 2 == 0);
+        let of_first_shard =
+            asked.iter().filter(|((node, slot), _)| node == owner && slot.0 % 2 == 0);
         let parts = of_first_shard.map(|((_, slot), attempt)| {
             let (after, records, horizon) = (None, Vec::new(), Timestamp(0));
             PulledPage { slot: *slot, after, records, is_last: true, horizon, begun: *attempt }

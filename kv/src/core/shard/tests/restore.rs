@@ -70,7 +70,7 @@ fn restore_resends_with_backoff() {
     assert_eq!(world.resends_per_tick(1)[..9], [2, 2, 0, 2, 0, 0, 0, 2, 0]);
 }
 
-/// A premature TOOLATE would make `restore --anew` write the old value over a newer one.
+/// A premature TOOLATE would make `--as-new-writes` write the old value over a newer one.
 #[test]
 fn restore_survives_rejection_by_minority() {
     let horizon = Timestamp::from_micros(9_000_000);
@@ -110,7 +110,7 @@ fn joining_without_value() -> World {
     world
 }
 
-/// A joining node has not pulled the newer value yet. Its rejection must not make `restore --anew` overwrite that
+/// A joining node has not pulled the newer value yet. Its rejection must not make `--as-new-writes` overwrite that
 /// value.
 #[test]
 fn restore_survives_rejection_by_incoming_replica() {

@@ -127,13 +127,13 @@ fn scan_page_ends_at_shortest_response() {
     let mut keys = ["{k}1", "{k}2"].map(Key::trusted);
     keys.sort_by_key(|key| scan_position(key.as_bytes()));
     let version = Version { timestamp: Timestamp(1), node: NodeId(1) };
-    let some = |keys: &[Key]| keys.iter().map(|key| (key.clone(), version, true)).collect();
+    let live_entries = |keys: &[Key]| keys.iter().map(|key| (key.clone(), version, true)).collect();
     let slot = slot_of("{k}", RING_SIZE);
     let mut scan =
         Scan::new((RequestId(1), slot, 0), ring(3, 3).owners(slot).clone(), Timestamp(0));
     let left_out = scan_position(keys[1].as_bytes());
-    scan.add_response(NodeId(1), Listed { keys: some(&keys), ..Listed::default() });
-    let (keys_of_2, next) = (some(&keys[..1]), Some(left_out));
+    scan.add_response(NodeId(1), Listed { keys: live_entries(&keys), ..Listed::default() });
+    let (keys_of_2, next) = (live_entries(&keys[..1]), Some(left_out));
     scan.add_response(NodeId(2), Listed { keys: keys_of_2, next, ..Listed::default() });
     let reply = Reply::Listed(vec![keys[0].clone()], Some(left_out));
     assert_eq!(scan.outcome(), Some(Outcome::Reply(reply)));

@@ -247,7 +247,8 @@ fn power_failure_after_failed_fsync_tears_no_sector() {
         file.sync().unwrap_err();
         disk.power_off(&mut random(seed));
         let bytes = &disk.seen()["a"];
-        let is_untorn = |sector: &[u8]| [1, 7, 0].iter().any(|of| sector.iter().all(|b| b == of));
+        let is_untorn =
+            |sector: &[u8]| [1, 7, 0].iter().any(|fill| sector.iter().all(|b| b == fill));
         assert!(bytes.chunks(512).all(is_untorn), "seed {seed}: the failed sync tore nothing");
         assert_eq!(disk.damaged(), []);
     }

@@ -88,11 +88,11 @@ impl ModelFile {
 
     /// Adopts the contents that survived a power failure. Corrupt bytes keep all their possible values.
     fn take(&mut self, survived: &[u8], damaged: impl Fn(usize) -> bool) {
-        let of = |(at, byte): (usize, &u8)| match damaged(at) {
+        let resolve_byte = |(at, byte): (usize, &u8)| match damaged(at) {
             true => self.possible[at].clone(),
             false => [*byte].into(),
         };
-        self.bytes = survived.iter().enumerate().map(of).collect();
+        self.bytes = survived.iter().enumerate().map(resolve_byte).collect();
         self.sync();
     }
 
