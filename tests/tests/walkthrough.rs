@@ -204,6 +204,7 @@ const STANDALONE: &[Entry] = &[
         Expect::Exits(0),
         "only lists the steps",
     ),
+    entry("cargo test", &[], How::Not, "this test is part of it"),
     entry("cargo verify --only unit", &[], Expect::Skip, "it is a step of cargo verify"),
     entry("cargo verify --only processes", &[], Expect::Skip, "this test is part of it"),
     entry(
