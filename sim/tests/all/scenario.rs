@@ -306,7 +306,7 @@ fn replay_reports_unsupported_parts_of_a_file() {
     }
     let long_tail = Fault { at_ms: 0, for_ms: 9, kind: FaultKind::LongTail };
     let (code, stderr) = replay("full", &|edited| edited.faults.push(long_tail.clone()));
-    assert!(code == Some(0) && stderr.contains("leave out 1 of the faults"), "{stderr}");
+    assert!(code == Some(0) && stderr.contains("do not support 1 of this file's faults"), "{stderr}");
     let kill = |node| ChangeAsked { at_ms: 100, kind: ChangeKind::Kill(node) };
     let (_, stderr) = replay("node", &|edited| edited.changes = [1, 2, 3].map(kill).into());
     assert!(stderr.contains("exceeds the fault budget"), "{stderr}");
