@@ -196,10 +196,10 @@ fn replay_records_its_world_and_never_overwrites_input() {
     let before = std::fs::read(&file).unwrap();
     for args in [["replay", &file, "--log", &file], ["replay", &file, "--save", &file]] {
         let (code, _, stderr) = sim(&args);
-        assert!(code == Some(2) && stderr.contains("a file of their own"), "{stderr}");
+        assert!(code == Some(2) && stderr.contains("each need their own file"), "{stderr}");
     }
     let (code, _, stderr) = sim(&["replay", "--seed", "1", "--log", &log, "--save", &log]);
-    assert!(code == Some(2) && stderr.contains("a file of their own"), "{stderr}");
+    assert!(code == Some(2) && stderr.contains("each need their own file"), "{stderr}");
     assert_eq!(std::fs::read(&file).unwrap(), before);
 }
 
@@ -306,7 +306,10 @@ fn replay_reports_unsupported_parts_of_a_file() {
     }
     let long_tail = Fault { at_ms: 0, for_ms: 9, kind: FaultKind::LongTail };
     let (code, stderr) = replay("full", &|edited| edited.faults.push(long_tail.clone()));
-    assert!(code == Some(0) && stderr.contains("do not support 1 of this file's faults"), "{stderr}");
+    assert!(
+        code == Some(0) && stderr.contains("do not support 1 of this file's faults"),
+        "{stderr}"
+    );
     let kill = |node| ChangeAsked { at_ms: 100, kind: ChangeKind::Kill(node) };
     let (_, stderr) = replay("node", &|edited| edited.changes = [1, 2, 3].map(kill).into());
     assert!(stderr.contains("exceeds the fault budget"), "{stderr}");

@@ -41,7 +41,7 @@ const LAYERS: [(&str, &str, &str); 7] = [
         "config < state < clock_probe lag rebalance repair replica < coordinator < step",
     ),
     ("kv/src", "node", "config sync < pause < io < durability < state < exec"),
-    ("kv/src", "resp", "codec error glob < table ttl < command"),
+    ("kv/src", "resp", "codec error glob < ttl < table < command"),
     (
         "kv/src",
         "server",

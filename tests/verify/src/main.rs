@@ -152,42 +152,25 @@ fn long(name: &'static str, filter: &'static str) -> Check {
 /// same features, and share one build.
 fn steps() -> Vec<Check> {
     let lints = lints();
+    let simulated = ["-p", "sim", "-p", "pipes", "-p", "model"];
+    let clippy = ["clippy", "--quiet"];
     let doc = Some(("RUSTDOCFLAGS", "-D warnings"));
     let doc_sim = Some(("RUSTDOCFLAGS", "-D warnings --cfg madsim"));
     vec![
         store("format", None, &[&["fmt", "--all", "--check"]]),
-        store(
-            "clippy",
-            None,
-            &[&["clippy", "--quiet", "--workspace", "--all-targets", "--", lints]],
-        ),
-        store(
-            "clippy-core",
-            None,
-            &[&["clippy", "--quiet", "-p", "kv", "--no-default-features"], &["--", lints]],
-        ),
+        store("clippy", None, &[&clippy, &["--workspace", "--all-targets", "--", lints]]),
+        store("clippy-core", None, &[&clippy, &["-p", "kv", "--no-default-features", "--", lints]]),
         harness(
             "clippy-sim",
             None,
-            &[
-                &["clippy", "--quiet", "--release"],
-                &MADSIM,
-                &["-p", "sim", "-p", "pipes", "-p", "model", "--all-targets", "--", lints],
-            ],
+            &[&clippy, &["--release"], &MADSIM, &simulated, &["--all-targets", "--", lints]],
         ),
-        loom(
-            "clippy-loom",
-            &[&["clippy", "--quiet", "--release"], &LOOM, &INTERLEAVINGS, &["--", lints]],
-        ),
+        loom("clippy-loom", &[&clippy, &["--release"], &LOOM, &INTERLEAVINGS, &["--", lints]]),
         store("doc", doc, &[&["doc", "--quiet", "--no-deps"], &DOCUMENTED]),
         harness(
             "doc-sim",
             doc_sim,
-            &[
-                &["doc", "--quiet", "--release", "--no-deps"],
-                &MADSIM,
-                &["-p", "sim", "-p", "pipes", "-p", "model"],
-            ],
+            &[&["doc", "--quiet", "--release", "--no-deps"], &MADSIM, &simulated],
         ),
         store("unit", None, &[&["test", "--quiet", "--no-fail-fast", "--lib", "--bins"]]),
         store("doctest", None, &[&["test", "--quiet", "--no-fail-fast", "--doc"]]),

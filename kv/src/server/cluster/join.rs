@@ -357,28 +357,27 @@ pub async fn request_join(join: &Join, member: &str) -> Result<Option<Arc<Ring>>
             }
             Welcome::Member(ring) => return Ok(Some(ring)),
             Welcome::Wait => return Ok(None),
-            Welcome::Refused(Refusal::Cluster(theirs)) => {
-                let ours = join.cluster.map(|ours| ours.to_string()).unwrap_or_default();
-                return Err(JoinError::Incompatible(anyhow!(
-                    "{member} belongs to cluster {theirs}, but this data directory belongs to cluster {ours}; to join \
-                     that cluster, use an empty directory (--data)"
-                )));
-            }
-            Welcome::Refused(refusal @ Refusal::Protocol(_)) => {
-                return Err(JoinError::Incompatible(anyhow!(
-                    "{member} rejected the join: {refusal}"
-                )));
-            }
-            Welcome::Refused(Refusal::GivenUp) => {
-                let error = anyhow!(FatalError::JoinCancelled);
-                return Err(JoinError::Refused(
-                    error.context(format!("{member} rejected the join")),
-                ));
-            }
-            Welcome::Refused(refusal) if refusal.is_final() => {
-                return Err(JoinError::Refused(anyhow!("{member} rejected the join: {refusal}")));
-            }
-            Welcome::Refused(refusal) => return Err(JoinError::Other(anyhow!("{refusal}"))),
+            Welcome::Refused(refusal) => return Err(rejection(join, member, &refusal)),
         }
+    }
+}
+
+/// Converts a member's rejection of a join into an error.
+fn rejection(join: &Join, member: &str, refusal: &Refusal) -> JoinError {
+    let rejected = format!("{member} rejected the join");
+    match refusal {
+        Refusal::Cluster(theirs) => {
+            let ours = join.cluster.map(|ours| ours.to_string()).unwrap_or_default();
+            JoinError::Incompatible(anyhow!(
+                "{member} belongs to cluster {theirs}, but this data directory belongs to cluster {ours}; to join \
+                 that cluster, use an empty directory (--data)"
+            ))
+        }
+        Refusal::Protocol(_) => JoinError::Incompatible(anyhow!("{rejected}: {refusal}")),
+        Refusal::GivenUp => {
+            JoinError::Refused(anyhow!(FatalError::JoinCancelled).context(rejected))
+        }
+        _ if refusal.is_final() => JoinError::Refused(anyhow!("{rejected}: {refusal}")),
+        _ => JoinError::Other(anyhow!("{refusal}")),
     }
 }

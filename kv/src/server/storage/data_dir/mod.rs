@@ -236,13 +236,7 @@ impl DataDir {
                 elapsed = %format!("{:.1?}", started.elapsed()),
                 "journal replayed"
             );
-            let evict_after = config.evict_after.duration();
-            if !evict_after.is_zero() && started.elapsed() > evict_after / 2 {
-                warn!(
-                    evict_after = ?evict_after,
-                    "journal replay took more than half of --evict-after; raise it, or a slower restart gets this node evicted"
-                );
-            }
+            warn_if_replay_is_slow(started.elapsed(), config);
             if !log.had_mark() {
                 warn!(
                     dir = %display_path,
@@ -414,6 +408,17 @@ impl RingHistory {
             MemberState::Joining => gone.is_some_and(|gone| *gone > next),
             MemberState::Leaving => false,
         }
+    }
+}
+
+/// Warns if a restart takes so long that the node risks eviction.
+fn warn_if_replay_is_slow(elapsed: Duration, config: &NodeConfig) {
+    let evict_after = config.evict_after.duration();
+    if !evict_after.is_zero() && elapsed > evict_after / 2 {
+        warn!(
+            evict_after = ?evict_after,
+            "journal replay took more than half of --evict-after; raise it, or a slower restart gets this node evicted"
+        );
     }
 }
 
