@@ -50,9 +50,9 @@ pub mod system;
 mod util;
 pub mod world;
 
-pub use self::check::{order, property, violation, watch};
+pub use self::check::{order, property, spec, violation, watch};
 pub use self::explore::{breed, hunt, novelty, report, search, shrink, swarm, sweep};
-pub use self::record::{history, log, tally, trace};
+pub use self::record::{annotation, history, log, tally, trace};
 pub use self::util::{panics, random, text};
 
 /// The imports needed to test a register.

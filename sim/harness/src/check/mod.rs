@@ -2,5 +2,6 @@
 
 pub mod order;
 pub mod property;
+pub mod spec;
 pub mod violation;
 pub mod watch;

@@ -214,6 +214,11 @@ impl<S: System> Log<S> {
         }
     }
 
+    /// Returns whether the log keeps its text and the story events.
+    pub fn keeps_text(&self) -> bool {
+        self.text.is_some()
+    }
+
     /// Returns the hash of all events so far.
     pub fn hash(&self) -> u64 {
         self.hash.finish()

@@ -84,7 +84,10 @@ impl Gate {
 
 /// A set of named counters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tally(BTreeMap<(Topic, Cow<'static, str>), u64>);
+pub struct Tally(BTreeMap<(Topic, Cow<'static, str>), u64>, Checks);
+
+/// How often each property or assertion was checked.
+type Checks = BTreeMap<Cow<'static, str>, u64>;
 
 impl Tally {
     /// Increments a counter.
@@ -109,6 +112,20 @@ impl Tally {
         for ((topic, name), count) in &other.0 {
             self.add_many(*topic, name.clone(), *count);
         }
+        for (name, count) in &other.1 {
+            self.add_checks(name.clone(), *count);
+        }
+    }
+
+    /// Records that the property or assertion `name` was checked `count` more times. Checks belong to no [`Topic`], and do
+    /// not count as coverage.
+    pub fn add_checks(&mut self, name: impl Into<Cow<'static, str>>, count: u64) {
+        *self.1.entry(name.into()).or_default() += count;
+    }
+
+    /// Returns how often each property or assertion was checked, in the order of their names.
+    pub fn checks(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.1.iter().map(|(name, count)| (&**name, *count))
     }
 
     /// Returns the value of a counter.

@@ -1,0 +1,46 @@
+//! Sequential specifications: what a system would answer if it ran on one machine, one request at a time.
+
+use std::{fmt::Debug, hash::Hash};
+
+use serde::{Serialize, de::DeserializeOwned};
+
+use crate::util::random::Random;
+
+/// A sequential specification: a deterministic state machine whose initial state is [`Default::default`].
+///
+/// The harness generates the clients' requests from it, and checks that the replicated system is linearizable with
+/// respect to it. A system that replicates a log can also use it as its state machine. [`crate::specs`] has ready-made
+/// ones.
+pub trait Spec: Clone + Debug + Default + Eq + Hash + Send + Sync + 'static {
+    /// A client request. Scenario files store it.
+    type Request: Clone + Debug + Eq + Hash + Serialize + DeserializeOwned + Send + Sync;
+    /// The response to a request.
+    type Response: Clone + Debug + Eq + Hash + Send + Sync;
+
+    /// Applies a request, and returns its response.
+    fn apply(&mut self, request: &Self::Request) -> Self::Response;
+
+    /// Generates a request for the workload. `unique` is a small positive number that differs for each request of a run;
+    /// use it as the written value, so that a read identifies its write.
+    fn generate(random: &mut Random, unique: u64) -> Self::Request;
+
+    /// Returns the key of a request. Requests with different keys must not affect each other's responses, and are
+    /// checked separately, which is much faster. By default all requests have the same key.
+    fn key(request: &Self::Request) -> &str {
+        let _ = request;
+        ""
+    }
+
+    /// Returns whether a request never changes the state. The checker can ignore such a request if its outcome is
+    /// unknown. The default, `false`, is always correct.
+    fn is_read_only(request: &Self::Request) -> bool {
+        let _ = request;
+        false
+    }
+
+    /// Returns the requests that read the entire state. They run after all faults have healed, and so detect lost writes.
+    /// By default there are none, and a generated request runs instead.
+    fn final_reads() -> Vec<Self::Request> {
+        Vec::new()
+    }
+}
