@@ -3,6 +3,7 @@
 
 mod lines;
 pub mod narrator;
+pub mod timeline;
 
 use std::fmt::Write as _;
 
