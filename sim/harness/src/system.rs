@@ -130,6 +130,11 @@ pub trait System: Sized + 'static {
         format!("{message:?}")
     }
 
+    /// Formats a journal entry for stories and reports. The default is its `Debug` output, cut to 160 characters.
+    fn show_entry(entry: &Self::Entry) -> String {
+        crate::record::annotation::truncated(format!("{entry:?}"))
+    }
+
     /// Formats a timer for the event log.
     fn show_timer(timer: &Self::Timer) -> String {
         format!("{timer:?}")

@@ -8,7 +8,19 @@ use crate::system::System;
 /// The label under which an annotation is stored as a [`Happened::Said`], with JSON as its text.
 const LABEL: &str = "annotation";
 
-/// An event about one node, for the reader of a story or report.
+/// The maximum number of characters that [`truncated`] keeps.
+const MAX_CHARS: usize = 160;
+
+/// Cuts a long text to [`MAX_CHARS`] characters and an ellipsis.
+pub(crate) fn truncated(mut text: String) -> String {
+    if let Some((end, _)) = text.char_indices().nth(MAX_CHARS) {
+        text.truncate(end);
+        text.push('…');
+    }
+    text
+}
+
+/// An event for the reader of a story or report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Annotation {
@@ -25,6 +37,34 @@ pub enum Annotation {
         node: u32,
         /// The new status.
         text: String,
+    },
+    /// An entry appended to a node's journal. It is not durable until an [`Annotation::Fsync`] covers its position.
+    Append {
+        /// The node.
+        node: u32,
+        /// The entry's 1-based position. After a crash, new entries reuse the positions of lost ones.
+        position: u64,
+        /// The entry, as [`System::show_entry`] formats it.
+        text: String,
+    },
+    /// A completed fsync of a node's journal.
+    Fsync {
+        /// The node.
+        node: u32,
+        /// The position up to which the entries are now durable.
+        upto: u64,
+    },
+    /// An entry that compaction removes from a node's own journal. If it is live, an [`Annotation::Append`] follows.
+    Compacted {
+        /// The node.
+        node: u32,
+        /// The entry, as [`System::show_entry`] formats it.
+        text: String,
+    },
+    /// A message whose fate the scenario's network schedule decides. After shrinking, the failure depends on that fate.
+    Necessary {
+        /// The id of the message, whose [`Happened::Sent`] precedes this annotation.
+        message: u64,
     },
 }
 

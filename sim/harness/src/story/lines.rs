@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::narrator::{Message, Narrated, Narrator as _, is_about};
 use crate::{
     fault::{Fault, FaultKind, FaultName},
-    record::{history::Outcome, log::Happened},
+    record::{annotation::Annotation, history::Outcome, log::Happened},
     run::{Verdict, clients::AUDITOR},
     scenario::script::ScriptStep,
     system::ScenarioOf,
@@ -201,6 +201,7 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
                     self.push_line(at, label, text);
                 }
             }
+            Happened::Said(..) if Annotation::of(happened).is_some() => {}
             Happened::Said(label, text) => self.push_line(at, *label, text),
             Happened::Script(number, step) => self.step(at, *number, step),
             Happened::Phase(name) => self.phase(at, name),

@@ -13,6 +13,7 @@ use crate::{
         watch::{Scene, Watch as _, Watched},
     },
     record::{
+        annotation::Annotation,
         log::{Event, Log},
         tally::{HotCounters, Sometimes, Tally, Topic},
         trace::{Given, RecordedStep},
@@ -283,6 +284,7 @@ impl<S: Watched> World<S> {
         let to_index = |n: u64| usize::try_from(n).expect("fits in usize");
         self.look(|watch, scene| watch.synced(scene, node, to_index(before), to_index(durable)));
         self.record(&Event::Synced(node, durable));
+        self.log.annotate(self.at, || Annotation::Fsync { node, upto: durable });
         self.step(node, Some(Input::Durable(durable)));
         self.schedule_idle_check(node);
     }
@@ -360,6 +362,7 @@ impl<S: Watched> World<S> {
         if let Some(given) = given {
             self.trace_step(id, *given, &effects, entries_before);
         }
+        self.annotate_appends(id, entries_before);
         let begins_sync = self.begins_sync(id);
         let crashes =
             !self.crash_points.is_empty() && self.pass_crash_point(id, &mut effects, begins_sync);
@@ -442,6 +445,7 @@ impl<S: Watched> World<S> {
         let withheld = self.stale == Some(to) && S::is_news(&message);
         let fate = if withheld { Fate::Cut } else { self.network.fate(from, to) };
         self.record(&Event::Sent(id, from, to, &message, fate));
+        self.annotate_fate(id, from, to, &message);
         let at = self.at;
         let arrive = |message| QueuedEvent::Arrive { to, from, id, message };
         match fate {

@@ -6,7 +6,7 @@ use crate::{
         watch::{Watch as _, Watched},
     },
     journal::{Failed, Opened, Sometimes, Unopened},
-    record::log::Event,
+    record::{annotation::Annotation, log::Event},
     world::{
         cluster::World,
         own_disk::{CrashKind, DiskFaults, Storage},
@@ -170,25 +170,31 @@ impl<S: Watched> World<S> {
 
     /// Runs journal maintenance, and writes the newly appended entries. Returns whether an fsync begins.
     pub(super) fn write_journal(&mut self, id: u32) -> bool {
-        let Self { hosts, tally, .. } = self;
+        let Self { hosts, tally, log, at, .. } = self;
         let Some(host) = hosts.get_mut(id) else { return false };
         let (Some(storage), Some(node)) = (&mut host.storage, &host.node) else { return false };
         if !host.io.0.borrow().journal.needs_sync() {
             return false;
         }
+        let entries_before = host.io.0.borrow().journal.len();
         let written = storage.tidy(S::live(node), tally).and_then(|to_rewrite| {
+            for entry in &to_rewrite {
+                log.annotate(*at, || Annotation::Compacted {
+                    node: id,
+                    text: S::show_entry(entry),
+                });
+            }
             if !to_rewrite.is_empty() {
                 S::append_again(node, to_rewrite);
             }
             storage.write(&host.io.0.borrow().journal, tally)
         });
-        match written {
-            Ok(()) => host.io.0.borrow_mut().journal.begin_sync(),
-            Err(error) => {
-                self.disk_failed(id, &error);
-                false
-            }
-        }
+        let begun = written.map(|()| host.io.0.borrow_mut().journal.begin_sync());
+        self.annotate_appends(id, entries_before);
+        begun.unwrap_or_else(|error| {
+            self.disk_failed(id, &error);
+            false
+        })
     }
 
     /// Fsyncs a node's own journal. Returns false if that fails, in which case the process exits.

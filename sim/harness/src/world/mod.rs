@@ -1,5 +1,6 @@
 //! The simulated environment: skewed clocks, a lossy network, disks and power failures.
 
+mod annotations;
 pub mod clock;
 mod cluster;
 pub mod disk;

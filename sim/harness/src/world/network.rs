@@ -104,6 +104,8 @@ pub struct SimNetwork {
     is_audited: bool,
     random: Random,
     schedule: Schedule,
+    /// The fate of the latest message, if the replayed schedule decided it.
+    scheduled_fate: Option<Fate>,
 }
 
 impl SimNetwork {
@@ -125,6 +127,7 @@ impl SimNetwork {
             is_audited: false,
             random,
             schedule,
+            scheduled_fate: None,
         }
     }
 
@@ -216,7 +219,13 @@ impl SimNetwork {
         // A shrunk run may heal earlier than the run in which this message was lost.
         let fate = fate.filter(|fate| !(self.is_healed && *fate == Fate::Lost));
         let fate = fate.filter(|fate| !self.is_audited || needs_no_fault(*fate, link));
+        self.scheduled_fate = fate.filter(|_| !is_cut && self.schedule.is_replayed());
         fate.unwrap_or(Fate::Arrives(extra + min))
+    }
+
+    /// Takes the fate of the latest message, if the replayed schedule decided it.
+    pub(crate) fn take_scheduled_fate(&mut self) -> Option<Fate> {
+        self.scheduled_fate.take()
     }
 }
 

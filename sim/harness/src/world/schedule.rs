@@ -82,6 +82,11 @@ impl Schedule {
         self.replayed.is_none() && self.recorded.is_none()
     }
 
+    /// Returns whether fates come from a list rather than from chance.
+    pub(super) fn is_replayed(&self) -> bool {
+        self.replayed.is_some()
+    }
+
     /// Returns the fate of a link's next message, or `None` if the replayed schedule does not list it.
     pub(super) fn next(
         &mut self,

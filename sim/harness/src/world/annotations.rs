@@ -1,0 +1,34 @@
+//! The annotations that the world adds for stories and reports: journal activity, and messages with a scheduled fate.
+
+use crate::{
+    check::watch::Watched,
+    record::{annotation::Annotation, log::Happened},
+    world::cluster::World,
+};
+
+impl<S: Watched> World<S> {
+    /// Annotates the entries of a node's journal from index `from` on.
+    #[inline]
+    pub(super) fn annotate_appends(&mut self, node: u32, from: usize) {
+        if !self.log.keeps_text() {
+            return;
+        }
+        let Some(host) = self.hosts.get(node) else { return };
+        let shared = host.io.0.borrow();
+        for (position, entry) in (from as u64 + 1..).zip(shared.journal.since(from)) {
+            let text = S::show_entry(entry);
+            self.log.annotate(self.at, || Annotation::Append { node, position, text });
+        }
+    }
+
+    /// Annotates the message just sent, if the scenario's schedule decided its fate.
+    #[inline]
+    pub(super) fn annotate_fate(&mut self, id: u64, from: u32, to: u32, message: &S::Message) {
+        let Some(fate) = self.network.take_scheduled_fate() else { return };
+        if !S::is_told(message) {
+            // The log left this message out of the story, which needs it after all.
+            self.log.tell(self.at, || Happened::Sent(id, from, to, message.clone(), fate));
+        }
+        self.log.annotate(self.at, || Annotation::Necessary { message: id });
+    }
+}
