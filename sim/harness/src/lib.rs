@@ -45,12 +45,13 @@ mod record;
 pub mod register;
 pub mod run;
 pub mod scenario;
+pub mod specs;
 pub mod story;
 pub mod system;
 mod util;
 pub mod world;
 
-pub use self::check::{order, property, spec, violation, watch};
+pub use self::check::{linearizability, order, property, spec, violation, watch};
 pub use self::explore::{breed, hunt, novelty, report, search, shrink, swarm, sweep};
 pub use self::record::{annotation, history, log, tally, trace};
 pub use self::util::{panics, random, text};

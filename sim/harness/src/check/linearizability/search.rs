@@ -1,0 +1,269 @@
+//! The search for a legal order of one key's operations.
+//!
+//! It is the backtracking search of Wing and Gong ("Testing and Verifying Concurrent Objects", 1993), with Lowe's
+//! memoization of visited configurations ("Testing for Linearizability", 2017). An operation with an unknown outcome
+//! stays concurrent with all later ones, and would double the search. Four rules prevent that, and lose no legal order:
+//!
+//! - A read-only operation with an unknown outcome is ignored.
+//! - A completed read-only operation is placed as soon as its response fits, and no alternative is tried.
+//! - Equal requests with unknown outcomes are interchangeable, so they are placed in the order of their invocation.
+//! - An unknown operation need never be placed, so a configuration is dropped if another differs from it only in having
+//!   used a subset of its unknown operations.
+
+use std::rc::Rc;
+
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::entry::Entry;
+use crate::check::spec::Spec;
+
+/// The result of a search. Operations are named by their index in the searched entries.
+pub(super) enum Outcome {
+    /// A legal order.
+    Legal(Vec<usize>),
+    /// There is no legal order. Some order places all operations that completed before `stuck`, but none places it too.
+    Illegal { stuck: usize },
+    /// The budget ran out.
+    Exhausted,
+}
+
+/// The completed operations that are still to be placed.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+struct Frontier {
+    /// Those that can come next, in the order of their completion. Empty once all are placed.
+    open: Vec<usize>,
+    /// The rest, as the start of a suffix of [`Search::completed`].
+    next: usize,
+}
+
+/// A set of indices into [`Search::unknown`]. Its last word is never zero.
+#[derive(Clone, Default)]
+struct Used(Vec<u64>);
+
+impl Used {
+    fn contains(&self, index: usize) -> bool {
+        self.0.get(index / 64).is_some_and(|word| word & (1 << (index % 64)) != 0)
+    }
+
+    fn with(&self, index: usize) -> Self {
+        let mut words = self.0.clone();
+        words.resize(words.len().max(index / 64 + 1), 0);
+        words[index / 64] |= 1 << (index % 64);
+        Self(words)
+    }
+
+    fn is_subset(&self, other: &Self) -> bool {
+        self.0.len() <= other.0.len()
+            && self.0.iter().zip(&other.0).all(|(ours, theirs)| ours & !theirs == 0)
+    }
+}
+
+/// The result of placing some operations.
+struct Configuration<S> {
+    frontier: Rc<Frontier>,
+    state: Rc<S>,
+    used: Used,
+    /// The previous configuration, and the operation that was placed after it.
+    parent: Option<(usize, usize)>,
+}
+
+/// An operation with an unknown outcome.
+struct Unknown {
+    entry: usize,
+    /// The previous unknown operation with an equal request.
+    twin: Option<usize>,
+}
+
+/// A configuration to extend, and the kind of operation to extend it with.
+enum Task {
+    Completed(usize),
+    Unknown(usize),
+}
+
+/// A depth-first search with an explicit stack.
+pub(super) struct Search<'a, S: Spec> {
+    entries: &'a [Entry<'a, S>],
+    /// The completed operations, in the order of their invocation.
+    completed: Vec<usize>,
+    /// The unknown operations that may change the state, in the order of their invocation.
+    unknown: Vec<Unknown>,
+    configurations: Vec<Configuration<S>>,
+    /// For each frontier and state, the configurations whose used sets are minimal.
+    visited: FxHashMap<(Rc<Frontier>, Rc<S>), Vec<usize>>,
+    /// Every state so far, so that configurations share them.
+    states: FxHashSet<Rc<S>>,
+    stack: Vec<Task>,
+    budget: u64,
+    /// The steps taken so far.
+    pub(super) steps: u64,
+    /// An operation whose rejected responses are collected.
+    pub(super) probe: Option<usize>,
+    /// The responses that the specification gave to the probe instead of the recorded one, with repetitions.
+    pub(super) rejected: Vec<S::Response>,
+}
+
+impl<'a, S: Spec> Search<'a, S> {
+    /// Prepares a search. The completed operations among `entries` must be in the order of their completion.
+    pub(super) fn new(entries: &'a [Entry<'a, S>], budget: u64) -> Self {
+        let mut invocations: Vec<usize> = (0..entries.len()).collect();
+        invocations.sort_by_key(|&entry| entries[entry].invoked);
+        let (mut completed, mut unknown, mut latest) =
+            (Vec::new(), Vec::new(), FxHashMap::default());
+        for entry in invocations {
+            let Entry { request, completion, .. } = entries[entry];
+            if completion.is_some() {
+                completed.push(entry);
+            } else if !S::is_read_only(request) {
+                unknown.push(Unknown { entry, twin: latest.insert(request, unknown.len()) });
+            }
+        }
+        Self {
+            entries,
+            completed,
+            unknown,
+            configurations: Vec::new(),
+            visited: FxHashMap::default(),
+            states: FxHashSet::default(),
+            stack: Vec::new(),
+            budget,
+            steps: 0,
+            probe: None,
+            rejected: Vec::new(),
+        }
+    }
+
+    /// Runs the search.
+    pub(super) fn run(&mut self) -> Outcome {
+        let start = self.admit(Frontier::default());
+        self.visit(start, S::default(), Used::default(), None);
+        let mut stuck = 0;
+        while let Some(task) = self.stack.pop() {
+            match task {
+                Task::Completed(id) => {
+                    let Some(&first) = self.configurations[id].frontier.open.first() else {
+                        return Outcome::Legal(self.order(id));
+                    };
+                    stuck = stuck.max(first);
+                    self.place_completed(id);
+                }
+                Task::Unknown(id) => self.place_unknown(id),
+            }
+            if self.steps > self.budget {
+                return Outcome::Exhausted;
+            }
+        }
+        Outcome::Illegal { stuck }
+    }
+
+    /// Opens every operation that no unplaced operation precedes.
+    fn admit(&self, mut frontier: Frontier) -> Rc<Frontier> {
+        while let Some(&entry) = self.completed.get(frontier.next)
+            && self.entries[entry].invoked <= self.deadline(&frontier)
+        {
+            frontier.open.insert(frontier.open.partition_point(|&open| open < entry), entry);
+            frontier.next += 1;
+        }
+        Rc::new(frontier)
+    }
+
+    /// Returns the earliest completion among the open operations. No operation invoked after it can come next.
+    fn deadline(&self, frontier: &Frontier) -> u64 {
+        frontier.open.first().map_or(u64::MAX, |&entry| self.entries[entry].deadline())
+    }
+
+    /// Extends a configuration with each open operation whose response fits.
+    fn place_completed(&mut self, id: usize) {
+        let Configuration { frontier, state, .. } = &self.configurations[id];
+        let (frontier, state) = (Rc::clone(frontier), Rc::clone(state));
+        let mut fitting = Vec::new();
+        let mut forced = false;
+        for &entry in &frontier.open {
+            let Entry { request, completion, .. } = self.entries[entry];
+            let mut after = S::clone(&state);
+            let response = after.apply(request);
+            self.steps += 1;
+            if completion.is_some_and(|(_, recorded)| *recorded == response) {
+                forced = S::is_read_only(request);
+                if forced {
+                    fitting = vec![(entry, after)];
+                    break;
+                }
+                fitting.push((entry, after));
+            } else if self.probe == Some(entry) {
+                self.rejected.push(response);
+            }
+        }
+        if !forced && !self.unknown.is_empty() {
+            self.stack.push(Task::Unknown(id));
+        }
+        // The operation that completed first goes on top of the stack, because it most likely took effect first.
+        for (entry, after) in fitting.into_iter().rev() {
+            if self.steps > self.budget {
+                return;
+            }
+            let open = frontier.open.iter().copied().filter(|&open| open != entry).collect();
+            let rest = self.admit(Frontier { open, next: frontier.next });
+            self.visit(rest, after, self.configurations[id].used.clone(), Some((id, entry)));
+        }
+    }
+
+    /// Extends a configuration with each unknown operation that changes its state.
+    fn place_unknown(&mut self, id: usize) {
+        let Configuration { frontier, state, used, .. } = &self.configurations[id];
+        let (frontier, state, used) = (Rc::clone(frontier), Rc::clone(state), used.clone());
+        let deadline = self.deadline(&frontier);
+        for index in 0..self.unknown.len() {
+            let Unknown { entry, twin } = self.unknown[index];
+            if self.entries[entry].invoked > deadline || self.steps > self.budget {
+                return;
+            }
+            if used.contains(index) || twin.is_some_and(|twin| !used.contains(twin)) {
+                continue;
+            }
+            let mut after = S::clone(&state);
+            after.apply(self.entries[entry].request);
+            self.steps += 1;
+            if after != *state {
+                self.visit(Rc::clone(&frontier), after, used.with(index), Some((id, entry)));
+            }
+        }
+    }
+
+    /// Schedules a configuration, unless an earlier one can do all that it can.
+    fn visit(
+        &mut self,
+        frontier: Rc<Frontier>,
+        state: S,
+        used: Used,
+        parent: Option<(usize, usize)>,
+    ) {
+        let state = self.states.get(&state).cloned().unwrap_or_else(|| {
+            let state = Rc::new(state);
+            self.states.insert(Rc::clone(&state));
+            state
+        });
+        let rivals = self.visited.entry((Rc::clone(&frontier), Rc::clone(&state))).or_default();
+        // Long lists cost steps too, or the budget would bound neither time nor memory.
+        self.steps +=
+            ((rivals.len() + frontier.open.len() + used.0.len() + self.unknown.len() / 64) / 16)
+                as u64;
+        if rivals.iter().any(|&rival| self.configurations[rival].used.is_subset(&used)) {
+            return;
+        }
+        rivals.retain(|&rival| !used.is_subset(&self.configurations[rival].used));
+        rivals.push(self.configurations.len());
+        self.stack.push(Task::Completed(self.configurations.len()));
+        self.configurations.push(Configuration { frontier, state, used, parent });
+    }
+
+    /// Returns the operations that led to a configuration, in order.
+    fn order(&self, mut id: usize) -> Vec<usize> {
+        let mut order = Vec::new();
+        while let Some((parent, entry)) = self.configurations[id].parent {
+            order.push(entry);
+            id = parent;
+        }
+        order.reverse();
+        order
+    }
+}

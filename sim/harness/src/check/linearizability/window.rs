@@ -1,0 +1,161 @@
+//! The window of a violation: a few operations that contradict each other.
+//!
+//! Deleting operations would be unsound: without its write, any read is a violation. This module instead *forgets* their
+//! responses, which makes their outcomes unknown. Forgetting only adds legal orders, so the responses that remain in an
+//! illegal history contradict each other whatever the other operations did.
+
+use rustc_hash::FxHashSet;
+
+use super::{
+    entry::Entry,
+    search::{Outcome, Search},
+};
+use crate::check::spec::Spec;
+
+/// The most allowed responses that an explanation lists.
+const MAX_RESPONSES: usize = 4;
+
+/// Searches of variants of one history, which share a budget.
+struct Trials<'a, S: Spec> {
+    entries: &'a [Entry<'a, S>],
+    budget: u64,
+}
+
+/// Returns the window and the explanation of an illegal history, whose completed operations come first and in the order
+/// of their completion. `stuck` is where its search ended.
+pub(super) fn explain<S: Spec>(
+    entries: &[Entry<'_, S>],
+    stuck: usize,
+    budget: u64,
+) -> (Vec<usize>, String) {
+    let mut trials = Trials { entries, budget };
+    let completed = entries.partition_point(|entry| entry.completion.is_some());
+    let Some((culprit, candidates)) = trials.first_illegal_response(stuck..completed) else {
+        return ((0..entries.len()).collect(), sentence(&entries[stuck], &[], false));
+    };
+    trials.budget = budget;
+    let (allowed, complete) = trials.allowed_responses(culprit, &candidates);
+    // The remainder is for the causes, which are cheap to find and must not be starved by the minimization.
+    let remainder = std::mem::replace(&mut trials.budget, budget);
+    let mut window = trials.minimize(culprit);
+    trials.budget = remainder;
+    window.extend(trials.causes(&window, culprit));
+    (window, sentence(&entries[culprit], &allowed, complete))
+}
+
+impl<'a, S: Spec> Trials<'a, S> {
+    /// Returns the history with only the responses of the `kept` operations.
+    fn keeping(&self, kept: impl IntoIterator<Item = usize>) -> Vec<Entry<'a, S>> {
+        let mut variant: Vec<_> =
+            self.entries.iter().map(|&entry| Entry { completion: None, ..entry }).collect();
+        for index in kept {
+            variant[index] = self.entries[index];
+        }
+        variant
+    }
+
+    /// Searches a variant, and returns the outcome and the rejected responses of `probe`.
+    fn search(
+        &mut self,
+        variant: &[Entry<'_, S>],
+        probe: Option<usize>,
+    ) -> (Outcome, Vec<S::Response>) {
+        let mut search = Search::new(variant, self.budget);
+        search.probe = probe;
+        let outcome = search.run();
+        self.budget = self.budget.saturating_sub(search.steps + variant.len() as u64 / 16);
+        (outcome, search.rejected)
+    }
+
+    /// Finds the first response that makes the history illegal, and the responses that it might have been instead.
+    fn first_illegal_response(
+        &mut self,
+        suspects: std::ops::Range<usize>,
+    ) -> Option<(usize, Vec<S::Response>)> {
+        for suspect in suspects {
+            match self.search(&self.keeping(0..=suspect), Some(suspect)) {
+                (Outcome::Illegal { .. }, rejected) => return Some((suspect, rejected)),
+                (Outcome::Legal(_), _) => {}
+                (Outcome::Exhausted, _) => break,
+            }
+        }
+        None
+    }
+
+    /// Returns the candidates that are consistent with all earlier responses, and whether there are no others.
+    fn allowed_responses<'r>(
+        &mut self,
+        culprit: usize,
+        candidates: &'r [S::Response],
+    ) -> (Vec<&'r S::Response>, bool) {
+        let mut seen = FxHashSet::default();
+        let mut allowed = Vec::new();
+        for candidate in candidates.iter().filter(|&candidate| seen.insert(candidate)) {
+            let mut variant = self.keeping(0..culprit);
+            let entry = self.entries[culprit];
+            variant[culprit] = Entry { completion: Some((entry.deadline(), candidate)), ..entry };
+            match self.search(&variant, None).0 {
+                Outcome::Illegal { .. } => {}
+                Outcome::Legal(_) if allowed.len() < MAX_RESPONSES => allowed.push(candidate),
+                Outcome::Legal(_) | Outcome::Exhausted => return (allowed, false),
+            }
+        }
+        (allowed, true)
+    }
+
+    /// Forgets as many responses before the culprit's as possible, by bisection, and returns the operations that remain.
+    fn minimize(&mut self, culprit: usize) -> Vec<usize> {
+        let mut kept = vec![true; culprit + 1];
+        let remaining =
+            |kept: &[bool]| (0..kept.len()).filter(|&index| kept[index]).collect::<Vec<_>>();
+        // Reads go first, so that the window shows a write rather than a read of it.
+        let (reads, writes): (Vec<_>, Vec<_>) =
+            (0..culprit).partition(|&index| S::is_read_only(self.entries[index].request));
+        let mut chunks = vec![&writes[..], &reads[..]];
+        while self.budget > 0
+            && let Some(chunk) = chunks.pop()
+        {
+            chunk.iter().for_each(|&index| kept[index] = false);
+            let (outcome, _) = self.search(&self.keeping(remaining(&kept)), None);
+            if !matches!(outcome, Outcome::Illegal { .. }) {
+                chunk.iter().for_each(|&index| kept[index] = true);
+                if chunk.len() > 1 {
+                    let (older, newer) = chunk.split_at(chunk.len() / 2);
+                    chunks.extend([newer, older]);
+                }
+            }
+        }
+        remaining(&kept)
+    }
+
+    /// Returns the forgotten or unknown operations whose effects the window's operations saw: those that directly
+    /// precede one of them in a legal order without the culprit's response.
+    fn causes(&mut self, window: &[usize], culprit: usize) -> Vec<usize> {
+        let variant = self.keeping(window.iter().copied().filter(|&index| index != culprit));
+        let (Outcome::Legal(order), _) = self.search(&variant, None) else { return Vec::new() };
+        let is_kept = |index: usize| variant[index].completion.is_some();
+        order
+            .windows(2)
+            .filter(|pair| !is_kept(pair[0]) && is_kept(pair[1]))
+            .map(|pair| pair[0])
+            .collect()
+    }
+}
+
+/// Describes the operation that cannot be placed. `complete` says that `allowed` lists every allowed response.
+fn sentence<S: Spec>(culprit: &Entry<'_, S>, allowed: &[&S::Response], complete: bool) -> String {
+    let response =
+        culprit.completion.map(|(_, response)| format!("{response:?}")).unwrap_or_default();
+    let mut allowed: Vec<String> = allowed.iter().map(|response| format!("{response:?}")).collect();
+    allowed.sort_by(|a, b| (a.len(), a).cmp(&(b.len(), b)));
+    let reason = match (allowed.join(" or "), complete) {
+        (list, _) if list.is_empty() => {
+            "no legal order of the operations gives that response".to_owned()
+        }
+        (list, true) => format!("the specification allows only {list} there"),
+        (list, false) => {
+            format!("the specification allows only other responses there, such as {list}")
+        }
+    };
+    format!("{:?} returned {response}, but {reason}.", culprit.request)
+}
