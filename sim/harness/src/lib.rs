@@ -52,7 +52,7 @@ mod util;
 pub mod world;
 
 pub use self::check::{linearizability, order, property, spec, violation, watch};
-pub use self::explore::{breed, hunt, novelty, report, search, shrink, swarm, sweep};
+pub use self::explore::{breed, hunt, novelty, report, search, shard, shrink, swarm, sweep};
 pub use self::record::{annotation, history, log, tally, trace};
 pub use self::util::{panics, random, text};
 

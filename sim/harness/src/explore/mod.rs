@@ -5,6 +5,7 @@ pub mod hunt;
 pub mod novelty;
 pub mod report;
 pub mod search;
+pub mod shard;
 pub mod shrink;
 pub mod swarm;
 pub mod sweep;

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet, hash_map::Entry};
 
 use rustc_hash::FxHashMap;
+use serde::{Deserialize, Serialize};
 
 use crate::record::tally::Tally;
 
@@ -25,11 +26,7 @@ impl Novelty {
     /// Adds the counters of one seed's run. Returns the number of new pairs.
     pub fn add(&mut self, seed: u64, tally: &Tally) -> usize {
         self.runs += 1;
-        let mut indices = Vec::new();
-        for name in tally.names() {
-            let next = u32::try_from(self.names.len()).expect("there are few names");
-            indices.push(*self.names.entry(name).or_insert(next));
-        }
+        let mut indices: Vec<u32> = tally.names().map(|name| self.index(name)).collect();
         indices.sort_unstable();
         let mut new = 0;
         for (at, one) in indices.iter().enumerate() {
@@ -58,6 +55,56 @@ impl Novelty {
         let seeds: BTreeSet<u64> = alone.map(|(seed, _)| *seed).collect();
         (self.runs, seeds.len() as u64)
     }
+
+    /// Adds the coverage of `other`, whose runs must be distinct from these.
+    pub(crate) fn merge(&mut self, other: &Self) {
+        self.runs += other.runs;
+        let indices: FxHashMap<u32, u32> =
+            other.names.iter().map(|(name, index)| (*index, self.index(name.clone()))).collect();
+        for ((first, second), hit) in &other.pairs {
+            let (first, second) = (indices[first], indices[second]);
+            let pair = self.pairs.entry((first.min(second), first.max(second)));
+            pair.and_modify(|(_, is_alone)| *is_alone = false).or_insert(*hit);
+        }
+    }
+
+    /// Returns the coverage in a form that does not depend on the order of the runs.
+    pub(crate) fn snapshot(&self) -> Snapshot {
+        let ranks: FxHashMap<u32, u32> = self.names.values().copied().zip(0..).collect();
+        let ranked = |((first, second), (seed, is_alone)): (&(u32, u32), &(u64, bool))| {
+            let (first, second) = (ranks[first], ranks[second]);
+            (first.min(second), first.max(second), is_alone.then_some(*seed))
+        };
+        let mut pairs: Vec<_> = self.pairs.iter().map(ranked).collect();
+        pairs.sort_unstable();
+        Snapshot { runs: self.runs, names: self.names.keys().cloned().collect(), pairs }
+    }
+
+    /// Reverses [`Self::snapshot`]. Returns `None` if a name is repeated, or a pair refers to no name.
+    pub(crate) fn restore(snapshot: Snapshot) -> Option<Self> {
+        let count = snapshot.names.len();
+        let names: BTreeMap<String, u32> = snapshot.names.into_iter().zip(0..).collect();
+        let pair = |(first, second, seed): (u32, u32, Option<u64>)| {
+            let is_valid = first <= second && (second as usize) < count;
+            is_valid.then_some(((first, second), (seed.unwrap_or(0), seed.is_some())))
+        };
+        let pairs = snapshot.pairs.into_iter().map(pair).collect::<Option<_>>()?;
+        (names.len() == count).then_some(Self { names, pairs, runs: snapshot.runs })
+    }
+
+    fn index(&mut self, name: String) -> u32 {
+        let next = u32::try_from(self.names.len()).expect("there are few names");
+        *self.names.entry(name).or_insert(next)
+    }
+}
+
+/// The stored form of a [`Novelty`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Snapshot {
+    pub(crate) runs: u64,
+    names: Vec<String>,
+    /// Two indices into `names`, and the seed if only one run hit the pair.
+    pairs: Vec<(u32, u32, Option<u64>)>,
 }
 
 #[cfg(test)]

@@ -129,6 +129,7 @@ pub fn json(swept: &Swept, missing: &[String], verdict: &str) -> Value {
         "messages": topic(Topic::Message),
         "branches": topic(Topic::Note),
         "events": topic(Topic::Event),
+        "checks": swept.tally.checks().collect::<Value>(),
         "never_happened": missing,
         "pairs": swept.novelty.pairs(),
         "seeds_with_a_pair_of_their_own": swept.novelty.alone().1,

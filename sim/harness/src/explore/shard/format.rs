@@ -1,0 +1,238 @@
+//! The shard file format: one JSON object with a version, a checksum and the contents.
+//!
+//! The checksum covers the contents as this module serializes them, so whitespace does not matter. It catches edits, and
+//! tools that round 64-bit numbers.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{error::ShardError, part::Shard};
+use crate::{
+    check::violation::Violation,
+    explore::{
+        novelty::{Novelty, Snapshot},
+        sweep::{Failed, Sweep, Swept},
+    },
+    record::tally::{Tally, Topic},
+};
+
+const VERSION: u64 = 1;
+
+/// The name of each topic in a file.
+const TOPICS: [(&str, Topic); 5] = [
+    ("operation", Topic::Operation),
+    ("fault", Topic::Fault),
+    ("message", Topic::Message),
+    ("note", Topic::Note),
+    ("event", Topic::Event),
+];
+
+/// Everything besides the seed that determines a run. Shards merge only if their identities are equal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Identity {
+    /// The code that ran, usually [`build_id`](super::build_id).
+    pub build: String,
+    /// The options that affect scenarios or verdicts, by name.
+    pub settings: BTreeMap<String, String>,
+}
+
+/// The description of a shard and its sweep.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Header {
+    pub(super) shard: Shard,
+    from: u64,
+    seeds: u64,
+    stop_at_first: bool,
+    pub(super) identity: Identity,
+}
+
+impl Header {
+    pub(super) fn new(shard: Shard, whole: &Sweep, identity: &Identity) -> Self {
+        let Sweep { from, seeds, stop_at_first, jobs: _, logs: _ } = *whole;
+        Self { shard, from, seeds, stop_at_first, identity: identity.clone() }
+    }
+
+    pub(super) fn sweep(&self) -> Sweep {
+        let Self { from, seeds, stop_at_first, .. } = *self;
+        Sweep { from, seeds, stop_at_first, jobs: 1, logs: None }
+    }
+
+    /// Describes the first difference that makes `other` a shard of another sweep.
+    pub(super) fn difference(&self, other: &Self) -> Option<String> {
+        let fields = |header: &Self| {
+            [
+                ("the build", header.identity.build.clone()),
+                ("the number of shards", header.shard.count().to_string()),
+                ("the first seed", header.from.to_string()),
+                ("the number of seeds", header.seeds.to_string()),
+                ("stop-at-first", header.stop_at_first.to_string()),
+            ]
+        };
+        let mut pairs = fields(self).into_iter().zip(fields(other));
+        if let Some(((name, ours), (_, theirs))) = pairs.find(|(ours, theirs)| ours != theirs) {
+            return Some(format!("{name} differs ({ours} and {theirs})"));
+        }
+        let (ours, theirs) = (&self.identity.settings, &other.identity.settings);
+        let name =
+            ours.keys().chain(theirs.keys()).find(|name| ours.get(*name) != theirs.get(*name))?;
+        let [ours, theirs] =
+            [ours, theirs].map(|all| all.get(name).map_or("unset", String::as_str));
+        Some(format!("the setting {name} differs ({ours} and {theirs})"))
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Envelope<C> {
+    shard_format: u64,
+    checksum: String,
+    contents: C,
+}
+
+/// The one field that every version has.
+#[derive(Deserialize)]
+struct Version {
+    shard_format: u64,
+}
+
+/// A shard's header and results.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Contents {
+    pub(super) header: Header,
+    seeds_run: u64,
+    failed: Vec<Failure>,
+    counters: BTreeMap<String, Counts>,
+    checks: Counts,
+    events: u64,
+    log_hash: u64,
+    simulated_us: u64,
+    /// The seed, and its time to converge in microseconds.
+    slowest: Option<(u64, u64)>,
+    cpu_us: u64,
+    wall_us: u64,
+    pair_coverage: Snapshot,
+}
+
+type Counts = BTreeMap<String, u64>;
+
+impl Contents {
+    pub(super) fn new(header: Header, swept: &Swept) -> Self {
+        let owned = |(name, count): (&str, u64)| (name.to_string(), count);
+        let topic =
+            |(name, topic): (&str, _)| (name.into(), swept.tally.of(topic).map(owned).collect());
+        let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        Self {
+            header,
+            seeds_run: swept.seeds,
+            failed: swept.failed.iter().map(Failure::new).collect(),
+            counters: TOPICS.map(topic).into(),
+            checks: swept.tally.checks().map(owned).collect(),
+            events: swept.events,
+            log_hash: swept.hash,
+            simulated_us: swept.simulated_us,
+            slowest: swept.slowest,
+            cpu_us: micros(swept.cpu),
+            wall_us: micros(swept.wall),
+            pair_coverage: swept.novelty.snapshot(),
+        }
+    }
+
+    pub(super) fn encode(&self) -> String {
+        let envelope =
+            Envelope { shard_format: VERSION, checksum: self.checksum(), contents: self };
+        serde_json::to_string(&envelope).expect("all keys are strings") + "\n"
+    }
+
+    pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<Self, ShardError> {
+        let damaged = |reason| ShardError::Damaged { path: path.into(), reason };
+        let invalid = |error: serde_json::Error| match error.is_eof() {
+            true => ShardError::Truncated { path: path.into() },
+            false => damaged(error.to_string()),
+        };
+        let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+        let Version { shard_format: version } = serde_json::from_slice(bytes).map_err(invalid)?;
+        if version != VERSION {
+            return Err(ShardError::Version { path: path.into(), version });
+        }
+        let envelope: Envelope<Self> = serde_json::from_slice(bytes).map_err(invalid)?;
+        if envelope.checksum != envelope.contents.checksum() {
+            return Err(damaged("its checksum does not match, so it was changed".into()));
+        }
+        Ok(envelope.contents)
+    }
+
+    fn checksum(&self) -> String {
+        format!("{:016x}", xxh3_64(&serde_json::to_vec(self).expect("all keys are strings")))
+    }
+
+    /// Returns the sum of all numbers that a merge adds up. It bounds each total.
+    pub(super) fn magnitude(&self) -> u128 {
+        let counts = self.counters.values().chain([&self.checks]).flat_map(Counts::values).copied();
+        let totals =
+            [self.seeds_run, self.events, self.simulated_us, self.cpu_us, self.pair_coverage.runs];
+        counts.chain(totals).map(u128::from).sum()
+    }
+
+    pub(super) fn into_swept(self) -> Result<Swept, &'static str> {
+        let mut tally = Tally::default();
+        for (topic, counts) in self.counters {
+            let known = TOPICS.iter().find(|(name, _)| *name == topic);
+            let (_, topic) = known.ok_or("it has an unknown kind of counter")?;
+            counts.into_iter().for_each(|(name, count)| tally.add_many(*topic, name, count));
+        }
+        self.checks.into_iter().for_each(|(name, count)| tally.add_checks(name, count));
+        Ok(Swept {
+            seeds: self.seeds_run,
+            failed: self.failed.into_iter().map(Failure::into_failed).collect(),
+            tally,
+            novelty: Novelty::restore(self.pair_coverage).ok_or("its pair coverage is invalid")?,
+            events: self.events,
+            hash: self.log_hash,
+            simulated_us: self.simulated_us,
+            slowest: self.slowest,
+            cpu: Duration::from_micros(self.cpu_us),
+            wall: Duration::from_micros(self.wall_us),
+        })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Failure {
+    seed: u64,
+    property: String,
+    what: String,
+    key: Option<String>,
+    operations: Vec<usize>,
+    also: Vec<String>,
+}
+
+impl Failure {
+    fn new(failed: &Failed) -> Self {
+        let Violation { property, what, key, operations, also } = failed.violation.clone();
+        let also = also.into_iter().map(String::from).collect();
+        Self { seed: failed.seed, property: property.into(), what, key, operations, also }
+    }
+
+    fn into_failed(self) -> Failed {
+        let Self { seed, property, what, key, operations, also } = self;
+        let (property, also) = (intern(property), also.into_iter().map(intern).collect());
+        Failed { seed, violation: Violation { property, what, key, operations, also } }
+    }
+}
+
+/// Returns a property's name as the static string that a [`Violation`] needs. Leaks each distinct name once.
+fn intern(name: String) -> &'static str {
+    static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+    let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
+    names.get(name.as_str()).copied().unwrap_or_else(|| {
+        let name: &'static str = name.leak();
+        names.insert(name);
+        name
+    })
+}
