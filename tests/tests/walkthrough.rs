@@ -369,6 +369,22 @@ const SIMULATIONS: &[Entry] = &[
         Expect::Exits(0),
         "fewer runs",
     ),
+    entry("cargo sim --version", &["cargo sim --version"], Expect::Exits(0), ""),
+    entry(
+        "cargo sim --seeds 4000 --shard 1/4 --out target/shards/1.json",
+        &[
+            "cargo sim --seeds 20 --shard 1/2 --out {dir}/1.json",
+            "cargo sim --seeds 20 --shard 2/2 --out {dir}/2.json",
+        ],
+        Expect::Exits(0),
+        "fewer seeds and shards, and a temporary directory",
+    ),
+    entry(
+        "cargo sim merge target/shards/*.json",
+        &["cargo sim merge {dir}/1.json {dir}/2.json"],
+        Expect::Exits(0),
+        "a temporary directory",
+    ),
     entry("cargo sim shrink --seed 7", &["cargo sim shrink --seed 7"], Expect::Exits(0), ""),
     entry(
         "cargo sim bugs",

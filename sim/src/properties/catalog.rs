@@ -1,9 +1,11 @@
-//! The property catalog: each property's name, and how often this process has checked it.
+//! The property catalog: each property's name, and how often a run has checked it.
 //!
-//! The counters are process-wide, so a checker needs no handle to count. They are only reported, and never influence a
-//! run.
+//! The counters are thread-local, so a checker needs no handle to count. A run stays on one thread, and moves the
+//! counts into its tally when it ends. They are only reported, and never influence a run.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::cell::RefCell;
+
+use harness::{property::Judged, run::Verdict, tally::Tally};
 
 /// The name of each property, indexed by its number. `docs/guarantees.md` defines them.
 pub const NAMES: [&str; 19] = [
@@ -28,16 +30,32 @@ pub const NAMES: [&str; 19] = [
     "scan-completeness",
 ];
 
-static CHECKS: [AtomicU64; NAMES.len()] = [const { AtomicU64::new(0) }; NAMES.len()];
+thread_local! {
+    static CHECKS: RefCell<[u64; NAMES.len()]> = const { RefCell::new([0; NAMES.len()]) };
+}
 
 /// Records that property `P<number>` was checked on `count` more operations, records or rings.
 pub(crate) fn count_checks(number: usize, count: usize) {
-    CHECKS[number].fetch_add(count as u64, Relaxed);
+    CHECKS.with_borrow_mut(|checks| checks[number] += count as u64);
 }
 
-/// Returns how often each property has been checked, indexed by its number.
-pub fn checks() -> [u64; NAMES.len()] {
-    CHECKS.each_ref().map(|count| count.load(Relaxed))
+/// Calls `run`, and adds the checks that it made on this thread to its verdict's tally.
+pub(crate) fn counted<S: Judged>(run: impl FnOnce() -> Verdict<S>) -> Verdict<S> {
+    // A run that panicked leaves its counts behind.
+    CHECKS.take();
+    let mut verdict = run();
+    for (number, count) in CHECKS.take().into_iter().enumerate().filter(|(_, count)| *count > 0) {
+        verdict.tally.add_checks(format!("P{number}"), count);
+    }
+    verdict
+}
+
+/// Returns how often the runs of `tally` checked each property, indexed by its number.
+pub fn checks(tally: &Tally) -> [u64; NAMES.len()] {
+    std::array::from_fn(|number| {
+        let name = format!("P{number}");
+        tally.checks().find(|(other, _)| *other == name).map_or(0, |(_, count)| count)
+    })
 }
 
 /// Returns a property's number and name, such as `P3 quorum-visibility` for `P3`. Other checks, such as `liveness`, have
@@ -66,6 +84,18 @@ mod tests {
         for (number, (row, name)) in rows.iter().zip(NAMES).enumerate() {
             assert!(row.starts_with(&format!("| P{number} | {name} |")), "{row}");
         }
+    }
+
+    #[test]
+    fn run_counts_only_the_checks_that_it_made() {
+        count_checks(3, 100);
+        let verdict = counted(|| {
+            count_checks(3, 2);
+            count_checks(13, 5);
+            crate::system::Verdict::default()
+        });
+        let counts = checks(&verdict.tally);
+        assert_eq!((counts[3], counts[13], counts.iter().sum::<u64>()), (2, 5, 7));
     }
 
     #[test]

@@ -5,6 +5,7 @@ use harness::{run::Run, sweep::caught};
 use kv::core::message::Message;
 
 use crate::{
+    properties::catalog::counted,
     scenario::Scenario,
     system::{
         Store, Verdict,
@@ -14,7 +15,7 @@ use crate::{
 
 /// Runs a scenario. `keep_text` retains the event log and the events for a story.
 pub fn run(scenario: &Scenario, keep_text: bool) -> Verdict {
-    drive(scenario, Run::new(scenario, keep_text))
+    counted(|| drive(scenario, Run::new(scenario, keep_text)))
 }
 
 /// Like [`run`], but reports a panic as an invariant violation.
@@ -33,7 +34,7 @@ pub fn run_recorded(scenario: &Scenario) -> Vec<TraceStep> {
 pub fn run_metered(scenario: &Scenario, mut meter: impl FnMut(u64, &Message) + 'static) -> Verdict {
     let mut run = Run::<Store>::new(scenario, false);
     run.meter(move |at, message| meter(at, message));
-    drive(scenario, run)
+    counted(|| drive(scenario, run))
 }
 
 #[cfg(not(madsim))]

@@ -92,7 +92,8 @@ const TIMEOUT_FACTOR: u32 = 3;
 pub fn run_caught(scenario: &Scenario, keep_text: bool) -> Verdict {
     thread::scope(|scope| {
         let run = scope.spawn(|| {
-            let verdict = caught(|| run(scenario, keep_text));
+            let verdict =
+                caught(|| crate::properties::catalog::counted(|| run(scenario, keep_text)));
             Verdict { cpu_beside: thread_cpu(), ..verdict }
         });
         run.join().expect("panics are caught")

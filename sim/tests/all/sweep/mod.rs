@@ -1,5 +1,7 @@
 //! Slow tests: seed sweeps and the largest cluster.
 
+mod shards;
+
 use harness::sweep::{Sweep, sweep};
 use kv::core::{quorum::Level, time::Micros};
 use sim::{

@@ -1,0 +1,198 @@
+//! The options that several subcommands share.
+
+use std::{
+    collections::BTreeSet,
+    iter::once,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::{Result, anyhow, ensure};
+use clap::{ArgGroup, Args, Parser, ValueEnum as _};
+use harness::{
+    shard::{Identity, build_id},
+    text,
+};
+use kv::core::quorum::Level;
+use sim::{
+    generate::{self, Fixed},
+    runner::World,
+    scenario::{Scenario, file},
+    servers,
+};
+
+/// The time limit for shrinking the first failing scenario.
+pub const SHRINK_TIMEOUT: Duration = Duration::from_secs(20);
+
+#[derive(Args)]
+struct WorldArgs {
+    /// The code under test [default: node, or the scenario file's choice].
+    #[arg(long)]
+    world: Option<World>,
+}
+
+#[derive(Args)]
+struct FixedArgs {
+    /// Number of nodes [default: chosen by the seed].
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
+    nodes: Option<u32>,
+    /// Replication factor, capped at the number of nodes [default: chosen by the seed].
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=100))]
+    replication: Option<u16>,
+    /// Maximum number of operations in a run [default: chosen by the seed].
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    ops: Option<u32>,
+    /// Consistency level of all operations: one, session, quorum, all or linearizable [default: a mix].
+    #[arg(long)]
+    level: Option<Level>,
+    /// Generate small scenarios that each stress one or two mechanisms. `hunt` starts from these.
+    #[arg(long, conflicts_with_all = ["nodes", "replication", "ops", "level"])]
+    focused: bool,
+}
+
+impl FixedArgs {
+    fn fixed(&self) -> Fixed {
+        Fixed {
+            nodes: self.nodes,
+            replication: self.replication.map(usize::from),
+            operations: self.ops.map(|ops| ops as usize),
+            level: self.level,
+            is_focused: self.focused,
+        }
+    }
+}
+
+// The options of a sweep that determine the scenario of each seed.
+#[derive(Parser)]
+pub struct Settings {
+    #[command(flatten)]
+    world: WorldArgs,
+    #[command(flatten)]
+    fixed: FixedArgs,
+}
+
+impl Settings {
+    pub fn world(&self) -> World {
+        self.world.world.unwrap_or_default()
+    }
+
+    pub fn fixed(&self) -> Fixed {
+        self.fixed.fixed()
+    }
+
+    /// Returns the scenario of a seed.
+    pub fn scenario(&self, seed: u64) -> Scenario {
+        self.world().fit(generate::scenario(seed, &self.fixed()))
+    }
+
+    /// Iterates over the name and value of each option that differs from its default.
+    fn options(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let FixedArgs { nodes, replication, ops, level, focused } = self.fixed;
+        let world = Some(self.world()).filter(|world| *world != World::default());
+        let options = [
+            ("nodes", nodes.map(|nodes| nodes.to_string())),
+            ("replication", replication.map(|factor| factor.to_string())),
+            ("ops", ops.map(|ops| ops.to_string())),
+            ("level", level.map(|level| level.to_string())),
+            ("focused", focused.then(|| SWITCH_ON.to_string())),
+            ("world", world.and_then(|world| Some(world.to_possible_value()?.get_name().into()))),
+        ];
+        options.into_iter().filter_map(|(name, value)| Some((name, value?)))
+    }
+
+    /// Returns the flags that reproduce these settings, each after a space.
+    pub fn flags(&self) -> String {
+        self.options()
+            .flat_map(|(name, value)| words(name, &value))
+            .map(|word| format!(" {word}"))
+            .collect()
+    }
+
+    /// Returns the identity of a shard that this executable runs with these settings.
+    pub fn identity(&self) -> Identity {
+        let settings = self.options().map(|(name, value)| (name.to_string(), value)).collect();
+        Identity { build: build_id(), settings }
+    }
+
+    /// Reverses [`Self::identity`].
+    pub fn of(identity: &Identity) -> Result<Self> {
+        let words = identity.settings.iter().flat_map(|(name, value)| words(name, value));
+        Self::try_parse_from(once("sim".to_string()).chain(words))
+            .map_err(|_| anyhow!("the shards have invalid settings: {:?}", identity.settings))
+    }
+}
+
+/// The value of an option that is a bare flag on the command line.
+const SWITCH_ON: &str = "on";
+
+/// Returns the command-line words of an option.
+fn words(name: &str, value: &str) -> Vec<String> {
+    once(format!("--{name}")).chain((value != SWITCH_ON).then(|| value.to_string())).collect()
+}
+
+// The choice of a scenario.
+#[derive(Args)]
+#[command(group(ArgGroup::new("scenario").required(true).args(["seed", "file"])))]
+pub struct WhichArgs {
+    /// The seed.
+    #[arg(long, allow_negative_numbers = true)]
+    seed: Option<u64>,
+    /// A scenario file.
+    #[arg(conflicts_with_all = ["nodes", "replication", "ops", "level", "focused"])]
+    pub file: Option<PathBuf>,
+    #[command(flatten)]
+    world: WorldArgs,
+    #[command(flatten)]
+    fixed: FixedArgs,
+}
+
+impl WhichArgs {
+    /// Returns the scenario and its runtime environment.
+    pub fn scenario(&self) -> Result<(World, Scenario)> {
+        let scenario = match (self.seed, &self.file) {
+            (Some(seed), _) => generate::scenario(seed, &self.fixed.fixed()),
+            (None, Some(path)) => file::read(path)?,
+            (None, None) => anyhow::bail!("give a seed or a scenario file"),
+        };
+        let world = self.world.world.unwrap_or(scenario.cluster.world);
+        ensure!(
+            world == World::Node || scenario.script.is_empty(),
+            "a script needs --world node: full servers cannot be stepped"
+        );
+        if world == World::Full {
+            servers::check_commands(&scenario)?;
+        }
+        let parts = |scenario: &Scenario| {
+            scenario.faults.len()
+                + scenario.changes.len()
+                + scenario.cut_off.len()
+                + usize::from(scenario.stale.is_some())
+        };
+        let (all, fitted) = (parts(&scenario), world.fit(scenario));
+        if self.file.is_some() && parts(&fitted) < all {
+            let count = all - parts(&fitted);
+            text::tell(&format!(
+                "full servers do not support {count} of this file's faults and changes; skipping them"
+            ));
+        }
+        Ok((world, fitted))
+    }
+}
+
+pub fn jobs_or_cores(jobs: Option<u16>) -> usize {
+    jobs.map_or_else(|| std::thread::available_parallelism().map_or(1, usize::from), usize::from)
+}
+
+/// Checks that the paths are distinct, so that no output overwrites the input or another output.
+pub fn check_distinct(files: &[Option<&Path>]) -> Result<()> {
+    let full = |path: &&Path| path.canonicalize().or_else(|_| std::path::absolute(path)).ok();
+    let mut all = BTreeSet::new();
+    for path in files.iter().flatten() {
+        ensure!(
+            full(path).is_none_or(|path| all.insert(path)),
+            "{} is given twice: the scenario, --log, --save and --html each need their own file",
+            path.display()
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,143 @@
+//! `cargo sim`: runs seeded cluster simulations, and replays and shrinks failing ones.
+
+mod args;
+mod replay;
+mod report;
+mod sweep;
+
+use std::{path::PathBuf, process::ExitCode, time::Duration};
+
+use clap::{Parser, Subcommand};
+use harness::{hunt::Hunt, panics, shrink::Budget, text};
+use sim::{
+    commands::{hunt, shrink, traffic},
+    generate,
+};
+
+use self::{
+    args::{SHRINK_TIMEOUT, WhichArgs, jobs_or_cores},
+    replay::ReplayArgs,
+    sweep::{MergeArgs, SweepArgs},
+};
+
+/// Simulates Orrery clusters under faults, one for each seed, and checks the store's guarantees.
+#[derive(Parser)]
+#[command(name = "cargo sim", version, args_conflicts_with_subcommands = true)]
+struct Cli {
+    #[command(subcommand)]
+    command: Option<Command>,
+    #[command(flatten)]
+    sweep: SweepArgs,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Run one seed or scenario file, and print its story (a readable trace).
+    Replay(ReplayArgs),
+    /// Combine the shards of a sweep into one report and verdict.
+    Merge(MergeArgs),
+    /// Minimize a failing scenario, keeping the violated property.
+    Shrink {
+        #[command(flatten)]
+        which: WhichArgs,
+        /// Time limit in seconds.
+        #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+        budget: u64,
+        /// Number of scenarios to run in parallel [default: the number of cores].
+        #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
+        jobs: Option<u16>,
+        /// Write the minimized scenario to this file [default: in target/shrunk].
+        #[arg(long)]
+        save: Option<PathBuf>,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Run a coverage-guided search for failing scenarios.
+    Hunt {
+        /// Seed of the search.
+        #[arg(long, default_value_t = 0)]
+        seed: u64,
+        /// Number of scenarios to run.
+        #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
+        runs: u64,
+        /// Number of scenarios to run in parallel [default: the number of cores].
+        #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
+        jobs: Option<u16>,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Plant known bugs one at a time, and measure how soon each is found.
+    Bugs {
+        /// Only these bugs: numbers or names, separated by commas.
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<String>,
+        /// Compare guided search with plain seeds instead, with this many trials of each.
+        #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
+        hunts: Option<u32>,
+        /// Only check that the tree compiles with each bug.
+        #[arg(long, conflicts_with_all = ["hunts", "anew", "json"])]
+        check: bool,
+        /// Ignore cached results for this source tree.
+        #[arg(long = "no-cache", alias = "anew")]
+        anew: bool,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Measure the traffic of an idle cluster, by cluster size.
+    Cost {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Compare the simulation's speed with that of the bare runtime.
+    Bench {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+fn main() -> ExitCode {
+    panics::quiet_panics();
+    let cli = Cli::parse();
+    let result = match cli.command {
+        None => sweep::run(&cli.sweep),
+        Some(Command::Replay(args)) => replay::run(&args),
+        Some(Command::Merge(args)) => sweep::merge(&args),
+        Some(Command::Shrink { which, budget, jobs, save, json }) => {
+            let budget = Budget { time: Duration::from_secs(budget), jobs: jobs_or_cores(jobs) };
+            which.scenario().and_then(|(world, scenario)| {
+                if let Some(reason) = generate::unfair(&scenario) {
+                    anyhow::bail!(
+                        "this scenario exceeds the fault budget, so no guarantee applies: {reason}"
+                    );
+                }
+                shrink::command(world, &scenario, budget, save, json)
+            })
+        }
+        Some(Command::Hunt { seed, runs, jobs, json }) => {
+            let jobs = jobs_or_cores(jobs);
+            hunt::command(Hunt { seed, runs, jobs }, Budget { time: SHRINK_TIMEOUT, jobs }, json)
+        }
+        Some(Command::Bugs { only, check: true, .. }) => planted::check(&only),
+        Some(Command::Bugs { only, hunts, anew, json, check: false }) => {
+            planted::command(&only, hunts, anew, json)
+        }
+        Some(Command::Cost { json }) => traffic::command(json),
+        #[cfg(madsim)]
+        Some(Command::Bench { json }) => sim::commands::bench::command(json),
+        #[cfg(not(madsim))]
+        Some(Command::Bench { .. }) => Err(anyhow::anyhow!(sim::servers::NEEDS_MADSIM)),
+    };
+    match result {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::from(1),
+        Err(error) => {
+            text::tell(&format!("error: {error:#}"));
+            ExitCode::from(2)
+        }
+    }
+}

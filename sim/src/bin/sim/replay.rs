@@ -1,0 +1,56 @@
+//! The replay of one scenario.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use clap::Args;
+use harness::{story, text};
+use sim::{generate, scenario::file, system::Store};
+
+use crate::args::{WhichArgs, check_distinct};
+
+#[derive(Args)]
+pub struct ReplayArgs {
+    #[command(flatten)]
+    which: WhichArgs,
+    /// Write the event log to this file.
+    #[arg(long)]
+    log: Option<PathBuf>,
+    /// Write the scenario to this file, for editing and replay.
+    #[arg(long)]
+    save: Option<PathBuf>,
+    /// Write a timeline of the run to this file, as a self-contained page.
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Runs a scenario, prints its story, and returns whether it passed.
+pub fn run(args: &ReplayArgs) -> Result<bool> {
+    let ReplayArgs { which, log, save, html, json } = args;
+    check_distinct(&[&which.file, log, save, html].map(Option::as_deref))?;
+    let (world, scenario) = which.scenario()?;
+    if let Some(path) = save {
+        file::write(path, &scenario.text())?;
+    }
+    let verdict = world.run(&scenario, true);
+    if let (Some(path), Some(text)) = (log, &verdict.text) {
+        file::write(path, text)?;
+    }
+    if let Some(path) = html {
+        file::write(path, &story::timeline::html::<Store>(&scenario, &verdict))?;
+    }
+    if *json {
+        text::print(&format!("{:#}", story::json::<Store>(&scenario, &verdict)))?;
+    } else {
+        text::print(&story::story::<Store>(&scenario, &verdict, text::width()))?;
+    }
+    if let Some(reason) = generate::unfair(&scenario) {
+        text::tell(&format!(
+            "note: this scenario exceeds the fault budget, so no guarantee applies: {reason}"
+        ));
+    }
+    Ok(verdict.violation.is_none())
+}

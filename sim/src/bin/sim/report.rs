@@ -1,0 +1,120 @@
+//! The report and verdict of a sweep.
+
+use std::time::SystemTime;
+
+use anyhow::Result;
+use clap::Args;
+use harness::{
+    report,
+    shard::Shard,
+    shrink::Budget,
+    sweep::{Failed, Sweep, Swept},
+    text,
+};
+use sim::{
+    commands::{failed_seeds, shrink, summary::summary},
+    properties::catalog,
+};
+
+use crate::args::{SHRINK_TIMEOUT, Settings};
+
+/// The smallest sweep that must meet every coverage assertion.
+const MIN_SEEDS_FOR_COVERAGE: u64 = 400;
+/// The number of failing seeds whose replay commands are printed.
+const MAX_LISTED: usize = 20;
+
+#[derive(Args)]
+pub struct Format {
+    /// Also print every counter: operations, faults, messages and protocol paths.
+    #[arg(long, short)]
+    verbose: bool,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// The part of a sweep that a report covers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// All seeds, from one process or from merged shards.
+    Whole,
+    /// One shard. It leaves coverage and shrinking to the merge.
+    Shard(Shard),
+}
+
+/// The result of a sweep, with what is needed to judge it.
+pub struct Report<'a> {
+    pub settings: &'a Settings,
+    pub whole: &'a Sweep,
+    pub swept: &'a Swept,
+    pub scope: Scope,
+}
+
+impl Report<'_> {
+    /// Prints the report, and returns whether the sweep passed.
+    pub fn print(&self, format: &Format) -> Result<bool> {
+        let (world, swept) = (self.settings.world(), self.swept);
+        let required = world.gates(self.settings.fixed().level);
+        let (missing, checks) = (swept.tally.missing(&required), catalog::checks(&swept.tally));
+        let (passed, verdict) = self.verdict(&missing);
+        if format.json {
+            let mut json = report::json(swept, &missing, &verdict);
+            json["has_no_gate"] = world.never().into_iter().collect();
+            json["checks"] =
+                (0..).zip(checks).map(|(number, count)| (format!("P{number}"), count)).collect();
+            text::print(&format!("{json:#}"))?;
+            return Ok(passed);
+        }
+        if format.verbose {
+            text::print(&report::table(swept, &missing, text::width()))?;
+        }
+        text::print(&summary(swept, &checks, missing.len(), required.len()))?;
+        self.print_failures()?;
+        text::print(&format!("verdict: {verdict}"))?;
+        Ok(passed)
+    }
+
+    /// Returns whether the sweep passed, and the verdict. `missing` lists the coverage assertions that were not met.
+    fn verdict(&self, missing: &[String]) -> (bool, String) {
+        let Swept { failed, seeds, .. } = self.swept;
+        if !failed.is_empty() {
+            return (false, format!("{} of {seeds} seeds failed", failed.len()));
+        }
+        if let Scope::Shard(shard) = self.scope {
+            return (
+                true,
+                format!("no seed of shard {shard} failed; merge all shards to judge the sweep"),
+            );
+        }
+        let requires_coverage = self.whole.seeds >= MIN_SEEDS_FOR_COVERAGE
+            && self.settings.fixed().leaves_sizes()
+            && !self.whole.stop_at_first;
+        match requires_coverage && !missing.is_empty() {
+            true => (false, format!("not covered, so not tested: {}", missing.join(", "))),
+            false => (true, "all properties held".into()),
+        }
+    }
+
+    /// Prints the replay commands. For an entire sweep, first records the failing seeds and shrinks the lowest.
+    fn print_failures(&self) -> Result<()> {
+        let (all, flags) = (&self.swept.failed, self.settings.flags());
+        let shrunk = all.first().filter(|_| self.scope == Scope::Whole);
+        if let Some(first) = shrunk {
+            let list = failed_seeds::file("failed-seeds.tsv")?;
+            failed_seeds::keep(&list, all, &flags, SystemTime::now())?;
+            text::tell(&format!("added the failing seeds to {}", list.display()));
+            let budget = Budget { time: SHRINK_TIMEOUT, jobs: self.whole.jobs };
+            let scenario = self.settings.scenario(first.seed);
+            shrink::command(self.settings.world(), &scenario, budget, None, false)?;
+        }
+        for (index, Failed { seed, violation }) in all.iter().take(MAX_LISTED).enumerate() {
+            // The story of the shrunk seed already ends with its violation.
+            if index > 0 || shrunk.is_none() {
+                let label = catalog::label(violation.property);
+                text::print(&format!("FAILED {label}: {}", violation.what))?;
+            }
+            text::print(&format!("  {}", failed_seeds::replay(*seed, &flags)))?;
+        }
+        Ok(())
+    }
+}
