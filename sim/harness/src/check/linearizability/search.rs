@@ -10,12 +10,18 @@
 //! - An unknown operation need never be placed, so a configuration is dropped if another differs from it only in having
 //!   used a subset of its unknown operations.
 
-use std::rc::Rc;
+use std::{cmp::Reverse, collections::BinaryHeap, rc::Rc};
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::entry::Entry;
 use crate::check::spec::Spec;
+
+/// The steps without progress after which the search first tries unknown operations.
+const PATIENCE: u64 = 64;
+
+/// The steps spent on completed operations for each step spent on unknown ones, while both kinds remain.
+const COMPLETED_SHARE: u64 = 16;
 
 /// The result of a search. Operations are named by their index in the searched entries.
 pub(super) enum Outcome {
@@ -74,13 +80,10 @@ struct Unknown {
     twin: Option<usize>,
 }
 
-/// A configuration to extend, and the kind of operation to extend it with.
-enum Task {
-    Completed(usize),
-    Unknown(usize),
-}
-
 /// A depth-first search with an explicit stack.
+///
+/// A dead end needs either another order of the completed operations or an unknown operation. Exhausting either kind
+/// first is slow when the other is needed, so the search alternates between them.
 pub(super) struct Search<'a, S: Spec> {
     entries: &'a [Entry<'a, S>],
     /// The completed operations, in the order of their invocation.
@@ -92,7 +95,10 @@ pub(super) struct Search<'a, S: Spec> {
     visited: FxHashMap<(Rc<Frontier>, Rc<S>), Vec<usize>>,
     /// Every state so far, so that configurations share them.
     states: FxHashSet<Rc<S>>,
-    stack: Vec<Task>,
+    /// The configurations to extend with completed operations.
+    stack: Vec<usize>,
+    /// The configurations to extend with unknown operations, by their first open operation: the furthest comes first.
+    deferred: BinaryHeap<(usize, Reverse<usize>)>,
     budget: u64,
     /// The steps taken so far.
     pub(super) steps: u64,
@@ -125,6 +131,7 @@ impl<'a, S: Spec> Search<'a, S> {
             visited: FxHashMap::default(),
             states: FxHashSet::default(),
             stack: Vec::new(),
+            deferred: BinaryHeap::new(),
             budget,
             steps: 0,
             probe: None,
@@ -136,23 +143,26 @@ impl<'a, S: Spec> Search<'a, S> {
     pub(super) fn run(&mut self) -> Outcome {
         let start = self.admit(Frontier::default());
         self.visit(start, S::default(), Used::default(), None);
-        let mut stuck = 0;
-        while let Some(task) = self.stack.pop() {
-            match task {
-                Task::Completed(id) => {
-                    let Some(&first) = self.configurations[id].frontier.open.first() else {
-                        return Outcome::Legal(self.order(id));
-                    };
-                    stuck = stuck.max(first);
-                    self.place_completed(id);
-                }
-                Task::Unknown(id) => self.place_unknown(id),
+        let (mut stuck, mut next_unknown) = (0, PATIENCE);
+        while self.steps <= self.budget {
+            if (self.stack.is_empty() || self.steps >= next_unknown)
+                && let Some((_, Reverse(id))) = self.deferred.pop()
+            {
+                let before = self.steps;
+                self.place_unknown(id);
+                next_unknown = self.steps + (self.steps - before) * COMPLETED_SHARE;
+                continue;
             }
-            if self.steps > self.budget {
-                return Outcome::Exhausted;
+            let Some(id) = self.stack.pop() else { return Outcome::Illegal { stuck } };
+            let Some(&first) = self.configurations[id].frontier.open.first() else {
+                return Outcome::Legal(self.order(id));
+            };
+            if first > stuck {
+                (stuck, next_unknown) = (first, self.steps + PATIENCE);
             }
+            self.place_completed(id);
         }
-        Outcome::Illegal { stuck }
+        Outcome::Exhausted
     }
 
     /// Opens every operation that no unplaced operation precedes.
@@ -194,9 +204,11 @@ impl<'a, S: Spec> Search<'a, S> {
             }
         }
         if !forced && !self.unknown.is_empty() {
-            self.stack.push(Task::Unknown(id));
+            self.deferred.push((frontier.open[0], Reverse(id)));
         }
-        // The operation that completed first goes on top of the stack, because it most likely took effect first.
+        // The likeliest operation goes on top of the stack: one that changes nothing, such as a failed compare-and-set, or
+        // else the one that completed first.
+        fitting.sort_by_key(|(_, after)| *after != *state);
         for (entry, after) in fitting.into_iter().rev() {
             if self.steps > self.budget {
                 return;
@@ -252,7 +264,7 @@ impl<'a, S: Spec> Search<'a, S> {
         }
         rivals.retain(|&rival| !used.is_subset(&self.configurations[rival].used));
         rivals.push(self.configurations.len());
-        self.stack.push(Task::Completed(self.configurations.len()));
+        self.stack.push(self.configurations.len());
         self.configurations.push(Configuration { frontier, state, used, parent });
     }
 

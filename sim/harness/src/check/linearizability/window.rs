@@ -4,6 +4,8 @@
 //! responses, which makes their outcomes unknown. Forgetting only adds legal orders, so the responses that remain in an
 //! illegal history contradict each other whatever the other operations did.
 
+use std::{collections::BTreeSet, ops::Range};
+
 use rustc_hash::FxHashSet;
 
 use super::{
@@ -70,7 +72,7 @@ impl<'a, S: Spec> Trials<'a, S> {
     /// Finds the first response that makes the history illegal, and the responses that it might have been instead.
     fn first_illegal_response(
         &mut self,
-        suspects: std::ops::Range<usize>,
+        suspects: Range<usize>,
     ) -> Option<(usize, Vec<S::Response>)> {
         for suspect in suspects {
             match self.search(&self.keeping(0..=suspect), Some(suspect)) {
@@ -103,29 +105,44 @@ impl<'a, S: Spec> Trials<'a, S> {
         (allowed, true)
     }
 
-    /// Forgets as many responses before the culprit's as possible, by bisection, and returns the operations that remain.
+    /// Forgets as many responses before the culprit's as possible, and returns the operations that remain.
     fn minimize(&mut self, culprit: usize) -> Vec<usize> {
-        let mut kept = vec![true; culprit + 1];
-        let remaining =
-            |kept: &[bool]| (0..kept.len()).filter(|&index| kept[index]).collect::<Vec<_>>();
-        // Reads go first, so that the window shows a write rather than a read of it.
+        let mut kept: BTreeSet<usize> = (0..=culprit).collect();
         let (reads, writes): (Vec<_>, Vec<_>) =
             (0..culprit).partition(|&index| S::is_read_only(self.entries[index].request));
-        let mut chunks = vec![&writes[..], &reads[..]];
-        while self.budget > 0
-            && let Some(chunk) = chunks.pop()
-        {
-            chunk.iter().for_each(|&index| kept[index] = false);
-            let (outcome, _) = self.search(&self.keeping(remaining(&kept)), None);
-            if !matches!(outcome, Outcome::Illegal { .. }) {
-                chunk.iter().for_each(|&index| kept[index] = true);
-                if chunk.len() > 1 {
+        // Reads go first, so that the window shows a write rather than a read of it.
+        for group in [reads, writes] {
+            // The contradiction is usually recent, and searches with few responses are the cheapest. So keep the last
+            // 0, 1, 3, 7 and so on until they suffice, and then bisect those.
+            let mut split = group.len();
+            while split > 0 && !self.forget(&mut kept, &group[..split]) {
+                split = split.saturating_sub(group.len() - split + 1);
+            }
+            let mut chunks = vec![&group[split..]];
+            while let Some(chunk) = chunks.pop() {
+                if !self.forget(&mut kept, chunk) && chunk.len() > 1 {
                     let (older, newer) = chunk.split_at(chunk.len() / 2);
                     chunks.extend([newer, older]);
                 }
             }
         }
-        remaining(&kept)
+        kept.into_iter().collect()
+    }
+
+    /// Removes `chunk` from `kept` if the history provably stays illegal, and returns whether it did.
+    fn forget(&mut self, kept: &mut BTreeSet<usize>, chunk: &[usize]) -> bool {
+        if self.budget == 0 || chunk.is_empty() {
+            return false;
+        }
+        let rest = &*kept - &chunk.iter().copied().collect();
+        let is_illegal = matches!(
+            self.search(&self.keeping(rest.iter().copied()), None).0,
+            Outcome::Illegal { .. }
+        );
+        if is_illegal {
+            *kept = rest;
+        }
+        is_illegal
     }
 
     /// Returns the forgotten or unknown operations whose effects the window's operations saw: those that directly

@@ -1,0 +1,98 @@
+//! Benchmark of the linearizability checker: 100,000 operations on 100 keys, with a target of 10 s.
+//!
+//! About five operations on a key overlap at any time, and one in 50 has an unknown outcome. The benchmark checks this
+//! history, and then a copy with one stale read.
+
+use std::{
+    io::{self, Write as _},
+    process::ExitCode,
+    time::{Duration, Instant},
+};
+
+use harness::{
+    linearizability::{DEFAULT_BUDGET, Entry, Verdict, check},
+    random::Random,
+    spec::Spec,
+    specs::{Kv, KvRequest, KvResponse},
+};
+
+const OPERATIONS: u64 = 100_000;
+const KEYS: u64 = 100;
+const TARGET: Duration = Duration::from_secs(10);
+
+/// The longest time between an operation's effect and its invocation or completion. One effect happens per time unit.
+const LATENCY: u64 = 5 * KEYS;
+
+struct Operation {
+    request: KvRequest,
+    invoked: u64,
+    completion: Option<(u64, KvResponse)>,
+}
+
+/// Generates a linearizable history, in the order of its effects.
+fn generate() -> Vec<Operation> {
+    let (mut random, mut state) = (Random::new(1, "history"), Kv::default());
+    let mut history = Vec::new();
+    for time in LATENCY..LATENCY + OPERATIONS {
+        let key = format!("key{:02}", random.random_range(0..KEYS));
+        let request =
+            match (random.random_range(0..10_u32), state.apply(&KvRequest::Get(key.clone()))) {
+                (0..4, _) => KvRequest::Get(key),
+                (4..8, _) => KvRequest::Put(key, time),
+                (8, KvResponse::Value(current)) => KvRequest::Cas(key, current, time),
+                _ => KvRequest::Cas(key, None, time),
+            };
+        let is_known = random.random_bool(0.98);
+        let response = (is_known || random.random_bool(0.5)).then(|| state.apply(&request));
+        let (invoked, completed) =
+            (time - random.random_range(0..LATENCY), time + random.random_range(0..LATENCY));
+        let completion = response.filter(|_| is_known).map(|response| (completed, response));
+        history.push(Operation { request, invoked, completion });
+    }
+    history
+}
+
+/// Checks a history, and prints the verdict and the time that it took.
+fn measure(name: &str, history: &[Operation]) -> io::Result<Verdict> {
+    let entries: Vec<Entry<'_, Kv>> = history
+        .iter()
+        .map(|Operation { request, invoked, completion }| Entry {
+            request,
+            invoked: *invoked,
+            completion: completion.as_ref().map(|(time, response)| (*time, response)),
+        })
+        .collect();
+    let start = Instant::now();
+    let verdict = check(&entries, DEFAULT_BUDGET);
+    let elapsed = start.elapsed();
+    let summary = match &verdict {
+        Verdict::Linearizable => "linearizable".to_owned(),
+        Verdict::Violation { key, window, .. } => {
+            format!("violation on {key}, window of {}", window.len())
+        }
+        Verdict::Undecided { key } => format!("undecided on {key}"),
+    };
+    writeln!(io::stdout(), "{name:<15} {:>6.2} s  {summary}", elapsed.as_secs_f64())?;
+    Ok(verdict)
+}
+
+fn main() -> io::Result<ExitCode> {
+    writeln!(
+        io::stdout(),
+        "{OPERATIONS} operations on {KEYS} keys; the target is {} s",
+        TARGET.as_secs()
+    )?;
+    let mut history = generate();
+    let legal = measure("legal history", &history)?;
+    // The worst case: the last read of the last key to be checked.
+    let end = OPERATIONS + 2 * LATENCY;
+    let request = KvRequest::Get(format!("key{:02}", KEYS - 1));
+    history.push(Operation {
+        request,
+        invoked: end,
+        completion: Some((end + 1, KvResponse::Value(None))),
+    });
+    let stale = measure("one stale read", &history)?;
+    let is_correct = legal == Verdict::Linearizable && matches!(stale, Verdict::Violation { .. });
+    Ok(if is_correct { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
