@@ -276,6 +276,12 @@ const DATA: &[Entry] = &[
 
 const HARNESS: &[Entry] = &[
     entry(
+        "cargo run -p harness --example checker_speed",
+        &["cargo run --example checker_speed -- --operations 2000"],
+        Expect::Exits(0),
+        "fewer operations, and reuses the test build",
+    ),
+    entry(
         "cargo test -p harness",
         &["cargo check -p harness --tests --examples"],
         Expect::Exits(0),

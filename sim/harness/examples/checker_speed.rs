@@ -6,9 +6,10 @@
 use std::{
     io::{self, Write as _},
     process::ExitCode,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
+use clap::Parser;
 use harness::{
     linearizability::{DEFAULT_BUDGET, Entry, Verdict, check},
     random::Random,
@@ -16,12 +17,18 @@ use harness::{
     specs::{Kv, KvRequest, KvResponse},
 };
 
-const OPERATIONS: u64 = 100_000;
 const KEYS: u64 = 100;
-const TARGET: Duration = Duration::from_secs(10);
 
 /// The longest time between an operation's effect and its invocation or completion. One effect happens per time unit.
 const LATENCY: u64 = 5 * KEYS;
+
+/// Measures the linearizability checker on a generated history of 100 keys.
+#[derive(Parser)]
+struct Options {
+    /// Number of operations, from 2,000 to 200,000
+    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(2_000..=200_000))]
+    operations: u64,
+}
 
 struct Operation {
     request: KvRequest,
@@ -30,10 +37,10 @@ struct Operation {
 }
 
 /// Generates a linearizable history, in the order of its effects.
-fn generate() -> Vec<Operation> {
+fn generate(operations: u64) -> Vec<Operation> {
     let (mut random, mut state) = (Random::new(1, "history"), Kv::default());
     let mut history = Vec::new();
-    for time in LATENCY..LATENCY + OPERATIONS {
+    for time in LATENCY..LATENCY + operations {
         let key = format!("key{:02}", random.random_range(0..KEYS));
         let request =
             match (random.random_range(0..10_u32), state.apply(&KvRequest::Get(key.clone()))) {
@@ -77,15 +84,12 @@ fn measure(name: &str, history: &[Operation]) -> io::Result<Verdict> {
 }
 
 fn main() -> io::Result<ExitCode> {
-    writeln!(
-        io::stdout(),
-        "{OPERATIONS} operations on {KEYS} keys; the target is {} s",
-        TARGET.as_secs()
-    )?;
-    let mut history = generate();
+    let Options { operations } = Options::parse();
+    writeln!(io::stdout(), "{operations} operations on {KEYS} keys")?;
+    let mut history = generate(operations);
     let legal = measure("legal history", &history)?;
-    // The worst case: the last read of the last key to be checked.
-    let end = OPERATIONS + 2 * LATENCY;
+    // The worst case: a read that finds nothing, after all writes to the last key to be checked.
+    let end = operations + 2 * LATENCY;
     let request = KvRequest::Get(format!("key{:02}", KEYS - 1));
     history.push(Operation {
         request,
