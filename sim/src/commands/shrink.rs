@@ -25,7 +25,7 @@ use crate::{
 /// The refresh interval of the progress bar.
 const TICK: Duration = Duration::from_millis(200);
 
-/// Shrinks a scenario, saves the result, and prints its story. Returns true if the scenario violates nothing.
+/// Shrinks a scenario, saves the result and its report, and prints its story. Returns true if the scenario violates nothing.
 ///
 /// # Errors
 ///
@@ -65,6 +65,10 @@ pub fn command(
     };
     file::replace(&save, &file(&shrunk, &commit))?;
     let verdict = world.run(&shrunk.scenario, true);
+    let report = report_path(&save);
+    if let Some(path) = &report {
+        file::replace(path, &story::timeline::html::<Store>(&shrunk.scenario, &verdict))?;
+    }
     if json {
         let mut json = story::json::<Store>(&shrunk.scenario, &verdict);
         json["runs"] = shrunk.runs.into();
@@ -73,12 +77,35 @@ pub fn command(
         json["faults"] = shrunk.scenario.faults.len().into();
         json["changes"] = shrunk.scenario.changes.len().into();
         json["file"] = save.display().to_string().into();
+        json["report"] = report.map(|path| path.display().to_string()).into();
         text::print(&format!("{json:#}"))?;
     } else {
-        text::print(&story::story::<Store>(&shrunk.scenario, &verdict, text::width()))?;
+        let width = text::width();
+        text::print(&story::story_of_file::<Store>(&save, &shrunk.scenario, &verdict, width))?;
+        if let Some(path) = report {
+            text::print(&format!("report: {}", path.display()))?;
+        }
         text::print(&summary(world, scenario, &shrunk, &save))?;
     }
     Ok(false)
+}
+
+/// Runs a scenario, and writes its report: one self-contained HTML page.
+///
+/// # Errors
+///
+/// The file cannot be written.
+pub fn save_report(world: World, scenario: &Scenario, path: &Path) -> Result<()> {
+    file::replace(path, &story::timeline::html::<Store>(scenario, &world.run(scenario, true)))
+}
+
+/// Returns the path of the report beside a saved scenario, or `None` if the scenario went to a device or a link.
+fn report_path(scenario: &Path) -> Option<PathBuf> {
+    let is_file = scenario.symlink_metadata().is_ok_and(|metadata| metadata.is_file());
+    is_file.then(|| match scenario.extension().is_some_and(|extension| extension == "ron") {
+        true => scenario.with_extension("html"),
+        false => scenario.with_added_extension("html"),
+    })
 }
 
 /// Returns the file contents for a shrunk scenario, with its violation and commit as comments.
@@ -120,6 +147,16 @@ fn size(scenario: &Scenario) -> String {
 mod tests {
     use super::*;
     use crate::generate::{self, Fixed, focus};
+
+    #[test]
+    fn report_goes_beside_the_scenario_and_never_replaces_it() {
+        let dir = tempfile::tempdir().unwrap();
+        for (scenario, report) in [("a.ron", "a.html"), ("b.html", "b.html.html")] {
+            file::write(&dir.path().join(scenario), "").unwrap();
+            assert_eq!(report_path(&dir.path().join(scenario)), Some(dir.path().join(report)));
+        }
+        assert_eq!(report_path(dir.path()), None);
+    }
 
     #[test]
     fn plain_and_focused_scenarios_get_different_file_names() {

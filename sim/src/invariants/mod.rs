@@ -6,6 +6,7 @@ pub mod hints;
 pub mod ownership;
 pub mod quorum_durability;
 pub mod ring_history;
+mod status;
 
 use crate::text::as_text::AsText as _;
 use std::{collections::BTreeMap, sync::Arc};
@@ -113,6 +114,7 @@ impl Watch<Store> for StoreWatch {
     /// Checks P2: a node starts with exactly the records in its journal.
     fn started(&mut self, scene: &mut Scene<'_, Store>, node: u32) -> Result<(), Violation> {
         let id = NodeId(node);
+        status::annotate(scene, node);
         let entries = scene.hosts.entries(node, 0);
         if entries.as_ref().is_some_and(|entries| self.hints.started(id, entries)) {
             scene.tally.sometimes(Sometimes::HintsRecovered);
@@ -180,8 +182,8 @@ impl Watch<Store> for StoreWatch {
                     self.check_owns(hosts, id, key)?;
                 }
                 Entry::Record(key, _) => changed.push(key),
+                Entry::Ring(_) => status::annotate(scene, node),
                 Entry::Opened(_)
-                | Entry::Ring(_)
                 | Entry::Member(_)
                 | Entry::ClockFloor(_)
                 | Entry::Acceptor(..) => {}

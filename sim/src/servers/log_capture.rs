@@ -1,10 +1,16 @@
-//! Capture of the servers' log lines, for the story of a run.
+//! Capture of the servers' log lines and journal events, for the story of a run.
 
 use std::{
     fmt::{Debug, Write as _},
     sync::Arc,
 };
 
+use kv::core::{
+    env::Entry,
+    record::{Record as KeyRecord, Version},
+    time::Timestamp,
+    types::{Key, NodeId, Value},
+};
 use tracing::{
     Event, Level, Metadata, Subscriber,
     field::{Field, Visit},
@@ -12,7 +18,15 @@ use tracing::{
     subscriber::{DefaultGuard, set_default},
 };
 
-use super::{cluster::node_on, recorder::Recorder};
+use super::{
+    cluster::node_on,
+    recorder::{JournalEvent, Recorder},
+};
+
+/// The target of the events in which the simulated platform reports the work of a journal.
+const JOURNAL_TARGET: &str = "kv::simulated_journal";
+/// The modules that log the opening and closing of connections between servers.
+const LINK_TARGETS: [&str; 2] = ["kv::server::cluster::dialer", "kv::server::cluster::transport"];
 
 /// A subscriber for the log lines of all servers on this thread.
 struct LogCapture(Arc<Recorder>);
@@ -38,6 +52,57 @@ impl Visit for Message {
     }
 }
 
+/// The fields of a journal event.
+#[derive(Default)]
+struct JournalFields {
+    step: String,
+    key: String,
+    value: Option<String>,
+    timestamp: u64,
+    issuer: u64,
+    file: u64,
+}
+
+impl Visit for JournalFields {
+    fn record_debug(&mut self, _: &Field, _: &dyn Debug) {}
+
+    fn record_str(&mut self, field: &Field, value: &str) {
+        match field.name() {
+            "step" => self.step = value.into(),
+            "key" => self.key = value.into(),
+            "value" => self.value = Some(value.into()),
+            _ => {}
+        }
+    }
+
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        match field.name() {
+            "timestamp" => self.timestamp = value,
+            "issuer" => self.issuer = value,
+            "file" => self.file = value,
+            _ => {}
+        }
+    }
+}
+
+/// Reads an event with the target [`JOURNAL_TARGET`].
+fn journal_event(event: &Event<'_>) -> Option<JournalEvent> {
+    let mut fields = JournalFields::default();
+    event.record(&mut fields);
+    Some(match fields.step.as_str() {
+        "append" => {
+            let node = NodeId(u32::try_from(fields.issuer).ok()?);
+            let version = Version { timestamp: Timestamp(fields.timestamp), node };
+            let record = KeyRecord { version, value: fields.value.as_deref().map(Value::trusted) };
+            JournalEvent::Append(Entry::Record(Key::trusted(&fields.key), record))
+        }
+        "write" => JournalEvent::Write(fields.file),
+        "commit" => JournalEvent::Commit,
+        "fsync" => JournalEvent::Fsync(fields.file),
+        _ => return None,
+    })
+}
+
 impl Subscriber for LogCapture {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         metadata.is_event()
@@ -54,11 +119,23 @@ impl Subscriber for LogCapture {
     fn record_follows_from(&self, _: &Id, _: &Id) {}
 
     fn event(&self, event: &Event<'_>) {
-        let prefix =
-            node_on(pipes::machine()).map_or_else(String::new, |node| format!("n{node}: "));
+        let (node, target) = (node_on(pipes::machine()), event.metadata().target());
+        if target == JOURNAL_TARGET {
+            if let Some((node, event)) = node.zip(journal_event(event)) {
+                self.0.journal(node, event);
+            }
+            return;
+        }
+        let is_link = LINK_TARGETS.contains(&target);
+        // Before the first operation, every pair of servers connects, which explains nothing.
+        if is_link && *event.metadata().level() == Level::INFO && self.0.operations() == 0 {
+            return;
+        }
+        let prefix = node.map_or_else(String::new, |node| format!("n{node}: "));
         let mut message = Message::default();
         event.record(&mut message);
-        self.0.logged(&format!("{prefix}{}{}", message.text, message.fields));
+        let label = if is_link { "link" } else { "log" };
+        self.0.narrate(label, format!("{prefix}{}{}", message.text, message.fields));
     }
 
     fn enter(&self, _: &Id) {}

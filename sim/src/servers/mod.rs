@@ -453,11 +453,12 @@ impl<'a> Run<'a> {
                 audit.map_or(Ok(()), |phase| convergence::check_audit(&newest, phase.audit))
             })
             .and_then(|()| checks::pipeline_order::check(&certain, &data.connections));
+        data.violation = data.violation.or(judged.err());
         Verdict {
-            violation: data.violation.or(judged.err()),
+            told: data.take_story_events(),
+            violation: data.violation,
             hash,
             text: data.text,
-            told: data.story_events,
             events: data.events,
             tally: data.tally,
             history: newest.into_vec(),

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use harness::{
     history::Outcome,
     story::narrator::{Message as Delivery, Narrated, Narrator},
+    text::quoted,
 };
 use kv::core::{
     message::{Body, KeyAnswer, Message, ShardBody},
@@ -16,17 +17,24 @@ use kv::core::{
 use serde_json::{Value, json};
 use strum::VariantArray as _;
 
-use super::version_names::VersionNames;
+use super::version_names::{VersionNames, version_of_entry};
 use crate::{
     judge::Held,
     properties::{Property, catalog},
     scenario::Action,
     system::{Answer, Done, Store, Verdict, version},
     text::{
-        actions,
-        messages::{records, verb},
+        actions, entries,
+        messages::{name, records, verb},
     },
 };
+
+/// The maximum number of the servers' log lines in a story, besides those about connections.
+const MAX_LOG_LINES: usize = 12;
+/// The maximum number of log lines about connections between servers.
+const MAX_LINK_LINES: usize = 3;
+/// The maximum number of records that the description of a necessary message lists.
+const MAX_RECORDS: usize = 8;
 
 impl Narrated for Store {
     type Narrator = StoreNarrator;
@@ -71,6 +79,8 @@ pub struct StoreNarrator {
     versions: BTreeSet<Version>,
     /// The history index of the marked operation behind each coordinator's operation id.
     marked_by_request: BTreeMap<(NodeId, OpId), usize>,
+    /// The key of each coordinator's operation id.
+    key_by_request: BTreeMap<(NodeId, OpId), String>,
     /// The versions that each node has received.
     arrived: BTreeSet<(NodeId, Version)>,
 }
@@ -120,6 +130,7 @@ impl Narrator<Store> for StoreNarrator {
             marked,
             versions,
             marked_by_request: BTreeMap::new(),
+            key_by_request: BTreeMap::new(),
             arrived: BTreeSet::new(),
         }
     }
@@ -172,6 +183,7 @@ impl Narrator<Store> for StoreNarrator {
         let Body::KeyRequest(request) = &message.body else { return };
         let (op, key) = (request.op(), request.key());
         let from = NodeId(from);
+        self.key_by_request.entry((from, op)).or_insert_with(|| key.as_str().to_string());
         if self.marked_by_request.contains_key(&(from, op)) {
             return;
         }
@@ -232,6 +244,54 @@ impl Narrator<Store> for StoreNarrator {
             self.arrived.insert((to, record.version));
         }
         is_first.then(|| format!("{verb} {}", self.names.version(key, record.version)))
+    }
+
+    /// Describes any message, with the key of its request if the story is about another.
+    fn necessary_message(&self, _: &Verdict, delivery: &Delivery<'_, Box<Message>>) -> String {
+        let body = &delivery.message.body;
+        let of_key = |key: &str| match self.key.as_deref() == Some(key) {
+            true => String::new(),
+            false => format!(" of {}", quoted(key)),
+        };
+        let request = match body {
+            Body::KeyRequest(request) => Some((NodeId(delivery.from), request.op())),
+            Body::Shard(ShardBody::KeyAnswer(answer)) => Some((NodeId(delivery.to), answer.op())),
+            Body::Shard(_) | Body::Topology(_) | Body::Gossip(_) => None,
+        };
+        let key = request.and_then(|request| self.key_by_request.get(&request));
+        let carried = records(body).into_iter().take(MAX_RECORDS).map(|(key, record)| {
+            format!(" {}{}", self.names.version(key.as_str(), record.version), of_key(key.as_str()))
+        });
+        let what = match (body, key, carried.collect::<Vec<_>>().join(",")) {
+            (Body::Topology(_), ..) => name(body),
+            (Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Found { record, .. })), Some(key), _) => {
+                format!("found {}{}", self.names.record(key, record.as_ref()), of_key(key))
+            }
+            (_, Some(key), carried) if carried.is_empty() => {
+                format!("{}{}", verb(body), of_key(key))
+            }
+            (_, _, carried) => format!("{}{carried}", verb(body)),
+        };
+        match request.and_then(|request| self.marked_by_request.get(&request)) {
+            Some(index) => format!("{what}, for op {index}"),
+            None => what,
+        }
+    }
+
+    /// Describes an entry that touches the key, unless its version is older than all relevant ones.
+    fn entry(&self, text: &str) -> Option<String> {
+        let key = self.key.as_deref().filter(|key| entries::touches(text, key))?;
+        let oldest = self.versions.first().copied();
+        let is_old = version_of_entry(text).is_some_and(|version| Some(version) < oldest);
+        (!is_old).then(|| self.names.abbreviate(key, text))
+    }
+
+    fn max_lines(&self, label: &str) -> Option<usize> {
+        match label {
+            "log" => Some(MAX_LOG_LINES),
+            "link" => Some(MAX_LINK_LINES),
+            _ => None,
+        }
     }
 
     fn held(&self, key: &str, held: &Held) -> String {

@@ -1,59 +1,90 @@
 //! Short names for versions: `v3@n2` is the third-oldest version of its key, issued by n2.
+//!
+//! Where the names would hide that versions tie, they include the timestamp: `v3@n2 (t=20.000)`.
 
 use crate::text::as_text::AsText as _;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kv::core::record::{Record, Version};
 
-use harness::text::quoted;
+use harness::{
+    annotation::Annotation,
+    text::{TIED, quoted},
+};
 
 use crate::{
     system::{Happened, Verdict, version},
-    text::{messages::records, versions::format_version},
+    text::{
+        entries,
+        messages::records,
+        versions::{find_versions, format_timestamp, format_version},
+    },
 };
 
-/// The versions of each key that appear in a run, oldest first.
-pub struct VersionNames(BTreeMap<String, Vec<Version>>);
+/// The versions that appear in a run.
+pub struct VersionNames {
+    /// The versions of each key, oldest first.
+    versions: BTreeMap<String, Vec<Version>>,
+    /// The versions that were issued for two values of a key.
+    reused: BTreeSet<(String, Version)>,
+}
 
 impl VersionNames {
-    /// Collects the versions from the history, the messages and the final state of the nodes.
+    /// Collects the versions from the history, the messages, and the journals and final state of the nodes.
     pub fn new(verdict: &Verdict) -> Self {
         let mut all: BTreeMap<String, BTreeSet<Version>> = BTreeMap::new();
-        let mut add = |key: &str, version| {
-            match all.get_mut(key) {
-                Some(versions) => versions.insert(version),
-                None => all.entry(key.to_string()).or_default().insert(version),
-            };
+        let (mut values, mut reused) = (BTreeMap::new(), BTreeSet::new());
+        let mut add = |key: &str, version, value: Option<&str>| {
+            all.entry(key.to_string()).or_default().insert(version);
+            let Some(value) = value else { return };
+            let id = (key.to_string(), version);
+            if values.entry(id.clone()).or_insert_with(|| value.to_string()) != value {
+                reused.insert(id);
+            }
         };
         for op in &verdict.history {
             if let Some(version) = version(op) {
-                add(op.action.key(), version);
+                add(op.action.key(), version, op.action.written().flatten());
             }
         }
+        let key = verdict.violation.as_ref().and_then(|violation| violation.key.as_deref());
         for (_, happened) in &verdict.told {
             if let Happened::Sent(_, _, _, message, _) = happened {
-                records(&message.body)
-                    .into_iter()
-                    .for_each(|(key, record)| add(key.as_str(), record.version));
+                for (key, record) in records(&message.body) {
+                    add(key.as_str(), record.version, record.value.as_ref().map(|v| v.as_str()));
+                }
+            }
+            if let Some(key) = key
+                && let Some(Annotation::Append { text, .. }) = Annotation::of(happened)
+                && let Some(version) = version_of_entry(&text)
+                && entries::touches(&text, key)
+            {
+                add(key, version, None);
             }
         }
-        if let Some(key) = verdict.violation.as_ref().and_then(|violation| violation.key.as_ref()) {
+        if let Some(key) = key {
             let held = verdict.held.iter().filter_map(|(_, held)| held.record.as_ref());
-            held.for_each(|record| add(key, record.version));
+            held.for_each(|record| add(key, record.version, None));
         }
         let sorted = |(key, versions): (String, BTreeSet<Version>)| {
             (key, versions.into_iter().collect::<Vec<Version>>())
         };
-        Self(all.into_iter().map(sorted).collect())
+        Self { versions: all.into_iter().map(sorted).collect(), reused }
     }
 
     /// Returns the short name of a version of a key.
     pub fn version(&self, key: &str, version: Version) -> String {
-        let index = self.0.get(key).and_then(|all| all.binary_search(&version).ok());
-        match index {
-            Some(index) => format!("v{}@{}", index + 1, version.node),
-            // The version appears nowhere else in the story.
-            None => format_version(version),
+        let all = self.versions.get(key).map_or(&[][..], Vec::as_slice);
+        // Without a match, the version appears nowhere else in the story.
+        let Ok(index) = all.binary_search(&version) else { return format_version(version) };
+        let neighbors = &all[index.saturating_sub(1)..all.len().min(index + 2)];
+        let ties = |other: &Version| {
+            *other != version && other.timestamp.micros() == version.timestamp.micros()
+        };
+        let name = format!("v{}@{}", index + 1, version.node);
+        match neighbors.iter().any(ties) || self.reused.contains(&(key.to_string(), version)) {
+            true => format!("{name}{TIED}(t={})", format_timestamp(version.timestamp)),
+            false => name,
         }
     }
 
@@ -69,11 +100,19 @@ impl VersionNames {
 
     /// Replaces each version of the key in `text`, as [`format_version`] formats it, with its short name.
     pub fn abbreviate(&self, key: &str, text: &str) -> String {
-        let mut all: Vec<(String, String)> = (self.0.get(key).into_iter().flatten())
-            .map(|version| (format_version(*version), self.version(key, *version)))
-            .collect();
-        // Longest first, because one may be a prefix or suffix of another.
-        all.sort_by_key(|(long, _)| std::cmp::Reverse(long.len()));
-        all.iter().fold(text.to_string(), |text, (long, short)| text.replace(long, short))
+        let mut text = text.to_string();
+        // The last first, so that the earlier ranges stay valid.
+        for (range, version) in find_versions(&text).into_iter().rev() {
+            if self.versions.get(key).is_some_and(|all| all.binary_search(&version).is_ok()) {
+                text.replace_range(range, &self.version(key, version));
+            }
+        }
+        text
     }
+}
+
+/// Returns the version with which the description of a journal entry ends, if any.
+pub fn version_of_entry(description: &str) -> Option<Version> {
+    let (range, version) = find_versions(description).pop()?;
+    (range.end == description.len()).then_some(version)
 }

@@ -37,7 +37,7 @@ use crate::{
     adapter::{journal, ports},
     coverage::Sometimes,
     scenario::{Action, ChangeKind, Cluster},
-    text::messages,
+    text::{entries, messages},
 };
 
 /// The number of times that an idle node checks its clocks within `pause_after`.
@@ -240,6 +240,10 @@ impl System for Store {
 
     fn show_message(message: &Self::Message) -> String {
         format!("{} {}", message.epoch, message.body)
+    }
+
+    fn show_entry(entry: &Entry) -> String {
+        entries::entry(entry)
     }
 
     fn show_timer(alarm: &Alarm) -> String {

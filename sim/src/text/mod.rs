@@ -1,6 +1,7 @@
-//! Text formatting of messages, actions and versions.
+//! Text formatting of messages, journal entries, actions and versions.
 
 pub(super) mod actions;
 pub mod as_text;
+pub(super) mod entries;
 pub(super) mod messages;
 pub mod versions;

@@ -1,20 +1,59 @@
 //! Formatting of versions and timestamps.
 
+use std::ops::Range;
+
 use harness::world::clock::START_US;
-use kv::core::{record::Version, time::Timestamp};
+use kv::core::{record::Version, time::Timestamp, types::NodeId};
 
 /// Returns true time at `at` microseconds into a run.
 pub fn true_time(at: u64) -> Timestamp {
     Timestamp::from_micros(START_US + at)
 }
 
-/// Formats a version as `TIME@NODE`. The time is in milliseconds since the start of the run by the coordinator's clock,
-/// followed by the logical counter if that is not zero.
+/// The minimum number of digits before the point of an absolute timestamp. No run lasts that many milliseconds.
+const ABSOLUTE_DIGITS: usize = 13;
+
+/// Formats a version as `TIME@NODE`, with the time of the coordinator's clock as [`format_timestamp`] formats it.
 pub fn format_version(version: impl Into<Option<Version>>) -> String {
     match version.into() {
-        Some(version) => format!("{}@{}", relative_ms(version.timestamp), version.node),
+        Some(version) => format!("{}@{}", format_timestamp(version.timestamp), version.node),
         None => "nothing".into(),
     }
+}
+
+/// Formats a timestamp as milliseconds since the start of the run, followed by the logical counter if that is not zero.
+/// An earlier timestamp, as from a slow clock or a full server, has the absolute form of the JSON history instead.
+pub fn format_timestamp(timestamp: Timestamp) -> String {
+    if timestamp.micros() < START_US { timestamp.to_string() } else { relative_ms(timestamp) }
+}
+
+/// Finds the versions in a text that [`format_version`] formatted, with their byte ranges, in order.
+pub fn find_versions(text: &str) -> Vec<(Range<usize>, Version)> {
+    let is_of_time = |c: char| c.is_ascii_digit() || c == '.' || c == '+';
+    let mut end_of_last = 0;
+    let version_at = |(at, _): (usize, &str)| {
+        let start = text[..at].trim_end_matches(is_of_time).len().max(end_of_last);
+        let end =
+            text.len() - text[at + 2..].trim_start_matches(|c: char| c.is_ascii_digit()).len();
+        let timestamp = parse_timestamp(&text[start..at])?;
+        let node = NodeId(text[at + 2..end].parse().ok()?);
+        end_of_last = end;
+        Some((start..end, Version { timestamp, node }))
+    };
+    text.match_indices("@n").filter_map(version_at).collect()
+}
+
+/// The inverse of [`format_timestamp`].
+fn parse_timestamp(text: &str) -> Option<Timestamp> {
+    let (whole, rest) = text.split_once('.')?;
+    let (fraction, logical) = rest.split_once('+').unwrap_or((rest, "0"));
+    let is_relative = fraction.len() == 3 && whole.len() < ABSOLUTE_DIGITS;
+    let [whole, fraction, logical] = [whole, fraction, logical].map(|part| part.parse().ok());
+    let (micros, logical): (u64, u64) = match is_relative {
+        true => (START_US + whole? * 1_000 + fraction?, logical?),
+        false => (whole.filter(|micros| *micros < START_US)?, fraction?),
+    };
+    Some(Timestamp(Timestamp::from_micros(micros).0.checked_add(logical)?))
 }
 
 /// Formats a timestamp as milliseconds since the start of the run.
@@ -31,9 +70,28 @@ pub fn relative_ms(timestamp: Timestamp) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kv::core::types::NodeId;
-
     use super::*;
+
+    #[test]
+    fn versions_before_the_run_are_absolute_and_never_negative() {
+        let version = Version { timestamp: Timestamp::from_micros(START_US - 5), node: NodeId(1) };
+        assert_eq!(format_version(version), version.to_string());
+        assert_eq!(format_version(version), "1699999999999995.0@n1");
+    }
+
+    #[test]
+    fn formatted_versions_are_found_again_in_a_text() {
+        let version = |micros, logical| Version {
+            timestamp: Timestamp(Timestamp::from_micros(micros).0 + logical),
+            node: NodeId(12),
+        };
+        let all = [(START_US + 21_000, 0), (START_US, 3), (START_US - 1, 100), (0, 0)];
+        for version in all.map(|(micros, logical)| version(micros, logical)) {
+            let name = format_version(version);
+            let found = find_versions(&format!("é@n1 {name}; .@n"));
+            assert_eq!(found, [(6..6 + name.len(), version)], "{name}");
+        }
+    }
 
     #[test]
     fn versions_are_formatted_relative_to_run_start() {

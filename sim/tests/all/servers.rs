@@ -2,6 +2,7 @@
 
 use std::{fs, process::Command};
 
+use harness::{story::story, violation::Violation};
 use kv::{
     journal::{
         contract,
@@ -14,6 +15,7 @@ use pipes::{Link, Network};
 use sim::{
     generate::{self, Fixed},
     runner::World,
+    system::{Answer, Done, Store},
 };
 
 use crate::determinism::same;
@@ -48,9 +50,25 @@ fn full_server_logs_are_identical_across_processes() {
 }
 
 #[test]
-fn trace_includes_server_log_lines() {
+fn trace_keeps_the_latest_log_lines_and_few_about_connections() {
     let trace = sim(&["replay", "--world", "full", "--seed", "3"]);
-    assert!(trace.contains("serving clients node=n1 address=10.0.0.1:7000"), "{trace}");
+    let count = |label: &str| trace.lines().filter(|line| line.get(12..22) == Some(label)).count();
+    assert_eq!((count("  log     "), count("  link    ")), (12, 3), "{trace}");
+    assert!(trace.contains("Earlier lines omitted: "), "{trace}");
+}
+
+#[test]
+fn failure_trace_shows_appends_and_fsyncs_of_the_key() {
+    let mut scenario = World::Full.fit(generate::scenario(3, &Fixed::default()));
+    (scenario.faults, scenario.changes) = (Vec::new(), Vec::new());
+    let mut verdict = World::Full.run(&scenario, true);
+    let is_acknowledged = |done: &Done| matches!(done.outcome.answer(), Some(Answer::Written(_)));
+    let index = verdict.history.iter().position(is_acknowledged).unwrap();
+    let key = verdict.history[index].action.key().to_string();
+    verdict.violation = Some(Violation::new("P3", "marked by this test").shown_by(&key, &[index]));
+    let trace = story::<Store>(&scenario, &verdict, 1_000);
+    let append = trace.find(&format!(": {key:?} = ")).unwrap_or_else(|| panic!("{trace}"));
+    assert!(trace[append..].contains(" fsyncs #"), "{trace}");
 }
 
 #[test]

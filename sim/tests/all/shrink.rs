@@ -119,6 +119,7 @@ fn shrunk_trace_fits_a_screen() {
         let small = shrink::<Store>(&large.unwrap(), AMPLE_BUDGET, run, |_| {}).unwrap();
         let trace = story::<Store>(&small.scenario, &run(&small.scenario, true), 100);
         assert!(small.is_done && trace.lines().count() <= 50, "{trace}");
+        assert!(trace.starts_with("scenario: "), "no seed replays a shrunk scenario\n{trace}");
         insta::assert_snapshot!(name, trace);
     }
 }

@@ -3,18 +3,21 @@
 use std::collections::BTreeSet;
 
 use harness::{
+    annotation::Annotation,
     fault::{Fault, FaultKind},
     story::{json, story},
+    system::System as _,
     violation::Violation,
     world::network::Fate,
 };
 use kv::core::{
+    env::Entry,
     message::{Body, KeyAnswer, KeyRequest, Message},
     quorum::Level,
     record::{Record, Version},
     ring::Change,
     time::Timestamp,
-    types::{Epoch, Key, NodeId, OpId, Value},
+    types::{Epoch, Key, NodeId, OpId, Slot, Value},
 };
 use sim::{
     generate::{self, Fixed},
@@ -182,6 +185,68 @@ fn trace_omits_faults_of_unstarted_processes() {
     }
 }
 
+/// Adds events to the run of [`missed_write`], and returns its story.
+fn story_with(events: Vec<(u64, Happened)>) -> String {
+    let (scenario, mut verdict) = missed_write();
+    verdict.told.extend(events);
+    verdict.told.sort_by_key(|(at, _)| *at);
+    story::<Store>(&scenario, &verdict, 200)
+}
+
+fn append(node: u32, position: u64, entry: Entry) -> Happened {
+    Annotation::Append { node, position, text: Store::show_entry(&entry) }.into_event()
+}
+
+#[test]
+fn trace_shows_journal_entries_only_of_the_key() {
+    let stored = |key| Entry::Record(Key::trusted(key), record(20_000, 1, "v1"));
+    let purge = Entry::Collected(Slot(0), true_time(900), vec![Key::trusted("k")]);
+    let trace = story_with(vec![
+        (20_000, append(1, 4, stored("k"))),
+        (20_000, append(1, 5, stored("other"))),
+        (20_500, Annotation::Fsync { node: 1, upto: 5 }.into_event()),
+        (21_500, append(2, 9, stored("k"))),
+        (22_000, append(3, 2, purge)),
+    ]);
+    for line in [
+        "n1 appends #4: \"k\" = \"v1\" v2@n1\n",
+        "n1 fsyncs #4\n",
+        "n3 appends #2: tombstone GC up to t=0.900: \"k\"\n",
+        "n2 stops; 3 journal entries were not durable, including #9\n",
+    ] {
+        assert!(trace.contains(line), "{line}{trace}");
+    }
+    assert!(!trace.contains("\"other\""), "{trace}");
+}
+
+#[test]
+fn trace_shows_timestamps_only_where_versions_tie() {
+    let tied = Entry::Record(Key::trusted("k"), record(20_000, 3, "v2"));
+    let trace = story_with(vec![(20_000, append(3, 2, tied))]);
+    assert!(trace.contains("v2@n1 (t=20.000)") && trace.contains("v3@n3 (t=20.000)"), "{trace}");
+    assert!(!trace.contains("v1@n2 (t="), "{trace}");
+}
+
+#[test]
+fn trace_shows_necessary_messages_that_carry_no_record() {
+    let necessary = |message| Annotation::Necessary { message }.into_event();
+    let trace = story_with(vec![(21_500, necessary(5)), (30_000, necessary(6))]);
+    for line in [
+        "network n2 -> n1  acknowledged, for op 1 (sent at 21.500)  DELAYED (takes 1.6 ms)\n",
+        "network n3 -> n1  read, for op 2 (sent at 30.000)  DELAYED (takes 700 us)\n",
+    ] {
+        assert!(trace.contains(line), "{line}{trace}");
+    }
+}
+
+#[test]
+fn nodes_report_their_ring_as_their_status() {
+    let verdict = run(&generate::scenario(7, &Fixed::default()), true);
+    let mut annotations = verdict.told.iter().filter_map(|(_, event)| Annotation::of(event));
+    let is_ring = |annotation| matches!(annotation, Annotation::Status { node: 1, text } if text.starts_with("ring "));
+    assert!(annotations.any(is_ring));
+}
+
 #[test]
 fn json_trace_has_structured_requests_and_outcomes() {
     let scenario = generate::scenario(7, &Fixed::default());
@@ -247,7 +312,7 @@ fn trace_is_bounded_ordered_and_free_of_debug_output() {
         }
         let timestamps = timestamps(&text);
         assert!(timestamps.is_sorted() && timestamps.len() > 1, "{text}");
-        assert!(text.lines().count() < 150, "{text}");
+        assert!(text.lines().count() < 200, "{text}");
         with_faults += usize::from(text.contains("  fault "));
     }
     assert!(with_faults > 5, "{with_faults} traces mention faults");

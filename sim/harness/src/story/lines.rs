@@ -2,10 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::narrator::{Message, Narrated, Narrator as _, is_about};
+use super::{
+    journal::Journals,
+    narrator::{Message, Narrated, Narrator as _, is_about},
+};
 use crate::{
     fault::{Fault, FaultKind, FaultName},
-    record::{annotation::Annotation, history::Outcome, log::Happened},
+    record::{
+        annotation::{Annotation, truncated},
+        history::Outcome,
+        log::Happened,
+    },
     run::{Verdict, clients::AUDITOR},
     scenario::script::ScriptStep,
     system::ScenarioOf,
@@ -17,6 +24,18 @@ use crate::{
 const MAX_OPERATIONS: usize = 20;
 /// The maximum number of messages in a story. The latest ones are kept.
 const MAX_MESSAGES: usize = 24;
+/// The maximum number of messages with a scheduled fate. Only a schedule that shrinking has not finished has more.
+const MAX_NECESSARY: usize = 200;
+/// The maximum number of notes, and that of status changes.
+const MAX_NOTES: usize = 16;
+/// The maximum number of appends, fsyncs and compactions.
+const MAX_JOURNAL_LINES: usize = 24;
+
+/// The label of a message whose fate the scenario's schedule decides.
+pub const NECESSARY: &str = "network";
+const JOURNAL: &str = "journal";
+const NOTE: &str = "note";
+const STATUS: &str = "status";
 
 /// A line of a story.
 pub struct Line {
@@ -38,6 +57,8 @@ pub struct Lines {
     pub omitted_operations: usize,
     /// The number of earlier messages omitted.
     pub omitted_messages: usize,
+    /// The numbers of other earlier lines omitted, by label.
+    pub omitted_lines: BTreeMap<String, usize>,
 }
 
 struct LineBuilder<'a, S: Narrated> {
@@ -51,6 +72,17 @@ struct LineBuilder<'a, S: Narrated> {
     marked: BTreeSet<usize>,
     /// The messages sent, by id: sender, receiver, message and send time.
     in_flight: BTreeMap<u64, (u32, u32, &'a S::Message, u64)>,
+    /// The messages whose fate the scenario's schedule decides.
+    necessary: BTreeSet<u64>,
+    /// The fates of the messages sent.
+    fates: BTreeMap<u64, Fate>,
+    /// The messages that reach their receiver, or find it down, before the run ends.
+    arriving: BTreeSet<u64>,
+    /// The messages that have been delivered.
+    delivered: BTreeSet<u64>,
+    journals: Journals,
+    /// Each node's latest status.
+    statuses: BTreeMap<u32, String>,
     /// The nodes that have started.
     started: BTreeSet<u32>,
     /// Active faults that had no effect, because their nodes had not started.
@@ -87,6 +119,12 @@ pub fn lines<S: Narrated>(
         shown,
         marked,
         in_flight: BTreeMap::new(),
+        necessary: verdict.told.iter().filter_map(|(_, event)| necessary_id(event)).collect(),
+        fates: BTreeMap::new(),
+        arriving: verdict.told.iter().filter_map(|(_, event)| arrival_id(event)).collect(),
+        delivered: BTreeSet::new(),
+        journals: Journals::new(&verdict.told, key),
+        statuses: BTreeMap::new(),
         started: BTreeSet::new(),
         ineffective: Vec::new(),
         active: Vec::new(),
@@ -98,16 +136,46 @@ pub fn lines<S: Narrated>(
         builder.add_event(*at, happened);
     }
     let mut lines = builder.lines;
-    lines.retain(|line| cutoff_us.is_none_or(|cutoff_us| line.at_us <= cutoff_us));
-    let messages = lines.iter().filter(|line| line.label.is_empty()).count();
-    let omitted_messages = messages.saturating_sub(MAX_MESSAGES);
-    let mut to_leave_out = omitted_messages;
-    lines.retain(|line| {
-        let is_left_out = line.label.is_empty() && to_leave_out > 0;
-        to_leave_out -= usize::from(is_left_out);
-        !is_left_out
+    lines.retain(|line| line.label == NECESSARY || cutoff_us.is_none_or(|us| line.at_us <= us));
+    let mut omitted_lines = keep_latest(&mut lines, |label| match label {
+        "" => Some(MAX_MESSAGES),
+        NECESSARY => Some(MAX_NECESSARY),
+        NOTE | STATUS => Some(MAX_NOTES),
+        JOURNAL => Some(MAX_JOURNAL_LINES),
+        label => narrator.max_lines(label),
     });
-    Lines { lines: merged(lines), omitted_operations, omitted_messages }
+    let omitted_messages = omitted_lines.remove("").unwrap_or(0);
+    Lines { lines: merged(lines), omitted_operations, omitted_messages, omitted_lines }
+}
+
+fn necessary_id<S: Narrated>(event: &Happened<S>) -> Option<u64> {
+    let Annotation::Necessary { message } = Annotation::of(event)? else { return None };
+    Some(message)
+}
+
+fn arrival_id<S: Narrated>(event: &Happened<S>) -> Option<u64> {
+    let (Happened::Arrived(id) | Happened::ArrivedNowhere(id)) = event else { return None };
+    Some(*id)
+}
+
+/// Removes the earliest lines of each label that has more than its `limit`. Returns the numbers removed, by label.
+fn keep_latest(
+    lines: &mut Vec<Line>,
+    limit: impl Fn(&str) -> Option<usize>,
+) -> BTreeMap<String, usize> {
+    let (mut seen, mut omitted) = (BTreeMap::new(), BTreeMap::new());
+    lines.reverse();
+    lines.retain(|line| {
+        let Some(limit) = limit(&line.label) else { return true };
+        let seen: &mut usize = seen.entry(line.label.clone()).or_default();
+        *seen += 1;
+        if *seen > limit {
+            omitted.insert(line.label.clone(), *seen - limit);
+        }
+        *seen <= limit
+    });
+    lines.reverse();
+    omitted
 }
 
 /// Selects the most recent operations up to the last marked one, plus related ones. Also returns the number omitted.
@@ -161,14 +229,10 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
             Happened::Sent(id, from, to, message, fate) => {
                 self.in_flight.insert(*id, (*from, *to, message, at));
                 self.narrator.sent(self.verdict, at, *from, message);
-                if let Some(lost) = lost(*fate) {
-                    self.message(at, *id, lost);
-                }
+                self.sent(at, *id, *fate);
             }
             Happened::Arrived(id) => self.message(at, *id, ""),
-            Happened::ArrivedNowhere(id) => {
-                self.message(at, *id, "DROPPED (receiver down)");
-            }
+            Happened::ArrivedNowhere(id) => self.message(at, *id, "DROPPED (receiver down)"),
             Happened::LostByScript(id) => self.message(at, *id, "DROPPED (by script)"),
             Happened::FaultBegan(kind) if !self.has_effect(kind) => self.ineffective.push(kind),
             Happened::FaultBegan(kind) => {
@@ -180,13 +244,7 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
                 self.active.push(kind);
             }
             Happened::FaultEnded(kind) => self.fault_ends(at, kind),
-            Happened::Stopped(node, 0) => self.push_line(at, "node", format!("n{node} stops")),
-            Happened::Stopped(node, lost) => {
-                let entries = if *lost == 1 { "entry" } else { "entries" };
-                let were = if *lost == 1 { "was" } else { "were" };
-                let text = format!("n{node} stops; {lost} journal {entries} {were} not durable");
-                self.push_line(at, "node", text);
-            }
+            Happened::Stopped(node, lost) => self.stop(at, *node, *lost),
             Happened::Started(node) => {
                 self.started.insert(*node);
                 // The initial start of each node is not worth a line.
@@ -201,10 +259,64 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
                     self.push_line(at, label, text);
                 }
             }
-            Happened::Said(..) if Annotation::of(happened).is_some() => {}
-            Happened::Said(label, text) => self.push_line(at, *label, text),
+            Happened::Said(label, text) => match Annotation::of(happened) {
+                Some(annotation) => self.annotation(at, annotation),
+                None => self.push_line(at, *label, text),
+            },
             Happened::Script(number, step) => self.step(at, *number, step),
             Happened::Phase(name) => self.phase(at, name),
+        }
+    }
+
+    fn stop(&mut self, at: u64, node: u32, lost: usize) {
+        let including = self.journals.stop(node).map(|all| format!(", including {all}"));
+        let including = including.unwrap_or_default();
+        let text = match lost {
+            0 => format!("n{node} stops"),
+            1 => format!("n{node} stops; 1 journal entry was not durable{including}"),
+            _ => format!("n{node} stops; {lost} journal entries were not durable{including}"),
+        };
+        self.push_line(at, "node", text);
+    }
+
+    fn annotation(&mut self, at: u64, annotation: Annotation) {
+        let (label, text) = match annotation {
+            Annotation::Note { node, text } => {
+                (NOTE, Some(format!("n{node}: {}", truncated(text))))
+            }
+            Annotation::Status { node, text } => {
+                let is_new = self.statuses.insert(node, text.clone()).as_ref() != Some(&text);
+                // Like its first start, a node's initial status is not worth a line.
+                (STATUS, (is_new && at > 0).then(|| format!("n{node}: {}", truncated(text))))
+            }
+            Annotation::Append { node, position, text } => {
+                (JOURNAL, self.entry(&text).map(|text| self.journals.append(node, position, &text)))
+            }
+            Annotation::Fsync { node, upto } => (JOURNAL, self.journals.fsync(node, upto)),
+            Annotation::Compacted { node, text } => {
+                (JOURNAL, self.entry(&text).map(|text| format!("n{node} compacts away {text}")))
+            }
+            // The message's own lines show this.
+            Annotation::Necessary { .. } => return,
+        };
+        if let Some(text) = text {
+            self.push_line(at, label, one_line(&text));
+        }
+    }
+
+    /// Formats a journal entry, if it may help to explain a violation.
+    fn entry(&self, text: &str) -> Option<String> {
+        let is_wanted = self.verdict.violation.is_some() && self.journals.may_touch_key(text);
+        is_wanted.then(|| self.narrator.entry(text)).flatten()
+    }
+
+    /// Adds a line for a message that is dropped at once, or that is necessary and never arrives.
+    fn sent(&mut self, at: u64, id: u64, fate: Fate) {
+        self.fates.insert(id, fate);
+        if let Some(lost) = lost(fate) {
+            self.message(at, id, lost);
+        } else if self.necessary.contains(&id) && !self.arriving.contains(&id) {
+            self.message(at, id, "DELAYED (never delivered)");
         }
     }
 
@@ -299,20 +411,45 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
         self.lines.push(Line { at_us: at, is_marked, label: format!("op {index}"), text });
     }
 
-    /// Adds a line for a delivered or dropped message, if the narrator considers it relevant.
+    /// Adds a line for a delivered or dropped message, if it is necessary or the narrator considers it relevant.
     fn message(&mut self, at: u64, id: u64, lost: &str) {
         let Some((from, to, message, sent_us)) = self.in_flight.get(&id).copied() else { return };
         let (arrives, is_scripted) = (lost.is_empty(), self.step.is_some());
+        let is_duplicate = arrives && !self.delivered.insert(id);
+        let is_necessary = self.necessary.contains(&id);
         let seen = Message { from, to, message, arrives, is_scripted };
-        let Some(what) = self.narrator.message(self.verdict, &seen) else { return };
-        let label = self.step.map(|step| format!("step {step}")).unwrap_or_default();
+        let what = self.narrator.message(self.verdict, &seen);
+        let described = || self.narrator.necessary_message(self.verdict, &seen);
+        let Some(what) = what.or_else(|| is_necessary.then(described)) else { return };
+        let label = match self.step {
+            Some(step) => format!("step {step}"),
+            None if is_necessary => NECESSARY.into(),
+            None => String::new(),
+        };
         let sent = match arrives && !is_scripted {
             true => format!(" (sent at {})", ms(sent_us)),
             false => String::new(),
         };
-        let lost = if arrives { String::new() } else { format!("  {lost}") };
-        self.push_line(at, label, format!("n{from} -> n{to}  {what}{sent}{lost}"));
+        let fate = match self.fates.get(&id) {
+            _ if !arrives => format!("  {lost}"),
+            _ if is_duplicate => "  DUPLICATE".into(),
+            Some(Fate::Twice(..)) if is_necessary => "  DUPLICATED (first delivery)".into(),
+            Some(Fate::Arrives(after) | Fate::HeldBack(after)) if is_necessary => {
+                format!("  DELAYED (takes {})", length(*after))
+            }
+            _ => String::new(),
+        };
+        self.push_line(at, label, format!("n{from} -> n{to}  {what}{sent}{fate}"));
     }
+}
+
+/// Escapes control characters, so that a node's text can neither forge a line nor control the terminal.
+fn one_line(text: &str) -> String {
+    let escaped = |c: char| match c.is_control() {
+        true => c.escape_default().to_string(),
+        false => c.to_string(),
+    };
+    text.chars().map(escaped).collect()
 }
 
 /// Whether two faults have the same effect on some node, so that the end of one does not end the effect.

@@ -1,16 +1,17 @@
-//! Stories: readable failure traces. A story lists client operations, faults, administrative changes and the relevant
-//! messages in time order, followed by each node's final state and the violation.
+//! Stories: readable failure traces. A story lists client operations, faults, administrative changes, and the relevant
+//! messages and journal activity in time order, followed by each node's final state and the violation.
 
+mod journal;
 mod lines;
 pub mod narrator;
 pub mod timeline;
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, path::Path};
 
 use serde_json::{Value, json};
 
 use self::{
-    lines::lines,
+    lines::{Lines, NECESSARY, lines},
     narrator::{Narrated, Narrator as _},
 };
 use crate::{
@@ -25,27 +26,45 @@ use crate::{
 const INDENT: usize = 22;
 
 /// Formats the story of a run, wrapped to `width` characters.
+///
+/// The header names the scenario's seed, unless the scenario has a network schedule, which no seed reproduces. For a
+/// scenario that was shrunk or edited, prefer [`story_of_file`].
 pub fn story<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>, width: usize) -> String {
+    let origin = match scenario.network.schedule {
+        Some(_) => "scenario".into(),
+        None => format!("seed {}", scenario.seed),
+    };
+    format_story(&origin, scenario, verdict, width)
+}
+
+/// Like [`story`], but the header names the scenario's file instead of a seed.
+pub fn story_of_file<S: Narrated>(
+    file: &Path,
+    scenario: &ScenarioOf<S>,
+    verdict: &Verdict<S>,
+    width: usize,
+) -> String {
+    format_story(&format!("scenario {}", file.display()), scenario, verdict, width)
+}
+
+fn format_story<S: Narrated>(
+    origin: &str,
+    scenario: &ScenarioOf<S>,
+    verdict: &Verdict<S>,
+    width: usize,
+) -> String {
     let mut narrator = S::Narrator::new(verdict);
-    let lines::Lines { lines, omitted_operations: left_out, omitted_messages: messages_left_out } =
-        lines(scenario, verdict, &mut narrator);
+    let lines = lines(scenario, verdict, &mut narrator);
     let mut text = String::new();
     let mut push_line = |line: &str, indent: usize| text.push_str(&wrapped(line, width, indent));
-    push_line(&header(scenario, verdict), 2);
+    push_line(&header(origin, scenario, verdict), 2);
     let key = verdict.violation.as_ref().and_then(|violation| violation.key.as_deref());
     if let Some(legend) = key.and_then(|key| narrator.legend(key)) {
         push_line(&legend, 2);
     }
-    for (count, what) in [(left_out, "operations"), (messages_left_out, "messages")] {
-        if count > 0 {
-            push_line(
-                &format!("{count} earlier {what} omitted; --log FILE writes every event."),
-                2,
-            );
-        }
-    }
+    remarks(&lines).iter().for_each(|remark| push_line(remark, 2));
     push_line(&format!("{:>12}", "ms"), 0);
-    for line in &lines {
+    for line in &lines.lines {
         let mark = if line.is_marked { ">" } else { " " };
         let (ms, label) = (ms(line.at_us), &line.label);
         push_line(&format!("{mark}{ms:>11}  {label:<8}{}", line.text), INDENT);
@@ -69,13 +88,36 @@ pub fn story<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>, width:
     text.replace(TIED, " ")
 }
 
-fn header<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> String {
+/// Explains what a story omits, and the label of its necessary messages.
+fn remarks(lines: &Lines) -> Vec<String> {
+    let mut remarks = Vec::new();
+    if lines.lines.iter().any(|line| line.label == NECESSARY) {
+        remarks.push(format!(
+            "\"{NECESSARY}\" marks the messages whose fate the scenario lists; after shrinking, those that the failure needs."
+        ));
+    }
+    for (count, what) in
+        [(lines.omitted_operations, "operations"), (lines.omitted_messages, "messages")]
+    {
+        if count > 0 {
+            remarks.push(format!("{count} earlier {what} omitted; --log FILE writes every event."));
+        }
+    }
+    if !lines.omitted_lines.is_empty() {
+        let counts =
+            lines.omitted_lines.iter().map(|(label, count)| format!("{count}{TIED}{label}"));
+        remarks.push(format!("Earlier lines omitted: {}.", counts.collect::<Vec<_>>().join(", ")));
+    }
+    remarks
+}
+
+fn header<S: Narrated>(origin: &str, scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> String {
     let count = |count: usize, what: &str| match count {
         1 => format!("1 {what}"),
         _ => format!("{count} {what}s"),
     };
     let (words, operations) = (scenario.cluster.words(), scenario.operations.len());
-    let mut text = format!("seed {}: {words}; {}", scenario.seed, count(operations, "operation"));
+    let mut text = format!("{origin}: {words}; {}", count(operations, "operation"));
     let invoked = verdict.history.iter().filter(|op| op.client != AUDITOR).count();
     if invoked < operations {
         let _ = write!(text, " ({invoked} started before healing)");

@@ -101,6 +101,25 @@ pub trait Narrator<S: Judged>: Sized {
         Some(S::show_message(message.message))
     }
 
+    /// Formats a message that [`Narrator::message`] omits, but whose fate the failure depends on.
+    fn necessary_message(&self, verdict: &Verdict<S>, message: &Message<'_, S::Message>) -> String {
+        let _ = verdict;
+        S::show_message(message.message)
+    }
+
+    /// Rewrites a journal entry, given as [`crate::system::System::show_entry`] formats it, or returns `None` to omit
+    /// it. If some entry names the story's key in quotes, the story has already omitted those that do not.
+    fn entry(&self, text: &str) -> Option<String> {
+        Some(text.to_string())
+    }
+
+    /// Returns how many of the system's own lines with this label a story keeps, the latest first. The default, `None`,
+    /// keeps all.
+    fn max_lines(&self, label: &str) -> Option<usize> {
+        let _ = label;
+        None
+    }
+
     /// Formats a node's final state for `key`.
     fn held(&self, key: &str, held: &S::Held) -> String {
         let _ = (key, held);

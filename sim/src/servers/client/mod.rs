@@ -58,6 +58,19 @@ enum Expected {
     Other,
 }
 
+impl Expected {
+    /// Returns the history indices of the operations that the reply completes.
+    fn operations(&self) -> Vec<usize> {
+        match self {
+            Self::Operation(index, ..) => vec![*index],
+            Self::Several(all, _) => all.iter().map(|(index, _)| *index).collect(),
+            Self::Set | Self::Echo(_) | Self::Hello(_) | Self::Absent(_) | Self::Other => {
+                Vec::new()
+            }
+        }
+    }
+}
+
 /// A connection to a server.
 pub struct Connection {
     stream: TcpStream,
@@ -213,6 +226,7 @@ impl Connection {
 
     /// Like [`Connection::flush`], with the given behavior. The connection is unusable after [`Behavior::HalfClosed`].
     pub async fn flush_with(&mut self, behavior: Behavior) -> bool {
+        self.recorder.pipelined(self.expected.iter().flat_map(Expected::operations));
         for mark in behavior.echoes() {
             self.queue(&["ECHO", &mark], Expected::Echo(mark.clone()));
         }
@@ -231,15 +245,8 @@ impl Connection {
         self.recorder
             .log(format!("c{} lost its connection to n{}: {ended}", self.client, self.node));
         self.recorder.sometimes(Sometimes::CutOff);
-        for expected in std::mem::take(&mut self.expected) {
-            let indices = match expected {
-                Expected::Operation(index, ..) => vec![index],
-                Expected::Several(all, _) => all.into_iter().map(|(index, _)| index).collect(),
-                _ => Vec::new(),
-            };
-            indices
-                .into_iter()
-                .for_each(|at| self.recorder.failed(at, Outcome::Unknown("cut off")));
+        for index in std::mem::take(&mut self.expected).iter().flat_map(Expected::operations) {
+            self.recorder.failed(index, Outcome::Unknown("cut off"));
         }
         false
     }

@@ -316,6 +316,7 @@ impl Cluster {
         }
         self.check_silent_exit(node, was_silent);
         self.recorder.log(format!("n{node} starts"));
+        self.recorder.close_journal(node);
         self.recorder.record(Happened::Started(node));
         if outages.paused > 0 {
             Handle::current().pause(handle.id());

@@ -34,7 +34,7 @@ impl Cluster {
         let Some((runs, data)) = killed else { return };
         self.recorder.log(format!("n{node} is killed"));
         if self.network.runs(&runs) {
-            self.recorder.record(Happened::Stopped(node, 0));
+            self.recorder.record(Happened::Stopped(node, self.recorder.close_journal(node)));
         }
         self.network.kill(&runs);
         let lost = [0.0, 0.5, 1.0][thread_rng().gen_range(0..3)];

@@ -1,7 +1,11 @@
 //! The recorder of a run: its history, event log and counters.
 
+mod journals;
+mod pipelines;
+
 use std::{
     borrow::Cow,
+    collections::BTreeMap,
     fmt::Write as _,
     hash::{DefaultHasher, Hash as _, Hasher as _},
     sync::{
@@ -19,6 +23,8 @@ use harness::{
 };
 use madsim::time::Instant;
 
+pub use self::journals::JournalEvent;
+use self::{journals::Journal, pipelines::Pipeline};
 use super::coverage::Sometimes;
 use crate::{
     scenario::Action,
@@ -52,7 +58,11 @@ pub struct Recording {
     /// The event log, if retained.
     pub text: Option<String>,
     /// The events for a story, if the log is retained.
-    pub story_events: Told<Store>,
+    story_events: Told<Store>,
+    /// The pipelines, if the log is retained.
+    pipelines: Vec<Pipeline>,
+    /// The progress of each node's journal, if the log is retained.
+    journals: BTreeMap<u32, Journal>,
     /// The hash of all log lines.
     hash: DefaultHasher,
     /// The number of log lines.
@@ -67,6 +77,13 @@ impl Recording {
     /// Returns the hash of the log.
     pub fn hash(&self) -> u64 {
         self.hash.finish()
+    }
+
+    /// Takes the events for a story, with the pipelines that concern the violation.
+    pub fn take_story_events(&mut self) -> Told<Store> {
+        let events = std::mem::take(&mut self.story_events);
+        let Some(violation) = &self.violation else { return events };
+        pipelines::narrate(events, &self.pipelines, &self.history, violation)
     }
 }
 
@@ -134,9 +151,32 @@ impl Recorder {
         self.record(Happened::Said(label, text));
     }
 
-    /// Adds a server's log line to the story.
-    pub fn logged(&self, line: &str) {
-        self.record(Happened::Said("log", line.to_string()));
+    /// Adds an event of a node's journal to the story.
+    pub fn journal(&self, node: u32, event: JournalEvent) {
+        if let Some(annotation) =
+            self.with(|inner| inner.journals.entry(node).or_default().apply(node, event))
+        {
+            self.record(annotation.into_event());
+        }
+    }
+
+    /// Notes that a node's process has ended. Returns how many of its records were not durable.
+    pub fn close_journal(&self, node: u32) -> usize {
+        self.with(|inner| inner.journals.get_mut(&node).map_or(0, Journal::stop))
+    }
+
+    /// Records the operations that a connection is about to send together, by history index.
+    pub fn pipelined(&self, operations: impl Iterator<Item = usize>) {
+        let at_us = self.at_us();
+        self.with(|inner| {
+            if inner.text.is_none() {
+                return;
+            }
+            let (position, operations) = (inner.story_events.len(), Vec::from_iter(operations));
+            if operations.len() > 1 {
+                inner.pipelines.push(Pipeline { position, at_us, operations });
+            }
+        });
     }
 
     /// Increments a counter.

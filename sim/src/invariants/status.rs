@@ -1,0 +1,22 @@
+//! The status of a node in stories and reports: the epoch of its ring, and its state in that ring.
+
+use harness::{annotation::Annotation, watch::Scene};
+use kv::core::{ring::MemberState, types::NodeId};
+
+use crate::system::Store;
+
+/// Annotates a node's status after it has started, or has appended a ring to its journal.
+pub(super) fn annotate(scene: &mut Scene<'_, Store>, node: u32) {
+    let Some(running) = scene.hosts.node(node) else { return };
+    scene.log.annotate(scene.at_us, || {
+        let ring = running.node.ring();
+        let state = match ring.members().get(&NodeId(node)).map(|member| member.state) {
+            Some(MemberState::Active) => "",
+            Some(MemberState::Joining) => ", joining",
+            Some(MemberState::Leaving) => ", leaving",
+            Some(MemberState::Evicted) => ", evicted",
+            None => ", not a member",
+        };
+        Annotation::Status { node, text: format!("ring {}{state}", ring.epoch().0) }
+    });
+}

@@ -1,0 +1,78 @@
+//! The servers' journals, as a story shows them: the records that each node appends, and the fsyncs that cover them.
+//!
+//! Positions count a node's records only, and are never reused.
+
+use std::collections::BTreeMap;
+
+use harness::annotation::Annotation;
+use kv::core::env::Entry;
+
+use crate::text::entries;
+
+/// An event of a server's journal, as its simulated platform reports it.
+#[derive(Clone, Debug)]
+pub enum JournalEvent {
+    /// An entry joined the pending group commit.
+    Append(Entry),
+    /// The file with this inode was written.
+    Write(u64),
+    /// The latest write completed a group commit, which has all entries so far.
+    Commit,
+    /// The file with this inode was fsynced.
+    Fsync(u64),
+}
+
+/// The progress of one node's journal.
+#[derive(Debug, Default)]
+pub struct Journal {
+    appended: u64,
+    durable: u64,
+    last_file: Option<u64>,
+    /// The position up to which an fsync of each file makes the records durable.
+    written: BTreeMap<u64, u64>,
+}
+
+impl Journal {
+    /// Applies an event, and returns its annotation if it has one.
+    pub fn apply(&mut self, node: u32, event: JournalEvent) -> Option<Annotation> {
+        match event {
+            JournalEvent::Append(entry) => {
+                self.appended += 1;
+                let text = entries::entry(&entry);
+                return Some(Annotation::Append { node, position: self.appended, text });
+            }
+            JournalEvent::Write(file) => self.last_file = Some(file),
+            JournalEvent::Commit => _ = self.written.insert(self.last_file?, self.appended),
+            JournalEvent::Fsync(file) => {
+                self.durable = self.written.remove(&file).filter(|upto| *upto > self.durable)?;
+                return Some(Annotation::Fsync { node, upto: self.durable });
+            }
+        }
+        None
+    }
+
+    /// Forgets the records of a process that has ended. Returns how many of them were not durable.
+    pub fn stop(&mut self) -> usize {
+        let unsynced = self.appended - self.durable;
+        *self = Self { appended: self.appended, durable: self.appended, ..Self::default() };
+        usize::try_from(unsynced).expect("fits in usize")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kv::core::types::NodeId;
+
+    use super::{JournalEvent::*, *};
+
+    #[test]
+    fn fsync_covers_only_the_committed_records_of_its_file() {
+        let (mut journal, append) = (Journal::default(), || Append(Entry::Member(NodeId(1))));
+        for event in [append(), Write(7), Commit, append(), Write(8)] {
+            journal.apply(1, event);
+        }
+        assert_eq!(journal.apply(1, Fsync(8)), None, "preallocation makes no record durable");
+        assert_eq!(journal.apply(1, Fsync(7)), Some(Annotation::Fsync { node: 1, upto: 1 }));
+        assert_eq!([journal.stop(), journal.stop()], [1, 0]);
+    }
+}
