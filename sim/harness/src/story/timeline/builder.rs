@@ -1,0 +1,392 @@
+//! Conversion of a run's events into items: each event starts an item, ends one, or both.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::item::{Item, Kind, Point, Relevance, State, clipped};
+use crate::{
+    fault::FaultKind,
+    record::{annotation::Annotation, history::Outcome, log::Happened},
+    run::{Verdict, clients::AUDITOR},
+    scenario::{Action as _, script::ScriptStep},
+    story::{
+        journal::Journals,
+        narrator::{Message, Narrated, Narrator as _},
+    },
+    util::text::length,
+    world::network::Fate,
+};
+
+/// A message that was sent.
+struct Flight<'a, M> {
+    from: u32,
+    to: u32,
+    message: &'a M,
+    fate: Fate,
+    sent: Point,
+    /// The items of its deliveries and losses.
+    copies: Vec<usize>,
+}
+
+/// The state of the conversion. Numbers of type `usize` in its collections are indices into `items`.
+struct Builder<'a, S: Narrated> {
+    verdict: &'a Verdict<S>,
+    narrator: &'a mut S::Narrator,
+    items: Vec<Item>,
+    /// The index and the time of the current event.
+    now: (usize, u64),
+    flights: BTreeMap<u64, Flight<'a, S::Message>>,
+    /// The ids of the messages whose fates survived shrinking.
+    necessary: BTreeSet<u64>,
+    /// The operations, by history index.
+    operations: BTreeMap<usize, usize>,
+    faults: Vec<(&'a FaultKind, usize)>,
+    /// The journal entries that await an fsync: node, position and item.
+    unsynced: Vec<(u32, u64, usize)>,
+    /// Each node's current status or downtime.
+    statuses: BTreeMap<u32, usize>,
+    /// The system's own lines, by label.
+    said: BTreeMap<&'static str, Vec<usize>>,
+    journals: Journals,
+    changes: BTreeSet<String>,
+    is_scripted: bool,
+}
+
+/// Builds the items of a run.
+pub(super) fn items<S: Narrated>(verdict: &Verdict<S>, narrator: &mut S::Narrator) -> Vec<Item> {
+    let necessary = verdict.told.iter().filter_map(|(_, event)| match Annotation::of(event)? {
+        Annotation::Necessary { message } => Some(message),
+        _ => None,
+    });
+    let key = verdict.violation.as_ref().and_then(|violation| violation.key.as_deref());
+    let mut builder = Builder {
+        verdict,
+        narrator,
+        items: Vec::new(),
+        now: (0, 0),
+        flights: BTreeMap::new(),
+        necessary: necessary.collect(),
+        operations: BTreeMap::new(),
+        faults: Vec::new(),
+        unsynced: Vec::new(),
+        statuses: BTreeMap::new(),
+        said: BTreeMap::new(),
+        journals: Journals::new(&verdict.told, key),
+        changes: BTreeSet::new(),
+        is_scripted: false,
+    };
+    for (order, (at, event)) in verdict.told.iter().enumerate() {
+        builder.now = (order, *at);
+        builder.add_event(event);
+    }
+    builder.add_undelivered();
+    builder.add_violation();
+    builder.dim_surplus_lines();
+    builder.items
+}
+
+impl<'a, S: Narrated> Builder<'a, S> {
+    fn point(&self, text: &str) -> Point {
+        Point { order: self.now.0, at: self.now.1, text: clipped(text) }
+    }
+
+    /// Starts an item at the current event, and returns its index.
+    fn begin(&mut self, kind: Kind, nodes: &[u32], label: &str, text: &str) -> usize {
+        self.items.push(Item {
+            kind,
+            lanes: nodes.iter().map(|node| format!("n{node}")).collect(),
+            label: clipped(label),
+            start: self.point(text),
+            end: None,
+            state: State::Ok,
+            relevance: Relevance::Normal,
+            key: None,
+            detail: String::new(),
+        });
+        self.items.len() - 1
+    }
+
+    /// Ends an item at the current event.
+    fn end(&mut self, item: usize, state: State, text: &str) {
+        self.items[item].end = Some(self.point(text));
+        self.items[item].state = state;
+    }
+
+    fn add_event(&mut self, event: &'a Happened<S>) {
+        if let Some(annotation) = Annotation::of(event) {
+            return self.annotate(annotation);
+        }
+        match event {
+            Happened::Invoked(index) => self.invoke(*index),
+            Happened::Ended(index) => self.complete(*index),
+            Happened::Sent(id, from, to, message, fate) => {
+                self.narrator.sent(self.verdict, self.now.1, *from, message);
+                let (from, to, fate, sent) = (*from, *to, *fate, self.point(""));
+                self.flights.insert(*id, Flight { from, to, message, fate, sent, copies: vec![] });
+                match fate {
+                    Fate::Lost => self.deliver(*id, State::Lost, "DROPPED (random loss)"),
+                    Fate::Cut => self.deliver(*id, State::Lost, "DROPPED (link cut)"),
+                    Fate::Arrives(_) | Fate::Twice(..) | Fate::HeldBack(_) | Fate::Waits => {}
+                }
+            }
+            Happened::Arrived(id) => self.deliver(*id, State::Ok, ""),
+            Happened::ArrivedNowhere(id) => {
+                self.deliver(*id, State::Lost, "DROPPED (receiver down)")
+            }
+            Happened::LostByScript(id) => self.deliver(*id, State::Lost, "DROPPED (by script)"),
+            Happened::FaultBegan(kind) => {
+                let item = self.begin(Kind::Fault, &kind.nodes(), kind.name(), &kind.beginning());
+                self.faults.push((kind, item));
+            }
+            Happened::FaultEnded(kind) => {
+                if let Some(index) = self.faults.iter().position(|(other, _)| *other == kind) {
+                    let (_, item) = self.faults.remove(index);
+                    self.end(item, State::Ok, &kind.ending());
+                }
+            }
+            Happened::Stopped(node, lost) => self.stop(*node, *lost),
+            Happened::Started(node) => self.start(*node),
+            Happened::Asked(node, change) => {
+                // The operator retries a change until it takes effect, so show only the first attempt.
+                if self.changes.insert(format!("{change:?}")) {
+                    let (label, text) = self.narrator.change(*node, change);
+                    self.begin(Kind::Note, &[*node], label, &text);
+                }
+            }
+            Happened::Said(label, text) => {
+                let node = first_node(text);
+                let rest = node.and(text.split_once(' ')).map_or(text.as_str(), |(_, rest)| rest);
+                let item =
+                    self.begin(Kind::Note, node.as_slice(), rest, &format!("{label}: {text}"));
+                self.said.entry(label).or_default().push(item);
+            }
+            Happened::Script(_, step) => {
+                self.is_scripted = true;
+                if let ScriptStep::Fire(node, timer) = step {
+                    let text = format!("the {timer} timer of n{node} fires");
+                    self.begin(Kind::Note, &[*node], &format!("timer {timer}"), &text);
+                }
+            }
+            Happened::Phase(name) => self.phase(name),
+        }
+    }
+
+    fn annotate(&mut self, annotation: Annotation) {
+        match annotation {
+            Annotation::Note { node, text } => {
+                self.begin(Kind::Note, &[node], &text, &format!("n{node}: {text}"));
+            }
+            Annotation::Status { node, text } => {
+                if self.statuses.get(&node).is_some_and(|item| self.items[*item].label == text) {
+                    return;
+                }
+                let item =
+                    self.begin(Kind::Status, &[node], &text, &format!("n{node} is now {text}"));
+                if let Some(previous) = self.statuses.insert(node, item) {
+                    self.end(previous, State::Ok, "");
+                }
+            }
+            Annotation::Append { node, position, text } => {
+                let (text, relevance) = self.entry(text);
+                let line = format!("n{node} appends #{position}: {text}");
+                let item = self.begin(Kind::Write, &[node], &format!("#{position} {text}"), &line);
+                (self.items[item].state, self.items[item].relevance) = (State::Unknown, relevance);
+                self.unsynced.push((node, position, item));
+            }
+            Annotation::Fsync { node, upto } => {
+                let text = format!("n{node} fsync: durable up to #{upto}");
+                self.end_writes(node, upto, State::Ok, &text);
+            }
+            Annotation::Compacted { node, text } => {
+                let (text, relevance) = self.entry(text);
+                let line = format!("n{node} compacts away {text}");
+                let item = self.begin(Kind::Note, &[node], "compaction", &line);
+                self.items[item].relevance = relevance;
+            }
+            Annotation::Necessary { .. } => {}
+        }
+    }
+
+    /// Formats a journal entry, and judges whether it concerns the violation.
+    fn entry(&self, text: String) -> (String, Relevance) {
+        let told = self.journals.may_touch_key(&text).then(|| self.narrator.entry(&text));
+        told.flatten().map_or((text, Relevance::Unrelated), |told| (told, Relevance::Normal))
+    }
+
+    /// Ends a node's unsynced entries up to a position.
+    fn end_writes(&mut self, node: u32, upto: u64, state: State, text: &str) {
+        let ended = self.unsynced.extract_if(.., |entry| entry.0 == node && entry.1 <= upto);
+        for (.., item) in ended.collect::<Vec<_>>() {
+            self.end(item, state, text);
+            if state == State::Lost {
+                self.items[item].start.text.push_str("  [NO FSYNC before the crash]");
+            }
+        }
+    }
+
+    fn stop(&mut self, node: u32, lost: usize) {
+        let text = match lost {
+            0 => format!("n{node} stops"),
+            1 => format!("n{node} stops; 1 journal entry was not durable"),
+            _ => format!("n{node} stops; {lost} journal entries were not durable"),
+        };
+        self.end_writes(node, u64::MAX, if lost > 0 { State::Lost } else { State::Ok }, "");
+        let item = self.begin(Kind::Down, &[node], "down", &text);
+        if let Some(previous) = self.statuses.insert(node, item) {
+            self.end(previous, State::Ok, "");
+        }
+    }
+
+    fn start(&mut self, node: u32) {
+        match self.statuses.get(&node).copied().filter(|item| self.items[*item].kind == Kind::Down)
+        {
+            Some(down) => {
+                self.statuses.remove(&node);
+                self.end(down, State::Ok, &format!("n{node} restarts"));
+            }
+            // An initial start needs no row, but gives an idle node its lane.
+            None if self.now.1 == 0 => _ = self.begin(Kind::Note, &[node], "", ""),
+            None => _ = self.begin(Kind::Note, &[node], "starts", &format!("n{node} starts")),
+        }
+    }
+
+    fn phase(&mut self, name: &str) {
+        self.is_scripted = false;
+        if name.starts_with("heal") {
+            for (_, item) in std::mem::take(&mut self.faults) {
+                self.end(item, State::Ok, "");
+            }
+        }
+        let text = match name {
+            "load" => return,
+            "heal" => "all faults are healed",
+            "serve" => "the cluster has converged; final audit begins",
+            "settle" => "final audit complete",
+            "over" => "end of run",
+            other => other,
+        };
+        self.begin(Kind::Phase, &[], name, text);
+    }
+
+    fn invoke(&mut self, index: usize) {
+        let Some(op) = self.verdict.history.get(index) else { return };
+        let client = match op.client {
+            AUDITOR => "auditor".to_string(),
+            client => format!("c{client}"),
+        };
+        let violation = self.verdict.violation.as_ref();
+        let key = op.action.key();
+        let with_key = violation.is_none_or(|violation| violation.key.as_deref() != Some(key));
+        let action = self.narrator.action(&op.action, with_key);
+        let text = format!("op {index}  {client} → n{}: {action}", op.node);
+        let item = self.begin(Kind::Operation, &[op.node], &format!("op {index} {action}"), &text);
+        self.operations.insert(index, item);
+        let item = &mut self.items[item];
+        item.lanes.insert(0, client);
+        item.key = Some(clipped(key));
+        item.state = State::Unknown;
+        if violation.is_some_and(|violation| violation.operations.contains(&index)) {
+            item.relevance = Relevance::Marked;
+        }
+    }
+
+    fn complete(&mut self, index: usize) {
+        let Some(item) = self.operations.get(&index).copied() else { return };
+        let op = &self.verdict.history[index];
+        let (state, result) = match &op.outcome {
+            Outcome::Ok(answer) => (State::Ok, self.narrator.answer(op, answer)),
+            Outcome::Failed(reason) => (State::Failed, format!("failed: {reason}")),
+            Outcome::Unknown(reason) => (State::Unknown, format!("unknown: {reason}")),
+        };
+        let took = length(self.now.1.saturating_sub(op.invoked_us));
+        self.end(item, state, &format!("op {index}  returns {result}, after {took}"));
+        self.items[item].detail = clipped(&result);
+    }
+
+    /// Adds the arrow of one copy of a message. `why` explains a copy that does not arrive.
+    fn deliver(&mut self, id: u64, state: State, why: &str) {
+        let Some(flight) = self.flights.get(&id) else { return };
+        let Flight { from, to, message, fate, .. } = *flight;
+        let (sent, first) = (flight.sent.clone(), flight.copies.first().copied());
+        let arrives = state == State::Ok;
+        let seen = Message { from, to, message, arrives, is_scripted: self.is_scripted };
+        let told = self.narrator.message(self.verdict, &seen);
+        let full = S::show_message(message);
+        let (mut label, mut relevance) = match told {
+            Some(told) => (told, Relevance::Normal),
+            // The narrator's fallback is shorter than the log's text, which the details still show.
+            None => (self.narrator.necessary_message(self.verdict, &seen), Relevance::Unrelated),
+        };
+        // A narrator may describe only the first copy.
+        if let Some(first) = first.filter(|_| relevance == Relevance::Unrelated) {
+            (label, relevance) = (self.items[first].label.clone(), self.items[first].relevance);
+        }
+        let took = length(self.now.1.saturating_sub(sent.at));
+        let (state, mut remark) = match (arrives, first, fate) {
+            (false, ..) => (state, why.to_string()),
+            (true, Some(_), _) => (State::Duplicate, format!("DUPLICATE, sent {took} earlier")),
+            (true, None, Fate::HeldBack(_)) => (state, format!("DELAYED by {took}")),
+            (true, None, _) => (state, String::new()),
+        };
+        if self.necessary.contains(&id) {
+            relevance = Relevance::Marked;
+            if remark.is_empty() {
+                remark = format!("took {took}");
+            }
+        }
+        // The remark comes first, because the page cuts a long line at its end.
+        let remark = if remark.is_empty() { remark } else { format!("[{remark}] ") };
+        let index = self.begin(Kind::Message, &[from, to], &label, "");
+        self.end(index, state, &format!("n{from} → n{to}  {remark}{label}"));
+        let item = &mut self.items[index];
+        (item.start, item.relevance) = (sent, relevance);
+        if full != label {
+            item.detail = clipped(&full);
+        }
+        self.flights.entry(id).and_modify(|flight| flight.copies.push(index));
+    }
+
+    /// Adds the messages that are still in flight when the run ends, each at the event that sent it.
+    fn add_undelivered(&mut self) {
+        let end = self.now;
+        let pending = self.flights.iter().filter(|(_, flight)| flight.copies.is_empty());
+        let pending: Vec<_> = pending.map(|(id, flight)| (*id, flight.sent.clone())).collect();
+        for (id, sent) in pending {
+            self.now = (sent.order, sent.at);
+            self.deliver(id, State::Unknown, "still in flight when the run ends");
+        }
+        self.now = end;
+    }
+
+    /// Adds the violation after the last of its operations, or else at the end of the run.
+    fn add_violation(&mut self) {
+        let Some(violation) = &self.verdict.violation else { return };
+        let marked = violation.operations.iter().filter_map(|index| self.operations.get(index));
+        let points = marked.map(|item| &self.items[*item]);
+        let points = points.map(|item| item.end.as_ref().unwrap_or(&item.start));
+        let last = points.map(|point| (point.order, point.at)).max();
+        let last = last.filter(|_| !self.narrator.is_about_the_end(violation.property));
+        self.now = last.unwrap_or(self.now);
+        let label = S::property_label(violation.property);
+        let key = violation.key.as_deref().unwrap_or_default();
+        let text = format!("FAILED {label}: {}", self.narrator.named(key, &violation.what));
+        let item = self.begin(Kind::Violation, &[], &label, &text);
+        self.items[item].relevance = Relevance::Marked;
+    }
+
+    /// Dims the lines of each label that the narrator limits, except the last ones before the violation.
+    fn dim_surplus_lines(&mut self) {
+        for (label, lines) in &self.said {
+            let Some(limit) = self.narrator.max_lines(label) else { continue };
+            let end = lines.partition_point(|item| self.items[*item].start.order <= self.now.0);
+            for item in lines[..end.saturating_sub(limit)].iter().chain(&lines[end..]) {
+                self.items[*item].relevance = Relevance::Unrelated;
+            }
+        }
+    }
+}
+
+/// Returns the node that a line of free text starts with, such as 2 for `n2: compacted`.
+fn first_node(text: &str) -> Option<u32> {
+    let word = text.split(|c: char| !c.is_alphanumeric()).next()?;
+    word.strip_prefix('n')?.parse().ok()
+}

@@ -1,0 +1,113 @@
+//! Items: the things that a timeline draws. `layout.js` declares the same types for the page.
+
+use serde::Serialize;
+
+/// The maximum length of an item's text, in characters.
+const MAX_TEXT_CHARS: usize = 2_000;
+
+/// The kind of an item, which determines its shape.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Kind {
+    /// A client operation. Its lanes are the client and the node.
+    Operation,
+    /// One delivery or loss of a message. Its lanes are the sender and the receiver.
+    Message,
+    /// A fault, on the lanes that it names or else on all.
+    Fault,
+    /// The time from a node's stop to its restart.
+    Down,
+    /// A journal entry, from its append to its fsync.
+    Write,
+    /// A node's status, until the next one.
+    Status,
+    /// A line of text.
+    Note,
+    /// The start of a phase of the run.
+    Phase,
+    /// The point at which the violation is evident.
+    Violation,
+}
+
+/// How an item ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum State {
+    Ok,
+    /// An operation that definitely failed.
+    Failed,
+    /// An operation with an unknown outcome, or a message still in flight when the run ends.
+    Unknown,
+    /// A dropped message, or a journal entry whose node stopped before its fsync.
+    Lost,
+    /// A repeated delivery of a message.
+    Duplicate,
+}
+
+/// How much an item matters to the violation, most first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Relevance {
+    /// An operation that shows the violation, or a message whose fate survived shrinking.
+    Marked,
+    Normal,
+    /// A message, journal entry or line that the narrator omits from the story.
+    Unrelated,
+}
+
+/// The start or the end of an item.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Point {
+    /// The index of the event, which orders points that have the same time.
+    pub order: usize,
+    /// The time, in microseconds since the run began.
+    pub at: u64,
+    /// The description of the event. A point without one gets no row of its own.
+    pub text: String,
+}
+
+/// A bar, band, arrow or note.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Item {
+    pub kind: Kind,
+    /// The names of the lanes involved, such as `n1` or `c0`.
+    pub lanes: Vec<String>,
+    /// The short text in the diagram.
+    pub label: String,
+    pub start: Point,
+    /// `None` for an instant, and for an item that lasts until the run ends.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub end: Option<Point>,
+    pub state: State,
+    pub relevance: Relevance,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// An operation's result, or a message in full.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub detail: String,
+}
+
+/// Cuts a text to [`MAX_TEXT_CHARS`].
+pub(super) fn clipped(text: &str) -> String {
+    match text.char_indices().nth(MAX_TEXT_CHARS) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_string(),
+    }
+}
+
+/// Keeps at most `limit` items, in their order, and returns the number removed. Marked items have priority, then the
+/// outline of the run, then related items; within each class, those nearest to the violation.
+pub(super) fn truncate(items: &mut Vec<Item>, limit: usize) -> usize {
+    let omitted = items.len().saturating_sub(limit);
+    if omitted > 0 {
+        let violation = items.iter().find(|item| item.kind == Kind::Violation);
+        let focus = violation.map_or(0, |item| item.start.order);
+        items.sort_by_key(|item| {
+            let is_outline = matches!(item.kind, Kind::Fault | Kind::Down | Kind::Phase);
+            (item.relevance, !is_outline, item.start.order.abs_diff(focus))
+        });
+        items.truncate(limit);
+        items.sort_by_key(|item| item.start.order);
+    }
+    omitted
+}
