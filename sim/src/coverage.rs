@@ -294,7 +294,7 @@ pub fn gates(only: Option<Level>) -> Vec<Gate> {
         At(levels) => levels.iter().any(is_used),
         Never(_) => false,
     };
-    let mut gates = Gate::usual();
+    let mut gates = Gate::all();
     gates.extend(harness::journal::gates());
     for level in Level::EVERY.iter().filter(|level| is_used(level)) {
         let name = |kind: &str, outcome_name: &str| format!("{kind} {level} {outcome_name}");

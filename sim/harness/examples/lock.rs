@@ -1,7 +1,7 @@
 //! A lock service on node 1, with a bug: the holder is kept only in memory, so after a crash a second client can
 //! acquire the lock. The example implements [`System`] directly. With no argument, it finds a failing seed. Pass a seed
 //! to replay it, or `mended` to run the nodes with a journal.
-use std::{collections::BTreeMap, env::args, io};
+use std::{collections::BTreeMap, env::args, io, process::ExitCode};
 
 use harness::{
     history::{Done, Outcome},
@@ -255,12 +255,13 @@ pub(crate) fn scenario(seed: u64, nodes: u32) -> Scenario<Plain, Action, ()> {
     swarm::scenario(seed, nodes, 3, &[Action::Acquire, Action::Release])
 }
 
-fn main() -> io::Result<()> {
+fn main() -> io::Result<ExitCode> {
     let argument = args().nth(1).unwrap_or_default();
     let seeds = argument.parse().map_or(0..5_000, |seed: u64| seed..seed + 1);
     let replay = "cargo run -p harness --example lock --";
-    match argument.as_str() {
-        "mended" => search::<Lock<true>>(seeds, |seed| scenario(seed, 3), replay).map(drop),
-        _ => search::<Lock<false>>(seeds, |seed| scenario(seed, 3), replay).map(drop),
-    }
+    let passed = match argument.as_str() {
+        "mended" => search::<Lock<true>>(seeds, |seed| scenario(seed, 3), replay)?,
+        _ => search::<Lock<false>>(seeds, |seed| scenario(seed, 3), replay)?,
+    };
+    Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -1,98 +1,91 @@
 //! The ABD register (Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing Systems", 1995) with a bug:
-//! reads skip the write-back, so a later read of another majority can return an older value. With no argument, finds a
-//! failing seed. Pass a seed to replay it, or `mended` to run the nodes with the write-back.
-use std::{collections::BTreeMap, env::args, io};
+//! reads skip the write-back, so a later read of another majority can return an older value. The program finds, shrinks
+//! and reports the bug; `--help` lists its commands. With `mended` as its first argument, reads write back.
+use std::{collections::BTreeMap, process::ExitCode};
 
-use harness::prelude::*;
+use harness::{
+    Input, Io, Node, Sim,
+    specs::{Register, RegisterRequest},
+};
 
-/// The timestamp of a put, and the node that coordinated it.
-pub(crate) type Value = (u64, u32);
+/// A value with its version: a counter, the id of the write that breaks ties, and the value.
+type Versioned = (u64, u64, u64);
 
-#[derive(Clone, Debug, Hash)]
+/// Each message names its request. A request first queries a majority, and then stores a value at a majority.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Message {
-    Write(u64, Value),
-    Written(u64, Value),
-    Read(u64),
-    Found(u64, Value),
+    Query(u64),
+    Found(u64, Versioned),
+    Store(u64, Versioned),
+    Stored(u64, Versioned),
 }
 
-/// A node. `MENDED` enables the write-back.
-pub(crate) struct Node<const MENDED: bool> {
-    me: u32,
-    nodes: u32,
-    stored: Value,
-    /// The responses so far, by sender, for each operation's read phase (false) or write phase (true).
-    responses: BTreeMap<(u64, bool), BTreeMap<u32, Value>>,
-    /// Messages that wait for a journal position to be durable: the position, the receiver, and the message.
-    held_back: Vec<(u64, u32, Message)>,
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(crate) struct Abd<const WRITES_BACK: bool> {
+    stored: Versioned,
+    /// The requests in flight. `None` once the query is done; with the responses to the current phase, by sender.
+    requests: BTreeMap<u64, (Option<RegisterRequest>, BTreeMap<u32, Versioned>)>,
 }
 
-impl<const MENDED: bool> Node<MENDED> {
-    fn broadcast(&mut self, ticket: u64, message: Message, io: &Io<Register<Self>>) {
-        let is_write = matches!(message, Message::Write(..));
-        self.responses.insert((ticket, is_write), BTreeMap::new());
-        (1..=self.nodes).for_each(|node| io.send(node, message.clone()));
-    }
-
-    /// Records a response. Returns the newest value once a majority has responded.
-    fn count(&mut self, phase: (u64, bool), from: u32, value: Value) -> Option<Value> {
-        let answers = self.responses.get_mut(&phase)?;
-        answers.insert(from, value);
-        let is_majority = answers.len() > self.nodes as usize / 2;
-        is_majority.then(|| self.responses.remove(&phase)?.into_values().max()).flatten()
-    }
-}
-
-impl<const MENDED: bool> Protocol for Node<MENDED> {
+impl<const WRITES_BACK: bool> Node for Abd<WRITES_BACK> {
     type Message = Message;
-    type Value = Value;
+    type Record = Versioned;
+    type Spec = Register;
 
-    fn start(me: u32, nodes: u32, recovered: Vec<Value>) -> Self {
-        let stored = recovered.into_iter().max().unwrap_or_default();
-        Self { me, nodes, stored, responses: BTreeMap::new(), held_back: Vec::new() }
+    fn start(_: &mut Io<Self>, recovered: Vec<Versioned>) -> Self {
+        Self { stored: recovered.into_iter().max().unwrap_or_default(), requests: BTreeMap::new() }
     }
 
-    fn ask(&mut self, ticket: u64, action: Action, io: &Io<Register<Self>>) {
-        let put = Message::Write(ticket, (io.now_us(), self.me));
-        match action {
-            Action::Put => self.broadcast(ticket, put, io),
-            Action::Get => self.broadcast(ticket, Message::Read(ticket), io),
-        }
-    }
-
-    fn message(&mut self, from: u32, message: Message, io: &Io<Register<Self>>) {
-        match message {
-            Message::Write(ticket, value) => {
-                self.stored = self.stored.max(value);
-                self.held_back.push((io.append(value), from, Message::Written(ticket, value)));
+    fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
+        let (from, id, value, is_query) = match input {
+            Input::Request(id, request) => {
+                self.requests.insert(id, (Some(request), BTreeMap::new()));
+                return io.broadcast(Message::Query(id));
             }
-            Message::Read(ticket) => io.send(from, Message::Found(ticket, self.stored)),
-            Message::Written(ticket, value) => {
-                let written = self.count((ticket, true), from, value);
-                written.into_iter().for_each(|value| io.answer(ticket, value));
+            Input::Message(from, Message::Query(id)) => {
+                return io.send_after_sync(from, Message::Found(id, self.stored));
             }
-            Message::Found(ticket, value) => match self.count((ticket, false), from, value) {
-                Some(newest) if MENDED => {
-                    self.broadcast(ticket, Message::Write(ticket, newest), io);
+            Input::Message(from, Message::Store(id, value)) => {
+                if value > self.stored {
+                    self.stored = value;
+                    io.append(value);
                 }
-                newest => newest.into_iter().for_each(|newest| io.answer(ticket, newest)),
-            },
+                return io.send_after_sync(from, Message::Stored(id, value));
+            }
+            Input::Message(from, Message::Found(id, value)) => (from, id, value, true),
+            Input::Message(from, Message::Stored(id, value)) => (from, id, value, false),
+            Input::Timer(_) | Input::Synced(_) => return,
+        };
+        let in_phase = self.requests.get_mut(&id).filter(|phase| phase.0.is_some() == is_query);
+        let Some((_, responses)) = in_phase else { return };
+        responses.insert(from, value);
+        if responses.len() < io.majority() {
+            return;
         }
+        let (request, responses) = self.requests.remove(&id).expect("the request is in flight");
+        let newest = responses.into_values().max().expect("a majority has responded");
+        let to_store = match request {
+            Some(RegisterRequest::Write(value)) => (newest.0 + 1, id, value),
+            Some(RegisterRequest::Read) if WRITES_BACK => newest,
+            Some(RegisterRequest::Read) | None => return io.reply(id, newest.2),
+        };
+        self.requests.insert(id, (None, BTreeMap::new()));
+        io.broadcast(Message::Store(id, to_store));
     }
 
-    fn durable(&mut self, upto: u64, io: &Io<Register<Self>>) {
-        let durable = self.held_back.extract_if(.., |(after, _, _)| *after <= upto);
-        durable.for_each(|(_, to, message)| io.send(to, message));
+    fn status(&self) -> Option<String> {
+        Some(format!("holds {} at version {}", self.stored.2, self.stored.0))
     }
 }
 
-fn main() -> io::Result<()> {
-    let argument = args().nth(1).unwrap_or_default();
-    let seeds = argument.parse().map_or(0..5_000, |seed: u64| seed..seed + 1);
-    let scenario = |seed| register::scenario(seed, 5);
-    let replay = "cargo run -p harness --example register --";
-    match argument.as_str() {
-        "mended" => search::<Register<Node<true>>>(seeds, scenario, replay).map(drop),
-        _ => search::<Register<Node<false>>>(seeds, scenario, replay).map(drop),
+fn main() -> ExitCode {
+    let mut arguments: Vec<String> = std::env::args().collect();
+    // A number alone replays that seed.
+    if arguments.len() == 2 && arguments[1].parse::<u64>().is_ok() {
+        arguments.splice(1..1, ["replay", "--seed"].map(String::from));
+    }
+    match arguments.extract_if(.., |argument| argument == "mended").count() {
+        0 => Sim::<Abd<false>>::new().nodes(3..=5).main_with(arguments),
+        _ => Sim::<Abd<true>>::new().nodes(3..=5).main_with(arguments),
     }
 }

@@ -17,6 +17,12 @@ pub trait Operated: Watched {
 
 /// The simulated administrator of a cluster.
 pub trait Operator<S: Watched>: Sized {
+    /// Whether the operator may start further nodes. If not, a message to a node that does not exist is reported as misuse.
+    const ADDS_NODES: bool = true;
+    /// Whether to probe the cluster if [`Operator::audit`] is empty: after the properties are checked, one of the
+    /// scenario's operations is repeated, and some node must reply to it.
+    const PROBES: bool = true;
+
     /// Creates the operator for a scenario.
     fn new(scenario: &ScenarioOf<S>) -> Self;
 
@@ -98,6 +104,18 @@ pub trait Operator<S: Watched>: Sized {
         true
     }
 
+    /// Returns whether a failed audit request is retried at the next node, as a client would to find a leader. By default
+    /// it is retried at the same node.
+    fn any_node_may_serve(&self) -> bool {
+        false
+    }
+
+    /// Returns the time limit for one audit request with its retries, in microseconds. By default it is four client
+    /// timeouts.
+    fn audit_limit_us(&self) -> Option<u64> {
+        None
+    }
+
     /// Called when the run ends. `flapped` lists the flapping partitions that toggled at least once.
     fn over(&mut self, world: &mut World<S>, flapped: &[&FaultKind]) {
         let _ = (world, flapped);
@@ -111,6 +129,8 @@ impl<S: Watched> Operator<S> for Idle
 where
     <S as System>::Birth: Default,
 {
+    const ADDS_NODES: bool = false;
+
     fn new(_: &ScenarioOf<S>) -> Self {
         Idle
     }

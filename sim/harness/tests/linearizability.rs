@@ -1,5 +1,7 @@
 //! Tests of the linearizability checker and the ready-made specifications. The oracle is stateright's tester.
 
+#![allow(clippy::print_stdout, reason = "the test runner captures it")]
+
 use harness::{
     linearizability::{DEFAULT_BUDGET, Entry, Verdict, check},
     random::Random,

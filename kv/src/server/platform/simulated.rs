@@ -11,7 +11,9 @@ use tokio::{
     task::JoinHandle,
     time::{sleep, timeout},
 };
+use tracing::info;
 
+use super::simulated_disk::JOURNAL_TARGET;
 pub use super::simulated_disk::{Directory, is_in_place, lose_power};
 pub use crate::simnet::{JoinSet, TcpListener, TcpStream, lookup_host, wall_clock, watch};
 use crate::{
@@ -110,6 +112,7 @@ pub async fn take_pending(commit: &Commit, into: &mut Pending, wait: Wait) -> Ta
 
 /// Waits between a write and its fsync, so that the power can fail in between.
 pub async fn disk_latency() {
+    info!(target: JOURNAL_TARGET, step = "commit");
     sleep(simnet::disk().sync_time).await;
 }
 
@@ -150,6 +153,15 @@ thread_local! {
 /// Saves an appended record for [`written`].
 pub fn on_append(record: &RecordRef<'_>) {
     let written = Written { at: Instant::now(), key: record.key(), record: record.record() };
+    let Record { version, value } = &written.record;
+    info!(
+        target: JOURNAL_TARGET,
+        step = "append",
+        key = str::from_utf8(written.key.as_bytes()).ok(),
+        value = value.as_ref().and_then(|value| str::from_utf8(value.as_bytes()).ok()),
+        timestamp = version.timestamp.0,
+        issuer = version.node.0
+    );
     WRITTEN.with_borrow_mut(|all| all.push(written));
 }
 

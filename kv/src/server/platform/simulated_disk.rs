@@ -12,6 +12,8 @@ use std::{
     sync::Arc,
 };
 
+use tracing::info;
+
 use crate::{
     journal::{
         directory,
@@ -21,6 +23,8 @@ use crate::{
 };
 
 const SECTOR: u64 = 512;
+/// The target of the events through which a story shows a journal's appends and fsyncs.
+pub(super) const JOURNAL_TARGET: &str = "kv::simulated_journal";
 
 /// An unsynced write, with the bytes that it replaced.
 #[derive(Debug)]
@@ -151,6 +155,7 @@ impl DiskFile for OpenFile {
         let Self { dir, inode, file } = self;
         let unsynced = Unsynced { dir: dir.clone(), inode: *inode, file: file.clone(), at, before };
         UNSYNCED.with_borrow_mut(|all| all.push(unsynced));
+        info!(target: JOURNAL_TARGET, step = "write", file = self.inode);
         self.file.write_at(at, bytes)
     }
 
@@ -160,6 +165,7 @@ impl DiskFile for OpenFile {
             return Err(io::Error::other("simulated fsync failure"));
         }
         UNSYNCED.with_borrow_mut(|all| all.retain(|write| write.inode != self.inode));
+        info!(target: JOURNAL_TARGET, step = "fsync", file = self.inode);
         Ok(())
     }
 }

@@ -1,6 +1,7 @@
 //! Exploration: generates scenarios, runs many of them, and shrinks those that fail.
 
 pub mod breed;
+pub(crate) mod determinism;
 pub mod hunt;
 pub mod novelty;
 pub mod report;

@@ -2,7 +2,7 @@
 
 use std::{io, ops::Range};
 
-use super::sweep::{Sweep, sweep};
+use super::sweep::{Sweep, caught, is_nondeterministic, sweep};
 use crate::{
     run::run,
     story::{narrator::Narrated, story},
@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Runs `seeds` on all cores until one fails, then prints its story and the replay command, which is `replay` followed
-/// by the seed. Returns whether all seeds passed.
+/// by the seed. Returns whether all seeds passed, which the program should turn into its exit code.
 ///
 /// # Errors
 ///
@@ -31,7 +31,14 @@ pub fn search<S: Narrated>(
         return Ok(true);
     };
     let scenario = scenario(failed.seed);
-    print(&story::<S>(&scenario, &run(&scenario, true), width()))?;
+    // The story needs another run, which must not replace the finding if it turns out differently.
+    let verdict = caught(|| run(&scenario, true));
+    let is_same =
+        verdict.violation.as_ref().is_some_and(|again| again.property == failed.violation.property);
+    match is_same && !is_nondeterministic(&failed.violation) {
+        true => print(&story::<S>(&scenario, &verdict, width()))?,
+        false => print(&format!("seed {} FAILED {}", failed.seed, failed.violation))?,
+    }
     print(&format!("{} seeds run in {ms} ms; to replay:", swept.seeds))?;
     print(&format!("  {replay} {}", failed.seed))?;
     Ok(false)

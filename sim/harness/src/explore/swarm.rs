@@ -161,12 +161,20 @@ fn fault(name: FaultName, nodes: u32, wrong_clock: u32, random: &mut Random) -> 
 
 /// Generates a seed's scenario for a system without settings or an operator. The clients pick from `actions`. The
 /// faults are of every kind except clock faults, disk faults and stalls.
+///
+/// # Panics
+///
+/// Panics if there are no nodes, clients or actions.
 pub fn scenario<A: Clone, W>(
     seed: u64,
     nodes: u32,
     clients: u32,
     actions: &[A],
 ) -> Scenario<Plain, A, W> {
+    assert!(
+        nodes > 0 && clients > 0 && !actions.is_empty(),
+        "a scenario needs at least one node, client and action"
+    );
     let load_ms = 2_000;
     let mut random = Random::new(seed, "operations");
     let operations = (0..100).map(|_| Operation {

@@ -17,7 +17,8 @@ use std::{
 use rustix::time::{ClockId, clock_gettime};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::novelty::Novelty;
+pub use super::determinism::{DETERMINISM, is_nondeterministic};
+use super::{determinism::recheck, novelty::Novelty};
 use crate::{
     check::{property::Judged, violation::Violation},
     record::tally::Tally,
@@ -94,6 +95,9 @@ pub fn thread_cpu() -> Duration {
 
 /// Runs a sweep. `run` generates and runs the scenario of a seed; its second argument is `keep_text`. After each seed,
 /// `progress` receives the number of seeds completed.
+///
+/// Each failing seed and a few passing ones run twice. If the two logs differ, the seed fails with [`DETERMINISM`], in
+/// addition to any violation that it found.
 ///
 /// # Errors
 ///
@@ -230,10 +234,14 @@ impl RunSummary {
     }
 }
 
+/// A sweep reruns its first seeds, and then one in every interval, to check that they are deterministic.
+const FIRST_RERUNS: u64 = 3;
+const RERUN_INTERVAL: u64 = 100;
+
 fn run_seed<S: Judged>(
     config: &Sweep,
     seed: u64,
-    run: impl Fn(u64, bool) -> Verdict<S>,
+    run: impl Fn(u64, bool) -> Verdict<S> + Sync,
 ) -> std::io::Result<(RunSummary, Duration)> {
     let before = thread_cpu();
     let verdict = caught(|| run(seed, config.logs.is_some()));
@@ -241,7 +249,14 @@ fn run_seed<S: Judged>(
     if let (Some(dir), Some(text)) = (&config.logs, &verdict.text) {
         std::fs::write(dir.join(format!("seed-{seed}.log")), text)?;
     }
-    Ok((RunSummary::of(verdict), cpu))
+    let mut summary = RunSummary::of(verdict);
+    let offset = seed.wrapping_sub(config.from);
+    if summary.violation.is_some() || offset < FIRST_RERUNS || offset.is_multiple_of(RERUN_INTERVAL)
+    {
+        let rerun = |keep_text| caught(|| run(seed, keep_text));
+        summary.violation = recheck(summary.hash, summary.violation.take(), rerun);
+    }
+    Ok((summary, cpu))
 }
 
 fn add(total: &mut Swept, seed: u64, verdict: RunSummary, cpu: Duration) {

@@ -67,8 +67,24 @@ impl Gate {
         Self { topic, any_of: vec![name.into()] }
     }
 
-    /// Returns the default assertions: every kind of fault, every message outcome, and every [`Sometimes`] event.
+    /// Returns the coverage assertions that a sweep of [`crate::swarm::scenario`] meets, for a system that uses its journal:
+    /// those of [`Gate::all`] that need no clock faults, stalls, simulated disks, stale node or operator.
     pub fn usual() -> Vec<Self> {
+        use FaultName::{ClockJump, FullDisk, Rot, SlowDisk, Stall};
+        let faults = [ClockJump, Stall, Rot, FullDisk, SlowDisk]
+            .map(|fault| Self::new(Topic::Fault, fault.name()));
+        let others = [
+            Self::new(Topic::Message, Counted::Withheld.name()),
+            Self::new(Topic::Event, <&str>::from(Sometimes::DidWithout)),
+        ];
+        Self::all()
+            .into_iter()
+            .filter(|gate| !faults.contains(gate) && !others.contains(gate))
+            .collect()
+    }
+
+    /// Returns a coverage assertion for every fault, message fate and event that the harness counts.
+    pub fn all() -> Vec<Self> {
         let faults = FaultName::VARIANTS.iter().map(|fault| Self::new(Topic::Fault, fault.name()));
         let fates = Counted::VARIANTS.iter().map(|fate| Self::new(Topic::Message, fate.name()));
         let events =
@@ -206,7 +222,7 @@ mod tests {
     #[test]
     fn default_assertions_cover_every_fault_and_message_outcome() {
         let all = FaultName::VARIANTS.len() + Counted::VARIANTS.len() + Sometimes::VARIANTS.len();
-        assert_eq!(Gate::usual().len(), all);
-        assert_eq!(Tally::default().missing(&Gate::usual()).len(), all);
+        assert_eq!(Gate::all().len(), all);
+        assert_eq!(Tally::default().missing(&Gate::all()).len(), all);
     }
 }

@@ -5,13 +5,15 @@ use crate::{
     check::{property::Judged, violation::Violation},
     operator::Operator as _,
     record::{history::Outcome, tally::Sometimes},
+    scenario::{Action as _, Setup as _},
+    util::text::length,
     world::Wake,
 };
 
 /// The interval between convergence checks, in microseconds.
 const POLL_INTERVAL_US: u64 = 250_000;
 /// The property that is violated if a converged cluster does not serve requests.
-const LIVENESS: &str = "liveness";
+pub const LIVENESS: &str = "liveness";
 
 /// The time limit for one audit operation, as a multiple of the client timeout.
 const AUDIT_TIMEOUTS: u64 = 4;
@@ -51,8 +53,16 @@ impl<S: Judged> Run<'_, S> {
                 self.healed_at + limit_us
             }
             Phase::ServeWithout | Phase::Serve => {
-                self.audit_since
-                    + (AUDIT_TIMEOUTS * S::patience_us(&self.scenario.cluster)).min(limit_us)
+                let timeout_us = S::patience_us(&self.scenario.cluster);
+                let default_us = match self.is_probing {
+                    // Time to try every node twice.
+                    true => limit_us.max(
+                        2 * self.world.hosts.nodes().count() as u64
+                            * (timeout_us + POLL_INTERVAL_US),
+                    ),
+                    false => limit_us.min(AUDIT_TIMEOUTS * timeout_us),
+                };
+                self.audit_since + self.operator.audit_limit_us().unwrap_or(default_us)
             }
             Phase::Settle | Phase::Over => self.audit_since + limit_us,
         }
@@ -79,7 +89,7 @@ impl<S: Judged> Run<'_, S> {
             None => {
                 self.world.check_node_invariants();
                 match self.phase {
-                    Phase::Settle => self.enter(Phase::Over, "over"),
+                    Phase::Settle => self.probe_or_end(),
                     Phase::ConvergeWithout => {
                         let cut_off = &self.scenario.cut_off;
                         let audit = self.operator.audit_without(&self.history, cut_off);
@@ -117,6 +127,32 @@ impl<S: Judged> Run<'_, S> {
         }
     }
 
+    /// Ends the run, unless the audit was empty: a system that never replies must not pass, so it gets a probe. The
+    /// properties are checked first, because they do not expect a repeated operation.
+    fn probe_or_end(&mut self) {
+        let was_audited = self.history.iter().any(|op| op.client == AUDITOR);
+        let operations = self.scenario.operations.iter();
+        let repeatable = operations.min_by_key(|operation| operation.action.unique().is_some());
+        let is_due = S::Operator::PROBES && !was_audited && self.scenario.script.is_empty();
+        let node = self.next_node(0);
+        let Some((operation, node)) = repeatable.zip(node).filter(|_| is_due) else {
+            return self.enter(Phase::Over, "over");
+        };
+        self.is_probing = true;
+        self.check_properties();
+        match self.violation {
+            Some(_) => self.enter(Phase::Over, "over"),
+            None => self.begin_audit(Phase::Serve, "serve", vec![(node, operation.action.clone())]),
+        }
+    }
+
+    /// Returns the first node after `node` that may be audited, wrapping around.
+    fn next_node(&self, node: u32) -> Option<u32> {
+        let nodes =
+            self.world.hosts.that_go_on().filter(|node| self.operator.may_be_audited(*node));
+        nodes.min_by_key(|other| (*other <= node, *other))
+    }
+
     /// Starts the auditor on the operator's list of requests.
     fn begin_audit(&mut self, phase: Phase, name: &'static str, audit: Vec<(u32, S::Action)>) {
         self.enter(phase, name);
@@ -137,6 +173,7 @@ impl<S: Judged> Run<'_, S> {
         match self.audit.front().cloned() {
             Some((node, action)) => self.invoke(AUDITOR, node, action),
             None if self.phase == Phase::ServeWithout => self.heal_cut_off_nodes(),
+            None if self.is_probing => self.enter(Phase::Over, "over"),
             // The auditor's writes must also reach every replica.
             None => {
                 self.enter(Phase::Settle, "settle");
@@ -148,25 +185,42 @@ impl<S: Judged> Run<'_, S> {
     /// Advances the audit after a success, or retries the request until its deadline.
     pub(super) fn on_audit_result(&mut self, index: usize) {
         let op = &self.history[index];
-        match &op.outcome {
-            Outcome::Ok(_) => {
+        let reason = match op.outcome {
+            // A probe may be a request that the system is right to reject, so any reply will do.
+            Outcome::Failed(reason) | Outcome::Unknown(reason)
+                if !(self.is_probing && self.answered[index]) =>
+            {
+                reason
+            }
+            _ => {
                 self.audit.pop_front();
                 self.audit_since = self.world.at();
-                self.world.wake(self.world.at() + 1, Wake::Phase);
+                return self.world.wake(self.world.at() + 1, Wake::Phase);
             }
-            Outcome::Failed(reason) | Outcome::Unknown(reason) => {
-                if self.world.at() >= self.deadline() {
-                    let (node, action) = (op.node, &op.action);
-                    let message =
-                        format!("after healing, n{node} failed to serve {action:?}: {reason}");
-                    self.fail(Violation::new(LIVENESS, message));
-                    return;
-                }
-                if let Some((_, action)) = self.audit.front_mut() {
-                    S::again(action);
-                }
-                self.world.wake(self.world.at() + POLL_INTERVAL_US, Wake::Phase);
-            }
+        };
+        let tries_all_nodes = self.is_probing || self.operator.any_node_may_serve();
+        if self.world.at() >= self.deadline() {
+            let (node, action, cluster) = (op.node, &op.action, &self.scenario.cluster);
+            let failed = if tries_all_nodes {
+                "no node served".into()
+            } else {
+                format!("n{node} failed to serve")
+            };
+            let message = format!(
+                "after healing, {failed} {action:?} within {}: {reason}. The healed network has a one-way latency of up to \
+                 {}, an fsync takes up to {}, and clients time out after {}",
+                length(self.world.at() - self.audit_since),
+                length(self.world.network.max_latency_us()),
+                length(cluster.sync_us().1),
+                length(S::patience_us(cluster)),
+            );
+            return self.fail(Violation::new(LIVENESS, message));
         }
+        let next = self.next_node(op.node).filter(|_| tries_all_nodes);
+        if let Some((node, action)) = self.audit.front_mut() {
+            *node = next.unwrap_or(*node);
+            S::again(action);
+        }
+        self.world.wake(self.world.at() + POLL_INTERVAL_US, Wake::Phase);
     }
 }

@@ -10,7 +10,7 @@ use crate::{
     },
     scenario::Action as _,
     system::DoneOf,
-    world::{INVARIANT, Wake},
+    world::{INVARIANT, MISUSE, Wake},
 };
 
 /// The client number of the auditor, which sends the final requests after convergence.
@@ -74,7 +74,13 @@ impl<S: Judged> Run<'_, S> {
     pub(super) fn handle_replies(&mut self) {
         let mut answers = std::mem::take(&mut self.world.answers);
         for (ticket, reply) in answers.drain(..) {
-            let index = usize::try_from(ticket).expect("a ticket is a history index");
+            let Some(index) =
+                usize::try_from(ticket).ok().filter(|index| *index < self.history.len())
+            else {
+                let message =
+                    format!("a node replied to ticket {ticket}, which no client has sent");
+                return self.fail(Violation::new(MISUSE, message));
+            };
             let is_late = !self.pending.contains(&index);
             if !is_late {
                 self.world.record(&Event::Answered(index, &reply));

@@ -9,6 +9,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use derive_where::derive_where;
 
+pub use self::after::LIVENESS;
 use crate::{
     check::{
         property::{self, Judged},
@@ -21,7 +22,7 @@ use crate::{
         trace::RecordedStep,
     },
     system::{DoneOf, ScenarioOf},
-    world::{Turn, Wake, World, network::Sent},
+    world::{MISUSE, Turn, Wake, World, network::Sent},
 };
 
 /// The result of a run.
@@ -108,6 +109,8 @@ pub struct Run<'a, S: Judged> {
     flapped_off: Vec<bool>,
     /// For each fault, whether it is a flapping partition that has ever been off.
     flapped: Vec<bool>,
+    /// Whether the properties have been checked, and only the liveness probe remains.
+    is_probing: bool,
     logical_time: u64,
     phase: Phase,
     /// The time of the last healing, from which the convergence deadline counts.
@@ -121,6 +124,7 @@ impl<'a, S: Judged> Run<'a, S> {
     pub fn new(scenario: &'a ScenarioOf<S>, keep_text: bool) -> Self {
         let operator = S::Operator::new(scenario);
         let mut world = World::new(scenario, &operator.birth(), Log::new(keep_text));
+        world.has_fixed_nodes = !S::Operator::ADDS_NODES;
         if keep_text {
             world.network.record_fates();
         }
@@ -147,6 +151,7 @@ impl<'a, S: Judged> Run<'a, S> {
             answered: Vec::new(),
             flapped_off: vec![false; scenario.faults.len()],
             flapped: vec![false; scenario.faults.len()],
+            is_probing: false,
             logical_time: 0,
             phase: Phase::Ready,
             healed_at: 0,
@@ -202,8 +207,24 @@ impl<'a, S: Judged> Run<'a, S> {
         }
     }
 
+    /// Describes a node that the scenario needs and does not have, if there is one.
+    fn missing_node(&self) -> Option<String> {
+        if self.world.hosts.nodes().next().is_none() {
+            return Some("the scenario has no nodes".into());
+        }
+        let operations = self.scenario.operations.iter().map(|operation| operation.node);
+        let mut named =
+            operations.chain(self.scenario.faults.iter().flat_map(|fault| fault.kind.nodes()));
+        let is_missing = |node: &u32| self.world.hosts.get(*node).is_none();
+        let node = self.world.has_fixed_nodes.then(|| named.find(is_missing))??;
+        Some(format!("the scenario refers to n{node}, which does not exist"))
+    }
+
     fn begin(&mut self) {
         self.enter(Phase::Load, "load");
+        if let Some(message) = self.missing_node() {
+            return self.fail(Violation::new(MISUSE, message));
+        }
         if !self.scenario.script.is_empty() {
             self.world.begin_script();
             self.clients.clear();
@@ -262,14 +283,8 @@ impl<'a, S: Judged> Run<'a, S> {
         self.phase = Phase::Over;
     }
 
-    /// Finishes the run, checks its properties, and returns the verdict.
-    pub fn close(mut self) -> Verdict<S> {
-        self.violation = self.violation.take().or_else(|| self.never_answered());
-        self.world.close();
-        for ((name, outcome), count) in &self.outcome_counts {
-            let name = format!("{name} {outcome}").trim_start().to_string();
-            self.world.tally.add_many(Topic::Operation, name, *count);
-        }
+    /// Checks the properties of the run so far, unless it has already failed.
+    fn check_properties(&mut self) {
         let faults = self.scenario.faults.iter().zip(&self.flapped);
         let flapped: Vec<_> =
             faults.filter(|(_, flapped)| **flapped).map(|(fault, _)| &fault.kind).collect();
@@ -278,6 +293,19 @@ impl<'a, S: Judged> Run<'a, S> {
             let evidence = S::evidence(self.scenario, &self.world, &self.operator, &self.history);
             self.violation =
                 property::judge::<S::Evidence, S::Property>(&evidence, &mut self.world.tally);
+        }
+    }
+
+    /// Finishes the run, checks its properties, and returns the verdict.
+    pub fn close(mut self) -> Verdict<S> {
+        self.violation = self.violation.take().or_else(|| self.never_answered());
+        self.world.close();
+        for ((name, outcome), count) in &self.outcome_counts {
+            let name = format!("{name} {outcome}").trim_start().to_string();
+            self.world.tally.add_many(Topic::Operation, name, *count);
+        }
+        if !self.is_probing {
+            self.check_properties();
         }
         let key = self.violation.as_ref().and_then(|violation| violation.key.as_deref());
         let held = key.map(|key| S::held(&self.world, &self.operator, key)).unwrap_or_default();

@@ -33,6 +33,8 @@ use crate::{
 
 /// The name of the property that a panic violates.
 pub const INVARIANT: &str = "invariant";
+/// The name of the property that a mistake in the use of the harness violates, such as a reply to an unknown request.
+pub const MISUSE: &str = "misuse";
 
 /// The result of processing one event.
 pub enum Turn {
@@ -79,6 +81,8 @@ pub struct World<S: Watched> {
     pub watch: S::Watch,
     /// The first violation detected during a step.
     pub(crate) violated: Option<Violation>,
+    /// Whether no further node can start.
+    pub(crate) has_fixed_nodes: bool,
     /// The node that is kept stale.
     pub(crate) stale: Option<u32>,
     /// The pending messages and timers, while a script is running.
@@ -120,6 +124,7 @@ impl<S: Watched> World<S> {
             answers: Vec::new(),
             watch,
             violated,
+            has_fixed_nodes: false,
             stale: None,
             pending: None,
             trace: None,
@@ -432,6 +437,10 @@ impl<S: Watched> World<S> {
     }
 
     pub(super) fn send(&mut self, from: u32, to: u32, message: S::Message) {
+        if self.has_fixed_nodes && self.hosts.get(to).is_none() {
+            let message = format!("n{from} sent a message to n{to}, which does not exist");
+            self.violated.get_or_insert(Violation::new(MISUSE, message));
+        }
         self.sent += 1;
         if let Some(meter) = &mut self.meter {
             meter(self.at, &message);

@@ -17,6 +17,6 @@ mod wheel;
 
 pub(crate) use self::own_disk::CrashKind;
 pub use self::{
-    cluster::{INVARIANT, Turn, World},
+    cluster::{INVARIANT, MISUSE, Turn, World},
     queue::Wake,
 };

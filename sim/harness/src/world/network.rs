@@ -194,6 +194,16 @@ impl SimNetwork {
         self.is_healed = true;
     }
 
+    /// Returns the highest latency of a link without faults, in microseconds.
+    pub(crate) fn max_latency_us(&self) -> u64 {
+        self.links
+            .values()
+            .chain([&self.default_link])
+            .map(|link| link.latency_us.1)
+            .max()
+            .unwrap_or(0)
+    }
+
     /// Marks the start of the audit, whose requests must succeed. From now on, scheduled delays that only a fault could
     /// cause are ignored: shrinking may have removed or shortened that fault.
     pub(crate) fn begin_audit(&mut self) {

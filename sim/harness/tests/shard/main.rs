@@ -14,11 +14,10 @@ use harness::{
 use serde_json::Value;
 use tempfile::{TempDir, tempdir};
 
-#[allow(dead_code, reason = "the tests do not call the example's main")]
-#[path = "../../examples/register.rs"]
-mod example;
+#[path = "../register/abd.rs"]
+mod abd;
 
-type System = Register<example::Node<true>>;
+type System = Register<abd::Node<true>>;
 
 /// A file of format version 1.
 const SAMPLE: &str = include_str!("version-1.json");

@@ -1,12 +1,10 @@
-//! Tests of the register example: the harness finds, reports and replays its bug, and the fixed version passes.
+//! The `register::Protocol` interface: the harness finds, reports and replays a bug, and the fixed version passes.
 
-#[allow(dead_code, reason = "the tests do not call the example's main")]
-#[path = "../examples/register.rs"]
-mod example;
+mod abd;
 
 use std::time::Duration;
 
-use example::Node;
+use abd::Node;
 use harness::{
     fault::FaultKind,
     register::{self, Register},
@@ -15,9 +13,11 @@ use harness::{
         Scenario,
         script::{ScriptStep, Wire},
     },
+    search::search,
     shrink::{Budget, shrink},
     story::story,
     sweep::{Sweep, Swept, sweep},
+    system::Io,
     tally::{Gate, Topic},
 };
 
@@ -38,11 +38,6 @@ fn sweep_hash_is_independent_of_job_count() {
     let hash = |jobs, from| sweep_with_jobs(jobs, from, 30, false).hash;
     assert_eq!(hash(1, 0), hash(4, 0));
     assert_ne!(hash(1, 0), hash(1, 1));
-}
-
-#[test]
-fn example_has_fewer_than_100_lines() {
-    assert!(include_str!("../examples/register.rs").lines().count() < 100);
 }
 
 #[test]
@@ -69,18 +64,6 @@ fn fixed_register_passes_sweep_and_coverage_assertions() {
     let swept = swept(2_000, false);
     assert!(swept.failed.is_empty(), "{:?}", swept.failed);
     let mut gates = Gate::usual();
-    // These scenarios have no clock faults, stalls, simulated disks or stale node, and the idle operator sends no audit
-    // while nodes stay partitioned.
-    let never = [
-        "clock jump",
-        "pause with requests",
-        "rot",
-        "full disk",
-        "slow disk",
-        "withheld",
-        "the others did without those who stayed cut off",
-    ];
-    gates.retain(|gate| !never.contains(&gate.name().as_str()));
     gates.push(Gate::new(Topic::Operation, "put ok"));
     gates.push(Gate::new(Topic::Operation, "get ok"));
     gates.push(Gate::new(Topic::Operation, "no answer"));
@@ -160,4 +143,67 @@ fn shrinking_is_minimal_and_independent_of_job_count() {
     // The fixed nodes pass, so there is nothing to shrink.
     let budget = Budget { time: Duration::from_secs(600), jobs: 1 };
     assert!(harness::shrink::shrink::<Fixed>(&scenario, budget, run, |_| {}).is_none());
+}
+
+const SILENT: u8 = 0;
+const UNKNOWN_TICKET: u8 = 1;
+const UNKNOWN_NODE: u8 = 2;
+const FAILS_ONCE: u8 = 3;
+
+/// A register whose nodes misbehave in one way.
+struct Flawed<const FLAW: u8>;
+
+impl<const FLAW: u8> register::Protocol for Flawed<FLAW> {
+    type Message = ();
+    type Value = u64;
+
+    fn start(_: u32, _: u32, _: Vec<u64>) -> Self {
+        Self
+    }
+
+    fn ask(&mut self, ticket: u64, _: register::Action, io: &Io<Register<Self>>) {
+        static HAS_FAILED: std::sync::Mutex<bool> = std::sync::Mutex::new(false);
+        match FLAW {
+            UNKNOWN_TICKET => io.answer(ticket + 1_000, 0),
+            UNKNOWN_NODE => io.send(9, ()),
+            FAILS_ONCE if std::mem::replace(&mut *HAS_FAILED.lock().unwrap(), true) => {
+                io.answer(ticket, ticket)
+            }
+            FAILS_ONCE => panic!("only the first run fails"),
+            _ => {}
+        }
+    }
+
+    fn message(&mut self, _: u32, (): (), _: &Io<Register<Self>>) {}
+}
+
+#[test]
+fn silence_and_misuse_fail_with_a_message() {
+    let scenario = register::scenario(0, 3);
+    let silent = run::<Register<Flawed<SILENT>>>(&scenario, false).violation.unwrap();
+    assert!(silent.property == "liveness" && silent.what.contains("latency of up to"), "{silent}");
+    let ticket = run::<Register<Flawed<UNKNOWN_TICKET>>>(&scenario, false).violation.unwrap();
+    assert!(ticket.property == "misuse" && ticket.what.contains("ticket 100"), "{ticket}");
+    let node = run::<Register<Flawed<UNKNOWN_NODE>>>(&scenario, false).violation.unwrap();
+    assert!(node.property == "misuse" && node.what.contains("to n9"), "{node}");
+    for (nodes, message) in [(0, "no nodes"), (2, "refers to n3")] {
+        let mut scenario = scenario.clone();
+        scenario.cluster.nodes = nodes;
+        let violation = run::<Fixed>(&scenario, false).violation.unwrap();
+        assert!(violation.what.contains(message), "{violation}");
+    }
+}
+
+#[test]
+fn sweep_keeps_a_violation_that_a_rerun_lacks() {
+    let config = Sweep { from: 0, seeds: 1, jobs: 1, stop_at_first: true, logs: None };
+    let run = |seed, keep_text| {
+        run::<Register<Flawed<FAILS_ONCE>>>(&register::scenario(seed, 3), keep_text)
+    };
+    let violation = sweep(&config, run, |_| {}).unwrap().failed.remove(0).violation;
+    assert!(violation.what.contains("only the first run fails"), "{violation}");
+    assert_eq!(violation.also, ["determinism"]);
+    assert!(
+        !search::<Register<Flawed<SILENT>>>(0..5, |seed| register::scenario(seed, 3), "").unwrap()
+    );
 }

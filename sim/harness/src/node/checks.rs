@@ -1,0 +1,78 @@
+//! The checks that both engines apply to a node: the user's invariants, and linearizability.
+
+use std::sync::Arc;
+
+use derive_where::derive_where;
+
+use super::interface::Node;
+use crate::check::{
+    linearizability::{self, DEFAULT_BUDGET, Entry, Verdict},
+    violation::Violation,
+};
+
+/// The property that a history violates if the specification cannot explain it.
+pub(super) const LINEARIZABILITY: &str = "linearizability";
+/// Reported if the checker ran out of its budget, so that an unchecked history never counts as a pass.
+const UNDECIDED: &str = "linearizability undecided";
+
+/// A named predicate of the running nodes.
+pub(super) type Predicate<N> = (&'static str, Arc<dyn Fn(&[&N]) -> bool + Send + Sync>);
+
+/// The configured checks.
+#[derive_where(Clone)]
+pub(super) struct Checks<N> {
+    pub(super) always: Vec<Predicate<N>>,
+    pub(super) sometimes: Vec<Predicate<N>>,
+    /// The checker's budget. `None` turns the check off.
+    pub(super) linearizability: Option<u64>,
+    /// The time limit for each final request, in microseconds. `None` turns the check off.
+    pub(super) liveness_us: Option<u64>,
+    pub(super) every_node_serves: bool,
+    pub(super) max_steps: u64,
+    /// The smallest cluster that shrinking may try.
+    pub(super) min_nodes: u32,
+}
+
+impl<N> Default for Checks<N> {
+    fn default() -> Self {
+        Self {
+            always: Vec::new(),
+            sometimes: Vec::new(),
+            linearizability: Some(DEFAULT_BUDGET),
+            liveness_us: Some(30_000_000),
+            every_node_serves: false,
+            max_steps: 500_000,
+            min_nodes: 3,
+        }
+    }
+}
+
+impl<N: Node> Checks<N> {
+    /// Returns the name of the first invariant that the running nodes violate.
+    pub(super) fn violated_invariant(&self, nodes: &[&N]) -> Option<&'static str> {
+        self.always.iter().find(|(_, holds)| !holds(nodes)).map(|(name, _)| *name)
+    }
+
+    /// Checks a history. `numbers` holds each entry's operation number, by which the violation refers to it.
+    pub(super) fn check_history(
+        &self,
+        history: &[Entry<'_, N::Spec>],
+        numbers: &[usize],
+    ) -> Result<(), Violation> {
+        let Some(budget) = self.linearizability else { return Ok(()) };
+        match linearizability::check(history, budget) {
+            Verdict::Linearizable => Ok(()),
+            Verdict::Violation { key, window, explanation } => {
+                let operations: Vec<usize> = window.iter().map(|index| numbers[*index]).collect();
+                Err(Violation::new(LINEARIZABILITY, explanation).shown_by(key, &operations))
+            }
+            Verdict::Undecided { key } => {
+                let message = format!(
+                    "the checker took {budget} steps without a verdict; use fewer clients or operations, or raise \
+                     `linearizability_budget`"
+                );
+                Err(Violation::new(UNDECIDED, message).about(key))
+            }
+        }
+    }
+}

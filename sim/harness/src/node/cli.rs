@@ -1,0 +1,267 @@
+//! The command line of a simulation: `sweep`, `replay`, `shrink` and `merge`.
+
+use std::{collections::BTreeMap, ffi::OsString, path::PathBuf, process::ExitCode};
+
+use clap::{ArgGroup, Args, Parser, Subcommand};
+use indicatif::ProgressBar;
+use serde_json::{Value, json};
+
+use super::{
+    adapter::Adapter,
+    failure::{self, CONFIGURATION, Failure, run_repeatably},
+    interface::Node,
+    sim::{Sim, Summary, check_coverage, cores},
+    workload::Scenario,
+};
+use crate::{
+    explore::{
+        report,
+        shard::{self, Identity, Shard},
+        sweep::{Sweep, Swept},
+    },
+    story::{self, timeline},
+    util::{panics::quiet_panics, text},
+};
+
+/// Simulates the system under faults, and checks it. Without a command, runs a sweep.
+///
+/// Exits with 0 if the checks pass, 1 if one fails, and 2 on invalid usage.
+#[derive(Parser)]
+#[command(args_conflicts_with_subcommands = true)]
+struct Cli {
+    #[command(subcommand)]
+    command: Option<Command>,
+    #[command(flatten)]
+    sweep: SweepArgs,
+    /// Print JSON.
+    #[arg(long, global = true)]
+    json: bool,
+    /// Also print every counter.
+    #[arg(long, short, global = true)]
+    verbose: bool,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Run many seeds, and shrink the first that fails.
+    Sweep(SweepArgs),
+    /// Run one seed or scenario file, and print its story.
+    Replay {
+        #[command(flatten)]
+        source: Source,
+        /// Write the report of the run to this file.
+        #[arg(long, value_name = "FILE")]
+        html: Option<PathBuf>,
+        /// Write the event log to this file.
+        #[arg(long, value_name = "FILE")]
+        log: Option<PathBuf>,
+    },
+    /// Minimize a failing seed or scenario file.
+    Shrink(Source),
+    /// Combine the results of all shards of a sweep into one verdict.
+    Merge {
+        /// The files that the shards wrote.
+        #[arg(required = true)]
+        files: Vec<PathBuf>,
+    },
+}
+
+#[derive(Args)]
+struct SweepArgs {
+    /// Number of seeds [default: as the program sets it].
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=u64::from(u32::MAX)))]
+    seeds: Option<u64>,
+    /// The first seed.
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=u64::MAX / 2))]
+    from: u64,
+    /// Number of seeds to run in parallel [default: the number of cores].
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
+    jobs: Option<u16>,
+    /// Run only part I of N of the seeds, counting from 1.
+    #[arg(long, value_name = "I/N", requires = "out")]
+    shard: Option<Shard>,
+    /// Write the shard's result to this file, for `merge`.
+    #[arg(long, value_name = "FILE", requires = "shard")]
+    out: Option<PathBuf>,
+}
+
+#[derive(Args)]
+#[command(group(ArgGroup::new("source").required(true).args(["seed", "file"])))]
+struct Source {
+    /// The seed.
+    #[arg(long)]
+    seed: Option<u64>,
+    /// A scenario file.
+    file: Option<PathBuf>,
+}
+
+/// What a command prints: text for people, and JSON for programs.
+struct Printed {
+    text: String,
+    json: Value,
+    passed: bool,
+}
+
+fn invalid(error: impl ToString) -> Box<Failure> {
+    Failure::new(CONFIGURATION, error.to_string())
+}
+
+/// The command line.
+impl<N: Node> Sim<N> {
+    /// Runs the simulation as a program, with the commands `sweep` (the default), `replay`, `shrink` and `merge`. Return
+    /// the result from `main`: it is 0 if the checks pass, 1 if one fails, and 2 on invalid usage.
+    #[must_use = "return it from `main`, or the program exits with 0 on a failure"]
+    pub fn main(self) -> ExitCode {
+        self.main_with(std::env::args_os())
+    }
+
+    /// Does the same as [`main`](Self::main), with these arguments. The first is the program's name.
+    #[must_use = "return it from `main`, or the program exits with 0 on a failure"]
+    pub fn main_with(
+        mut self,
+        arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>,
+    ) -> ExitCode {
+        let cli = Cli::parse_from(arguments);
+        quiet_panics();
+        self.output.is_command_line = true;
+        let printed = match self.validate().and_then(|()| self.execute(&cli)) {
+            Ok(printed) => printed,
+            Err(failure) if failure.violation.property == CONFIGURATION => {
+                text::tell(&format!("error: {}", failure.violation.what));
+                return ExitCode::from(2);
+            }
+            Err(failure) => {
+                Printed { text: failure.to_string(), json: failure_json(&failure), passed: false }
+            }
+        };
+        match text::print(&if cli.json { format!("{:#}", printed.json) } else { printed.text }) {
+            Ok(()) => ExitCode::from(u8::from(!printed.passed)),
+            Err(_) => ExitCode::from(2),
+        }
+    }
+
+    fn execute(&self, cli: &Cli) -> Result<Printed, Box<Failure>> {
+        let swept = match &cli.command {
+            None => self.sweep_command(&cli.sweep, cli.json)?,
+            Some(Command::Sweep(args)) => self.sweep_command(args, cli.json)?,
+            Some(Command::Replay { source, html, log }) => {
+                return self.replay_command(source, html.as_ref(), log.as_ref());
+            }
+            Some(Command::Shrink(source)) => {
+                let scenario = self.load(source)?;
+                let violation = run_repeatably(&scenario)?.violation;
+                let violation = violation
+                    .ok_or_else(|| invalid("the scenario passes, so there is nothing to shrink"))?;
+                return Err(self.minimize(&scenario, &violation, &self.output.scratch()));
+            }
+            Some(Command::Merge { files }) => {
+                let merged = shard::merge(files).map_err(invalid)?;
+                if merged.identity != self.identity() {
+                    return Err(invalid(
+                        "the shards come from another build or other settings than this program",
+                    ));
+                }
+                self.judge(&merged.swept, &self.output.scratch())?;
+                check_coverage(&merged.swept)?;
+                merged.swept
+            }
+        };
+        let json = report::json(&swept, &[], "all properties held");
+        let table = if cli.verbose {
+            report::table(&swept, &[], text::width()) + "\n"
+        } else {
+            String::new()
+        };
+        Ok(Printed {
+            text: format!("{table}{}", Summary { regressions: 0, swept }),
+            json,
+            passed: true,
+        })
+    }
+
+    fn identity(&self) -> Identity {
+        let settings = [
+            ("node", std::any::type_name::<N>().to_string()),
+            ("workload", format!("{:?}", self.workload)),
+        ];
+        Identity {
+            build: shard::build_id(),
+            settings: BTreeMap::from(settings.map(|(name, value)| (name.to_string(), value))),
+        }
+    }
+
+    fn sweep_command(&self, args: &SweepArgs, is_quiet: bool) -> Result<Swept, Box<Failure>> {
+        let (seeds, jobs) =
+            (args.seeds.unwrap_or(self.seeds), args.jobs.map_or_else(cores, usize::from));
+        // A shard runs all of its seeds, so that the merged counts are complete.
+        let all =
+            Sweep { from: args.from, seeds, jobs, stop_at_first: args.shard.is_none(), logs: None };
+        let sweep = args.shard.map_or_else(|| all.clone(), |shard| shard.of(&all));
+        args.out.iter().try_for_each(shard::prepare).map_err(invalid)?;
+        let bar = if is_quiet { ProgressBar::hidden() } else { ProgressBar::new(sweep.seeds) };
+        let swept = self.sweep(&sweep, |done| bar.set_position(done))?;
+        bar.finish_and_clear();
+        if let Some((shard, out)) = args.shard.zip(args.out.as_ref()) {
+            shard::write(out, shard, &all, &self.identity(), &swept).map_err(invalid)?;
+            // `merge` shrinks the failure, and judges the coverage.
+            return match swept.failed.first() {
+                Some(failed) => Err(Failure::new(
+                    failed.violation.property,
+                    format!("seed {}: {}", failed.seed, failed.violation.what),
+                )),
+                None => Ok(swept),
+            };
+        }
+        self.judge(&swept, &self.output.scratch())?;
+        check_coverage(&swept)?;
+        Ok(swept)
+    }
+
+    fn load(&self, source: &Source) -> Result<Scenario<N>, Box<Failure>> {
+        match &source.file {
+            Some(path) => failure::read(path, &self.checks),
+            None => Ok(self.scenario(source.seed.unwrap_or_default())),
+        }
+    }
+
+    fn replay_command(
+        &self,
+        source: &Source,
+        html: Option<&PathBuf>,
+        log: Option<&PathBuf>,
+    ) -> Result<Printed, Box<Failure>> {
+        let resolve =
+            |path: &PathBuf| path.canonicalize().or_else(|_| std::path::absolute(path)).ok();
+        let paths: Vec<PathBuf> =
+            [source.file.as_ref(), html, log].into_iter().flatten().filter_map(resolve).collect();
+        if (1..paths.len()).any(|index| paths[..index].contains(&paths[index])) {
+            return Err(invalid("the scenario, --html and --log each need their own file"));
+        }
+        let scenario = self.load(source)?;
+        let verdict = run_repeatably(&scenario)?;
+        html.iter().try_for_each(|path| {
+            failure::write(path, &timeline::html::<Adapter<N>>(&scenario, &verdict))
+        })?;
+        log.iter().try_for_each(|path| {
+            failure::write(path, verdict.text.as_deref().unwrap_or_default())
+        })?;
+        Ok(Printed {
+            text: failure::story_of(&scenario, &verdict, source.file.as_deref()).trim_end().into(),
+            json: story::json::<Adapter<N>>(&scenario, &verdict),
+            passed: verdict.violation.is_none(),
+        })
+    }
+}
+
+fn failure_json(failure: &Failure) -> Value {
+    let Failure { violation, scenario, report, replay, .. } = failure;
+    let path =
+        |path: &Option<PathBuf>| path.as_ref().map(|path| path.to_string_lossy().into_owned());
+    json!({
+        "verdict": "failed",
+        "violation": { "property": violation.property, "also": violation.also, "what": violation.what, "key": violation.key },
+        "scenario": path(scenario),
+        "report": path(report),
+        "replay": replay,
+    })
+}

@@ -1,0 +1,237 @@
+//! Failures, and the files that record them: the scenario and its report.
+
+use std::{
+    env, fmt, fs,
+    io::Read as _,
+    path::{Path, PathBuf},
+};
+
+use super::{adapter::Adapter, checks::Checks, interface::Node, workload::Scenario};
+use crate::{
+    check::violation::Violation,
+    explore::{
+        determinism::recheck,
+        sweep::{caught, is_nondeterministic},
+    },
+    run::{Verdict, run},
+    story::{story, story_of_file, timeline},
+    util::text,
+};
+
+/// The environment variable that names a scenario file to replay instead of a search.
+pub(super) const SCENARIO_VARIABLE: &str = "HARNESS_SCENARIO";
+/// The property of a [`Failure`] that is a mistake in the options or an unusable file, and not a finding.
+pub(super) const CONFIGURATION: &str = "configuration";
+/// The maximum size of a scenario file, in bytes.
+const MAX_FILE_BYTES: u64 = 16 << 20;
+
+/// A failed check. `Display` prints the story, the files and the replay command.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Failure {
+    /// The violated property. It is `linearizability`, `liveness`, `determinism`, `invariant` (a panic), `misuse`,
+    /// `coverage`, `configuration`, a limit that was exceeded, or the name of one of your invariants.
+    pub violation: Violation,
+    /// The story of the failing run, if it has one.
+    pub story: Option<String>,
+    /// The file of the failing scenario, if it is reproducible.
+    pub scenario: Option<PathBuf>,
+    /// The HTML report of the failing run.
+    pub report: Option<PathBuf>,
+    /// The command that replays the failure.
+    pub replay: Option<String>,
+}
+
+impl Failure {
+    /// Creates a failure that has no run to show.
+    pub(super) fn new(property: &'static str, message: impl Into<String>) -> Box<Self> {
+        Violation::new(property, message).into()
+    }
+}
+
+impl From<Violation> for Box<Failure> {
+    fn from(violation: Violation) -> Self {
+        Box::new(Failure { violation, story: None, scenario: None, report: None, replay: None })
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.story {
+            Some(story) => write!(f, "{}", story.trim_end())?,
+            None => write!(f, "FAILED {}", self.violation)?,
+        }
+        for (label, path) in [("scenario", &self.scenario), ("report", &self.report)] {
+            path.iter().try_for_each(|path| write!(f, "\n{label:<9} {}", path.display()))?;
+        }
+        self.replay.iter().try_for_each(|command| write!(f, "\nreplay    {command}"))
+    }
+}
+
+/// The same as `Display`, so that `unwrap` prints the story.
+impl fmt::Debug for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl std::error::Error for Failure {}
+
+/// Where a test's files go, and how its failures are replayed.
+#[derive(Clone, Debug)]
+pub(super) struct Output {
+    /// The name of the test, or `None` outside a test.
+    test: Option<String>,
+    pub(super) directory: Option<PathBuf>,
+    /// Whether the failure is replayed by the `replay` subcommand of this program.
+    pub(super) is_command_line: bool,
+}
+
+impl Output {
+    /// Returns the output of the calling test, whose thread the test runner names after it.
+    pub(super) fn of_current_test() -> Self {
+        let test = std::thread::current().name().filter(|name| *name != "main").map(String::from);
+        Self { test, directory: None, is_command_line: false }
+    }
+
+    fn name(&self) -> String {
+        self.test.as_deref().unwrap_or("main").replace(|c: char| !c.is_alphanumeric(), "_")
+    }
+
+    /// Returns the directory of the scenarios that every run replays.
+    pub(super) fn regressions(&self) -> PathBuf {
+        let package = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default());
+        self.directory
+            .clone()
+            .unwrap_or_else(|| package.join("tests/regressions").join(self.name()))
+    }
+
+    /// Returns the directory for files that are not kept: under the target directory that holds this program, if any.
+    pub(super) fn scratch(&self) -> PathBuf {
+        let program = env::current_exe().unwrap_or_default();
+        let target = program.ancestors().find(|dir| dir.join("CACHEDIR.TAG").exists());
+        let default = || target.unwrap_or(Path::new("target")).join("harness").join(self.name());
+        self.directory.clone().unwrap_or_else(default)
+    }
+
+    /// Returns the command that runs this test or program with an environment variable, or with `arguments`.
+    pub(super) fn command(&self, variable: &str, value: &str, arguments: &str) -> String {
+        let program = quoted(&env::args().next().unwrap_or_default());
+        let package =
+            env::var("CARGO_PKG_NAME").map(|name| format!(" -p {name}")).unwrap_or_default();
+        let value = quoted(value);
+        match (&self.test, self.is_command_line) {
+            (_, true) => format!("{program} {arguments} {value}"),
+            (Some(test), false) => {
+                format!("{variable}={value} cargo test{package} {test} -- --exact")
+            }
+            (None, false) => format!("{variable}={value} {program}"),
+        }
+    }
+
+    /// Saves a failing scenario in `directory`, under a name that its text determines, and returns the path.
+    pub(super) fn save<N: Node>(
+        &self,
+        scenario: &Scenario<N>,
+        violation: &Violation,
+        directory: &Path,
+    ) -> Result<PathBuf, Box<Failure>> {
+        let text = scenario.text();
+        let property = violation.property.replace(|c: char| !c.is_alphanumeric(), "-");
+        let path = directory.join(format!(
+            "{property}-{:08x}.ron",
+            xxhash_rust::xxh3::xxh3_64(text.as_bytes()) as u32
+        ));
+        // The finding matters more than the file, so an error names it too.
+        write(&path, &text).map_err(|error| {
+            Failure::new(
+                violation.property,
+                format!("{}; {}", violation.what, error.violation.what),
+            )
+        })?;
+        Ok(path)
+    }
+
+    /// Runs the scenario of the file `path`, and returns its story. If it fails, also writes its report.
+    pub(super) fn replay<N: Node>(
+        &self,
+        scenario: &Scenario<N>,
+        path: &Path,
+    ) -> Result<String, Box<Failure>> {
+        let verdict = run_repeatably(scenario)?;
+        let story = story_of(scenario, &verdict, Some(path));
+        let Some(violation) = verdict.violation.clone() else { return Ok(story) };
+        let report =
+            self.scratch().join(path.file_name().unwrap_or_default()).with_extension("html");
+        let report = write(&report, &timeline::html::<Adapter<N>>(scenario, &verdict))
+            .is_ok()
+            .then_some(report);
+        let path = std::path::absolute(path).unwrap_or_else(|_| path.into());
+        let replay = self.command(SCENARIO_VARIABLE, &path.to_string_lossy(), "replay");
+        Err(Box::new(Failure {
+            violation,
+            story: Some(story),
+            scenario: Some(path),
+            report,
+            replay: Some(replay),
+        }))
+    }
+}
+
+/// Runs a scenario for its story, and fails if a second run differs.
+pub(super) fn run_repeatably<N: Node>(
+    scenario: &Scenario<N>,
+) -> Result<Verdict<Adapter<N>>, Box<Failure>> {
+    let run = |keep_text| caught(|| run::<Adapter<N>>(scenario, keep_text));
+    let verdict = run(true);
+    match recheck(verdict.hash, verdict.violation.clone(), run) {
+        Some(violation) if is_nondeterministic(&violation) => Err(violation.into()),
+        _ => Ok(verdict),
+    }
+}
+
+/// Formats the story of a run, whose scenario may come from a file.
+pub(super) fn story_of<N: Node>(
+    scenario: &Scenario<N>,
+    verdict: &Verdict<Adapter<N>>,
+    file: Option<&Path>,
+) -> String {
+    match file {
+        Some(file) => story_of_file(file, scenario, verdict, text::width()),
+        None => story(scenario, verdict, text::width()),
+    }
+}
+
+/// Quotes a word for the shell, if it needs that.
+fn quoted(word: &str) -> String {
+    match word.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c)) {
+        true => word.into(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}
+
+/// Writes a file, creating its directory.
+pub(super) fn write(path: &Path, text: &str) -> Result<(), Box<Failure>> {
+    let written =
+        path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(path, text));
+    written.map_err(|error| {
+        Failure::new(CONFIGURATION, format!("failed to write {}: {error}", path.display()))
+    })
+}
+
+/// Reads a scenario file, and gives it the test's checks.
+pub(super) fn read<N: Node>(path: &Path, checks: &Checks<N>) -> Result<Scenario<N>, Box<Failure>> {
+    let invalid = |error: &dyn fmt::Display| {
+        Failure::new(CONFIGURATION, format!("{}: {error}", path.display()))
+    };
+    let mut text = String::new();
+    let file = fs::File::open(path).map_err(|error| invalid(&error))?;
+    file.take(MAX_FILE_BYTES + 1).read_to_string(&mut text).map_err(|error| invalid(&error))?;
+    if text.len() as u64 > MAX_FILE_BYTES {
+        return Err(invalid(&format_args!("a scenario file has at most {MAX_FILE_BYTES} bytes")));
+    }
+    let mut scenario = Scenario::<N>::parse(text.trim_start_matches('\u{feff}'))
+        .map_err(|error| invalid(&error))?;
+    scenario.cluster.checks = checks.clone();
+    Ok(scenario)
+}

@@ -1,0 +1,220 @@
+//! The interface between a node and the harness: the [`Node`] trait, its inputs, and the [`Io`] through which it acts.
+
+use std::{
+    fmt::{Debug, Display},
+    ops::RangeInclusive,
+    time::Duration,
+};
+
+use derive_where::derive_where;
+
+use crate::{check::spec::Spec, util::random::Random};
+
+/// The number of a node. Nodes are numbered from 1.
+pub type NodeId = u32;
+/// The id of a client request, unique within a run.
+pub type RequestId = u64;
+/// The requests that the node `N` serves.
+pub type Request<N> = <<N as Node>::Spec as Spec>::Request;
+/// The responses of the node `N`.
+pub type Response<N> = <<N as Node>::Spec as Spec>::Response;
+
+/// One node of the system under test: a state machine that takes one input at a time.
+///
+/// A node must act only through its [`Io`]. Threads, the system clock, `thread_rng` and the iteration order of std's
+/// `HashMap` all make runs irreproducible, which [`Sim`](super::Sim) reports as a failure. A panic is a failure too, so
+/// assertions inside the node are checked.
+pub trait Node: Sized + 'static {
+    /// A message between nodes. Its `Debug` output goes into the event log, so it must be deterministic.
+    type Message: Clone + Debug;
+    /// A record of the node's write-ahead log. Use `()` if the node persists nothing.
+    type Record: Clone + Debug;
+    /// The sequential specification that the system implements, such as [`specs::Kv`](crate::specs::Kv).
+    type Spec: Spec;
+
+    /// Starts the node, initially and after each crash. `recovered` holds the records that were durable, oldest first.
+    fn start(io: &mut Io<Self>, recovered: Vec<Self::Record>) -> Self;
+
+    /// Handles one input.
+    fn step(&mut self, input: Input<Self>, io: &mut Io<Self>);
+
+    /// Returns a few words on the node's state, such as its role and term. Stories and reports show each change. By
+    /// default there is none.
+    fn status(&self) -> Option<String> {
+        None
+    }
+
+    /// Describes a message for stories and reports, by default with `Debug`. Return `None` to omit it from stories, for
+    /// example if it is a heartbeat.
+    fn describe(message: &Self::Message) -> Option<String> {
+        Some(format!("{message:?}"))
+    }
+}
+
+/// An input to a node.
+#[derive_where(Clone, Debug)]
+pub enum Input<N: Node> {
+    /// A client request. Answer it, now or in a later step, with [`Io::reply`] or [`Io::reject`]. If the node does neither,
+    /// the client times out, and the request may or may not have taken effect.
+    Request(RequestId, Request<N>),
+    /// A message, and its sender.
+    Message(NodeId, N::Message),
+    /// A timer has fired. This is the tag that was passed to [`Io::set_timer`].
+    Timer(u64),
+    /// An fsync has completed: all records up to this position, as [`Io::append`] returned it, are durable.
+    Synced(u64),
+}
+
+/// A message or a reply that leaves a node.
+#[derive_where(Clone)]
+#[derive_where(PartialEq, Eq, Hash; N::Message)]
+pub(super) enum Outgoing<N: Node> {
+    Message(NodeId, N::Message),
+    /// `None` is a rejection.
+    Reply(RequestId, Option<Response<N>>),
+}
+
+/// The effects of one step.
+#[derive_where(Default)]
+pub(super) struct Effects<N: Node> {
+    pub(super) outgoing: Vec<Outgoing<N>>,
+    /// Outputs that wait for a log position to be durable.
+    pub(super) held: Vec<(u64, Outgoing<N>)>,
+    pub(super) records: Vec<N::Record>,
+    /// Tags, with their delays in microseconds.
+    pub(super) timers: Vec<(u64, u64)>,
+    pub(super) notes: Vec<String>,
+    pub(super) assertions: Vec<(&'static str, bool)>,
+}
+
+/// A node's access to its environment: the network, clients, its log, clocks, timers and random numbers.
+pub struct Io<N: Node> {
+    id: NodeId,
+    nodes: u32,
+    seed: u64,
+    pub(super) now_us: u64,
+    pub(super) uptime_us: u64,
+    /// The generator, from its first use on.
+    pub(super) random: Option<Random>,
+    pub(super) appended: u64,
+    pub(super) synced: u64,
+    pub(super) keeps_notes: bool,
+    pub(super) effects: Effects<N>,
+}
+
+impl<N: Node> Io<N> {
+    pub(super) fn new(id: NodeId, nodes: u32, seed: u64) -> Self {
+        Self {
+            id,
+            nodes,
+            seed,
+            now_us: 0,
+            uptime_us: 0,
+            random: None,
+            appended: 0,
+            synced: 0,
+            keeps_notes: true,
+            effects: Effects::default(),
+        }
+    }
+
+    /// Returns this node's number.
+    pub fn id(&self) -> NodeId {
+        self.id
+    }
+
+    /// Returns the numbers of all nodes, including this one.
+    pub fn nodes(&self) -> RangeInclusive<NodeId> {
+        1..=self.nodes
+    }
+
+    /// Returns the size of the smallest majority of the nodes.
+    pub fn majority(&self) -> usize {
+        self.nodes as usize / 2 + 1
+    }
+
+    /// Sends a message, which the network may lose, duplicate, delay or reorder. A message to the node itself is delivered
+    /// reliably, right after this step.
+    pub fn send(&mut self, to: NodeId, message: N::Message) {
+        self.effects.outgoing.push(Outgoing::Message(to, message));
+    }
+
+    /// Sends a message to every node, including this one.
+    pub fn broadcast(&mut self, message: N::Message) {
+        self.nodes().for_each(|to| self.send(to, message.clone()));
+    }
+
+    /// Sends a message once all records appended so far are durable. A crash before that discards it.
+    pub fn send_after_sync(&mut self, to: NodeId, message: N::Message) {
+        self.effects.held.push((self.appended, Outgoing::Message(to, message)));
+    }
+
+    /// Answers a request.
+    ///
+    /// Only the first answer counts, and only from the process that received the request, because the client is connected
+    /// to no other. So every replica of a log may call this when it applies an entry. An id that no client has used is a
+    /// failure.
+    pub fn reply(&mut self, request: RequestId, response: Response<N>) {
+        self.effects.outgoing.push(Outgoing::Reply(request, Some(response)));
+    }
+
+    /// Answers a request once all records appended so far are durable.
+    pub fn reply_after_sync(&mut self, request: RequestId, response: Response<N>) {
+        self.effects.held.push((self.appended, Outgoing::Reply(request, Some(response))));
+    }
+
+    /// Rejects a request, which promises that it has not taken effect and never will.
+    pub fn reject(&mut self, request: RequestId) {
+        self.effects.outgoing.push(Outgoing::Reply(request, None));
+    }
+
+    /// Appends a record to the log, and returns its position, which counts from 1 across restarts. An fsync starts by
+    /// itself, and ends with [`Input::Synced`]. Until then a crash loses the record.
+    pub fn append(&mut self, record: N::Record) -> u64 {
+        self.effects.records.push(record);
+        self.appended += 1;
+        self.appended
+    }
+
+    /// Returns the position of the last durable record, or 0 if there is none.
+    pub fn synced(&self) -> u64 {
+        self.synced
+    }
+
+    /// Sets a timer, which fires once, as [`Input::Timer`] with `tag`, after at least a microsecond. Only a crash cancels
+    /// it, so use the tag to recognize a timer that is obsolete.
+    pub fn set_timer(&mut self, tag: u64, after: Duration) {
+        const YEAR_US: u128 = 365 * 86_400 * 1_000_000;
+        self.effects.timers.push((tag, after.as_micros().clamp(1, YEAR_US) as u64));
+    }
+
+    /// Returns the wall clock, as the time since the Unix epoch. It jumps under
+    /// [`Sim::clock_jumps`](super::Sim::clock_jumps), and is always zero under `Model`.
+    pub fn now(&self) -> Duration {
+        Duration::from_micros(self.now_us)
+    }
+
+    /// Returns the monotonic clock, as the time since this process started. It is always zero under `Model`.
+    pub fn uptime(&self) -> Duration {
+        Duration::from_micros(self.uptime_us)
+    }
+
+    /// Returns the node's random number generator, which the run's seed determines. Under `Model` it restarts at every
+    /// step, so other draws are not explored.
+    pub fn random(&mut self) -> &mut Random {
+        self.random.get_or_insert_with(|| Random::new(self.seed, &format!("node {}", self.id)))
+    }
+
+    /// Adds a line to the story of the run. Pass `format_args!(...)`, and it is formatted only if a story is written.
+    pub fn note(&mut self, text: impl Display) {
+        if self.keeps_notes {
+            self.effects.notes.push(text.to_string());
+        }
+    }
+
+    /// Asserts that `condition` is true at least once in a sweep, which shows that the test reaches this case. A sweep fails
+    /// if it evaluates the assertion and never finds it true. `Model` ignores it.
+    pub fn sometimes(&mut self, name: &'static str, condition: bool) {
+        self.effects.assertions.push((name, condition));
+    }
+}

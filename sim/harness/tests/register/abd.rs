@@ -1,0 +1,86 @@
+//! A variant of the ABD register that versions its values by the clock. Unless it is mended, reads skip the write-back.
+
+use std::collections::BTreeMap;
+
+use harness::prelude::*;
+
+/// The timestamp of a put, and the node that coordinated it.
+pub(crate) type Value = (u64, u32);
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) enum Message {
+    Write(u64, Value),
+    Written(u64, Value),
+    Read(u64),
+    Found(u64, Value),
+}
+
+/// A node. `MENDED` enables the write-back.
+pub(crate) struct Node<const MENDED: bool> {
+    me: u32,
+    nodes: u32,
+    stored: Value,
+    /// The responses so far, by sender, for each operation's read phase (false) or write phase (true).
+    responses: BTreeMap<(u64, bool), BTreeMap<u32, Value>>,
+    /// Messages that wait for a journal position to be durable: the position, the receiver, and the message.
+    held_back: Vec<(u64, u32, Message)>,
+}
+
+impl<const MENDED: bool> Node<MENDED> {
+    fn broadcast(&mut self, ticket: u64, message: Message, io: &Io<Register<Self>>) {
+        let is_write = matches!(message, Message::Write(..));
+        self.responses.insert((ticket, is_write), BTreeMap::new());
+        (1..=self.nodes).for_each(|node| io.send(node, message.clone()));
+    }
+
+    /// Records a response. Returns the newest value once a majority has responded.
+    fn count(&mut self, phase: (u64, bool), from: u32, value: Value) -> Option<Value> {
+        let answers = self.responses.get_mut(&phase)?;
+        answers.insert(from, value);
+        let is_majority = answers.len() > self.nodes as usize / 2;
+        is_majority.then(|| self.responses.remove(&phase)?.into_values().max()).flatten()
+    }
+}
+
+impl<const MENDED: bool> Protocol for Node<MENDED> {
+    type Message = Message;
+    type Value = Value;
+
+    fn start(me: u32, nodes: u32, recovered: Vec<Value>) -> Self {
+        let stored = recovered.into_iter().max().unwrap_or_default();
+        Self { me, nodes, stored, responses: BTreeMap::new(), held_back: Vec::new() }
+    }
+
+    fn ask(&mut self, ticket: u64, action: Action, io: &Io<Register<Self>>) {
+        let put = Message::Write(ticket, (io.now_us(), self.me));
+        match action {
+            Action::Put => self.broadcast(ticket, put, io),
+            Action::Get => self.broadcast(ticket, Message::Read(ticket), io),
+        }
+    }
+
+    fn message(&mut self, from: u32, message: Message, io: &Io<Register<Self>>) {
+        match message {
+            Message::Write(ticket, value) => {
+                self.stored = self.stored.max(value);
+                self.held_back.push((io.append(value), from, Message::Written(ticket, value)));
+            }
+            Message::Read(ticket) => io.send(from, Message::Found(ticket, self.stored)),
+            Message::Written(ticket, value) => {
+                let written = self.count((ticket, true), from, value);
+                written.into_iter().for_each(|value| io.answer(ticket, value));
+            }
+            Message::Found(ticket, value) => match self.count((ticket, false), from, value) {
+                Some(newest) if MENDED => {
+                    self.broadcast(ticket, Message::Write(ticket, newest), io);
+                }
+                newest => newest.into_iter().for_each(|newest| io.answer(ticket, newest)),
+            },
+        }
+    }
+
+    fn durable(&mut self, upto: u64, io: &Io<Register<Self>>) {
+        let durable = self.held_back.extract_if(.., |(after, _, _)| *after <= upto);
+        durable.for_each(|(_, to, message)| io.send(to, message));
+    }
+}
