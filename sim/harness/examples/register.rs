@@ -21,13 +21,13 @@ pub(crate) enum Message {
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Abd<const WRITES_BACK: bool> {
+pub(crate) struct Abd {
     stored: Versioned,
     /// The requests in flight. `None` once the query is done; with the responses to the current phase, by sender.
     requests: BTreeMap<u64, (Option<RegisterRequest>, BTreeMap<u32, Versioned>)>,
 }
 
-impl<const WRITES_BACK: bool> Node for Abd<WRITES_BACK> {
+impl Node for Abd {
     type Message = Message;
     type Record = Versioned;
     type Spec = Register;
@@ -66,7 +66,7 @@ impl<const WRITES_BACK: bool> Node for Abd<WRITES_BACK> {
         let newest = responses.into_values().max().expect("a majority has responded");
         let to_store = match request {
             Some(RegisterRequest::Write(value)) => (newest.0 + 1, id, value),
-            Some(RegisterRequest::Read) if WRITES_BACK => newest,
+            Some(RegisterRequest::Read) if io.has_flag("write back") => newest,
             Some(RegisterRequest::Read) | None => return io.reply(id, newest.2),
         };
         self.requests.insert(id, (None, BTreeMap::new()));
@@ -84,8 +84,7 @@ fn main() -> ExitCode {
     if arguments.len() == 2 && arguments[1].parse::<u64>().is_ok() {
         arguments.splice(1..1, ["replay", "--seed"].map(String::from));
     }
-    match arguments.extract_if(.., |argument| argument == "mended").count() {
-        0 => Sim::<Abd<false>>::new().nodes(3..=5).main_with(arguments),
-        _ => Sim::<Abd<true>>::new().nodes(3..=5).main_with(arguments),
-    }
+    let is_mended = arguments.extract_if(.., |argument| argument == "mended").count() > 0;
+    let sim = Sim::<Abd>::new().nodes(3..=5).seeds(5_000);
+    if is_mended { sim.flag("write back") } else { sim }.main_with(arguments)
 }

@@ -22,39 +22,40 @@ use harness::{
 };
 use tempfile::{TempDir, tempdir};
 
-const CORRECT: u8 = 0;
-const SILENT: u8 = 1;
-const REJECTS_ALL: u8 = 2;
-const UNKNOWN_REQUEST: u8 = 3;
-const UNKNOWN_NODE: u8 = 4;
-const HASH_ORDER: u8 = 5;
-const HASH_ORDER_AND_WRONG: u8 = 6;
-const REPLIES_BEFORE_SYNC: u8 = 7;
-const PANICS_IN_RECOVERY: u8 = 8;
-const TIMER_STORM: u8 = 9;
+const SILENT: &str = "silent";
+const REJECTS_ALL: &str = "rejects all";
+const UNKNOWN_REQUEST: &str = "unknown request";
+const UNKNOWN_NODE: &str = "unknown node";
+const HASH_ORDER: &str = "hash order";
+const HASH_ORDER_AND_WRONG: &str = "hash order and wrong";
+const REPLIES_BEFORE_SYNC: &str = "replies before sync";
+const PANICS_IN_RECOVERY: &str = "panics in recovery";
+const TIMER_STORM: &str = "timer storm";
 
 /// A register on n1 alone. The other nodes reject requests.
 #[derive(Clone, PartialEq, Eq, Hash)]
-struct Single<const FLAW: u8>(Register);
+struct Single(Register);
 
-impl<const FLAW: u8> Node for Single<FLAW> {
+impl Node for Single {
     type Message = u64;
     type Record = u64;
     type Spec = Register;
 
-    fn start(_: &mut Io<Self>, recovered: Vec<u64>) -> Self {
-        assert!(FLAW != PANICS_IN_RECOVERY || recovered.is_empty(), "cannot recover");
+    fn start(io: &mut Io<Self>, recovered: Vec<u64>) -> Self {
+        assert!(!io.has_flag(PANICS_IN_RECOVERY) || recovered.is_empty(), "cannot recover");
         let mut register = Register::default();
         recovered.into_iter().for_each(|value| _ = register.apply(&Write(value)));
         Self(register)
     }
 
     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
-        if FLAW == TIMER_STORM {
+        if io.has_flag(TIMER_STORM) {
             return io.set_timer(0, Duration::ZERO);
         }
         let Input::Request(id, request) = input else { return };
-        match FLAW {
+        let flaws =
+            [SILENT, REJECTS_ALL, UNKNOWN_REQUEST, UNKNOWN_NODE, HASH_ORDER, HASH_ORDER_AND_WRONG];
+        match flaws.into_iter().find(|flaw| io.has_flag(flaw)).unwrap_or_default() {
             SILENT => return,
             REJECTS_ALL => return io.reject(id),
             UNKNOWN_REQUEST => io.reply(id + 1_000, 0),
@@ -72,10 +73,10 @@ impl<const FLAW: u8> Node for Single<FLAW> {
         if let Write(value) = request {
             io.append(value);
         }
-        let response = self.0.apply(&request) + u64::from(FLAW == HASH_ORDER_AND_WRONG);
-        match FLAW {
-            REPLIES_BEFORE_SYNC => io.reply(id, response),
-            _ => io.reply_after_sync(id, response),
+        let response = self.0.apply(&request) + u64::from(io.has_flag(HASH_ORDER_AND_WRONG));
+        match io.has_flag(REPLIES_BEFORE_SYNC) {
+            true => io.reply(id, response),
+            false => io.reply_after_sync(id, response),
         }
     }
 }
@@ -102,7 +103,7 @@ fn example_has_fewer_than_100_lines() {
 #[test]
 fn sim_finds_shrinks_and_saves_the_register_bug() {
     let dir = tempdir().unwrap();
-    let failure = sim::<Abd<false>>(&dir).seeds(5_000).run().unwrap_err();
+    let failure = sim::<Abd>(&dir).seeds(5_000).run().unwrap_err();
     assert_eq!(failure.violation.property, "linearizability", "{failure}");
     let path = failure.scenario.clone().unwrap();
     assert!(fs::read_to_string(&path).unwrap().matches("action:").count() <= 6, "{failure}");
@@ -118,7 +119,7 @@ fn sim_finds_shrinks_and_saves_the_register_bug() {
     );
 
     // A later run replays the regression before any seed, and `check` panics with the command.
-    let later = sim::<Abd<false>>(&dir).seeds(1);
+    let later = sim::<Abd>(&dir).seeds(1);
     let panic = catch_unwind(AssertUnwindSafe(|| later.check())).unwrap_err();
     assert!(panic.downcast_ref::<String>().unwrap().trim_end().ends_with(&command));
     // An editor's byte order mark and line endings do not matter.
@@ -127,66 +128,67 @@ fn sim_finds_shrinks_and_saves_the_register_bug() {
         format!("\u{feff}{}", fs::read_to_string(&path).unwrap().replace('\n', "\r\n")),
     )
     .unwrap();
-    let fixed = sim::<Abd<true>>(&dir).nodes(3..=5).run().unwrap();
+    let fixed = sim::<Abd>(&dir).flag("write back").nodes(3..=5).run().unwrap();
     assert_eq!((fixed.regressions, fixed.swept.seeds), (1, 200));
 }
 
 #[test]
 fn model_finds_the_register_bug_and_sim_replays_it() {
     let dir = tempdir().unwrap();
-    let model = Model::<Abd<false>>::new().directory(dir.path());
+    let model = Model::<Abd>::new().directory(dir.path());
     let failure = model.request(1, Write(7)).request(1, Read).request(2, Read).run().unwrap_err();
     assert_eq!(failure.violation.property, "linearizability", "{failure}");
     assert!(failure.report.as_ref().unwrap().exists());
-    let replayed = sim::<Abd<false>>(&dir).replay(failure.scenario.as_ref().unwrap()).unwrap_err();
+    let replayed = sim::<Abd>(&dir).replay(failure.scenario.as_ref().unwrap()).unwrap_err();
     assert_eq!((replayed.violation, replayed.story), (failure.violation, failure.story));
 }
 
 #[test]
 fn model_passes_only_after_a_complete_exploration() {
-    let model = || Model::<Abd<true>>::new().nodes(2).request(1, Write(7)).request(2, Read);
+    let model =
+        || Model::<Abd>::new().flag("write back").nodes(2).request(1, Write(7)).request(2, Read);
     let states = model().run().unwrap().states;
     for faulty in [model().losses(1), model().duplicates(1), model().crashes(1)] {
         assert!(faulty.run().unwrap().states > states);
     }
     assert_fails(&model().max_transitions(50).run().unwrap_err(), "incomplete exploration", "50");
     assert_fails(
-        &Model::<Single<SILENT>>::new().request(1, Read).run().unwrap_err(),
+        &Model::<Single>::new().flag(SILENT).request(1, Read).run().unwrap_err(),
         "liveness",
         "every request",
     );
-    assert_fails(&Model::<Single<CORRECT>>::new().run().unwrap_err(), "configuration", "requests");
+    assert_fails(&Model::<Single>::new().run().unwrap_err(), "configuration", "requests");
 }
 
 #[test]
 fn both_engines_find_a_reply_before_the_fsync() {
     let dir = tempdir().unwrap();
-    let model = Model::<Single<REPLIES_BEFORE_SYNC>>::new().directory(dir.path()).crashes(1);
+    let model = Model::<Single>::new().flag(REPLIES_BEFORE_SYNC).directory(dir.path()).crashes(1);
     let found = model.request(1, Write(7)).request(1, Read).run().unwrap_err();
     assert!(found.story.as_ref().is_some_and(|story| story.contains("n1 stops")), "{found}");
-    Model::<Single<CORRECT>>::new().crashes(1).request(1, Write(7)).request(1, Read).check();
+    Model::<Single>::new().crashes(1).request(1, Write(7)).request(1, Read).check();
 
-    let found = failure::<Single<REPLIES_BEFORE_SYNC>>(|sim| sim.seeds(5_000));
+    let found = failure::<Single>(|sim| sim.flag(REPLIES_BEFORE_SYNC).seeds(5_000));
     assert!(found.story.as_ref().is_some_and(|story| story.contains("serves Write")), "{found}");
     assert_eq!(found.violation.property, "linearizability");
-    sim::<Single<REPLIES_BEFORE_SYNC>>(&tempdir().unwrap()).without_crashes().check();
+    sim::<Single>(&tempdir().unwrap()).flag(REPLIES_BEFORE_SYNC).without_crashes().check();
 }
 
 #[test]
 fn liveness_fails_for_a_silent_or_rejecting_system() {
-    assert_fails(&failure::<Single<SILENT>>(|sim| sim), "liveness", "latency");
-    assert_fails(&failure::<Single<REJECTS_ALL>>(|sim| sim), "liveness", "rejected");
-    assert_fails(&failure::<Single<CORRECT>>(|sim| sim.every_node_serves(true)), "liveness", "n2");
+    assert_fails(&failure::<Single>(|sim| sim.flag(SILENT)), "liveness", "latency");
+    assert_fails(&failure::<Single>(|sim| sim.flag(REJECTS_ALL)), "liveness", "rejected");
+    assert_fails(&failure::<Single>(|sim| sim.every_node_serves(true)), "liveness", "n2");
 }
 
 #[test]
 fn nondeterminism_is_reported_with_the_first_differing_event() {
-    let passing = failure::<Single<HASH_ORDER>>(|sim| sim);
+    let passing = failure::<Single>(|sim| sim.flag(HASH_ORDER));
     assert_fails(&passing, "determinism", "second run:");
     assert_fails(&passing, "determinism", "HashMap");
     assert!(passing.replay.as_ref().unwrap().starts_with("HARNESS_SEED=0 "), "{passing}");
     // The violation that was found is kept.
-    let failing = failure::<Single<HASH_ORDER_AND_WRONG>>(|sim| sim);
+    let failing = failure::<Single>(|sim| sim.flag(HASH_ORDER_AND_WRONG));
     assert_fails(&failing, "linearizability", "second run:");
     assert!(is_nondeterministic(&failing.violation) && failing.scenario.is_none());
 }
@@ -194,20 +196,20 @@ fn nondeterminism_is_reported_with_the_first_differing_event() {
 #[test]
 fn misuse_gets_a_message_that_names_the_cause() {
     assert_fails(
-        &failure::<Single<UNKNOWN_REQUEST>>(|sim| sim),
+        &failure::<Single>(|sim| sim.flag(UNKNOWN_REQUEST)),
         "misuse",
         "which no client has sent",
     );
-    assert_fails(&failure::<Single<UNKNOWN_NODE>>(|sim| sim), "misuse", "to n7");
+    assert_fails(&failure::<Single>(|sim| sim.flag(UNKNOWN_NODE)), "misuse", "to n7");
+    assert_fails(&failure::<Single>(|sim| sim.nodes(0..=0)), "configuration", "cluster size");
+    assert_fails(&failure::<Single>(|sim| sim.seeds(0)), "configuration", "no seed");
     assert_fails(
-        &failure::<Single<CORRECT>>(|sim| sim.nodes(0..=0)),
-        "configuration",
-        "cluster size",
+        &failure::<Single>(|sim| sim.flag(PANICS_IN_RECOVERY)),
+        "invariant",
+        "cannot recover",
     );
-    assert_fails(&failure::<Single<CORRECT>>(|sim| sim.seeds(0)), "configuration", "no seed");
-    assert_fails(&failure::<Single<PANICS_IN_RECOVERY>>(|sim| sim), "invariant", "cannot recover");
     assert_fails(
-        &failure::<Single<TIMER_STORM>>(|sim| sim.max_steps(1_000)),
+        &failure::<Single>(|sim| sim.flag(TIMER_STORM).max_steps(1_000)),
         "step limit",
         "1000 steps",
     );
@@ -215,22 +217,20 @@ fn misuse_gets_a_message_that_names_the_cause() {
 
 #[test]
 fn invariants_and_sometimes_assertions_can_fail() {
-    let is_initial =
-        |nodes: &[&Single<CORRECT>]| nodes.iter().all(|node| node.0 == Register::default());
+    let is_initial = |nodes: &[&Single]| nodes.iter().all(|node| node.0 == Register::default());
     assert_fails(&failure(|sim| sim.always("never written", is_initial)), "never written", "n1");
     let model =
         Model::new().directory(tempdir().unwrap().path()).always("never written", is_initial);
     assert_fails(&model.request(1, Write(7)).run().unwrap_err(), "never written", "n1");
 
-    let impossible =
-        failure::<Single<CORRECT>>(|sim| sim.sometimes("four nodes", |nodes| nodes.len() == 4));
+    let impossible = failure::<Single>(|sim| sim.sometimes("four nodes", |nodes| nodes.len() == 4));
     assert_fails(&impossible, "coverage", "[\"four nodes\"]");
-    let summary = sim::<Single<CORRECT>>(&tempdir().unwrap()).run().unwrap().to_string();
+    let summary = sim::<Single>(&tempdir().unwrap()).run().unwrap().to_string();
     assert!(summary.contains("sometimes a read: true"), "{summary}");
 }
 
 #[test]
 fn undecided_history_fails_the_run() {
-    let undecided = failure::<Abd<true>>(|sim| sim.linearizability_budget(Some(1)));
+    let undecided = failure::<Abd>(|sim| sim.flag("write back").linearizability_budget(Some(1)));
     assert_fails(&undecided, "linearizability undecided", "1 steps");
 }

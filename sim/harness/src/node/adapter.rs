@@ -166,7 +166,7 @@ impl<N: Node> System for Adapter<N> {
             if setup.counterexample { 0 } else { shared.seed ^ world.now_us().rotate_left(32) };
         let mut host = Host {
             process: None,
-            io: interface::Io::new(id, setup.nodes, seed),
+            io: interface::Io::new(id, setup.nodes, seed, &setup.checks.flags),
             issued: shared.issued,
             is_counterexample: setup.counterexample,
             unsynced: Vec::new(),

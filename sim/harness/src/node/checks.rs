@@ -18,7 +18,7 @@ const UNDECIDED: &str = "linearizability undecided";
 /// A named predicate of the running nodes.
 pub(super) type Predicate<N> = (&'static str, Arc<dyn Fn(&[&N]) -> bool + Send + Sync>);
 
-/// The configured checks.
+/// The configured checks, with the other options that belong to the test and not to a scenario file.
 #[derive_where(Clone)]
 pub(super) struct Checks<N> {
     pub(super) always: Vec<Predicate<N>>,
@@ -31,6 +31,8 @@ pub(super) struct Checks<N> {
     pub(super) max_steps: u64,
     /// The smallest cluster that shrinking may try.
     pub(super) min_nodes: u32,
+    /// The flags that the nodes can read.
+    pub(super) flags: Vec<&'static str>,
 }
 
 impl<N> Default for Checks<N> {
@@ -43,6 +45,7 @@ impl<N> Default for Checks<N> {
             every_node_serves: false,
             max_steps: 500_000,
             min_nodes: 3,
+            flags: Vec::new(),
         }
     }
 }

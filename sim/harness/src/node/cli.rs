@@ -182,7 +182,7 @@ impl<N: Node> Sim<N> {
     fn identity(&self) -> Identity {
         let settings = [
             ("node", std::any::type_name::<N>().to_string()),
-            ("workload", format!("{:?}", self.workload)),
+            ("workload", format!("{:?} {:?}", self.workload, self.checks.flags)),
         ];
         Identity {
             build: shard::build_id(),

@@ -92,6 +92,7 @@ pub struct Io<N: Node> {
     id: NodeId,
     nodes: u32,
     seed: u64,
+    flags: Vec<&'static str>,
     pub(super) now_us: u64,
     pub(super) uptime_us: u64,
     /// The generator, from its first use on.
@@ -103,11 +104,12 @@ pub struct Io<N: Node> {
 }
 
 impl<N: Node> Io<N> {
-    pub(super) fn new(id: NodeId, nodes: u32, seed: u64) -> Self {
+    pub(super) fn new(id: NodeId, nodes: u32, seed: u64, flags: &[&'static str]) -> Self {
         Self {
             id,
             nodes,
             seed,
+            flags: flags.to_vec(),
             now_us: 0,
             uptime_us: 0,
             random: None,
@@ -131,6 +133,12 @@ impl<N: Node> Io<N> {
     /// Returns the size of the smallest majority of the nodes.
     pub fn majority(&self) -> usize {
         self.nodes as usize / 2 + 1
+    }
+
+    /// Returns whether the test has set this flag with [`Sim::flag`](super::Sim::flag). Use flags to select a configuration of
+    /// the node, or a planted bug.
+    pub fn has_flag(&self, name: &str) -> bool {
+        self.flags.contains(&name)
     }
 
     /// Sends a message, which the network may lose, duplicate, delay or reorder. A message to the node itself is delivered

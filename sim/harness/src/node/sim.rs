@@ -191,6 +191,12 @@ impl<N: Node> Sim<N> {
         self
     }
 
+    /// Sets a flag, which nodes read with [`Io::has_flag`](super::Io::has_flag). By default there is none.
+    pub fn flag(mut self, name: &'static str) -> Self {
+        self.checks.flags.push(name);
+        self
+    }
+
     /// Adds an invariant, which must hold of the running nodes after every step. By default there is none.
     pub fn always(
         mut self,

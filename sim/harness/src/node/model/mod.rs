@@ -125,6 +125,12 @@ impl<N: Node> Model<N> {
         self
     }
 
+    /// Sets a flag, which nodes read with [`Io::has_flag`](super::Io::has_flag). By default there is none.
+    pub fn flag(mut self, name: &'static str) -> Self {
+        self.space.checks.flags.push(name);
+        self
+    }
+
     /// Adds an invariant, which must hold of the nodes in every state. By default there is none.
     pub fn always(
         mut self,

@@ -106,7 +106,7 @@ where
     }
 
     fn io(&self, node: NodeId) -> Io<N> {
-        let mut io = Io::new(node, self.space.nodes, 0);
+        let mut io = Io::new(node, self.space.nodes, 0, &self.space.checks.flags);
         io.keeps_notes = false;
         io
     }
