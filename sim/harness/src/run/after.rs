@@ -142,7 +142,11 @@ impl<S: Judged> Run<'_, S> {
         self.check_properties();
         match self.violation {
             Some(_) => self.enter(Phase::Over, "over"),
-            None => self.begin_audit(Phase::Serve, "serve", vec![(node, operation.action.clone())]),
+            None => self.begin_audit(
+                Phase::Serve,
+                "liveness probe",
+                vec![(node, operation.action.clone())],
+            ),
         }
     }
 

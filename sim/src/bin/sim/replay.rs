@@ -44,6 +44,8 @@ pub fn run(args: &ReplayArgs) -> Result<bool> {
     }
     if *json {
         text::print(&format!("{:#}", story::json::<Store>(&scenario, &verdict)))?;
+    } else if let Some(file) = &which.file {
+        text::print(&story::story_of_file::<Store>(file, &scenario, &verdict, text::width()))?;
     } else {
         text::print(&story::story::<Store>(&scenario, &verdict, text::width()))?;
     }
