@@ -231,6 +231,7 @@ const STANDALONE: &[Entry] = &[
         Expect::Exits(0),
         "the shortest step: that one is run by cargo verify itself",
     ),
+    entry("cargo install cargo-fuzz --locked", &[], Expect::Skip, "it installs a program"),
     entry("cargo fuzz list", &[], Expect::Skip, "it needs cargo-fuzz"),
     entry(
         "cargo fuzz run --sanitizer none resp",
@@ -275,6 +276,9 @@ const DATA: &[Entry] = &[
 ];
 
 const HARNESS: &[Entry] = &[
+    entry("cargo new --lib counter", &[], Expect::Skip, "it creates the reader's package"),
+    entry("cargo test counter", &[], Expect::Skip, "raft-example tests the tutorial's code"),
+    entry("cargo test -p raft-example", &[], Expect::Skip, "it is in a step of cargo verify"),
     entry(
         "cargo run -p harness --example checker_speed",
         &["cargo run --example checker_speed -- --operations 2000"],

@@ -55,13 +55,14 @@ const LAYERS: [(&str, &str, &str); 7] = [
     ),
 ];
 /// The packages of the workspace.
-const PACKAGES: [&str; 9] = [
+const PACKAGES: [&str; 10] = [
     "kv/src",
     "sim/src",
     "sim/harness/src",
     "sim/pipes/src",
     "sim/planted/src",
     "sim/mutants/src",
+    "sim/raft-example/src",
     "model/src",
     "tests/src",
     "tests/verify/src",

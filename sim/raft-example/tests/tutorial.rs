@@ -1,0 +1,108 @@
+//! The code of `docs/testing/tutorial.md`, and tests of what that page says.
+
+use harness::{
+    Input, Io, Model, Node, Sim,
+    node::{NodeId, RequestId},
+    specs::{Counter, CounterRequest},
+};
+
+const PRIMARY: NodeId = 1;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Message {
+    Forward(RequestId, CounterRequest),
+    Answer(RequestId, u64),
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Server<const FIXED: bool> {
+    /// The ids of the increments, in order. The count is their number.
+    log: Vec<RequestId>,
+}
+
+impl<const FIXED: bool> Node for Server<FIXED> {
+    type Message = Message;
+    type Record = RequestId;
+    type Spec = Counter;
+
+    fn start(_: &mut Io<Self>, recovered: Vec<RequestId>) -> Self {
+        Self { log: recovered }
+    }
+
+    fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
+        match input {
+            Input::Request(id, request) => io.send(PRIMARY, Message::Forward(id, request)),
+            Input::Message(from, Message::Forward(id, request)) => {
+                if FIXED && let Some(index) = self.log.iter().position(|&logged| logged == id) {
+                    return io.send_after_sync(from, Message::Answer(id, index as u64 + 1));
+                }
+                if request == CounterRequest::Increment {
+                    self.log.push(id);
+                    io.append(id);
+                }
+                io.send_after_sync(from, Message::Answer(id, self.log.len() as u64));
+            }
+            Input::Message(_, Message::Answer(id, count)) => io.reply(id, count),
+            Input::Timer(_) | Input::Synced(_) => {}
+        }
+    }
+}
+
+#[test]
+fn counter_is_linearizable() {
+    Sim::<Server<true>>::new().nodes(2..=3).check();
+}
+
+#[test]
+fn counter_is_linearizable_in_every_order() {
+    Model::<Server<true>>::new()
+        .nodes(2)
+        .request(2, CounterRequest::Increment)
+        .request(1, CounterRequest::Read)
+        .duplicates(1)
+        .crashes(1)
+        .check();
+}
+
+#[allow(clippy::print_stdout, reason = "the test runner captures the output")]
+mod page {
+    use super::*;
+
+    const PAGE: &str = include_str!("../../../docs/testing/tutorial.md");
+
+    #[test]
+    fn simulation_finds_the_bug_and_the_fix_passes_its_regression() {
+        let directory = tempfile::tempdir().unwrap();
+        let sim = Sim::<Server<false>>::new().nodes(2..=3).directory(directory.path());
+        let failure = sim.run().unwrap_err();
+        println!("{failure}");
+        assert_eq!(failure.violation.property, "linearizability");
+        let fixed = Sim::<Server<true>>::new().nodes(2..=3).directory(directory.path());
+        let summary = fixed.run().unwrap();
+        println!("{summary}");
+        assert_eq!(summary.regressions, 1);
+    }
+
+    #[test]
+    fn model_finds_the_bug_in_the_same_node() {
+        let directory = tempfile::tempdir().unwrap();
+        let model = Model::<Server<false>>::new().nodes(2).duplicates(1).crashes(1);
+        let model = model.request(2, CounterRequest::Increment).request(1, CounterRequest::Read);
+        let failure = model.directory(directory.path()).run().unwrap_err();
+        println!("{failure}");
+        assert_eq!(failure.violation.property, "linearizability");
+    }
+
+    #[test]
+    fn code_blocks_of_the_page_match_the_tested_code() {
+        let sources =
+            [include_str!("tutorial.rs"), include_str!("raft.rs"), include_str!("../src/lib.rs")];
+        let blocks: Vec<&str> = PAGE.split("```rust\n").skip(1).collect();
+        assert!(!blocks.is_empty());
+        for block in blocks {
+            // The page shows the test before the fix.
+            let code = block.split("```").next().unwrap().replace("<false>", "<true>");
+            assert!(sources.iter().any(|source| source.contains(&code)), "not tested:\n{code}");
+        }
+    }
+}
