@@ -95,7 +95,8 @@ fn json_flag_prints_the_result_as_json() {
 
 #[test]
 fn skipped_checks_are_reported_and_do_not_fail() {
-    let script = r#"case "$*" in *"--test [n-z]*"*) printf '..SKIPPED: no network\n.\n' >&2;; esac"#;
+    let script =
+        r#"case "$*" in *"--test [n-z]*"*) printf '..SKIPPED: no network\n.\n' >&2;; esac"#;
     let (code, out, _) = verify(script, &[], &[]);
     assert_eq!(code, Some(0));
     assert_eq!(last_line(&out), format!("{} passed, 0 failed, 1 skipped", steps()));
