@@ -59,7 +59,7 @@ pub use self::record::{annotation, history, log, tally, trace};
 pub use self::util::{panics, random, text};
 pub use self::{
     check::spec::Spec,
-    node::{Failure, Input, Io, Node, Sim},
+    node::{Failure, Input, Io, Node, NodeId, RequestId, Sim},
 };
 
 /// The imports needed to test a register.

@@ -25,7 +25,7 @@ use crate::{
     record::tally::Topic,
     run::run,
     scenario::sense::{Sense, within},
-    util::text,
+    util::{panics::quiet_this_thread, text},
 };
 
 /// The environment variable that selects one seed.
@@ -354,7 +354,10 @@ impl<N: Node> Sim<N> {
         sweep: &Sweep,
         progress: impl Fn(u64) + Sync,
     ) -> Result<Swept, Box<Failure>> {
-        let run_seed = |seed, keep_text| run::<Adapter<N>>(&self.scenario(seed), keep_text);
+        let run_seed = |seed, keep_text| {
+            quiet_this_thread();
+            run::<Adapter<N>>(&self.scenario(seed), keep_text)
+        };
         sweep::sweep(sweep, run_seed, progress)
             .map_err(|error| Failure::new(CONFIGURATION, error.to_string()))
     }
@@ -386,12 +389,14 @@ impl<N: Node> Sim<N> {
         directory: &Path,
     ) -> Box<Failure> {
         let budget = Budget { time: self.shrink_for, jobs: cores() };
-        let shrunk = shrink::<Adapter<N>>(
-            scenario,
-            budget,
-            |scenario, keep_text| caught(|| run(scenario, keep_text)),
-            |_| {},
-        );
+        let caller = std::thread::current().id();
+        let run_candidate = |scenario: &Scenario<N>, keep_text| {
+            if std::thread::current().id() != caller {
+                quiet_this_thread();
+            }
+            caught(|| run(scenario, keep_text))
+        };
+        let shrunk = shrink::<Adapter<N>>(scenario, budget, run_candidate, |_| {});
         let replayed = shrunk.map(|shrunk| {
             let path = self.output.save(&shrunk.scenario, &shrunk.violation, directory)?;
             self.output.replay(&shrunk.scenario, &path)

@@ -76,7 +76,10 @@ fn format_story<S: Narrated>(
                 push_line(&format!("{:>12}  n{node}, {held}", "final state"), INDENT);
             }
             let what = narrator.named(key.unwrap_or_default(), &violation.what);
-            let key = key.map(|key| format!(" (key {key:?})")).unwrap_or_default();
+            let key = key
+                .filter(|key| !key.is_empty())
+                .map(|key| format!(" (key {key:?})"))
+                .unwrap_or_default();
             push_line(&format!("FAILED {}: {what}{key}", S::property_label(violation.property)), 2);
             if !violation.also.is_empty() {
                 let others = violation.also.iter().map(|other| S::property_label(other));
@@ -100,7 +103,9 @@ fn remarks(lines: &Lines) -> Vec<String> {
         [(lines.omitted_operations, "operations"), (lines.omitted_messages, "messages")]
     {
         if count > 0 {
-            remarks.push(format!("{count} earlier {what} omitted; --log FILE writes every event."));
+            remarks.push(format!(
+                "{count} earlier {what} omitted; the event log (replay --log) has all."
+            ));
         }
     }
     if !lines.omitted_lines.is_empty() {
