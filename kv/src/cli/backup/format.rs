@@ -117,7 +117,7 @@ impl BackupDir {
         ensure!(missing < all, "{display_path} contains no backup");
         ensure!(
             missing == 0,
-            "{display_path} holds an incomplete backup ({} of {all} files); resume it with orrery backup {display_path}",
+            "{display_path} holds an incomplete backup ({} of {all} files); resume it with orrery backup {display_path}, and the same --connect",
             all - missing
         );
         Ok(parts)

@@ -48,7 +48,7 @@ fn removal_event(last: MemberState) -> &'static str {
         MemberState::Joining => "member join cancelled",
         MemberState::Active => "member removed",
         MemberState::Leaving => "member left",
-        MemberState::Evicted => "evicted member replaced; its slots are fully replicated",
+        MemberState::Evicted => "eviction complete; the remaining members hold its slots",
     }
 }
 
@@ -93,7 +93,7 @@ mod tests {
         let replaced = synced(&evicted);
         let event = "member evicted; reassigning its slots";
         assert_eq!(changes(&joined, &evicted, me), [(gone, "b:1", event)]);
-        let event = "evicted member replaced; its slots are fully replicated";
+        let event = "eviction complete; the remaining members hold its slots";
         assert_eq!(changes(&evicted, &replaced, me), [(gone, "b:1", event)]);
 
         let stays = after(&leaving, Change::Cancel(leaving.epoch()));

@@ -1,14 +1,10 @@
-//! Read coordination and read repair. A get queries as many replicas as its level needs, and returns the newest record.
-//!
-//! A write that is in flight or timed out may be on only a minority of the replicas, so one quorum read could return it
-//! and a later one miss it. To prevent that, a coordinator whose responses differ writes the newest record to a
-//! majority *before* it replies (blocking read repair). No later quorum read can then return an older record.
+//! Read coordination. A get queries as many replicas as its level needs, and returns the newest record. If the responses
+//! of a quorum read differ, it first runs a [read repair](super::read_repair).
 //!
 //! At ONE and SESSION, one replica is queried. At SESSION its response counts only if it is at least as new as what the
 //! connection has seen; otherwise the next replica is tried, until none is left.
 //!
-//! Source: Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing Systems" (1995), for the reader's
-//! write-back; Terry et al., "Session Guarantees for Weakly Consistent Replicated Data" (1994).
+//! Source: Terry et al., "Session Guarantees for Weakly Consistent Replicated Data" (1994).
 
 use crate::core::{
     env::{Counter, Env, Failure, Reply},
@@ -52,7 +48,7 @@ impl Shard {
 
     /// Repeats the read under a new operation id, so that late responses to the first read, which may predate a purge,
     /// are ignored.
-    fn read_again(&mut self, get: &Get, verified_upto: Timestamp, env: &mut impl Env) {
+    pub(super) fn read_again(&mut self, get: &Get, verified_upto: Timestamp, env: &mut impl Env) {
         env.note(Counter::ReadDoubted);
         let op = self.issue_op();
         let phase = GetPhase::querying(self.ring.owners(get.slot).clone());
@@ -124,7 +120,7 @@ impl Shard {
     }
 
     /// Replies, or starts read repair, once enough replicas have responded. Returns whether the operation is finished.
-    fn advance_get(&mut self, op: OpId, get: &mut Get, env: &mut impl Env) -> bool {
+    pub(super) fn advance_get(&mut self, op: OpId, get: &mut Get, env: &mut impl Env) -> bool {
         match &mut get.phase {
             GetPhase::Querying { answered, answers } => {
                 if !answered.meets_for_read(get.level) {
@@ -197,33 +193,6 @@ impl Shard {
                 true
             }
         }
-    }
-
-    fn begin_read_repair(
-        &mut self,
-        op: OpId,
-        get: &mut Get,
-        record: Record,
-        mut holding: Tally,
-        stale: Vec<NodeId>,
-        env: &mut impl Env,
-    ) -> bool {
-        let me = self.config.node;
-        if stale.contains(&me) {
-            if self.store_write(get.slot, &get.key, &record, get.verified_upto, env).is_err() {
-                // This node adopted a higher GC horizon since its own response. Nothing would retry the local write, so
-                // repeat the read.
-                self.read_again(get, self.gc.horizon(get.slot), env);
-                return true;
-            }
-            holding.count(me);
-        }
-        for node in stale.into_iter().filter(|node| *node != me) {
-            self.send(node, get.repair_request(op, &record), env);
-        }
-        get.hedges = 0;
-        get.phase = GetPhase::Repairing { record, holding };
-        self.advance_get(op, get, env)
     }
 
     /// Sends the read or the repair to every replica that has not responded, queried or not, with exponential backoff.

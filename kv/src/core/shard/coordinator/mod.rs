@@ -3,4 +3,5 @@
 pub(super) mod fast_path;
 pub(super) mod get;
 pub(super) mod put;
+mod read_repair;
 pub(super) mod scan;
