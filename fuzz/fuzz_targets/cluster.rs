@@ -1,6 +1,6 @@
 #![no_main]
-//! The body is in `sim::commands::fuzz`, where stable Rust replays the corpus. Simulations are built with `--cfg madsim`:
-//! `RUSTFLAGS='--cfg madsim' cargo fuzz run cluster`.
+//! Implemented in `sim::commands::fuzz`, where stable Rust replays the corpus. Simulations are built with `--cfg
+//! madsim`: `RUSTFLAGS='--cfg madsim' cargo fuzz run cluster`.
 
 #[cfg(madsim)]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| sim::commands::fuzz::cluster(data));

@@ -1,8 +1,8 @@
 //! The stateright actor that wraps the core, with [`Out`] as its environment.
 //!
 //! An actor is a node with one shard and a topology. Its recovered journal is stateright's storage. Clients are not
-//! actors: a request arrives, and its reply is observed, within the step that causes it, which gives the store the
-//! least freedom.
+//! actors: a request arrives, and its reply is observed, within the step that causes it, which gives the strictest
+//! real-time order to check against.
 
 use sim::text::as_text::AsText as _;
 use std::{borrow::Cow, sync::Arc, time::Duration};
@@ -32,7 +32,7 @@ pub enum ActorMessage {
     Peer(Message),
     /// A request from a client.
     Ask(RequestId, Request),
-    /// A ring input, from an operator or from a decision.
+    /// An operator's change request, or a decided ring.
     Change(RingInput),
     /// A reply to a client.
     Answer(RequestId, Reply),
@@ -76,8 +76,8 @@ pub struct State {
     pub topology: Topology,
     /// The contents of the journal. Not maintained in models without crashes.
     pub kept: Recovered,
-    /// The journal without its possibly unsynced records, if it has any. Those records may have been sent to peers, but
-    /// no output that depends on their durability has left.
+    /// The durable prefix of the journal, or `None` if the whole journal is durable. The records after it may have been
+    /// sent to peers, but no output that depends on their durability has been sent.
     pub safe: Option<Recovered>,
 }
 
@@ -193,7 +193,9 @@ struct Step<'a> {
     out: &'a mut Out<Node>,
     now: Timestamp,
     entries: Vec<Entry>,
+    /// The rings that the topology published in this step.
     rings: Rings,
+    /// The epochs for which the shard completed its transfers in this step.
     synced: Vec<Epoch>,
 }
 
@@ -266,7 +268,7 @@ impl Publish for Step<'_> {
     }
 }
 
-/// Returns whether a command may leave before records are durable. Timers and key requests to peers may.
+/// Returns whether a command may be released before records are durable: true for timers and for key requests to peers.
 fn leaves_at_once(command: &Command<ActorMessage, Alarm, (), Recovered>) -> bool {
     match command {
         Command::Send(_, ActorMessage::Peer(message)) => {

@@ -52,9 +52,11 @@ impl Level {
 pub struct Load {
     addresses: Vec<SocketAddr>,
     stop: AtomicBool,
+    /// The nodes that clients may use as coordinators.
     nodes: Mutex<Vec<u16>>,
     /// Nodes that are leaving, and so may disconnect.
     leaving: Mutex<BTreeSet<u16>>,
+    /// The number of successful operations.
     done: AtomicU64,
     /// The number of failed requests, by error code.
     failed: Mutex<BTreeMap<String, u64>>,

@@ -58,7 +58,7 @@ impl SlotMap {
         self.fetched_at.is_none_or(|fetched_at| fetched_at.elapsed() > age)
     }
 
-    /// Marks a refresh as running. Returns false if one already is.
+    /// Marks a refresh as running. Returns false if one is already running.
     pub fn begin_refresh(&self) -> bool {
         !self.is_refreshing.swap(true, Ordering::AcqRel)
     }

@@ -61,7 +61,8 @@ pub trait System: Sized + 'static {
         io: Io<Self>,
     ) -> Self::Node;
 
-    /// Opens the system's own journal on the host's disk. Called only if [`Setup::disks`] returns `Some`.
+    /// Opens the system's own journal implementation on the host's disk, instead of the harness's built-in journal.
+    /// Called only if [`Setup::disks`] returns `Some`.
     ///
     /// # Errors
     ///
@@ -119,7 +120,7 @@ pub trait System: Sized + 'static {
         false
     }
 
-    /// Returns whether this message may appear in a story.
+    /// Returns whether this message may appear in a story (a failure trace).
     fn is_told(message: &Self::Message) -> bool {
         let _ = message;
         true

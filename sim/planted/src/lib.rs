@@ -1,6 +1,6 @@
 //! Planted bugs: real mistakes from other stores and from this one, as patches to this code. Each is applied to a copy
-//! of the source tree, where every engine that its patch names must find it. A control run first checks that the
-//! engines find nothing in the unpatched copy.
+//! of the source tree, where every engine (a bug finder, such as the simulation or the model checker) listed in its
+//! header must find it. A control run first checks that the engines find nothing in the unpatched copy.
 
 mod bug_trees;
 mod cache;
@@ -253,7 +253,7 @@ mod tests {
         assert_eq!(ids(&[]).unwrap().len(), all().len());
     }
 
-    /// Every patch outside the shared tree costs a build.
+    /// Most bugs are compiled into one shared tree; every other patch costs a build of its own.
     #[test]
     fn most_patches_share_a_tree() {
         let root = root().unwrap();

@@ -1,4 +1,4 @@
-//! Adaptation of node scenarios to the full-server simulation.
+//! Adaptation of node scenarios (those of the node-level simulation) to the full-server simulation.
 
 use anyhow::{Result, ensure};
 use harness::{
@@ -25,7 +25,7 @@ const DEFAULT_JOURNAL: JournalSpec = JournalSpec {
 /// Slow disks of a node scenario become this many times slower, so that some fsyncs outlast the request timeout.
 const SLOW_DISK_FACTOR: u64 = 3;
 
-/// Faults of single steps and single messages, which do not apply to the servers' tasks and streams.
+/// Faults that target a single step or message. They do not apply to servers, which run tasks and use byte streams.
 pub const UNSUPPORTED_FAULTS: [FaultName; 2] = [FaultName::CrashPoint, FaultName::LongTail];
 
 /// Adapts a scenario to the full-server simulation. Removes the stale node, unsupported faults and ring changes, and
@@ -43,7 +43,7 @@ pub fn fit(scenario: Scenario) -> Scenario {
     }
     // Use small segments: preallocating a large file would dominate the run time.
     cluster.journal.get_or_insert(DEFAULT_JOURNAL);
-    // Servers always use the full ring, which would take minutes at a few slots per round.
+    // Servers always use the full ring, and transferring only a few of its slots per round would take minutes.
     cluster.slots = RING_SIZE;
     let defaults = Bounds::default();
     cluster.config.bounds = Bounds {

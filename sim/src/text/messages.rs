@@ -1,4 +1,4 @@
-//! Descriptions of peer messages, for scripts and stories.
+//! Descriptions of peer messages, for scripts (fixed sequences of steps) and stories (failure traces).
 
 use kv::core::{
     message::{Body, KeyAnswer, KeyRequest, ShardBody, SlotsAnswer, SlotsRequest, TopologyBody},
@@ -45,8 +45,8 @@ pub fn key_of(body: &Body) -> Option<&Key> {
     Some(request.key())
 }
 
-/// Returns a message's name in scripts: its kind and operation. `write 1.0` belongs to the first operation of its
-/// coordinator's first incarnation.
+/// Returns a message's name in scripts: its kind and operation. In `write 1.0`, 1 is the coordinator's incarnation, and
+/// 0 is the operation's sequence number within it.
 pub fn name(body: &Body) -> String {
     let name = body.name();
     let with_op = |op: OpId| {

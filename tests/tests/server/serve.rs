@@ -137,7 +137,7 @@ fn peer_port_queues_a_burst_of_connections() {
     let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap();
     let count = allowed.trim().parse::<usize>().unwrap().min(1_500);
     tests::process::raise_file_limit();
-    // While the node accepts none, a connection beyond the backlog would never be established.
+    // A stopped node does not call accept, so only connections that fit in the listen backlog succeed.
     cluster.nodes[0].signal(Signal::STOP);
     let peers: Vec<_> = (0..count).map(|_| stream(cluster.peer_address(0))).collect();
     assert!(peers.iter().all(|peer| peer.peer_addr().is_ok()));

@@ -155,6 +155,7 @@ pub fn run(options: Options) -> Result<()> {
     Ok(())
 }
 
+/// Returns a ring with the same members and the given replication factor.
 fn at_replication(ring: &Ring, replication: usize) -> Ring {
     let addresses: Vec<String> = (1..=replication).map(|n| format!("host{n}:17001")).collect();
     let base = Ring::form(&addresses, replication, RING_SIZE).expect("a small ring");

@@ -61,7 +61,7 @@ impl Body {
         }
     }
 
-    /// Returns whether the message may leave before the sender's records are durable. This holds for single-key
+    /// Returns whether the message may be sent before the sender's records are durable. This holds for single-key
     /// requests and for clock probes.
     pub fn is_independent_of_records(&self) -> bool {
         matches!(

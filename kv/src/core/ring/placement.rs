@@ -1,9 +1,9 @@
 //! Token placement: the best slot for a joining member's next token.
 //!
-//! A new token takes over the slots between the previous token and itself, and also the earlier slots that reach it
-//! past fewer than R other members. The last replica of each such slot loses it. The only free choice is thus how to
-//! split one gap. The cost of that choice is a parabola, so the best slot of each gap is found without trying its
-//! slots.
+//! A new token takes over the slots between the previous token and itself (its gap), and also the earlier slots whose
+//! clockwise walk reaches it after fewer than R other members. The last replica of each such slot loses it. The only
+//! free choice is thus how to split one gap. The cost of that choice is quadratic in the split point, so the best slot
+//! of each gap has a closed form.
 
 use super::layout::Layout;
 
@@ -21,18 +21,22 @@ pub struct Weights {
 pub struct TokenSearch<'a> {
     layout: &'a Layout,
     joiner: usize,
+    /// The replication factor R, capped below the number of members.
     depth: usize,
     weights: Weights,
     /// Each member's replicated slots minus its fair share.
     excess: Vec<f64>,
     /// The same, for the slots of which the member is first replica.
     excess_firsts: Vec<f64>,
+    /// For each gap, the member that stops replicating it if the joiner becomes a replica.
     losers: Vec<Option<usize>>,
 }
 
 /// The slots that a token takes from the gaps before its own.
 struct Takeover {
+    /// The number of slots that each member loses.
     lost: Vec<f64>,
+    /// The members that lose any slots.
     losers: Vec<usize>,
     /// For each member, the gap whose walk last encountered it.
     last_seen_in: Vec<usize>,
@@ -60,7 +64,7 @@ impl<'a> TokenSearch<'a> {
         Self { layout, joiner, depth, weights, excess, excess_firsts, losers }
     }
 
-    /// Returns the free slot with the lowest cost, preferring slots by which the joiner gains any load.
+    /// Returns the free slot with the lowest cost, preferring slots that give the joiner some load.
     pub fn best(&self) -> Option<usize> {
         let members = self.layout.members();
         let mut takeover = Takeover {

@@ -24,7 +24,7 @@ pub struct Topology {
     pub(super) pending: BTreeMap<Change, Epoch>,
     /// The members that the failure detector considers permanently down.
     pub(super) gone: BTreeSet<NodeId>,
-    /// The joiners that the failure detector considers dead. One that has since become active is not evicted.
+    /// The joiners that the failure detector considers dead. A joiner that has since become active is not evicted.
     pub(super) dead_joiners: BTreeSet<NodeId>,
     /// Whether this node has withdrawn its join. That has no effect once it is active.
     pub(super) has_withdrawn: bool,
@@ -32,10 +32,10 @@ pub struct Topology {
     pub(super) proposer: Proposer,
     /// This node's role in the current ring.
     pub(super) role: Role,
-    /// Whether the fetch timer is armed. At most one timer of each kind is.
+    /// Whether the fetch timer is armed. At most one timer of each kind is armed at a time.
     pub(super) fetch_armed: bool,
     pub(super) report_armed: bool,
-    /// Set after a pause, until a majority has confirmed the ring.
+    /// Set after a process pause, until a majority has confirmed the ring.
     pub(super) confirmation: Option<Confirmation>,
     pub(super) confirm_armed: bool,
 }
@@ -43,7 +43,7 @@ pub struct Topology {
 /// A node's role in its ring, with the state that the role needs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Role {
-    /// A member of a final ring, with nothing to do.
+    /// A member of a final (non-joint) ring: no change is in progress.
     Stable,
     /// A member of a joint ring.
     Joint(Joint),
@@ -56,7 +56,7 @@ pub(super) enum Role {
 pub(super) struct Joint {
     /// The local shards that have completed their transfers.
     pub(super) shards_done: BTreeSet<u16>,
-    /// The members that must report; `synced` holds those that have.
+    /// The members that must report their transfers complete; `synced` holds those that have.
     pub(super) reporters: BTreeSet<NodeId>,
     pub(super) synced: BTreeSet<NodeId>,
     /// The number of reports sent, or `None` if this node has nothing to report yet.
@@ -68,7 +68,7 @@ pub(super) struct Joint {
 pub(super) struct NonMember {
     /// The members that are known to have this ring.
     pub(super) informed: BTreeSet<NodeId>,
-    /// The number of rounds in which this node has requested their rings.
+    /// The number of rounds in which this node has requested the members' rings.
     pub(super) reports: usize,
 }
 
@@ -91,7 +91,7 @@ impl Role {
 /// The confirmation of the ring since the last pause.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Confirmation {
-    /// The current era. Responses to requests of an earlier era do not count.
+    /// The current era (pause generation). Responses to requests of an earlier era do not count.
     pub(super) era: u64,
     /// The members that have confirmed the current ring.
     pub(super) confirmed_by: BTreeSet<NodeId>,

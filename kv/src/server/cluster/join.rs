@@ -271,7 +271,7 @@ impl<E: Into<anyhow::Error>> From<E> for JoinError {
 ///
 /// # Errors
 ///
-/// A member rejects the join for good, or no address belongs to a compatible node.
+/// A member rejects the join permanently, or no address belongs to a compatible node.
 pub async fn join_any(join: &Join, members: &[String]) -> Result<Arc<Ring>> {
     let mut attempts = JoinSet::new();
     for member in members.iter().filter(|member| **member != join.address) {

@@ -101,14 +101,15 @@ pub trait Narrator<S: Judged>: Sized {
         Some(S::show_message(message.message))
     }
 
-    /// Formats a message that [`Narrator::message`] omits, but whose fate the failure depends on.
+    /// Formats a message that [`Narrator::message`] omits, but whose fate (whether and when it is delivered) causes the
+    /// failure.
     fn necessary_message(&self, verdict: &Verdict<S>, message: &Message<'_, S::Message>) -> String {
         let _ = verdict;
         S::show_message(message.message)
     }
 
     /// Rewrites a journal entry, given as [`crate::system::System::show_entry`] formats it, or returns `None` to omit
-    /// it. If some entry names the story's key in quotes, the story has already omitted those that do not.
+    /// it. If any entry contains the story's key in quotes, only such entries are passed to this method.
     fn entry(&self, text: &str) -> Option<String> {
         Some(text.to_string())
     }
