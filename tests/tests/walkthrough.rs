@@ -204,9 +204,9 @@ const STANDALONE: &[Entry] = &[
         Expect::Exits(0),
         "only lists the steps",
     ),
-    entry("orrery backup", &[], How::Not, "only the name of a command"),
-    entry("orrery restore", &[], How::Not, "only the name of a command"),
-    entry("cargo test", &[], How::Not, "this test is part of it"),
+    entry("orrery backup", &[], Expect::Skip, "only the name of a command"),
+    entry("orrery restore", &[], Expect::Skip, "only the name of a command"),
+    entry("cargo test", &[], Expect::Skip, "this test is part of it"),
     entry("cargo verify --only unit", &[], Expect::Skip, "it is a step of cargo verify"),
     entry("cargo verify --only processes", &[], Expect::Skip, "this test is part of it"),
     entry(
