@@ -8,6 +8,7 @@ use std::{
     collections::HashSet,
     fs,
     panic::{AssertUnwindSafe, catch_unwind},
+    process::ExitCode,
     time::Duration,
 };
 
@@ -227,6 +228,47 @@ fn invariants_and_sometimes_assertions_can_fail() {
     assert_fails(&impossible, "coverage", "[\"four nodes\"]");
     let summary = sim::<Single>(&tempdir().unwrap()).run().unwrap().to_string();
     assert!(summary.contains("sometimes a read: true"), "{summary}");
+}
+
+#[test]
+fn liveness_limit_also_applies_to_a_late_success() {
+    let limit = Some(Duration::from_micros(1));
+    assert_fails(
+        &failure::<Abd>(|sim| sim.flag("write back").liveness(limit)),
+        "liveness",
+        "answered too late",
+    );
+}
+
+#[test]
+fn misspelled_flag_fails_the_sweep() {
+    assert_fails(&failure::<Single>(|sim| sim.flag("slient")), "configuration", "\"slient\"");
+}
+
+#[test]
+fn command_line_exit_codes_follow_the_verdict() {
+    let dir = tempdir().unwrap();
+    let file = |name: &str| dir.path().join(name).to_str().unwrap().to_string();
+    let main = |flag, arguments: &[&str]| {
+        sim::<Abd>(&dir).flag(flag).main_with([&["register"], arguments].concat())
+    };
+    let [passed, failed, invalid] = [0, 1, 2].map(ExitCode::from);
+    for part in ["1", "2"] {
+        assert_eq!(
+            main(
+                "write back",
+                &["--seeds", "9", "--shard", &format!("{part}/2"), "--out", &file(part)]
+            ),
+            passed
+        );
+    }
+    assert_eq!(main("write back", &["merge", &file("1"), &file("2")]), passed);
+    assert_eq!(main("write back", &["merge", &file("1")]), invalid);
+    assert_eq!(main("other", &["merge", &file("1"), &file("2")]), invalid);
+    assert_eq!(main("write back", &["replay", &file("missing.ron")]), invalid);
+    assert_eq!(main("other", &["sweep", "--seeds", "5000"]), failed);
+    // The shrunk scenario is now a regression.
+    assert_eq!(main("other", &["--seeds", "1"]), failed);
 }
 
 #[test]

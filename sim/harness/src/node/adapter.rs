@@ -44,6 +44,9 @@ use crate::{
 /// The prefix under which a tally counts the evaluations of a "sometimes" assertion.
 pub(super) const SOMETIMES: &str = "sometimes ";
 
+/// The prefix under which a tally counts the steps that read a flag.
+pub(super) const FLAG: &str = "flag ";
+
 /// The [`System`] whose nodes are `N`.
 pub(super) struct Adapter<N>(PhantomData<N>);
 
@@ -274,6 +277,9 @@ impl<N: Node> Watch<Adapter<N>> for Observer {
         let Some(host) = hosts.node(node) else { return Ok(()) };
         let StepReport { notes, mut assertions, violation } = host.report.take();
         host.keeps_notes.set(scene.log.keeps_text());
+        for (flag, _) in host.io.flags.iter().filter(|(_, is_read)| is_read.take()) {
+            scene.tally.add_checks(format!("{FLAG}{flag}"), 1);
+        }
         for text in notes {
             scene.log.annotate(scene.at_us, || Annotation::Note { node, text });
         }

@@ -10,7 +10,7 @@ use super::{
     adapter::Adapter,
     failure::{self, CONFIGURATION, Failure, run_repeatably},
     interface::Node,
-    sim::{Sim, Summary, check_coverage, cores},
+    sim::{Sim, Summary, cores},
     workload::Scenario,
 };
 use crate::{
@@ -20,7 +20,7 @@ use crate::{
         sweep::{Sweep, Swept},
     },
     story::{self, timeline},
-    util::{panics::quiet_panics, text},
+    util::text,
 };
 
 /// Simulates the system under faults, and checks it. Without a command, runs a sweep.
@@ -43,7 +43,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run many seeds, and shrink the first that fails.
+    /// Replay the regressions, run many seeds, and shrink the first that fails.
     Sweep(SweepArgs),
     /// Run one seed or scenario file, and print its story.
     Replay {
@@ -110,6 +110,8 @@ fn invalid(error: impl ToString) -> Box<Failure> {
 impl<N: Node> Sim<N> {
     /// Runs the simulation as a program, with the commands `sweep` (the default), `replay`, `shrink` and `merge`. Return
     /// the result from `main`: it is 0 if the checks pass, 1 if one fails, and 2 on invalid usage.
+    ///
+    /// Its flags replace the `HARNESS_` environment variables, which it does not read.
     #[must_use = "return it from `main`, or the program exits with 0 on a failure"]
     pub fn main(self) -> ExitCode {
         self.main_with(std::env::args_os())
@@ -122,7 +124,6 @@ impl<N: Node> Sim<N> {
         arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>,
     ) -> ExitCode {
         let cli = Cli::parse_from(arguments);
-        quiet_panics();
         self.output.is_command_line = true;
         let printed = match self.validate().and_then(|()| self.execute(&cli)) {
             Ok(printed) => printed,
@@ -156,13 +157,20 @@ impl<N: Node> Sim<N> {
             }
             Some(Command::Merge { files }) => {
                 let merged = shard::merge(files).map_err(invalid)?;
-                if merged.identity != self.identity() {
-                    return Err(invalid(
-                        "the shards come from another build or other settings than this program",
-                    ));
+                let (theirs, ours) = (&merged.identity, self.identity());
+                if *theirs != ours {
+                    let setting = ours
+                        .settings
+                        .keys()
+                        .find(|name| theirs.settings.get(*name) != ours.settings.get(*name));
+                    let difference = setting.map_or("build", String::as_str);
+                    return Err(invalid(format!(
+                        "{} and this program differ in their {difference}",
+                        files[0].display()
+                    )));
                 }
                 self.judge(&merged.swept, &self.output.scratch())?;
-                check_coverage(&merged.swept)?;
+                self.check_coverage(&merged.swept)?;
                 merged.swept
             }
         };
@@ -182,7 +190,8 @@ impl<N: Node> Sim<N> {
     fn identity(&self) -> Identity {
         let settings = [
             ("node", std::any::type_name::<N>().to_string()),
-            ("workload", format!("{:?} {:?}", self.workload, self.checks.flags)),
+            ("flags", format!("{:?}", self.checks.flags)),
+            ("workload", format!("{:?}", self.workload)),
         ];
         Identity {
             build: shard::build_id(),
@@ -198,6 +207,9 @@ impl<N: Node> Sim<N> {
             Sweep { from: args.from, seeds, jobs, stop_at_first: args.shard.is_none(), logs: None };
         let sweep = args.shard.map_or_else(|| all.clone(), |shard| shard.of(&all));
         args.out.iter().try_for_each(shard::prepare).map_err(invalid)?;
+        if args.shard.is_none() {
+            self.replay_regressions()?;
+        }
         let bar = if is_quiet { ProgressBar::hidden() } else { ProgressBar::new(sweep.seeds) };
         let swept = self.sweep(&sweep, |done| bar.set_position(done))?;
         bar.finish_and_clear();
@@ -213,7 +225,7 @@ impl<N: Node> Sim<N> {
             };
         }
         self.judge(&swept, &self.output.scratch())?;
-        check_coverage(&swept)?;
+        self.check_coverage(&swept)?;
         Ok(swept)
     }
 
@@ -254,11 +266,12 @@ impl<N: Node> Sim<N> {
 }
 
 fn failure_json(failure: &Failure) -> Value {
-    let Failure { violation, scenario, report, replay, .. } = failure;
+    let Failure { violation, seed, scenario, report, replay, .. } = failure;
     let path =
         |path: &Option<PathBuf>| path.as_ref().map(|path| path.to_string_lossy().into_owned());
     json!({
         "verdict": "failed",
+        "seed": seed,
         "violation": { "property": violation.property, "also": violation.also, "what": violation.what, "key": violation.key },
         "scenario": path(scenario),
         "report": path(report),

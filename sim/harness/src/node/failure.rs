@@ -15,7 +15,7 @@ use crate::{
     },
     run::{Verdict, run},
     story::{story, story_of_file, timeline},
-    util::text,
+    util::{panics::quiet_this_thread, text},
 };
 
 /// The environment variable that names a scenario file to replay instead of a search.
@@ -32,6 +32,8 @@ pub struct Failure {
     /// The violated property. It is `linearizability`, `liveness`, `determinism`, `invariant` (a panic), `misuse`,
     /// `coverage`, `configuration`, a limit that was exceeded, or the name of one of your invariants.
     pub violation: Violation,
+    /// The seed that failed, if a sweep found the failure. The story is that of its shrunk scenario.
+    pub seed: Option<u64>,
     /// The story of the failing run, if it has one.
     pub story: Option<String>,
     /// The file of the failing scenario, if it is reproducible.
@@ -51,7 +53,14 @@ impl Failure {
 
 impl From<Violation> for Box<Failure> {
     fn from(violation: Violation) -> Self {
-        Box::new(Failure { violation, story: None, scenario: None, report: None, replay: None })
+        Box::new(Failure {
+            violation,
+            seed: None,
+            story: None,
+            scenario: None,
+            report: None,
+            replay: None,
+        })
     }
 }
 
@@ -61,6 +70,7 @@ impl fmt::Display for Failure {
             Some(story) => write!(f, "{}", story.trim_end())?,
             None => write!(f, "FAILED {}", self.violation)?,
         }
+        self.seed.iter().try_for_each(|seed| write!(f, "\nfound at  seed {seed}"))?;
         for (label, path) in [("scenario", &self.scenario), ("report", &self.report)] {
             path.iter().try_for_each(|path| write!(f, "\n{label:<9} {}", path.display()))?;
         }
@@ -146,7 +156,7 @@ impl Output {
         write(&path, &text).map_err(|error| {
             Failure::new(
                 violation.property,
-                format!("{}; {}", violation.what, error.violation.what),
+                format!("{}\nAlso {}", violation.what, error.violation.what),
             )
         })?;
         Ok(path)
@@ -170,6 +180,7 @@ impl Output {
         let replay = self.command(SCENARIO_VARIABLE, &path.to_string_lossy(), "replay");
         Err(Box::new(Failure {
             violation,
+            seed: None,
             story: Some(story),
             scenario: Some(path),
             report,
@@ -184,7 +195,11 @@ pub(super) fn run_repeatably<N: Node>(
 ) -> Result<Verdict<Adapter<N>>, Box<Failure>> {
     let run = |keep_text| caught(|| run::<Adapter<N>>(scenario, keep_text));
     let verdict = run(true);
-    match recheck(verdict.hash, verdict.violation.clone(), run) {
+    let rerun = |keep_text| {
+        quiet_this_thread();
+        run(keep_text)
+    };
+    match recheck(verdict.hash, verdict.violation.clone(), rerun) {
         Some(violation) if is_nondeterministic(&violation) => Err(violation.into()),
         _ => Ok(verdict),
     }

@@ -1,6 +1,7 @@
 //! The interface between a node and the harness: the [`Node`] trait, its inputs, and the [`Io`] through which it acts.
 
 use std::{
+    cell::Cell,
     fmt::{Debug, Display},
     ops::RangeInclusive,
     time::Duration,
@@ -92,7 +93,8 @@ pub struct Io<N: Node> {
     id: NodeId,
     nodes: u32,
     seed: u64,
-    flags: Vec<&'static str>,
+    /// The flags that are set, each with whether the node has read it since the last report.
+    pub(super) flags: Vec<(&'static str, Cell<bool>)>,
     pub(super) now_us: u64,
     pub(super) uptime_us: u64,
     /// The generator, from its first use on.
@@ -109,7 +111,7 @@ impl<N: Node> Io<N> {
             id,
             nodes,
             seed,
-            flags: flags.to_vec(),
+            flags: flags.iter().map(|flag| (*flag, Cell::new(false))).collect(),
             now_us: 0,
             uptime_us: 0,
             random: None,
@@ -138,7 +140,11 @@ impl<N: Node> Io<N> {
     /// Returns whether the test has set this flag with [`Sim::flag`](super::Sim::flag). Use flags to select a configuration of
     /// the node, or a planted bug.
     pub fn has_flag(&self, name: &str) -> bool {
-        self.flags.contains(&name)
+        self.flags
+            .iter()
+            .find(|(flag, _)| *flag == name)
+            .map(|(_, is_read)| is_read.set(true))
+            .is_some()
     }
 
     /// Sends a message, which the network may lose, duplicate, delay or reorder. A message to the node itself is delivered

@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{
-    adapter::{Adapter, SOMETIMES},
+    adapter::{Adapter, FLAG, SOMETIMES},
     checks::Checks,
     failure::{self, CONFIGURATION, Failure, Output, SCENARIO_VARIABLE},
     interface::Node,
@@ -85,9 +85,13 @@ impl fmt::Display for Summary {
             f,
             "\n{seconds} s simulated, {faults} faults, {requests} requests, of which {answered} succeeded"
         )?;
-        tally.checks().try_for_each(|(name, count)| match name.strip_prefix(SOMETIMES) {
-            Some(event) => write!(f, "\n  {name}: true {} times", tally.count(Topic::Event, event)),
-            None => write!(f, "\n  {name}: {count} checks"),
+        tally.checks().filter(|(name, _)| !name.starts_with(FLAG)).try_for_each(|(name, count)| {
+            match name.strip_prefix(SOMETIMES) {
+                Some(event) => {
+                    write!(f, "\n  {name}: true {} times", tally.count(Topic::Event, event))
+                }
+                None => write!(f, "\n  {name}: {count} checks"),
+            }
         })
     }
 }
@@ -191,7 +195,8 @@ impl<N: Node> Sim<N> {
         self
     }
 
-    /// Sets a flag, which nodes read with [`Io::has_flag`](super::Io::has_flag). By default there is none.
+    /// Sets a flag, which nodes read with [`Io::has_flag`](super::Io::has_flag). A sweep fails if no node reads it, which catches a
+    /// misspelling. Scenario files do not record flags. By default there is none.
     pub fn flag(mut self, name: &'static str) -> Self {
         self.checks.flags.push(name);
         self
@@ -244,7 +249,7 @@ impl<N: Node> Sim<N> {
         self
     }
 
-    /// Sets the real time, at most a day, that shrinking a failure may take. Default: 20 s.
+    /// Sets the real time that shrinking a failure may take, capped at a day. Default: 20 s.
     pub fn shrink_for(mut self, limit: Duration) -> Self {
         self.shrink_for = limit.min(Duration::from_secs(86_400));
         self
@@ -298,7 +303,7 @@ impl<N: Node> Sim<N> {
         let swept = self.sweep(&sweep, |_| {})?;
         self.judge(&swept, &self.output.regressions())?;
         if seed.is_none() {
-            check_coverage(&swept)?;
+            self.check_coverage(&swept)?;
         }
         Ok(Summary { regressions, swept })
     }
@@ -328,7 +333,7 @@ impl<N: Node> Sim<N> {
         check().map_err(|error| Failure::new(CONFIGURATION, error.to_string()))
     }
 
-    fn replay_regressions(&self) -> Result<usize, Box<Failure>> {
+    pub(super) fn replay_regressions(&self) -> Result<usize, Box<Failure>> {
         let directory = self.output.regressions();
         let entries = match fs::read_dir(&directory) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(0),
@@ -362,11 +367,37 @@ impl<N: Node> Sim<N> {
             .map_err(|error| Failure::new(CONFIGURATION, error.to_string()))
     }
 
+    /// Fails if a "sometimes" assertion was evaluated and never true, or a flag was never read.
+    pub(super) fn check_coverage(&self, swept: &Swept) -> Result<(), Box<Failure>> {
+        let is_read = |flag: &&&str| {
+            swept.tally.checks().any(|(name, _)| name.strip_prefix(FLAG) == Some(flag))
+        };
+        if let Some(flag) = self.checks.flags.iter().find(|flag| !is_read(flag)) {
+            return Err(Failure::new(
+                CONFIGURATION,
+                format!("the flag {flag:?} is set, but no node has read it"),
+            ));
+        }
+        let evaluated = swept.tally.checks().filter_map(|(name, _)| name.strip_prefix(SOMETIMES));
+        let never: Vec<&str> =
+            evaluated.filter(|name| swept.tally.count(Topic::Event, name) == 0).collect();
+        match never.is_empty() {
+            true => Ok(()),
+            false => Err(Failure::new(
+                "coverage",
+                format!("never true in {} seeds: {never:?}", swept.seeds),
+            )),
+        }
+    }
+
     /// Fails if a seed has failed. It shrinks the first one, and saves the result in `directory`.
     pub(super) fn judge(&self, swept: &Swept, directory: &Path) -> Result<(), Box<Failure>> {
         let Some(failed) = swept.failed.first() else {
             return if swept.seeds == 0 {
-                Err(Failure::new(CONFIGURATION, "no seed was run"))
+                Err(Failure::new(
+                    CONFIGURATION,
+                    format!("no seed was run; `seeds` and {SEEDS_VARIABLE} must be at least 1"),
+                ))
             } else {
                 Ok(())
             };
@@ -378,6 +409,7 @@ impl<N: Node> Sim<N> {
         let by_seed =
             || self.output.command(SEED_VARIABLE, &failed.seed.to_string(), "replay --seed");
         failure.replay.get_or_insert_with(by_seed);
+        failure.seed = Some(failed.seed);
         Err(failure)
     }
 
@@ -411,19 +443,6 @@ impl<N: Node> Sim<N> {
                 );
                 Violation { what, also: vec![DETERMINISM], ..violation.clone() }.into()
             }
-        }
-    }
-}
-
-/// Fails if a "sometimes" assertion was evaluated and never true.
-pub(super) fn check_coverage(swept: &Swept) -> Result<(), Box<Failure>> {
-    let evaluated = swept.tally.checks().filter_map(|(name, _)| name.strip_prefix(SOMETIMES));
-    let never: Vec<&str> =
-        evaluated.filter(|name| swept.tally.count(Topic::Event, name) == 0).collect();
-    match never.is_empty() {
-        true => Ok(()),
-        false => {
-            Err(Failure::new("coverage", format!("never true in {} seeds: {never:?}", swept.seeds)))
         }
     }
 }

@@ -196,6 +196,10 @@ impl<S: Judged> Run<'_, S> {
             {
                 reason
             }
+            // Only an operator's own limit also applies to a success.
+            _ if self.operator.audit_limit_us().is_some() && self.world.at() > self.deadline() => {
+                "answered too late"
+            }
             _ => {
                 self.audit.pop_front();
                 self.audit_since = self.world.at();
@@ -213,7 +217,7 @@ impl<S: Judged> Run<'_, S> {
             let message = format!(
                 "after healing, {failed} {action:?} within {}: {reason}. The healed network has a one-way latency of up to \
                  {}, an fsync takes up to {}, and clients time out after {}",
-                length(self.world.at() - self.audit_since),
+                length(self.deadline() - self.audit_since),
                 length(self.world.network.max_latency_us()),
                 length(cluster.sync_us().1),
                 length(S::patience_us(cluster)),
