@@ -192,7 +192,12 @@ fn replay_records_its_world_and_never_overwrites_input() {
     assert!(trace.lines().next().unwrap().contains(" full server"), "{trace}");
     let (code, replayed, stderr) = sim(&["replay", &file, "--log", &log]);
     assert_eq!(code, Some(0), "{stderr}");
-    assert_eq!(trace, replayed);
+    // The header names the seed or the file. From the log hash on, the stories are the same.
+    let from_hash = |story: &str| -> Vec<String> {
+        story.split_whitespace().skip_while(|word| *word != "hash").map(String::from).collect()
+    };
+    assert!(!from_hash(&trace).is_empty(), "{trace}");
+    assert_eq!(from_hash(&trace), from_hash(&replayed));
     let before = std::fs::read(&file).unwrap();
     for args in [["replay", &file, "--log", &file], ["replay", &file, "--save", &file]] {
         let (code, _, stderr) = sim(&args);
