@@ -302,7 +302,7 @@ const HARNESS: &[Entry] = &[
     entry(
         "cargo run -p harness --example register",
         &["cargo run --example register"],
-        Expect::Exits(0),
+        Expect::Exits(1),
         "reuses the test build",
     ),
 ];

@@ -133,7 +133,7 @@ pub trait System: Sized + 'static {
 
     /// Formats a journal entry for stories and reports. The default is its `Debug` output, cut to 160 characters.
     fn show_entry(entry: &Self::Entry) -> String {
-        crate::record::annotation::truncated(format!("{entry:?}"))
+        crate::util::text::truncated(format!("{entry:?}"))
     }
 
     /// Formats a timer for the event log.

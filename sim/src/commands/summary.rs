@@ -43,10 +43,7 @@ pub fn summary(
         let _ = writeln!(text, "  {}", cells.join("    "));
     }
     let reached = required - missing;
-    let _ = write!(
-        text,
-        "coverage    {reached} of {required} required faults and protocol paths reached"
-    );
+    let _ = write!(text, "coverage    {reached} of {required} required faults and paths reached");
     if missing > 0 {
         text.push_str(" (see --verbose)");
     }

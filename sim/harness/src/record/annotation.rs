@@ -8,18 +8,6 @@ use crate::system::System;
 /// The label under which an annotation is stored as a [`Happened::Said`], with JSON as its text.
 const LABEL: &str = "annotation";
 
-/// The maximum number of characters that [`truncated`] keeps.
-const MAX_CHARS: usize = 160;
-
-/// Cuts a long text to [`MAX_CHARS`] characters and an ellipsis.
-pub(crate) fn truncated(mut text: String) -> String {
-    if let Some((end, _)) = text.char_indices().nth(MAX_CHARS) {
-        text.truncate(end);
-        text.push('…');
-    }
-    text
-}
-
 /// An event for the reader of a story or report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -1,6 +1,6 @@
 //! The phases after the load: healing, convergence, and the final audit.
 
-use super::{Phase, Run, clients::AUDITOR};
+use super::{LIVENESS, Phase, Run, clients::AUDITOR};
 use crate::{
     check::{property::Judged, violation::Violation},
     operator::Operator as _,
@@ -12,8 +12,6 @@ use crate::{
 
 /// The interval between convergence checks, in microseconds.
 const POLL_INTERVAL_US: u64 = 250_000;
-/// The property that is violated if a converged cluster does not serve requests.
-pub const LIVENESS: &str = "liveness";
 
 /// The time limit for one audit operation, as a multiple of the client timeout.
 const AUDIT_TIMEOUTS: u64 = 4;

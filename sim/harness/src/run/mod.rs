@@ -9,7 +9,6 @@ use std::{collections::VecDeque, time::Duration};
 
 use derive_where::derive_where;
 
-pub use self::after::LIVENESS;
 use crate::{
     check::{
         property::{self, Judged},
@@ -24,6 +23,9 @@ use crate::{
     system::{DoneOf, ScenarioOf},
     world::{MISUSE, Turn, Wake, World, network::Sent},
 };
+
+/// The property that is violated if a converged cluster does not serve requests.
+pub const LIVENESS: &str = "liveness";
 
 /// The result of a run.
 #[derive_where(Default)]

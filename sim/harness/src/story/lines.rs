@@ -8,15 +8,11 @@ use super::{
 };
 use crate::{
     fault::{Fault, FaultKind, FaultName},
-    record::{
-        annotation::{Annotation, truncated},
-        history::Outcome,
-        log::Happened,
-    },
+    record::{annotation::Annotation, history::Outcome, log::Happened},
     run::{Verdict, clients::AUDITOR},
     scenario::script::ScriptStep,
     system::ScenarioOf,
-    util::text::{length, ms},
+    util::text::{length, ms, truncated},
     world::network::Fate,
 };
 

@@ -118,6 +118,18 @@ fn fill_lines(
     text + line.trim_end() + "\n"
 }
 
+/// The maximum number of characters that [`truncated`] keeps.
+const MAX_CHARS: usize = 160;
+
+/// Cuts a long text to [`MAX_CHARS`] characters and an ellipsis.
+pub(crate) fn truncated(mut text: String) -> String {
+    if let Some((end, _)) = text.char_indices().nth(MAX_CHARS) {
+        text.truncate(end);
+        text.push('…');
+    }
+    text
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
