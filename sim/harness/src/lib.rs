@@ -34,6 +34,9 @@
 //! first applies a load under [`fault`]s. Then all faults heal: messages are delivered again, although links keep their
 //! base latency. The cluster must converge within the scenario's time limit, and then serve the final requests.
 
+#[macro_use]
+mod aliases;
+
 mod check;
 pub mod disk;
 mod explore;
