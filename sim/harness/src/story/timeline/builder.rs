@@ -180,7 +180,7 @@ impl<'a, S: Narrated> Builder<'a, S> {
                     return;
                 }
                 let item =
-                    self.begin(Kind::Status, &[node], &text, &format!("n{node} is now {text}"));
+                    self.begin(Kind::Status, &[node], &text, &format!("n{node} status: {text}"));
                 if let Some(previous) = self.statuses.insert(node, item) {
                     self.end(previous, State::Ok, "");
                 }
