@@ -55,7 +55,11 @@ pub(crate) fn config_with(
     max_memory: u64,
 ) {
     let appendonly = if settings.data.is_some() { "yes" } else { "no" };
-    let sync = if settings.durability == Durability::Always { "always" } else { "everysec" };
+    let sync = match settings.durability {
+        Durability::Always => "always",
+        Durability::Interval => "everysec",
+        Durability::None => "no",
+    };
     let clients = settings.places.clients.to_string();
     let known = [
         ("save", ""),
