@@ -82,6 +82,9 @@
 
 #[macro_use]
 mod aliases;
+#[doc(hidden)]
+#[macro_use]
+pub mod knobs;
 
 #[cfg(all(feature = "server", not(madsim)))]
 #[allow(clippy::disallowed_types)]

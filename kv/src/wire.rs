@@ -217,7 +217,7 @@ pub fn encode_messages<'a>(messages: impl IntoIterator<Item = &'a Message>, out:
     let mut messages = messages.into_iter().peekable();
     while messages.peek().is_some() {
         let start = begin_frame(out);
-        while out.len() - start < TARGET_FRAME_LEN
+        while out.len() - start < knob!(TARGET_FRAME_LEN)
             && let Some(message) = messages.next()
         {
             append(message, out);

@@ -139,6 +139,7 @@ fn nodes(setup: &Setup) -> scenario::Cluster {
         journal: None,
         opened: 0,
         drill: None,
+        tuning: scenario::Tuning::default(),
         shards: Vec::new(),
     }
 }

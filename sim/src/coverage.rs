@@ -133,6 +133,21 @@ pub enum Sometimes {
     /// A former replica handed over a write at ONE after newer tombstones had been purged.
     #[strum(serialize = "an ok write at one came too late to its owners")]
     BroughtTooLate,
+    /// A node ran several inputs as one batch.
+    #[strum(serialize = "several inputs ran as a batch")]
+    Batched,
+    /// A request took the fast path.
+    #[strum(serialize = "a request took the fast path")]
+    FastPath,
+    /// An event between two state machines of a node was delayed.
+    #[strum(serialize = "a thread was preempted")]
+    Preempted,
+    /// An old response was delivered again during a later round.
+    #[strum(serialize = "an old response arrived again")]
+    AnswerRepeated,
+    /// The failure detectors were checked on a network that had long been healthy.
+    #[strum(serialize = "liveness verdicts were checked")]
+    VerdictsChecked,
 }
 
 /// The condition under which a sweep must cover an event.
@@ -199,7 +214,20 @@ impl Sometimes {
             | Self::HintsRecovered
             | Self::EmptyRead
             | Self::Over
+            | Self::Batched
+            | Self::FastPath
+            | Self::Preempted
+            | Self::AnswerRepeated
+            | Self::VerdictsChecked
             | Self::UnknownRead => ALWAYS,
+        }
+    }
+
+    /// Returns the topic under which the event is counted. A node's scheduler can only count notes.
+    fn topic(self) -> Topic {
+        match self {
+            Self::Batched | Self::FastPath | Self::Preempted | Self::AnswerRepeated => Topic::Note,
+            _ => Topic::Event,
         }
     }
 }
@@ -315,7 +343,7 @@ pub fn gates(only: Option<Level>) -> Vec<Gate> {
     let notes = Counter::VARIANTS.iter().filter(|note| is_required(when_noted(**note)));
     gates.extend(notes.map(|note| Gate::new(Topic::Note, note.name())));
     let events = Sometimes::VARIANTS.iter().filter(|event| is_required(event.when()));
-    gates.extend(events.map(|event| Gate::new(Topic::Event, <&str>::from(event))));
+    gates.extend(events.map(|event| Gate::new(event.topic(), <&str>::from(event))));
     gates
 }
 

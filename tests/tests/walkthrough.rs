@@ -308,7 +308,8 @@ const HARNESS: &[Entry] = &[
 ];
 
 const SIMULATIONS: &[Entry] = &[
-    entry("cargo sim", &["cargo sim --seeds 20"], Expect::Exits(0), FEWER),
+    entry("cargo sim", &["cargo sim --help"], Expect::Exits(0), "the step `mix` of verify runs it"),
+    entry("cargo sim --seeds 400", &["cargo sim --seeds 20"], Expect::Exits(0), FEWER),
     entry(
         "cargo sim --seeds 5000 --nodes 5 --replication 3",
         &["cargo sim --seeds 20 --nodes 5 --replication 3"],

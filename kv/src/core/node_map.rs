@@ -23,7 +23,7 @@ impl<T> NodeMap<T> {
     #[inline]
     fn search(&self, node: NodeId) -> Result<usize, usize> {
         let end = self.0.len().min((node.0 as usize).saturating_add(1));
-        let near = (0..end).rev().take(LINEAR_PROBES).find(|at| self.0[*at].0 == node);
+        let near = (0..end).rev().take(knob!(LINEAR_PROBES)).find(|at| self.0[*at].0 == node);
         near.map_or_else(|| self.0.binary_search_by_key(&node, |(node, _)| *node), Ok)
     }
 

@@ -52,7 +52,7 @@ impl<D: Disk> Log<D> {
         }
         let may_wait = is_busy
             && !self.is_low_on_space()
-            && self.unread_bytes() <= MAX_SEGMENTS_WHILE_BUSY * self.segment_bytes();
+            && self.unread_bytes() <= knob!(MAX_SEGMENTS_WHILE_BUSY) * self.segment_bytes();
         let is_due = !may_wait && (self.is_compacting() || self.needs_compaction(live));
         if is_due && let Some(is_last) = self.compact_live(are_held, take)? {
             return Ok(MaintenanceStep::Cleaned(is_last));
@@ -114,7 +114,7 @@ impl<D: Disk> Log<D> {
         let (mut number, mut page) =
             self.compaction_cursor.filter(|(number, _)| number >= first).unwrap_or((*first, 1));
         let mut bytes = 0;
-        while number <= *last && bytes < COMPACTION_STEP_BYTES {
+        while number <= *last && bytes < knob!(COMPACTION_STEP_BYTES) {
             let head = compact_batch(segment, (number, page), &mut are_held, &mut take)?;
             bytes += head.length;
             (number, page) = (number + 1, page + pages(head.length));

@@ -309,9 +309,9 @@ impl<D: Disk> Log<D> {
         let mut result: Result<(), Error> = Ok(());
         loop {
             let (mut batch, mut size) = (Vec::new(), 0);
-            while let Some(entry) = entries
-                .next_if(|entry| batch.is_empty() || size + size_of(entry) <= MAX_BATCH_BYTES)
-            {
+            while let Some(entry) = entries.next_if(|entry| {
+                batch.is_empty() || size + size_of(entry) <= knob!(MAX_BATCH_BYTES)
+            }) {
                 size += size_of(entry);
                 batch.push(entry);
             }

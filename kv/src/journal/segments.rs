@@ -45,7 +45,7 @@ impl<D: Disk> Log<D> {
         }
         self.unless_failed(|log| match log.preallocate_step(log.next_length) {
             Err(Error::Full { .. }) => {
-                log.low_space_countdown = RETRY_AFTER_SEGMENTS;
+                log.low_space_countdown = knob!(RETRY_AFTER_SEGMENTS);
                 log.discard_partial_segment()?;
                 Ok(false)
             }
@@ -75,26 +75,27 @@ impl<D: Disk> Log<D> {
         if left >= needed {
             return Ok(());
         }
-        let is_long = needed > pages(MAX_BATCH_BYTES as u64) && !self.is_low_on_space();
+        let is_long = needed > pages(knob!(MAX_BATCH_BYTES) as u64) && !self.is_low_on_space();
         let default_length = match is_long {
-            true => LARGE_SEGMENT_BYTES,
+            true => knob!(LARGE_SEGMENT_BYTES),
             false => self.settings.segment_bytes,
         };
         let shortest = ((needed + 1) * PAGE as u64).max(self.settings.segment_bytes);
         let min_length = shortest.max(default_length);
         // The size at which the journal would have FEW_SEGMENTS segments, rounded down to a power of two.
-        let proportional = self.used_bytes() / FEW_SEGMENTS;
+        let proportional = self.used_bytes() / knob!(FEW_SEGMENTS);
         let length = min_length.max(1 << proportional.max(1).ilog2().min(MAX_SEGMENT_BITS));
         let index = match self.find_free(min_length) {
             Some(index) => index,
             None => {
                 // A write is waiting, and the disk may be nearly full. Allocate the minimum, unless there are already
                 // very many segments.
-                let is_crowded = self.used.len() as u64 >= MANY_SEGMENTS && !self.is_low_on_space();
+                let is_crowded =
+                    self.used.len() as u64 >= knob!(MANY_SEGMENTS) && !self.is_low_on_space();
                 let made = if is_crowded { length } else { min_length };
                 match self.allocate_now(made) {
                     Err(Error::Full { .. }) if made > shortest => {
-                        self.low_space_countdown = RETRY_AFTER_SEGMENTS;
+                        self.low_space_countdown = knob!(RETRY_AFTER_SEGMENTS);
                         self.discard_partial_segment()?;
                         match self.find_free(shortest) {
                             Some(index) => index,
@@ -155,12 +156,12 @@ impl<D: Disk> Log<D> {
             }
         };
         if partial.filled < partial.length {
-            let step_bytes = (FILL_BYTES as u64).min(partial.length - partial.filled);
+            let step_bytes = (knob!(FILL_BYTES) as u64).min(partial.length - partial.filled);
             let zeros = vec![0; usize::try_from(step_bytes).expect("at most FILL_BYTES")];
             partial.file.write_at(partial.filled, &zeros).at(place)?;
             partial.filled += step_bytes;
             // Fsync in small steps, because the next batch waits behind this fsync.
-            if partial.filled.is_multiple_of(FSYNC_STEP_BYTES) {
+            if partial.filled.is_multiple_of(knob!(FSYNC_STEP_BYTES)) {
                 partial.file.sync().at(place)?;
             }
             return Ok(true);
@@ -183,8 +184,8 @@ impl<D: Disk> Log<D> {
         let decayed = self.peak_started - self.peak_started.div_ceil(8);
         self.peak_started = std::mem::take(&mut self.started).max(decayed);
         let max_free = match self.is_low_on_space() {
-            true => MAX_FREE_SEGMENTS,
-            false => MAX_FREE_SEGMENTS.max(self.peak_started),
+            true => knob!(MAX_FREE_SEGMENTS),
+            false => knob!(MAX_FREE_SEGMENTS).max(self.peak_started),
         };
         while self.free.len() > max_free {
             // Keep the large ones, which fit any batch.

@@ -19,7 +19,9 @@ mod stats;
 mod storage;
 
 #[cfg(madsim)]
-pub use self::platform::{Directory, Written, lose_power, set_journal, written};
+pub use self::platform::{
+    Directory, FsyncedBatch, Written, fsynced, lose_power, set_journal, synced_files, written,
+};
 pub use self::{
     config::{
         fatal::FatalError,

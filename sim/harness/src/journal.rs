@@ -6,7 +6,8 @@
 //! # Checked properties
 //!
 //! - Every entry covered by a completed fsync survives any crash, even of all nodes at once.
-//! - Of the unsynced entries, recovery returns a prefix that ends at a write boundary.
+//! - Of the unsynced entries, recovery returns a prefix. It ends at a write boundary, unless the recovered mark lies
+//!   between the marks of two writes.
 //! - The recovered entries are equivalent to that prefix of the list, however much was compacted.
 //! - An intact disk is never reported as corrupt.
 

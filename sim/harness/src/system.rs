@@ -25,6 +25,10 @@ pub trait System: Sized + 'static {
     /// otherwise both are ignored.
     const ANSWERS_ONCE: bool = false;
 
+    /// Whether to check, right after some fsyncs of the system's own journal, what a power failure would leave. The
+    /// harness then also calls [`System::open_journal`] on copies of the disk.
+    const AUDITS_FSYNCS: bool = false;
+
     /// The cluster configuration, as stored in scenarios.
     type Setup: Setup;
     /// The arguments that a process starts with.

@@ -1,4 +1,4 @@
-//! A benchmark of coverage-guided search (hunts) against plain seeds, on planted bugs that take many seeds to find.
+//! A benchmark of focused scenarios and hunts against plain seeds, on planted bugs that take many seeds to find.
 
 use std::process::Command;
 
@@ -63,7 +63,7 @@ impl Searches {
 struct BugCost {
     id: String,
     plain: Searches,
-    /// Sweeps of the scenarios that hunts start from. Any further gain of hunts is due to mutation.
+    /// Sweeps of focused seeds. Hunts run the same kind of scenario, so the two differ only by chance.
     focused: Searches,
     hunt: Searches,
 }

@@ -30,7 +30,7 @@ use self::{
 const TICK: Duration = Duration::from_millis(200);
 
 /// Plants the bugs in `only`, or all if it is empty, after a control run. Returns whether each was found within the
-/// seed budget. With `hunts`, compares coverage-guided search with plain seeds instead, over that many trials. Cached
+/// seed budget. With `hunts`, compares focused scenarios with plain seeds instead, over that many trials. Cached
 /// results for the same tree are reused unless `no_cache` is set.
 pub fn command(only: &[String], hunts: Option<u32>, no_cache: bool, json: bool) -> Result<bool> {
     let root = root()?;

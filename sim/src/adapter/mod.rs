@@ -1,5 +1,6 @@
 //! The store's traits, implemented on the harness's simulated I/O.
 
 pub mod disk;
+pub(crate) mod exchange;
 pub mod journal;
 pub mod ports;

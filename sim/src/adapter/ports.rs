@@ -1,6 +1,6 @@
 //! A node's [`Ports`], implemented on the harness's I/O.
 
-use std::cell::RefCell;
+use std::cell::{RefCell, RefMut};
 
 use harness::system::{Io, System};
 use kv::{
@@ -10,20 +10,28 @@ use kv::{
         time::{Micros, Timestamp},
         types::Epoch,
     },
-    node::{Alarm, Outbox, Ports, Position},
+    node::{Alarm, Era, Outbox, Ports, Position},
 };
+
+use super::exchange::Exchange;
 
 /// The ports of a simulated node.
 pub struct SimPorts<S: System> {
     io: Io<S>,
     /// The boxes of received messages. Outgoing messages reuse them while they are still in the CPU cache.
     spare: RefCell<Vec<S::Message>>,
+    exchanges: RefCell<Vec<Exchange>>,
 }
 
 impl<S: System<Message = Box<Message>>> SimPorts<S> {
     /// Creates the ports on a node's I/O handle.
     pub fn new(io: Io<S>) -> Self {
-        Self { io, spare: RefCell::default() }
+        Self { io, spare: RefCell::default(), exchanges: RefCell::default() }
+    }
+
+    /// Returns the exchanges that the step invariants have not taken yet.
+    pub(crate) fn exchanges(&self) -> RefMut<'_, Vec<Exchange>> {
+        self.exchanges.borrow_mut()
     }
 
     /// Unboxes a message, and keeps the box for reuse.
@@ -63,6 +71,13 @@ where
     }
 
     fn append(&self, entry: Entry) -> Position {
+        match &entry {
+            Entry::Record(key, record) => {
+                self.exchanges().push(Exchange::Stored(key.clone(), record.clone()));
+            }
+            Entry::Ring(ring) => self.exchanges().push(Exchange::Adopted(ring.epoch())),
+            _ => {}
+        }
         Position(self.io.append(entry))
     }
 
@@ -71,10 +86,24 @@ where
     }
 
     fn note(&self, note: Counter) {
+        if note == Counter::RingDecided {
+            self.exchanges().push(Exchange::Decided);
+        }
         self.io.note(note.name());
     }
 
+    fn confirmed(&self, era: Era, epoch: Epoch) {
+        self.exchanges().push(Exchange::Confirmed { era: era.0, epoch });
+    }
+
     fn send(&self, outbox: &mut Outbox) {
+        let sent = outbox.messages.iter().filter_map(|(to, sent)| Exchange::of_sent(*to, sent));
+        let replied = outbox.replies.iter().map(|(request, reply)| Exchange::Replied {
+            ticket: request.0,
+            is_ok: !matches!(reply, Reply::Failed(_)),
+            written: if let Reply::Written(version) = reply { Some(*version) } else { None },
+        });
+        self.exchanges().extend(sent.chain(replied));
         self.io.send_all(outbox.messages.drain(..).map(|(to, message)| (to.0, self.pack(message))));
         outbox.replies.drain(..).for_each(|(request, reply)| self.io.answer(request.0, reply));
     }

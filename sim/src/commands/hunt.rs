@@ -1,4 +1,4 @@
-//! `cargo sim hunt`: coverage-guided search.
+//! `cargo sim hunt`: focused scenarios until one fails.
 
 use anyhow::{Context as _, Result};
 use harness::{

@@ -20,7 +20,7 @@ use serde_json::json;
 
 use crate::{
     runner::nodes::run_metered,
-    scenario::{Action, Cluster, Operation, Scenario, World},
+    scenario::{Action, Cluster, Operation, Scenario, Tuning, World},
 };
 
 /// The cluster sizes to measure.
@@ -112,6 +112,7 @@ pub fn idle(nodes: u32) -> Scenario {
             journal: None,
             opened: 0,
             drill: None,
+            tuning: Tuning::default(),
             shards: Vec::new(),
         },
         network: Network::of(usual),

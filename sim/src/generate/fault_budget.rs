@@ -46,6 +46,11 @@ pub fn unfair(scenario: &Scenario) -> Option<&'static str> {
             cluster.config.request_timeout.0 < min_timeout_us(cluster, network),
             "cluster.config.request_timeout is too short for the network and disk latencies",
         ),
+        (
+            !changes.is_empty() && transfer_us(cluster) > scenario.converge_within_ms * 1_000 / 2,
+            "cluster.config.bounds.slots_pulled is too low for a ring change to complete in time",
+        ),
+        (cluster.tuning.lacks_companion(), "a knob lacks the one that must be overridden with it"),
         (rots > 0 && !(rots == 1 && may_rot(cluster, changes)), "too many journals are corrupted"),
         (!wrong_clocks.is_empty() && !is_one_of_several, "too many clocks are wrong"),
         (
@@ -119,6 +124,12 @@ fn exceeds_drift_bound(clock: &ClockSpec, Scenario { cluster, heal_at_ms, .. }: 
     max_drift_us > 0 && clock.offset_us.unsigned_abs() + drift_us > max_drift_us
 }
 
+/// Returns the time in which a node pulls all slots, if they are empty.
+fn transfer_us(cluster: &Cluster) -> u64 {
+    let rounds = usize::from(cluster.slots).div_ceil(cluster.config.bounds.slots_pulled);
+    (rounds as u64).saturating_mul(cluster.config.pull_every.0)
+}
+
 /// Returns the node whose clock a fault moves.
 fn clock_jump_node(fault: &Fault) -> Option<u32> {
     match fault.kind {
@@ -131,6 +142,7 @@ fn clock_jump_node(fault: &Fault) -> Option<u32> {
 pub(super) fn min_timeout_us(cluster: &Cluster, network: &Network) -> u64 {
     let links = network.links.iter().map(|(_, _, link)| link).chain([&network.usual]);
     let slowest_us = links.map(|link| link.latency_us.1).max().unwrap_or(0);
+    let slowest_us = slowest_us + cluster.tuning.scheduling.batch_us;
     // A third of the timeout passes before silent replicas are replaced, and two round trips follow.
     6 * slowest_us + 3 * cluster.sync_us.1
 }

@@ -22,7 +22,7 @@ use strum::VariantArray;
 use super::{
     bounds, clocks, disk_faults,
     fault_budget::{is_fair, min_timeout_us},
-    hints, ring_changes,
+    hints, keys, ring_changes, tuning,
     workload::{self, MANY_KEYS},
 };
 use crate::{
@@ -92,6 +92,8 @@ struct Draft {
     operations: Vec<Operation>,
     /// The duration of the client load.
     load_ms: u64,
+    /// The time for which the run continues after the last fault.
+    calm_ms: u64,
 }
 
 /// A group of clients with the same workload.
@@ -127,6 +129,7 @@ impl Draft {
             slots,
             opened: 0,
             drill: None,
+            tuning: tuning::of_nodes(seed),
             config,
             shards: if random.random_bool(0.1) { vec![1, 2, 3] } else { Vec::new() },
             sync_us: pick(&[(50, 500), (50, 500), (1_000, 10_000)], random),
@@ -138,7 +141,7 @@ impl Draft {
         let link = Link { latency_us, loss: 0, duplicate, reorder: 0 };
         let (changes, faults, operations) = Default::default();
         let load_ms = pick(&[600, 1_200], random);
-        Self { cluster, link, changes, stale: None, faults, operations, load_ms }
+        Self { cluster, link, changes, stale: None, faults, operations, load_ms, calm_ms: 0 }
     }
 
     fn stress(&mut self, focus: Focus, random: &mut Random) {
@@ -309,6 +312,8 @@ impl Draft {
         for _ in 0..random.random_range(1..=3) {
             self.cut_off(15 * period_ms, random);
         }
+        // A wrong verdict may appear long after its cause.
+        self.calm_ms = pick(&[0, 20 * period_ms], random);
         // Write some data that an eviction could lose.
         let levels = vec![Level::One, Level::Quorum];
         self.add(&Clients { count: 2, operations: 8, keys: 8, levels, kinds: (1, 0, 0) }, random);
@@ -374,9 +379,18 @@ impl Draft {
     /// Adds the features that any scenario may have: keys in one slot, TTLs, long values, and a fault of any kind.
     fn finish(self, random: &mut Random) -> Scenario {
         let nodes = self.nodes();
-        let Self { mut cluster, link, changes, stale, faults: mut all, mut operations, load_ms } =
-            self;
+        let Self {
+            mut cluster,
+            link,
+            changes,
+            stale,
+            faults: mut all,
+            mut operations,
+            load_ms,
+            calm_ms,
+        } = self;
         workload::colocate_keys(&mut operations, 0.3, random);
+        keys::place(&mut operations, &cluster, random);
         workload::expire(&mut operations, load_ms, random);
         if let Some(longest) = workload::enlarge(&mut operations, random) {
             cluster.config.limits.value = longest;
@@ -400,7 +414,7 @@ impl Draft {
         Scenario {
             version: FileVersion,
             seed: cluster.config.seed,
-            heal_at_ms: ends.fold(load_ms, u64::max) + 100,
+            heal_at_ms: ends.fold(load_ms, u64::max) + 100 + calm_ms,
             converge_within_ms: 120_000,
             cluster,
             network,

@@ -7,7 +7,9 @@ mod fault_budget;
 pub mod focus;
 pub mod from_bytes;
 mod incidents;
+pub(crate) mod keys;
 pub(super) mod simplify;
+pub(crate) mod tuning;
 mod workload;
 
 use harness::{
@@ -115,6 +117,7 @@ fn mixed(seed: u64, fixed: &Fixed) -> Scenario {
     if workload::colocate_keys(&mut operations, 0.15, &mut slots) {
         cluster.config.page = pick(&[1, 1, 2], &mut slots);
     }
+    keys::place(&mut operations, &cluster, &mut Random::new(seed, "key placement"));
     let mut sizes = Random::new(seed, "large values");
     if let Some(longest) = workload::enlarge(&mut operations, &mut sizes) {
         cluster.config.limits.value = longest;
@@ -213,7 +216,7 @@ pub fn standard(seed: u64) -> Scenario {
     let mut cluster = cluster(seed, &fixed, &mut sizes);
     cluster.config = NodeConfig { shards: 4, seed, ..NodeConfig::default() };
     cluster.slots = RING_SIZE;
-    (cluster.clocks, cluster.journal) = (Vec::new(), None);
+    (cluster.clocks, cluster.journal, cluster.tuning) = Default::default();
     let load_ms = 10_000;
     let operations = workload::standard(&mut Random::new(seed, "workload"));
     let usual = Link { latency_us: (500, 5_000), loss: 10, duplicate: 10, reorder: 10 };
@@ -340,21 +343,7 @@ fn shards(random: &mut Random) -> Vec<u16> {
 }
 
 fn cluster(seed: u64, fixed: &Fixed, random: &mut Random) -> Cluster {
-    let nodes = match random.random_range(0..10) {
-        0 => random.random_range(1..=2),
-        1 => random.random_range(6..=8),
-        2..=5 => 3,
-        _ => random.random_range(4..=5),
-    };
-    let nodes = fixed.nodes.unwrap_or(nodes);
-    let members = nodes as usize;
-    let replication = match random.random_range(0..10) {
-        0 => 1,
-        1 => members,
-        2 => random.random_range(1..=members + 2),
-        _ => 3,
-    };
-    let replication = fixed.replication.unwrap_or(replication);
+    let (nodes, replication) = size(fixed, random);
     let hedge_ms = pick(&[5, 20, 100], random);
     let detect_ms = pick(&[0, 200, 1_000], random);
     let mut config = NodeConfig {
@@ -397,7 +386,27 @@ fn cluster(seed: u64, fixed: &Fixed, random: &mut Random) -> Cluster {
         clocks,
         journal,
         drill: None,
+        tuning: tuning::of_nodes(seed),
     }
+}
+
+/// Draws the number of nodes and the replication factor.
+fn size(fixed: &Fixed, random: &mut Random) -> (u32, usize) {
+    let nodes = match random.random_range(0..10) {
+        0 => random.random_range(1..=2),
+        1 => random.random_range(6..=8),
+        2..=5 => 3,
+        _ => random.random_range(4..=5),
+    };
+    let nodes = fixed.nodes.unwrap_or(nodes);
+    let members = nodes as usize;
+    let replication = match random.random_range(0..10) {
+        0 => 1,
+        1 => members,
+        2 => random.random_range(1..=members + 2),
+        _ => 3,
+    };
+    (nodes, fixed.replication.unwrap_or(replication))
 }
 
 /// Draws clocks that are skewed in a share of the seeds, by at most an eighth of the drift bound. Larger jumps are

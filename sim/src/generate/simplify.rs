@@ -11,7 +11,7 @@ use kv::{
 
 use crate::{
     generate,
-    scenario::{Action, Cluster, Drill, Operation, Scenario},
+    scenario::{Action, Cluster, Drill, Operation, Scenario, Scheduling, ServerSpec},
     system::Store,
 };
 
@@ -36,6 +36,13 @@ impl Simpler for Store {
             all.push(simpler);
         };
         with(&|c| c.drill = None);
+        with(&|c| c.tuning.oracle = false);
+        with(&|c| c.tuning.server = ServerSpec::default());
+        with(&|c| c.tuning.scheduling = Scheduling::default());
+        with(&|c| c.tuning.knobs.clear());
+        for name in cluster.tuning.knobs.keys() {
+            with(&|c| _ = c.tuning.knobs.remove(name));
+        }
         let max_node = max_node.max(cluster.drill.map_or(0, Drill::node));
         if cluster.nodes > max_node.max(1) {
             with(&|c| {

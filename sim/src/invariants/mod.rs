@@ -2,11 +2,15 @@
 //! that no node drops a record that a replica lacks.
 
 mod clock_floor;
+mod exchanges;
 pub mod hints;
 pub mod ownership;
+mod pauses;
 pub mod quorum_durability;
 pub mod ring_history;
+mod rounds;
 mod status;
+mod versions;
 
 use crate::text::as_text::AsText as _;
 use std::{collections::BTreeMap, sync::Arc};
@@ -15,7 +19,7 @@ use harness::{
     log::Happened,
     violation::Violation,
     watch::{Scene, Watch, Watched},
-    world::{INVARIANT, clock::ClockSpec, host::Hosts},
+    world::{INVARIANT, host::Hosts},
 };
 use kv::core::{
     env::Entry,
@@ -26,12 +30,16 @@ use kv::core::{
 use rustc_hash::FxHashMap;
 
 use self::{
-    clock_floor::Floors, hints::Hints, quorum_durability::QuorumDurability, ring_history::Rings,
+    clock_floor::Floors,
+    exchanges::Exchanges,
+    hints::Hints,
+    quorum_durability::QuorumDurability,
+    ring_history::Rings,
+    versions::{check_offset, check_purgeable, check_version},
 };
 use crate::{
     coverage::Sometimes,
     properties::{
-        catalog::count_checks,
         durability::AllCrashed,
         expiry::Deadlines,
         no_resurrection::{COLLECTED, Collected, is_old_owner},
@@ -42,10 +50,7 @@ use crate::{
         journal_view::{newest, stored_or_purged},
         records,
     },
-    text::{
-        actions,
-        versions::{format_version, relative_ms, true_time},
-    },
+    text::{actions, versions::format_version},
 };
 
 impl Watched for Store {
@@ -84,6 +89,7 @@ pub struct StoreWatch {
     quorum_durability: QuorumDurability,
     deadlines: Deadlines,
     floors: Floors,
+    exchanges: Exchanges,
     /// The journal length that must be durable before a node sends anything, so that its incarnation is persisted. A
     /// node's entry is removed at its first output.
     incarnation_positions: FxHashMap<NodeId, usize>,
@@ -106,6 +112,7 @@ impl Watch<Store> for StoreWatch {
             quorum_durability,
             deadlines,
             floors: Floors::default(),
+            exchanges: Exchanges::default(),
             incarnation_positions,
         };
         (watch, violation)
@@ -119,6 +126,7 @@ impl Watch<Store> for StoreWatch {
         if entries.as_ref().is_some_and(|entries| self.hints.started(id, entries)) {
             scene.tally.sometimes(Sometimes::HintsRecovered);
         }
+        self.exchanges.started(id);
         self.floors.started(id, entries.as_deref().unwrap_or_default());
         let is_start = |entry: &Entry| matches!(entry, Entry::Opened(_));
         let start = entries.as_ref().and_then(|entries| entries.iter().rposition(is_start));
@@ -161,6 +169,7 @@ impl Watch<Store> for StoreWatch {
         let hosts = scene.hosts;
         let Some(entries) = hosts.entries(node, from) else { return Ok(()) };
         let Some(running) = hosts.node(node) else { return Ok(()) };
+        self.exchanges.check(hosts, &self.rings, id)?;
         if hosts.says_something(node) {
             self.check_outputs(scene, id)?;
         }
@@ -172,8 +181,7 @@ impl Watch<Store> for StoreWatch {
         if entries.is_empty() {
             return touched.map_or(Ok(()), |held| self.check_held(scene, id, held));
         }
-        let (mut dropped, mut changed): (Vec<&Key>, Vec<&Key>) = (Vec::new(), Vec::new());
-        let mut collected: Vec<&Key> = Vec::new();
+        let [mut dropped, mut changed, mut collected]: [Vec<&Key>; 3] = Default::default();
         for entry in entries.iter() {
             match entry {
                 Entry::Dropped(_, keys) => dropped.extend(keys),
@@ -282,91 +290,6 @@ impl StoreWatch {
             collected.note(now_us, key, *version);
         }
         collected
-    }
-}
-
-/// Checks P2 and P14 for the version of a key that a node now holds.
-fn check_version(
-    scene: &Scene<'_, Store>,
-    id: NodeId,
-    key: &Key,
-    seen: Option<Version>,
-    holds: Option<Version>,
-) -> Result<(), Violation> {
-    count_checks(2, 1);
-    if holds < seen {
-        let message = format!(
-            "version regressed: {id} went from {} to {}",
-            format_version(seen),
-            format_version(holds)
-        );
-        return Err(Violation::new("P2", message).about(key.as_str()));
-    }
-    let drift = scene.setup.config.max_clock_drift;
-    let bound = true_time(scene.at_us).plus(drift);
-    if let Some(version) = holds.filter(|version| version.timestamp > bound && drift.0 > 0) {
-        let (version, bound) = (format_version(version), relative_ms(bound));
-        let message = format!(
-            "future version: {id} stores {version}, beyond true time plus the drift bound ({bound} ms)"
-        );
-        return Err(Violation::new("P14", message).about(key.as_str()));
-    }
-    Ok(())
-}
-
-/// Checks the error bound that P14 relies on: a measured clock offset is wrong by at most half a round trip, and round
-/// trips longer than a quarter of the drift bound are discarded. Skips the check if either clock has just jumped.
-fn check_offset(
-    scene: &Scene<'_, Store>,
-    id: NodeId,
-    peer: NodeId,
-    ahead_us: i64,
-) -> Result<(), Violation> {
-    let round_trip_us = scene.setup.config.max_clock_drift.0 / 4;
-    let before_us = scene.at_us.saturating_sub(2 * round_trip_us);
-    let wall_us = |node: NodeId| scene.hosts.wall_us(node.0, before_us);
-    let Some((ours, theirs)) = wall_us(id).zip(wall_us(peer)) else { return Ok(()) };
-    let true_us = theirs.wrapping_sub(ours).cast_signed();
-    // Allow for the resolution of both clocks, and for their drift during the measurement.
-    let clock_error = |clock: &ClockSpec| {
-        clock.tick_us + clock.drift_ppm.unsigned_abs() * 2 * round_trip_us / 1_000_000
-    };
-    let tolerance_us = || 4 * scene.setup.clocks.iter().map(clock_error).max().unwrap_or(1);
-    let beyond_us = ahead_us.abs_diff(true_us).saturating_sub(round_trip_us / 2);
-    if beyond_us == 0 || beyond_us <= tolerance_us() {
-        return Ok(());
-    }
-    let (measured, truth) = (ahead_us / 1_000, true_us / 1_000);
-    let message = format!(
-        "wrong clock offset: {id} measured {peer} at {measured:+} ms, but the true offset is {truth:+} ms"
-    );
-    Err(Violation::new("P14", message))
-}
-
-/// Checks that a purged record is a tombstone or a value with a TTL.
-fn check_purgeable(
-    hosts: &Hosts<Store>,
-    id: NodeId,
-    key: &Key,
-    version: Version,
-) -> Result<(), Violation> {
-    let entries = hosts.entries(id.0, 0);
-    let written = entries.iter().flat_map(|entries| entries.iter().rev());
-    let value = written.into_iter().find_map(|entry| match entry {
-        Entry::Record(entry_key, record) if entry_key == key && record.version == version => {
-            Some(record.value.clone())
-        }
-        _ => None,
-    });
-    match value.flatten().is_some_and(|value| value.deadline().is_none()) {
-        true => {
-            let message = format!(
-                "live value purged: {id} purged {}, which was never deleted",
-                format_version(version)
-            );
-            Err(Violation::new(INVARIANT, message).about(key.as_str()))
-        }
-        false => Ok(()),
     }
 }
 

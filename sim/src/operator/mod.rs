@@ -4,6 +4,7 @@
 mod convergence;
 mod evictions;
 mod permanent_failures;
+mod verdicts;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,7 +28,10 @@ use kv::{
     node::durability::recovery::Recovered,
 };
 
-use self::evictions::{can_evict, is_joiner};
+use self::{
+    evictions::{can_evict, is_joiner},
+    verdicts::Verdicts,
+};
 use crate::{
     coverage::Sometimes,
     properties::evidence,
@@ -101,6 +105,7 @@ pub struct StoreOperator {
     seen_alive: BTreeMap<NodeId, NodeMap<()>>,
     /// Whether failure detection is on.
     detects: bool,
+    verdicts: Option<Verdicts>,
 }
 
 impl StoreOperator {
@@ -173,6 +178,7 @@ impl StoreOperator {
             disks_lost: BTreeMap::new(),
             seen_alive: BTreeMap::new(),
             detects: config.detect_every.0 > 0,
+            verdicts: Verdicts::of(scenario),
         }
     }
 
@@ -349,13 +355,15 @@ impl Operator<Store> for StoreOperator {
     fn first_look(&self) -> Option<u64> {
         let pending = self.pending.iter().map(|pending| pending.at);
         let deaths = self.deaths.iter().map(|(at, _)| *at);
-        pending.chain(deaths).chain(self.evicts.then_some(0)).min()
+        let from_start = self.evicts || self.verdicts.is_some();
+        pending.chain(deaths).chain(from_start.then_some(0)).min()
     }
 
     fn look(&mut self, world: &mut World<Store>, is_partitioned: bool) -> Vec<u32> {
         let (now, before) = (world.at(), self.newest.epoch());
         self.is_polling = true;
         self.sync_processes(world);
+        self.verdicts.iter_mut().for_each(|verdicts| verdicts.check(world, &self.newest));
         let dead = self.take_due_failures(now);
         if !self.pending.is_empty() {
             self.request_changes(world);

@@ -64,10 +64,24 @@ impl Evidence {
         disks_lost: BTreeMap<NodeId, OnDisk>,
     ) -> Self {
         let (hosts, mut collected) = (&world.hosts, world.watch.collected(world.at()));
-        // A replica that has purged newer tombstones of the slot, and holds nothing for the key, need not store this
-        // one.
-        let deletes = history.iter().filter(|op| matches!(op.action, Action::Delete(..)));
-        let purged = deletes.filter_map(|op| {
+        // A replica that has purged newer tombstones of the slot, and holds nothing for the key, need not store a
+        // tombstone or an expired value.
+        let mut written = written(hosts);
+        let mut deletes = Vec::new();
+        for op in history {
+            let Some((_, version)) = written_at(op) else { continue };
+            match &op.action {
+                Action::Delete(..) => deletes.push(op),
+                Action::PutFor(key, value, ..) => {
+                    written.entry((Key::trusted(key), version)).or_insert_with(|| {
+                        deletes.push(op);
+                        Some(Value::trusted(value))
+                    });
+                }
+                Action::Put(..) | Action::Get(..) | Action::List(_) => {}
+            }
+        }
+        let purged = deletes.into_iter().filter_map(|op| {
             let ((_, version), key) = (written_at(op)?, op.action.key());
             let since = collected.since(ring.slot_of(key), version)?;
             Some((version, key, since.max(op.returned_us?)))
@@ -77,7 +91,6 @@ impl Evidence {
             collected.note(at_us, &Key::trusted(key), version);
         }
         let running = hosts.nodes().filter(|node| hosts.node(*node).is_some()).map(NodeId);
-        let written = written(hosts);
         let as_found = history.iter().map(|op| as_written(collected.as_found(op), &written));
         let as_found: Vec<Done> = as_found.collect();
         let versions = history.iter().map(version).zip(as_found.iter().map(version));

@@ -1,6 +1,8 @@
 //! Scenarios of the store: the cluster, the client operations and the ring changes.
 
 pub mod file;
+pub(crate) mod knobs;
+mod tuning;
 
 use harness::{
     journal::Disks,
@@ -17,6 +19,7 @@ use kv::{
 use serde::{Deserialize, Serialize};
 use strum::VariantArray;
 
+pub use self::tuning::{Scheduling, ServerSpec, Storage, Tuning};
 use crate::adapter::journal::JournalSpec;
 
 /// The complete input of a run.
@@ -75,6 +78,9 @@ pub struct Cluster {
     /// change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<Drill>,
+    /// Size limits, scheduling and server settings.
+    #[serde(default, skip_serializing_if = "tuning::is_default")]
+    pub tuning: Tuning,
 }
 
 /// A fault that the full-server simulation injects into a healed cluster.
@@ -108,12 +114,18 @@ pub enum Drill {
     /// A member's clock jumps an hour ahead.
     #[strum(serialize = "clock an hour ahead")]
     ClockSkew(u32),
+    /// A member restarts with low limits on client connections and their memory.
+    #[strum(serialize = "client limits")]
+    ClientLimits(u32),
 }
 
 impl Drill {
     /// Returns the affected member.
     pub fn node(self) -> u32 {
-        let (Self::ClonedDisk { node, .. } | Self::FullMemory(node) | Self::ClockSkew(node)) = self;
+        let (Self::ClonedDisk { node, .. }
+        | Self::FullMemory(node)
+        | Self::ClockSkew(node)
+        | Self::ClientLimits(node)) = self;
         node
     }
 }
@@ -185,6 +197,7 @@ impl Setup for Cluster {
             journal.check()?;
         }
         self.shards.iter().try_for_each(|count| within("cluster.shards", *count, 1..=1_024))?;
+        self.tuning.check()?;
         check_config(&self.config)
     }
 }

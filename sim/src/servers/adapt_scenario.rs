@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use harness::{
     fault::{FaultKind, FaultName},
+    random::Random,
     scenario::sense::{MAX_MS, MAX_US},
 };
 use kv::core::{ring::RING_SIZE, shard::Bounds, types::Limits};
@@ -10,7 +11,8 @@ use kv::core::{ring::RING_SIZE, shard::Bounds, types::Limits};
 use super::eligibility;
 use crate::{
     adapter::journal::JournalSpec,
-    scenario::{Action, ChangeName, Scenario, World},
+    generate::tuning,
+    scenario::{Action, ChangeName, Scenario, Storage, World},
 };
 
 /// The journal settings for a scenario that specifies none.
@@ -42,7 +44,23 @@ pub fn fit(scenario: Scenario) -> Scenario {
         }
     }
     // Use small segments: preallocating a large file would dominate the run time.
-    cluster.journal.get_or_insert(DEFAULT_JOURNAL);
+    let journal = cluster.journal.get_or_insert(DEFAULT_JOURNAL);
+    if is_new {
+        cluster.tuning = tuning::of_servers(scenario.seed, cluster.tuning);
+    }
+    // A process without a journal returns as a new member, which the fault budget does not allow for. The other relaxed
+    // settings keep all guarantees only as long as no process stops.
+    let is_spared = match cluster.tuning.server.storage {
+        Storage::Always => false,
+        Storage::Interval | Storage::Unsynced => {
+            is_new && Random::new(scenario.seed, "relaxed durability").random_bool(0.5)
+        }
+        Storage::Memory => true,
+    };
+    if is_spared {
+        journal.sync_fails = 0;
+        faults.retain(|fault| !eligibility::stops_process(fault));
+    }
     // Servers always use the full ring, and transferring only a few of its slots per round would take minutes.
     cluster.slots = RING_SIZE;
     let defaults = Bounds::default();

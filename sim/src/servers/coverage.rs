@@ -4,11 +4,11 @@ use harness::{
     fault::FaultName,
     tally::{Gate, Topic},
 };
-use kv::core::quorum::Level;
+use kv::{core::quorum::Level, resp::table::COMMANDS};
 use strum::{IntoStaticStr, VariantArray, VariantNames as _};
 
 use super::adapt_scenario::UNSUPPORTED_FAULTS;
-use crate::scenario::Drill;
+use crate::scenario::{Drill, Storage};
 
 /// Events that should occur in some runs of a full-server sweep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, IntoStaticStr)]
@@ -79,6 +79,15 @@ pub enum Sometimes {
     /// A process exited after leaving the cluster.
     #[strum(serialize = "a process ended by itself")]
     Ended,
+    /// A member started again.
+    #[strum(serialize = "a member restarted")]
+    Restarted,
+    /// The oracle followed a SCAN cursor from the start to the end.
+    #[strum(serialize = "a full scan completed")]
+    FullScan,
+    /// The oracle compared a backup of all nodes with its map.
+    #[strum(serialize = "a backup completed")]
+    Backup,
 }
 
 /// Returns the coverage assertions of a sweep. If clients use only one level, omits those that need another.
@@ -94,6 +103,9 @@ pub fn gates(only: Option<Level>) -> Vec<Gate> {
         gates.push(Gate::new(Topic::Operation, "list quorum ok"));
     }
     gates.extend(["BUSY", "CLOCK", "PAUSED"].map(|code| Gate::new(Topic::Operation, code)));
+    gates.extend(Storage::VARIANTS.iter().map(|name| Gate::new(Topic::Event, *name)));
+    let commands = COMMANDS.iter().flat_map(|spec| [spec].into_iter().chain(spec.subcommands));
+    gates.extend(commands.map(|spec| Gate::new(Topic::Note, spec.name)));
     // Exempt: a journal reuses its preallocated space, so a full disk stops a process in only one run in a thousand. A
     // joiner that is silent until its join is aborted is just as rare.
     let exempt = [Sometimes::EndedWithItsDisk, Sometimes::StartedAgain];

@@ -1,12 +1,14 @@
 //! Rules for which guarantees and drills apply to a scenario.
 
+use std::time::Duration;
+
 use harness::{
     fault::{Fault, FaultKind},
     random::Random,
 };
 use kv::core::time::Micros;
 
-use crate::scenario::{Drill, Scenario};
+use crate::scenario::{Drill, Scenario, Storage};
 
 /// Returns whether every member keeps its identity throughout a run.
 pub fn ring_stays(scenario: &Scenario) -> bool {
@@ -16,13 +18,47 @@ pub fn ring_stays(scenario: &Scenario) -> bool {
         && !scenario.faults.iter().any(is_rot)
 }
 
+/// Returns whether a fault can stop a process before it has fsynced its journal.
+pub fn stops_process(fault: &Fault) -> bool {
+    matches!(
+        fault.kind,
+        FaultKind::Crash(_) | FaultKind::CrashAll | FaultKind::FullDisk(_) | FaultKind::Rot(_)
+    )
+}
+
+/// Returns whether a replica may restart without writes that it has acknowledged, as the relaxed settings allow.
+pub fn may_lose_writes(Scenario { cluster, faults, .. }: &Scenario) -> bool {
+    let has_failing_disks = cluster.journal.is_some_and(|journal| journal.sync_fails > 0);
+    cluster.tuning.server.storage != Storage::Always
+        && (has_failing_disks || faults.iter().any(stops_process))
+}
+
+/// Returns how long after its acknowledgement a write must be durable, if the settings and faults allow a bound.
+pub fn durability_delay(scenario: &Scenario) -> Option<Duration> {
+    let delays_fsync = |fault: &Fault| {
+        matches!(fault.kind, FaultKind::Pause(_) | FaultKind::Stall(_) | FaultKind::SlowDisk(..))
+    };
+    let is_undisturbed = !may_lose_writes(scenario)
+        && scenario.changes.is_empty()
+        && !scenario.faults.iter().any(delays_fsync);
+    match scenario.cluster.tuning.server.storage {
+        Storage::Always => Some(Duration::ZERO),
+        // The interval, the writes before and after it, and the resolution of timers.
+        Storage::Interval if is_undisturbed => {
+            Some(Duration::from_micros(100_000 + 3 * scenario.cluster.sync_us.1 + 15_000))
+        }
+        Storage::Interval | Storage::Unsynced | Storage::Memory => None,
+    }
+}
+
 /// Draws a drill for a generated scenario, if its cluster allows one.
 pub fn draw(scenario: &Scenario) -> Option<Drill> {
     let random = &mut Random::new(scenario.seed, "drill");
     let node = random.random_range(1..=scenario.cluster.nodes);
-    let drill = match random.random_range(0..4_u32) {
+    let drill = match random.random_range(0..5_u32) {
         0 => Drill::FullMemory(node),
         1 => Drill::ClockSkew(node),
+        2 => Drill::ClientLimits(node),
         _ => Drill::ClonedDisk {
             node,
             while_running: random.random_bool(0.5),
@@ -36,11 +72,14 @@ pub fn draw(scenario: &Scenario) -> Option<Drill> {
 pub fn is_possible(drill: Drill, scenario: &Scenario) -> bool {
     let cluster = &scenario.cluster;
     let min_nodes = match drill {
-        Drill::FullMemory(_) => 1,
+        Drill::FullMemory(_) | Drill::ClientLimits(_) => 1,
         Drill::ClonedDisk { .. } => 2,
         Drill::ClockSkew(_) if cluster.config.max_clock_drift == Micros(0) => return false,
         // A majority has to outvote the skewed clock.
         Drill::ClockSkew(_) => 3,
     };
-    ring_stays(scenario) && cluster.nodes >= min_nodes.max(drill.node())
+    // Most drills restart a node.
+    cluster.tuning.server.storage != Storage::Memory
+        && ring_stays(scenario)
+        && cluster.nodes >= min_nodes.max(drill.node())
 }

@@ -15,34 +15,27 @@ mod eligibility;
 mod faults;
 mod log_capture;
 mod operator;
+mod oracle;
 mod recorder;
 mod stalls;
 mod temp_dir;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     path::Path,
     sync::{Arc, atomic::Ordering},
     thread,
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use harness::{
     fault::{Fault, FaultKind},
     history::Outcome,
     sweep::{caught, thread_cpu},
-    tally::{Tally, Topic},
+    tally::Topic,
     violation::Violation,
 };
-use kv::{
-    core::{
-        quorum::Level,
-        record::{Record, Version},
-        types::{Key, Value},
-    },
-    node::config::NodeConfig,
-    server::Written,
-};
+use kv::core::quorum::Level;
 use madsim::{
     runtime::Runtime,
     task::{JoinHandle, spawn},
@@ -56,25 +49,17 @@ pub use self::{
     coverage::gates,
 };
 use self::{
-    checks::version_inference::{EmptyRead, Time, Versions},
     client::{Connection, behavior::Behavior},
     cluster::Cluster,
     coverage::Sometimes,
     faults::Faults,
     operator::Operator,
-    recorder::{ANSWERED, Recorder},
+    oracle::Oracle,
+    recorder::{ANSWERED, Recorder, wall_us},
 };
 use crate::{
-    properties::{
-        clock_causality,
-        consistency::{
-            linearizability, monotonic_reads, one_all_overlap, quorum_visibility,
-            session_guarantees, write_order,
-        },
-        convergence, read_validity, scan_completeness, unique_versions,
-    },
     scenario::{Action, ChangeKind, Operation, Scenario},
-    system::{Done, Happened, Verdict, history::History},
+    system::{Done, Happened, Verdict},
 };
 
 /// The time within which a cluster must serve after starting or healing.
@@ -109,6 +94,7 @@ fn run(scenario: &Scenario, keep_text: bool) -> Verdict {
 async fn simulate(scenario: &Scenario, dir: &Path, keep_text: bool) -> Verdict {
     let latency_us = scenario.network.usual.latency_us;
     let network = Network::install(Link { latency_us, ..Link::default() });
+    kv::knobs::set(scenario.cluster.tuning.knobs.clone());
     kv::server::set_journal(scenario.cluster.journal.map(|spec| spec.settings()));
     let recorder = Arc::new(Recorder::new(keep_text));
     let _lines = keep_text.then(|| log_capture::capture_logs(&recorder));
@@ -128,6 +114,7 @@ async fn simulate(scenario: &Scenario, dir: &Path, keep_text: bool) -> Verdict {
         cluster,
     };
     let converged = run.execute().await.map_err(|violation| run.recorder.violated(violation)).ok();
+    run.cluster.audit_journals();
     let verdict = run.verdict(converged);
     // The runtime leaks unfinished tasks, which would keep their files open.
     for node in run.cluster.nodes() {
@@ -135,12 +122,6 @@ async fn simulate(scenario: &Scenario, dir: &Path, keep_text: bool) -> Verdict {
     }
     sleep(POLL_INTERVAL).await;
     verdict
-}
-
-/// Returns true wall-clock time, in microseconds.
-fn wall_us() -> u64 {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_micros()).expect("the wall clock fits in u64")
 }
 
 struct Run<'a> {
@@ -178,6 +159,8 @@ impl<'a> Run<'a> {
     /// Applies the load and faults, heals them, and checks that the cluster converges and serves.
     async fn execute(&self) -> Result<Converged, Violation> {
         self.phase("start");
+        self.recorder
+            .count(Topic::Event, <&str>::from(self.scenario.cluster.tuning.server.storage));
         for node in 1..=self.scenario.cluster.nodes {
             self.cluster.add(node, false);
         }
@@ -185,6 +168,8 @@ impl<'a> Run<'a> {
         self.phase("load");
         let (load, clients) = (Instant::now(), self.clients());
         let operator = spawn(self.operator.clone().run());
+        let oracle = Oracle::of(self.scenario, &self.cluster, &self.recorder, self.max_skew_us());
+        let oracle = oracle.map(|oracle| spawn(oracle.run_under_load()));
         for (at_ms, event) in self.events() {
             sleep_until(load + Duration::from_millis(at_ms)).await;
             match event {
@@ -197,6 +182,7 @@ impl<'a> Run<'a> {
         }
         sleep_until(load + Duration::from_millis(self.scenario.heal_at_ms)).await;
         self.phase("heal");
+        self.cluster.audit_journals();
         self.recorder.is_load_over.store(true, Ordering::Relaxed);
         self.faults.heal().await;
         for node in self.cluster.nodes() {
@@ -205,6 +191,10 @@ impl<'a> Run<'a> {
         for client in clients {
             client.await.expect("a client does not panic");
         }
+        let oracle = match oracle {
+            Some(task) => Some(task.await.expect("the oracle does not panic")?),
+            None => None,
+        };
         self.check_minority_partition().await?;
         let healed = Instant::now();
         self.until("finish its ring changes", || self.operator.pending_change()).await?;
@@ -221,8 +211,21 @@ impl<'a> Run<'a> {
         }
         self.until("serve every client behavior", || self.unanswered_behavior()).await?;
         self.check_scans().await?;
+        if let Some(oracle) = oracle {
+            self.finish_oracle(oracle).await?;
+        }
         self.drill().await?;
         Ok(Converged { took_us, audit })
+    }
+
+    /// Runs the oracle's audit, and sometimes reads its keys again after a restart of all nodes.
+    async fn finish_oracle(&self, mut oracle: Oracle) -> Result<(), Violation> {
+        self.phase("oracle");
+        oracle.audit().await?;
+        let Some(is_graceful) = oracle.draw_restart() else { return Ok(()) };
+        self.cluster.restart_all(is_graceful).await;
+        self.until("serve after a restart", || self.read_failure()).await?;
+        oracle.read_back().await
     }
 
     /// Checks that the majority serves reads and writes while a minority is cut off.
@@ -426,75 +429,4 @@ impl<'a> Run<'a> {
         let answered = self.recorder.answered_since(before);
         (answered < self.keys().len()).then(|| format!("n{node} served only {answered} reads"))
     }
-
-    fn verdict(&self, converged: Option<Converged>) -> Verdict {
-        let simulated_us = self.recorder.at_us();
-        let mut data = self.recorder.take();
-        let hash = data.hash() ^ self.network.digest();
-        let time =
-            Time { started: self.started, wall_us: self.wall_us, max_skew_us: self.max_skew_us() };
-        let written = kv::server::written();
-        let versions = Versions::of(&written, time);
-        let history = |mode| History::from(versions.history(&data.history, &data.values, mode));
-        let (newest, certain) = (history(EmptyRead::Newest), history(EmptyRead::Unknown));
-        let config = &self.scenario.cluster.config;
-        let audit = converged.as_ref().filter(|_| must_keep_all_writes(config, &data.tally));
-        let expiry = versions.check_deadlines(&data.history, &data.values);
-        let expired = *expiry.as_ref().unwrap_or(&0);
-        data.tally.add_many(Topic::Event, <&str>::from(Sometimes::Expired), expired);
-        let judged = expiry
-            .and_then(|_| versions.check_writes(&data.history))
-            .and_then(|()| judge(&newest, &certain, &mut data.tally))
-            .and_then(|()| {
-                scan_completeness::check(&certain, &by_version(written), &mut data.tally)
-            })
-            .and_then(|()| one_all_overlap::check(&newest, !self.cluster.ring_stays()))
-            .and_then(|()| {
-                audit.map_or(Ok(()), |phase| convergence::check_audit(&newest, phase.audit))
-            })
-            .and_then(|()| checks::pipeline_order::check(&certain, &data.connections));
-        data.violation = data.violation.or(judged.err());
-        Verdict {
-            told: data.take_story_events(),
-            violation: data.violation,
-            hash,
-            text: data.text,
-            events: data.events,
-            tally: data.tally,
-            history: newest.into_vec(),
-            simulated_us,
-            converged_us: converged.map(|converged| converged.took_us),
-            ..Verdict::default()
-        }
-    }
-}
-
-/// Indexes the written records by key and version. A value takes precedence over its expiry tombstone.
-fn by_version(written: Vec<Written>) -> BTreeMap<(Key, Version), Option<Value>> {
-    let mut all: BTreeMap<(Key, Version), Option<Value>> = BTreeMap::new();
-    for Written { key, record: Record { version, value }, .. } in written {
-        let known = all.entry((key, version)).or_default();
-        *known = value.or(known.take());
-    }
-    all
-}
-
-/// Returns whether every acknowledged write must survive: no disk was lost or corrupted, and no tombstone was purged so
-/// early that replicas could reject a late handover.
-fn must_keep_all_writes(config: &NodeConfig, tally: &Tally) -> bool {
-    let disks_lost = [Sometimes::Died, Sometimes::LostItsDisk, Sometimes::Damaged];
-    let was_seen = |event: Sometimes| tally.count(Topic::Event, event.into()) > 0;
-    config.gc_grace >= NodeConfig::default().gc_grace && !disks_lost.into_iter().any(was_seen)
-}
-
-/// Checks the history. In `newest`, ambiguous reads have their newest possible version; `certain` omits them.
-fn judge(newest: &History, certain: &History, tally: &mut Tally) -> Result<(), Violation> {
-    read_validity::check(newest, tally)?;
-    quorum_visibility::check(newest)?;
-    monotonic_reads::check(certain)?;
-    write_order::check(certain)?;
-    session_guarantees::check(certain)?;
-    unique_versions::check(certain, tally)?;
-    linearizability::check(certain, tally)?;
-    clock_causality::check(certain, &BTreeMap::new())
 }

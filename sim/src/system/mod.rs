@@ -3,9 +3,9 @@
 
 pub mod history;
 pub mod journal_view;
+mod scheduler;
 pub mod trace;
 
-use crate::text::as_text::AsText as _;
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use harness::{
@@ -22,17 +22,19 @@ use kv::{
         env::{Entry, Failure, Reply, Request},
         message::{Body, Message, ShardBody, TopologyBody},
         quorum::Level,
-        record::{Record, Version, scan_position},
+        record::{Record, Version},
         ring::{Change, Ring},
         session::SeenVersions,
         shard::Shard,
         time::Timestamp,
-        types::{Epoch, Incarnation, Key, NodeId, RequestId, Slot, Value},
+        types::{Epoch, Incarnation, Key, NodeId, Value},
     },
-    node::{Alarm, Batch, Era, Node, Outbox, Ports as _, durability::recovery::Recovered},
+    node::{Alarm, Era, Node, Ports as _, durability::recovery::Recovered},
     resp::ttl::Expiry,
 };
 
+pub use self::scheduler::Asked;
+use self::scheduler::Scheduler;
 use crate::{
     adapter::{journal, ports},
     coverage::Sometimes,
@@ -66,8 +68,7 @@ pub type SimPorts = ports::SimPorts<Store>;
 pub struct Running {
     /// The node.
     pub node: Node<SimPorts>,
-    batch: Batch,
-    outbox: Outbox,
+    scheduler: Scheduler<Store>,
     /// The key of the node's last step, if it had one.
     pub touched: Option<Key>,
     /// The node's version of that key.
@@ -87,15 +88,6 @@ pub enum Answer {
     Listed(bool),
 }
 
-/// A client's request to a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Asked {
-    /// A read or write of one key.
-    Request(Request),
-    /// A scan of this key's slot, starting at its position.
-    List(Key),
-}
-
 /// A client connection.
 pub struct Client {
     seen: SeenVersions,
@@ -105,6 +97,7 @@ pub struct Client {
 
 impl System for Store {
     const ANSWERS_ONCE: bool = true;
+    const AUDITS_FSYNCS: bool = true;
 
     type Setup = Cluster;
     type Birth = Arc<Ring>;
@@ -135,15 +128,8 @@ impl System for Store {
         let recovered = Recovered::replay([before].into_iter().chain(entries));
         let config = setup.config(id.0, recovered.next_incarnation().0);
         let node = Node::start(id, &config, ring, recovered, ports);
-        let batch = node.batch();
-        Running {
-            node,
-            batch,
-            outbox: Outbox::default(),
-            touched: None,
-            holds: None,
-            measured: None,
-        }
+        let scheduler = Scheduler::new(setup, &node);
+        Running { node, scheduler, touched: None, holds: None, measured: None }
     }
 
     fn open_journal(
@@ -169,36 +155,21 @@ impl System for Store {
     }
 
     fn step(running: &mut Running, input: Input<Self>, io: &Io<Self>) {
-        let Running { node, batch, outbox, touched, holds, measured } = running;
+        let Running { node, scheduler, touched, holds, measured } = running;
         let before = io.appended();
+        (*touched, *measured) = (None, None);
+        scheduler.notice_pause(node);
+        let Some(input) = scheduler.admit(node, input, io) else {
+            scheduler.deliver_late_answer(node, io);
+            return check_shards(node, 0..node.shards(), io.appended() != before);
+        };
         let previous_offset = probe_replier(&input).map(|peer| (peer, offset(node, peer)));
         *touched = key_of(&input);
-        let affected = affected_shards(&input, node.shards());
-        match input {
-            Input::Message(from, message) => {
-                node.message(batch, NodeId(from), node.ports().unpack(message));
-                node.run(batch, outbox);
-            }
-            Input::Ask(ticket, ask) => {
-                let (asked, era) = *ask;
-                batch.set_era(era);
-                match asked {
-                    Asked::Request(request) => node.request(batch, RequestId(ticket), request),
-                    Asked::List(key) => {
-                        let (slot, from) = scan_cursor(node, &key);
-                        node.list(batch, RequestId(ticket), slot, from);
-                    }
-                }
-                node.run(batch, outbox);
-            }
-            Input::Timer(alarm) => {
-                node.timer(batch, alarm);
-                node.run(batch, outbox);
-            }
-            Input::Durable(_) => node.durable(),
-            Input::Change(change) => node.change(change),
+        let mut affected = affected_shards(&input, node.shards());
+        scheduler.run(node, [input].into_iter(), io);
+        if scheduler.deliver_late_answer(node, io) {
+            (*touched, affected) = (None, 0..node.shards());
         }
-        node.flush(outbox);
         *measured = previous_offset.and_then(|(peer, before)| {
             offset(node, peer).filter(|now| Some(*now) != before).map(|now| (peer, now))
         });
@@ -209,15 +180,13 @@ impl System for Store {
                 let (slot, shard) = node.locate(key);
                 *holds = node.inspect(shard, |it| it.checked_version(slot, key, has_written));
             }
-            None if !has_written => {
-                affected.for_each(|shard| node.inspect(shard, Shard::check_requests));
-            }
-            None => check_all(node),
+            None => check_shards(node, affected, has_written),
         }
     }
 
     fn look(running: &mut Running) {
         (running.touched, running.measured) = (None, None);
+        running.scheduler.notice_pause(&running.node);
         running.node.check_for_pause();
         running.node.time_out_if_stalled();
     }
@@ -247,7 +216,7 @@ impl System for Store {
     }
 
     fn show_timer(alarm: &Alarm) -> String {
-        alarm.to_string()
+        scheduler::timer_name(*alarm).map_or_else(|| alarm.to_string(), str::to_string)
     }
 
     fn show_reply(reply: &Reply) -> String {
@@ -298,6 +267,7 @@ impl System for Store {
                 asked(action, running.node.ports().now())
             }
         };
+        running.scheduler.last_ticket.set(Some(ticket));
         Box::new((asked, running.node.era()))
     }
 
@@ -368,11 +338,6 @@ fn offset(node: &Node<SimPorts>, peer: NodeId) -> Option<i64> {
     node.inspect(0, |shard| shard.clocks().offsets().get(peer))
 }
 
-/// Returns the cursor of a scan that starts at this key.
-fn scan_cursor(node: &Node<SimPorts>, key: &Key) -> (Slot, u32) {
-    (node.ring().slot_of(key.as_str()), scan_position(key.as_bytes()))
-}
-
 /// Returns the shards that an input can affect without writing to the journal. A ring is journaled before any shard
 /// receives it.
 fn affected_shards(input: &Input<Store>, all: usize) -> Range<usize> {
@@ -390,6 +355,14 @@ fn affected_shards(input: &Input<Store>, all: usize) -> Range<usize> {
         | Input::Ask(..)
         | Input::Durable(_)
         | Input::Change(_) => 0..all,
+    }
+}
+
+/// Checks the requests of some shards, or all of the node's state if the step has written to the journal.
+fn check_shards(node: &Node<SimPorts>, shards: Range<usize>, has_written: bool) {
+    match has_written {
+        true => check_all(node),
+        false => shards.for_each(|shard| node.inspect(shard, Shard::check_requests)),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Focused scenarios, and the coverage-guided search that starts from them.
+//! Focused scenarios, and the hunts that run them.
 
 use std::{collections::BTreeSet, sync::Mutex};
 

@@ -15,7 +15,7 @@ use kv::{
 use sim::{
     generate::{self, Fixed},
     runner::World,
-    scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario},
+    scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario, Tuning},
     system::{Happened, Store, Verdict},
 };
 
@@ -28,6 +28,7 @@ fn scenario(faults: &[(Range<u64>, FaultKind)], writes_ms: &[u64]) -> Scenario {
     cluster.config = NodeConfig { shards: 1, evict_after: Micros(0), ..NodeConfig::default() };
     (cluster.sync_us, cluster.clocks, cluster.shards) = ((50, 50), Vec::new(), Vec::new());
     cluster.journal.iter_mut().for_each(|journal| journal.sync_fails = 0);
+    cluster.tuning = Tuning::default();
     let fault = |(ms, kind): &(Range<u64>, FaultKind)| Fault {
         at_ms: ms.start,
         for_ms: ms.end - ms.start,

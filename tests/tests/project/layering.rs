@@ -16,7 +16,8 @@ use syn::{
 use walkdir::WalkDir;
 
 /// The top-level modules of `kv`, and which others each may import.
-const KV_MODULES: [(&str, &[&str]); 10] = [
+const KV_MODULES: [(&str, &[&str]); 11] = [
+    ("knobs", &[]),
     ("core", &[]),
     ("journal", &["core"]),
     ("node", &["core", "journal"]),

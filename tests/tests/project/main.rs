@@ -1,4 +1,5 @@
-//! The repository itself: its layering and its manual.
+//! The repository itself: its layering, its manual and its size constants.
 
 mod layering;
 mod manual;
+mod sizes;

@@ -189,6 +189,7 @@ fn steps() -> Vec<Check> {
             None,
             &[&["test", "--quiet", "--no-fail-fast", "--release"], &MADSIM, &["-p", "model"]],
         ),
+        harness("mix", None, &[&["sim"]]),
         harness("sweep", None, &[&["sim", "--seeds", "1000"]]),
         harness("hunt", None, &[&["sim", "hunt", "--runs", "4000"]]),
         harness("patches", None, &[&["sim", "bugs", "--check"]]),

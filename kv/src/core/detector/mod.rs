@@ -354,7 +354,8 @@ impl Detector {
     fn announce_to_down(&mut self, env: &mut impl DetectorEnv) {
         let tick_count = self.tick_count;
         self.tick_count = tick_count.wrapping_add(1);
-        let (ticks, fanout) = (usize::try_from(TICKS_PER_PERIOD).unwrap_or(1), ANNOUNCE_FANOUT);
+        let (ticks, fanout) =
+            (usize::try_from(TICKS_PER_PERIOD).unwrap_or(1), knob!(ANNOUNCE_FANOUT));
         if !tick_count.is_multiple_of(ticks) {
             return;
         }

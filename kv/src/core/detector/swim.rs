@@ -109,7 +109,7 @@ pub(super) fn swim_config(period: Micros, ring: &Ring) -> Config {
         max_transmissions: NonZeroU8::new(10).expect("not 0"),
         suspect_to_down_after: periods(suspicion_periods(ring)),
         remove_down_after: Some(Duration::from_secs(3_600)),
-        max_packet_size: NonZeroUsize::new(MAX_GOSSIP_BYTES).expect("not 0"),
+        max_packet_size: NonZeroUsize::new(knob!(MAX_GOSSIP_BYTES)).expect("not 0"),
         notify_down_members: true,
         periodic_announce: every(30),
         periodic_announce_to_down_members: every(5),

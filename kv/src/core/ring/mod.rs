@@ -313,7 +313,7 @@ impl Ring {
         });
         let mut all = self.value.given_up.clone();
         all.extend(dropped.map(|(_, member)| member.instance));
-        all.drain(..all.len().saturating_sub(MAX_CANCELLED_JOINS));
+        all.drain(..all.len().saturating_sub(knob!(MAX_CANCELLED_JOINS)));
         all
     }
 
@@ -408,7 +408,7 @@ impl RingValue {
         if self.limits.key > Limits::MAX.key || self.limits.value > Limits::MAX.value {
             return Err(RingError::Limits(self.limits));
         }
-        if self.given_up.len() > MAX_CANCELLED_JOINS {
+        if self.given_up.len() > knob!(MAX_CANCELLED_JOINS) {
             return Err(RingError::GivenUp);
         }
         let has = |in_set: fn(MemberState) -> bool| self.members.values().any(|m| in_set(m.state));

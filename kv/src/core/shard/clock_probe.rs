@@ -67,11 +67,11 @@ impl Shard {
         const PEERS_PER_PROBE: usize = 6;
         let me = self.config.node;
         let others: Vec<NodeId> = self.ring.states().keys().filter(|node| *node != me).collect();
-        for turn in 0..PEERS_PER_PROBE.min(others.len()) {
+        for turn in 0..knob!(PEERS_PER_PROBE).min(others.len()) {
             let peer = others[(self.probe_round + turn) % others.len()];
             self.send(peer, self.probe_at(env.uptime()), env);
         }
-        self.probe_round = self.probe_round.wrapping_add(PEERS_PER_PROBE);
+        self.probe_round = self.probe_round.wrapping_add(knob!(PEERS_PER_PROBE));
     }
 
     /// Builds a probe that is sent at the given monotonic time.

@@ -145,7 +145,7 @@ impl Cells {
         let mut size = class_for(header.length(record));
         self.ensure_class(size);
         // If the class is full, spill into the next one, which is only slightly larger.
-        while self.classes[size].cells >= MAX_CELLS_PER_CLASS {
+        while self.classes[size].cells >= knob!(MAX_CELLS_PER_CLASS) {
             size += 1;
             self.ensure_class(size);
         }

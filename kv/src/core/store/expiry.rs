@@ -52,7 +52,8 @@ impl Store {
         if !self.expiries.take_due(size, block, now) {
             return 0;
         }
-        let cells = block * BLOCK_CELLS..self.cells.class_len(size).min((block + 1) * BLOCK_CELLS);
+        let cells = block * knob!(BLOCK_CELLS)
+            ..self.cells.class_len(size).min((block + 1) * knob!(BLOCK_CELLS));
         for cell_id in cells.clone().rev().map(|number| CellId::new(size, number)) {
             let cell = self.cells.get(cell_id);
             match cell.deadline {

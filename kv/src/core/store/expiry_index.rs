@@ -34,7 +34,8 @@ impl ExpiryIndex {
         if self.bounds.len() <= cell_id.size() {
             self.bounds.resize_with(cell_id.size() + 1, Vec::new);
         }
-        let (row, block) = (&mut self.bounds[cell_id.size()], cell_id.number() / BLOCK_CELLS);
+        let (row, block) =
+            (&mut self.bounds[cell_id.size()], cell_id.number() / knob!(BLOCK_CELLS));
         if row.len() <= block {
             row.resize(block + 1, None);
         }
@@ -44,7 +45,7 @@ impl ExpiryIndex {
     /// Returns whether a sweep reads this cell once `deadline` has passed.
     pub(super) fn covers(&self, cell_id: CellId, deadline: Deadline) -> bool {
         let row = self.bounds.get(cell_id.size());
-        let bound = row.and_then(|row| *row.get(cell_id.number() / BLOCK_CELLS)?);
+        let bound = row.and_then(|row| *row.get(cell_id.number() / knob!(BLOCK_CELLS))?);
         bound.is_some_and(|bound| bound <= deadline)
     }
 

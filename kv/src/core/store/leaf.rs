@@ -196,7 +196,7 @@ impl Leaves {
     /// Returns whether the slot has too many leaves to read all of them in one step.
     #[inline]
     pub(super) fn is_large(&self) -> bool {
-        self.more.len() >= MAX_UNINDEXED_LEAVES
+        self.more.len() >= knob!(MAX_UNINDEXED_LEAVES)
     }
 
     /// Returns the leaf that covers a key.
@@ -231,7 +231,7 @@ impl Leaves {
         };
         leaf.add(fingerprint, cell_id);
         leaf.counts.add(Counts::of(&record));
-        if leaf.len() > MAX_LEAF_RECORDS {
+        if leaf.len() > knob!(MAX_LEAF_RECORDS) {
             let upper = split(leaf, record_at);
             self.more.insert(at, upper);
         }

@@ -29,7 +29,7 @@ impl Store {
         let leaves = leaves.filter(|leaf| usize::from(leaf.counts.tombstones) < leaf.len());
         let (mut keys, mut last) = (Vec::new(), None);
         for (read, leaf) in leaves.enumerate() {
-            if read == MAX_LEAVES_READ {
+            if read == knob!(MAX_LEAVES_READ) {
                 return (keys, last.map(Key::trusted));
             }
             for cell in self.first_in_leaf(leaf, after, usize::MAX).0 {

@@ -27,7 +27,9 @@ impl Topology {
             let is_same_address =
                 |c: &Change| matches!(c, Change::Join(j) if j.address == *address);
             self.pending.retain(|wanted, _| !is_same_address(wanted));
-            if self.pending.keys().filter(|wanted| is_join(wanted)).count() >= MAX_PENDING_JOINS {
+            if self.pending.keys().filter(|wanted| is_join(wanted)).count()
+                >= knob!(MAX_PENDING_JOINS)
+            {
                 return;
             }
         }

@@ -38,11 +38,11 @@ impl Topology {
             Role::NonMember(out) => (&mut out.reports, TopologyBody::RingRequest),
             Role::Joint(Joint { reports: None, .. }) | Role::Stable => return,
         };
-        let first = *reports * REPORT_FANOUT;
+        let first = *reports * knob!(REPORT_FANOUT);
         *reports = reports.wrapping_add(1);
         let me = self.config.node;
         let all: Vec<NodeId> = self.ring.members().keys().copied().collect();
-        for turn in 0..REPORT_FANOUT.min(all.len()) {
+        for turn in 0..knob!(REPORT_FANOUT).min(all.len()) {
             let to = all[(first + turn) % all.len()];
             if to != me {
                 self.send(to, body.clone(), env);

@@ -78,7 +78,7 @@ impl DurabilityBarrier {
             self.since.store(ports.uptime().0 + 1, Relaxed);
         }
         let added_bytes = bytes(&held);
-        match waiting.bytes + added_bytes > MAX_HELD_BYTES {
+        match waiting.bytes + added_bytes > knob!(MAX_HELD_BYTES) {
             true => held.messages.retain(|(_, message)| message.body.bytes() == 0),
             false => waiting.bytes += added_bytes,
         }

@@ -105,7 +105,7 @@ impl Commit {
         shared.pending.push(entry);
         shared.appended += 1;
         let position = Position(shared.appended);
-        if is_vital(entry) || shared.pending.size() > MAX_PENDING_BYTES {
+        if is_vital(entry) || shared.pending.size() > knob!(MAX_PENDING_BYTES) {
             shared.last_vital = position.0;
             if self.vital.load(Ordering::Acquire) == 0 {
                 self.vital.store(position.0, Ordering::Release);

@@ -49,7 +49,7 @@ impl<P: Ports> Node<P> {
         let first = after.map_or(0, slot_of).max(*slots.start());
         let last = (*slots.end()).min(self.ring_size - 1);
         let mut page = Page { epoch: self.oldest_epoch(), records: Vec::new(), is_last: true };
-        let mut budget = PageBudget { records: limit, bytes: PAGE_BYTES };
+        let mut budget = PageBudget { records: limit, bytes: knob!(PAGE_BYTES) };
         for slot in first..=last {
             let after = after.filter(|key| slot_of(key) == slot);
             let shard = self.shard_of(Slot(slot));

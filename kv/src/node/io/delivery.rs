@@ -105,7 +105,8 @@ struct Entries {
 
 impl Entries {
     fn add(&mut self, id: NodeId, address: &str, bound: usize) {
-        let queue = Queue::weighed(bound, QUEUE_BYTES, |message: &Message| message.body.bytes());
+        let queue =
+            Queue::weighed(bound, knob!(QUEUE_BYTES), |message: &Message| message.body.bytes());
         let peer = Arc::new(Peer { address: address.to_string(), queue });
         Arc::make_mut(&mut self.peers).insert(id, peer.clone());
         self.new.push((id, peer));
@@ -231,6 +232,9 @@ impl Delivery {
     }
 }
 
+/// The number of the first session. Session numbers wrap around.
+const FIRST_SESSION: u64 = 1;
+
 /// The reply queues of the open sessions.
 #[derive(Debug, Default)]
 pub struct Sessions {
@@ -252,7 +256,7 @@ impl Sessions {
         let mut open = self.open.lock();
         // After a wraparound, skip the numbers of sessions that are still open.
         let session = loop {
-            let opened = self.opened.fetch_add(1, Ordering::Relaxed) + 1;
+            let opened = self.opened.fetch_add(1, Ordering::Relaxed) + knob!(FIRST_SESSION);
             let session = u32::try_from(opened & u64::from(u32::MAX)).expect("32 bits");
             if !open.queues.contains_key(&session) {
                 break session;

@@ -71,7 +71,7 @@ impl<T> Queue<T> {
                     continue;
                 }
                 inner.weight = weight;
-                if item_weight > HEAVY {
+                if item_weight > knob!(HEAVY) {
                     inner.heavy.push_back((item_weight, item));
                 } else {
                     inner.items.push_back(item);
@@ -90,7 +90,7 @@ impl<T> Queue<T> {
         let mut inner = self.inner.lock();
         into.extend(inner.items.drain(..));
         let mut weight = 0;
-        while weight < HEAVY_WEIGHT_PER_POLL
+        while weight < knob!(HEAVY_WEIGHT_PER_POLL)
             && let Some((item_weight, item)) = inner.heavy.pop_front()
         {
             weight += item_weight;

@@ -195,7 +195,7 @@ async fn receive_messages(
     mut buffer: BytesMut,
 ) -> Result<()> {
     let mut inbox = Inbox {
-        max_messages: (MAX_REPLY_BYTES / server.node.ring().limits().value.max(1)).max(1),
+        max_messages: (knob!(MAX_REPLY_BYTES) / server.node.ring().limits().value.max(1)).max(1),
         messages: 0,
         batch: server.node.batch(),
         outbox: Outbox::default(),

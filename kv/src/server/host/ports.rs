@@ -113,7 +113,7 @@ impl ServerPorts {
             membership: watch::Sender::new(membership),
             started: Instant::now(),
             timers,
-            delivery: Delivery::new(me, PEER_QUEUE),
+            delivery: Delivery::new(me, knob!(PEER_QUEUE)),
             commit: journal.map(|(commit, _)| commit),
             waits_for_fsync,
             clock_offset_ms,

@@ -14,7 +14,9 @@ use tokio::{
 use tracing::info;
 
 use super::simulated_disk::JOURNAL_TARGET;
-pub use super::simulated_disk::{Directory, is_in_place, lose_power};
+pub use super::simulated_disk::{
+    Directory, FsyncedBatch, fsynced, is_in_place, lose_power, synced_files,
+};
 pub use crate::simnet::{JoinSet, TcpListener, TcpStream, lookup_host, wall_clock, watch};
 use crate::{
     core::{

@@ -7,9 +7,11 @@ use std::{
     collections::BTreeMap,
     fs::File,
     io,
+    net::IpAddr,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Instant,
 };
 
 use tracing::info;
@@ -18,6 +20,7 @@ use crate::{
     journal::{
         directory,
         disk::{Disk, DiskFile},
+        format::{BATCH_HEAD, read_batch_head},
     },
     simnet,
 };
@@ -35,10 +38,50 @@ struct Unsynced {
     file: Arc<File>,
     at: u64,
     before: Vec<u8>,
+    /// The written bytes without their padding, if they are a batch.
+    batch: Option<Vec<u8>>,
 }
 
 thread_local! {
     static UNSYNCED: RefCell<Vec<Unsynced>> = const { RefCell::new(Vec::new()) };
+    static FSYNCED: RefCell<Vec<FsyncedBatch>> = const { RefCell::new(Vec::new()) };
+}
+
+/// A batch of a journal that an fsync has made durable.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct FsyncedBatch {
+    /// The time of the fsync.
+    pub at: Instant,
+    /// The host of the disk.
+    pub machine: IpAddr,
+    /// The batch's header and entries.
+    pub bytes: Vec<u8>,
+}
+
+/// Removes and returns the batches that this thread's nodes have fsynced, in order.
+pub fn fsynced() -> Vec<FsyncedBatch> {
+    FSYNCED.take()
+}
+
+/// Returns the files of a directory as they would be after a power failure that loses all unsynced writes.
+///
+/// # Errors
+///
+/// The files cannot be read.
+pub fn synced_files(dir: &Path) -> io::Result<BTreeMap<String, Vec<u8>>> {
+    let mut files = BTreeMap::new();
+    for name in directory::Directory::open_to_read(dir)?.names()? {
+        let path = dir.join(&name);
+        let (inode, mut bytes) = (path.metadata()?.ino(), std::fs::read(path)?);
+        UNSYNCED.with_borrow(|all| {
+            for Unsynced { at, before, .. } in all.iter().rev().filter(|it| it.inode == inode) {
+                bytes[*at as usize..][..before.len()].copy_from_slice(before);
+            }
+        });
+        files.insert(name, bytes);
+    }
+    Ok(files)
 }
 
 /// Simulates a power failure: reverts each unsynced sector under `dir` for which `is_lost` returns true.
@@ -153,7 +196,10 @@ impl DiskFile for OpenFile {
         let mut before = vec![0; bytes.len()];
         self.file.read_at(at, &mut before)?;
         let Self { dir, inode, file } = self;
-        let unsynced = Unsynced { dir: dir.clone(), inode: *inode, file: file.clone(), at, before };
+        let length = read_batch_head(bytes).map(|head| BATCH_HEAD + head.length as usize);
+        let batch = length.and_then(|length| Some(bytes.get(..length)?.to_vec()));
+        let (dir, inode, file) = (dir.clone(), *inode, file.clone());
+        let unsynced = Unsynced { dir, inode, file, at, before, batch };
         UNSYNCED.with_borrow_mut(|all| all.push(unsynced));
         info!(target: JOURNAL_TARGET, step = "write", file = self.inode);
         self.file.write_at(at, bytes)
@@ -164,7 +210,13 @@ impl DiskFile for OpenFile {
         if simnet::sync_fails() {
             return Err(io::Error::other("simulated fsync failure"));
         }
-        UNSYNCED.with_borrow_mut(|all| all.retain(|write| write.inode != self.inode));
+        let (at, machine) = (Instant::now(), simnet::machine());
+        UNSYNCED.with_borrow_mut(|all| {
+            let synced = all.extract_if(.., |write| write.inode == self.inode);
+            let batches =
+                synced.filter_map(|write| Some(FsyncedBatch { at, machine, bytes: write.batch? }));
+            FSYNCED.with_borrow_mut(|all| all.extend(batches));
+        });
         info!(target: JOURNAL_TARGET, step = "fsync", file = self.inode);
         Ok(())
     }

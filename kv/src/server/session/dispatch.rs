@@ -326,8 +326,9 @@ impl Session {
         let slots = (0..RING_SIZE).map(|slot| (first + u64::from(slot)) % u64::from(RING_SIZE));
         let slots = slots.map(|slot| Slot(u16::try_from(slot).expect("a slot fits in u16")));
         let mut keys = Some(slots).filter(|_| node.counts().1 > 0).into_iter().flatten();
-        let keys = keys
-            .find_map(|slot| Some(node.keys_in(slot, RANDOM_KEY_SAMPLE)).filter(|k| !k.is_empty()));
+        let keys = keys.find_map(|slot| {
+            Some(node.keys_in(slot, knob!(RANDOM_KEY_SAMPLE))).filter(|k| !k.is_empty())
+        });
         let key = keys.map(|mut keys| {
             let index = usize::try_from(random >> 32).unwrap_or_default() % keys.len();
             keys.swap_remove(index)

@@ -82,7 +82,7 @@ impl Session {
         let slots = scan.count.saturating_mul(usize::from(RING_SIZE)) / keys.max(1);
         // A node that is still pulling slots underestimates the number of keys.
         let has_all_slots = !ring.is_joint() && server.node.moving().0 == 0;
-        let limit = if has_all_slots { MAX_IN_FLIGHT } else { CAUTIOUS_SCAN_SLOTS };
+        let limit = if has_all_slots { knob!(MAX_IN_FLIGHT) } else { knob!(CAUTIOUS_SCAN_SLOTS) };
         // A reply ends at the first slot that has more pages, which is likely for a slot that already needed paging.
         let limit = if scan.cursor.from == 0 { limit.min(slots_per_wave(records)) } else { 1 };
         let slots = slots.clamp(1, limit.min(usize::from(RING_SIZE) - slot));
@@ -212,7 +212,8 @@ fn cluster_counts(server: &Server) -> (usize, usize) {
 /// Returns the number of slots to list at a time in a cluster with this many records. Tombstones count, because a
 /// listing reads them too.
 fn slots_per_wave(records: usize) -> usize {
-    (RECORDS_PER_WAVE * usize::from(RING_SIZE) / records.max(1)).clamp(1, MAX_IN_FLIGHT)
+    (knob!(RECORDS_PER_WAVE) * usize::from(RING_SIZE) / records.max(1))
+        .clamp(1, knob!(MAX_IN_FLIGHT))
 }
 
 #[cfg(test)]

@@ -94,7 +94,8 @@ impl Session {
             count: 0,
         };
         let Some(handle) = &self.handle else { return run };
-        let (max_count, is_full) = (MAX_BATCH.min(self.max_in_flight()), handle.server.is_full());
+        let (max_count, is_full) =
+            (knob!(MAX_BATCH).min(self.max_in_flight()), handle.server.is_full());
         while run.count < max_count
             && let Some(plain) = parser.plain(&input[run.offsets[run.count]..])
             && plain.key.len() <= handle.limits.key
@@ -124,7 +125,7 @@ impl Session {
         // Results arrive shard by shard, not in command order.
         let (mut outcomes, mut encoded) = ([const { Outcome::NotRun }; MAX_BATCH], Vec::new());
         let (dialect, counts) = (self.dialect, &mut self.counters);
-        let (mut completed, capacity) = (0, MAX_OUTPUT.saturating_sub(self.output.len()));
+        let (mut completed, capacity) = (0, knob!(MAX_OUTPUT).saturating_sub(self.output.len()));
         handle.server.node.run_local((handle.era, requests), id, &mut self.outbox, |at, ran| {
             completed += usize::from(matches!(ran, FastPathOutcome::Done(_)));
             outcomes[at] = match ran {

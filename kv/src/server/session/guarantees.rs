@@ -27,8 +27,10 @@ pub struct SessionVersions {
 impl SessionVersions {
     /// Returns empty state for SESSION, and `None` for every other read level.
     pub fn for_level(level: Level) -> Option<Self> {
-        let begin =
-            || Self { seen: SeenVersions::new(MAX_TRACKED_KEYS), in_flight: BTreeMap::new() };
+        let begin = || Self {
+            seen: SeenVersions::new(knob!(MAX_TRACKED_KEYS)),
+            in_flight: BTreeMap::new(),
+        };
         (level == Level::Session).then(begin)
     }
 

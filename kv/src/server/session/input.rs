@@ -43,11 +43,11 @@ impl Session {
             self.input_capacity = 0;
         }
         if self.pipeline.is_empty() {
-            self.pipeline.shrink(IDLE_CAPACITY);
-            self.timer.shrink(IDLE_CAPACITY);
-            self.received.shrink_to(IDLE_CAPACITY);
-            self.replies.shrink_to(IDLE_CAPACITY);
-            self.handle.iter_mut().for_each(|handle| handle.batch.shrink(IDLE_CAPACITY));
+            self.pipeline.shrink(knob!(IDLE_CAPACITY));
+            self.timer.shrink(knob!(IDLE_CAPACITY));
+            self.received.shrink_to(knob!(IDLE_CAPACITY));
+            self.replies.shrink_to(knob!(IDLE_CAPACITY));
+            self.handle.iter_mut().for_each(|handle| handle.batch.shrink(knob!(IDLE_CAPACITY)));
         }
         self.input.reserve(size);
         self.input_capacity = self.input_capacity.max(self.input.capacity());
@@ -55,12 +55,12 @@ impl Session {
 
     /// Returns the limit on in-flight requests. It is lower if values can be large, since each request may carry one.
     pub(in crate::server) fn max_in_flight(&self) -> usize {
-        (MAX_IN_FLIGHT_BYTES / self.limits().value.max(1)).clamp(1, MAX_IN_FLIGHT)
+        (knob!(MAX_IN_FLIGHT_BYTES) / self.limits().value.max(1)).clamp(1, knob!(MAX_IN_FLIGHT))
     }
 
     pub(super) fn is_full(&self) -> bool {
         self.pipeline.expected().max(self.pipeline.len()) >= self.max_in_flight()
-            || self.output.len() + self.pipeline.held_bytes() >= MAX_OUTPUT
+            || self.output.len() + self.pipeline.held_bytes() >= knob!(MAX_OUTPUT)
     }
 
     /// Returns whether the session stopped because its buffers were full, and they no longer are.
@@ -75,7 +75,7 @@ impl Session {
         let input = std::mem::take(&mut self.input);
         let mut last = None;
         let stop = loop {
-            if *at_once >= MAX_IMMEDIATE {
+            if *at_once >= knob!(MAX_IMMEDIATE) {
                 break Stop::Yield;
             }
             // Check this before `is_closing`: a large command in flight must complete even if no other starts.

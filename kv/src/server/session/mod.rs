@@ -363,7 +363,7 @@ impl Session {
             self.unsent = UnsentRequests::default();
             self.cancel(first, count);
         }
-        self.pipeline.drain(&mut self.output, self.dialect, MAX_OUTPUT);
+        self.pipeline.drain(&mut self.output, self.dialect, knob!(MAX_OUTPUT));
         for (took, args) in self.timer.end(self.pipeline.first_number) {
             let (client, name) = self.connection.address_and_name();
             self.process.slowlog.command(took, args, client, name);
@@ -385,14 +385,14 @@ impl Session {
             self.timer.begin(self.pipeline.first_number, &self.input);
             // Running the batch may have produced the replies that blocked further commands.
             let is_stuck = (self.pipeline.in_flight(), self.pipeline.len()) == before;
-            let is_full = self.output.len() >= MAX_OUTPUT;
+            let is_full = self.output.len() >= knob!(MAX_OUTPUT);
             if self.did_bulk_work && stop == Stop::NeedsReplies {
                 break Stop::Yield;
             }
             if stop != Stop::NeedsReplies || is_stuck && !is_full {
                 break stop;
             }
-            if requests >= MAX_REQUESTS_PER_TURN || is_full {
+            if requests >= knob!(MAX_REQUESTS_PER_TURN) || is_full {
                 break Stop::Yield;
             }
         };
@@ -418,7 +418,7 @@ impl Session {
             handle.server.node.run(&mut handle.batch, &mut self.outbox);
             self.flush();
         }
-        self.pipeline.drain(&mut self.output, self.dialect, MAX_OUTPUT);
+        self.pipeline.drain(&mut self.output, self.dialect, knob!(MAX_OUTPUT));
     }
 
     /// Processes this session's replies in the outbox, and sends the outbox's other contents.

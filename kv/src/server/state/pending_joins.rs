@@ -58,7 +58,7 @@ impl PendingJoins {
         let waiting: Vec<_> = waiting.map(|(instance, (at, _))| (*instance, at.clone())).collect();
         inner.cancelled.retain(|_, since| now.duration_since(*since) < CANCELLATION_TTL);
         inner.cancelled.extend(waiting.iter().map(|(instance, _)| (*instance, now)));
-        while inner.cancelled.len() > MAX_CANCELLED {
+        while inner.cancelled.len() > knob!(MAX_CANCELLED) {
             let first = inner.cancelled.iter().min_by_key(|(_, since)| **since);
             let first = first.map(|(instance, _)| *instance);
             first.and_then(|first| inner.cancelled.remove(&first));

@@ -303,7 +303,7 @@ impl WriterThread {
             Durability::Always => true,
             Durability::Interval => since.elapsed() >= FSYNC_INTERVAL,
             // In data that was never fsynced, corruption cannot be distinguished from a torn write.
-            Durability::None => self.unsynced >= MAX_UNSYNCED_BYTES,
+            Durability::None => self.unsynced >= knob!(MAX_UNSYNCED_BYTES),
         });
         if is_due { self.sync() } else { Ok(()) }
     }
@@ -320,7 +320,7 @@ impl WriterThread {
             return Ok(false);
         }
         let Some(node) = self.node.upgrade() else { return self.log.prepare() };
-        self.compaction_debt = self.compaction_debt.saturating_sub(COMPACTION_STEP_BYTES);
+        self.compaction_debt = self.compaction_debt.saturating_sub(knob!(COMPACTION_STEP_BYTES));
         let mut entries = Vec::new();
         let is_busy = self.busy_at.is_some_and(|at| at.elapsed() < IDLE_DELAY);
         if is_busy {

@@ -265,6 +265,11 @@ impl Content {
         dropped
     }
 
+    /// Returns whether every write has been fsynced.
+    pub(super) fn is_synced(&self) -> bool {
+        self.pending.is_empty()
+    }
+
     /// Iterates over the sectors that the kernel still intends to write back.
     fn dirty(&self) -> impl Iterator<Item = usize> {
         self.pending.iter().filter(|(_, pending)| pending.fate != Fate::Dropped).map(|(n, _)| *n)

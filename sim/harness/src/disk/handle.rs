@@ -304,6 +304,14 @@ impl Disk {
         state.names.durable().iter().map(to_entry).collect()
     }
 
+    /// Returns whether the contents and the name of every file are durable.
+    pub(crate) fn is_synced(&self) -> bool {
+        let state = self.0.borrow();
+        state.names.current().iter().all(|(name, id)| {
+            state.names.durable().get(name) == Some(id) && state.files[id].content.is_synced()
+        })
+    }
+
     /// Returns all corruption injected so far, in order, with the file names of that time. Some may have been
     /// overwritten since.
     pub fn damage(&self) -> Vec<Damage> {

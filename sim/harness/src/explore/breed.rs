@@ -1,4 +1,6 @@
 //! Scenario mutation and crossover: mixes parts of two scenarios, and aligns faults with other events in time.
+//!
+//! No search of the harness uses it, because it finds bugs no sooner than fresh scenarios do.
 
 use super::shrink::Simpler;
 use crate::{scenario::Operation, system::ScenarioOf, util::random::Random};

@@ -6,7 +6,7 @@ use crate::{
         watch::{Watch as _, Watched},
     },
     journal::{Failed, Opened, Sometimes, Unopened},
-    record::{annotation::Annotation, log::Event},
+    record::{annotation::Annotation, log::Event, tally::Tally},
     world::{
         cluster::World,
         own_disk::{CrashKind, DiskFaults, Storage},
@@ -124,7 +124,13 @@ impl<S: Watched> World<S> {
         is_new: bool,
     ) -> Option<Vec<S::Entry>> {
         let host = self.host(id)?;
-        let (entries, upto) = host.storage.as_mut()?.opened(opened);
+        let is_prefix = |found: &[S::Entry], length: u64| {
+            let shared = host.io.0.borrow();
+            let prefix = shared.journal.since(0).get(..length as usize);
+            prefix.is_some_and(|prefix| S::says_the_same(found, prefix))
+        };
+        let appended = host.io.0.borrow().journal.since(0).len() as u64;
+        let (entries, upto) = host.storage.as_mut()?.opened(opened, appended, is_prefix);
         let durable = host.io.0.borrow().journal.durable();
         if upto < durable {
             let message =
@@ -204,6 +210,12 @@ impl<S: Watched> World<S> {
         match storage.sync() {
             Ok(()) => {
                 self.tally.sometimes(Sometimes::Synced);
+                if S::AUDITS_FSYNCS
+                    && let Some(problem) = self.audit_fsync(id)
+                {
+                    let message = format!("if n{id} lost power right after this fsync, {problem}");
+                    self.violated.get_or_insert(Violation::new(S::DURABILITY, message));
+                }
                 true
             }
             Err(error) => {
@@ -211,6 +223,23 @@ impl<S: Watched> World<S> {
                 false
             }
         }
+    }
+
+    /// Sometimes recovers a copy of a journal that was just fsynced, after a power failure. Describes what is lost.
+    fn audit_fsync(&mut self, id: u32) -> Option<String> {
+        let (storage, faults) = self.storage(id).filter(|(storage, _)| !storage.is_corrupt)?;
+        let (copy, (mark, upto)) = (faults.audit(&storage.disk)?, storage.last_write());
+        let opened = match S::open_journal(&self.setup, id, copy, &mut Tally::default()) {
+            Ok(opened) => opened,
+            Err(Unopened::Damaged(message, _)) => {
+                return Some(format!("its journal would be corrupt: {message}"));
+            }
+            Err(Unopened::Failed(error)) => return Some(format!("it would not start: {error:?}")),
+        };
+        let appended = self.hosts.entries(id, 0)?;
+        let is_intact =
+            opened.mark >= mark && S::says_the_same(&opened.entries, &appended[..upto as usize]);
+        (!is_intact).then(|| format!("it would not recover its {upto} durable entries"))
     }
 
     /// Returns a node's storage and the fault injector.

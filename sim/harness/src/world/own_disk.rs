@@ -8,6 +8,10 @@ use crate::{
     util::random::Random,
 };
 
+/// One fsync in this many is audited. An audit recovers the entire journal, so it is slow.
+const AUDIT_ONE_IN: u32 = 100;
+/// The maximum number of audits per run that unsynced files trigger.
+const MAX_TRIGGERED_AUDITS: u32 = 6;
 /// A power failure interrupts one start in this many, until `cut_starts` is used up.
 const INTERRUPT_ONE_IN: u32 = 4;
 /// An interrupted start makes fewer than this many changes to the disk.
@@ -80,15 +84,31 @@ impl<E> Storage<E> {
     }
 
     /// Takes over a recovered journal. Returns its entries, and the length of the prefix of all appended entries that
-    /// they represent.
-    pub(crate) fn opened(&mut self, opened: Opened<E>) -> (Vec<E>, u64) {
+    /// they represent. If the journal has recovered part of a write, `is_prefix` identifies that length.
+    pub(crate) fn opened(
+        &mut self,
+        opened: Opened<E>,
+        appended: u64,
+        is_prefix: impl Fn(&[E], u64) -> bool,
+    ) -> (Vec<E>, u64) {
         let Opened { journal, entries, mark } = opened;
-        let found = self.written.iter().rev().find(|(write_mark, _)| *write_mark <= mark);
-        let upto = found.map_or(0, |(_, upto)| *upto);
+        let complete = self.written.iter().rev().find(|(write_mark, _)| *write_mark <= mark);
+        let (complete_mark, mut upto) = complete.copied().unwrap_or_default();
+        let next = self.written.iter().find(|(write_mark, _)| *write_mark > mark);
+        if complete_mark < mark {
+            // A write that failed halfway has no mark, and may have held any of the appended entries.
+            let end = next.map_or(appended, |(_, end)| *end);
+            upto = (upto..=end).rev().find(|length| is_prefix(&entries, *length)).unwrap_or(upto);
+        }
         self.journal = Some(journal);
         self.written.retain(|(write_mark, end)| *write_mark < mark && *end == upto);
         self.written.push((mark, upto));
         (entries, upto)
+    }
+
+    /// Returns the mark of the last write, and the number of entries up to its end.
+    pub(crate) fn last_write(&self) -> (u64, u64) {
+        self.written.last().copied().unwrap_or_default()
     }
 
     /// See [`OwnJournal::tidy`].
@@ -130,12 +150,29 @@ pub(crate) struct DiskFaults {
     disks: Disks,
     random: Random,
     swaps: Random,
+    audits: Random,
+    /// The number of audits that unsynced files may still trigger.
+    audits_left: u32,
 }
 
 impl DiskFaults {
     pub(crate) fn new(seed: u64, disks: Disks) -> Self {
         let swaps = Random::new(seed, "swapped sectors");
-        Self { disks, random: Random::new(seed, "disk faults"), swaps }
+        let (audits, audits_left) = (Random::new(seed, "fsync audits"), MAX_TRIGGERED_AUDITS);
+        Self { disks, random: Random::new(seed, "disk faults"), swaps, audits, audits_left }
+    }
+
+    /// Decides whether to audit the fsync that has just completed. If so, returns a copy of the disk that has lost
+    /// power. A file that is still unsynced makes an audit more likely to fail, so it triggers one.
+    pub(crate) fn audit(&mut self, disk: &Disk) -> Option<Disk> {
+        let is_triggered = self.audits_left > 0 && !disk.is_synced();
+        self.audits_left -= u32::from(is_triggered);
+        (is_triggered || self.audits.random_range(0..AUDIT_ONE_IN) == 0).then(|| {
+            let copy = disk.copy();
+            copy.heal();
+            copy.power_off(&mut self.audits);
+            copy
+        })
     }
 
     /// Stops injecting faults.
@@ -240,7 +277,7 @@ mod tests {
     /// Simulates a recovery up to `mark`, and returns the number of entries that it covers.
     fn open(storage: &mut Storage<char>, mark: u64) -> u64 {
         let journal = Box::new(Numbered(mark));
-        storage.opened(Opened { journal, entries: Vec::new(), mark }).1
+        storage.opened(Opened { journal, entries: Vec::new(), mark }, 0, |_, _| false).1
     }
 
     #[test]

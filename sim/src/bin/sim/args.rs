@@ -24,14 +24,14 @@ use sim::{
 /// The time limit for shrinking the first failing scenario.
 pub const SHRINK_TIMEOUT: Duration = Duration::from_secs(20);
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 struct WorldArgs {
     /// The code under test [default: node, or the scenario file's choice].
     #[arg(long)]
     world: Option<World>,
 }
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 struct FixedArgs {
     /// Number of nodes [default: chosen by the seed].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
@@ -45,7 +45,7 @@ struct FixedArgs {
     /// Consistency level of all operations: one, session, quorum, all or linearizable [default: a mix].
     #[arg(long)]
     level: Option<Level>,
-    /// Generate small scenarios that each stress one or two mechanisms. `hunt` starts from these.
+    /// Generate small scenarios that each stress one or two mechanisms.
     #[arg(long, conflicts_with_all = ["nodes", "replication", "ops", "level"])]
     focused: bool,
 }
@@ -63,7 +63,7 @@ impl FixedArgs {
 }
 
 // The options of a sweep that determine the scenario of each seed.
-#[derive(Parser)]
+#[derive(Parser, Clone)]
 pub struct Settings {
     #[command(flatten)]
     world: WorldArgs,
@@ -98,6 +98,11 @@ impl Settings {
             ("world", world.and_then(|world| Some(world.to_possible_value()?.get_name().into()))),
         ];
         options.into_iter().filter_map(|(name, value)| Some((name, value?)))
+    }
+
+    /// Returns whether any option was given, even with its default value.
+    pub fn selects(&self) -> bool {
+        self.world.world.is_some() || self.options().next().is_some()
     }
 
     /// Returns the flags that reproduce these settings, each after a space.

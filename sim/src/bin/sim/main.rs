@@ -1,6 +1,7 @@
 //! `cargo sim`: runs seeded cluster simulations, and replays and shrinks failing ones.
 
 mod args;
+mod mix;
 mod replay;
 mod report;
 mod sweep;
@@ -21,6 +22,9 @@ use self::{
 };
 
 /// Simulates Orrery clusters under faults, one for each seed, and checks the store's guarantees.
+///
+/// Without options that select seeds or scenarios, it runs a mix: plain, focused and full-server seeds, and a few large
+/// clusters.
 #[derive(Parser)]
 #[command(name = "cargo sim", version, args_conflicts_with_subcommands = true)]
 struct Cli {
@@ -53,7 +57,7 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Run a coverage-guided search for failing scenarios.
+    /// Run focused scenarios until one fails, and minimize it.
     Hunt {
         /// Seed of the search.
         #[arg(long, default_value_t = 0)]
@@ -73,7 +77,7 @@ enum Command {
         /// Only these bugs: numbers or names, separated by commas.
         #[arg(long, value_delimiter = ',')]
         only: Vec<String>,
-        /// Compare guided search with plain seeds instead, with this many trials of each.
+        /// Compare focused seeds with plain seeds instead, with this many trials of each.
         #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
         hunts: Option<u32>,
         /// Only check that the tree compiles with each bug.

@@ -8,7 +8,7 @@ use harness::{
     report,
     shard::Shard,
     shrink::Budget,
-    sweep::{Failed, Sweep, Swept},
+    sweep::{Failed, Swept},
     text,
 };
 use sim::{
@@ -16,7 +16,10 @@ use sim::{
     properties::catalog,
 };
 
-use crate::args::{SHRINK_TIMEOUT, Settings};
+use crate::{
+    args::SHRINK_TIMEOUT,
+    mix::{self, Part},
+};
 
 /// The smallest sweep that must meet every coverage assertion.
 const MIN_SEEDS_FOR_COVERAGE: u64 = 400;
@@ -44,24 +47,29 @@ pub enum Scope {
 
 /// The result of a sweep, with what is needed to judge it.
 pub struct Report<'a> {
-    pub settings: &'a Settings,
-    pub whole: &'a Sweep,
-    pub swept: &'a Swept,
+    /// At least one part. The coverage assertions are those of the first.
+    pub parts: &'a [Part],
     pub scope: Scope,
 }
 
 impl Report<'_> {
     /// Prints the report, and returns whether the sweep passed.
     pub fn print(&self, format: &Format) -> Result<bool> {
-        let (world, swept) = (self.settings.world(), self.swept);
-        let required = world.gates(self.settings.fixed().level);
-        let (missing, checks) = (swept.tally.missing(&required), catalog::checks(&swept.tally));
-        let (passed, verdict) = self.verdict(&missing);
+        let (first, swept) = (&self.parts[0], &mix::total(self.parts));
+        let world = first.settings.world();
+        let required = world.gates(first.settings.fixed().level);
+        let (missing, checks) =
+            (first.swept.tally.missing(&required), catalog::checks(&swept.tally));
+        let (passed, verdict) = self.verdict(swept, &missing);
         if format.json {
             let mut json = report::json(swept, &missing, &verdict);
             json["has_no_gate"] = world.never().into_iter().collect();
             json["checks"] =
                 (0..).zip(checks).map(|(number, count)| (format!("P{number}"), count)).collect();
+            for (index, (part, failed)) in self.failures().enumerate() {
+                json["failed"][index]["replay"] =
+                    failed_seeds::replay(failed.seed, &part.settings.flags()).into();
+            }
             text::print(&format!("{json:#}"))?;
             return Ok(passed);
         }
@@ -75,8 +83,7 @@ impl Report<'_> {
     }
 
     /// Returns whether the sweep passed, and the verdict. `missing` lists the coverage assertions that were not met.
-    fn verdict(&self, missing: &[String]) -> (bool, String) {
-        let Swept { failed, seeds, .. } = self.swept;
+    fn verdict(&self, Swept { failed, seeds, .. }: &Swept, missing: &[String]) -> (bool, String) {
         if !failed.is_empty() {
             return (false, format!("{} of {seeds} seeds failed", failed.len()));
         }
@@ -86,34 +93,44 @@ impl Report<'_> {
                 format!("no seed of shard {shard} failed; merge all shards to judge the sweep"),
             );
         }
-        let requires_coverage = self.whole.seeds >= MIN_SEEDS_FOR_COVERAGE
-            && self.settings.fixed().leaves_sizes()
-            && !self.whole.stop_at_first;
+        let Part { settings, sweep, .. } = &self.parts[0];
+        let requires_coverage = sweep.seeds >= MIN_SEEDS_FOR_COVERAGE
+            && settings.fixed().leaves_sizes()
+            && !sweep.stop_at_first;
         match requires_coverage && !missing.is_empty() {
             true => (false, format!("not covered, so not tested: {}", missing.join(", "))),
             false => (true, "all properties held".into()),
         }
     }
 
-    /// Prints the replay commands. For an entire sweep, first records the failing seeds and shrinks the lowest.
+    /// Iterates over the failed seeds, each with its part.
+    fn failures(&self) -> impl Iterator<Item = (&Part, &Failed)> {
+        self.parts
+            .iter()
+            .flat_map(|part| part.swept.failed.iter().map(move |failed| (part, failed)))
+    }
+
+    /// Prints the replay commands. For an entire sweep, first records the failing seeds and shrinks the first.
     fn print_failures(&self) -> Result<()> {
-        let (all, flags) = (&self.swept.failed, self.settings.flags());
-        let shrunk = all.first().filter(|_| self.scope == Scope::Whole);
-        if let Some(first) = shrunk {
+        let shrunk = self.failures().next().filter(|_| self.scope == Scope::Whole);
+        if let Some((Part { settings, sweep, .. }, first)) = shrunk {
             let list = failed_seeds::file("failed-seeds.tsv")?;
-            failed_seeds::keep(&list, all, &flags, SystemTime::now())?;
+            for Part { settings, swept, .. } in self.parts {
+                failed_seeds::keep(&list, &swept.failed, &settings.flags(), SystemTime::now())?;
+            }
             text::tell(&format!("added the failing seeds to {}", list.display()));
-            let budget = Budget { time: SHRINK_TIMEOUT, jobs: self.whole.jobs };
-            let scenario = self.settings.scenario(first.seed);
-            shrink::command(self.settings.world(), &scenario, budget, None, false)?;
+            let budget = Budget { time: SHRINK_TIMEOUT, jobs: sweep.jobs };
+            shrink::command(settings.world(), &settings.scenario(first.seed), budget, None, false)?;
         }
-        for (index, Failed { seed, violation }) in all.iter().take(MAX_LISTED).enumerate() {
+        for (index, (part, Failed { seed, violation })) in
+            self.failures().take(MAX_LISTED).enumerate()
+        {
             // The story of the shrunk seed already ends with its violation.
             if index > 0 || shrunk.is_none() {
                 let label = catalog::label(violation.property);
                 text::print(&format!("FAILED {label}: {}", violation.what))?;
             }
-            text::print(&format!("  {}", failed_seeds::replay(*seed, &flags)))?;
+            text::print(&format!("  {}", failed_seeds::replay(*seed, &part.settings.flags())))?;
         }
         Ok(())
     }

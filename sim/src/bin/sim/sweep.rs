@@ -19,20 +19,27 @@ use sim::properties::catalog;
 
 use crate::{
     args::{Settings, jobs_or_cores},
+    mix::{self, Part},
     report::{Format, Report, Scope},
 };
 
+/// The number of seeds if options select a single kind of scenario.
+const DEFAULT_SEEDS: u64 = 400;
 /// The refresh interval of the progress bar.
 const TICK: Duration = Duration::from_millis(200);
 
 #[derive(Args)]
 pub struct SweepArgs {
-    /// Number of seeds to run.
-    #[arg(long, default_value_t = 400, value_parser = clap::value_parser!(u64).range(1..))]
-    seeds: u64,
-    /// The first seed.
-    #[arg(long, default_value_t = 0)]
-    from: u64,
+    /// Number of seeds to run [default: the mix, or 400 if another option selects scenarios or seeds].
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    seeds: Option<u64>,
+    /// Run the mix with this many times its seeds. Combines with --from and --fresh.
+    #[arg(long, value_name = "TIMES", value_parser = clap::value_parser!(u64).range(1..=100_000))]
+    #[arg(conflicts_with_all = ["seeds", "logs", "shard", "world", "nodes", "replication", "ops", "level", "focused"])]
+    mix: Option<u64>,
+    /// The first seed [default: 0].
+    #[arg(long)]
+    from: Option<u64>,
     /// Start from a seed derived from today's date.
     #[arg(long, conflicts_with = "from")]
     fresh: bool,
@@ -58,23 +65,32 @@ pub struct SweepArgs {
 }
 
 impl SweepArgs {
+    /// Returns the scale of the mix, unless an option selects a single kind of scenario.
+    fn mix_scale(&self) -> Option<u64> {
+        let selects_seeds = self.seeds.is_some() || self.from.is_some() || self.fresh;
+        let is_single =
+            selects_seeds || self.settings.selects() || self.logs.is_some() || self.shard.is_some();
+        self.mix.or((!is_single).then_some(1))
+    }
+
     /// Returns the entire sweep, of which a shard runs a part. With `--fresh`, each day has its own million seeds.
     fn whole(&self) -> Result<Sweep> {
         let from = match (self.fresh, SystemTime::now().duration_since(UNIX_EPOCH)) {
             (true, Ok(now)) => now.as_secs() / 86_400 * 1_000_000,
-            _ => self.from,
+            _ => self.from.unwrap_or(0),
         };
+        let seeds = self.mix_scale().map_or(self.seeds.unwrap_or(DEFAULT_SEEDS), mix::max_seeds);
         ensure!(
             !self.fresh || self.shard.is_none(),
             "shards that start on different days would disagree on --fresh; give every shard --from {from} instead"
         );
         ensure!(
-            from.checked_add(self.seeds - 1).is_some(),
+            from.checked_add(seeds - 1).is_some(),
             "seeds end at 18446744073709551615; lower --from or --seeds"
         );
         Ok(Sweep {
             from,
-            seeds: self.seeds,
+            seeds,
             jobs: jobs_or_cores(self.jobs),
             stop_at_first: self.stop_at_first,
             logs: self.logs.clone(),
@@ -94,19 +110,22 @@ pub struct MergeArgs {
 /// Runs a sweep or one of its shards, and returns whether it passed.
 pub fn run(args: &SweepArgs) -> Result<bool> {
     let (whole, settings) = (args.whole()?, &args.settings);
-    #[cfg(not(madsim))]
-    ensure!(settings.world() == sim::runner::World::Node, sim::servers::NEEDS_MADSIM);
+    if let Some(scale) = args.mix_scale() {
+        let parts = mix::run(&whole, scale, |settings, sweep| run_seeds(args, settings, sweep))?;
+        return Report { parts: &parts, scope: Scope::Whole }.print(&args.format);
+    }
     let (swept, scope) = match args.shard.zip(args.out.as_deref()) {
-        None => (run_seeds(args, &whole)?, Scope::Whole),
+        None => (run_seeds(args, settings, &whole)?, Scope::Whole),
         Some((shard, out)) => {
             shard::prepare(out)?;
             let identity = settings.identity();
-            let swept = run_seeds(args, &shard.of(&whole))?;
+            let swept = run_seeds(args, settings, &shard.of(&whole))?;
             shard::write(out, shard, &whole, &identity, &swept)?;
             (swept, Scope::Shard(shard))
         }
     };
-    Report { settings, whole: &whole, swept: &swept, scope }.print(&args.format)
+    let parts = &[Part { settings: settings.clone(), sweep: whole, swept }];
+    Report { parts, scope }.print(&args.format)
 }
 
 /// Merges the shards of a sweep, and returns whether it passed.
@@ -121,17 +140,22 @@ pub fn merge(args: &MergeArgs) -> Result<bool> {
     );
     let settings = Settings::of(&merged.identity)?;
     let whole = Sweep { jobs: jobs_or_cores(None), ..merged.sweep };
-    Report { settings: &settings, whole: &whole, swept: &merged.swept, scope: Scope::Whole }
+    Report { parts: &[Part { settings, sweep: whole, swept: merged.swept }], scope: Scope::Whole }
         .print(&args.format)
 }
 
-fn run_seeds(args: &SweepArgs, config: &Sweep) -> Result<Swept> {
+fn run_seeds(args: &SweepArgs, settings: &Settings, config: &Sweep) -> Result<Swept> {
+    #[cfg(not(madsim))]
+    ensure!(settings.world() == sim::runner::World::Node, sim::servers::NEEDS_MADSIM);
+    let flags = settings.flags();
     // There may be more shards than seeds.
     let Some(last_offset) = config.seeds.checked_sub(1) else { return Ok(Swept::default()) };
     let bar = if args.format.json { ProgressBar::hidden() } else { ProgressBar::new(config.seeds) };
     if !args.format.json {
         let Sweep { from, jobs, .. } = config;
-        text::tell(&format!("simulating seeds {from} to {}, {jobs} at a time", from + last_offset));
+        let (last, kind) =
+            (from + last_offset, if args.mix_scale().is_some() { &*flags } else { "" });
+        text::tell(&format!("simulating seeds {from} to {last}{kind}, {jobs} at a time"));
     }
     let style = "{elapsed_precise} {wide_bar} {pos}/{len} seeds, {per_sec}, {eta} left";
     bar.set_style(ProgressStyle::with_template(style).context("the progress bar's template")?);
@@ -140,7 +164,7 @@ fn run_seeds(args: &SweepArgs, config: &Sweep) -> Result<Swept> {
     // A sweep reruns seeds to check their determinism.
     let reported = Mutex::new(BTreeSet::new());
     let run_seed = |seed, keep_text| {
-        let verdict = args.settings.world().run(&args.settings.scenario(seed), keep_text);
+        let verdict = settings.world().run(&settings.scenario(seed), keep_text);
         if let Some(violation) = &verdict.violation
             && reported.lock().expect("lock is not poisoned").insert(seed)
         {

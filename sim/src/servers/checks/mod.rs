@@ -1,5 +1,7 @@
 //! Checks that only the full-server simulation needs.
 
+pub(super) mod durability;
 pub(super) mod pipeline_order;
 pub(super) mod scan;
+mod verdict;
 pub(super) mod version_inference;

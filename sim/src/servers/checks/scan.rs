@@ -23,6 +23,7 @@ use crate::{
         FINAL_WRITE_KEY, POLL_INTERVAL, Run,
         client::{Connection, reply_parser::Reply},
         coverage::Sometimes,
+        oracle,
         recorder::Recorder,
     },
 };
@@ -56,7 +57,7 @@ impl Listing {
                 return violation("omitted a key that exists", key);
             }
         }
-        for key in &self.keys {
+        for key in self.keys.iter().filter(|key| !oracle::owns(key)) {
             if !before.contains_key(key) && !expiring.iter().any(|(other, _)| other == key) {
                 return violation("returned a key that does not exist", key);
             }
@@ -137,9 +138,9 @@ impl Run<'_> {
             Reply::Bulk(key) => Some(key.clone()),
             _ => None,
         });
-        let end_slot = match next.parse::<u64>().ok()? >> 32 {
+        let end_slot = match next.parse::<u64>().ok()? {
             0 => RING_SIZE,
-            next => u16::try_from(next).ok()?,
+            next => u16::try_from(next >> 32).ok()?,
         };
         Some((slot.0..end_slot, keys.collect::<Option<_>>()?))
     }

@@ -37,7 +37,8 @@ const MAX_PIPELINE: usize = 6;
 /// More keys than a connection may have in flight.
 const MANY_KEYS: usize = 600;
 /// The error codes that mean that nothing was applied.
-const NOT_APPLIED_CODES: [&str; 6] = ["BUSY", "CLOCK", "LOADING", "PAUSED", "STALE", "UNAVAILABLE"];
+pub const NOT_APPLIED_CODES: [&str; 6] =
+    ["BUSY", "CLOCK", "LOADING", "PAUSED", "STALE", "UNAVAILABLE"];
 
 /// The reply that a connection expects. A `u8` is the RESP version in effect.
 #[derive(Debug)]
@@ -258,7 +259,7 @@ impl Connection {
             .await
             .map_err(|error| error.to_string())?;
         while !self.expected.is_empty() {
-            while let Some(reply) = reply_parser::take(&mut self.input)? {
+            while let Some(reply) = self.next_reply()? {
                 self.answered(reply);
             }
             if !self.expected.is_empty() {
@@ -269,6 +270,14 @@ impl Connection {
             }
         }
         Ok(())
+    }
+
+    /// Takes the next reply from the input. A malformed one is a violation.
+    fn next_reply(&mut self) -> Result<Option<Reply>, String> {
+        reply_parser::take(&mut self.input).inspect_err(|error| {
+            let message = format!("malformed reply from n{}: {error}", self.node);
+            self.recorder.violated(Violation::new(P15, message));
+        })
     }
 
     fn answered(&mut self, reply: Reply) {

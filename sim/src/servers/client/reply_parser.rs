@@ -42,14 +42,17 @@ fn parse(read: &[u8]) -> Result<Option<(Reply, &[u8])>, String> {
         ":" => Reply::Integer(number()?),
         "_" => Reply::Null(3),
         "$" | "*" if text == "-1" => Reply::Null(2),
-        "$" => {
+        "$" | "=" => {
             let length = usize::try_from(number()?).map_err(|error| error.to_string())?;
             let Some(value) = rest.get(..length + 2) else { return Ok(None) };
             rest = &rest[length + 2..];
             let value = value.strip_suffix(b"\r\n").ok_or("bulk string exceeds its length")?;
+            // A verbatim string starts with its format.
+            let value =
+                if kind == "=" { value.strip_prefix(b"txt:").ok_or("no format")? } else { value };
             Reply::Bulk(String::from_utf8_lossy(value).into_owned())
         }
-        "*" | "%" => {
+        "*" | "%" | "~" => {
             let each = if kind == "%" { 2 } else { 1 };
             let mut elements = Vec::new();
             for _ in 0..number()? * each {

@@ -1,5 +1,6 @@
 //! The server processes of a run. Each has its own host, and a data directory that outlives it.
 
+mod journals;
 mod outages;
 
 use std::{
@@ -15,7 +16,7 @@ use std::{
 
 use harness::{violation::Violation, world::INVARIANT};
 use kv::{
-    core::{quorum::Level, types::NodeId},
+    core::types::NodeId,
     server::{
         Durability, Ended, FatalError, Settings, Start,
         config::connection_limits::ConnectionLimits, serve,
@@ -28,10 +29,11 @@ use madsim::{
 use pipes::{Network, end_process, watch};
 
 use super::{
-    bit_rot::has_records, coverage::Sometimes, eligibility::ring_stays, recorder::Recorder,
+    bit_rot::has_records, checks::durability::Ledger, coverage::Sometimes, eligibility::ring_stays,
+    recorder::Recorder,
 };
 use crate::{
-    scenario::{self, Scenario},
+    scenario::{self, Scenario, Storage},
     system::Happened,
 };
 
@@ -52,6 +54,7 @@ pub struct Cluster {
     ring_stays: bool,
     processes: Processes,
     outages: Mutex<BTreeMap<u32, Outages>>,
+    ledger: Mutex<Ledger>,
 }
 
 /// The number of active faults that affect one node.
@@ -61,6 +64,10 @@ struct Outages {
     down: u32,
     /// Faults that pause it. A process that starts meanwhile starts paused.
     paused: u32,
+    /// The paused member, and since when.
+    paused_since: Option<(u32, u64)>,
+    /// Whether its journal was corrupted.
+    is_rotten: bool,
 }
 
 type Processes = Arc<Mutex<BTreeMap<u32, Process>>>;
@@ -221,7 +228,7 @@ impl Cluster {
         dir: PathBuf,
     ) -> Self {
         let first = (1..=scenario.cluster.nodes).map(peer_address);
-        let replication = scenario.cluster.replication;
+        let (replication, server) = (scenario.cluster.replication, scenario.cluster.tuning.server);
         let settings = Settings {
             client: String::new(),
             peer: String::new(),
@@ -229,15 +236,19 @@ impl Cluster {
             advertise_peer: String::new(),
             start: Start::Form { members: first.collect(), replication, name: String::new() },
             data: None,
-            durability: Durability::Always,
-            accept_loss: false,
+            durability: match server.storage {
+                Storage::Always | Storage::Memory => Durability::Always,
+                Storage::Interval => Durability::Interval,
+                Storage::Unsynced => Durability::None,
+            },
+            accept_loss: server.accept_loss,
             places: ConnectionLimits { clients: 1_000, operators: 4, greetings: 64 },
             most_client_memory: 64 << 20,
             lost_lines: kv::log::DroppedLines::default(),
-            default_read: Level::Quorum,
-            default_write: Level::Quorum,
-            cluster_clients: false,
-            allow_flush: false,
+            default_read: server.default_read,
+            default_write: server.default_write,
+            cluster_clients: server.cluster_clients,
+            allow_flush: server.allow_flush,
             node: scenario.cluster.config.clone(),
             clock_offset_ms: 0,
         };
@@ -245,7 +256,19 @@ impl Cluster {
         let (setup, processes, outages) =
             (scenario.cluster.clone(), Arc::default(), Mutex::default());
         let ring_stays = ring_stays(scenario);
-        Self { network, recorder, setup, settings, clocks, dir, ring_stays, processes, outages }
+        let ledger = Mutex::default();
+        Self {
+            network,
+            recorder,
+            setup,
+            settings,
+            clocks,
+            dir,
+            ring_stays,
+            processes,
+            outages,
+            ledger,
+        }
     }
 
     fn with<T>(&self, change: impl FnOnce(&mut BTreeMap<u32, Process>) -> T) -> T {
@@ -266,7 +289,8 @@ impl Cluster {
             advertise_client: client,
             advertise_peer: peer,
             start,
-            data: Some(self.dir.join(format!("n{node}"))),
+            data: (self.setup.tuning.server.storage != Storage::Memory)
+                .then(|| self.dir.join(format!("n{node}"))),
             clock_offset_ms: self.clocks.get(node as usize - 1).copied().unwrap_or(0),
             ..self.settings.clone()
         };
@@ -313,6 +337,9 @@ impl Cluster {
         let Some((handle, process_run)) = started else { return };
         if ended {
             self.recorder.sometimes(Sometimes::StartedAgain);
+        }
+        if process_run.member.load(Ordering::Relaxed) > 0 {
+            self.recorder.sometimes(Sometimes::Restarted);
         }
         self.check_silent_exit(node, was_silent);
         self.recorder.log(format!("n{node} starts"));

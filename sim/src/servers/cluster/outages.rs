@@ -4,6 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use harness::{run::LIVENESS, violation::Violation};
 use kv::server::lose_power;
 use madsim::{
     rand::{Rng as _, thread_rng},
@@ -19,6 +20,8 @@ use crate::{
 
 /// Interval between checks for the exit of a process.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The time within which a healthy process must exit after SIGTERM.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Cluster {
     pub(super) fn outages<T>(&self, node: u32, change: impl FnOnce(&mut Outages) -> T) -> T {
@@ -29,7 +32,7 @@ impl Cluster {
     pub fn kill(&self, node: u32) {
         let killed = self.with(|processes| {
             let process = processes.get_mut(&node)?;
-            Some((process.handle.take()?, process.settings.data.clone()?))
+            Some((process.handle.take()?, process.settings.data.clone()))
         });
         let Some((runs, data)) = killed else { return };
         self.recorder.log(format!("n{node} is killed"));
@@ -37,6 +40,9 @@ impl Cluster {
             self.recorder.record(Happened::Stopped(node, self.recorder.close_journal(node)));
         }
         self.network.kill(&runs);
+        self.outages(node, |outages| outages.paused_since = None);
+        let Some(data) = data else { return };
+        self.audit_journal(node);
         let lost = [0.0, 0.5, 1.0][thread_rng().gen_range(0..3)];
         let lost = lose_power(&data, || thread_rng().gen_bool(lost));
         lost.expect("the files of a node can be written");
@@ -67,6 +73,29 @@ impl Cluster {
         }
     }
 
+    /// Cuts the power of all nodes, after a graceful shutdown or without one, and starts them again.
+    pub async fn restart_all(&self, is_graceful: bool) {
+        self.recorder.narrate("fault", "all nodes restart".into());
+        let is_running = |node: &u32| {
+            let handle = self.with(|processes| processes.get(node)?.handle.clone());
+            handle.is_some_and(|handle| self.network.runs(&handle))
+        };
+        if is_graceful {
+            self.nodes().into_iter().for_each(|node| self.terminate(node));
+            let deadline = Instant::now() + SHUTDOWN_TIMEOUT;
+            while let Some(node) = self.nodes().into_iter().find(is_running) {
+                if Instant::now() > deadline {
+                    let message = format!("n{node} does not exit after SIGTERM");
+                    self.recorder.violated(Violation::new(LIVENESS, message));
+                    break;
+                }
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+        self.nodes().into_iter().for_each(|node| self.kill(node));
+        self.nodes().into_iter().for_each(|node| self.start(node));
+    }
+
     /// Begins or ends one fault that pauses a node.
     pub fn pause(&self, node: u32, begins: bool) {
         let pauses = self.outages(node, |outages| {
@@ -77,10 +106,15 @@ impl Cluster {
         match (runs, pauses) {
             (Some(runs), 0) => {
                 self.recorder.log(format!("n{node} resumes"));
+                if let Some((member, since)) = self.outages(node, |it| it.paused_since.take()) {
+                    self.recorder.paused(member, since);
+                }
                 Handle::current().resume(runs);
             }
             (Some(runs), 1) if begins => {
                 self.recorder.log(format!("n{node} is paused"));
+                let since = self.server(node).map(|(_, member)| (member, self.recorder.at_us()));
+                self.outages(node, |outages| outages.paused_since = since);
                 Handle::current().pause(runs);
             }
             _ => {}
@@ -118,6 +152,7 @@ impl Cluster {
             process.handle.take_if(|now| now.id() == runs.id())?;
             process.settings.data.clone()
         });
+        self.outages(node, |outages| outages.is_rotten = true);
         let is_damaged = rot(&data.ok_or(NO_SHUTDOWN)?);
         match is_damaged.expect("the files of a node can be read and written") {
             true => Ok(()),

@@ -3,6 +3,7 @@
 //! The guarantees that they check hold only while nothing else goes wrong. For example, a member that has just restarted
 //! cannot recognize an outdated copy of a peer.
 
+mod client_limits;
 mod clock_skew;
 mod cloned_disk;
 mod full_memory;
@@ -56,6 +57,7 @@ impl Run<'_> {
                 self.clone_disk(node, while_running, takes_address).await
             }
             Drill::FullMemory(node) => self.fill_memory(node).await,
+            Drill::ClientLimits(node) => self.limit_clients(node).await,
             Drill::ClockSkew(node) => self.skew_clock(node).await,
         }
     }

@@ -12,6 +12,7 @@ use std::{
         Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
+    time::SystemTime,
 };
 
 use harness::{
@@ -21,11 +22,12 @@ use harness::{
     tally::{Tally, Topic},
     violation::Violation,
 };
+use kv::core::quorum::Level;
 use madsim::time::Instant;
 
 pub use self::journals::JournalEvent;
 use self::{journals::Journal, pipelines::Pipeline};
-use super::coverage::Sometimes;
+use super::{checks::durability::Exposure, coverage::Sometimes};
 use crate::{
     scenario::Action,
     system::{Done, Happened, Store},
@@ -33,6 +35,20 @@ use crate::{
 
 /// The placeholder outcome of a successful operation whose version is not yet inferred.
 pub const ANSWERED: &str = "answered";
+
+/// Returns true wall-clock time, in microseconds.
+pub fn wall_us() -> u64 {
+    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_micros()).expect("the wall clock fits in u64")
+}
+
+/// A pause of a member's process, in microseconds since the start of the run.
+#[derive(Clone, Copy, Debug)]
+pub struct Pause {
+    pub member: u32,
+    pub began_us: u64,
+    pub ended_us: u64,
+}
 
 /// The recorder that all tasks of a run share.
 #[derive(Debug)]
@@ -55,6 +71,10 @@ pub struct Recording {
     pub connections: Vec<u32>,
     /// The value that each operation read or wrote.
     pub values: Vec<Option<String>>,
+    /// The values that clients have seen.
+    pub exposures: Vec<Exposure>,
+    /// The pauses that have ended.
+    pub pauses: Vec<Pause>,
     /// The event log, if retained.
     pub text: Option<String>,
     /// The events for a story, if the log is retained.
@@ -179,6 +199,18 @@ impl Recorder {
         });
     }
 
+    /// Records that a client has seen a value, which as many disks must have as the level needs.
+    pub fn exposed(&self, key: &str, value: &str, level: Level) {
+        let exposure = Exposure { key: key.into(), value: value.into(), level, at: Instant::now() };
+        self.with(|inner| inner.exposures.push(exposure));
+    }
+
+    /// Records a pause that ends now.
+    pub fn paused(&self, member: u32, began_us: u64) {
+        let pause = Pause { member, began_us, ended_us: self.at_us() };
+        self.with(|inner| inner.pauses.push(pause));
+    }
+
     /// Increments a counter.
     pub fn count(&self, topic: Topic, name: impl Into<Cow<'static, str>>) {
         self.with(|inner| inner.tally.add(topic, name));
@@ -240,6 +272,14 @@ impl Recorder {
     pub fn answered(&self, index: usize, found: Option<String>) {
         self.log(format!("op{index} returns {found:?}"));
         self.ended(index, Outcome::Unknown(ANSWERED), "ok");
+        match (self.with(|inner| inner.history[index].action.clone()), &found) {
+            (Action::Put(key, value, level), _) => self.exposed(&key, &value, level),
+            // A read at ALL repairs only a majority.
+            (Action::Get(key, level), Some(value)) => {
+                self.exposed(&key, value, level.weaker(Level::Quorum))
+            }
+            _ => {}
+        }
         self.with(|inner| {
             if let Action::Get(..) | Action::List(_) = inner.history[index].action {
                 inner.values[index] = found;

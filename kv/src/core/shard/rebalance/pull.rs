@@ -54,8 +54,11 @@ impl Shard {
     /// times.
     fn continue_pull(&mut self, answered: usize, shards: u16, env: &mut impl Env) {
         const MIN_SLOTS: usize = 32;
-        let slots =
-            if shards == self.config.shards { MIN_SLOTS.max(2 * answered) } else { usize::MAX };
+        let slots = if shards == self.config.shards {
+            knob!(MIN_SLOTS).max(2 * answered)
+        } else {
+            usize::MAX
+        };
         self.send_pulls((slots, 1), |rounds| rounds.is_none(), env);
     }
 

@@ -59,7 +59,7 @@ impl Shard {
         self.anti_entropy.last_tick = env.uptime();
         for pass in self.anti_entropy.passes.values_mut() {
             pass.silent_ticks += u32::from(pass.is_waiting());
-            pass.credit = IDLE_EXCHANGES;
+            pass.credit = knob!(IDLE_EXCHANGES);
         }
         let AntiEntropyState { passes, missing: lacked, .. } = &mut self.anti_entropy;
         passes.retain(|peer, pass| {
@@ -255,7 +255,7 @@ impl Shard {
                 self.anti_entropy.missing.insert(from, pass.missing);
             }
             if lacked > 0 || sent > 0 {
-                pass.credit = IDLE_EXCHANGES;
+                pass.credit = knob!(IDLE_EXCHANGES);
             }
         }
         if let Some(pass) = pass.or(other) {
@@ -315,7 +315,7 @@ impl Shard {
 
     /// Returns the maximum number of bytes to send after one response.
     pub(crate) fn max_bytes_per_response(&self) -> usize {
-        self.config.bounds.bytes_sent.saturating_mul(MAX_MESSAGES)
+        self.config.bounds.bytes_sent.saturating_mul(knob!(MAX_MESSAGES))
     }
 
     /// Sends the records of `keys`, up to about `bytes_left`. Returns how many of them are too old to be writes in
@@ -329,7 +329,7 @@ impl Shard {
     ) -> usize {
         let (mut settled, mut messages) = (0, 0);
         let mut keys = keys.iter().peekable();
-        while keys.peek().is_some() && messages < MAX_MESSAGES && *bytes_left > 0 {
+        while keys.peek().is_some() && messages < knob!(MAX_MESSAGES) && *bytes_left > 0 {
             let (mut budget, mut records) =
                 (self.message_budget(self.config.bounds.records_sent), Vec::new());
             while !budget.is_exhausted()

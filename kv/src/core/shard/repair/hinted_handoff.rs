@@ -43,7 +43,7 @@ impl Shard {
         let limit = self.config.max_in_flight.max(1);
         self.hints.trailing_bytes += put.bytes();
         let is_full = |hints: &Hints| {
-            hints.trailing.len() >= limit || hints.trailing_bytes > MAX_TRAILING_BYTES
+            hints.trailing.len() >= limit || hints.trailing_bytes > knob!(MAX_TRAILING_BYTES)
         };
         while is_full(&self.hints)
             && let Some((_, oldest)) = self.hints.trailing.pop_first()

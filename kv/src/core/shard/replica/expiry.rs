@@ -45,13 +45,13 @@ impl Shard {
 
     /// One bounded step of the sweep. Returns whether the sweep is complete.
     fn sweep_expired(&mut self, env: &mut impl Env) -> bool {
-        let mut budget = self.store.expiring().clamp(MIN_STEP_WORK, MAX_STEP_WORK);
+        let mut budget = self.store.expiring().clamp(knob!(MIN_STEP_WORK), MAX_STEP_WORK);
         let (before, mut is_complete) = (self.expired, false);
         while budget > 0 && !is_complete {
             let expired_now;
-            (expired_now, is_complete) = self.store.expire(BATCH, env.now());
+            (expired_now, is_complete) = self.store.expire(knob!(BATCH), env.now());
             self.expired += expired_now;
-            budget = budget.saturating_sub(BATCH + expired_now * EXPIRY_COST);
+            budget = budget.saturating_sub(knob!(BATCH) + expired_now * EXPIRY_COST);
         }
         if self.expired > before {
             env.note(Counter::Expired);

@@ -129,7 +129,7 @@ impl Shard {
                 continue;
             }
             let after = after.take().filter(|_| slot == from);
-            if budget == 0 || bytes >= MAX_ROUND_BYTES {
+            if budget == 0 || bytes >= knob!(MAX_ROUND_BYTES) {
                 self.gc.next = Some((slot, after));
                 break;
             }
@@ -141,7 +141,7 @@ impl Shard {
             for (key, version) in found.into_iter().filter(is_due) {
                 bytes += key.as_bytes().len();
                 tombstones.push((key.clone(), version));
-                if bytes >= MAX_ROUND_BYTES {
+                if bytes >= knob!(MAX_ROUND_BYTES) {
                     upto = Some(key);
                     break;
                 }
@@ -284,7 +284,7 @@ impl Shard {
         } else if round.purged * BACKLOG_RATIO < round.read {
             self.gc.effort = 0;
         } else if self.gc.next.is_some() {
-            self.gc.effort = (self.gc.effort + 1).min(MAX_EFFORT);
+            self.gc.effort = (self.gc.effort + 1).min(knob!(MAX_EFFORT));
         }
     }
 

@@ -107,7 +107,7 @@ impl Pass {
         Self {
             number,
             silent_ticks: 0,
-            credit: IDLE_EXCHANGES,
+            credit: knob!(IDLE_EXCHANGES),
             peer_shards: 0,
             reported_shards: BTreeSet::new(),
             has_all_diffs: false,

@@ -41,7 +41,7 @@ impl Hints {
 
     /// Like [`Self::len`], but a large record counts as several hints.
     pub(crate) fn weight(&self) -> usize {
-        self.count.max(self.bytes / BYTES_PER_HINT)
+        self.count.max(self.bytes / knob!(BYTES_PER_HINT))
     }
 
     /// Returns whether a hint is new, or larger than the one that it would replace.

@@ -123,7 +123,7 @@ impl Pulls {
 #[inline]
 pub(crate) fn index_of(slot: Slot, slots: &[(Slot, Pull)], guess: usize) -> Option<usize> {
     const NEAR: usize = 8;
-    let near = (guess..slots.len()).take(NEAR).find(|at| slots[*at].0 == slot);
+    let near = (guess..slots.len()).take(knob!(NEAR)).find(|at| slots[*at].0 == slot);
     near.or_else(|| slots.binary_search_by_key(&slot, |(slot, _)| *slot).ok())
 }
 

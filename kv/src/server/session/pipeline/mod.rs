@@ -24,6 +24,9 @@ use crate::{
     resp::codec::reply::{self, Dialect},
 };
 
+/// The sequence number of a connection's first request. Sequence numbers wrap around.
+const FIRST_SEQUENCE: u32 = 0;
+
 /// The in-flight commands of one connection.
 #[derive(Debug)]
 pub struct Pipeline {
@@ -64,7 +67,7 @@ impl Pipeline {
         Self {
             entries: VecDeque::new(),
             first_number: 0,
-            next: 0,
+            next: knob!(FIRST_SEQUENCE),
             in_flight: 0,
             abandoned: 0,
             remainder: ReplyRemainder::default(),

@@ -296,7 +296,7 @@ impl DataDir {
                 // After an error, do not accumulate the remaining entries in memory.
                 if written.is_ok() {
                     pending.push(&entry);
-                    if pending.size() >= WRITE_CHUNK_BYTES {
+                    if pending.size() >= knob!(WRITE_CHUNK_BYTES) {
                         written = log.write(&mut pending);
                     }
                 }
@@ -450,7 +450,7 @@ fn replay(
                 bytes += record.bytes(key);
             }
             chunk.push(entry);
-            if chunk.len() == CHUNK_ENTRIES || bytes >= CHUNK_BYTES {
+            if chunk.len() == knob!(CHUNK_ENTRIES) || bytes >= knob!(CHUNK_BYTES) {
                 bytes = 0;
                 hand_over(&mut chunk);
                 if logged_at.elapsed() >= Duration::from_secs(1) {

@@ -1,0 +1,152 @@
+//! Exchanges: the requests, responses and decisions of a node, in the order in which they happen. The step invariants
+//! use them to follow each round of each protocol from the outside.
+
+use kv::core::{
+    env::Request,
+    message::{
+        Body, KeyAnswer, KeyRequest, Message, Paxos, ShardBody, SlotsAnswer, SlotsRequest,
+        TopologyBody,
+    },
+    record::{Record, Version},
+    time::Timestamp,
+    types::{Ballot, Epoch, Key, NodeId, OpId, Slot},
+};
+
+/// The id by which a protocol matches responses with a request. A `u16` is the requesting shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Round {
+    Read(OpId),
+    /// A write, and whether it is the last attempt.
+    Write(OpId, bool),
+    Scan(OpId),
+    AntiEntropy(u16, u64),
+    TombstoneGc(u16, u64),
+    Pull(u16, u32),
+    Prepare(Ballot),
+    Accept(Ballot),
+    /// The confirmation of the ring after the pause that began this era.
+    Confirm(u64),
+}
+
+/// Tombstones, by slot.
+pub(crate) type Tombstones = Vec<(Slot, Vec<(Key, Version)>)>;
+
+/// The part of a request that the invariants need besides its round.
+#[derive(Debug)]
+pub(crate) enum Subject {
+    None,
+    Key(Key),
+    Record(Key, Record),
+    Slot(Slot),
+    Tombstones(Tombstones),
+}
+
+/// An event of a node.
+#[derive(Debug)]
+pub(crate) enum Exchange {
+    /// The node, whose shards are at this epoch or a later one, begins to run some inputs. The exchanges that describe
+    /// them follow.
+    Inputs(Epoch, usize),
+    /// A client's request for a key of this shard.
+    Requested { ticket: u64, shard: usize, request: Request },
+    /// A client's request to scan a slot.
+    ScanRequested { ticket: u64, slot: Slot },
+    /// A reply: whether it is a success, and the version if it acknowledges a write.
+    Replied { ticket: u64, is_ok: bool, written: Option<Version> },
+    /// A request to a peer.
+    Sent { to: NodeId, epoch: Epoch, round: Round, subject: Subject },
+    /// A peer's response. For tombstone GC, `slots` are those that it covers.
+    Received { from: NodeId, epoch: Epoch, round: Round, slots: Vec<Slot> },
+    /// An instruction to a peer to purge tombstones.
+    Purge { to: NodeId, tombstones: Tombstones },
+    /// A record was appended to the journal.
+    Stored(Key, Record),
+    /// The node counted a majority for the next ring that it adopts.
+    Decided,
+    /// The ring of this epoch was appended to the journal.
+    Adopted(Epoch),
+    /// The node considers its ring confirmed in this era.
+    Confirmed { era: u64, epoch: Epoch },
+    /// The process resumed after a pause. Clients had sent the requests up to `last_ticket` by then, and each shard
+    /// had seen the timestamps up to its entry in `clocks`.
+    Resumed { last_ticket: Option<u64>, clocks: Vec<Timestamp> },
+}
+
+impl Exchange {
+    /// Describes an outgoing message, if it is a request.
+    pub(crate) fn of_sent(to: NodeId, Message { epoch, body }: &Message) -> Option<Self> {
+        let (round, subject) = match body {
+            Body::KeyRequest(KeyRequest::Read { op, key }) => {
+                (Round::Read(*op), Subject::Key(key.clone()))
+            }
+            Body::KeyRequest(KeyRequest::Write { op, again, key, record, .. }) => {
+                (Round::Write(*op, *again), Subject::Record(key.clone(), record.clone()))
+            }
+            Body::Shard(ShardBody::SlotsRequest { shard, request }) => match request {
+                SlotsRequest::List { op, slot, .. } => (Round::Scan(*op), Subject::Slot(*slot)),
+                SlotsRequest::Compare { pass, .. }
+                | SlotsRequest::Groups { pass, .. }
+                | SlotsRequest::Versions { pass, .. } => {
+                    (Round::AntiEntropy(*shard, *pass), Subject::None)
+                }
+                SlotsRequest::Tombstones { round, slots } => {
+                    (Round::TombstoneGc(*shard, *round), Subject::Tombstones(slots.clone()))
+                }
+                SlotsRequest::Pull { lacks } => {
+                    let first = lacks.iter().map(|lack| lack.begun).min()?;
+                    (Round::Pull(*shard, first), Subject::None)
+                }
+                SlotsRequest::Collect { slots } => {
+                    return Some(Self::Purge { to, tombstones: slots.clone() });
+                }
+                // Their responses echo the records, and other invariants check each hint and record that is dropped.
+                SlotsRequest::Offer { .. } | SlotsRequest::Hints { .. } => return None,
+            },
+            Body::Topology(TopologyBody::Paxos(Paxos::Prepare { ballot })) => {
+                (Round::Prepare(*ballot), Subject::None)
+            }
+            Body::Topology(TopologyBody::Paxos(Paxos::Accept { ballot, .. })) => {
+                (Round::Accept(*ballot), Subject::None)
+            }
+            Body::Topology(TopologyBody::IsNewest { era }) => (Round::Confirm(*era), Subject::None),
+            Body::Shard(_) | Body::Topology(_) | Body::Gossip(_) => return None,
+        };
+        Some(Self::Sent { to, epoch: *epoch, round, subject })
+    }
+
+    /// Describes an incoming message, if it is a response.
+    pub(crate) fn of_received(from: NodeId, Message { epoch, body }: &Message) -> Option<Self> {
+        let mut slots = Vec::new();
+        let round = match body {
+            Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Found { op, .. })) => Round::Read(*op),
+            Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Written { op, again, .. })) => {
+                Round::Write(*op, *again)
+            }
+            Body::Shard(ShardBody::SlotsAnswer { shard, answer }) => match answer {
+                SlotsAnswer::Listed { op, .. } => Round::Scan(*op),
+                SlotsAnswer::Digest { pass, .. }
+                | SlotsAnswer::Differ { pass, .. }
+                | SlotsAnswer::Newer { pass, .. } => Round::AntiEntropy(*shard, *pass),
+                SlotsAnswer::Held { round, slots: held } => {
+                    slots.extend(held.iter().map(|(slot, _)| *slot));
+                    Round::TombstoneGc(*shard, *round)
+                }
+                SlotsAnswer::Pulled { parts, .. } => {
+                    Round::Pull(*shard, parts.iter().map(|part| part.begun).max()?)
+                }
+                SlotsAnswer::Wanted { .. } | SlotsAnswer::Taken { .. } => return None,
+            },
+            Body::Topology(TopologyBody::Paxos(Paxos::Promise { ballot, .. })) => {
+                Round::Prepare(*ballot)
+            }
+            Body::Topology(TopologyBody::Paxos(Paxos::Accepted { ballot })) => {
+                Round::Accept(*ballot)
+            }
+            Body::Topology(TopologyBody::Newest { era }) => Round::Confirm(*era),
+            Body::KeyRequest(_) | Body::Shard(_) | Body::Topology(_) | Body::Gossip(_) => {
+                return None;
+            }
+        };
+        Some(Self::Received { from, epoch: *epoch, round, slots })
+    }
+}

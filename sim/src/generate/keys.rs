@@ -1,0 +1,82 @@
+//! Key placement. Keys are chosen by slot, with a bias for the slots at which off-by-one errors show.
+
+use std::{collections::BTreeMap, sync::LazyLock};
+
+use harness::{random::Random, swarm::pick};
+use kv::core::{
+    ring::{RING_SIZE, Ring, slot_of},
+    store::GROUP_SLOTS,
+};
+
+use crate::scenario::{Cluster, Operation};
+
+/// For each slot, the lowest number that hashes to it.
+static TAGS: LazyLock<Vec<u32>> = LazyLock::new(|| {
+    let mut tags = vec![None; usize::from(RING_SIZE)];
+    let (mut missing, mut number) = (tags.len(), 0_u32);
+    while missing > 0 {
+        let tag = &mut tags[usize::from(slot_of(&number.to_string(), RING_SIZE).0)];
+        missing -= usize::from(tag.is_none());
+        tag.get_or_insert(number);
+        number += 1;
+    }
+    tags.into_iter().flatten().collect()
+});
+
+/// Returns a key in a slot, on any ring whose size is a power of two.
+pub(crate) fn in_slot(slot: u16, name: &str) -> String {
+    format!("{{{}}}{name}", TAGS[usize::from(slot)])
+}
+
+/// The source of slots for a cluster's keys.
+#[derive(Debug)]
+pub(crate) struct Slots {
+    size: u16,
+    tokens: Vec<u16>,
+}
+
+impl Slots {
+    pub(crate) fn of(cluster: &Cluster) -> Self {
+        let addresses: Vec<String> = (0..cluster.nodes).map(|node| format!("n{node}:1")).collect();
+        let ring = Ring::form(&addresses, 1, cluster.slots).expect("the cluster is valid");
+        let tokens = ring.members().values().flat_map(|member| &member.tokens);
+        Self { size: cluster.slots, tokens: tokens.map(|token| token.0).collect() }
+    }
+
+    /// Draws a slot: usually the first or last one of the ring, of a digest group, or of a token's range.
+    pub(crate) fn draw(&self, random: &mut Random) -> u16 {
+        let any = random.random_range(0..u32::from(self.size)) as u16;
+        let first = match random.random_range(0..4) {
+            0 => 0,
+            1 => any - any % GROUP_SLOTS,
+            2 => pick(&self.tokens, random) + 1,
+            _ => any,
+        };
+        (first + self.size - u16::from(random.random_bool(0.5))) % self.size
+    }
+}
+
+/// In some seeds, moves the keys to boundary slots, and in some spreads the operations over many keys of one slot.
+pub(super) fn place(operations: &mut [Operation], cluster: &Cluster, random: &mut Random) {
+    let (is_moved, is_crowded) = (random.random_bool(0.5), random.random_bool(0.06));
+    if !is_moved && !is_crowded {
+        return;
+    }
+    let (slots, mut by_tag) = (Slots::of(cluster), BTreeMap::new());
+    let (crowded, crowd) = (slots.draw(random), pick(&[20, 200], random));
+    for operation in operations {
+        // The empty value is unique only among the writes of its original key.
+        let is_unique = operation.action.written() != Some(Some(""));
+        let key = operation.action.key_mut();
+        if is_crowded && is_unique && random.random_bool(0.5) {
+            *key = in_slot(crowded, &random.random_range(0..crowd).to_string());
+        } else if is_moved && !key.is_empty() {
+            // Keys that share a slot stay together.
+            let slot = *by_tag.entry(slot_of(key, RING_SIZE)).or_insert_with(|| slots.draw(random));
+            let moved = in_slot(slot, &key.replace(['{', '}'], ""));
+            if moved.len() <= cluster.config.limits.key {
+                *key = moved;
+            }
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Generation of knobs, scheduling and server settings.
+
+use std::collections::BTreeMap;
+
+use harness::{random::Random, swarm::pick};
+use kv::core::quorum::Level;
+
+use crate::scenario::{
+    Scheduling, ServerSpec, Storage, Tuning,
+    knobs::{self, KNOBS},
+};
+
+/// Draws the tuning of a seed for the node simulation.
+pub(super) fn of_nodes(seed: u64) -> Tuning {
+    let random = &mut Random::new(seed, "tuning");
+    let scheduling = Scheduling {
+        batch_us: pick(&[0, 0, 0, 1_000, 5_000, 15_000], random),
+        preempt_us: pick(&[0, 0, 5_000, 100_000], random),
+        fast_path: random.random_bool(0.5),
+        late_answers: random.random_bool(0.3),
+    };
+    Tuning { knobs: draw_knobs(false, random), scheduling, ..Tuning::default() }
+}
+
+/// Extends the tuning of a seed to full servers, which do their own scheduling.
+#[cfg_attr(not(madsim), expect(dead_code, reason = "full servers need madsim"))]
+pub(crate) fn of_servers(seed: u64, mut tuning: Tuning) -> Tuning {
+    use Storage::{Always, Interval, Memory, Unsynced};
+    let random = &mut Random::new(seed, "server tuning");
+    tuning.knobs.extend(draw_knobs(true, random));
+    // Tiny batches are mostly padding, which compaction cannot reclaim. Unless it may wait, it would never rest.
+    if tuning.knobs.contains_key("MAX_BATCH_BYTES") {
+        tuning.knobs.remove("MAX_SEGMENTS_WHILE_BUSY");
+    }
+    let relaxed = pick(&[Interval, Interval, Unsynced, Memory], random);
+    let server = ServerSpec {
+        storage: if random.random_bool(0.65) { Always } else { relaxed },
+        default_read: pick(&Level::EVERY, random),
+        default_write: pick(&Level::EVERY, random),
+        cluster_clients: random.random_bool(0.5),
+        allow_flush: random.random_bool(0.3),
+        accept_loss: random.random_bool(0.2),
+    };
+    Tuning { knobs: tuning.knobs, scheduling: Scheduling::default(), server, oracle: true }
+}
+
+/// In most seeds, shrinks some of the knobs that only full servers read, or some of the others.
+fn draw_knobs(is_server_only: bool, random: &mut Random) -> BTreeMap<String, u64> {
+    let (share, mut drawn) = (pick(&[0.0, 0.15, 0.5], random), BTreeMap::new());
+    for knob in KNOBS.iter().filter(|knob| knob.is_server_only == is_server_only) {
+        if random.random_bool(share) {
+            for knob in [Some(knob), knob.with.and_then(knobs::named)].into_iter().flatten() {
+                drawn.insert(knob.name.to_string(), pick(&knob.values, random));
+            }
+        }
+    }
+    drawn
+}

@@ -1,0 +1,166 @@
+//! P10 durability for full servers, checked against what each disk holds instead of waiting for a power failure.
+//!
+//! The ledger lists the journal batches that each fsync made durable. A version that a client has seen must be in it by
+//! the time that the durability setting promises, and a journal must recover exactly what the ledger has.
+
+use std::{collections::BTreeMap, path::Path, time::Instant};
+
+use harness::{disk::Disk, violation::Violation, world::INVARIANT};
+use kv::{
+    core::{
+        env::Entry,
+        quorum::Level,
+        record::Version,
+        ring::{MemberState, RING_SIZE, Ring, slot_of},
+        time::Timestamp,
+        types::{Epoch, Key, Slot},
+    },
+    journal::{
+        format::{BATCH_HEAD, read_batch_head, read_entries},
+        log::{Log, Settings},
+    },
+    server::{FsyncedBatch, fsynced, member_dirs, synced_files},
+};
+
+use crate::{
+    adapter::{disk::SimDisk, journal::journals_equivalent},
+    properties::{catalog::count_checks, durability::copies},
+};
+
+/// A value that a client has seen acknowledged, or has read.
+#[derive(Debug)]
+pub struct Exposure {
+    pub key: String,
+    pub value: String,
+    /// The level that determines how many disks must have it.
+    pub level: Level,
+    pub at: Instant,
+}
+
+/// The durable contents of one journal.
+#[derive(Debug)]
+struct Durable {
+    machine: std::net::IpAddr,
+    last_batch: u64,
+    entries: Vec<Entry>,
+    /// When each version of a key, and each GC horizon of a slot, became durable.
+    records: BTreeMap<Key, Vec<(Instant, Version)>>,
+    horizons: BTreeMap<Slot, Vec<(Instant, Timestamp)>>,
+}
+
+/// The durable contents of all journals, by directory id.
+#[derive(Debug, Default)]
+pub struct Ledger(BTreeMap<u64, Durable>);
+
+impl Durable {
+    /// Returns whether the journal had this version or a newer one by a given time, or had purged one.
+    fn had(&self, key: &Key, version: Version, by: Instant) -> bool {
+        let mut records = self.records.get(key).into_iter().flatten();
+        let mut horizons = self.horizons.get(&slot_of(key, RING_SIZE)).into_iter().flatten();
+        records.any(|(at, stored)| *at <= by && *stored >= version)
+            || horizons.any(|(at, horizon)| *at <= by && *horizon >= version.timestamp)
+    }
+
+    fn rings(&self) -> impl Iterator<Item = &Ring> {
+        self.entries.iter().filter_map(|entry| match entry {
+            Entry::Ring(ring) => Some(&**ring),
+            _ => None,
+        })
+    }
+}
+
+impl Ledger {
+    /// Adds the batches that were fsynced since the last call.
+    pub fn update(&mut self) {
+        for FsyncedBatch { at, machine, bytes, .. } in fsynced() {
+            let Some(head) = read_batch_head(&bytes) else { continue };
+            let journal = self.0.entry(head.folder).or_insert_with(|| {
+                let (entries, records, horizons) = Default::default();
+                Durable { machine, last_batch: 0, entries, records, horizons }
+            });
+            // Recovery writes the last batches again.
+            if head.number <= journal.last_batch {
+                continue;
+            }
+            journal.last_batch = head.number;
+            for entry in read_entries(&head, &bytes[BATCH_HEAD..]).flatten() {
+                match &entry {
+                    Entry::Record(key, record) => {
+                        journal.records.entry(key.clone()).or_default().push((at, record.version));
+                    }
+                    Entry::Collected(slot, horizon, _) => {
+                        journal.horizons.entry(*slot).or_default().push((at, *horizon));
+                    }
+                    _ => {}
+                }
+                journal.entries.push(entry);
+            }
+        }
+    }
+
+    /// Returns whether a ring of this epoch or a later one is durable on a host. The initial ring need not be.
+    pub fn has_ring(&self, machine: std::net::IpAddr, epoch: u64) -> bool {
+        let journals = self.0.values().filter(|journal| journal.machine == machine);
+        epoch <= 1 || journals.flat_map(Durable::rings).any(|ring| ring.epoch() >= Epoch(epoch))
+    }
+
+    /// Checks that each epoch has one ring. Returns the smallest replica set of any ring, which is at most `owners`.
+    pub fn least_owners(&self, mut owners: usize) -> Result<usize, Violation> {
+        let mut by_epoch = BTreeMap::new();
+        for ring in self.0.values().flat_map(Durable::rings) {
+            if *by_epoch.entry(ring.epoch()).or_insert(ring) != ring {
+                let message = format!("conflicting rings for epoch {}", ring.epoch());
+                return Err(Violation::new(INVARIANT, message));
+            }
+            for is_in_set in [MemberState::is_old, MemberState::is_new] {
+                owners =
+                    owners.min(ring.members().values().filter(|it| is_in_set(it.state)).count());
+            }
+        }
+        Ok(owners)
+    }
+
+    /// Checks that a version was durable on as many disks as its level needs, by the given time.
+    pub fn check(
+        &self,
+        exposure: &Exposure,
+        version: Version,
+        by: Instant,
+        owners: usize,
+    ) -> Result<(), Violation> {
+        let (key, needed) = (Key::trusted(&exposure.key), copies(exposure.level, owners));
+        let disks = self.0.values().filter(|journal| journal.had(&key, version, by)).count();
+        count_checks(10, 1);
+        if disks >= needed {
+            return Ok(());
+        }
+        let message = format!(
+            "premature reply: {:?} was returned at {}, but {} ms later it was durable on only {disks} of {needed} disks",
+            exposure.value,
+            exposure.level,
+            (by - exposure.at).as_millis(),
+        );
+        Err(Violation::new("P10", message).about(&exposure.key))
+    }
+
+    /// Describes what the journals in a data directory would lose of their fsynced entries if the power failed now.
+    pub fn loss(&self, data: &Path, settings: Settings) -> Option<String> {
+        let (_, dir) = member_dirs(data).ok()?.pop()?;
+        let disk = Disk::default();
+        for (name, bytes) in synced_files(&dir).ok()? {
+            let written = disk.create(&name).and_then(|file| file.write_at(0, &bytes));
+            written.expect("a disk without faults accepts writes");
+        }
+        let mut entries = Vec::new();
+        let log = match Log::open(SimDisk(disk), settings, 0, |entry| entries.push(entry)) {
+            Ok(log) => log,
+            Err(error) => return Some(format!("its journal would not open: {error}")),
+        };
+        let durable = self.0.get(&log.directory_id())?;
+        // Unsynced batches that survived an earlier power failure enter the ledger only when the node restarts.
+        let is_intact = log.last() > durable.last_batch
+            || log.last() == durable.last_batch && journals_equivalent(&entries, &durable.entries);
+        (!is_intact)
+            .then(|| format!("it would not recover its {} fsynced entries", durable.entries.len()))
+    }
+}

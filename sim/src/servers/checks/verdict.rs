@@ -1,0 +1,174 @@
+//! The verdict of a full-server run: the checks of its recorded history.
+
+use std::{collections::BTreeMap, time::Instant};
+
+use harness::{
+    tally::{Tally, Topic},
+    violation::Violation,
+};
+use kv::{
+    core::{
+        record::{Record, Version},
+        time::Timestamp,
+        types::{Key, Value},
+    },
+    node::config::NodeConfig,
+    server::Written,
+};
+
+use super::{
+    durability::Exposure,
+    pipeline_order,
+    version_inference::{EmptyRead, Time, Versions},
+};
+use crate::{
+    properties::{
+        catalog::count_checks,
+        clock_causality,
+        consistency::{
+            linearizability, monotonic_reads, one_all_overlap, quorum_visibility,
+            session_guarantees, write_order,
+        },
+        convergence, read_validity, scan_completeness, unique_versions,
+    },
+    servers::{
+        Converged, Run,
+        coverage::Sometimes,
+        eligibility::{durability_delay, may_lose_writes},
+        recorder::{Pause, Recording},
+    },
+    system::{Done, Verdict, history::History},
+};
+
+impl Run<'_> {
+    /// Checks the recorded history, and returns the verdict of the run.
+    pub(in crate::servers) fn verdict(&self, converged: Option<Converged>) -> Verdict {
+        let simulated_us = self.recorder.at_us();
+        let mut data = self.recorder.take();
+        let hash = data.hash() ^ self.network.digest();
+        let time =
+            Time { started: self.started, wall_us: self.wall_us, max_skew_us: self.max_skew_us() };
+        let written = kv::server::written();
+        let versions = Versions::of(&written, time);
+        let history = |mode| History::from(versions.history(&data.history, &data.values, mode));
+        let (newest, certain) = (history(EmptyRead::Newest), history(EmptyRead::Unknown));
+        let config = &self.scenario.cluster.config;
+        let audit = converged.as_ref().filter(|_| must_keep_all_writes(config, &data.tally));
+        let expiry = versions.check_deadlines(&data.history, &data.values);
+        let expired = *expiry.as_ref().unwrap_or(&0);
+        data.tally.add_many(Topic::Event, <&str>::from(Sometimes::Expired), expired);
+        let mut judged = expiry
+            .and_then(|_| read_validity::check(&newest, &mut data.tally))
+            .and_then(|()| self.check_pauses(&data, &written))
+            .and_then(|()| self.check_exposures(&data.exposures, &written));
+        // The other properties need every replica to keep what it has acknowledged.
+        if !may_lose_writes(self.scenario) {
+            judged = judged
+                .and_then(|()| versions.check_writes(&data.history))
+                .and_then(|()| judge(&newest, &certain, &mut data.tally))
+                .and_then(|()| {
+                    scan_completeness::check(&certain, &by_version(written), &mut data.tally)
+                })
+                .and_then(|()| one_all_overlap::check(&newest, !self.cluster.ring_stays()))
+                .and_then(|()| {
+                    audit.map_or(Ok(()), |phase| convergence::check_audit(&newest, phase.audit))
+                })
+                .and_then(|()| pipeline_order::check(&certain, &data.connections));
+        }
+        data.violation = data.violation.or(judged.err());
+        Verdict {
+            told: data.take_story_events(),
+            violation: data.violation,
+            hash,
+            text: data.text,
+            events: data.events,
+            tally: data.tally,
+            history: newest.into_vec(),
+            simulated_us,
+            converged_us: converged.map(|converged| converged.took_us),
+            ..Verdict::default()
+        }
+    }
+
+    /// Checks P16: a put that was sent before a detectable pause of its node ended gets no version after it.
+    fn check_pauses(&self, data: &Recording, written: &[Written]) -> Result<(), Violation> {
+        let config = &self.scenario.cluster.config;
+        // After a restart, a node's versions start above its clock.
+        let has_restarted = data.tally.count(Topic::Event, Sometimes::Restarted.into()) > 0;
+        let lead_us = self.max_skew_us() + if has_restarted { config.max_clock_drift.0 } else { 0 };
+        let is_detectable = |pause: &&Pause| pause.ended_us > pause.began_us + config.pause_after.0;
+        for Pause { member, began_us, ended_us } in data.pauses.iter().filter(is_detectable) {
+            let limit = Timestamp::from_micros(self.wall_us + began_us + lead_us);
+            let is_late = |it: &&Written| {
+                it.record.version.node.0 == *member && it.record.version.timestamp > limit
+            };
+            for late in written.iter().filter(is_late) {
+                let Some(value) = &late.record.value else { continue };
+                let is_of = |op: &Done| {
+                    op.invoked_us < *ended_us
+                        && op.action.key().as_bytes() == late.key.as_bytes()
+                        && op.action.written().flatten().map(str::as_bytes)
+                            == Some(value.as_bytes())
+                };
+                if let Some(index) = data.history.iter().position(is_of) {
+                    let message = format!(
+                        "delayed write: op {index} was sent before a pause of n{member} ended, but got its version after it"
+                    );
+                    let key = data.history[index].action.key();
+                    return Err(Violation::new("P16", message).shown_by(key, &[index]));
+                }
+            }
+            count_checks(16, 1);
+        }
+        Ok(())
+    }
+
+    /// Checks P10 for every value that a client has seen.
+    fn check_exposures(&self, all: &[Exposure], written: &[Written]) -> Result<(), Violation> {
+        let (cluster, ledger) = (&self.scenario.cluster, self.cluster.ledger());
+        let owners = ledger.least_owners(cluster.replication.min(cluster.nodes as usize))?;
+        let mut first_versions: BTreeMap<(&[u8], &[u8]), Version> = BTreeMap::new();
+        for Written { key, record: Record { version, value }, .. } in written {
+            let Some(value) = value else { continue };
+            let first =
+                first_versions.entry((key.as_bytes(), value.as_bytes())).or_insert(*version);
+            *first = (*first).min(*version);
+        }
+        let Some(delay) = durability_delay(self.scenario) else { return Ok(()) };
+        for exposure in all.iter().filter(|it| it.at + delay <= Instant::now()) {
+            let version = first_versions.get(&(exposure.key.as_bytes(), exposure.value.as_bytes()));
+            let Some(version) = version else { continue };
+            ledger.check(exposure, *version, exposure.at + delay, owners)?;
+        }
+        Ok(())
+    }
+}
+
+/// Indexes the written records by key and version. A value takes precedence over its expiry tombstone.
+fn by_version(written: Vec<Written>) -> BTreeMap<(Key, Version), Option<Value>> {
+    let mut all: BTreeMap<(Key, Version), Option<Value>> = BTreeMap::new();
+    for Written { key, record: Record { version, value }, .. } in written {
+        let known = all.entry((key, version)).or_default();
+        *known = value.or(known.take());
+    }
+    all
+}
+
+/// Returns whether every acknowledged write must survive: no disk was lost or corrupted, and no tombstone was purged so
+/// early that replicas could reject a late handover.
+fn must_keep_all_writes(config: &NodeConfig, tally: &Tally) -> bool {
+    let disks_lost = [Sometimes::Died, Sometimes::LostItsDisk, Sometimes::Damaged];
+    let was_seen = |event: Sometimes| tally.count(Topic::Event, event.into()) > 0;
+    config.gc_grace >= NodeConfig::default().gc_grace && !disks_lost.into_iter().any(was_seen)
+}
+
+/// Checks the history. In `newest`, ambiguous reads have their newest possible version; `certain` omits them.
+fn judge(newest: &History, certain: &History, tally: &mut Tally) -> Result<(), Violation> {
+    quorum_visibility::check(newest)?;
+    monotonic_reads::check(certain)?;
+    write_order::check(certain)?;
+    session_guarantees::check(certain)?;
+    unique_versions::check(certain, tally)?;
+    linearizability::check(certain, tally)?;
+    clock_causality::check(certain, &BTreeMap::new())
+}

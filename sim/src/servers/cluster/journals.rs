@@ -1,0 +1,33 @@
+//! The durable contents of the nodes' journals.
+
+use std::sync::MutexGuard;
+
+use harness::violation::Violation;
+
+use super::Cluster;
+use crate::servers::checks::durability::Ledger;
+
+impl Cluster {
+    /// Returns the ledger, with all fsyncs so far.
+    pub fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        let mut ledger = self.ledger.lock().expect("the lock is not poisoned");
+        ledger.update();
+        ledger
+    }
+
+    /// Checks that every journal would survive a power failure now.
+    pub fn audit_journals(&self) {
+        self.nodes().into_iter().for_each(|node| self.audit_journal(node));
+    }
+
+    pub(super) fn audit_journal(&self, node: u32) {
+        let data = self.with(|processes| processes.get(&node)?.settings.data.clone());
+        let data = data.filter(|_| !self.outages(node, |outages| outages.is_rotten));
+        let Some((data, journal)) = data.zip(self.setup.journal) else { return };
+        let loss = self.ledger().loss(&data, journal.settings());
+        if let Some(loss) = loss {
+            self.recorder
+                .violated(Violation::new("P10", format!("if n{node} lost power now, {loss}")));
+        }
+    }
+}

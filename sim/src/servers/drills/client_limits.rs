@@ -1,0 +1,88 @@
+//! A member restarts with room for only a few clients, and little memory for them.
+//!
+//! Invariant: it admits exactly that many, an operator can still diagnose it, an oversized command is rejected, and a
+//! client that never reads is disconnected. Each closed connection makes room for another.
+
+use std::{sync::Arc, time::Duration};
+
+use harness::violation::Violation;
+use kv::{resp::error::MAX_CLIENTS_REACHED, server::Options};
+use madsim::time::timeout;
+use pipes::TcpStream;
+use tokio::io::AsyncWriteExt as _;
+
+use super::{REACTION_TIMEOUT, expect, process::DrillProcess};
+use crate::servers::{
+    Run,
+    client::{
+        Connection,
+        reply_parser::{Reply, command},
+    },
+    cluster::client_address,
+    recorder::Recorder,
+};
+
+const MAX_CLIENTS: usize = 3;
+/// The bytes for all clients. One command may take an eighth.
+const CLIENT_MEMORY: usize = 512 * 1024;
+/// The timeout of a command that takes several round trips to send.
+const LARGE_COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Run<'_> {
+    pub(super) async fn limit_clients(&self, node: u32) -> Result<(), Violation> {
+        let (mut settings, mut options) = (self.cluster.take(node), Options::default());
+        (settings.places.clients, settings.most_client_memory) = (MAX_CLIENTS, CLIENT_MEMORY);
+        options.require_data = true;
+        let _process = DrillProcess::start(&self.network, node, settings, options);
+        self.recorder
+            .narrate("fault", format!("n{node} restarts with --max-clients {MAX_CLIENTS}"));
+        self.await_full_mesh().await?;
+        expect(async || self.limit_violation(node).await).await?;
+        let (mut flood, payload) = (Vec::new(), ".".repeat(1_000));
+        (0..4 * CLIENT_MEMORY / payload.len())
+            .for_each(|_| command(&mut flood, &["ECHO", &payload]));
+        // Until the node notices that the other clients have left, it replies to this one with short errors.
+        let kept = async || {
+            let send =
+                async { TcpStream::connect(client_address(node)).await?.write_all(&flood).await };
+            let is_closed = matches!(timeout(REACTION_TIMEOUT, send).await, Ok(Err(_)));
+            (!is_closed).then(|| format!("n{node} keeps a client that exceeds the memory limit"))
+        };
+        expect(kept).await?;
+        expect(async || self.limit_violation(node).await).await
+    }
+
+    /// Fills the node's connections, and describes the first wrong reply.
+    async fn limit_violation(&self, node: u32) -> Option<String> {
+        let (scratch, mut open) = (Arc::new(Recorder::new(false)), Vec::new());
+        let oversized = ".".repeat(CLIENT_MEMORY / 4);
+        let echo = (["ECHO", "admitted"], Reply::Bulk("admitted".into()));
+        let beyond = [
+            (["PING", "operator"], Reply::Bulk("operator".into())),
+            (["ECHO", "refused"], Reply::Error(MAX_CLIENTS_REACHED.into())),
+        ];
+        for (words, expected) in std::iter::repeat_n(echo, MAX_CLIENTS).chain(beyond) {
+            let server = (client_address(node), node);
+            let Some(mut connection) =
+                Connection::open(server, &scratch, LARGE_COMMAND_TIMEOUT).await
+            else {
+                return Some(format!("n{node} does not accept connections"));
+            };
+            if open.is_empty() {
+                let reply = connection.request(&["ECHO", &oversized]).await;
+                if !matches!(reply, Some(Reply::Error(_))) {
+                    return Some(format!("n{node} does not reject an oversized command"));
+                }
+            }
+            let reply = connection.request(&words).await;
+            if reply.as_ref() != Some(&expected) {
+                return Some(format!(
+                    "n{node} sent {reply:?} for {words:?} on connection {}",
+                    open.len() + 1
+                ));
+            }
+            open.push(connection);
+        }
+        None
+    }
+}

@@ -1,0 +1,356 @@
+//! Command generation from the server's command table. The match on its ids is exhaustive, so a new command does not
+//! compile until the oracle knows what to expect of it.
+
+use harness::swarm::pick;
+use kv::{
+    core::{
+        quorum::Level,
+        ring::{RING_SIZE, slot_of},
+        time::Timestamp,
+    },
+    resp::{
+        table::{
+            COMMANDS,
+            spec::{ClientSubcommand, ClusterSubcommand, CommandId, CommandSpec},
+            unsupported::UNSUPPORTED,
+        },
+        ttl::Unit,
+    },
+};
+
+use super::{
+    Oracle,
+    check::cursor_of,
+    model::Stored,
+    step::{Expect, Query, Step, Ttl},
+};
+use crate::{
+    scenario::Storage,
+    servers::{client::reply_parser::Reply, recorder::wall_us},
+};
+
+/// An expiry time that no run reaches, in Unix seconds.
+const FAR_FUTURE_S: u64 = 5_000_000_000;
+
+fn bulk(text: &str) -> Reply {
+    Reply::Bulk(text.into())
+}
+
+/// Returns the words that name a command or subcommand.
+fn name(spec: &CommandSpec) -> Vec<&'static str> {
+    spec.name.split('|').collect()
+}
+
+fn millis(unit: Unit) -> u64 {
+    if unit == Unit::Seconds { 1_000 } else { 1 }
+}
+
+impl Oracle {
+    /// Generates the next commands of a pipeline: usually one that accesses keys.
+    pub(super) fn draw_steps(&mut self) -> Vec<Step> {
+        let all = COMMANDS.iter().flat_map(|spec| [spec].into_iter().chain(spec.subcommands));
+        let roll = self.random.random_range(0..100);
+        let specs: Vec<&CommandSpec> = match roll {
+            // The table begins with the most frequent commands.
+            0..40 => COMMANDS[..6].iter().collect(),
+            40..55 => all.filter(|spec| spec.keys.is_some()).collect(),
+            55..62 => all.filter(|spec| spec.word == CommandId::Scan).collect(),
+            _ => all.collect(),
+        };
+        let spec = pick(&specs, &mut self.random);
+        if roll >= 92 { vec![self.invalid(spec)] } else { self.steps(spec) }
+    }
+
+    /// Generates a plain GET or SET, which may take the fast path.
+    pub(super) fn plain_step(&mut self) -> Step {
+        let key = self.key();
+        if self.random.random_bool(0.5) {
+            return Step::new(&["GET", &key], Expect::Read(key.clone(), Query::Value));
+        }
+        let value = self.value();
+        Step::new(
+            &["SET", &key, &value],
+            Expect::Write(vec![(key.clone(), value.clone())], Ttl::None),
+        )
+    }
+
+    /// Generates an MSET of these keys.
+    pub(super) fn mset(&mut self, keys: Vec<String>) -> Step {
+        let pairs: Vec<(String, String)> =
+            keys.into_iter().map(|key| (key, self.value())).collect();
+        let words = pairs.clone().into_iter().flat_map(|(key, value)| [key, value]);
+        Step::new(&["MSET"], Expect::Write(pairs, Ttl::None)).with(words)
+    }
+
+    /// Generates a SCAN from a cursor.
+    pub(super) fn scan(&mut self, cursor: u64, count: u32) -> Step {
+        let suffix = pick(&["", "", "1"], &mut self.random);
+        let filter = (!suffix.is_empty()).then(|| ["MATCH".into(), format!("*{suffix}")]);
+        Step::new(
+            &["SCAN", &cursor.to_string(), "COUNT", &count.to_string()],
+            Expect::Scan(cursor, suffix),
+        )
+        .with(filter.into_iter().flatten())
+    }
+
+    /// Generates a command that must be rejected, and must have no effect.
+    fn invalid(&mut self, spec: &CommandSpec) -> Step {
+        let (key, limits) = (self.key(), self.setup.config.limits);
+        match self.random.random_range(0..7) {
+            0 => Step::refused(&[
+                pick(pick(UNSUPPORTED, &mut self.random).names, &mut self.random),
+                &key,
+                "1",
+            ]),
+            1 => Step::refused(&[
+                "SET",
+                &key,
+                "refused",
+                pick(&["NX", "GET", "EX", "BOGUS"], &mut self.random),
+            ]),
+            2 => Step::refused(&["SET", &key, &"é".repeat(limits.value + 1)]),
+            3 => Step::refused(&["MSET", &key, "refused", &"k".repeat(limits.key + 1), "refused"]),
+            4 => Step::refused(&["SET", &key, "refused", "PX", "0"]),
+            5 if spec.arity > 0 => {
+                Step::refused(&name(spec)).with(vec![key; spec.arity.unsigned_abs().into()])
+            }
+            _ => Step::refused(&["NO-SUCH-COMMAND", &key]),
+        }
+    }
+
+    fn read(&mut self, spec: &CommandSpec, query: Query) -> Step {
+        let key = self.key();
+        Step::new(&name(spec), Expect::Read(key.clone(), query)).with([key])
+    }
+
+    fn steps(&mut self, spec: &CommandSpec) -> Vec<Step> {
+        use CommandId as Id;
+        let name = name(spec);
+        let with = |words: &[&str], expect| Step::new(&[&name, words].concat(), expect);
+        let (ok, refused) = (Step::ok(&[]).expect, Expect::Error("ERR"));
+        vec![match spec.word {
+            Id::Get => self.read(spec, Query::Value),
+            Id::Strlen => self.read(spec, Query::Length),
+            Id::Type => self.read(spec, Query::Type),
+            Id::ObjectEncoding | Id::MemoryUsage => self.read(spec, Query::Presence),
+            Id::Left(unit) => self.read(spec, Query::Ttl(unit)),
+            Id::Ends(unit) => self.read(spec, Query::ExpiryTime(unit)),
+            Id::GetRange => self.get_range(spec),
+            Id::Set | Id::SetFor(_) => self.set(spec),
+            Id::Mget | Id::Exists | Id::Del | Id::Mset => self.multi_key(spec),
+            Id::Scan => self.next_scan(),
+            Id::RecordsRestore => self.restore(),
+            Id::ClusterAbout(which) => self.cluster_command(which, &name),
+            Id::ClientAbout(which) => return self.client_command(which, &name),
+            Id::Multi => return self.transaction(),
+            Id::Reset => return self.reset(),
+            Id::Quit => return vec![with(&[], Expect::Quit), self.invalid(spec).silent()],
+            Id::Consistency => self.consistency(),
+            Id::Hello => self.hello(),
+            Id::ConfigGet => self.config_get(),
+            Id::Ping | Id::Echo => with(&["a\r\nb"], Expect::Reply(bulk("a\r\nb"))),
+            Id::Time => with(&[], Expect::Time),
+            Id::Ring => with(&[], Expect::Ring),
+            // Other sections contain the process id and paths, which differ between runs.
+            Id::Info => with(&["keyspace"], Expect::Success),
+            Id::CommandCount => with(&[], Expect::Reply(Reply::Integer(COMMANDS.len() as i64))),
+            Id::CommandGetkeys => with(&["GET", "k"], Expect::Reply(Reply::Array(vec![bulk("k")]))),
+            Id::CommandDocs | Id::CommandInfo => with(&["set"], Expect::Success),
+            Id::SlowAbout(_) if spec.arity == 3 => with(&["command"], Expect::Success),
+            Id::Command | Id::CommandList | Id::SlowAbout(_) => with(&[], Expect::Success),
+            Id::Dbsize | Id::RandomKey => with(&[], Expect::Success),
+            Id::Wait => with(&["1", "0"], Expect::Success),
+            Id::RecordsList => with(&["0", "99", "5"], Expect::Success),
+            Id::Accepted | Id::Unwatch => with(&[], ok),
+            Id::OnOrOff => with(&["on"], ok),
+            Id::Select => with(&["0"], ok),
+            // The operator changes the ring. These name no member.
+            Id::RingEvict | Id::RingLeave => with(&["n9999"], Expect::Anything),
+            Id::RingJoin | Id::RingCancel | Id::Watch => with(&["?"], refused),
+            // These visit every slot, so only the final audit runs them.
+            Id::Flush if !self.setup.tuning.server.allow_flush => with(&[], refused),
+            Id::Keys | Id::Flush => with(&["*", "*"], refused),
+            Id::Exec | Id::Discard | Id::Object | Id::Memory | Id::Slowlog => with(&[], refused),
+            Id::Latency | Id::Cluster | Id::Client | Id::Config | Id::Records => with(&[], refused),
+        }]
+    }
+
+    fn get_range(&mut self, spec: &CommandSpec) -> Step {
+        let [from, to] = [(); 2].map(|()| self.random.random_range(-8..8_i64));
+        self.read(spec, Query::Range(from, to)).with([from.to_string(), to.to_string()])
+    }
+
+    fn set(&mut self, spec: &CommandSpec) -> Step {
+        let (key, value) = (self.key(), self.value());
+        let write = |ttl| Expect::Write(vec![(key.clone(), value.clone())], ttl);
+        let count = pick(&[1, 300, 1_000_000], &mut self.random);
+        if let CommandId::SetFor(unit) = spec.word {
+            let words = [spec.name, &key, &count.to_string(), &value];
+            return Step::new(&words, write(Ttl::After(count * millis(unit))));
+        }
+        let (option, number, ttl) = match self.random.random_range(0..12) {
+            0 => ("EX", count, Ttl::After(count * 1_000)),
+            1 => ("PX", count, Ttl::After(count)),
+            2 => ("EXAT", FAR_FUTURE_S + count, Ttl::At((FAR_FUTURE_S + count) * 1_000)),
+            3 => ("PXAT", count, Ttl::At(count)),
+            _ => return Step::new(&["SET", &key, &value], write(Ttl::None)),
+        };
+        Step::new(&["SET", &key, &value, option, &number.to_string()], write(ttl))
+    }
+
+    /// Generates a command with several keys, which may repeat.
+    fn multi_key(&mut self, spec: &CommandSpec) -> Step {
+        let count = pick(&[1, 1, 2, 3, 5, 20], &mut self.random);
+        let keys: Vec<String> = (0..count).map(|_| self.key()).collect();
+        let mut distinct = keys.clone();
+        distinct.sort_unstable();
+        distinct.dedup();
+        let expect = match spec.word {
+            CommandId::Mget => Expect::Mget(keys.clone()),
+            CommandId::Exists => Expect::Exists(keys.clone()),
+            CommandId::Del => Expect::Del(distinct),
+            _ => return self.mset(keys),
+        };
+        Step::new(&[spec.name], expect).with(keys)
+    }
+
+    /// Generates a SCAN that follows the last cursor, or that starts at or shortly before a key.
+    fn next_scan(&mut self) -> Step {
+        let at_key = cursor_of(&self.key());
+        let slot = at_key >> 32 << 32;
+        let cursors = [self.cursor, self.cursor, at_key, slot, slot.saturating_sub(1 << 32)];
+        let (cursor, count) =
+            (pick(&cursors, &mut self.random), pick(&[1, 1, 10], &mut self.random));
+        self.scan(cursor, count)
+    }
+
+    /// Generates a restore: of a new key, under a version older than any write, or under one from the future.
+    fn restore(&mut self) -> Step {
+        let (value, past_us) = (self.value(), wall_us() - 1_000 * (self.skew_ms + 1));
+        let expiry = self.random.random_bool(0.3).then_some(FAR_FUTURE_S * 1_000);
+        let stored = Stored { value: value.clone(), expiry: expiry.map(|at| at..=at) };
+        let (key, micros, expect) = match self.random.random_range(0..4) {
+            0 if self.setup.config.max_clock_drift.0 > 0 => {
+                (self.key(), past_us + 3_600_000_000, Expect::Error("CLOCK"))
+            }
+            1 => {
+                let key = self.key();
+                (key.clone(), 1, Expect::RestoreOld(key, stored))
+            }
+            _ => {
+                let key = self.new_key();
+                (key.clone(), past_us, Expect::Restore(key, stored))
+            }
+        };
+        // A version identifies one write.
+        let time = (Timestamp::from_micros(micros).0 + self.serial).to_string();
+        Step::new(&["RECORDS", "RESTORE", &key, &time, "n9999", &value], expect)
+            .with(expiry.map(|at| at.to_string()))
+    }
+
+    fn cluster_command(&mut self, which: ClusterSubcommand, name: &[&str]) -> Step {
+        let (key, limit) = (self.key(), pick(&[1, 3, 1_000], &mut self.random));
+        let slot = slot_of(&key, RING_SIZE).0;
+        let with = |words: &[&str], expect| Step::new(&[name, words].concat(), expect);
+        match which {
+            ClusterSubcommand::KeySlot => with(&[&key], Expect::Reply(Reply::Integer(slot.into()))),
+            ClusterSubcommand::GetKeysInSlot => {
+                with(&[&slot.to_string(), &limit.to_string()], Expect::KeysInSlot(slot, limit))
+            }
+            ClusterSubcommand::CountKeysInSlot => with(&[&slot.to_string()], Expect::Success),
+            ClusterSubcommand::CountFailureReports => with(&["unknown"], Expect::Error("ERR")),
+            ClusterSubcommand::Info => with(&[], Expect::Text("cluster_state:".into())),
+            ClusterSubcommand::Slots
+            | ClusterSubcommand::Shards
+            | ClusterSubcommand::Nodes
+            | ClusterSubcommand::MyId => with(&[], Expect::Success),
+        }
+    }
+
+    fn client_command(&mut self, which: ClientSubcommand, name: &[&str]) -> Vec<Step> {
+        let with = |words: &[&str], expect| Step::new(&[name, words].concat(), expect);
+        let (ok, own_name) = (Step::ok(&[]).expect, self.serial.to_string());
+        match which {
+            ClientSubcommand::SetName | ClientSubcommand::GetName => vec![
+                Step::ok(&["CLIENT", "SETNAME", &own_name]),
+                Step::refused(&["CLIENT", "SETNAME", &"n".repeat(257)]),
+                Step::new(&["CLIENT", "GETNAME"], Expect::Reply(bulk(&own_name))),
+            ],
+            ClientSubcommand::Reply if self.random.random_bool(0.5) => {
+                vec![with(&["SKIP"], ok).silent(), self.muted_step()]
+            }
+            ClientSubcommand::Reply => {
+                let (off, on) = (with(&["OFF"], ok.clone()).silent(), with(&["ON"], ok));
+                vec![off, self.muted_step(), self.muted_step(), on]
+            }
+            ClientSubcommand::Deadline => vec![self.deadline()],
+            ClientSubcommand::SetInfo => vec![with(&["LIB-NAME", "oracle"], ok)],
+            ClientSubcommand::Id => vec![with(&[], Expect::Success)],
+            ClientSubcommand::Info | ClientSubcommand::List => {
+                vec![with(&[], Expect::Text("id=".into()))]
+            }
+            ClientSubcommand::Kill => {
+                vec![with(&["ID", "999999999"], Expect::Reply(Reply::Integer(0)))]
+            }
+        }
+    }
+
+    /// Generates a command on keys whose reply is suppressed.
+    fn muted_step(&mut self) -> Step {
+        let spec = pick(&COMMANDS[..6], &mut self.random);
+        self.steps(&spec).remove(0).silent()
+    }
+
+    /// Generates a deadline that some commands miss.
+    pub(super) fn deadline(&mut self) -> Step {
+        self.session.has_deadline = true;
+        let timeout_ms = self.setup.config.request_timeout.0 / 1_000;
+        let ms = pick(&[1, timeout_ms / 20 + 1, timeout_ms / 3 + 1], &mut self.random);
+        Step::ok(&["CLIENT", "DEADLINE", &ms.to_string()])
+    }
+
+    /// Generates a MULTI block, whose commands must have no effect.
+    fn transaction(&mut self) -> Vec<Step> {
+        let rejected = Step { expect: Expect::Error("ERR"), ..self.plain_step() };
+        let ends = [Step::new(&["EXEC"], Expect::Error("EXECABORT")), Step::ok(&["DISCARD"])];
+        vec![Step::ok(&["MULTI"]), rejected, ends[self.random.random_range(0..2_usize)].clone()]
+    }
+
+    /// Generates a RESET, and selects the levels again. That would end a session, so weak levels skip it.
+    fn reset(&mut self) -> Vec<Step> {
+        let (server, own) = (self.setup.tuning.server, &self.session);
+        let defaults = levels(server.default_read, server.default_write);
+        let steps = [Step::new(&["RESET"], Expect::Reset), defaults, own.select_levels()];
+        steps.into_iter().filter(|_| own.is_strong()).collect()
+    }
+
+    fn consistency(&self) -> Step {
+        levels(self.session.read, self.session.write)
+    }
+
+    fn hello(&mut self) -> Step {
+        let version = pick(&[None, Some(2), Some(3)], &mut self.random);
+        let mode = if self.setup.tuning.server.cluster_clients { "cluster" } else { "standalone" };
+        Step::new(&["HELLO"], Expect::Hello(version, bulk(mode)))
+            .with(version.map(|it| it.to_string()))
+    }
+
+    fn config_get(&self) -> Step {
+        let (name, value) = match self.setup.tuning.server.storage {
+            Storage::Always => ("appendfsync", "always"),
+            Storage::Interval => ("appendfsync", "everysec"),
+            Storage::Unsynced => ("appendfsync", "no"),
+            Storage::Memory => ("appendonly", "no"),
+        };
+        Step::new(
+            &["CONFIG", "GET", name],
+            Expect::Reply(Reply::Array(vec![bulk(name), bulk(value)])),
+        )
+    }
+}
+
+/// Returns the query of a connection's levels.
+fn levels(read: Level, write: Level) -> Step {
+    let words = ["read", &read.to_string(), "write", &write.to_string()].map(bulk);
+    Step::new(&["CONSISTENCY"], Expect::Reply(Reply::Array(words.into())))
+}

@@ -1,0 +1,20 @@
+//! The classes of error reply.
+
+use crate::servers::client::{NOT_APPLIED_CODES, reply_parser::Reply};
+
+/// The error codes after which a write may have taken effect.
+pub const INDETERMINATE_CODES: [&str; 3] = ["TIMEOUT", "PARTIAL", "TOOLATE"];
+/// The error codes that a healthy cluster never returns to the oracle.
+pub const UNHEALTHY_CODES: [&str; 3] = ["TIMEOUT", "UNAVAILABLE", "BUSY"];
+
+/// Returns the code of an error reply.
+pub fn code(reply: &Reply) -> Option<&str> {
+    let Reply::Error(error) = reply else { return None };
+    error.split(' ').next()
+}
+
+/// Returns whether a reply is an error that faults or load can explain.
+pub fn is_transient(reply: &Reply) -> bool {
+    let mut codes = NOT_APPLIED_CODES.iter().chain(&INDETERMINATE_CODES).chain(&["TRYAGAIN"]);
+    codes.any(|known| code(reply) == Some(known))
+}

@@ -1,0 +1,322 @@
+//! The oracle: a client that pipelines every command of the command table, and compares each reply with a sequential
+//! map.
+//!
+//! It is the only writer of its keys, and uses only levels at which a connection sees its own writes. So each reply has
+//! one right value, or a few after a write whose outcome is unknown.
+
+mod audit;
+mod check;
+mod commands;
+mod errors;
+mod model;
+mod session;
+mod step;
+
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use harness::{random::Random, swarm::pick, tally::Topic, violation::Violation};
+use kv::{
+    core::quorum::Level,
+    resp::table::{Lookup, spec::CommandSpec},
+};
+use madsim::time::sleep;
+
+use self::{
+    errors::is_transient,
+    model::{Model, Window},
+    session::Session,
+    step::{Expect, Step},
+};
+use super::{
+    client::{P15, reply_parser::Reply},
+    cluster::Cluster,
+    eligibility::may_lose_writes,
+    recorder::{Recorder, wall_us},
+};
+use crate::{
+    generate::keys::{Slots, in_slot},
+    scenario::{self, Scenario},
+};
+
+/// The part of a key that marks it as the oracle's.
+const KEY_MARK: &str = "}~";
+/// The number of keys that most commands use.
+const HOT_KEYS: usize = 6;
+/// The approximate number of pipelines during the load.
+const PIPELINES_UNDER_LOAD: u64 = 25;
+/// The time after healing within which an open connection must get its next reply.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(120);
+const MAJORITY_LEVELS: [Level; 4] = [Level::Quorum, Level::Quorum, Level::All, Level::Linearizable];
+
+/// Returns whether a key is the oracle's.
+pub fn owns(key: &str) -> bool {
+    key.contains(KEY_MARK)
+}
+
+/// The oracle of a run.
+pub struct Oracle {
+    cluster: Arc<Cluster>,
+    recorder: Arc<Recorder>,
+    setup: scenario::Cluster,
+    /// The duration of the load, unless its faults may lose acknowledged writes.
+    load: Option<Duration>,
+    /// The maximum skew of any clock.
+    skew_ms: u64,
+    random: Random,
+    slots: Slots,
+    /// The slot of many keys.
+    crowded_slot: u16,
+    /// The keys that the current connection uses.
+    model: Model,
+    /// The keys of connections at majority levels, while the current one has keys of its own.
+    shelved: Option<Model>,
+    hot_keys: Vec<String>,
+    session: Session,
+    /// The last cursor that SCAN returned.
+    cursor: u64,
+    /// A counter that makes keys and values unique.
+    serial: u64,
+    /// Whether no fault or limit can explain a failed request.
+    is_healthy: bool,
+}
+
+impl Oracle {
+    /// Creates the oracle, if the scenario has one.
+    pub fn of(
+        scenario: &Scenario,
+        cluster: &Arc<Cluster>,
+        recorder: &Arc<Recorder>,
+        skew_us: u64,
+    ) -> Option<Self> {
+        let setup = scenario.cluster.tuning.oracle.then(|| scenario.cluster.clone())?;
+        let (slots, mut random) = (Slots::of(&setup), Random::new(scenario.seed, "oracle"));
+        Some(Self {
+            cluster: cluster.clone(),
+            recorder: recorder.clone(),
+            setup,
+            load: (!may_lose_writes(scenario)).then(|| Duration::from_millis(scenario.heal_at_ms)),
+            skew_ms: skew_us.div_ceil(1_000),
+            crowded_slot: slots.draw(&mut random),
+            random,
+            slots,
+            model: Model::default(),
+            shelved: None,
+            hot_keys: Vec::new(),
+            session: Session::new(0, 1, (Level::Quorum, Level::Quorum)),
+            cursor: 0,
+            serial: 0,
+            is_healthy: false,
+        })
+    }
+
+    /// Writes many keys, and then sends pipelines until the load ends.
+    pub async fn run_under_load(mut self) -> Result<Self, Violation> {
+        let Some(load) = self.load else { return Ok(self) };
+        self.fill().await?;
+        let mean_us = u64::try_from(load.as_micros()).unwrap_or(u64::MAX) / PIPELINES_UNDER_LOAD;
+        while !self.recorder.is_load_over.load(Ordering::Relaxed) {
+            self.pipeline().await?;
+            sleep(Duration::from_micros(self.random.random_range(0..=2 * mean_us))).await;
+        }
+        Ok(self)
+    }
+
+    /// Writes new keys with one MSET, so that slots, pages and segments fill up.
+    async fn fill(&mut self) -> Result<(), Violation> {
+        self.connect((Level::Quorum, Level::Quorum)).await?;
+        let count = pick(&[5, 30, 30, 150], &mut self.random);
+        let keys = (0..count).map(|_| self.new_key()).collect();
+        let step = self.mset(keys);
+        self.exchange(&[step], usize::MAX).await.map(drop)
+    }
+
+    /// Sends one pipeline, often on a new connection. Sometimes disconnects before it has read all replies.
+    async fn pipeline(&mut self) -> Result<(), Violation> {
+        if self.session.stream.is_none() || self.random.random_bool(0.4) {
+            let levels = self.draw_levels();
+            self.connect(levels).await?;
+        }
+        let (length, is_plain) =
+            (pick(&[1, 3, 8, 16, 40], &mut self.random), self.random.random_bool(0.25));
+        let mut steps: Vec<Step> = Vec::new();
+        if !is_plain && self.random.random_bool(0.1) {
+            steps.push(self.deadline());
+        }
+        while steps.len() < length && !steps.iter().any(|step| matches!(step.expect, Expect::Quit))
+        {
+            steps.extend(if is_plain { vec![self.plain_step()] } else { self.draw_steps() });
+        }
+        // A final reply shows that the commands without one have run.
+        if steps.last().is_some_and(|step| step.is_silent) {
+            let has_quit = steps.iter().any(|step| matches!(step.expect, Expect::Quit));
+            steps.push(Step { is_silent: has_quit, ..self.plain_step() });
+        }
+        let is_abandoned = self.random.random_bool(0.04);
+        let replies =
+            if is_abandoned { self.random.random_range(0..steps.len()) } else { usize::MAX };
+        self.exchange(&steps, replies).await.map(drop)
+    }
+
+    /// Draws a read level and a write level at which a connection sees its own writes.
+    fn draw_levels(&mut self) -> (Level, Level) {
+        let server = self.setup.tuning.server;
+        let any = (pick(&Level::EVERY, &mut self.random), pick(&Level::EVERY, &mut self.random));
+        let strong =
+            (pick(&MAJORITY_LEVELS, &mut self.random), pick(&MAJORITY_LEVELS, &mut self.random));
+        let (read, write) =
+            pick(&[(server.default_read, server.default_write), any, strong], &mut self.random);
+        let overlaps = read == Level::Session || read == Level::All || write == Level::All;
+        let is_weak_enough = self.cluster.ring_stays() && (overlaps || self.setup.replication == 1);
+        if is_weak_enough || read.is_majority() && write.is_majority() {
+            (read, write)
+        } else {
+            strong
+        }
+    }
+
+    /// Connects to a random node. Weak levels give no guarantee across connections, so such a connection gets new keys.
+    async fn connect(&mut self, levels: (Level, Level)) -> Result<(), Violation> {
+        let nodes = self.cluster.nodes();
+        let node = if nodes.is_empty() { 1 } else { pick(&nodes, &mut self.random) };
+        self.session = Session::new(self.session.number + 1, node, levels);
+        if let Some(shelved) = self.shelved.take() {
+            self.model = shelved;
+            self.hot_keys.clear();
+        }
+        if !self.session.is_strong() {
+            self.shelved = Some(std::mem::take(&mut self.model));
+            self.hot_keys.clear();
+        }
+        self.session.open().await;
+        let server = self.setup.tuning.server;
+        if levels != (server.default_read, server.default_write) {
+            self.exchange(&[self.session.select_levels()], usize::MAX).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends commands, checks their replies, and returns the last one unless it is a transient error. Disconnects
+    /// after `max_replies`.
+    async fn exchange(
+        &mut self,
+        steps: &[Step],
+        max_replies: usize,
+    ) -> Result<Option<Reply>, Violation> {
+        if self.session.stream.is_none() {
+            return Ok(None);
+        }
+        let (sent_ms, timeout) = (wall_us() / 1_000, REPLY_TIMEOUT + self.load.unwrap_or_default());
+        self.session.send(steps, &mut self.random).await;
+        let (mut last, mut silent) = (None, Vec::new());
+        for (index, step) in steps.iter().enumerate() {
+            if index == max_replies {
+                self.session.stream = None;
+            }
+            if step.is_silent {
+                silent.push(step);
+                continue;
+            }
+            last = self
+                .session
+                .receive(timeout)
+                .await
+                .map_err(|problem| self.violation(step, &problem))?;
+            // A command without a reply may run until long after the connection has closed.
+            let end_ms = if last.is_some() { wall_us() / 1_000 } else { u64::MAX / 4 };
+            let now = sent_ms - self.skew_ms..=end_ms + self.skew_ms + 1;
+            silent.drain(..).for_each(|step| drop(self.apply(step, None, &now)));
+            self.check(step, last.as_ref(), &now)?;
+            if matches!(step.expect, Expect::Quit) {
+                // The commands after QUIT must not run.
+                return match self.session.receive(timeout).await {
+                    Ok(None) => Ok(None),
+                    other => Err(self.violation(step, &format!("{other:?} follows the reply"))),
+                };
+            }
+        }
+        Ok(last.filter(|reply| !is_transient(reply)))
+    }
+
+    fn check(&mut self, step: &Step, reply: Option<&Reply>, now: &Window) -> Result<(), Violation> {
+        let shown: String = format!("{reply:?}").chars().take(200).collect();
+        let Session { number, node, .. } = self.session;
+        // These replies are long, and only a part of them is checked.
+        let is_stable = !matches!(step.expect, Expect::Text(_) | Expect::Success);
+        let line = format!(
+            "#{number} -> n{node}: {} {}",
+            step.describe(),
+            if is_stable { &shown } else { "" }
+        );
+        self.recorder.log(format!("oracle {line}"));
+        if let Some(problem) = self.apply(step, reply, now) {
+            return Err(self.violation(step, &format!("it replied {shown}, but {problem}")));
+        }
+        let words = step.words.iter().map(String::as_bytes);
+        if let (Lookup::Entry(spec), Some(false)) =
+            (CommandSpec::lookup(step.words[0].as_bytes(), words.skip(1)), reply.map(is_transient))
+        {
+            self.recorder.count(Topic::Note, spec.name);
+        }
+        Ok(())
+    }
+
+    fn violation(&self, step: &Step, problem: &str) -> Violation {
+        let Session { number, node, read, write, .. } = self.session;
+        let property =
+            if matches!(step.expect, Expect::Scan(..) | Expect::Keys(_)) { "P18" } else { P15 };
+        let message = format!(
+            "wrong reply: the oracle's connection #{number} (read {read}, write {write}) sent {} to n{node}; {problem}",
+            step.describe()
+        );
+        Violation::new(property, message)
+    }
+
+    /// Returns a key that has never been used: in the crowded slot or at a boundary, and sometimes of the maximum length.
+    fn new_key(&mut self) -> String {
+        self.serial += 1;
+        let is_crowded = self.random.random_bool(0.4);
+        let slot = if is_crowded { self.crowded_slot } else { self.slots.draw(&mut self.random) };
+        let mut key = in_slot(slot, &format!("~{}", self.serial));
+        if self.random.random_bool(0.05) {
+            key += &"é".repeat(self.setup.config.limits.key - key.len());
+        }
+        self.model.add(&key);
+        key
+    }
+
+    /// Returns one of a few keys, so that the commands of a pipeline depend on each other. Replaces a key now and then,
+    /// and whenever its state has become uncertain.
+    fn key(&mut self) -> String {
+        let at = self.random.random_range(0..HOT_KEYS);
+        if let Some(key) = self.hot_keys.get(at) {
+            let stays = if self.model.is_certain(key) { 0.97 } else { 0.5 };
+            if self.random.random_bool(stays) {
+                return key.clone();
+            }
+            self.hot_keys.swap_remove(at);
+        }
+        let known = self.random.random_range(0..=2 * self.model.keys().count());
+        let known = self.model.keys().nth(known).cloned();
+        let key = known.unwrap_or_else(|| self.new_key());
+        self.hot_keys.push(key.clone());
+        key
+    }
+
+    /// Returns a new value: usually short, and sometimes empty or of the maximum length.
+    fn value(&mut self) -> String {
+        self.serial += 1;
+        let (value, limit) = (format!("v{}", self.serial), self.setup.config.limits.value);
+        match self.random.random_range(0..40) {
+            0 => String::new(),
+            1 => format!("{value}\r\n"),
+            2 => format!("{value}{}", "é".repeat(limit - value.len())),
+            3..6 => {
+                format!("{value}{}", ".".repeat(self.random.random_range(0..=limit - value.len())))
+            }
+            _ => value,
+        }
+    }
+}

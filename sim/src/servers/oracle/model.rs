@@ -1,0 +1,100 @@
+//! The oracle's sequential map. A write whose outcome is unknown makes a key's state a set of possibilities.
+
+use std::{collections::BTreeMap, ops::RangeInclusive};
+
+/// A range of Unix times in milliseconds, as any node's clock may read them.
+pub type Window = RangeInclusive<u64>;
+
+/// A value, and the bounds of its expiry time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stored {
+    pub value: String,
+    pub expiry: Option<Window>,
+}
+
+/// The state of a key: a value, or none.
+pub type State = Option<Stored>;
+
+#[derive(Debug, Default)]
+struct History {
+    /// The result of the last acknowledged write, if there was one.
+    acknowledged: Option<State>,
+    /// The writes that may take effect at any time, each with its connection.
+    indeterminate: Vec<(u32, State)>,
+}
+
+/// The possible states of the oracle's keys.
+#[derive(Debug, Default)]
+pub struct Model(BTreeMap<String, History>);
+
+impl Model {
+    /// Adds a key that has never been written.
+    pub fn add(&mut self, key: &str) {
+        self.0.entry(key.into()).or_default();
+    }
+
+    pub fn keys(&self) -> impl Iterator<Item = &String> {
+        self.0.keys()
+    }
+
+    /// Applies an acknowledged write. It supersedes the earlier writes of its connection, whatever their outcome.
+    pub fn write(&mut self, key: &str, state: State, connection: u32) {
+        let history = self.0.entry(key.into()).or_default();
+        history.acknowledged = Some(state);
+        history.indeterminate.retain(|(other, _)| *other != connection);
+    }
+
+    /// Applies a write whose outcome is unknown.
+    pub fn maybe_write(&mut self, key: &str, state: State, connection: u32) {
+        self.0.entry(key.into()).or_default().indeterminate.push((connection, state));
+    }
+
+    /// Returns whether a key has an acknowledged write.
+    pub fn is_written(&self, key: &str) -> bool {
+        self.0.get(key).is_some_and(|history| history.acknowledged.is_some())
+    }
+
+    /// Returns whether a key has exactly one possible state, apart from expiry.
+    pub fn is_certain(&self, key: &str) -> bool {
+        self.0.get(key).is_none_or(|history| history.indeterminate.is_empty())
+    }
+
+    /// Returns what a read within a window of time may find.
+    pub fn readable(&self, key: &str, now: &Window) -> Vec<Option<&Stored>> {
+        let Some(history) = self.0.get(key) else { return vec![None] };
+        let others = history.indeterminate.iter().map(|(_, state)| state.as_ref());
+        let mut readable = Vec::new();
+        for state in others.chain([history.acknowledged.as_ref().and_then(Option::as_ref)]) {
+            let expiry = state.and_then(|stored| stored.expiry.as_ref());
+            readable.extend(expiry.is_none_or(|at| now.start() <= at.end()).then_some(state));
+            readable.extend(expiry.is_some_and(|at| at.start() <= now.end()).then_some(None));
+        }
+        readable
+    }
+
+    /// Returns the bounds on how many of these keys have a value.
+    pub fn count(&self, keys: &[String], now: &Window) -> RangeInclusive<i64> {
+        let all = || keys.iter().map(|key| self.readable(key, now));
+        let least = all().filter(|states| states.iter().all(Option::is_some)).count();
+        let most = all().filter(|states| states.iter().any(Option::is_some)).count();
+        least as i64..=most as i64
+    }
+
+    /// Describes a key that a listing wrongly omits or includes. It must cover the keys that `is_covered` selects. A
+    /// replica with an untrusted clock lists expired values.
+    pub fn misfit(
+        &self,
+        listed: &[&str],
+        is_covered: impl Fn(&str) -> bool,
+        now: &Window,
+    ) -> Option<String> {
+        let exists = |key: &&String| self.readable(key, now).iter().all(Option::is_some);
+        let mut required = self.keys().filter(|key| is_covered(key)).filter(exists);
+        if let Some(key) = required.find(|key| !listed.contains(&key.as_str())) {
+            return Some(format!("omitted {key:?}, which exists"));
+        }
+        let is_absent = |key: &str| self.readable(key, &(0..=0)).iter().all(Option::is_none);
+        let extra = listed.iter().find(|key| self.0.contains_key(**key) && is_absent(key))?;
+        Some(format!("listed {extra:?}, which does not exist"))
+    }
+}

@@ -1,0 +1,109 @@
+//! The oracle's connection: its state, and the sending of commands and reading of replies.
+
+use std::time::Duration;
+
+use harness::random::Random;
+use kv::core::quorum::Level;
+use madsim::time::{sleep, timeout};
+use pipes::TcpStream;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use super::step::Step;
+use crate::servers::{
+    client::reply_parser::{self, Reply},
+    cluster::client_address,
+};
+
+/// The state of a connection, as the server must have it.
+#[derive(Debug)]
+pub struct Session {
+    /// The number of connections before this one.
+    pub number: u32,
+    pub node: u32,
+    pub read: Level,
+    pub write: Level,
+    /// The RESP version after the replies so far.
+    pub resp: u8,
+    /// Whether a CLIENT DEADLINE was sent, so that any command may time out.
+    pub has_deadline: bool,
+    /// `None` once the connection is closed.
+    pub stream: Option<TcpStream>,
+    input: Vec<u8>,
+}
+
+impl Session {
+    /// Creates the state of a connection that is not open yet.
+    pub fn new(number: u32, node: u32, (read, write): (Level, Level)) -> Self {
+        Self {
+            number,
+            node,
+            read,
+            write,
+            resp: 2,
+            has_deadline: false,
+            stream: None,
+            input: Vec::new(),
+        }
+    }
+
+    pub async fn open(&mut self) {
+        self.stream = TcpStream::connect(client_address(self.node)).await.ok();
+    }
+
+    /// Returns whether the connection sees the writes of all other such connections.
+    pub fn is_strong(&self) -> bool {
+        self.read.is_majority() && self.write.is_majority()
+    }
+
+    pub fn select_levels(&self) -> Step {
+        Step::ok(&["CONSISTENCY", "READ", &self.read.to_string(), "WRITE", &self.write.to_string()])
+    }
+
+    /// Sends commands, sometimes inline and sometimes in two parts, so that the second arrives while the first is in
+    /// flight. Closes the connection if that fails.
+    pub async fn send(&mut self, steps: &[Step], random: &mut Random) {
+        let mut bytes = Vec::new();
+        for step in steps {
+            let words: Vec<&str> = step.words.iter().map(String::as_str).collect();
+            let is_plain =
+                |word: &&str| !word.is_empty() && word.bytes().all(|it| it.is_ascii_graphic());
+            match words.len() < 8 && words.iter().all(is_plain) && random.random_bool(0.03) {
+                true => bytes.extend((words.join(" ") + "\r\n").bytes()),
+                false => reply_parser::command(&mut bytes, &words),
+            }
+        }
+        let split = if random.random_bool(0.2) { random.random_range(0..=bytes.len()) } else { 0 };
+        let delay = Duration::from_micros(random.random_range(0..5_000));
+        let Some(stream) = &mut self.stream else { return };
+        let sent = async {
+            if split > 0 {
+                stream.write_all(&bytes[..split]).await?;
+                sleep(delay).await;
+            }
+            stream.write_all(&bytes[split..]).await
+        };
+        if sent.await.is_err() {
+            self.stream = None;
+        }
+    }
+
+    /// Reads the next reply. Returns `None` if the connection is closed, and a description if the server misbehaves.
+    pub async fn receive(&mut self, within: Duration) -> Result<Option<Reply>, String> {
+        while let Some(stream) = &mut self.stream {
+            if let Some(reply) = reply_parser::take(&mut self.input)? {
+                return Ok(Some(reply));
+            }
+            match timeout(within, stream.read_buf(&mut self.input)).await {
+                Ok(Ok(1..)) => {}
+                Ok(Ok(0) | Err(_)) => self.stream = None,
+                Err(_) => {
+                    return Err(format!(
+                        "no reply for {} s on an open connection",
+                        within.as_secs()
+                    ));
+                }
+            }
+        }
+        Ok(None)
+    }
+}

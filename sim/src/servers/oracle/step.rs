@@ -1,0 +1,106 @@
+//! Steps: commands, each with what the oracle expects of its reply.
+
+use kv::resp::ttl::Unit;
+
+use super::model::Stored;
+use crate::servers::client::reply_parser::Reply;
+
+/// A command to send.
+#[derive(Clone, Debug)]
+pub struct Step {
+    pub words: Vec<String>,
+    pub expect: Expect,
+    /// Whether CLIENT REPLY suppresses the reply.
+    pub is_silent: bool,
+}
+
+/// The meaning of a command.
+#[derive(Clone, Debug)]
+pub enum Expect {
+    /// Exactly this reply.
+    Reply(Reply),
+    /// An error with this code, and no effect.
+    Error(&'static str),
+    /// Any reply that is not an error.
+    Success,
+    /// Any reply at all.
+    Anything,
+    /// A string that contains this text.
+    Text(String),
+    /// A switch to this RESP version, if any, and an array with this element.
+    Hello(Option<u8>, Reply),
+    Reset,
+    /// `OK`, and then the end of the stream.
+    Quit,
+    Time,
+    /// The ring, whose epoch must be durable.
+    Ring,
+    Read(String, Query),
+    Mget(Vec<String>),
+    Exists(Vec<String>),
+    Del(Vec<String>),
+    Write(Vec<(String, String)>, Ttl),
+    /// A restore of a key that has never been written.
+    Restore(String, Stored),
+    /// A restore under a version that is older than every write.
+    RestoreOld(String, Stored),
+    /// A page of a scan from this cursor, of the keys with this suffix.
+    Scan(u64, &'static str),
+    /// All keys with this suffix.
+    Keys(&'static str),
+    /// Up to this many of the node's own keys in a slot.
+    KeysInSlot(u16, usize),
+    Flush,
+}
+
+/// The property of a value that a read returns.
+#[derive(Clone, Copy, Debug)]
+pub enum Query {
+    Value,
+    Length,
+    Type,
+    Range(i64, i64),
+    /// Anything but null if the key exists.
+    Presence,
+    Ttl(Unit),
+    ExpiryTime(Unit),
+}
+
+/// The expiry of a write, in milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub enum Ttl {
+    None,
+    After(u64),
+    At(u64),
+}
+
+impl Step {
+    pub fn new(words: &[&str], expect: Expect) -> Self {
+        Self { words: words.iter().map(ToString::to_string).collect(), expect, is_silent: false }
+    }
+
+    pub fn ok(words: &[&str]) -> Self {
+        Self::new(words, Expect::Reply(Reply::Simple("OK".into())))
+    }
+
+    pub fn refused(words: &[&str]) -> Self {
+        Self::new(words, Expect::Error("ERR"))
+    }
+
+    /// Appends arguments.
+    pub fn with(mut self, words: impl IntoIterator<Item = String>) -> Self {
+        self.words.extend(words);
+        self
+    }
+
+    pub fn silent(self) -> Self {
+        Self { is_silent: true, ..self }
+    }
+
+    /// Returns the command, shortened for a log line.
+    pub fn describe(&self) -> String {
+        let words = self.words.iter().take(8).map(|word| word.chars().take(60).collect::<String>());
+        let more = if self.words.len() > 8 { " …" } else { "" };
+        format!("{:?}{more}", words.collect::<Vec<_>>())
+    }
+}

@@ -1,0 +1,338 @@
+//! The scheduler of a simulated node. It feeds the node the way a server's threads do: in batches, through the fast path,
+//! and with preemptions between the state machines.
+
+use std::{cell::Cell, collections::VecDeque};
+
+use harness::{
+    random::Random,
+    system::{Input, Io, System},
+};
+use kv::{
+    core::{
+        env::{Reply, Request, ShardTimer},
+        message::{Body, Message, ShardBody},
+        quorum::Level,
+        record::scan_position,
+        ring::Change,
+        shard::{LocalOutcome, LocalRequest, Shard},
+        time::{Micros, Timestamp},
+        types::{Key, NodeId, RequestId, Value},
+    },
+    node::{Alarm, Batch, Era, FastPathOutcome, Node, Outbox, Ports},
+};
+
+use crate::{
+    adapter::{exchange::Exchange, ports::SimPorts},
+    coverage::Sometimes,
+    scenario::{Cluster, Scheduling},
+};
+
+/// The scheduler's own timers. They belong to a shard that no node has.
+const RUN_BATCH: Alarm = Alarm::Shard(u16::MAX, ShardTimer::Hedge);
+const END_PREEMPTION: Alarm = Alarm::Shard(u16::MAX, ShardTimer::Timeout);
+/// The number of old responses from which a late one is drawn.
+const KEPT_ANSWERS: usize = 16;
+
+/// Returns the name of one of the scheduler's timers.
+pub(super) fn timer_name(alarm: Alarm) -> Option<&'static str> {
+    [(RUN_BATCH, "run batch"), (END_PREEMPTION, "end preemption")]
+        .into_iter()
+        .find_map(|(own, name)| (own == alarm).then_some(name))
+}
+
+/// A client's request to a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Asked {
+    /// A read or write of one key.
+    Request(Request),
+    /// A scan of this key's slot, starting at its position.
+    List(Key),
+}
+
+/// The scheduler of one node.
+pub(super) struct Scheduler<S: System> {
+    spec: Scheduling,
+    random: Random,
+    batch: Batch,
+    outbox: Outbox,
+    /// The inputs of the next batch.
+    inbox: Vec<Input<S>>,
+    /// The internal events that a preempted thread holds, oldest first.
+    preempted: Vec<Outbox>,
+    /// Responses that the node has received, for delivering again.
+    answers: VecDeque<(u32, Box<Message>)>,
+    pause_after: Micros,
+    /// The node's monotonic clock when it last ran.
+    ran_at: Micros,
+    /// The last request that a client has sent to the node, whether or not the node has read it.
+    pub(super) last_ticket: Cell<Option<u64>>,
+}
+
+impl<S> Scheduler<S>
+where
+    S: System<Message = Box<Message>, Timer = Alarm, Ask = Box<(Asked, Era)>, Change = Change>,
+    SimPorts<S>: Ports,
+{
+    pub(super) fn new(setup: &Cluster, node: &Node<SimPorts<S>>) -> Self {
+        let seed = setup.config.seed ^ node.era().0 ^ u64::from(node.id().0) << 16;
+        Self {
+            spec: setup.tuning.scheduling,
+            random: Random::new(seed, "scheduler"),
+            batch: node.batch(),
+            outbox: Outbox::default(),
+            inbox: Vec::new(),
+            preempted: Vec::new(),
+            answers: VecDeque::new(),
+            pause_after: setup.config.pause_after,
+            ran_at: node.ports().uptime(),
+            last_ticket: Cell::new(None),
+        }
+    }
+
+    /// Reports a pause to the step invariants, independently of the node's own detection. Call it before the node runs.
+    pub(super) fn notice_pause(&mut self, node: &Node<SimPorts<S>>) {
+        let now = node.ports().uptime();
+        if now.0.saturating_sub(std::mem::replace(&mut self.ran_at, now).0) > self.pause_after.0 {
+            let clocks =
+                (0..node.shards()).map(|shard| node.inspect(shard, highest_seen)).collect();
+            let last_ticket = self.last_ticket.get();
+            node.ports().exchanges().push(Exchange::Resumed { last_ticket, clocks });
+        }
+    }
+
+    /// Returns an input if the node runs it on its own, now. Otherwise queues it, or runs the scheduler's own timer.
+    pub(super) fn admit(
+        &mut self,
+        node: &Node<SimPorts<S>>,
+        input: Input<S>,
+        io: &Io<S>,
+    ) -> Option<Input<S>> {
+        let is_batched = match &input {
+            Input::Timer(RUN_BATCH) => {
+                let inputs = std::mem::take(&mut self.inbox);
+                if inputs.len() > 1 {
+                    io.note(Sometimes::Batched.into());
+                }
+                self.run(node, inputs.into_iter(), io);
+                return None;
+            }
+            Input::Timer(END_PREEMPTION) => {
+                self.preempted.drain(..).for_each(|mut outbox| node.flush(&mut outbox));
+                return None;
+            }
+            // An invariant checks each clock measurement in a step of its own.
+            Input::Message(_, message) => {
+                !matches!(message.body, Body::Shard(ShardBody::ProbeReply { .. }))
+            }
+            Input::Ask(..) => true,
+            Input::Timer(_) | Input::Durable(_) | Input::Change(_) => false,
+        };
+        if !is_batched || self.spec.batch_us == 0 {
+            return Some(input);
+        }
+        if self.inbox.is_empty() {
+            io.set_timer(RUN_BATCH, self.random.random_range(0..=self.spec.batch_us));
+        }
+        self.inbox.push(input);
+        None
+    }
+
+    /// Runs inputs as one batch.
+    pub(super) fn run(
+        &mut self,
+        node: &Node<SimPorts<S>>,
+        inputs: impl ExactSizeIterator<Item = Input<S>>,
+        io: &Io<S>,
+    ) {
+        node.ports().exchanges().push(Exchange::Inputs(node.epoch(), inputs.len()));
+        let (mut batch_era, mut local, mut must_run) = (None, Vec::new(), false);
+        for input in inputs {
+            must_run |= !matches!(input, Input::Durable(_) | Input::Change(_));
+            match input {
+                Input::Message(from, message) => self.receive(node, from, message),
+                Input::Ask(ticket, ask) => {
+                    let (asked, era) = *ask;
+                    if let Some(before) = batch_era.replace(era).filter(|before| *before != era) {
+                        self.run_batch(node, before, &mut local, io);
+                    }
+                    self.request(node, ticket, asked, &mut local);
+                }
+                Input::Timer(alarm) => node.timer(&mut self.batch, alarm),
+                Input::Durable(_) => node.durable(),
+                Input::Change(change) => node.change(change),
+            }
+        }
+        if must_run {
+            self.run_batch(node, batch_era.unwrap_or(node.era()), &mut local, io);
+        }
+        self.flush(node, io);
+    }
+
+    /// Sometimes delivers an old response again, if the node has just sent a request. Returns whether it did.
+    pub(super) fn deliver_late_answer(&mut self, node: &Node<SimPorts<S>>, io: &Io<S>) -> bool {
+        let is_request = |exchange: &Exchange| matches!(exchange, Exchange::Sent { .. });
+        let is_due = !self.answers.is_empty()
+            && node.ports().exchanges().iter().any(is_request)
+            && self.random.random_bool(0.5);
+        if is_due {
+            let (from, answer) =
+                self.answers[self.random.random_range(0..self.answers.len())].clone();
+            io.note(Sometimes::AnswerRepeated.into());
+            self.run(node, [Input::Message(from, answer)].into_iter(), io);
+        }
+        is_due
+    }
+
+    fn receive(&mut self, node: &Node<SimPorts<S>>, from: u32, message: Box<Message>) {
+        let is_answer = Exchange::of_received(NodeId(from), &message)
+            .map(|exchange| node.ports().exchanges().push(exchange))
+            .is_some();
+        let is_echo = matches!(message.body, Body::Shard(ShardBody::SlotsAnswer { .. }));
+        if self.spec.late_answers && (is_answer || is_echo) && self.random.random_bool(0.5) {
+            self.answers.push_front((from, message.clone()));
+            self.answers.truncate(KEPT_ANSWERS);
+        }
+        node.message(&mut self.batch, NodeId(from), node.ports().unpack(message));
+    }
+
+    /// Adds a client's request to the batch, or to those for the fast path.
+    fn request(
+        &mut self,
+        node: &Node<SimPorts<S>>,
+        ticket: u64,
+        asked: Asked,
+        local: &mut Vec<(RequestId, Request)>,
+    ) {
+        let id = RequestId(ticket);
+        match asked {
+            Asked::Request(request) => {
+                let shard = node.locate(request.key()).1;
+                let requested = Exchange::Requested { ticket, shard, request: request.clone() };
+                node.ports().exchanges().push(requested);
+                // The reply to a read is built from the store afterwards, so no later request may change its key.
+                let is_new = local.iter().all(|(_, other)| other.key() != request.key());
+                let has_room = local.len() < kv::node::MAX_LOCAL_REQUESTS;
+                match self.spec.fast_path
+                    && is_new
+                    && has_room
+                    && as_local(node, &request).is_some()
+                {
+                    true => local.push((id, request)),
+                    false => node.request(&mut self.batch, id, request),
+                }
+            }
+            Asked::List(key) => {
+                let slot = node.locate(&key).0;
+                node.ports().exchanges().push(Exchange::ScanRequested { ticket, slot });
+                node.list(&mut self.batch, id, slot, scan_position(key.as_bytes()));
+            }
+        }
+    }
+
+    /// Runs the requests for the fast path, and then the batch, which gets those that the fast path declined.
+    fn run_batch(
+        &mut self,
+        node: &Node<SimPorts<S>>,
+        era: Era,
+        local: &mut Vec<(RequestId, Request)>,
+        io: &Io<S>,
+    ) {
+        if !local.is_empty() {
+            let ran = self.run_local(node, era, local);
+            if ran.contains(&true) {
+                io.note(Sometimes::FastPath.into());
+            }
+            for ((id, request), _) in local.drain(..).zip(ran).filter(|(_, ran)| !ran) {
+                node.request(&mut self.batch, id, request);
+            }
+        }
+        self.batch.set_era(era);
+        node.run(&mut self.batch, &mut self.outbox);
+    }
+
+    /// Runs requests on the fast path, and returns which of them it executed.
+    fn run_local(
+        &mut self,
+        node: &Node<SimPorts<S>>,
+        era: Era,
+        all: &[(RequestId, Request)],
+    ) -> Vec<bool> {
+        let requests: Vec<_> = all.iter().filter_map(|(_, one)| as_local(node, one)).collect();
+        let (mut ran, mut written, mut found) = (vec![false; all.len()], Vec::new(), Vec::new());
+        node.run_local(
+            (era, &requests),
+            |at| all[at].0,
+            &mut self.outbox,
+            |at, outcome| {
+                ran[at] = true;
+                match outcome {
+                    FastPathOutcome::Done(LocalOutcome::Written(version)) => {
+                        written.push((all[at].0, Reply::Written(version)));
+                    }
+                    FastPathOutcome::Done(LocalOutcome::Found(value)) => {
+                        found.push((at, value.map(<[u8]>::to_vec)));
+                    }
+                    FastPathOutcome::Held => {}
+                }
+                true
+            },
+        );
+        self.outbox.replies.append(&mut written);
+        // The fast path returns only the value, but the history needs the version.
+        for (at, value) in found {
+            let (id, key) = (all[at].0, all[at].1.key());
+            let record = node.inspect_key(key, |shard| shard.record(key));
+            let record = record.map(|record| record.at(node.ports().now()));
+            let stored = record.as_ref().and_then(|record| record.value.as_ref());
+            let is_right = value.as_deref() == stored.map(Value::as_bytes);
+            assert!(is_right, "the fast path returned a value that is not the live one of {key:?}");
+            self.outbox.replies.push((id, Reply::Found(record)));
+        }
+        ran
+    }
+
+    /// Sends the outputs. Events for the node's other state machines may be held back, so that later inputs overtake
+    /// them.
+    fn flush(&mut self, node: &Node<SimPorts<S>>, io: &Io<S>) {
+        if self.spec.preempt_us > 0 {
+            node.ports().send(&mut self.outbox);
+            let is_first = self.preempted.is_empty();
+            if !self.outbox.is_empty() && (!is_first || self.random.random_bool(0.5)) {
+                if is_first {
+                    io.note(Sometimes::Preempted.into());
+                    io.set_timer(
+                        END_PREEMPTION,
+                        self.random.random_range(0..=self.spec.preempt_us),
+                    );
+                }
+                self.preempted.push(std::mem::take(&mut self.outbox));
+            }
+        }
+        node.flush(&mut self.outbox);
+    }
+}
+
+/// Returns a request's form for the fast path, if a connection would try that.
+fn as_local<'a>(node: &Node<impl Ports>, request: &'a Request) -> Option<LocalRequest<'a>> {
+    let value = match request {
+        Request::Get { at_least: None, .. } => None,
+        Request::Put { value: Some(value), level, .. }
+            if value.deadline().is_none() && *level != Level::Linearizable =>
+        {
+            Some(value.as_bytes())
+        }
+        Request::Get { .. } | Request::Put { .. } | Request::Restore { .. } => return None,
+    };
+    let (key, ring) = (request.key().as_bytes(), node.ring());
+    let local = LocalRequest { slot: ring.slot_of(key), key, value, level: request.level() };
+    local.is_local_to(node.id(), ring.owners(local.slot)).then_some(local)
+}
+
+/// Returns the highest timestamp that a shard has issued or observed.
+fn highest_seen(shard: &Shard) -> Timestamp {
+    let bits = (0..u64::BITS).rev().map(|bit| 1 << bit);
+    bits.fold(Timestamp(0), |seen, bit| {
+        let higher = Timestamp(seen.0 | bit);
+        if shard.has_seen(higher) { higher } else { seen }
+    })
+}
