@@ -138,8 +138,6 @@ fn nodes(setup: &Setup) -> scenario::Cluster {
             .collect(),
         journal: None,
         opened: 0,
-        drill: None,
-        tuning: scenario::Tuning::default(),
         shards: Vec::new(),
     }
 }

@@ -20,7 +20,7 @@ use model::{
 };
 use sim::{
     runner::nodes,
-    scenario::Scenario,
+    scenario::TunedScenario,
     system::{self, Answer, Done, of_failure},
     text::as_text::AsText as _,
 };
@@ -57,7 +57,7 @@ fn is_replayed(setup: &Setup, path: &ModelPath) -> bool {
         return false;
     };
     let scenario =
-        Scenario::parse(&written.text()).unwrap_or_else(|error| panic!("{name}: {error}"));
+        TunedScenario::parse(&written.text()).unwrap_or_else(|error| panic!("{name}: {error}"));
     let verdict = nodes::run(&scenario, true);
     assert_eq!(verdict.violation, None, "{name}");
     for (client, modelled) in (0..).zip(path.last.clients.iter()) {

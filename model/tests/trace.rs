@@ -9,14 +9,14 @@ use sim::{
     generate::{self, Fixed},
     operator::StoreOperator,
     runner::nodes,
-    scenario::Scenario,
+    scenario::{TunedScenario, untuned},
     system::trace::{Given, TraceStep},
 };
 
 const SEEDS: u64 = 200;
 
 /// Returns a seed's scenario, restricted to three single-shard nodes on one ring.
-fn scenario(seed: u64) -> Scenario {
+fn scenario(seed: u64) -> TunedScenario {
     let fixed =
         Fixed { nodes: Some(3), replication: Some(3), operations: Some(60), ..Fixed::default() };
     let mut scenario = generate::scenario(seed, &fixed);
@@ -32,12 +32,12 @@ fn scenario(seed: u64) -> Scenario {
     scenario
 }
 
-fn ring(scenario: &Scenario) -> Arc<Ring> {
-    StoreOperator::new(scenario).birth()
+fn ring(scenario: &TunedScenario) -> Arc<Ring> {
+    StoreOperator::new(&untuned(scenario)).birth()
 }
 
 /// Records the steps of a run. Property violations are left to the simulation's own tests.
-fn recorded(seed: u64) -> (Scenario, Vec<TraceStep>) {
+fn recorded(seed: u64) -> (TunedScenario, Vec<TraceStep>) {
     let scenario = scenario(seed);
     let trace = nodes::run_recorded(&scenario);
     (scenario, trace)

@@ -7,7 +7,8 @@ use harness::tally::{Gate, Topic};
 use kv::core::{env::Counter, quorum::Level};
 use strum::{IntoStaticStr, VariantArray};
 
-/// Events that should occur in some runs of a sweep.
+/// Events that should occur in some runs of a sweep. Programs match it exhaustively, so a new event belongs in
+/// [`Reached`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, VariantArray, IntoStaticStr)]
 pub enum Sometimes {
     /// A joint ring was decided.
@@ -70,9 +71,6 @@ pub enum Sometimes {
     /// One change added several members.
     #[strum(serialize = "several joined at once")]
     SeveralJoined,
-    /// A node had measured only one other clock, and that clock was behind its journal.
-    #[strum(serialize = "a journal broke the tie between two clocks")]
-    JournalBrokeClockTie,
     /// A ring changed only client addresses.
     #[strum(serialize = "members said where clients reach them")]
     ClientsMoved,
@@ -133,6 +131,15 @@ pub enum Sometimes {
     /// A former replica handed over a write at ONE after newer tombstones had been purged.
     #[strum(serialize = "an ok write at one came too late to its owners")]
     BroughtTooLate,
+}
+
+/// Further events, which a sweep must reach at every level.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, VariantArray, IntoStaticStr)]
+#[non_exhaustive]
+pub enum Reached {
+    /// A node had measured only one other clock, and that clock was behind its journal.
+    #[strum(serialize = "a journal broke the tie between two clocks")]
+    JournalBrokeClockTie,
     /// A node ran several inputs as one batch.
     #[strum(serialize = "several inputs ran as a batch")]
     Batched,
@@ -203,7 +210,6 @@ impl Sometimes {
             | Self::Left
             | Self::OneOfThreeDied
             | Self::SeveralJoined
-            | Self::JournalBrokeClockTie
             | Self::ClientsMoved
             | Self::FaultWhileJoint
             | Self::ChangedAcross
@@ -214,20 +220,17 @@ impl Sometimes {
             | Self::HintsRecovered
             | Self::EmptyRead
             | Self::Over
-            | Self::Batched
-            | Self::FastPath
-            | Self::Preempted
-            | Self::AnswerRepeated
-            | Self::VerdictsChecked
             | Self::UnknownRead => ALWAYS,
         }
     }
+}
 
+impl Reached {
     /// Returns the topic under which the event is counted. A node's scheduler can only count notes.
     fn topic(self) -> Topic {
         match self {
             Self::Batched | Self::FastPath | Self::Preempted | Self::AnswerRepeated => Topic::Note,
-            _ => Topic::Event,
+            Self::JournalBrokeClockTie | Self::VerdictsChecked => Topic::Event,
         }
     }
 }
@@ -343,7 +346,9 @@ pub fn gates(only: Option<Level>) -> Vec<Gate> {
     let notes = Counter::VARIANTS.iter().filter(|note| is_required(when_noted(**note)));
     gates.extend(notes.map(|note| Gate::new(Topic::Note, note.name())));
     let events = Sometimes::VARIANTS.iter().filter(|event| is_required(event.when()));
-    gates.extend(events.map(|event| Gate::new(event.topic(), <&str>::from(event))));
+    gates.extend(events.map(|event| Gate::new(Topic::Event, <&str>::from(event))));
+    let reached = Reached::VARIANTS.iter();
+    gates.extend(reached.map(|event| Gate::new(event.topic(), <&str>::from(event))));
     gates
 }
 
@@ -359,7 +364,7 @@ mod tests {
         let never: BTreeSet<&str> = never().into_iter().map(|(name, _)| name).collect();
         let notes = Counter::VARIANTS.iter().map(|note| note.name());
         let events = Sometimes::VARIANTS.iter().map(<&str>::from);
-        for name in notes.chain(events) {
+        for name in notes.chain(events).chain(Reached::VARIANTS.iter().map(<&str>::from)) {
             assert!(gated.contains(name) != never.contains(name), "{name}");
         }
         assert!(never.len() < 10, "{never:?}");

@@ -1,20 +1,14 @@
 //! `cargo sim hunt`: focused scenarios until one fails.
 
 use anyhow::{Context as _, Result};
-use harness::{
-    hunt::{Hunt, hunt},
-    shrink::Budget,
-    text,
-    violation::Violation,
-};
+use harness::{hunt::Hunt, shrink::Budget, text, violation::Violation};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 
 use super::shrink;
 use crate::{
-    generate::focus,
+    generate::{explore::hunt, focus},
     runner::{World, nodes::run_caught},
-    system::Store,
 };
 
 /// Runs a hunt and shrinks the first failing scenario. Returns whether all scenarios passed.
@@ -26,7 +20,7 @@ pub fn command(what: Hunt, budget: Budget, json: bool) -> Result<bool> {
     let bar = if json { ProgressBar::hidden() } else { ProgressBar::new(what.runs) };
     let style = "{elapsed_precise} {wide_bar} {pos}/{len} runs, {msg}";
     bar.set_style(ProgressStyle::with_template(style).context("invalid progress bar template")?);
-    let result = hunt::<Store>(what, focus::scenario, run_caught, |runs, seen| {
+    let result = hunt(what, focus::scenario, run_caught, |runs, seen| {
         bar.set_position(runs);
         bar.set_message(format!("{seen} features covered"));
     });

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use harness::{
-    shrink::{Budget, Shrunk, shrink},
+    shrink::{Budget, Shrunk},
     story,
     text::{self, count},
 };
@@ -17,8 +17,9 @@ use rustc_hash::FxBuildHasher;
 
 use super::failed_seeds;
 use crate::{
+    generate::explore::shrink,
     runner::World,
-    scenario::{Scenario, file},
+    scenario::{TunedScenario, file, untuned},
     system::Store,
 };
 
@@ -32,7 +33,7 @@ const TICK: Duration = Duration::from_millis(200);
 /// The file cannot be written.
 pub fn command(
     world: World,
-    scenario: &Scenario,
+    scenario: &TunedScenario,
     budget: Budget,
     save: Option<PathBuf>,
     json: bool,
@@ -44,10 +45,10 @@ pub fn command(
     bar.enable_steady_tick(TICK);
     let commit =
         failed_seeds::commit().map(|commit| format!("// at {commit}\n")).unwrap_or_default();
-    let shrunk = shrink::<Store>(
+    let shrunk = shrink(
         scenario,
         budget,
-        |candidate, keep| world.run(candidate, keep),
+        |candidate, keep| world.run_tuned(candidate, keep),
         |shrunk| {
             // Save the best result so far, in case the process is interrupted.
             let _ = file::replace(&save, &file(shrunk, &commit));
@@ -64,13 +65,13 @@ pub fn command(
         return Ok(true);
     };
     file::replace(&save, &file(&shrunk, &commit))?;
-    let verdict = world.run(&shrunk.scenario, true);
-    let report = report_path(&save);
+    let verdict = world.run_tuned(&shrunk.scenario, true);
+    let (base, report) = (untuned(&shrunk.scenario), report_path(&save));
     if let Some(path) = &report {
-        file::replace(path, &story::timeline::html::<Store>(&shrunk.scenario, &verdict))?;
+        file::replace(path, &story::timeline::html::<Store>(&base, &verdict))?;
     }
     if json {
-        let mut json = story::json::<Store>(&shrunk.scenario, &verdict);
+        let mut json = story::json::<Store>(&base, &verdict);
         json["runs"] = shrunk.runs.into();
         json["is_done"] = shrunk.is_done.into();
         json["operations"] = shrunk.scenario.operations.len().into();
@@ -81,7 +82,7 @@ pub fn command(
         text::print(&format!("{json:#}"))?;
     } else {
         let width = text::width();
-        text::print(&story::story_of_file::<Store>(&save, &shrunk.scenario, &verdict, width))?;
+        text::print(&story::story_of_file::<Store>(&save, &base, &verdict, width))?;
         if let Some(path) = report {
             text::print(&format!("report: {}", path.display()))?;
         }
@@ -95,8 +96,9 @@ pub fn command(
 /// # Errors
 ///
 /// The file cannot be written.
-pub fn save_report(world: World, scenario: &Scenario, path: &Path) -> Result<()> {
-    file::replace(path, &story::timeline::html::<Store>(scenario, &world.run(scenario, true)))
+pub fn save_report(world: World, scenario: &TunedScenario, path: &Path) -> Result<()> {
+    let verdict = world.run_tuned(scenario, true);
+    file::replace(path, &story::timeline::html::<Store>(&untuned(scenario), &verdict))
 }
 
 /// Returns the path of the report beside a saved scenario, or `None` if the scenario went to a device or a link.
@@ -109,12 +111,17 @@ fn report_path(scenario: &Path) -> Option<PathBuf> {
 }
 
 /// Returns the file contents for a shrunk scenario, with its violation and commit as comments.
-fn file(shrunk: &Shrunk<Scenario>, commit: &str) -> String {
+fn file(shrunk: &Shrunk<TunedScenario>, commit: &str) -> String {
     let violation = shrunk.violation.to_string().replace(['\n', '\r'], " ");
     format!("// {violation}\n{commit}{}\n", shrunk.scenario.text())
 }
 
-fn summary(world: World, scenario: &Scenario, shrunk: &Shrunk<Scenario>, save: &Path) -> String {
+fn summary(
+    world: World,
+    scenario: &TunedScenario,
+    shrunk: &Shrunk<TunedScenario>,
+    save: &Path,
+) -> String {
     format!(
         "shrunk from {}\n  to {}, in {}: {}\n  cargo sim replay{} {}",
         size(scenario),
@@ -127,13 +134,13 @@ fn summary(world: World, scenario: &Scenario, shrunk: &Shrunk<Scenario>, save: &
 }
 
 /// Returns a file name that includes a digest, because focus and sweep flags give one seed many scenarios.
-fn file_name(scenario: &Scenario) -> String {
+fn file_name(scenario: &TunedScenario) -> String {
     let digest = FxBuildHasher.hash_one(scenario.text()) >> 40;
     format!("seed-{}-{digest:06x}.ron", scenario.seed)
 }
 
 /// Describes the size of a scenario.
-fn size(scenario: &Scenario) -> String {
+fn size(scenario: &TunedScenario) -> String {
     let parts = [
         count(scenario.operations.len(), "operation"),
         count(scenario.faults.len(), "fault"),

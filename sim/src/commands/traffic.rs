@@ -20,7 +20,7 @@ use serde_json::json;
 
 use crate::{
     runner::nodes::run_metered,
-    scenario::{Action, Cluster, Operation, Scenario, Tuning, World},
+    scenario::{Action, Cluster, Operation, TunedScenario, World},
 };
 
 /// The cluster sizes to measure.
@@ -93,9 +93,9 @@ fn writes(nodes: u32) -> Vec<Operation> {
 }
 
 /// Returns a scenario whose cluster is idle after its initial writes.
-pub fn idle(nodes: u32) -> Scenario {
+pub fn idle(nodes: u32) -> TunedScenario {
     let usual = Link { latency_us: (200, 1_000), loss: 0, duplicate: 0, reorder: 0 };
-    Scenario {
+    TunedScenario {
         version: FileVersion,
         seed: u64::from(nodes),
         cluster: Cluster {
@@ -111,10 +111,9 @@ pub fn idle(nodes: u32) -> Scenario {
             clocks: Vec::new(),
             journal: None,
             opened: 0,
-            drill: None,
-            tuning: Tuning::default(),
             shards: Vec::new(),
-        },
+        }
+        .into(),
         network: Network::of(usual),
         changes: Vec::new(),
         stale: None,

@@ -9,11 +9,11 @@ use harness::{
 };
 use kv::core::time::Micros;
 
-use crate::scenario::{ChangeAsked, ChangeKind, Cluster, Scenario};
+use crate::scenario::{ChangeAsked, ChangeKind, Cluster, TunedCluster, TunedScenario};
 
 /// Returns why a scenario exceeds the fault budget, if it does. Generated scenarios never do, but edited ones may.
-pub fn unfair(scenario: &Scenario) -> Option<&'static str> {
-    let Scenario { cluster, changes, faults, network, cut_off, .. } = scenario;
+pub fn unfair(scenario: &TunedScenario) -> Option<&'static str> {
+    let TunedScenario { cluster, changes, faults, network, cut_off, .. } = scenario;
     let deaths = changes.iter().filter(|change| is_permanent_failure(change)).count();
     let joins = |kind| changes.iter().filter(|change| change.kind == kind).count();
     let rots = faults.iter().filter(|fault| matches!(fault.kind, FaultKind::Rot(_))).count();
@@ -62,7 +62,7 @@ pub fn unfair(scenario: &Scenario) -> Option<&'static str> {
 }
 
 /// Returns whether a scenario is within the fault budget.
-pub fn is_fair(scenario: &Scenario) -> bool {
+pub fn is_fair(scenario: &TunedScenario) -> bool {
     unfair(scenario).is_none()
 }
 
@@ -118,7 +118,10 @@ pub(super) fn is_permanent_failure(change: &ChangeAsked) -> bool {
 }
 
 /// Returns whether a clock's own offset and drift exceed the drift bound before the faults heal.
-fn exceeds_drift_bound(clock: &ClockSpec, Scenario { cluster, heal_at_ms, .. }: &Scenario) -> bool {
+fn exceeds_drift_bound(
+    clock: &ClockSpec,
+    TunedScenario { cluster, heal_at_ms, .. }: &TunedScenario,
+) -> bool {
     let Micros(max_drift_us) = cluster.config.max_clock_drift;
     let drift_us = clock.drift_ppm.unsigned_abs() * heal_at_ms / 1_000;
     max_drift_us > 0 && clock.offset_us.unsigned_abs() + drift_us > max_drift_us
@@ -139,7 +142,7 @@ fn clock_jump_node(fault: &Fault) -> Option<u32> {
 }
 
 /// Returns the time that a request may need without faults.
-pub(super) fn min_timeout_us(cluster: &Cluster, network: &Network) -> u64 {
+pub(super) fn min_timeout_us(cluster: &TunedCluster, network: &Network) -> u64 {
     let links = network.links.iter().map(|(_, _, link)| link).chain([&network.usual]);
     let slowest_us = links.map(|link| link.latency_us.1).max().unwrap_or(0);
     let slowest_us = slowest_us + cluster.tuning.scheduling.batch_us;

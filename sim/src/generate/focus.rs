@@ -27,7 +27,9 @@ use super::{
 };
 use crate::{
     adapter::journal::JournalSpec,
-    scenario::{Action, ChangeAsked, ChangeKind, Cluster, Operation, Scenario, World},
+    scenario::{
+        Action, ChangeAsked, ChangeKind, Cluster, Operation, TunedCluster, TunedScenario, World,
+    },
 };
 
 /// A mechanism of the store.
@@ -72,7 +74,7 @@ pub fn of(seed: u64) -> Vec<Focus> {
 }
 
 /// Generates the focused scenario of a seed.
-pub fn scenario(seed: u64) -> Scenario {
+pub fn scenario(seed: u64) -> TunedScenario {
     let random = &mut Random::new(seed, "focused scenario");
     let draw = || {
         let mut draft = Draft::quiet(seed, random);
@@ -84,7 +86,7 @@ pub fn scenario(seed: u64) -> Scenario {
 
 /// A scenario under construction.
 struct Draft {
-    cluster: Cluster,
+    cluster: TunedCluster,
     link: Link,
     changes: Vec<ChangeAsked>,
     stale: Option<u32>,
@@ -122,20 +124,19 @@ impl Draft {
         let slots = 32;
         bounds(&mut config, slots, random);
         hints(&mut config, random);
-        let cluster = Cluster {
+        let base = Cluster {
             world: World::default(),
             nodes: 3,
             replication: 3,
             slots,
             opened: 0,
-            drill: None,
-            tuning: tuning::of_nodes(seed),
             config,
             shards: if random.random_bool(0.1) { vec![1, 2, 3] } else { Vec::new() },
             sync_us: pick(&[(50, 500), (50, 500), (1_000, 10_000)], random),
             clocks: Vec::new(),
             journal: None,
         };
+        let cluster = TunedCluster { base, drill: None, tuning: tuning::of_nodes(seed) };
         let latency_us = pick(&[(500, 5_000), (100, 20_000)], random);
         let duplicate = pick(&[0, 0, 100], random);
         let link = Link { latency_us, loss: 0, duplicate, reorder: 0 };
@@ -377,7 +378,7 @@ impl Draft {
     }
 
     /// Adds the features that any scenario may have: keys in one slot, TTLs, long values, and a fault of any kind.
-    fn finish(self, random: &mut Random) -> Scenario {
+    fn finish(self, random: &mut Random) -> TunedScenario {
         let nodes = self.nodes();
         let Self {
             mut cluster,
@@ -411,7 +412,7 @@ impl Draft {
         let timeout = Micros(min_timeout_us(&cluster, &network)).max(Micros::from_millis(150));
         (cluster.config.request_timeout, cluster.config.pause_after) = (timeout, timeout);
         let ends = all.iter().map(|fault| fault.at_ms + fault.for_ms);
-        Scenario {
+        TunedScenario {
             version: FileVersion,
             seed: cluster.config.seed,
             heal_at_ms: ends.fold(load_ms, u64::max) + 100 + calm_ms,

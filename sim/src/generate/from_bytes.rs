@@ -1,18 +1,12 @@
 //! Scenario generation from fuzzer input. Each byte makes one small decision, so a small mutation of the input changes
 //! the run only a little. Any input decodes to a scenario, though it may exceed the fault budget.
 
-use harness::{
-    fault::{Fault, FaultKind, FaultName},
-    shrink::Simpler as _,
-};
+use harness::fault::{Fault, FaultKind, FaultName};
 use kv::core::quorum::Level;
 use strum::VariantArray as _;
 
-use super::focus;
-use crate::{
-    scenario::{Action, ChangeAsked, ChangeKind, ChangeName, Operation, Scenario},
-    system::Store,
-};
+use super::{fault_budget::is_fair, focus};
+use crate::scenario::{Action, ChangeAsked, ChangeKind, ChangeName, Operation, TunedScenario};
 
 /// Bytes beyond this limit are ignored, to keep runs short.
 const MAX_INPUT_BYTES: usize = 600;
@@ -60,7 +54,7 @@ impl Bytes<'_> {
 ///
 /// The first two bytes select the cluster and network of a focused scenario, because those are small and a fuzzer needs
 /// many runs. The rest encode client operations, faults and ring changes.
-pub fn scenario(input: &[u8]) -> Option<Scenario> {
+pub fn scenario(input: &[u8]) -> Option<TunedScenario> {
     let mut bytes = Bytes(&input[..input.len().min(MAX_INPUT_BYTES)]);
     let seed = u16::from_le_bytes([bytes.next(), bytes.next()]);
     let mut scenario = focus::scenario(seed.into());
@@ -88,7 +82,7 @@ pub fn scenario(input: &[u8]) -> Option<Scenario> {
     }
     scenario.changes.sort_by_key(|change| change.at_ms);
     let is_small = scenario.changes.len() <= MAX_CHANGES;
-    (is_small && scenario.check().is_ok() && Store::is_fair(&scenario)).then_some(scenario)
+    (is_small && scenario.check().is_ok() && is_fair(&scenario)).then_some(scenario)
 }
 
 fn operation(number: usize, client: u32, nodes: u32, bytes: &mut Bytes<'_>) -> Operation {

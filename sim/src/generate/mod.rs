@@ -3,6 +3,7 @@
 //!
 //! Source: Groce et al., "Swarm Testing" (2012).
 
+pub mod explore;
 mod fault_budget;
 pub mod focus;
 pub mod from_bytes;
@@ -36,7 +37,7 @@ use self::fault_budget::{
 };
 use crate::{
     adapter::journal::JournalSpec,
-    scenario::{ChangeAsked, ChangeKind, ChangeName, Cluster, Scenario, World},
+    scenario::{ChangeAsked, ChangeKind, ChangeName, Cluster, TunedCluster, TunedScenario, World},
 };
 
 /// The parameters that the generator keeps fixed instead of drawing them.
@@ -66,12 +67,12 @@ impl Fixed {
 }
 
 /// Generates the scenario of a seed.
-pub fn scenario(seed: u64, fixed: &Fixed) -> Scenario {
+pub fn scenario(seed: u64, fixed: &Fixed) -> TunedScenario {
     if fixed.is_focused { focus::scenario(seed) } else { mixed(seed, fixed) }
 }
 
 /// Generates an unfocused scenario, which may mix all features.
-fn mixed(seed: u64, fixed: &Fixed) -> Scenario {
+fn mixed(seed: u64, fixed: &Fixed) -> TunedScenario {
     let mut sizes = Random::new(seed, "sizes");
     let mut cluster = cluster(seed, fixed, &mut sizes);
     // In short loads operations overlap constantly; in long ones faults outlast them.
@@ -173,7 +174,7 @@ fn mixed(seed: u64, fixed: &Fixed) -> Scenario {
     let heal_at_ms = load_ms + 500;
     let max_nodes = max_cut_off(&cluster, &changes, &faults);
     let cut_off = cut_off(cluster.nodes, max_nodes, &mut Random::new(seed, "cut off"));
-    Scenario {
+    TunedScenario {
         version: FileVersion,
         seed,
         cluster,
@@ -209,7 +210,7 @@ fn advertise_clients(
 }
 
 /// Generates the benchmark scenario: five nodes, R = 3, four clients, default faults.
-pub fn standard(seed: u64) -> Scenario {
+pub fn standard(seed: u64) -> TunedScenario {
     let fixed =
         Fixed { nodes: Some(5), replication: Some(3), operations: Some(400), ..Fixed::default() };
     let mut sizes = Random::new(seed, "sizes");
@@ -221,7 +222,7 @@ pub fn standard(seed: u64) -> Scenario {
     let operations = workload::standard(&mut Random::new(seed, "workload"));
     let usual = Link { latency_us: (500, 5_000), loss: 10, duplicate: 10, reorder: 10 };
     let faults = faults(5, 5, load_ms, &mut Random::new(seed, "faults"));
-    Scenario {
+    TunedScenario {
         version: FileVersion,
         seed,
         cluster,
@@ -342,7 +343,7 @@ fn shards(random: &mut Random) -> Vec<u16> {
     }
 }
 
-fn cluster(seed: u64, fixed: &Fixed, random: &mut Random) -> Cluster {
+fn cluster(seed: u64, fixed: &Fixed, random: &mut Random) -> TunedCluster {
     let (nodes, replication) = size(fixed, random);
     let hedge_ms = pick(&[5, 20, 100], random);
     let detect_ms = pick(&[0, 200, 1_000], random);
@@ -374,7 +375,7 @@ fn cluster(seed: u64, fixed: &Fixed, random: &mut Random) -> Cluster {
     let opened = pick(&[0, 0, 0, (1 << 20) - 2], &mut Random::new(seed, "earlier starts"));
     let world = World::default();
     let shards = shards(&mut Random::new(seed, "shards"));
-    Cluster {
+    let base = Cluster {
         world,
         nodes,
         replication,
@@ -385,9 +386,8 @@ fn cluster(seed: u64, fixed: &Fixed, random: &mut Random) -> Cluster {
         sync_us,
         clocks,
         journal,
-        drill: None,
-        tuning: tuning::of_nodes(seed),
-    }
+    };
+    TunedCluster { base, drill: None, tuning: tuning::of_nodes(seed) }
 }
 
 /// Draws the number of nodes and the replication factor.

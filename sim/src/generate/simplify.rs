@@ -11,7 +11,7 @@ use kv::{
 
 use crate::{
     generate,
-    scenario::{Action, Cluster, Drill, Operation, Scenario, Scheduling, ServerSpec},
+    scenario::{Action, Cluster, Operation, Scenario, tuned},
     system::Store,
 };
 
@@ -25,7 +25,7 @@ impl Bred for Store {
 
 impl Simpler for Store {
     fn is_fair(scenario: &Scenario) -> bool {
-        generate::is_fair(scenario)
+        generate::is_fair(&tuned(scenario))
     }
 
     fn simpler_clusters(cluster: &Cluster, max_node: u32) -> Vec<Cluster> {
@@ -35,15 +35,6 @@ impl Simpler for Store {
             change(&mut simpler);
             all.push(simpler);
         };
-        with(&|c| c.drill = None);
-        with(&|c| c.tuning.oracle = false);
-        with(&|c| c.tuning.server = ServerSpec::default());
-        with(&|c| c.tuning.scheduling = Scheduling::default());
-        with(&|c| c.tuning.knobs.clear());
-        for name in cluster.tuning.knobs.keys() {
-            with(&|c| _ = c.tuning.knobs.remove(name));
-        }
-        let max_node = max_node.max(cluster.drill.map_or(0, Drill::node));
         if cluster.nodes > max_node.max(1) {
             with(&|c| {
                 c.nodes = max_node;

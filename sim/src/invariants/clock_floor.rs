@@ -10,7 +10,7 @@ use kv::core::{clock::HybridClock, env::Entry, time::Seconds, types::NodeId};
 
 use super::ring_history::Rings;
 use crate::{
-    coverage::Sometimes,
+    coverage::Reached,
     system::{Done, Store, inspect},
 };
 
@@ -73,7 +73,7 @@ impl Floors {
         });
         let Some((measured, own_ahead_us)) = verdict else { return Ok(()) };
         if measured == 1 {
-            scene.tally.sometimes(Sometimes::JournalBrokeClockTie);
+            scene.tally.sometimes(Reached::JournalBrokeClockTie);
         }
         if own_ahead_us.unsigned_abs() <= 3 * scene.setup.config.max_clock_drift.0 {
             return Ok(());

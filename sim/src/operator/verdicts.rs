@@ -10,8 +10,8 @@ use kv::{
 };
 
 use crate::{
-    coverage::Sometimes,
-    scenario::Scenario,
+    coverage::Reached,
+    scenario::{Scenario, Scheduling},
     system::{Store, inspect},
 };
 
@@ -38,7 +38,7 @@ impl Verdicts {
         let links = || network.links.iter().map(|(_, _, link)| link).chain([&network.usual]);
         let delays = links()
             .map(|link| link.latency_us.1 * if link.reorder > 0 { REORDER_FACTOR } else { 1 });
-        let round_trip_us = 2 * (delays.max()? + cluster.tuning.scheduling.batch_us);
+        let round_trip_us = 2 * (delays.max()? + Scheduling::current().batch_us);
         // A probe times out after two fifths of a period. A schedule may delay or drop any message.
         if round_trip_us >= period_us * 2 / 5 || network.schedule.is_some() {
             return None;
@@ -81,7 +81,7 @@ impl Verdicts {
                 bound_us / 1_000
             ))
         });
-        world.tally.sometimes(Sometimes::VerdictsChecked);
+        world.tally.sometimes(Reached::VerdictsChecked);
         world.look(|_, _| wrong.map_or(Ok(()), |message| Err(Violation::new(LIVENESS, message))));
     }
 }

@@ -6,11 +6,27 @@ use harness::tally::Gate;
 use kv::core::quorum::Level;
 
 pub use crate::scenario::World;
-use crate::{coverage, scenario::Scenario, servers, system::Verdict};
+use crate::{
+    coverage,
+    scenario::{Scenario, TunedScenario, tuned, untuned},
+    servers,
+    system::Verdict,
+};
 
 impl World {
     /// Adapts a scenario to this simulation by removing the parts that it does not support.
     pub fn fit(self, mut scenario: Scenario) -> Scenario {
+        match self {
+            Self::Node => {
+                scenario.cluster.world = self;
+                scenario
+            }
+            Self::Full => untuned(&servers::fit_untuned(tuned(&scenario))),
+        }
+    }
+
+    /// Like [`World::fit`], but also draws server settings and a drill for a scenario that moves to full servers.
+    pub fn fit_tuned(self, mut scenario: TunedScenario) -> TunedScenario {
         match self {
             Self::Node => {
                 scenario.cluster.world = self;
@@ -23,6 +39,11 @@ impl World {
     /// Runs a scenario, and reports a panic as an invariant violation. `keep_text` retains the event log and the events
     /// for a story.
     pub fn run(self, scenario: &Scenario, keep_text: bool) -> Verdict {
+        self.run_tuned(&tuned(scenario), keep_text)
+    }
+
+    /// Like [`World::run`], with the scenario's tuning and drill.
+    pub fn run_tuned(self, scenario: &TunedScenario, keep_text: bool) -> Verdict {
         match self {
             Self::Node => nodes::run_caught(scenario, keep_text),
             Self::Full => servers::run_caught(scenario, keep_text),

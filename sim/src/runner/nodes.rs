@@ -6,7 +6,7 @@ use kv::core::message::Message;
 
 use crate::{
     properties::catalog::counted,
-    scenario::{Cluster, Scenario, Tuning},
+    scenario::{Scenario, TunedScenario, untuned},
     system::{
         Store, Verdict,
         trace::{TraceStep, trace_steps},
@@ -14,34 +14,35 @@ use crate::{
 };
 
 /// Runs a scenario. `keep_text` retains the event log and the events for a story.
-pub fn run(scenario: &Scenario, keep_text: bool) -> Verdict {
-    counted(|| drive(scenario, new_run(scenario, keep_text)))
+pub fn run(scenario: &TunedScenario, keep_text: bool) -> Verdict {
+    let base = &untuned(scenario);
+    scenario.cluster.tuning.applied_to(|| counted(|| drive(base, Run::new(base, keep_text))))
 }
 
 /// Like [`run`], but reports a panic as an invariant violation.
-pub fn run_caught(scenario: &Scenario, keep_text: bool) -> Verdict {
+pub fn run_caught(scenario: &TunedScenario, keep_text: bool) -> Verdict {
     caught(|| run(scenario, keep_text))
 }
 
 /// Runs a scenario without its tuning, so that each step has one input, and records each node's inputs and effects.
-pub fn run_recorded(scenario: &Scenario) -> Vec<TraceStep> {
-    let cluster = Cluster { tuning: Tuning::default(), ..scenario.cluster.clone() };
-    let scenario = &Scenario { cluster, ..scenario.clone() };
-    let mut run = new_run(scenario, false);
+pub fn run_recorded(scenario: &TunedScenario) -> Vec<TraceStep> {
+    let base = &untuned(scenario);
+    let mut run = Run::<Store>::new(base, false);
     run.record_steps();
-    trace_steps(drive(scenario, run).trace)
+    trace_steps(drive(base, run).trace)
 }
 
 /// Runs a scenario, and passes each message to `meter` with the time at which it was sent.
-pub fn run_metered(scenario: &Scenario, mut meter: impl FnMut(u64, &Message) + 'static) -> Verdict {
-    let mut run = new_run(scenario, false);
-    run.meter(move |at, message| meter(at, message));
-    counted(|| drive(scenario, run))
-}
-
-fn new_run(scenario: &Scenario, keep_text: bool) -> Run<'_, Store> {
-    kv::knobs::set(scenario.cluster.tuning.knobs.clone());
-    Run::new(scenario, keep_text)
+pub fn run_metered(
+    scenario: &TunedScenario,
+    mut meter: impl FnMut(u64, &Message) + 'static,
+) -> Verdict {
+    let base = &untuned(scenario);
+    scenario.cluster.tuning.applied_to(|| {
+        let mut run = Run::<Store>::new(base, false);
+        run.meter(move |at, message| meter(at, message));
+        counted(|| drive(base, run))
+    })
 }
 
 #[cfg(not(madsim))]

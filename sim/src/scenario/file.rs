@@ -3,8 +3,9 @@
 use std::{fs, io::Read as _, path::Path};
 
 use anyhow::{Context as _, Result, ensure};
+use harness::scenario::{Scenario, Setup};
 
-use super::Scenario;
+use super::{Action, ChangeKind, TunedScenario};
 
 /// The maximum size of a scenario file, in bytes.
 const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;
@@ -14,7 +15,12 @@ const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;
 /// # Errors
 ///
 /// The file cannot be read, or is not a valid scenario. A parse error gives the position and the reason.
-pub fn read(path: &Path) -> Result<Scenario> {
+pub fn read(path: &Path) -> Result<TunedScenario> {
+    read_as(path)
+}
+
+/// Like [`read`], for a cluster of any type.
+pub(crate) fn read_as<C: Setup>(path: &Path) -> Result<Scenario<C, Action, ChangeKind>> {
     let mut text = String::new();
     let read = fs::File::open(path)
         .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_string(&mut text));

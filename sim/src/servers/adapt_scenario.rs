@@ -12,7 +12,7 @@ use super::eligibility;
 use crate::{
     adapter::journal::JournalSpec,
     generate::tuning,
-    scenario::{Action, ChangeName, Scenario, Storage, World},
+    scenario::{Action, ChangeName, Storage, TunedScenario, World},
 };
 
 /// The journal settings for a scenario that specifies none.
@@ -32,9 +32,18 @@ pub const UNSUPPORTED_FAULTS: [FaultName; 2] = [FaultName::CrashPoint, FaultName
 
 /// Adapts a scenario to the full-server simulation. Removes the stale node, unsupported faults and ring changes, and
 /// any final partition that the cluster may not tolerate.
-pub fn fit(scenario: Scenario) -> Scenario {
+pub fn fit(scenario: TunedScenario) -> TunedScenario {
+    adapt(scenario, true)
+}
+
+/// Like [`fit`], but draws neither server settings nor a drill.
+pub(crate) fn fit_untuned(scenario: TunedScenario) -> TunedScenario {
+    adapt(scenario, false)
+}
+
+fn adapt(scenario: TunedScenario, draws: bool) -> TunedScenario {
     let is_new = scenario.cluster.world != World::Full;
-    let Scenario { mut changes, mut cluster, mut faults, .. } = scenario;
+    let TunedScenario { mut changes, mut cluster, mut faults, .. } = scenario;
     cluster.world = World::Full;
     if is_new {
         for fault in &mut faults {
@@ -44,8 +53,8 @@ pub fn fit(scenario: Scenario) -> Scenario {
         }
     }
     // Use small segments: preallocating a large file would dominate the run time.
-    let journal = cluster.journal.get_or_insert(DEFAULT_JOURNAL);
-    if is_new {
+    let journal = cluster.base.journal.get_or_insert(DEFAULT_JOURNAL);
+    if is_new && draws {
         cluster.tuning = tuning::of_servers(scenario.seed, cluster.tuning);
     }
     // A process without a journal returns as a new member, which the fault budget does not allow for. The other relaxed
@@ -86,8 +95,8 @@ pub fn fit(scenario: Scenario) -> Scenario {
         true => scenario.cut_off,
         false => Vec::new(),
     };
-    let mut fitted = Scenario { cluster, changes, faults, stale: None, cut_off, ..scenario };
-    if is_new && fitted.cluster.drill.is_none() {
+    let mut fitted = TunedScenario { cluster, changes, faults, stale: None, cut_off, ..scenario };
+    if is_new && draws && fitted.cluster.drill.is_none() {
         fitted.cluster.drill = eligibility::draw(&fitted);
     }
     fitted
@@ -98,7 +107,7 @@ pub fn fit(scenario: Scenario) -> Scenario {
 /// # Errors
 ///
 /// An operation or a limit is out of range. The message names it and the allowed range.
-pub fn check_commands(scenario: &Scenario) -> Result<()> {
+pub fn check_commands(scenario: &TunedScenario) -> Result<()> {
     let (limits, defaults) = (scenario.cluster.config.limits, Limits::default());
     ensure!(
         limits.key >= defaults.key && limits.value >= defaults.value,

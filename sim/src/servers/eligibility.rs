@@ -8,10 +8,10 @@ use harness::{
 };
 use kv::core::time::Micros;
 
-use crate::scenario::{Drill, Scenario, Storage};
+use crate::scenario::{Drill, Storage, TunedScenario};
 
 /// Returns whether every member keeps its identity throughout a run.
-pub fn ring_stays(scenario: &Scenario) -> bool {
+pub fn ring_stays(scenario: &TunedScenario) -> bool {
     let is_rot = |fault: &Fault| matches!(fault.kind, FaultKind::Rot(_));
     scenario.changes.is_empty()
         && scenario.cluster.config.evict_after == Micros(0)
@@ -27,14 +27,14 @@ pub fn stops_process(fault: &Fault) -> bool {
 }
 
 /// Returns whether a replica may restart without writes that it has acknowledged, as the relaxed settings allow.
-pub fn may_lose_writes(Scenario { cluster, faults, .. }: &Scenario) -> bool {
+pub fn may_lose_writes(TunedScenario { cluster, faults, .. }: &TunedScenario) -> bool {
     let has_failing_disks = cluster.journal.is_some_and(|journal| journal.sync_fails > 0);
     cluster.tuning.server.storage != Storage::Always
         && (has_failing_disks || faults.iter().any(stops_process))
 }
 
 /// Returns how long after its acknowledgement a write must be durable, if the settings and faults allow a bound.
-pub fn durability_delay(scenario: &Scenario) -> Option<Duration> {
+pub fn durability_delay(scenario: &TunedScenario) -> Option<Duration> {
     let delays_fsync = |fault: &Fault| {
         matches!(fault.kind, FaultKind::Pause(_) | FaultKind::Stall(_) | FaultKind::SlowDisk(..))
     };
@@ -52,7 +52,7 @@ pub fn durability_delay(scenario: &Scenario) -> Option<Duration> {
 }
 
 /// Draws a drill for a generated scenario, if its cluster allows one.
-pub fn draw(scenario: &Scenario) -> Option<Drill> {
+pub fn draw(scenario: &TunedScenario) -> Option<Drill> {
     let random = &mut Random::new(scenario.seed, "drill");
     let node = random.random_range(1..=scenario.cluster.nodes);
     let drill = match random.random_range(0..5_u32) {
@@ -69,7 +69,7 @@ pub fn draw(scenario: &Scenario) -> Option<Drill> {
 }
 
 /// Returns whether a drill's guarantee applies to a scenario.
-pub fn is_possible(drill: Drill, scenario: &Scenario) -> bool {
+pub fn is_possible(drill: Drill, scenario: &TunedScenario) -> bool {
     let cluster = &scenario.cluster;
     let min_nodes = match drill {
         Drill::FullMemory(_) | Drill::ClientLimits(_) => 1,

@@ -26,7 +26,7 @@ use super::{
     stalls::Stalls,
 };
 use crate::{
-    scenario::{ChangeKind, Scenario},
+    scenario::{ChangeKind, TunedScenario},
     system::Happened,
 };
 
@@ -46,7 +46,7 @@ struct Active<'a> {
 
 /// The fault injector of a run.
 pub struct Faults<'a> {
-    scenario: &'a Scenario,
+    scenario: &'a TunedScenario,
     cluster: Arc<Cluster>,
     network: Arc<Network>,
     recorder: Arc<Recorder>,
@@ -60,7 +60,7 @@ pub struct Faults<'a> {
 impl<'a> Faults<'a> {
     /// Creates an injector with no active faults.
     pub fn new(
-        scenario: &'a Scenario,
+        scenario: &'a TunedScenario,
         cluster: Arc<Cluster>,
         network: Arc<Network>,
         recorder: Arc<Recorder>,

@@ -44,6 +44,7 @@ use madsim::{
 use pipes::{Link, Network};
 use strum::VariantArray as _;
 
+pub(crate) use self::adapt_scenario::fit_untuned;
 pub use self::{
     adapt_scenario::{check_commands, fit},
     coverage::gates,
@@ -58,7 +59,7 @@ use self::{
     recorder::{ANSWERED, Recorder, wall_us},
 };
 use crate::{
-    scenario::{Action, ChangeKind, Operation, Scenario},
+    scenario::{Action, ChangeKind, Operation, TunedScenario},
     system::{Done, Happened, Verdict},
 };
 
@@ -74,7 +75,7 @@ const TIMEOUT_FACTOR: u32 = 3;
 /// and the events for a story.
 ///
 /// Each run gets its own thread, because std seeds its hash maps once per thread.
-pub fn run_caught(scenario: &Scenario, keep_text: bool) -> Verdict {
+pub fn run_caught(scenario: &TunedScenario, keep_text: bool) -> Verdict {
     thread::scope(|scope| {
         let run = scope.spawn(|| {
             let verdict =
@@ -85,13 +86,13 @@ pub fn run_caught(scenario: &Scenario, keep_text: bool) -> Verdict {
     })
 }
 
-fn run(scenario: &Scenario, keep_text: bool) -> Verdict {
+fn run(scenario: &TunedScenario, keep_text: bool) -> Verdict {
     let dir = temp_dir::new().expect("a temporary directory for the journals can be created");
     let runtime = Runtime::with_seed_and_config(scenario.seed, madsim::Config::default());
     runtime.block_on(simulate(scenario, dir.path(), keep_text))
 }
 
-async fn simulate(scenario: &Scenario, dir: &Path, keep_text: bool) -> Verdict {
+async fn simulate(scenario: &TunedScenario, dir: &Path, keep_text: bool) -> Verdict {
     let latency_us = scenario.network.usual.latency_us;
     let network = Network::install(Link { latency_us, ..Link::default() });
     kv::knobs::set(scenario.cluster.tuning.knobs.clone());
@@ -125,7 +126,7 @@ async fn simulate(scenario: &Scenario, dir: &Path, keep_text: bool) -> Verdict {
 }
 
 struct Run<'a> {
-    scenario: &'a Scenario,
+    scenario: &'a TunedScenario,
     started: Instant,
     /// True wall-clock time at `started`, in microseconds.
     wall_us: u64,

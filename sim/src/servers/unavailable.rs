@@ -3,7 +3,7 @@
 use harness::{tally::Gate, violation::Violation, world::INVARIANT};
 use kv::core::quorum::Level;
 
-use crate::{scenario::Scenario, system::Verdict};
+use crate::{scenario::TunedScenario, system::Verdict};
 
 /// The error for anything that needs madsim's runtime.
 pub const NEEDS_MADSIM: &str =
@@ -14,15 +14,17 @@ pub const NEEDS_MADSIM: &str =
 /// # Errors
 ///
 /// Always.
-pub fn check_commands(_: &Scenario) -> anyhow::Result<()> {
+pub fn check_commands(_: &TunedScenario) -> anyhow::Result<()> {
     anyhow::bail!(NEEDS_MADSIM)
 }
 
-pub(crate) fn fit(scenario: Scenario) -> Scenario {
+pub(crate) use self::fit as fit_untuned;
+
+pub(crate) fn fit(scenario: TunedScenario) -> TunedScenario {
     scenario
 }
 
-pub(crate) fn run_caught(_: &Scenario, _: bool) -> Verdict {
+pub(crate) fn run_caught(_: &TunedScenario, _: bool) -> Verdict {
     Verdict { violation: Some(Violation::new(INVARIANT, NEEDS_MADSIM)), ..Verdict::default() }
 }
 

@@ -23,7 +23,7 @@ use kv::{
 
 use crate::{
     adapter::{exchange::Exchange, ports::SimPorts},
-    coverage::Sometimes,
+    coverage::Reached,
     scenario::{Cluster, Scheduling},
 };
 
@@ -76,7 +76,7 @@ where
     pub(super) fn new(setup: &Cluster, node: &Node<SimPorts<S>>) -> Self {
         let seed = setup.config.seed ^ node.era().0 ^ u64::from(node.id().0) << 16;
         Self {
-            spec: setup.tuning.scheduling,
+            spec: Scheduling::current(),
             random: Random::new(seed, "scheduler"),
             batch: node.batch(),
             outbox: Outbox::default(),
@@ -111,7 +111,7 @@ where
             Input::Timer(RUN_BATCH) => {
                 let inputs = std::mem::take(&mut self.inbox);
                 if inputs.len() > 1 {
-                    io.note(Sometimes::Batched.into());
+                    io.note(Reached::Batched.into());
                 }
                 self.run(node, inputs.into_iter(), io);
                 return None;
@@ -177,7 +177,7 @@ where
         if is_due {
             let (from, answer) =
                 self.answers[self.random.random_range(0..self.answers.len())].clone();
-            io.note(Sometimes::AnswerRepeated.into());
+            io.note(Reached::AnswerRepeated.into());
             self.run(node, [Input::Message(from, answer)].into_iter(), io);
         }
         is_due
@@ -240,7 +240,7 @@ where
         if !local.is_empty() {
             let ran = self.run_local(node, era, local);
             if ran.contains(&true) {
-                io.note(Sometimes::FastPath.into());
+                io.note(Reached::FastPath.into());
             }
             for ((id, request), _) in local.drain(..).zip(ran).filter(|(_, ran)| !ran) {
                 node.request(&mut self.batch, id, request);
@@ -299,7 +299,7 @@ where
             let is_first = self.preempted.is_empty();
             if !self.outbox.is_empty() && (!is_first || self.random.random_bool(0.5)) {
                 if is_first {
-                    io.note(Sometimes::Preempted.into());
+                    io.note(Reached::Preempted.into());
                     io.set_timer(
                         END_PREEMPTION,
                         self.random.random_range(0..=self.spec.preempt_us),

@@ -10,12 +10,12 @@ use kv::core::quorum::Level;
 use sim::{
     generate::{self, Fixed},
     runner::nodes::run,
-    scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario},
+    scenario::{Action, ChangeAsked, ChangeKind, Operation, TunedScenario, untuned},
     system::{Store, Verdict},
 };
 
 /// Builds a fault-free scenario with R = 3 on a fast network, with the seed's settings and clients.
-fn fault_free(seed: u64, nodes: u32, operations: usize) -> Scenario {
+fn fault_free(seed: u64, nodes: u32, operations: usize) -> TunedScenario {
     let (replication, operations) = (Some(3), Some(operations));
     let fixed = Fixed { nodes: Some(nodes), replication, operations, ..Fixed::default() };
     let mut scenario = generate::scenario(seed, &fixed);
@@ -26,13 +26,17 @@ fn fault_free(seed: u64, nodes: u32, operations: usize) -> Scenario {
         .for_each(|operation| operation.node = 1 + operation.node % nodes);
     let link = Link { latency_us: (50, 200), loss: 0, duplicate: 0, reorder: 0 };
     let (faults, changes, cut_off) = Default::default();
-    Scenario { network: Network::of(link), faults, changes, stale: None, cut_off, ..scenario }
+    TunedScenario { network: Network::of(link), faults, changes, stale: None, cut_off, ..scenario }
 }
 
-fn assert_passes(scenario: &Scenario) -> Verdict {
+fn assert_passes(scenario: &TunedScenario) -> Verdict {
     let verdict = run(scenario, false);
     if verdict.violation.is_some() {
-        panic!("{}\n{}", story::<Store>(scenario, &run(scenario, true), 100), scenario.text());
+        panic!(
+            "{}\n{}",
+            story::<Store>(&untuned(scenario), &run(scenario, true), 100),
+            scenario.text()
+        );
     }
     verdict
 }
@@ -42,7 +46,7 @@ fn happened(verdict: &Verdict, event: Sometimes) -> bool {
 }
 
 /// Crashes a node at every point of every step under load, one run per point. Returns the number of points.
-fn crash_everywhere(base: &Scenario, node: u32, at_ms: u64) -> usize {
+fn crash_everywhere(base: &TunedScenario, node: u32, at_ms: u64) -> usize {
     let (mut steps, mut outputs) = (0, 0);
     let mut scenario = base.clone();
     let mut points = 0;

@@ -3,15 +3,17 @@
 use std::{collections::BTreeSet, sync::Mutex};
 
 use harness::{
-    hunt::{Hunt, hunt},
+    hunt::Hunt,
     tally::{Tally, Topic},
     violation::Violation,
 };
 use sim::{
-    generate::focus::{self, Focus},
+    generate::{
+        explore::hunt,
+        focus::{self, Focus},
+    },
     runner::nodes::run,
-    scenario::Scenario,
-    system::Store,
+    scenario::TunedScenario,
 };
 use strum::VariantArray as _;
 
@@ -58,7 +60,7 @@ fn every_pair_of_focuses_is_generated() {
 #[test]
 fn focused_scenario_round_trips_through_text() {
     for scenario in (0..300).map(focus::scenario) {
-        assert_eq!(Scenario::parse(&scenario.text()).unwrap(), scenario);
+        assert_eq!(TunedScenario::parse(&scenario.text()).unwrap(), scenario);
     }
 }
 
@@ -66,12 +68,12 @@ fn focused_scenario_round_trips_through_text() {
 fn hunt_scenarios_do_not_depend_on_job_count() {
     let logs = |seed, jobs| {
         let hashes = Mutex::new(BTreeSet::new());
-        let run_and_record = |scenario: &Scenario, keep_text| {
+        let run_and_record = |scenario: &TunedScenario, keep_text| {
             let verdict = run(scenario, keep_text);
             hashes.lock().unwrap().insert(verdict.hash);
             verdict
         };
-        hunt::<Store>(Hunt { seed, runs: 100, jobs }, focus::scenario, run_and_record, |_, _| {});
+        hunt(Hunt { seed, runs: 100, jobs }, focus::scenario, run_and_record, |_, _| {});
         hashes.into_inner().unwrap()
     };
     assert_eq!(logs(1, 1), logs(1, 3));
@@ -80,7 +82,7 @@ fn hunt_scenarios_do_not_depend_on_job_count() {
 
 #[test]
 fn hunt_failure_does_not_depend_on_job_count() {
-    let fail_if_single_node = |scenario: &Scenario, keep_text| {
+    let fail_if_single_node = |scenario: &TunedScenario, keep_text| {
         let mut verdict = run(scenario, keep_text);
         if scenario.cluster.nodes == 1 {
             verdict.violation =
@@ -90,7 +92,7 @@ fn hunt_failure_does_not_depend_on_job_count() {
     };
     let first = |jobs| {
         let options = Hunt { seed: 1, runs: 1_000, jobs };
-        let report = hunt::<Store>(options, focus::scenario, fail_if_single_node, |_, _| {});
+        let report = hunt(options, focus::scenario, fail_if_single_node, |_, _| {});
         let (scenario, number, _) = report.failed.expect("some clusters have one node");
         assert_eq!(number, report.runs);
         (scenario, number)

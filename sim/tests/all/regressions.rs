@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use harness::story::story;
 use sim::{
-    scenario::{Scenario, World},
+    scenario::{TunedScenario, World, untuned},
     system::Store,
 };
 
@@ -14,18 +14,18 @@ fn regression_scenarios_pass() {
     let mut count = 0;
     for entry in fs::read_dir(&dir).unwrap() {
         let path = entry.unwrap().path();
-        let scenario = Scenario::parse(&fs::read_to_string(&path).unwrap())
+        let scenario = TunedScenario::parse(&fs::read_to_string(&path).unwrap())
             .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         if cfg!(not(madsim)) && scenario.cluster.world == World::Full {
             println!("SKIPPED: {} needs --cfg madsim", path.display());
             continue;
         }
-        let verdict = scenario.cluster.world.run(&scenario, true);
+        let verdict = scenario.cluster.world.run_tuned(&scenario, true);
         assert!(
             verdict.violation.is_none(),
             "{}\n{}",
             path.display(),
-            story::<Store>(&scenario, &verdict, 100)
+            story::<Store>(&untuned(&scenario), &verdict, 100)
         );
         count += 1;
     }

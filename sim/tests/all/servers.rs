@@ -15,6 +15,7 @@ use pipes::{Link, Network};
 use sim::{
     generate::{self, Fixed},
     runner::World,
+    scenario::untuned,
     system::{Answer, Done, Store},
 };
 
@@ -23,8 +24,8 @@ use crate::determinism::same;
 const SEEDS: u64 = 20;
 
 fn log(seed: u64) -> String {
-    let scenario = World::Full.fit(generate::scenario(seed, &Fixed::default()));
-    World::Full.run(&scenario, true).text.unwrap()
+    let scenario = World::Full.fit_tuned(generate::scenario(seed, &Fixed::default()));
+    World::Full.run_tuned(&scenario, true).text.unwrap()
 }
 
 fn sim(args: &[&str]) -> String {
@@ -59,14 +60,14 @@ fn trace_keeps_the_latest_log_lines_and_few_about_connections() {
 
 #[test]
 fn failure_trace_shows_appends_and_fsyncs_of_the_key() {
-    let mut scenario = World::Full.fit(generate::scenario(3, &Fixed::default()));
+    let mut scenario = World::Full.fit_tuned(generate::scenario(3, &Fixed::default()));
     (scenario.faults, scenario.changes) = (Vec::new(), Vec::new());
-    let mut verdict = World::Full.run(&scenario, true);
+    let mut verdict = World::Full.run_tuned(&scenario, true);
     let is_acknowledged = |done: &Done| matches!(done.outcome.answer(), Some(Answer::Written(_)));
     let index = verdict.history.iter().position(is_acknowledged).unwrap();
     let key = verdict.history[index].action.key().to_string();
     verdict.violation = Some(Violation::new("P3", "marked by this test").shown_by(&key, &[index]));
-    let trace = story::<Store>(&scenario, &verdict, 1_000);
+    let trace = story::<Store>(&untuned(&scenario), &verdict, 1_000);
     let append = trace.find(&format!(": {key:?} = ")).unwrap_or_else(|| panic!("{trace}"));
     assert!(trace[append..].contains(" fsyncs #"), "{trace}");
 }

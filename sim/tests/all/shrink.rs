@@ -2,18 +2,16 @@
 
 use std::{sync::OnceLock, time::Duration};
 
-use harness::{
-    random::Random,
-    shrink::{Budget, Simpler, shrink},
-    story::story,
-    tally::Topic,
-    violation::Violation,
-};
+use harness::{random::Random, shrink::Budget, story::story, tally::Topic, violation::Violation};
 use kv::core::quorum::Level;
 use sim::{
-    generate,
+    generate::{
+        self,
+        explore::{shrink, simpler_clusters},
+        is_fair,
+    },
     runner::nodes::run_caught,
-    scenario::{Action, Scenario},
+    scenario::{Action, TunedScenario, untuned},
     system::{Store, Verdict},
 };
 
@@ -25,12 +23,12 @@ fn keep_random_subset<T>(list: &mut Vec<T>, random: &mut Random) {
     list.retain(|_| random.random_bool(share));
 }
 
-fn reduce_randomly(scenario: &mut Scenario, random: &mut Random) {
+fn reduce_randomly(scenario: &mut TunedScenario, random: &mut Random) {
     keep_random_subset(&mut scenario.changes, random);
     keep_random_subset(&mut scenario.faults, random);
     keep_random_subset(&mut scenario.operations, random);
     for _ in 0..random.random_range(0..5) {
-        let clusters = Store::simpler_clusters(&scenario.cluster, scenario.cluster.nodes);
+        let clusters = simpler_clusters(&scenario.cluster, scenario.cluster.nodes);
         let index = random.random_range(0..clusters.len());
         scenario.cluster = clusters[index].clone();
     }
@@ -41,10 +39,10 @@ fn scenario_subset_within_fault_budget_passes() {
     let (mut checked, mut random) = (0, Random::new(0, "parts"));
     for seed in 0..150 {
         let mut scenario = generate::scenario(seed, &generate::Fixed::default());
-        assert!(Store::is_fair(&scenario), "seed {seed} exceeds the fault budget before reduction");
+        assert!(is_fair(&scenario), "seed {seed} exceeds the fault budget before reduction");
         reduce_randomly(&mut scenario, &mut random);
         // Skip scenarios that would fail validation if loaded from a file.
-        if Store::is_fair(&scenario) && Scenario::parse(&scenario.text()).is_ok() {
+        if is_fair(&scenario) && TunedScenario::parse(&scenario.text()).is_ok() {
             checked += 1;
             let violation = run_caught(&scenario, false).violation;
             assert_eq!(violation, None, "{}", scenario.text());
@@ -64,13 +62,13 @@ fn shrinker_removes_irrelevant_operations_first() {
         .iter()
         .find(|operation| operation.action.written().flatten().is_some());
     let culprit = &written.unwrap().action;
-    let run = |scenario: &Scenario, _| {
+    let run = |scenario: &TunedScenario, _| {
         let fails = scenario.operations.iter().any(|operation| operation.action == *culprit);
         let violation = fails.then(|| Violation::new("P0", "the culprit was written".to_string()));
         Verdict { violation, ..Verdict::default() }
     };
     let runs = OnceLock::new();
-    let small = shrink::<Store>(&large, AMPLE_BUDGET, run, |best| {
+    let small = shrink(&large, AMPLE_BUDGET, run, |best| {
         if best.scenario.operations.len() == 1 {
             runs.get_or_init(|| best.runs);
         }
@@ -84,14 +82,14 @@ fn shrinker_shortens_keys_and_values_and_drops_ttls() {
     let mut scenario = generate::scenario(0, &generate::Fixed::default());
     let (key, value) = ("{tag}a long key".to_string(), format!("culprit{}", ".".repeat(99)));
     scenario.operations[0].action = Action::PutFor(key, value, 7, Level::Quorum);
-    let run = |scenario: &Scenario, _| {
+    let run = |scenario: &TunedScenario, _| {
         let mut values =
             scenario.operations.iter().filter_map(|operation| operation.action.written().flatten());
         let fails = values.any(|value| value.starts_with("culprit"));
         let violation = fails.then(|| Violation::new("P0", "the culprit was written".to_string()));
         Verdict { violation, ..Verdict::default() }
     };
-    let small = shrink::<Store>(&scenario, AMPLE_BUDGET, run, |_| {}).unwrap().scenario;
+    let small = shrink(&scenario, AMPLE_BUDGET, run, |_| {}).unwrap().scenario;
     let actions: Vec<Action> =
         small.operations.into_iter().map(|operation| operation.action).collect();
     assert_eq!(actions, [Action::Put("a".into(), "culprit".into(), Level::Quorum)]);
@@ -103,7 +101,7 @@ fn shrunk_trace_fits_a_screen() {
     for (name, event) in
         [("stale_read", "stale read at one"), ("lost_update", "lost update between coordinators")]
     {
-        let run = |scenario: &Scenario, keep_text| {
+        let run = |scenario: &TunedScenario, keep_text| {
             let mut verdict = run_caught(scenario, keep_text);
             if verdict.tally.count(Topic::Event, event) > 0 {
                 let key = scenario.operations[0].action.key();
@@ -116,8 +114,8 @@ fn shrunk_trace_fits_a_screen() {
         let large = all.find(|candidate| {
             candidate.changes.is_empty() && run(candidate, false).violation.is_some()
         });
-        let small = shrink::<Store>(&large.unwrap(), AMPLE_BUDGET, run, |_| {}).unwrap();
-        let trace = story::<Store>(&small.scenario, &run(&small.scenario, true), 100);
+        let small = shrink(&large.unwrap(), AMPLE_BUDGET, run, |_| {}).unwrap();
+        let trace = story::<Store>(&untuned(&small.scenario), &run(&small.scenario, true), 100);
         assert!(small.is_done && trace.lines().count() <= 50, "{trace}");
         assert!(trace.starts_with("scenario: "), "no seed replays a shrunk scenario\n{trace}");
         insta::assert_snapshot!(name, trace);

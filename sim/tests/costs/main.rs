@@ -17,7 +17,7 @@ use sim::{
     commands::traffic::{Meter, idle},
     generate::{self, Fixed},
     runner::nodes::run_metered,
-    scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario},
+    scenario::{Action, ChangeAsked, ChangeKind, Operation, TunedScenario},
     system::Verdict,
 };
 
@@ -34,7 +34,7 @@ const KEYS: u32 = 10;
 type Counts = BTreeMap<String, u64>;
 
 /// Runs a scenario and counts the messages of each kind from `from_us` on.
-fn run_counting_messages(scenario: &Scenario, from_us: u64) -> (Verdict, Counts) {
+fn run_counting_messages(scenario: &TunedScenario, from_us: u64) -> (Verdict, Counts) {
     let meter = Rc::new(RefCell::new(Meter::new(from_us)));
     let shared_meter = meter.clone();
     let verdict =
@@ -78,8 +78,8 @@ fn assert_matches_baseline(name: &str, counts: &Counts, tolerance: impl Fn(f64) 
 
 /// Builds a small cluster whose clients write their keys and later apply an action to each. Message bounds are low, so
 /// that the limits of a large cluster are reached here too.
-fn small_cluster(later: impl Fn(String) -> Action) -> Scenario {
-    let mut scenario = Scenario { seed: 1, ..idle(MEMBERS) };
+fn small_cluster(later: impl Fn(String) -> Action) -> TunedScenario {
+    let mut scenario = TunedScenario { seed: 1, ..idle(MEMBERS) };
     scenario.cluster.replication = 3;
     scenario.cluster.slots = 64;
     let bounds = Bounds {
@@ -115,17 +115,17 @@ fn small_cluster(later: impl Fn(String) -> Action) -> Scenario {
 }
 
 /// Returns named scenarios that each isolate one event, with no randomness.
-fn single_event_scenarios() -> Vec<(&'static str, Scenario)> {
+fn single_event_scenarios() -> Vec<(&'static str, TunedScenario)> {
     let writes = || small_cluster(|key| Action::Put(key, "second".into(), Level::Quorum));
     let reads = || small_cluster(|key| Action::Get(key, Level::Quorum));
     let changes =
-        |kind| Scenario { changes: vec![ChangeAsked { at_ms: EVENT_AT_MS, kind }], ..reads() };
+        |kind| TunedScenario { changes: vec![ChangeAsked { at_ms: EVENT_AT_MS, kind }], ..reads() };
     let with_fault = |kind| {
         let fault = Fault { at_ms: EVENT_AT_MS, for_ms: 5_000, kind };
-        Scenario { faults: vec![fault], ..writes() }
+        TunedScenario { faults: vec![fault], ..writes() }
     };
     vec![
-        ("nothing", Scenario { operations: Vec::new(), ..idle(IDLE) }),
+        ("nothing", TunedScenario { operations: Vec::new(), ..idle(IDLE) }),
         ("reads", reads()),
         ("writes", writes()),
         ("deletes", small_cluster(|key| Action::Delete(key, Level::Quorum))),
@@ -188,7 +188,7 @@ fn costs_under_load_and_faults_match_baseline() {
 #[test]
 fn tombstone_gc_keeps_up_with_a_burst_of_short_lived_keys() {
     const BURST: u32 = 2_000;
-    let mut scenario = Scenario { seed: 1, ..idle(MEMBERS) };
+    let mut scenario = TunedScenario { seed: 1, ..idle(MEMBERS) };
     (scenario.cluster.replication, scenario.cluster.slots) = (3, 256);
     let config = &mut scenario.cluster.config;
     (config.shards, config.page, config.bounds.pages) = (1, 1, 1);

@@ -17,7 +17,7 @@ use kv::core::quorum::Level;
 use sim::{
     generate::{self, Fixed},
     runner::World,
-    scenario::{Scenario, file},
+    scenario::{TunedScenario, file},
     servers,
 };
 
@@ -81,8 +81,8 @@ impl Settings {
     }
 
     /// Returns the scenario of a seed.
-    pub fn scenario(&self, seed: u64) -> Scenario {
-        self.world().fit(generate::scenario(seed, &self.fixed()))
+    pub fn scenario(&self, seed: u64) -> TunedScenario {
+        self.world().fit_tuned(generate::scenario(seed, &self.fixed()))
     }
 
     /// Iterates over the name and value of each option that differs from its default.
@@ -153,7 +153,7 @@ pub struct WhichArgs {
 
 impl WhichArgs {
     /// Returns the scenario and its runtime environment.
-    pub fn scenario(&self) -> Result<(World, Scenario)> {
+    pub fn scenario(&self) -> Result<(World, TunedScenario)> {
         let scenario = match (self.seed, &self.file) {
             (Some(seed), _) => generate::scenario(seed, &self.fixed.fixed()),
             (None, Some(path)) => file::read(path)?,
@@ -167,13 +167,13 @@ impl WhichArgs {
         if world == World::Full {
             servers::check_commands(&scenario)?;
         }
-        let parts = |scenario: &Scenario| {
+        let parts = |scenario: &TunedScenario| {
             scenario.faults.len()
                 + scenario.changes.len()
                 + scenario.cut_off.len()
                 + usize::from(scenario.stale.is_some())
         };
-        let (all, fitted) = (parts(&scenario), world.fit(scenario));
+        let (all, fitted) = (parts(&scenario), world.fit_tuned(scenario));
         if self.file.is_some() && parts(&fitted) < all {
             let count = all - parts(&fitted);
             text::tell(&format!(

@@ -5,7 +5,11 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::Args;
 use harness::{story, text};
-use sim::{generate, scenario::file, system::Store};
+use sim::{
+    generate,
+    scenario::{file, untuned},
+    system::Store,
+};
 
 use crate::args::{WhichArgs, check_distinct};
 
@@ -35,19 +39,20 @@ pub fn run(args: &ReplayArgs) -> Result<bool> {
     if let Some(path) = save {
         file::write(path, &scenario.text())?;
     }
-    let verdict = world.run(&scenario, true);
+    let verdict = world.run_tuned(&scenario, true);
     if let (Some(path), Some(text)) = (log, &verdict.text) {
         file::write(path, text)?;
     }
+    let base = untuned(&scenario);
     if let Some(path) = html {
-        file::write(path, &story::timeline::html::<Store>(&scenario, &verdict))?;
+        file::write(path, &story::timeline::html::<Store>(&base, &verdict))?;
     }
     if *json {
-        text::print(&format!("{:#}", story::json::<Store>(&scenario, &verdict)))?;
+        text::print(&format!("{:#}", story::json::<Store>(&base, &verdict)))?;
     } else if let Some(file) = &which.file {
-        text::print(&story::story_of_file::<Store>(file, &scenario, &verdict, text::width()))?;
+        text::print(&story::story_of_file::<Store>(file, &base, &verdict, text::width()))?;
     } else {
-        text::print(&story::story::<Store>(&scenario, &verdict, text::width()))?;
+        text::print(&story::story::<Store>(&base, &verdict, text::width()))?;
     }
     if let Some(reason) = generate::unfair(&scenario) {
         text::tell(&format!(

@@ -164,7 +164,7 @@ fn run_seeds(args: &SweepArgs, settings: &Settings, config: &Sweep) -> Result<Sw
     // A sweep reruns seeds to check their determinism.
     let reported = Mutex::new(BTreeSet::new());
     let run_seed = |seed, keep_text| {
-        let verdict = settings.world().run(&settings.scenario(seed), keep_text);
+        let verdict = settings.world().run_tuned(&settings.scenario(seed), keep_text);
         if let Some(violation) = &verdict.violation
             && reported.lock().expect("lock is not poisoned").insert(seed)
         {

@@ -33,7 +33,7 @@ use super::{
     recorder::Recorder,
 };
 use crate::{
-    scenario::{self, Scenario, Storage},
+    scenario::{self, Storage, TunedScenario},
     system::Happened,
 };
 
@@ -45,7 +45,7 @@ pub struct Cluster {
     network: Arc<Network>,
     recorder: Arc<Recorder>,
     /// The scenario's cluster configuration.
-    setup: scenario::Cluster,
+    setup: scenario::TunedCluster,
     /// The settings of the initial members, without their addresses.
     settings: Settings,
     clocks: Vec<i64>,
@@ -95,7 +95,7 @@ impl Process {
     }
 
     /// Prepares for a start, which may use different settings than the last.
-    fn prepare_start(&mut self, setup: &scenario::Cluster, node: u32) {
+    fn prepare_start(&mut self, setup: &scenario::TunedCluster, node: u32) {
         self.stop.send_replace(false);
         self.has_reported_exit.store(false, Ordering::Relaxed);
         self.starts += 1;
@@ -222,7 +222,7 @@ impl ProcessRun {
 impl Cluster {
     /// Creates a cluster with no running nodes.
     pub fn new(
-        scenario: &Scenario,
+        scenario: &TunedScenario,
         network: Arc<Network>,
         recorder: Arc<Recorder>,
         dir: PathBuf,

@@ -38,7 +38,7 @@ use super::{
 };
 use crate::{
     generate::keys::{Slots, in_slot},
-    scenario::{self, Scenario},
+    scenario::{self, TunedScenario},
 };
 
 /// The part of a key that marks it as the oracle's.
@@ -60,7 +60,7 @@ pub fn owns(key: &str) -> bool {
 pub struct Oracle {
     cluster: Arc<Cluster>,
     recorder: Arc<Recorder>,
-    setup: scenario::Cluster,
+    setup: scenario::TunedCluster,
     /// The duration of the load, unless its faults may lose acknowledged writes.
     load: Option<Duration>,
     /// The maximum skew of any clock.
@@ -86,7 +86,7 @@ pub struct Oracle {
 impl Oracle {
     /// Creates the oracle, if the scenario has one.
     pub fn of(
-        scenario: &Scenario,
+        scenario: &TunedScenario,
         cluster: &Arc<Cluster>,
         recorder: &Arc<Recorder>,
         skew_us: u64,

@@ -46,9 +46,9 @@ fn extreme_cluster_sizes_pass() {
             let mut scenario = generate::scenario(seed, &fixed);
             if replication == 100 {
                 // Every owner runs anti-entropy with every other owner, per shard.
+                scenario.cluster.shards.clear();
                 let config = &mut scenario.cluster.config;
                 config.shards = 1;
-                scenario.cluster.shards.clear();
                 config.sync_every = Micros::from_millis(3_000);
                 config.probe_every = Micros::from_millis(1_000);
             }
