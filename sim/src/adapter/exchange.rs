@@ -41,6 +41,13 @@ pub(crate) enum Subject {
     Tombstones(Tombstones),
 }
 
+/// The ballots of an acceptor.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Ballots {
+    pub(crate) promised: Option<Ballot>,
+    pub(crate) accepted: Option<Ballot>,
+}
+
 /// An event of a node.
 #[derive(Debug)]
 pub(crate) enum Exchange {
@@ -51,12 +58,14 @@ pub(crate) enum Exchange {
     Requested { ticket: u64, shard: usize, request: Request },
     /// A client's request to scan a slot.
     ScanRequested { ticket: u64, slot: Slot },
-    /// A reply: whether it is a success, and the version if it acknowledges a write.
-    Replied { ticket: u64, is_ok: bool, written: Option<Version> },
+    /// A reply: whether it is a success, the version if it acknowledges a write, and where a scan continues.
+    Replied { ticket: u64, is_ok: bool, written: Option<Version>, next: Option<u32> },
     /// A request to a peer.
     Sent { to: NodeId, epoch: Epoch, round: Round, subject: Subject },
-    /// A peer's response. For tombstone GC, `slots` are those that it covers.
-    Received { from: NodeId, epoch: Epoch, round: Round, slots: Vec<Slot> },
+    /// A peer's response. For tombstone GC, `slots` are those that it covers. A scan continues at `next`.
+    Received { from: NodeId, epoch: Epoch, round: Round, slots: Vec<Slot>, next: Option<u32> },
+    /// The state of the acceptor, as a vote reports it or as it was appended to the journal.
+    Acceptor { epoch: Epoch, ballots: Ballots, is_vote: bool },
     /// An instruction to a peer to purge tombstones.
     Purge { to: NodeId, tombstones: Tombstones },
     /// A record was appended to the journal.
@@ -73,8 +82,28 @@ pub(crate) enum Exchange {
 }
 
 impl Exchange {
-    /// Describes an outgoing message, if it is a request.
-    pub(crate) fn of_sent(to: NodeId, Message { epoch, body }: &Message) -> Option<Self> {
+    /// Describes an outgoing message, if it is a request or a vote.
+    pub(crate) fn of_sent(to: NodeId, message: &Message) -> Option<Self> {
+        Self::of_request(to, message).or_else(|| Self::of_vote(message))
+    }
+
+    fn of_vote(Message { epoch, body }: &Message) -> Option<Self> {
+        let (promised, accepted) = match body {
+            Body::Topology(TopologyBody::Paxos(Paxos::Promise { ballot, accepted })) => {
+                (*ballot, accepted.as_ref().map(|(ballot, _)| *ballot))
+            }
+            Body::Topology(TopologyBody::Paxos(Paxos::Accepted { ballot })) => {
+                (*ballot, Some(*ballot))
+            }
+            Body::KeyRequest(_) | Body::Shard(_) | Body::Topology(_) | Body::Gossip(_) => {
+                return None;
+            }
+        };
+        let ballots = Ballots { promised: Some(promised), accepted };
+        Some(Self::Acceptor { epoch: *epoch, ballots, is_vote: true })
+    }
+
+    fn of_request(to: NodeId, Message { epoch, body }: &Message) -> Option<Self> {
         let (round, subject) = match body {
             Body::KeyRequest(KeyRequest::Read { op, key }) => {
                 (Round::Read(*op), Subject::Key(key.clone()))
@@ -116,14 +145,17 @@ impl Exchange {
 
     /// Describes an incoming message, if it is a response.
     pub(crate) fn of_received(from: NodeId, Message { epoch, body }: &Message) -> Option<Self> {
-        let mut slots = Vec::new();
+        let (mut slots, mut next) = (Vec::new(), None);
         let round = match body {
             Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Found { op, .. })) => Round::Read(*op),
             Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Written { op, again, .. })) => {
                 Round::Write(*op, *again)
             }
             Body::Shard(ShardBody::SlotsAnswer { shard, answer }) => match answer {
-                SlotsAnswer::Listed { op, .. } => Round::Scan(*op),
+                SlotsAnswer::Listed { op, listed } => {
+                    next = listed.next;
+                    Round::Scan(*op)
+                }
                 SlotsAnswer::Digest { pass, .. }
                 | SlotsAnswer::Differ { pass, .. }
                 | SlotsAnswer::Newer { pass, .. } => Round::AntiEntropy(*shard, *pass),
@@ -147,6 +179,6 @@ impl Exchange {
                 return None;
             }
         };
-        Some(Self::Received { from, epoch: *epoch, round, slots })
+        Some(Self::Received { from, epoch: *epoch, round, slots, next })
     }
 }

@@ -13,7 +13,7 @@ use kv::{
     node::{Alarm, Era, Outbox, Ports, Position},
 };
 
-use super::exchange::Exchange;
+use super::exchange::{Ballots, Exchange};
 
 /// The ports of a simulated node.
 pub struct SimPorts<S: System> {
@@ -76,6 +76,15 @@ where
                 self.exchanges().push(Exchange::Stored(key.clone(), record.clone()));
             }
             Entry::Ring(ring) => self.exchanges().push(Exchange::Adopted(ring.epoch())),
+            Entry::Acceptor(epoch, acceptor) => {
+                let accepted = acceptor.accepted.as_ref().map(|(ballot, _)| *ballot);
+                let ballots = Ballots { promised: acceptor.promised, accepted };
+                self.exchanges().push(Exchange::Acceptor {
+                    epoch: *epoch,
+                    ballots,
+                    is_vote: false,
+                });
+            }
             _ => {}
         }
         Position(self.io.append(entry))
@@ -102,6 +111,7 @@ where
             ticket: request.0,
             is_ok: !matches!(reply, Reply::Failed(_)),
             written: if let Reply::Written(version) = reply { Some(*version) } else { None },
+            next: if let Reply::Listed(_, next) = reply { *next } else { None },
         });
         self.exchanges().extend(sent.chain(replied));
         self.io.send_all(outbox.messages.drain(..).map(|(to, message)| (to.0, self.pack(message))));

@@ -55,7 +55,7 @@ pub enum Focus {
     Journals,
     /// The failure detector.
     Detector,
-    /// Clock jumps and process pauses.
+    /// Clock jumps, process pauses and disk stalls.
     Time,
 }
 
@@ -219,9 +219,20 @@ impl Draft {
     fn reads(&mut self, random: &mut Random) {
         self.lag(random);
         let (keys, levels) = (pick(&[1, 2, 4], random), subset(&Level::EVERY, random));
-        let clients = Clients { count: 4, operations: 100, keys, levels, kinds: (1, 1, 6) };
+        let mut clients = Clients { count: 4, operations: 100, keys, levels, kinds: (1, 1, 6) };
         let scan_share = pick(&[0.0, 0.5], random);
-        for Operation { action, .. } in self.add(&clients, random) {
+        // Replicas that have different keys in a slot end their pages at different positions.
+        let is_paged = scan_share > 0.0 && random.random_bool(0.5);
+        if is_paged {
+            (clients.keys, clients.kinds) = (12, (2, 1, 6));
+            self.cluster.config.page = pick(&[1, 2, 3], random);
+            if self.changes.is_empty() {
+                self.cluster.replication = pick(&[2, 3], random);
+            }
+        }
+        let operations = self.add(&clients, random);
+        workload::colocate_keys(operations, if is_paged { 1.0 } else { 0.0 }, random);
+        for Operation { action, .. } in operations {
             if let Action::Get(key, _) = action
                 && random.random_bool(scan_share)
             {
@@ -327,8 +338,22 @@ impl Draft {
         for kind in subset(&kinds, random) {
             self.fault(kind, 3_000, random);
         }
+        if random.random_bool(0.4) {
+            self.stall_disk(random);
+        }
         let levels = subset(&Level::EVERY, random);
         self.add(&Clients { count: 3, operations: 20, keys: 2, levels, kinds: (4, 1, 2) }, random);
+    }
+
+    /// Makes one fsync so slow that the node sheds load. Clients go on for long enough to see how it recovers.
+    fn stall_disk(&mut self, random: &mut Random) {
+        let kind =
+            FaultKind::SlowDisk(self.node(random), random.random_range(1_200_000..2_500_000));
+        self.fault(kind, 1_000, random);
+        self.load_ms += 5_000;
+        self.lag(random);
+        let levels = vec![Level::Quorum, Level::One];
+        self.add(&Clients { count: 6, operations: 60, keys: 8, levels, kinds: (4, 1, 2) }, random);
     }
 
     /// Returns the number of nodes, including joiners.

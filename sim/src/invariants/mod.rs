@@ -1,6 +1,7 @@
 //! Step invariants, checked after each step of a node: P2 monotonic-replica, P14 clock-causality, slot ownership, and
 //! that no node drops a record that a replica lacks.
 
+mod acceptors;
 mod clock_floor;
 mod exchanges;
 pub mod hints;

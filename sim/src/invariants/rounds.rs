@@ -52,6 +52,8 @@ pub(super) struct Rounds {
     retired: FxHashSet<RoundAt>,
     /// The peers that have responded to each round.
     votes: FxHashMap<RoundAt, Vec<NodeId>>,
+    /// The end of each peer's first page in a scan, unless that is the end of the slot.
+    page_ends: FxHashMap<(RoundAt, NodeId), u32>,
     /// The rounds for clients, in the order in which they began.
     work: Vec<(RoundAt, Work)>,
     pending: FxHashMap<u64, Pending>,
@@ -87,16 +89,16 @@ impl Rounds {
             Exchange::Inputs(epoch, count) => (self.inputs, self.outdated) = ((epoch, count), None),
             Exchange::Requested { ticket, request, .. } => self.begin(ticket, Ok(request)),
             Exchange::ScanRequested { ticket, slot } => self.begin(ticket, Err(slot)),
-            Exchange::Replied { ticket, is_ok, written } => {
+            Exchange::Replied { ticket, is_ok, written, next } => {
                 let pending = self.pending.remove(&ticket).filter(|_| is_ok)?;
-                let work = self.unmet(me, rings, &pending, written)?;
+                let work = self.unmet(me, rings, &pending, (written, next))?;
                 return Some(format!("replied to op {ticket} without a quorum for its {work}"));
             }
             Exchange::Sent { to, epoch, round, subject } => {
                 return self.sent(me, rings, to, (epoch, round), subject);
             }
-            Exchange::Received { from, epoch, round, slots } => {
-                self.received(from, (epoch, round), &slots);
+            Exchange::Received { from, epoch, round, slots, next } => {
+                self.received(from, (epoch, round), &slots, next);
             }
             Exchange::Purge { to, tombstones } => return self.unconfirmed(to, &tombstones),
             Exchange::Stored(..) => {
@@ -119,7 +121,7 @@ impl Rounds {
                 let is_confirmed = rings.at(epoch)?.is_majority(&voters);
                 return (!is_confirmed).then(|| format!("confirmed {epoch} without a majority"));
             }
-            Exchange::Adopted(_) | Exchange::Resumed { .. } => {}
+            Exchange::Adopted(_) | Exchange::Resumed { .. } | Exchange::Acceptor { .. } => {}
         }
         None
     }
@@ -173,9 +175,18 @@ impl Rounds {
             .then(|| format!("proposed under ballot {ballot} without a majority of promises"))
     }
 
-    fn received(&mut self, from: NodeId, (epoch, round): RoundAt, slots: &[Slot]) {
-        if let Some(votes) = self.votes.get_mut(&(epoch, round)) {
-            votes.extend((!votes.contains(&from)).then_some(from));
+    fn received(
+        &mut self,
+        from: NodeId,
+        (epoch, round): RoundAt,
+        slots: &[Slot],
+        next: Option<u32>,
+    ) {
+        if let Some(votes) =
+            self.votes.get_mut(&(epoch, round)).filter(|votes| !votes.contains(&from))
+        {
+            votes.push(from);
+            self.page_ends.extend(next.map(|end| (((epoch, round), from), end)));
         }
         for slot in slots {
             let queries = self.gc_queries.get_mut(&(from, *slot)).into_iter().flatten();
@@ -207,7 +218,7 @@ impl Rounds {
         me: NodeId,
         rings: &Rings,
         Pending { request, since: (first_epoch, first_work) }: &Pending,
-        written: Option<Version>,
+        (written, next): (Option<Version>, Option<u32>),
     ) -> Option<&'static str> {
         let level = request.as_ref().map_or(Level::Quorum, Request::level);
         let size = rings.last().size();
@@ -216,9 +227,17 @@ impl Rounds {
         let meets = |epoch: Epoch, peers: &[NodeId]| {
             rings.at(epoch).is_some_and(|ring| has_quorum(ring, slot, level, me, peers))
         };
+        // A page of a scan vouches for no key beyond its end.
+        let voters = |round: &RoundAt| {
+            let covers = |peer: &NodeId| {
+                let end = self.page_ends.get(&(*round, *peer));
+                end.is_none_or(|end| next.is_some_and(|next| next <= *end))
+            };
+            self.votes[round].iter().copied().filter(covers).collect::<Vec<_>>()
+        };
         let is_met = |wanted: Work| {
             let mut own = self.work[*first_work..].iter().filter(|(_, work)| *work == wanted);
-            own.any(|(round, _)| meets(round.0, &self.votes[round]))
+            own.any(|(round, _)| meets(round.0, &voters(round)))
                 || (first_epoch.0..=rings.last().epoch().0).any(|epoch| meets(Epoch(epoch), &[]))
         };
         if !level.is_majority() {

@@ -187,6 +187,9 @@ pub enum Drill {
     /// A member restarts with low limits on client connections and their memory.
     #[strum(serialize = "client limits")]
     ClientLimits(u32),
+    /// Clients give up on requests that wait at an isolated member.
+    #[strum(serialize = "abandoned requests")]
+    AbandonedRequests(u32),
 }
 
 impl Drill {
@@ -195,7 +198,8 @@ impl Drill {
         let (Self::ClonedDisk { node, .. }
         | Self::FullMemory(node)
         | Self::ClockSkew(node)
-        | Self::ClientLimits(node)) = self;
+        | Self::ClientLimits(node)
+        | Self::AbandonedRequests(node)) = self;
         node
     }
 }

@@ -3,6 +3,7 @@
 //! The guarantees that they check hold only while nothing else goes wrong. For example, a member that has just restarted
 //! cannot recognize an outdated copy of a peer.
 
+mod abandoned_requests;
 mod client_limits;
 mod clock_skew;
 mod cloned_disk;
@@ -58,6 +59,7 @@ impl Run<'_> {
             }
             Drill::FullMemory(node) => self.fill_memory(node).await,
             Drill::ClientLimits(node) => self.limit_clients(node).await,
+            Drill::AbandonedRequests(node) => self.abandon_requests(node).await,
             Drill::ClockSkew(node) => self.skew_clock(node).await,
         }
     }
