@@ -225,7 +225,7 @@ impl Draft {
         let is_paged = scan_share > 0.0 && random.random_bool(0.5);
         if is_paged {
             (clients.keys, clients.kinds) = (12, (2, 1, 6));
-            self.cluster.config.page = pick(&[1, 2, 3], random);
+            self.cluster.config.bounds.keys_listed = pick(&[1, 2, 3], random);
             if self.changes.is_empty() {
                 self.cluster.replication = pick(&[2, 3], random);
             }
@@ -347,6 +347,14 @@ impl Draft {
 
     /// Makes one fsync so slow that the node sheds load. Clients go on for long enough to see how it recovers.
     fn stall_disk(&mut self, random: &mut Random) {
+        // Only a simulated disk can be slow.
+        self.cluster.journal.get_or_insert(JournalSpec {
+            segment_pages: 24,
+            sector_bytes: 4_096,
+            sync_fails: 0,
+            sync_fails_one_in: None,
+            cut_starts: 0,
+        });
         let kind =
             FaultKind::SlowDisk(self.node(random), random.random_range(1_200_000..2_500_000));
         self.fault(kind, 1_000, random);
