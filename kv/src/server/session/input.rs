@@ -5,7 +5,10 @@ use std::ops::Range;
 use bytes::BytesMut;
 use tracing::warn;
 
-use super::{MAX_IN_FLIGHT_BYTES, MAX_OUTPUT, Session, Stop, socket::SMALL_READ};
+use super::{
+    MAX_IN_FLIGHT_BYTES, MAX_OUTPUT, Session, Stop,
+    socket::{LARGE_READ, SMALL_READ},
+};
 use crate::{
     core::{quorum::Level, types::Key},
     resp::{
@@ -34,9 +37,25 @@ const MAX_IMMEDIATE: usize = 256;
 const LOCAL_WEIGHT: usize = 4;
 
 impl Session {
-    /// Reserves `size` bytes for a read. First shrinks buffers that an earlier burst enlarged, because there may be
-    /// many connections.
-    pub(super) fn reserve_input(&mut self, size: usize) {
+    /// Returns whether the session may read, and if so reserves space. It also reads ahead while commands wait for
+    /// replies: only a read reveals a reset connection, whose requests must be cancelled.
+    pub(super) fn prepare_read(&mut self, stop: Stop) -> bool {
+        let needs_input = stop == Stop::NeedsInput;
+        if self.is_closing || self.input_ended || !needs_input && self.input.len() >= LARGE_READ {
+            return false;
+        }
+        if needs_input {
+            self.shrink_buffers(self.read_size);
+        }
+        self.input.reserve(self.read_size);
+        self.input_capacity = self.input_capacity.max(self.input.capacity());
+        self.memory.set_usage(self.memory_usage());
+        true
+    }
+
+    /// Shrinks buffers that an earlier burst enlarged, because there may be many connections. `size` is that of the next
+    /// read.
+    fn shrink_buffers(&mut self, size: usize) {
         if self.input.len() < size && self.input_capacity > 4 * size.max(SMALL_READ) {
             self.input = BytesMut::from(&self.input[..]);
             self.parser.shrink();
@@ -49,8 +68,6 @@ impl Session {
             self.replies.shrink_to(knob!(IDLE_CAPACITY));
             self.handle.iter_mut().for_each(|handle| handle.batch.shrink(knob!(IDLE_CAPACITY)));
         }
-        self.input.reserve(size);
-        self.input_capacity = self.input_capacity.max(self.input.capacity());
     }
 
     /// Returns the limit on in-flight requests. It is lower if values can be large, since each request may carry one.

@@ -288,11 +288,7 @@ impl Session {
         if self.input_ended && self.pipeline.is_empty() && stop == Stop::NeedsInput {
             return Ok(false);
         }
-        let may_read = stop == Stop::NeedsInput && !self.is_closing && !self.input_ended;
-        if may_read {
-            self.reserve_input(self.read_size);
-            self.memory.set_usage(self.memory_usage());
-        }
+        let may_read = self.prepare_read(stop);
         let replies =
             next_replies(self.handle.as_ref().map(|handle| &*handle.replies), &mut self.received);
         tokio::select! {

@@ -711,7 +711,8 @@ async fn idle_connection_shrinks_its_input_buffer() {
     for read_size in [socket::SMALL_READ, socket::LARGE_READ] {
         session.input = BytesMut::with_capacity(1 << 20);
         session.input_capacity = 1 << 20;
-        session.reserve_input(read_size);
+        session.read_size = read_size;
+        assert!(session.prepare_read(Stop::NeedsInput));
         assert!(session.input.capacity() <= socket::LARGE_READ, "{}", session.input.capacity());
     }
 }

@@ -42,6 +42,10 @@ impl Run<'_> {
         command(&mut commands, &["CONSISTENCY", "WRITE", "ALL"]);
         command(&mut commands, &["GET", "abandoned read"]);
         command(&mut commands, &["SET", "abandoned write", "value"]);
+        if is_reset {
+            // This one waits for the write, so the session needs no more input.
+            command(&mut commands, &["GET", "abandoned write"]);
+        }
         let refused = |error| violated(format!("n{node} does not take commands: {error}"));
         let mut stream = TcpStream::connect(client_address(node)).await.map_err(refused)?;
         stream.write_all(&commands).await.map_err(refused)?;
