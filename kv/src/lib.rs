@@ -100,11 +100,15 @@ pub mod log;
 pub mod node;
 pub mod resp;
 #[cfg(feature = "server")]
+mod secrets;
+#[cfg(feature = "server")]
 #[allow(clippy::disallowed_types)]
 pub mod server;
 #[cfg(all(feature = "server", madsim))]
 #[allow(clippy::disallowed_types)]
 pub mod simnet;
+#[cfg(all(feature = "server", not(madsim)))]
+mod tls;
 pub mod wire;
 
 released_names!(crate);

@@ -1,15 +1,103 @@
 //! Arguments that several commands share.
 
-use clap::Args;
+use std::{ffi::OsStr, os::unix::ffi::OsStringExt as _, path::PathBuf, sync::OnceLock};
 
-use crate::core::{quorum::Level, types::is_address};
+use anyhow::Result;
+use clap::{Args, builder::TypedValueParser, error::ErrorKind};
+
+use crate::{
+    client::options::{ConnectOptions, Credentials, Endpoint},
+    core::{quorum::Level, types::is_address},
+    log,
+};
+
+/// The variable that holds a password. No flag does, because other users can see a process's arguments.
+pub const PASSWORD_VARIABLE: &str = "ORRERY_PASSWORD";
+
+/// Returns the password in the environment, if the variable is set.
+pub fn password_from_environment() -> Option<Vec<u8>> {
+    std::env::var_os(PASSWORD_VARIABLE).map(|password| password.into_vec())
+}
+
+/// The node to connect to, and how.
+#[derive(Args)]
+pub struct ConnectArgs {
+    /// Client address of the node, or a URL: redis://[USER@]HOST:PORT, or rediss:// for TLS.
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7001", value_parser = EndpointParser)]
+    connect: Endpoint,
+    /// User to log in as [default: default]
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// File with the user's password [default: the variable ORRERY_PASSWORD]
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    /// Use TLS, and trust the CAs in this file [default for rediss://: those of the operating system]
+    #[arg(long, value_name = "FILE")]
+    tls_ca: Option<PathBuf>,
+    /// Client certificate, for nodes that require one.
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    tls_cert: Option<PathBuf>,
+    /// Private key of the client certificate.
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    tls_key: Option<PathBuf>,
+    #[arg(skip)]
+    credentials: OnceLock<Credentials>,
+}
+
+impl ConnectArgs {
+    /// Returns the node's `host:port`.
+    pub fn address(&self) -> &str {
+        &self.connect.address
+    }
+
+    /// Returns the credentials. The first call reads their files.
+    pub(super) fn credentials(&self) -> Result<&Credentials> {
+        if let Some(credentials) = self.credentials.get() {
+            return Ok(credentials);
+        }
+        if self.connect.password.is_some() {
+            log::print_stderr(
+                "warning: other users can see a password in --connect; use --password-file",
+            );
+        }
+        let options = ConnectOptions {
+            user: self.user.clone(),
+            password: password_from_environment().filter(|password| !password.is_empty()),
+            password_file: self.password_file.clone(),
+            ca_file: self.tls_ca.clone(),
+            identity: self.tls_cert.clone().zip(self.tls_key.clone()),
+        };
+        let credentials = options.load(std::slice::from_ref(&self.connect))?;
+        Ok(self.credentials.get_or_init(|| credentials))
+    }
+}
+
+/// Parses `--connect`. Unlike clap's own errors, its errors do not quote a URL, which may hold a password.
+#[derive(Clone)]
+struct EndpointParser;
+
+impl TypedValueParser for EndpointParser {
+    type Value = Endpoint;
+
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        arg: Option<&clap::Arg>,
+        value: &OsStr,
+    ) -> Result<Endpoint, clap::Error> {
+        let endpoint = Endpoint::parse(&value.to_string_lossy()).map_err(|error| {
+            clap::Error::raw(
+                ErrorKind::ValueValidation,
+                format!("invalid value for '--connect': {error}\n"),
+            )
+        })?;
+        client_address.parse_ref(command, arg, endpoint.address.as_ref()).map(|_| endpoint)
+    }
+}
 
 /// Connection options of the commands that read and write data.
 #[derive(Args)]
 pub struct ClientArgs {
-    /// Client address of the node.
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7001", value_parser = client_address)]
-    pub connect: String,
     /// Consistency level: one, session, quorum, all or linearizable. Each command opens a new connection, so session is
     /// equivalent to one [default: the node's default level]
     #[arg(long)]
@@ -17,17 +105,18 @@ pub struct ClientArgs {
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
+    #[command(flatten)]
+    pub connect: ConnectArgs,
 }
 
 /// Connection options of the administrative commands.
 #[derive(Args)]
 pub struct NodeArgs {
-    /// Client address of the node.
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7001", value_parser = client_address)]
-    pub connect: String,
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
+    #[command(flatten)]
+    pub connect: ConnectArgs,
 }
 
 /// Options of the commands that change the membership.
@@ -42,7 +131,7 @@ pub struct ChangeArgs {
 
 /// Prints a usage error in clap's format and exits with 2.
 pub fn exit_with_usage_error(message: impl std::fmt::Display) -> ! {
-    clap::Error::raw(clap::error::ErrorKind::ValueValidation, format!("{message}\n")).exit()
+    clap::Error::raw(ErrorKind::ValueValidation, format!("{message}\n")).exit()
 }
 
 /// An invalid address argument.

@@ -28,6 +28,8 @@ enum Command {
     Serve(node::serve::ServeArgs),
     /// Run a local cluster with one process per node, until Ctrl-C.
     Dev(node::dev::DevArgs),
+    /// Create a CA, and TLS certificates for nodes and clients.
+    Certs(node::certs::CertsArgs),
     /// Print the value of a key. Exits with 1 if the key does not exist.
     Get {
         /// Key to read.
@@ -116,7 +118,7 @@ impl Command {
     /// Returns whether the command was given `--json`.
     fn wants_json(&self) -> bool {
         match self {
-            Command::Serve(_) | Command::Dev(_) => false,
+            Command::Serve(_) | Command::Dev(_) | Command::Certs(_) => false,
             Command::Get { client, .. }
             | Command::Put { client, .. }
             | Command::Del { client, .. }
@@ -141,6 +143,7 @@ pub fn main() -> ExitCode {
     let result = match command {
         Command::Serve(args) => node::serve::run(args),
         Command::Dev(args) => node::dev::run(&args),
+        Command::Certs(args) => node::certs::run(&args),
         Command::Get { key, raw, client } => client::get(&client, key.as_bytes(), raw),
         Command::Put { key, value, ttl, client } => {
             let value = value.as_ref().map(|value| value.as_bytes());

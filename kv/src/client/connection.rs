@@ -14,16 +14,14 @@ use std::{
 use bytes::{Buf as _, BytesMut};
 use rustix::net::sockopt;
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::{TcpStream, lookup_host},
+    io::{AsyncReadExt as _, AsyncWriteExt as _, WriteHalf},
     sync::{Notify, mpsc, oneshot},
-    time::{sleep, timeout},
+    time::sleep,
 };
 
-use crate::resp::codec::{reply, reply_parser::RespValue};
+use super::{error::RequestError, handshake::Handshake};
+use crate::{resp::codec::reply_parser::RespValue, tls::Stream};
 
-/// Timeout for connecting, including the handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for which a connection without handles waits for outstanding replies before it closes.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval at which, after a write was abandoned, the connection checks whether any caller still waits.
@@ -31,9 +29,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Limits on queued commands and on buffered output bytes. Beyond them, callers wait.
 const MAX_QUEUED: usize = 1024;
 const MAX_OUTPUT_BYTES: usize = 1024 * 1024;
-
-/// `TCP_USER_TIMEOUT`: if sent data stays unacknowledged this long, the OS drops the connection and that data.
-const USER_TIMEOUT_MS: u32 = 5_000;
 
 /// A handle to a connection. The connection closes when it fails, or after the last clone is dropped.
 #[derive(Clone, Debug)]
@@ -97,24 +92,6 @@ impl Drop for PendingWrite {
     }
 }
 
-/// The commands and checks with which a connection starts.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Handshake {
-    /// The encoded CONSISTENCY command, if any. It must succeed.
-    pub levels: Option<Vec<u8>>,
-    /// The cluster that the node must belong to, if known. An address may have been reused by another cluster.
-    pub cluster: Option<String>,
-}
-
-/// The reason why a command got no reply.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RequestError {
-    /// The command was not fully sent, so the node did not run it.
-    Unsent(String),
-    /// The node may have received the command.
-    Unanswered(String),
-}
-
 /// An encoded command, and the channel for its reply.
 #[derive(Debug)]
 struct QueuedCommand {
@@ -132,14 +109,13 @@ impl Link {
         let (task_reset, task_activity, task_abandoned) =
             (reset.clone(), activity.clone(), abandoned.clone());
         tokio::spawn(async move {
-            match timeout(CONNECT_TIMEOUT, connect(&address, handshake)).await {
-                Ok(Ok(stream)) => {
+            match handshake.connect(&address).await {
+                Ok(stream) => {
                     Driver::new(stream, task_activity)
                         .run(queue, &task_reset, &task_abandoned)
                         .await
                 }
-                Ok(Err(error)) => fail_queued(queue, &error).await,
-                Err(_) => fail_queued(queue, "connect timed out").await,
+                Err(error) => fail_queued(queue, &error).await,
             }
         });
         Self { queue: link, reset, abandoned, activity }
@@ -177,81 +153,17 @@ impl Link {
     }
 }
 
-/// Connects, and performs the handshake.
-async fn connect(address: &str, handshake: Handshake) -> Result<TcpStream, String> {
-    let mut stream = dial(address).await?;
-    let _ = stream.set_nodelay(true);
-    // Make the OS discard unsent data when the connection closes or the process exits.
-    let _ = sockopt::set_tcp_user_timeout(&stream, USER_TIMEOUT_MS);
-    let _ = sockopt::set_socket_linger(&stream, Some(Duration::ZERO));
-    // Pipeline both commands to save a round trip.
-    let mut bytes = handshake.levels.clone().unwrap_or_default();
-    if handshake.cluster.is_some() {
-        reply::command(&mut bytes, &["CLUSTER", "MYID"]);
-    }
-    stream.write_all(&bytes).await.map_err(|error| error.to_string())?;
-    let mut input = BytesMut::new();
-    if handshake.levels.is_some() {
-        match read_reply(&mut stream, &mut input).await? {
-            RespValue::Text(_) => {}
-            RespValue::Error(error) => return Err(error),
-            other => return Err(format!("unexpected reply {other:?}")),
-        }
-    }
-    if let Some(cluster) = handshake.cluster {
-        match read_reply(&mut stream, &mut input).await? {
-            RespValue::Bytes(id) if id.starts_with(cluster.as_bytes()) => {}
-            RespValue::Error(error) => return Err(error),
-            _ => return Err("the node at this address belongs to another cluster".into()),
-        }
-    }
-    Ok(stream)
-}
-
-/// Minimum connect timeout per address, however many addresses a hostname has.
-const MIN_CONNECT_TIMEOUT: Duration = Duration::from_millis(250);
-
-/// Connects to the first reachable address of a hostname. Each address gets an equal share of the timeout.
-async fn dial(address: &str) -> Result<TcpStream, String> {
-    let found: Vec<_> =
-        lookup_host(address).await.map_err(|last_error| last_error.to_string())?.collect();
-    let share = CONNECT_TIMEOUT * 4 / 5 / u32::try_from(found.len().max(1)).unwrap_or(u32::MAX);
-    let mut last_error = "hostname did not resolve".to_string();
-    for at in found {
-        match timeout(share.max(MIN_CONNECT_TIMEOUT), TcpStream::connect(at)).await {
-            Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(error)) => last_error = error.to_string(),
-            Err(_) => last_error = "connect timed out".into(),
-        }
-    }
-    Err(last_error)
-}
-
-/// Reads the next reply.
-async fn read_reply(stream: &mut TcpStream, input: &mut BytesMut) -> Result<RespValue, String> {
-    loop {
-        if let Some((answer, length)) = RespValue::read(input).map_err(|error| error.to_string())? {
-            input.advance(length);
-            return Ok(answer);
-        }
-        let read = stream.read_buf(input).await;
-        if read.map_err(|error| error.to_string())? == 0 {
-            return Err("the node closed the connection".into());
-        }
-    }
-}
-
-/// Closes the queue, and fails every queued command as unsent.
-async fn fail_queued(mut queue: mpsc::Receiver<QueuedCommand>, error: &str) {
+/// Closes the queue, and fails every queued command.
+async fn fail_queued(mut queue: mpsc::Receiver<QueuedCommand>, error: &RequestError) {
     queue.close();
     while let Some(QueuedCommand { answer, .. }) = queue.recv().await {
-        let _ = answer.send(Err(RequestError::Unsent(error.to_string())));
+        let _ = answer.send(Err(error.clone()));
     }
 }
 
 /// The task that drives a connection.
 struct Driver {
-    stream: TcpStream,
+    stream: Stream,
     input: BytesMut,
     output: BytesMut,
     /// For each command without a reply: its end offset in the output stream, and its reply channel.
@@ -263,7 +175,7 @@ struct Driver {
 }
 
 impl Driver {
-    fn new(stream: TcpStream, activity: Arc<Activity>) -> Self {
+    fn new(stream: Stream, activity: Arc<Activity>) -> Self {
         let (input, output) = Default::default();
         Self {
             stream,
@@ -292,7 +204,7 @@ impl Driver {
         let error = match ended {
             Ok(()) => {
                 // Nothing is in flight, so close gracefully.
-                let _ = sockopt::set_socket_linger(&self.stream, None);
+                let _ = sockopt::set_socket_linger(self.stream.socket(), None);
                 return;
             }
             Err(error) => error.to_string(),
@@ -302,7 +214,7 @@ impl Driver {
                 if end > self.bytes_sent { RequestError::Unsent } else { RequestError::Unanswered };
             let _ = answer.send(Err(lost(error.clone())));
         }
-        fail_queued(queue, &error).await;
+        fail_queued(queue, &RequestError::Unsent(error)).await;
     }
 
     async fn exchange(
@@ -310,8 +222,8 @@ impl Driver {
         queue: &mut mpsc::Receiver<QueuedCommand>,
         abandoned: &Notify,
     ) -> io::Result<()> {
-        let (mut reader, mut writer) = self.stream.split();
-        let (mut has_handles, mut is_abandoned) = (true, false);
+        let (mut reader, mut writer) = tokio::io::split(&mut self.stream);
+        let (mut has_handles, mut is_abandoned, mut is_flushed) = (true, false, true);
         while has_handles || !self.waiting.is_empty() {
             tokio::select! {
                 biased;
@@ -339,8 +251,9 @@ impl Driver {
                         let _ = sender.send(Ok(answer));
                     }
                 }
-                written = writer.write_buf(&mut self.output), if !self.output.is_empty() => {
-                    self.bytes_sent += written? as u64;
+                written = write_or_flush(&mut writer, &mut self.output), if !is_flushed || !self.output.is_empty() => {
+                    let written = written?;
+                    (self.bytes_sent, is_flushed) = (self.bytes_sent + written as u64, written == 0);
                 }
                 next = queue.recv(), if has_handles && self.output.len() < MAX_OUTPUT_BYTES => {
                     has_handles = next.is_some();
@@ -365,6 +278,18 @@ impl Driver {
     }
 }
 
+/// Writes some of the output, or flushes what TLS has buffered if there is none. Returns the number of bytes written.
+async fn write_or_flush(
+    writer: &mut WriteHalf<&mut Stream>,
+    output: &mut BytesMut,
+) -> io::Result<usize> {
+    if output.is_empty() {
+        writer.flush().await.map(|()| 0)
+    } else {
+        writer.write_buf(output).await
+    }
+}
+
 type ReplySender = oneshot::Sender<Result<RespValue, RequestError>>;
 
 /// Fails the connection if only abandoned commands remain, so that the node does not run them later. While other
@@ -382,20 +307,21 @@ fn close_if_abandoned(
 
 #[cfg(test)]
 mod tests {
-    use tokio::net::TcpListener;
+    use tokio::{net::TcpListener, time::timeout};
 
     use super::*;
+    use crate::resp::codec::reply;
 
     fn lost(answer: Result<RespValue, RequestError>) -> &'static str {
         match answer {
             Ok(_) => "answered",
-            Err(RequestError::Unsent(_)) => "unsent",
+            Err(RequestError::Unsent(_) | RequestError::Denied(_)) => "unsent",
             Err(RequestError::Unanswered(_)) => "unanswered",
         }
     }
 
     fn handshake_with_levels() -> Handshake {
-        Handshake { levels: Some(b"hello".to_vec()), cluster: None }
+        Handshake { levels: Some(b"hello".to_vec()), ..Handshake::default() }
     }
 
     /// Otherwise the write could arrive after the network heals, and supersede a newer one.
@@ -465,7 +391,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         for (id, expected) in [("aa11", "answered"), ("bb11", "unsent")] {
-            let handshake = Handshake { levels: None, cluster: Some("aa".into()) };
+            let handshake = Handshake { cluster: Some("aa".into()), ..Handshake::default() };
             let link = Link::open(address.clone(), handshake);
             let (mut node, _) = listener.accept().await.unwrap();
             let serves = async {

@@ -1,4 +1,4 @@
-//! The client's error type.
+//! The client's error types.
 
 use crate::resp::codec::reply_parser::RespValue;
 
@@ -25,4 +25,15 @@ impl ClientError {
     pub(super) fn unexpected_reply(answer: &RespValue) -> Self {
         Self::Refused(format!("unexpected reply {answer:?}; the server is not an Orrery node"))
     }
+}
+
+/// The reason why a command got no reply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RequestError {
+    /// The command was not fully sent, so the node did not run it.
+    Unsent(String),
+    /// The command was not sent, because the node or this client rejected a login or a certificate.
+    Denied(String),
+    /// The node may have received the command.
+    Unanswered(String),
 }

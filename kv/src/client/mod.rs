@@ -62,6 +62,8 @@
 
 mod connection;
 mod error;
+mod handshake;
+pub(crate) mod options;
 mod outcome;
 mod routing;
 
@@ -74,12 +76,15 @@ use std::{
 
 use tokio::time::{sleep, timeout};
 
-pub use self::error::ClientError;
 use self::{
-    connection::{Handshake, Link, RequestError},
+    connection::Link,
+    error::RequestError,
+    handshake::Handshake,
+    options::{Credentials, Endpoint},
     outcome::{RequestKind, Verdict},
     routing::SlotMap,
 };
+pub use self::{error::ClientError, options::ConnectOptions};
 use crate::{
     core::{
         quorum::Level,
@@ -131,6 +136,7 @@ pub struct Client(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     config: ClientConfig,
+    credentials: Credentials,
     /// The addresses given to `connect`.
     seeds: Vec<String>,
     nodes: Mutex<Arc<SlotMap>>,
@@ -144,25 +150,44 @@ struct Inner {
 impl Client {
     /// Connects to a cluster, and fetches its slot map.
     ///
-    /// `seeds` are client addresses of nodes, as `host:port`. They are tried in turn, so only one has to be reachable.
-    /// The client discovers the other nodes itself, and falls back on the seeds if those stop replying.
+    /// `seeds` are client addresses of nodes, as `host:port` or as URLs such as `rediss://user:password@host:port`. They
+    /// are tried in turn, so only one has to be reachable. The client discovers the other nodes itself, and falls back on
+    /// the seeds if those stop replying. The credentials and TLS of any URL apply to all nodes.
     ///
     /// # Errors
     ///
     /// - [`ClientError::NotDone`] if no seed returns the slot map within the deadline.
     /// - [`ClientError::Refused`] if `config` selects [`Level::Session`], whose guarantees cover one connection, while
-    ///   a client has several; or if a seed rejects `CLUSTER SLOTS`.
+    ///   a client has several; if a URL is invalid; or if a seed rejects the login, a certificate or `CLUSTER SLOTS`.
     pub async fn connect(
         seeds: &[impl Display],
         config: ClientConfig,
     ) -> Result<Self, ClientError> {
+        Self::connect_with(seeds, config, &ConnectOptions::default()).await
+    }
+
+    /// Like [`Client::connect`], with credentials and TLS. The user needs `+cluster|slots` and `+cluster|myid`, and
+    /// `+consistency` if `config` sets a level.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Client::connect`]. A file that cannot be used is [`ClientError::Refused`].
+    pub async fn connect_with(
+        seeds: &[impl Display],
+        config: ClientConfig,
+        options: &ConnectOptions,
+    ) -> Result<Self, ClientError> {
+        let refused = |error: anyhow::Error| ClientError::Refused(format!("{error:#}"));
+        let seeds = seeds.iter().map(|seed| Endpoint::parse(&seed.to_string()));
+        let seeds: Vec<Endpoint> = seeds.collect::<Result<_, _>>().map_err(refused)?;
         if [config.read, config.write].contains(&Some(Level::Session)) {
             let reason = "SESSION is not supported: it covers one connection, and this client has one per node; use QUORUM";
             return Err(ClientError::Refused(reason.into()));
         }
         let client = Self(Arc::new(Inner {
             config,
-            seeds: seeds.iter().map(ToString::to_string).collect(),
+            credentials: options.load(&seeds).map_err(refused)?,
+            seeds: seeds.into_iter().map(|seed| seed.address).collect(),
             nodes: Mutex::default(),
             cluster: OnceLock::new(),
             links: Mutex::default(),
@@ -285,6 +310,10 @@ impl Client {
                 }
                 Err(RequestError::Unanswered(format!("no reply within {} ms", limit.as_millis())))
             });
+            // Once the credentials have worked, one node that rejects them may just be behind in a rotation.
+            if let (Err(RequestError::Denied(reason)), None) = (&result, self.0.cluster.get()) {
+                return Err(ClientError::Refused(format!("{address}: {reason}")));
+            }
             if result.is_err() {
                 self.0.avoided.lock().insert(address.clone(), Instant::now());
                 self.refresh_slot_map();
@@ -343,7 +372,11 @@ impl Client {
         }
         links.retain(|_, link| link.is_open());
         let cluster = self.0.cluster.get().cloned();
-        let handshake = Handshake { levels: levels(&self.0.config), cluster };
+        let handshake = Handshake {
+            credentials: self.0.credentials.clone(),
+            levels: levels(&self.0.config),
+            cluster,
+        };
         let link = Link::open(address.to_string(), handshake);
         links.insert(address.to_string(), link.clone());
         link

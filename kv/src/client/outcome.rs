@@ -1,6 +1,6 @@
 //! Retry policy: decides from a reply, or from its absence, whether a request may be sent again.
 
-use super::{connection::RequestError, error::ClientError};
+use super::error::{ClientError, RequestError};
 use crate::resp::{codec::reply_parser::RespValue, error::MAX_CLIENTS_REACHED};
 
 /// The kind of a request, which determines whether it is safe to retry.
@@ -35,7 +35,9 @@ impl RequestKind {
         let reason = match result {
             Ok(RespValue::Error(reason)) => reason,
             Ok(result) => return Verdict::Done(result),
-            Err(RequestError::Unsent(reason)) => return Verdict::Retry(reason),
+            Err(RequestError::Unsent(reason) | RequestError::Denied(reason)) => {
+                return Verdict::Retry(reason);
+            }
             Err(RequestError::Unanswered(reason)) => return self.indeterminate(reason),
         };
         let code = reason.split(' ').next().unwrap_or_default();

@@ -102,11 +102,9 @@ pub enum CommandError {
     /// An unknown user in `CLIENT KILL`.
     #[error("ERR No such user '{0}'")]
     User(String),
-    /// `HELLO` has the `AUTH` option.
-    #[error(
-        "ERR authentication is not supported: connect without a password, and restrict network access to trusted \
-         clients; nothing was done"
-    )]
+    /// `AUTH`, `ACL`, or `HELLO` with the `AUTH` option. A server runs these, but [`Command`](super::command::Command)
+    /// cannot represent them.
+    #[error("ERR authentication is not supported by this parser; nothing was done")]
     NoUsers,
     /// `SELECT` names a database other than 0.
     #[error("ERR DB index is out of range: only database 0 exists")]

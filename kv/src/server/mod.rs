@@ -28,6 +28,7 @@ pub use self::{
         identity::secret_seed,
         options::Options,
         settings::{DEFAULT_REPLICATION, Durability, Ended, NOT_A_MEMBER_YET, Settings, Start},
+        tls_options::{TlsMode, TlsOptions},
     },
     lifecycle::{
         embedded::EmbeddedServer,

@@ -16,7 +16,7 @@ use syn::{
 use walkdir::WalkDir;
 
 /// The top-level modules of `kv`, and which others each may import.
-const KV_MODULES: [(&str, &[&str]); 11] = [
+const KV_MODULES: [(&str, &[&str]); 13] = [
     ("knobs", &[]),
     ("core", &[]),
     ("journal", &["core"]),
@@ -25,9 +25,11 @@ const KV_MODULES: [(&str, &[&str]); 11] = [
     ("resp", &["core"]),
     ("log", &[]),
     ("simnet", &[]),
-    ("server", &["core", "journal", "node", "wire", "resp", "log", "simnet"]),
-    ("client", &["core", "node", "resp"]),
-    ("cli", &["core", "journal", "node", "resp", "log", "server"]),
+    ("secrets", &[]),
+    ("tls", &["secrets"]),
+    ("server", &["core", "journal", "node", "wire", "resp", "log", "simnet", "secrets", "tls"]),
+    ("client", &["core", "node", "resp", "secrets", "tls"]),
+    ("cli", &["core", "journal", "node", "resp", "log", "secrets", "tls", "server", "client"]),
 ];
 /// The layers inside a directory, from the bottom up. An entry may import only from earlier layers, which `<` separates.
 const LAYERS: [(&str, &str, &str); 7] = [
@@ -42,11 +44,11 @@ const LAYERS: [(&str, &str, &str); 7] = [
         "config < state < clock_probe lag rebalance repair replica < coordinator < step",
     ),
     ("kv/src", "node", "config sync < pause < io < durability < state < exec"),
-    ("kv/src", "resp", "codec error glob < ttl < table < command"),
+    ("kv/src", "resp", "codec error glob < ttl < table < command < acl"),
     (
         "kv/src",
         "server",
-        "config platform < host net stats < storage < state < cluster < admin < session < lifecycle",
+        "config < platform < host net stats < storage < state < cluster < admin < session < lifecycle",
     ),
     ("kv/src", "cli", "args signals < client < backup node ring"),
     (

@@ -20,7 +20,7 @@ use super::format::BackupDir;
 use crate::{
     cli::{
         args::NodeArgs,
-        client::{Connection, Progress, error_message, print_diagnostic, print_line},
+        client::{AccessDenied, Connection, Progress, error_message, print_diagnostic, print_line},
     },
     core::{
         record::{Record, Version},
@@ -188,8 +188,8 @@ impl Backup<'_> {
     }
 
     fn ring(&mut self) -> Result<Ring> {
-        let connect = self.args.node.connect.clone();
-        match self.request(&connect, &[b"RING".to_vec()])? {
+        let connect = self.args.node.connect.address();
+        match self.request(connect, &[b"RING".to_vec()])? {
             RespValue::Bytes(text) => Ok(serde_json::from_slice(&text)?),
             other => Err(anyhow!(error_message(other))),
         }
@@ -199,7 +199,7 @@ impl Backup<'_> {
     fn request(&mut self, address: &str, command: &[Vec<u8>]) -> Result<RespValue> {
         let mut connection = match self.connections.remove(address) {
             Some(connection) => connection,
-            None => Connection::connect(address)?,
+            None => Connection::connect_to(&self.args.node.connect, address)?,
         };
         let reply = connection.request(command)?;
         self.connections.insert(address.to_string(), connection);
@@ -228,7 +228,7 @@ impl Backup<'_> {
         loop {
             match self.try_read(slots, started.elapsed() < RING_SETTLE_TIME.min(timeout / 2)) {
                 Ok(newest_records) => return Ok(newest_records),
-                Err(error) if started.elapsed() > timeout => {
+                Err(error) if started.elapsed() > timeout || error.is::<AccessDenied>() => {
                     return Err(error.context(format!(
                         "cannot read slots {} to {}; completed files are kept; run the command again to resume",
                         slots.start(),

@@ -1,5 +1,6 @@
-//! `orrery get`, `put`, `del` and `status`, and the blocking RESP client that all commands share.
+//! `orrery get`, `put`, `del` and `status`, and the output functions that all commands share.
 
+mod connection;
 pub(super) mod escape;
 
 use std::{
@@ -7,136 +8,44 @@ use std::{
     collections::BTreeMap,
     fmt::Display,
     io::{self, ErrorKind, IsTerminal as _, Read, Write},
-    net::{TcpStream, ToSocketAddrs as _},
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use bytes::{Buf as _, BytesMut};
-use rustix::net::sockopt;
+use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Map, Number, Value, json};
 
+pub use self::connection::{AccessDenied, Connection};
 use self::escape::{JsonBytes, printable};
 use super::{args::ClientArgs, signals::on_signal};
-use crate::{
-    core::types::MAX_VALUE_BYTES,
-    log,
-    resp::codec::{reply, reply_parser::RespValue},
-};
+use crate::{core::types::MAX_VALUE_BYTES, log, resp::codec::reply_parser::RespValue};
 
-/// Timeout for connecting, sending and receiving. Longer than the node's own request timeout.
-const IO_TIMEOUT: Duration = Duration::from_secs(5);
-/// Context for connection errors during a write, whose outcome is unknown.
-const OUTCOME_UNKNOWN: &str = "the write may or may not take effect";
-/// Bytes per socket read.
-const READ_BYTES: usize = 64 * 1024;
 /// How often a non-blocking standard stream is polled.
 const STREAM_POLL: Duration = Duration::from_millis(5);
 
-pub struct Connection {
-    stream: TcpStream,
-    /// Received bytes that are not parsed yet.
-    input: BytesMut,
-    /// Whether the server has replied before, which shows that this is a node's client port.
-    has_replied: bool,
+/// Connects, and sets the consistency level if one was given.
+fn open(args: &ClientArgs) -> Result<Connection> {
+    let mut connection = Connection::connect(&args.connect)?;
+    if let Some(level) = args.level {
+        let level = level.to_string();
+        let command = ["CONSISTENCY", "READ", &level, "WRITE", &level];
+        if let RespValue::Error(error) = connection.request(&command)? {
+            bail!(error);
+        }
+    }
+    Ok(connection)
 }
 
-impl Connection {
-    /// Connects and sets the consistency level, if one was given.
-    fn open(args: &ClientArgs) -> Result<Self> {
-        let mut connection = Self::connect(&args.connect)?;
-        if let Some(level) = args.level {
-            let level = level.to_string();
-            let command = ["CONSISTENCY", "READ", &level, "WRITE", &level];
-            if let RespValue::Error(error) = connection.request(&command)? {
-                bail!(error);
-            }
-        }
-        Ok(connection)
-    }
-
-    /// Connects to a node's client address.
-    pub fn connect(address: &str) -> Result<Self> {
-        let addresses =
-            address.to_socket_addrs().with_context(|| format!("cannot resolve {address}"))?;
-        // A hostname such as localhost may resolve to several addresses.
-        let mut result = Err(anyhow!("cannot resolve {address}"));
-        for socket_address in addresses {
-            result = TcpStream::connect_timeout(&socket_address, IO_TIMEOUT)
-                .map_err(anyhow::Error::from);
-            if result.is_ok() {
-                break;
-            }
-        }
-        let stream = result.with_context(|| {
-            format!("cannot connect to {address}; is the node running? (see --connect)")
-        })?;
-        stream.set_read_timeout(Some(IO_TIMEOUT))?;
-        stream.set_write_timeout(Some(IO_TIMEOUT))?;
-        Ok(Self { stream, input: BytesMut::new(), has_replied: false })
-    }
-
-    /// Sends a command and returns its reply.
-    pub fn request(&mut self, command: &[impl AsRef<[u8]>]) -> Result<RespValue> {
-        let mut answers = self.pipeline(&[command])?;
-        Ok(answers.pop().expect("one reply per command"))
-    }
-
-    /// Pipelines commands and returns their replies, in order.
-    pub fn pipeline<W: AsRef<[u8]>>(
-        &mut self,
-        commands: &[impl AsRef<[W]>],
-    ) -> Result<Vec<RespValue>> {
-        let mut out = Vec::new();
-        commands.iter().for_each(|command| reply::command(&mut out, command.as_ref()));
-        self.stream.write_all(&out).context("failed to send the command")?;
-        commands.iter().map(|_| self.next_reply()).collect()
-    }
-
-    fn next_reply(&mut self) -> Result<RespValue> {
-        let has_replied = std::mem::replace(&mut self.has_replied, true);
-        self.answer().map_err(|error| {
-            // Zero linger discards unsent data on close: a write must not reach the node after this process has exited.
-            let _ = sockopt::set_socket_linger(&self.stream, Some(Duration::ZERO));
-            let kind = error.downcast_ref::<std::io::Error>().map(std::io::Error::kind);
-            match kind {
-                Some(ErrorKind::WouldBlock | ErrorKind::TimedOut) => anyhow!(
-                    "the node did not reply within {} s; it may be starting, paused or overloaded",
-                    IO_TIMEOUT.as_secs()
-                ),
-                Some(ErrorKind::ConnectionReset) => error.context(
-                    "the node closed the connection: it was paused or has exited; try again",
-                ),
-                _ if has_replied => error.context("no reply from the node"),
-                _ => error.context(
-                    "no valid reply; --connect needs a node's client address, not its peer address",
-                ),
-            }
-        })
-    }
-
-    fn answer(&mut self) -> Result<RespValue> {
-        loop {
-            if let Some((answer, size)) = RespValue::read(&self.input)? {
-                self.input.advance(size);
-                return Ok(answer);
-            }
-            let filled = self.input.len();
-            self.input.resize(filled + READ_BYTES, 0);
-            let read = self.stream.read(&mut self.input[filled..]);
-            self.input.truncate(filled + *read.as_ref().unwrap_or(&0));
-            match read {
-                // A socket with a timeout reports this after SIGSTOP and SIGCONT, even without a signal handler.
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                read => ensure!(read? > 0, "connection closed"),
-            }
-        }
-    }
+/// Sends a write. After a connection error, its outcome is unknown.
+fn write(args: &ClientArgs, command: &[&[u8]]) -> Result<RespValue> {
+    open(args)?.request(command).map_err(|error| match error.is::<AccessDenied>() {
+        true => error,
+        false => error.context("the write may or may not take effect"),
+    })
 }
 
 /// `orrery get`.
 pub fn get(args: &ClientArgs, key: &[u8], raw: bool) -> Result<bool> {
-    match Connection::open(args)?.request(&[b"GET", key])? {
+    match open(args)?.request(&[b"GET", key])? {
         RespValue::Bytes(value) if raw => match write_stdout(&value) {
             Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(true),
             written => written.map(|()| true).context("cannot write to standard output"),
@@ -216,7 +125,7 @@ pub fn put(args: &ClientArgs, key: &[u8], value: Option<&[u8]>, ttl: Option<u64>
     let ttl = ttl.map(|seconds| seconds.to_string());
     let mut command = vec![b"SET", key, &value];
     command.extend(ttl.iter().flat_map(|seconds| [&b"EX"[..], seconds.as_bytes()]));
-    match Connection::open(args)?.request(&command).context(OUTCOME_UNKNOWN)? {
+    match write(args, &command)? {
         RespValue::Text(text) => {
             show(args, &text, json!({ "key": JsonBytes::new(key), "written": true }))?;
             Ok(true)
@@ -227,7 +136,7 @@ pub fn put(args: &ClientArgs, key: &[u8], value: Option<&[u8]>, ttl: Option<u64>
 
 /// `orrery del`.
 pub fn delete(args: &ClientArgs, key: &[u8]) -> Result<bool> {
-    match Connection::open(args)?.request(&[b"DEL", key]).context(OUTCOME_UNKNOWN)? {
+    match write(args, &[b"DEL", key])? {
         RespValue::Number(count) => {
             let text = if count > 0 { "deleted" } else { "absent" };
             show(args, text, json!({ "key": JsonBytes::new(key), "deleted": count > 0 }))?;
@@ -240,9 +149,17 @@ pub fn delete(args: &ClientArgs, key: &[u8]) -> Result<bool> {
 /// `orrery status`.
 pub fn status(args: &ClientArgs, watch: bool) -> Result<bool> {
     if !watch {
-        return match Connection::open(args)?.request(&["INFO"])? {
+        return match open(args)?.request(&["INFO"])? {
             RespValue::Bytes(info) => {
-                print_line(&status_text(args, &String::from_utf8_lossy(&info))).map(|()| true)
+                let info = String::from_utf8_lossy(&info);
+                print_line(&status_text(args, &info))?;
+                // After the fields, which fill more than a screen.
+                let warnings = ["security_warning:", "reload_error:"]
+                    .map(|field| info.lines().find_map(|line| line.strip_prefix(field)));
+                for warning in warnings.into_iter().flatten().filter(|_| !args.json) {
+                    print_diagnostic(&format_args!("warning: {warning}"));
+                }
+                Ok(true)
             }
             other => report_failure(args, other),
         };
@@ -252,7 +169,7 @@ pub fn status(args: &ClientArgs, watch: bool) -> Result<bool> {
     // Clears the screen and moves the cursor to the top.
     let clear = if std::io::stdout().is_terminal() { "\x1b[2J\x1b[H" } else { "" };
     loop {
-        match Connection::open(args).and_then(|mut node| node.request(&["INFO"])) {
+        match open(args).and_then(|mut node| node.request(&["INFO"])) {
             Ok(RespValue::Bytes(info)) => {
                 let info = String::from_utf8_lossy(&info);
                 let text = if args.json { status_text(args, &info) } else { watch_text(&info) };
@@ -263,6 +180,7 @@ pub fn status(args: &ClientArgs, watch: bool) -> Result<bool> {
             }
             // Keep polling: the node may come back.
             Ok(other) => print_diagnostic(&error_message(other)),
+            Err(error) if error.is::<AccessDenied>() => return Err(error),
             Err(error) => print_diagnostic(&format_args!("{error:#}")),
         }
         std::thread::sleep(Duration::from_secs(1));

@@ -19,9 +19,13 @@ use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use tempfile::TempDir;
 
-use super::{check::last_member, serve::LimitArgs};
+use super::{
+    check::last_member,
+    security::{DEV_USER, DevSecurity},
+    serve::LimitArgs,
+};
 use crate::{
-    cli::{client::print_diagnostic, signals::on_signal},
+    cli::{args::PASSWORD_VARIABLE, client::print_diagnostic, signals::on_signal},
     core::ring::{Member, MemberState, Ring},
     log::{Escaped, NonBlockingWriter},
     server::DEFAULT_REPLICATION,
@@ -51,6 +55,9 @@ pub struct DevArgs {
     /// Write nothing to disk.
     #[arg(long, conflicts_with = "data")]
     in_memory: bool,
+    /// Require TLS and a login. The CA, the certificate and the password are created in the data directory.
+    #[arg(long)]
+    secure: bool,
     #[command(flatten)]
     limits: LimitArgs,
 }
@@ -172,6 +179,46 @@ impl Drop for Nodes {
     }
 }
 
+/// The files of a run.
+struct Files {
+    /// `None` with `--in-memory`.
+    data: Option<PathBuf>,
+    security: Option<DevSecurity>,
+    _temporary: Option<TempDir>,
+}
+
+impl Files {
+    fn create(args: &DevArgs) -> Result<Self> {
+        let temporary = match args.data.is_none() && (args.secure || !args.in_memory) {
+            true => {
+                Some(tempfile::tempdir().context("cannot create a temp directory; try --data")?)
+            }
+            false => None,
+        };
+        let dir = args.data.as_deref().or(temporary.as_ref().map(TempDir::path));
+        let secrets = dir.map(|dir| subdir(dir, "security"));
+        if let Some(secrets) = secrets.as_ref().filter(|dir| !args.secure && dir.exists()) {
+            bail!(
+                "this cluster is secure; add --secure, or delete {} to open it",
+                secrets.display()
+            );
+        }
+        let security = secrets.filter(|_| args.secure).map(|dir| DevSecurity::create(&dir));
+        let data = dir.filter(|_| !args.in_memory).map(Path::to_path_buf);
+        Ok(Self { data, security: security.transpose()?, _temporary: temporary })
+    }
+}
+
+/// Checks that these client ports, and their peer ports, are free.
+fn check_ports(clients: &[u16]) -> Result<()> {
+    for port in clients.iter().flat_map(|port| [*port, port + PEER_PORT_OFFSET]) {
+        TcpListener::bind(("127.0.0.1", port)).with_context(|| {
+            format!("port {port} is in use; free it, or choose other ports with --port")
+        })?;
+    }
+    Ok(())
+}
+
 /// Starts the nodes and supervises them until a termination signal arrives.
 pub fn run(args: &DevArgs) -> Result<bool> {
     let existing = match &args.data {
@@ -187,17 +234,8 @@ pub fn run(args: &DevArgs) -> Result<bool> {
         ));
     }
     let clients: Vec<u16> = numbers.iter().map(|number| args.port + number - 1).collect();
-    for port in clients.iter().flat_map(|port| [*port, port + PEER_PORT_OFFSET]) {
-        TcpListener::bind(("127.0.0.1", port)).with_context(|| {
-            format!("port {port} is in use; free it, or choose other ports with --port")
-        })?;
-    }
-    let temporary = match args.data.is_none() && !args.in_memory {
-        true => Some(tempfile::tempdir().context("cannot create a temp directory; try --data")?),
-        false => None,
-    };
-    // `None` with `--in-memory`.
-    let data = args.data.as_deref().or(temporary.as_ref().map(TempDir::path));
+    check_ports(&clients)?;
+    let files = Files::create(args)?;
     let (sender, events) = mpsc::channel();
     // Before the first node starts, so that an early Ctrl-C still removes the temporary directory.
     let stop = sender.clone();
@@ -206,7 +244,7 @@ pub fn run(args: &DevArgs) -> Result<bool> {
     })?;
     let mut nodes = Nodes(Vec::new());
     for number in &numbers {
-        nodes.0.push(start(args, (&clients, &existing), *number, data, &sender)?);
+        nodes.0.push(start(args, (&clients, &existing), *number, &files, &sender)?);
     }
     drop(sender);
 
@@ -231,7 +269,7 @@ pub fn run(args: &DevArgs) -> Result<bool> {
         output.line(format!("{id}  127.0.0.1:{port}").as_bytes());
     }
     let next = existing.with_data.iter().chain(&numbers).max().map_or(1, |last| last + 1);
-    output.line(banner(args, &clients, replication, next).as_bytes());
+    output.line(banner(args, files.security.as_ref(), &clients, replication, next).as_bytes());
     let mut left = clients.len();
     loop {
         match events.recv() {
@@ -249,15 +287,31 @@ pub fn run(args: &DevArgs) -> Result<bool> {
 }
 
 /// Returns the banner: the cluster's size, how to connect, and the command that adds node number `next`.
-fn banner(args: &DevArgs, clients: &[u16], replication: usize, next: u16) -> String {
-    let storage_flag = match &args.data {
+fn banner(
+    args: &DevArgs,
+    security: Option<&DevSecurity>,
+    clients: &[u16],
+    replication: usize,
+    next: u16,
+) -> String {
+    let mut flags = match &args.data {
         Some(data) => format!("--data {}", shell_word(&node_dir(data, next))),
         None => "--in-memory".into(),
     };
     let (count, port) = (clients.len(), clients[0]);
+    let mut usage = format!("Try: redis-cli -p {port}. Ctrl-C stops the cluster.");
+    if let Some(security) = security {
+        let (ca, password) = (shell_word(&security.ca), shell_word(&security.password_file));
+        usage = format!(
+            "Ctrl-C stops the cluster.\n\
+             Try: REDISCLI_AUTH=$(cat {password}) redis-cli -p {port} --tls --cacert {ca} --user {DEV_USER}\n\
+             Or: orrery ring --connect rediss://{DEV_USER}@127.0.0.1:{port} --tls-ca {ca} --password-file {password}"
+        );
+        flags.extend(security.flags().map(|(flag, path)| format!(" {flag} {}", shell_word(path))));
+    }
     format!(
-        "{count} {}, R = {replication}. Try: redis-cli -p {port}. Ctrl-C stops the cluster.\n\
-         To add a node: orrery serve --join 127.0.0.1:{} --client 127.0.0.1:{} --peer 127.0.0.1:{} {storage_flag}",
+        "{count} {}, R = {replication}. {usage}\n\
+         To add a node: orrery serve --join 127.0.0.1:{} --client 127.0.0.1:{} --peer 127.0.0.1:{} {flags}",
         if count == 1 { "node" } else { "nodes" },
         port + PEER_PORT_OFFSET,
         args.port + next - 1,
@@ -265,9 +319,13 @@ fn banner(args: &DevArgs, clients: &[u16], replication: usize, next: u16) -> Str
     )
 }
 
-/// Returns the data directory of a node, in a form that cannot be mistaken for an option.
 fn node_dir(data: &Path, number: u16) -> PathBuf {
-    let dir = data.join(format!("n{number}"));
+    subdir(data, &format!("n{number}"))
+}
+
+/// Returns a subdirectory, in a form that cannot be mistaken for an option.
+fn subdir(data: &Path, name: &str) -> PathBuf {
+    let dir = data.join(name);
     if dir.to_string_lossy().starts_with('-') { Path::new(".").join(dir) } else { dir }
 }
 
@@ -297,7 +355,7 @@ fn start(
     args: &DevArgs,
     (clients, existing): (&[u16], &ExistingCluster),
     number: u16,
-    data: Option<&Path>,
+    files: &Files,
     events: &Sender<Event>,
 ) -> Result<Child> {
     let peers: Vec<String> =
@@ -309,6 +367,7 @@ fn start(
         .args(["serve", "--exit-with-stdin", "--allow-flush"])
         .args(["--client", &format!("127.0.0.1:{client}")])
         .args(["--peer", &format!("127.0.0.1:{}", client + PEER_PORT_OFFSET)])
+        .env_remove(PASSWORD_VARIABLE)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped());
     // A member that lost its data directory must rejoin.
@@ -321,7 +380,10 @@ fn start(
             .args(["--replication", &replication.to_string()])
             .args(args.limits.arguments());
     }
-    match data {
+    for (flag, path) in files.security.iter().flat_map(DevSecurity::flags) {
+        command.arg(flag).arg(path);
+    }
+    match &files.data {
         Some(data) => command.arg("--data").arg(node_dir(data, number)),
         None => command.arg("--in-memory"),
     };

@@ -1,12 +1,16 @@
 //! `orrery serve`.
 
-use std::{net::IpAddr, path::PathBuf};
+use std::{net::IpAddr, path::PathBuf, sync::Arc};
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use rustix::process::Signal;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    sync::Notify,
+};
 
+use super::security::SecurityArgs;
 use crate::{
     cli::args::AddressError,
     core::{
@@ -121,6 +125,8 @@ pub struct ServeArgs {
     /// Exit when standard input is closed, which means that the parent process is gone.
     #[arg(long, hide = true)]
     exit_with_stdin: bool,
+    #[command(flatten)]
+    security: SecurityArgs,
 }
 
 /// Size limits of keys and values.
@@ -232,6 +238,7 @@ pub fn run(mut args: ServeArgs) -> Result<bool> {
     }
     let mut options = Options::default();
     (options.max_memory, options.require_data) = (args.max_memory, args.require_data);
+    args.security.apply(&mut options)?;
     if args.data.is_none() && !args.in_memory {
         args.data = Some(options.pick_data_dir(DEFAULT_DATA_DIR.as_ref(), &peer)?);
     }
@@ -248,7 +255,7 @@ pub fn run(mut args: ServeArgs) -> Result<bool> {
         .build()
         .context("cannot start the async runtime")?;
     let exit = runtime.block_on(async {
-        survive_signals().context("cannot install signal handlers")?;
+        survive_signals(options.reload.clone()).context("cannot install signal handlers")?;
         let stop = stop(exit_with_stdin)?;
         server::serve_with(settings, options, stop, |address, node| {
             output.line(format!("ready client={address} peer={peer} node={node}").as_bytes());
@@ -321,8 +328,8 @@ fn settings(
     }
 }
 
-/// Handles the signals that would otherwise kill a node by accident.
-fn survive_signals() -> std::io::Result<()> {
+/// Handles the signals that would otherwise kill a node by accident. SIGHUP notifies `reload`.
+fn survive_signals(reload: Arc<Notify>) -> std::io::Result<()> {
     // The handler stays installed after the drop. A write beyond `ulimit -f` then fails with an error that names the
     // cause.
     drop(signal(SignalKind::from_raw(Signal::XFSZ.as_raw()))?);
@@ -330,7 +337,7 @@ fn survive_signals() -> std::io::Result<()> {
     let mut hangup = signal(SignalKind::hangup())?;
     tokio::spawn(async move {
         while hangup.recv().await.is_some() {
-            tracing::info!("received SIGHUP; nothing to reload");
+            reload.notify_one();
         }
     });
     Ok(())

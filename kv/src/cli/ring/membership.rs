@@ -14,7 +14,7 @@ use super::status::{MemberView, View};
 use crate::{
     cli::{
         args::{ChangeArgs, NodeArgs},
-        client::{Connection, error_message, print_diagnostic, print_line},
+        client::{AccessDenied, Connection, error_message, print_diagnostic, print_line},
     },
     core::types::NodeId,
     resp::codec::reply_parser::RespValue,
@@ -68,6 +68,7 @@ impl<'a> AdminClient<'a> {
                 PollResult::NotReady(error)
             }
             Ok(other) => bail!(error_message(other)),
+            Err(error) if error.is::<AccessDenied>() => return Err(error),
             Err(error) => PollResult::NotReady(format!("{error:#}")),
         })
     }
@@ -354,7 +355,7 @@ fn wait_until_settled(node: &mut AdminClient<'_>, timeout: Duration) -> Result<(
         ensure!(
             Instant::now() < until,
             "{} is not settled after {} s (--timeout); last status: {}",
-            node.args.connect,
+            node.args.connect.address(),
             timeout.as_secs(),
             reporter.last_line
         );

@@ -72,7 +72,7 @@ pub struct Filter<'a> {
     pub is_of_others: bool,
 }
 
-/// The name of the only user.
+/// The name of the default user.
 pub const USER: &str = "default";
 
 impl<'a> ClientCommand<'a> {
@@ -98,7 +98,12 @@ impl<'a> ClientCommand<'a> {
             },
             ClientSubcommand::Info => Self::Info,
             ClientSubcommand::List => Self::List(parse_list(args)?),
-            ClientSubcommand::Kill => return parse_kill(args),
+            ClientSubcommand::Kill => match parse_kill(args)? {
+                (_, Some(user)) if user != USER.as_bytes() => {
+                    return Err(CommandError::User(excerpt(user)));
+                }
+                (kill, _) => kill,
+            },
         })
     }
 }
@@ -138,11 +143,15 @@ fn parse_list(args: Args<'_>) -> Result<Filter<'_>, CommandError> {
     Ok(filter)
 }
 
-fn parse_kill(args: Args<'_>) -> Result<ClientCommand<'_>, CommandError> {
+/// Parses CLIENT KILL. Also returns its `USER` filter.
+pub(super) fn parse_kill(
+    args: Args<'_>,
+) -> Result<(ClientCommand<'_>, Option<&[u8]>), CommandError> {
+    let mut user = None;
     let (mut filter, mut skips_me, mut words) = (Filter::default(), true, args.from(2));
     if args.len() == 3 {
         filter.address = Some(args.get(2));
-        return Ok(ClientCommand::Kill { filter, skips_me: false, is_old: true });
+        return Ok((ClientCommand::Kill { filter, skips_me: false, is_old: true }, user));
     }
     while let Some(word) = words.next() {
         let value = words.next().ok_or(CommandError::Syntax)?;
@@ -158,9 +167,7 @@ fn parse_kill(args: Args<'_>) -> Result<ClientCommand<'_>, CommandError> {
         } else if is("LADDR") {
             filter.local = Some(value);
         } else if is("USER") {
-            if value != USER.as_bytes() {
-                return Err(CommandError::User(excerpt(value)));
-            }
+            user = Some(value);
         } else if is("SKIPME") && value.eq_ignore_ascii_case(b"yes") {
             skips_me = true;
         } else if is("SKIPME") && value.eq_ignore_ascii_case(b"no") {
@@ -169,5 +176,5 @@ fn parse_kill(args: Args<'_>) -> Result<ClientCommand<'_>, CommandError> {
             return Err(CommandError::Syntax);
         }
     }
-    Ok(ClientCommand::Kill { filter, skips_me, is_old: false })
+    Ok((ClientCommand::Kill { filter, skips_me, is_old: false }, user))
 }

@@ -1,7 +1,10 @@
 //! Command parsing: validates arguments, and turns them into a [`Command`].
 
+#[cfg(feature = "server")]
+pub(crate) mod access;
 pub mod client;
 pub mod cluster;
+mod hello;
 pub mod scan;
 pub mod slowlog;
 pub mod value_query;
@@ -229,7 +232,7 @@ impl<'a> Command<'a> {
             CommandId::Ping if args.len() > 2 => return Err(CommandError::Arity(entry.name)),
             CommandId::Ping => Command::Ping(args.from(1).next()),
             CommandId::Echo => Command::Echo(args.get(1)),
-            CommandId::Hello => return hello(args),
+            CommandId::Hello => return hello(entry, args),
             CommandId::Command => Command::Commands(CommandQuery::All),
             CommandId::CommandCount => Command::Commands(CommandQuery::Count),
             CommandId::CommandList => command_list(args)?,
@@ -372,27 +375,11 @@ fn mset<'a>(args: Args<'a>, limits: &Limits) -> Result<Command<'a>, CommandError
     Ok(Command::Mset((1..args.len()).step_by(2).map(pair).collect::<Result<_, _>>()?))
 }
 
-fn hello(args: Args<'_>) -> Result<Command<'_>, CommandError> {
-    let version = match args.from(1).next() {
-        None => None,
-        Some(version) => match integer(version) {
-            Ok(2) => Some(2),
-            Ok(3) => Some(3),
-            Ok(_) => return Err(CommandError::Protocol),
-            Err(_) => return Err(CommandError::NoProtocol),
-        },
-    };
-    let (mut options, mut name) = (args.from(2), None);
-    while let Some(option) = options.next() {
-        if option.eq_ignore_ascii_case(b"AUTH") {
-            return Err(CommandError::NoUsers);
-        }
-        name = options.next().filter(|_| option.eq_ignore_ascii_case(b"SETNAME"));
-        if name.is_none() {
-            return Err(CommandError::Hello(excerpt(option)));
-        }
-    }
-    Ok(Command::Hello(version, name))
+/// Parses a HELLO without credentials. The commands that share its id need a server's users.
+fn hello<'a>(entry: &CommandSpec, args: Args<'a>) -> Result<Command<'a>, CommandError> {
+    let hello = (entry.name == "hello").then(|| hello::parse_hello(args)).transpose()?;
+    let hello = hello.filter(|hello| hello.credentials.is_none()).ok_or(CommandError::NoUsers)?;
+    Ok(Command::Hello(hello.version, hello.name))
 }
 
 /// Returns the keys of the command that follows `COMMAND GETKEYS`.
@@ -405,9 +392,7 @@ fn keys_of(args: Args<'_>) -> Result<Vec<&[u8]>, CommandError> {
     if !entry.takes_count(words.len()) {
         return Err(CommandError::ArityToo);
     }
-    let index = |at: i8| usize::try_from(at).unwrap_or(words.len() - 1);
-    let range = index(keys.first)..=index(keys.last);
-    Ok(words[range].iter().copied().step_by(keys.step.into()).collect())
+    Ok(keys.indices(words.len()).map(|index| words[index]).collect())
 }
 
 fn consistency(args: Args<'_>) -> Result<Command<'_>, CommandError> {
@@ -653,8 +638,7 @@ mod tests {
         assert_eq!(error(&["HELLO", "4"]), "NOPROTO unsupported protocol version");
         assert_eq!(
             error(&["HELLO", "3", "AUTH", "default", "secret"]),
-            "ERR authentication is not supported: connect without a password, and restrict network access to trusted \
-             clients; nothing was done"
+            CommandError::NoUsers.to_string()
         );
     }
 }

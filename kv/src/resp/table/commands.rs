@@ -3,6 +3,7 @@
 //! For a command that Redis also has, the flags, categories, tips and key specifications are those of Redis 7.0.
 
 use super::{
+    access::{ACL, AUTH, HELLO_AUTH},
     common::{
         ADMIN, ALL_SHARDS_OK, ALL_SHARDS_SUM, EXPIRY_OPTIONS, FAST_CONNECTION, FAST_TRANSACTION,
         FLUSH_MODES, HANDSHAKE, KEY, LOADING_FLAGS, RANGE_ARGS, READS, READS_STRINGS, RING_FLAGS,
@@ -149,7 +150,7 @@ pub const COMMANDS: &[CommandSpec] = &[
         CommandId::Hello,
         "hello",
         -1,
-        "Select the protocol version, and optionally name the connection",
+        "Select the protocol version, and optionally authenticate and name the connection",
     )
     .redis("6.0.0", "connection")
     .with_flags(HANDSHAKE, FAST_CONNECTION, &[])
@@ -158,10 +159,13 @@ pub const COMMANDS: &[CommandSpec] = &[
         "block",
         &[
             Argument::new("protover", "integer"),
+            HELLO_AUTH,
             Argument::new("clientname", "string").after("SETNAME").optional(),
         ],
     )
     .optional()]),
+    AUTH,
+    ACL,
     CommandSpec::new(CommandId::Command, "command", -1, "Get array of command details")
         .redis("2.8.13", "server")
         .with_flags(LOADING_FLAGS, SLOW_CONNECTION, UNORDERED)

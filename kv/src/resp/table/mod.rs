@@ -1,6 +1,7 @@
-//! The command table: the single source for what the parser accepts, and for what COMMAND and HELP report. The entries
-//! are in `commands.rs` and `subcommands.rs`.
+//! The command table: the single source for what the parser accepts, what ACL rules select, and what COMMAND and HELP
+//! report. The entries are in `commands.rs`, `subcommands.rs` and `access.rs`.
 
+mod access;
 pub(super) mod commands;
 pub(super) mod common;
 pub mod introspection;

@@ -57,7 +57,7 @@ pub enum CommandId {
     Ping,
     /// `ECHO`
     Echo,
-    /// `HELLO`
+    /// `HELLO`, `AUTH`, and `ACL` with its subcommands.
     Hello,
     /// `COMMAND`
     Command,
@@ -334,6 +334,14 @@ impl CommandSpec {
     /// keys. All are zero if the command has no keys.
     pub fn key_positions(&self) -> (i64, i64, i64) {
         self.keys.map_or((0, 0, 0), |keys| (keys.first.into(), keys.last.into(), keys.step.into()))
+    }
+}
+
+impl Keys {
+    /// Iterates over the indices of the keys in a command of `count` arguments, which satisfies its arity.
+    pub(crate) fn indices(self, count: usize) -> impl Iterator<Item = usize> {
+        let index = |at: i8| usize::try_from(at).unwrap_or(count - 1);
+        (index(self.first)..=index(self.last)).step_by(self.step.into())
     }
 }
 

@@ -207,10 +207,6 @@ pub const UNSUPPORTED: &[UnsupportedGroup] = &[
         ],
     },
     UnsupportedGroup {
-        why: "authentication is not supported; restrict network access to trusted clients",
-        names: &["ACL", "AUTH"],
-    },
-    UnsupportedGroup {
         why: "replication is leaderless, and each node persists its data in its own journal",
         names: &[
             "BGREWRITEAOF",

@@ -16,6 +16,7 @@ use crate::{
         state::{
             ProcessState, Server,
             memory_limit::dataset_bytes,
+            security::denial_log::Reason,
             status::{Condition, Pressure},
         },
         stats::{ops_per_sec::SAMPLE_INTERVAL, process},
@@ -34,7 +35,7 @@ enum SectionWriter {
 }
 
 /// All sections in output order: Redis's first, under the names that its tools request, then Orrery's own.
-const SECTIONS: [Section; 12] = [
+const SECTIONS: [Section; 13] = [
     ("Server", SectionWriter::Process(server_section)),
     ("Clients", SectionWriter::Process(clients_section)),
     ("Memory", SectionWriter::Process(memory_section)),
@@ -44,6 +45,7 @@ const SECTIONS: [Section; 12] = [
     ("CPU", SectionWriter::Process(cpu_section)),
     ("Cluster", SectionWriter::Process(cluster_section)),
     ("Keyspace", SectionWriter::Node(keyspace_section)),
+    ("Security", SectionWriter::Process(security_section)),
     ("Node", SectionWriter::Node(node_section)),
     ("Peers", SectionWriter::Node(peers_section)),
     ("Branches", SectionWriter::Node(branches_section)),
@@ -154,6 +156,9 @@ fn stats_section(process: &ProcessState, lines: &mut Lines) {
     for (name, count) in process.outcomes.named() {
         lines.add(name, count);
     }
+    for (name, reason) in [("auth", Reason::Auth), ("cmd", Reason::Command), ("key", Reason::Key)] {
+        lines.add(&format!("acl_access_denied_{name}"), process.security.denials.total(reason));
+    }
     lines.add("log_lines_dropped", process.settings.lost_lines.count());
 }
 
@@ -181,6 +186,16 @@ fn keyspace_section(server: &Server, lines: &mut Lines) {
         let expires = super::cluster::expiring_keys(server);
         lines.add("db0", format_args!("keys={live},expires={expires},avg_ttl=0"));
     }
+}
+
+fn security_section(process: &ProcessState, lines: &mut Lines) {
+    let (security, (clients, peers)) = (&process.security, process.security.tls_modes());
+    lines.add("auth_required", u8::from(security.users().anonymous().is_none()));
+    lines.add("client_tls", clients);
+    lines.add("peer_tls", peers);
+    security.tls().expires_at().iter().for_each(|at| lines.add("certificate_expires_at", at));
+    security.reload_error().iter().for_each(|error| lines.add("reload_error", error));
+    process.exposure().iter().for_each(|gaps| lines.add("security_warning", gaps));
 }
 
 fn node_section(server: &Server, lines: &mut Lines) {

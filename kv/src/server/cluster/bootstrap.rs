@@ -17,8 +17,8 @@ use crate::{
             identity::{self, Identity},
             settings::Settings,
         },
-        net::dial,
-        platform::{JoinSet, TcpStream},
+        net::{dial, framing::is_tls_rejection},
+        platform::{JoinSet, TcpStream, Tls},
     },
     wire::{Purpose, Refusal, Welcome},
 };
@@ -99,10 +99,10 @@ fn others(ring: &Ring, me: Option<NodeId>) -> Vec<String> {
 /// # Errors
 ///
 /// Such a cluster is running.
-pub async fn check(identity: &Identity, before: &Recovered) -> Result<()> {
-    check_no_other_cluster(identity).await?;
+pub async fn check(tls: &Arc<Tls>, identity: &Identity, before: &Recovered) -> Result<()> {
+    check_no_other_cluster(tls, identity).await?;
     match before.ring() {
-        Some(ring) => check_previous_cluster_gone(ring, before.member()).await,
+        Some(ring) => check_previous_cluster_gone(tls, ring, before.member()).await,
         None => Ok(()),
     }
 }
@@ -113,18 +113,21 @@ pub async fn check(identity: &Identity, before: &Recovered) -> Result<()> {
 /// # Errors
 ///
 /// One of them belongs to another cluster, or speaks no common protocol version.
-async fn check_no_other_cluster(Identity { ring, me, .. }: &Identity) -> Result<()> {
+async fn check_no_other_cluster(
+    tls: &Arc<Tls>,
+    Identity { ring, me, .. }: &Identity,
+) -> Result<()> {
     let mut probes = JoinSet::new();
     for (address, at) in resolve_all(others(ring, Some(*me))).await? {
-        let (at, cluster) = (at.to_string(), ring.cluster());
+        let (tls, at, cluster) = (tls.clone(), at.to_string(), ring.cluster());
         probes.spawn(async move {
-            let reply = transport::greet(&at, Purpose::Form(cluster));
+            let reply = transport::greet(&tls, &address, &at, Purpose::Form(cluster));
             let reply = timeout(PROBE_TIMEOUT, reply).await;
             (reply, address)
         });
     }
     while let Some(found) = probes.join_next().await {
-        let (Ok(Ok((_, Welcome::Refused(refusal)))), address) = found? else { continue };
+        let (Ok(Ok(Welcome::Refused(refusal))), address) = found? else { continue };
         if let Refusal::Protocol(_) = refusal {
             bail!("{address} is already running, but its cluster id cannot be checked: {refusal}");
         }
@@ -145,12 +148,16 @@ async fn check_no_other_cluster(Identity { ring, me, .. }: &Identity) -> Result<
 /// # Errors
 ///
 /// One of them is running.
-async fn check_previous_cluster_gone(before: &Ring, me: Option<NodeId>) -> Result<()> {
+async fn check_previous_cluster_gone(
+    tls: &Arc<Tls>,
+    before: &Ring,
+    me: Option<NodeId>,
+) -> Result<()> {
     let mut probes = JoinSet::new();
     for (address, at) in resolve_all(others(before, me)).await? {
-        let (at, cluster) = (at.to_string(), before.cluster());
+        let (tls, at, cluster) = (tls.clone(), at.to_string(), before.cluster());
         probes.spawn(async move {
-            let reply = transport::greet(&at, Purpose::Form(cluster));
+            let reply = transport::greet(&tls, &address, &at, Purpose::Form(cluster));
             (timeout(PROBE_TIMEOUT, reply).await, address, at)
         });
     }
@@ -164,10 +171,15 @@ async fn check_previous_cluster_gone(before: &Ring, me: Option<NodeId>) -> Resul
                  bootstrap a second cluster. Retry once it has started"
             );
         }
-        if let Ok(Ok((_, Welcome::Refused(Refusal::Protocol(refusal))))) = &reply {
+        if let Ok(Ok(Welcome::Refused(Refusal::Protocol(refusal)))) = &reply {
             bail!("{address} is already running, but its cluster id cannot be checked: {refusal}");
         }
-        if let Ok(Ok((_, Welcome::Accepted(_)))) = reply {
+        if let Ok(Err(error)) = &reply
+            && is_tls_rejection(error)
+        {
+            bail!("{address} is already running, but its cluster id cannot be checked: {error}");
+        }
+        if let Ok(Ok(Welcome::Accepted(_))) = reply {
             bail!(
                 "{address} is a member of this process's previous cluster; refusing to bootstrap a second one. Start this \
                  process with --accept-loss and --join {address}. If that cluster has lost its majority, first remove the \

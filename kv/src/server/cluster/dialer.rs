@@ -7,10 +7,7 @@ use std::{future::poll_fn, sync::Arc, time::Duration};
 use anyhow::{Context as _, Result, anyhow};
 use bytes::BytesMut;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::{
-    io::AsyncWriteExt as _,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
 use super::handshake::{self, LinkReply};
@@ -20,9 +17,9 @@ use crate::{
     server::{
         net::{
             dial,
-            framing::{HANDSHAKE_TIMEOUT, read_frame},
+            framing::{self, HANDSHAKE_TIMEOUT, read_frame},
         },
-        platform::{TcpStream, set_peer_keepalive},
+        platform::{Stream, Tls},
         state::{Server, status::Status},
     },
     wire::{self, Greeting, PROTOCOL, Purpose, Refusal, Welcome},
@@ -30,12 +27,6 @@ use crate::{
 
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
-
-/// Sends frames without delay, and detects links that the network broke. A link works without these options too.
-pub fn set_options(stream: &TcpStream) {
-    let _ = stream.set_nodelay(true);
-    let _ = set_peer_keepalive(stream);
-}
 
 /// Runs a sender for each peer.
 pub async fn manage(server: Arc<Server>) {
@@ -137,36 +128,35 @@ impl<E: Into<anyhow::Error>> From<E> for DialError {
 
 /// An established outgoing link.
 struct Link {
-    stream: TcpStream,
+    stream: Stream,
     /// Bytes that followed the handshake.
     input: BytesMut,
     version: u16,
     status: Status,
 }
 
-/// Connects to a process and sends it a handshake in protocol 16. Returns the connection and the reply.
+/// Connects to the process that advertises `name`, at one of its addresses, and sends it a handshake in protocol 16.
 ///
 /// # Errors
 ///
 /// The process is unreachable, or its reply is missing or invalid.
-pub async fn greet(address: &str, purpose: Purpose) -> Result<(TcpStream, Welcome)> {
+pub async fn greet(tls: &Tls, name: &str, address: &str, purpose: Purpose) -> Result<Welcome> {
     let mut greeting = Vec::new();
     wire::encode(&Greeting::new(purpose), &mut greeting);
-    exchange(address, &greeting, &mut BytesMut::new()).await
+    let mut stream = dial::connect_peer(tls, name, address).await?;
+    exchange(&mut stream, &greeting, &mut BytesMut::new()).await
 }
 
 async fn exchange<Reply: Serialize + DeserializeOwned>(
-    address: &str,
+    stream: &mut Stream,
     greeting: &[u8],
     input: &mut BytesMut,
-) -> Result<(TcpStream, Reply)> {
-    let mut stream = dial::connect(address).await?;
-    set_options(&stream);
-    stream.write_all(greeting).await?;
-    let reply = timeout(HANDSHAKE_TIMEOUT, read_frame(&mut stream, input, wire::MAX_GREETING));
+) -> Result<Reply> {
+    framing::send(stream, greeting).await?;
+    let reply = timeout(HANDSHAKE_TIMEOUT, read_frame(stream, input, wire::MAX_GREETING));
     let reply = reply.await.context("handshake timed out")??;
     let reply = reply.ok_or_else(|| anyhow!("connection closed during the handshake"))?;
-    Ok((stream, wire::decode(&reply)?))
+    Ok(wire::decode(&reply)?)
 }
 
 /// Dials a peer at the newest version that both speak, and checks which process answers.
@@ -177,7 +167,9 @@ async fn connect(server: &Server, peer: NodeId, address: &str) -> Result<Link, D
     let (stream, input, reply) = loop {
         let (mut greeting, mut input) = (Vec::new(), BytesMut::new());
         handshake::encode_hello(version, links.hello(peer), links.lineage(), &mut greeting);
-        let (stream, reply) = exchange(address, &greeting, &mut input).await?;
+        let mut stream =
+            dial::connect_peer(&server.process.security.tls(), address, address).await?;
+        let reply = exchange(&mut stream, &greeting, &mut input).await?;
         match handshake::fallback(version, &reply) {
             Some(older) => version = older,
             None => break (stream, input, reply),
@@ -233,7 +225,7 @@ async fn send_all(
         }
         wire::encode_messages(&messages, &mut out);
         messages.clear();
-        if let Err(error) = stream.write_all(&out).await {
+        if let Err(error) = framing::send(&mut stream, &out).await {
             return error.into();
         }
         out.clear();

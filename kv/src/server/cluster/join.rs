@@ -9,10 +9,7 @@ use std::{
 
 use anyhow::{Result, anyhow};
 use bytes::BytesMut;
-use tokio::{
-    io::AsyncWriteExt as _,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use crate::{
@@ -24,10 +21,10 @@ use crate::{
         config::fatal::FatalError,
         net::{
             dial,
-            framing::{HANDSHAKE_TIMEOUT, read_frame},
+            framing::{HANDSHAKE_TIMEOUT, is_tls_rejection, read_frame, send},
         },
-        platform::JoinSet,
-        state::{Server, pending_joins::CANCELLATION_TTL},
+        platform::{JoinSet, Tls},
+        state::{ProcessState, Server, pending_joins::CANCELLATION_TTL},
     },
     wire::{self, Greeting, Join, Purpose, Refusal, Welcome},
 };
@@ -255,7 +252,8 @@ async fn check_address(ours: &str, theirs: &str) -> Result<(), Refusal> {
 pub enum JoinError {
     /// A final rejection: every member would reply the same.
     Refused(anyhow::Error),
-    /// The process is not a node, or belongs to another cluster or protocol version. It is not contacted again.
+    /// The process is not a node, belongs to another cluster or protocol version, or disagrees about TLS. It is not
+    /// contacted again.
     Incompatible(anyhow::Error),
     /// A transient failure: retry with this member or another.
     Other(anyhow::Error),
@@ -263,7 +261,10 @@ pub enum JoinError {
 
 impl<E: Into<anyhow::Error>> From<E> for JoinError {
     fn from(error: E) -> Self {
-        JoinError::Other(error.into())
+        match error.into() {
+            error if is_tls_rejection(&error) => JoinError::Incompatible(error),
+            error => JoinError::Other(error),
+        }
     }
 }
 
@@ -272,10 +273,14 @@ impl<E: Into<anyhow::Error>> From<E> for JoinError {
 /// # Errors
 ///
 /// A member rejects the join permanently, or no address belongs to a compatible node.
-pub async fn join_any(join: &Join, members: &[String]) -> Result<Arc<Ring>> {
+pub async fn join_any(
+    process: &Arc<ProcessState>,
+    join: &Join,
+    members: &[String],
+) -> Result<Arc<Ring>> {
     let mut attempts = JoinSet::new();
     for member in members.iter().filter(|member| **member != join.address) {
-        attempts.spawn(join_with_retries(join.clone(), member.clone()));
+        attempts.spawn(join_with_retries(process.clone(), join.clone(), member.clone()));
     }
     let mut error = anyhow!("--join lists only this process; pass the --peer address of a member");
     while let Some(result) = attempts.join_next().await {
@@ -292,10 +297,14 @@ pub async fn join_any(join: &Join, members: &[String]) -> Result<Arc<Ring>> {
     Err(error)
 }
 
-async fn join_with_retries(join: Join, member: String) -> Result<Arc<Ring>, JoinError> {
+async fn join_with_retries(
+    process: Arc<ProcessState>,
+    join: Join,
+    member: String,
+) -> Result<Arc<Ring>, JoinError> {
     let mut last_error = String::new();
     loop {
-        let error = match request_join(&join, &member).await {
+        let error = match request_join(&process.security.tls(), &join, &member).await {
             Ok(Some(ring)) => return Ok(ring),
             Ok(None) => {
                 "the join is not decided yet: another membership change is in progress, or too few members are up; \
@@ -315,12 +324,15 @@ async fn join_with_retries(join: Join, member: String) -> Result<Arc<Ring>, Join
 }
 
 /// Sends one join request to one member. Returns `None` if the join is not decided yet.
-pub async fn request_join(join: &Join, member: &str) -> Result<Option<Arc<Ring>>, JoinError> {
-    let mut stream = dial::connect(member).await?;
-    let _ = stream.set_nodelay(true);
+pub async fn request_join(
+    tls: &Tls,
+    join: &Join,
+    member: &str,
+) -> Result<Option<Arc<Ring>>, JoinError> {
+    let mut stream = dial::connect_peer(tls, member, member).await?;
     let mut out = Vec::new();
     wire::encode(&Greeting::new(Purpose::Join(join.clone())), &mut out);
-    stream.write_all(&out).await?;
+    send(&mut stream, &out).await?;
     let no_peer_port = || {
         JoinError::Incompatible(anyhow!(
             "{member} is not a peer port: --join takes the --peer addresses of members, not their client \
@@ -339,12 +351,12 @@ pub async fn request_join(join: &Join, member: &str) -> Result<Option<Arc<Ring>>
             // A client port waits for the end of a line. Send one, so that its reply reveals the mistake.
             Err(_) if reply_timeout == HANDSHAKE_TIMEOUT => {
                 reply_timeout = HANDSHAKE_TIMEOUT - Duration::from_millis(1);
-                stream.write_all(b"\r\nPING\r\n").await?;
+                send(&mut stream, b"\r\nPING\r\n").await?;
                 continue;
             }
             Err(_) => return Err(JoinError::Other(anyhow!("join request timed out"))),
             Ok(Err(error)) if error.is::<wire::WireError>() => return Err(no_peer_port()),
-            Ok(Err(error)) => return Err(JoinError::Other(error)),
+            Ok(Err(error)) => return Err(error.into()),
             Ok(Ok(None)) => {
                 return Err(JoinError::Other(anyhow!("connection closed by the member")));
             }

@@ -14,7 +14,7 @@ use tracing::{debug, warn};
 
 pub use super::dialer::{greet, manage};
 use super::{
-    dialer::{probe_clock, set_options},
+    dialer::probe_clock,
     handshake::{self, LinkReply},
     join,
 };
@@ -26,7 +26,7 @@ use crate::{
     node::{Batch, Outbox},
     server::{
         net::{
-            accept::Acceptor,
+            accept::{Acceptor, accept_peer},
             framing::{HANDSHAKE_TIMEOUT, read_frame, write_frame},
         },
         platform::{TcpListener, watch},
@@ -65,8 +65,13 @@ pub async fn listen(server: Arc<Server>, listener: Arc<TcpListener>) {
         };
         let (receiver, joins) = (server.clone(), joins.clone());
         server.spawn(async move {
-            set_options(&stream);
-            if let Err(error) = receive(&receiver, stream, permit, &joins).await {
+            let received = async {
+                let Some(io) = accept_peer(&receiver.process.security.tls(), stream).await? else {
+                    return Ok(());
+                };
+                receive(&receiver, io, permit, &joins).await
+            };
+            if let Err(error) = received.await {
                 let cause = cause(&error);
                 warn!(cause, %from, error = format!("{error:#}"), "closed peer connection");
             }

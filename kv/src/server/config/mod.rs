@@ -5,3 +5,4 @@ pub(super) mod fatal;
 pub(super) mod identity;
 pub(super) mod options;
 pub(super) mod settings;
+pub(super) mod tls_options;

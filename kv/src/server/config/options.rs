@@ -1,6 +1,11 @@
 //! Server options that extend [`Settings`](crate::server::Settings).
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::Arc};
+
+use tokio::sync::Notify;
+
+use super::tls_options::TlsOptions;
+use crate::secrets::Password;
 
 /// Options for [`serve_with`](crate::server::serve_with) and
 /// [`EmbeddedServer::start_with`](crate::server::EmbeddedServer::start_with).
@@ -16,6 +21,17 @@ pub struct Options {
     /// Fail at startup, and change nothing, unless the data directory holds a member's journal. Guards against a volume that
     /// is not mounted. The default is false.
     pub require_data: bool,
+    /// A file of users, in Redis's ACL syntax. `ACL LOAD` reads it again. Without one, which is the default, there is
+    /// only the user `default`, who may do everything.
+    pub acl_file: Option<PathBuf>,
+    /// A file with the password of the user `default`, on one line. The default is no password.
+    pub password_file: Option<PathBuf>,
+    /// TLS for clients and peers. The default is none.
+    pub tls: Option<TlsOptions>,
+    /// The password of the user `default`, unless there is a file.
+    pub(crate) password: Option<Password>,
+    /// Notified to reload the users and the certificates.
+    pub(crate) reload: Arc<Notify>,
     /// The data directory to use if another process has locked the configured one.
     pub(crate) fallback_data: Option<PathBuf>,
 }

@@ -3,7 +3,7 @@
 //! It accepts connections up to the limit, and keeps them open while no node is serving: during bootstrap, a join or a
 //! rejoin. They are served as soon as a node is ready.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{future::pending, io, sync::Arc, time::Duration};
 
 use tracing::warn;
 
@@ -13,11 +13,18 @@ use crate::{
     resp::error::MAX_CLIENTS_REACHED,
     server::{
         net::accept::{Acceptor, refuse},
-        platform::{TcpListener, TcpStream, set_client_keepalive},
+        platform::{Stream, TcpListener, TcpStream, set_client_keepalive},
         session::{Session, admission::Admission},
-        state::ProcessState,
+        state::{
+            ProcessState,
+            security::lobby::{Incoming, Ticket},
+        },
     },
 };
+
+/// A connection that has not authenticated after this time gives way to a new client, even while an operator's connection
+/// is free.
+const LOBBY_GRACE: Duration = Duration::from_secs(1);
 
 /// Counts a connection as open until dropped.
 struct ConnectionGuard(Arc<ProcessState>);
@@ -26,6 +33,16 @@ impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         self.0.open.fetch_sub(1, Ordering::Relaxed);
     }
+}
+
+/// A connection with its session.
+struct Opened {
+    /// Boxed, because the connection's future would otherwise reserve space for several copies.
+    session: Box<Session>,
+    socket: TcpStream,
+    admission: Admission,
+    /// Its place in the lobby, if it needs one.
+    ticket: Option<Ticket>,
 }
 
 impl ProcessState {
@@ -41,7 +58,7 @@ impl ProcessState {
                 _ = is_closed.wait_for(|is_closed| *is_closed) => return,
                 () = self.paused.notified() => pause_filter.close_stale(&self),
                 (stream, client) = acceptor.next() => match pause_filter.pauses_before(&self) {
-                    Some(pauses) => self.admit((stream, client), pauses),
+                    Some(pauses) => self.admit(Incoming { socket: stream, client, pauses }),
                     // Close without a reply: its requests may predate the pause, and its client may be gone.
                     None => drop(stream),
                 }
@@ -49,19 +66,21 @@ impl ProcessState {
         }
     }
 
-    fn admit(self: &Arc<Self>, (stream, client): (TcpStream, SocketAddr), pauses: u64) {
+    fn admit(self: &Arc<Self>, incoming: Incoming) {
         // The connection also works without these options.
-        let _ = stream.set_nodelay(true);
-        let _ = set_client_keepalive(&stream);
+        let _ = incoming.socket.set_nodelay(true);
+        let _ = set_client_keepalive(&incoming.socket);
         let guard = ConnectionGuard(self.clone());
         let already_open = self.open.fetch_add(1, Ordering::Relaxed);
         let free = self.operators.available_permits();
         let operators = self.settings.places.operators.saturating_sub(free);
         if already_open.saturating_sub(operators) < self.settings.places.clients {
-            let session = guard.0.session(Admission::Client, client, pauses);
-            tokio::spawn(async move { guard.0.run_connection(session, stream).await });
+            let first = self.open_session(Admission::Client, incoming, None);
+            tokio::spawn(async move { guard.0.run_connections(first).await });
             return;
         }
+        let min_age = if free > 0 { LOBBY_GRACE } else { Duration::ZERO };
+        let Some(incoming) = self.security.lobby.replace_oldest(incoming, min_age) else { return };
         self.rejected.fetch_add(1, Ordering::Relaxed);
         warn!(
             cause = "too many clients",
@@ -70,33 +89,62 @@ impl ProcessState {
             "rejected a client; --max-clients reached"
         );
         let Ok(permit) = self.operators.clone().try_acquire_owned() else {
-            return refuse(&stream, MAX_CLIENTS_REACHED);
+            return refuse(&incoming.socket, MAX_CLIENTS_REACHED);
         };
-        let session = guard.0.session(Admission::Operator, client, pauses);
+        let first = self.open_session(Admission::Operator, incoming, None);
         tokio::spawn(async move {
-            guard.0.run_connection(session, stream).await;
+            guard.0.run_connections(first).await;
             drop(permit);
         });
     }
 
-    /// Creates a session. It is boxed, because the connection's future would otherwise reserve space for several
-    /// copies.
-    fn session(
+    fn open_session(
         self: &Arc<Self>,
         admission: Admission,
-        client: SocketAddr,
-        pauses: u64,
-    ) -> Box<Session> {
-        Box::new(Session::new(self.clone(), admission).with_address(client).accepted_after(pauses))
+        incoming: Incoming,
+        ticket: Option<Ticket>,
+    ) -> Opened {
+        let Incoming { socket, client, pauses } = incoming;
+        let session =
+            Session::new(self.clone(), admission).with_address(client).accepted_after(pauses);
+        let mut session = Box::new(session);
+        Opened { ticket: session.enter_lobby(ticket), session, socket, admission }
     }
 
-    /// Serves a connection until it closes. I/O errors are not logged: clients often just disappear.
-    async fn run_connection(&self, mut session: Box<Session>, mut stream: TcpStream) {
-        let _ = self.serve(&mut session, &mut stream).await;
+    /// Serves a connection, and each one that replaces it in the lobby, on the same terms.
+    async fn run_connections(self: &Arc<Self>, mut opened: Opened) {
+        loop {
+            let Opened { mut session, socket, ticket, admission } = opened;
+            let replacement = async {
+                match ticket {
+                    Some(ticket) => ticket.replacement.await.ok(),
+                    None => pending().await,
+                }
+            };
+            opened = tokio::select! {
+                biased;
+                Some((incoming, ticket)) = replacement => self.open_session(admission, incoming, Some(ticket)),
+                () = self.run_connection(&mut session, socket) => return,
+            };
+        }
+    }
+
+    /// Serves a connection until it closes. Only handshake errors are logged: clients often just disappear.
+    async fn run_connection(&self, session: &mut Session, socket: TcpStream) {
+        let tls = self.security.tls();
+        // Boxed, because a handshake has a large state, which every connection's future would otherwise keep.
+        match Box::pin(session.await_handshake(tls.accept_client(socket))).await {
+            Some(Ok(mut stream)) => drop(self.serve(session, &mut stream).await),
+            Some(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => {
+                let client = session.connection.address_and_name().0;
+                warn!(cause = %error.kind(), client, %error, "closed a client connection in the TLS handshake");
+            }
+            Some(Err(_)) | None => {}
+        }
     }
 
     /// Waits until a node is serving, and then serves the connection for as long as that node runs.
-    async fn serve(&self, session: &mut Session, stream: &mut TcpStream) -> std::io::Result<()> {
+    async fn serve(&self, session: &mut Session, stream: &mut Stream) -> io::Result<()> {
         let mut is_closed = self.is_closed.subscribe();
         tokio::select! {
             biased;

@@ -22,7 +22,7 @@ use crate::{
         },
         host::timers::Timers,
         session::{Session, admission::Admission},
-        state::{ProcessState, Server},
+        state::{ProcessState, Server, security::Security},
     },
 };
 
@@ -89,11 +89,9 @@ pub(crate) fn first_of(
         node: config,
         clock_offset_ms: 0,
     };
-    let process = Arc::new(ProcessState::new(
-        settings,
-        &Options::default(),
-        SocketAddr::from(([127, 0, 0, 1], 0)),
-    ));
+    let (options, addresses) = (Options::default(), [SocketAddr::from(([127, 0, 0, 1], 0)); 2]);
+    let security = Security::load(&options, &settings)?;
+    let process = Arc::new(ProcessState::new(settings, &options, security, addresses));
     let (server, timers, _) =
         Server::new(process.clone(), Identity { ring, me: NodeId(1), instance: 1 }, None)?;
     server.set_serves(true);

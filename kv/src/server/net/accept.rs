@@ -3,13 +3,15 @@
 
 use std::{fs::File, future::poll_fn, io, net::SocketAddr, sync::Arc, task::Poll, time::Duration};
 
+use anyhow::{Context as _, Result};
 use rustix::io::Errno;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 
+use super::{dial::set_peer_options, framing::HANDSHAKE_TIMEOUT};
 use crate::{
     resp::codec::reply,
-    server::platform::{TcpListener, TcpStream},
+    server::platform::{Stream, TcpListener, TcpStream, Tls},
 };
 
 /// Delay after a failed accept. It is shorter if the spare descriptor could be used to reject the connection.
@@ -63,6 +65,19 @@ impl Acceptor {
         drop(accepted);
         self.spare = spare();
         is_rejected
+    }
+}
+
+/// Performs the TLS handshake of an incoming peer connection, if it has one. Returns `None` if the other side only checks
+/// that the port is open.
+pub async fn accept_peer(tls: &Tls, socket: TcpStream) -> Result<Option<Stream>> {
+    set_peer_options(&socket);
+    match timeout(HANDSHAKE_TIMEOUT, tls.accept_peer(socket))
+        .await
+        .context("handshake timed out")?
+    {
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
+        accepted => Ok(Some(accepted?)),
     }
 }
 

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use super::framing::HANDSHAKE_TIMEOUT;
-use crate::server::platform::{TcpStream, lookup_host};
+use crate::server::platform::{Stream, TcpStream, Tls, lookup_host, set_peer_keepalive};
 
 /// Time limit of a lookup. By default glibc tries three name servers twice, for 5 s each: a shorter limit would discard
 /// every answer for as long as the first name server is down.
@@ -67,6 +67,27 @@ pub async fn connect(address: &str) -> Result<TcpStream> {
         }
     }
     Err(last_error)
+}
+
+/// Connects to the peer that advertises `name`, with TLS if this node uses it. `address` is `name`, or an address that it
+/// resolves to.
+///
+/// # Errors
+///
+/// The peer is unreachable, or the TLS handshake fails.
+pub async fn connect_peer(tls: &Tls, name: &str, address: &str) -> Result<Stream> {
+    let socket = async || connect(address).await.inspect(set_peer_options);
+    let handshake = timeout(HANDSHAKE_TIMEOUT, tls.connect_peer(name, socket().await?));
+    match handshake.await.context("TLS handshake timed out")?? {
+        Some(stream) => Ok(stream),
+        None => socket().await.map(Stream::from),
+    }
+}
+
+/// Sends frames without delay, and detects links that the network broke. A link works without these options too.
+pub fn set_peer_options(stream: &TcpStream) {
+    let _ = stream.set_nodelay(true);
+    let _ = set_peer_keepalive(stream);
 }
 
 #[cfg(test)]

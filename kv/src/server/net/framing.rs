@@ -1,8 +1,11 @@
 //! Reading and writing frames of the peer protocol, during and after the handshake.
 
-use std::time::Duration;
+use std::{
+    io::{self, ErrorKind},
+    time::Duration,
+};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow};
 use bytes::{Buf as _, BytesMut};
 use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -16,10 +19,38 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 pub async fn write_frame(
     io: &mut (impl AsyncWrite + Unpin),
     value: &impl Serialize,
-) -> std::io::Result<()> {
+) -> io::Result<()> {
     let mut out = Vec::new();
     wire::encode(value, &mut out);
-    io.write_all(&out).await
+    send(io, &out).await
+}
+
+/// Writes bytes, and flushes them, because TLS may buffer some.
+pub async fn send(io: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    io.write_all(bytes).await?;
+    io.flush().await
+}
+
+/// Returns whether the other side and this node disagree about TLS or a certificate. Retrying does not help.
+pub fn is_tls_rejection(error: &anyhow::Error) -> bool {
+    let is_ours = |error: &io::Error| error.raw_os_error().is_none();
+    error
+        .downcast_ref()
+        .is_some_and(|error| is_ours(error) && error.kind() == ErrorKind::PermissionDenied)
+}
+
+/// Explains input that is not a valid frame, if it is a TLS alert or the start of a TLS handshake.
+fn explain(error: impl Into<anyhow::Error>, bytes: &[u8]) -> anyhow::Error {
+    let message = match bytes {
+        [0x15, 3, _, 0, 2, 2, _] => {
+            "the peer requires TLS; start this node with --tls-cert, --tls-key and --tls-ca"
+        }
+        [0x16, 3, 1..=4, _, _, 1, ..] => {
+            "the peer uses TLS, but this node does not (see --tls-cert and --peer-tls)"
+        }
+        _ => return error.into(),
+    };
+    io::Error::new(ErrorKind::PermissionDenied, message).into()
 }
 
 /// Reads the next frame, of at most `limit` bytes. Returns `None` if the peer closed the connection between frames.
@@ -29,7 +60,8 @@ pub async fn read_frame(
     limit: usize,
 ) -> Result<Option<BytesMut>> {
     loop {
-        if let Some((content, used)) = wire::frame_within(buffer, limit)? {
+        let frame = wire::frame_within(buffer, limit).map_err(|error| explain(error, buffer))?;
+        if let Some((content, used)) = frame {
             let header = used - content.len();
             let mut frame = buffer.split_to(used);
             frame.advance(header);
@@ -39,7 +71,12 @@ pub async fn read_frame(
         if io.read_buf(buffer).await? == 0 {
             match buffer.is_empty() {
                 true => return Ok(None),
-                false => bail!("connection closed in the middle of a frame"),
+                false => {
+                    return Err(explain(
+                        anyhow!("connection closed in the middle of a frame"),
+                        buffer,
+                    ));
+                }
             }
         }
     }

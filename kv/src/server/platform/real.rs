@@ -22,6 +22,7 @@ pub use tokio::{
 };
 use tracing::error;
 
+pub use super::real_tls::{Stream, Tls};
 pub use crate::journal::directory::Directory;
 use crate::{
     core::record::RecordRef,
@@ -172,6 +173,15 @@ pub fn disk_latency() -> Ready<()> {
 /// Reads a file under `/proc`. Returns an empty string on failure.
 pub fn read_proc(name: &str) -> String {
     std::fs::read_to_string(format!("/proc/{name}")).unwrap_or_default()
+}
+
+/// Fills a buffer from the operating system's secure generator.
+///
+/// # Errors
+///
+/// The generator is unavailable.
+pub fn fill_random(bytes: &mut [u8]) -> Result<()> {
+    getrandom::fill(bytes).map_err(anyhow::Error::msg)
 }
 
 /// Reads the wall clock.

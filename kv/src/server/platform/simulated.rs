@@ -17,6 +17,7 @@ use super::simulated_disk::JOURNAL_TARGET;
 pub use super::simulated_disk::{
     Directory, FsyncedBatch, fsynced, is_in_place, lose_power, synced_files,
 };
+pub use super::simulated_tls::{Stream, Tls};
 pub use crate::simnet::{JoinSet, TcpListener, TcpStream, lookup_host, wall_clock, watch};
 use crate::{
     core::{
@@ -43,6 +44,16 @@ pub fn set_peer_keepalive(_: &TcpStream) -> std::io::Result<()> {
 ///
 /// Never fails.
 pub fn set_client_keepalive(_: &TcpStream) -> std::io::Result<()> {
+    Ok(())
+}
+
+/// Fills a buffer from the seeded generator.
+///
+/// # Errors
+///
+/// Never fails.
+pub fn fill_random(bytes: &mut [u8]) -> Result<()> {
+    bytes.fill_with(madsim::rand::random);
     Ok(())
 }
 

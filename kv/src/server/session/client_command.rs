@@ -83,7 +83,7 @@ impl Session {
         self.connection.set_buffers(buffers);
     }
 
-    fn client_line(&self, connection: &Connection) -> String {
+    pub(super) fn client_line(&self, connection: &Connection) -> String {
         let held = self.process.memory.held_by(connection.id);
         connection.list_line(self.process.client_address, held)
     }

@@ -40,8 +40,14 @@ use crate::{
 /// Maximum number of a slot's keys from which RANDOMKEY picks.
 const RANDOM_KEY_SAMPLE: usize = 64;
 
+/// Maximum number of keys that RANDOMKEY and CLUSTER GETKEYSINSLOT examine for a user who may not read them all.
+const MAX_EXAMINED_KEYS: usize = 65_536;
+
 /// The error for FLUSHALL on a node that was started without `--allow-flush`.
 const FLUSH_DISABLED: &str = "ERR FLUSHALL and FLUSHDB are disabled because they delete every key in the cluster; start the node with --allow-flush";
+
+/// Redis's error for HELLO before a login.
+const HELLO_NOAUTH: &str = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time";
 
 /// Returns whether a command may visit all slots, all connections or thousands of keys. A session runs one such command
 /// per turn, so that a pipeline of them cannot monopolize the worker.
@@ -145,6 +151,9 @@ impl Session {
             Command::Client(command) => self.client(command),
             Command::RandomKey => self.random_key(),
             Command::Accepted => self.ok(),
+            Command::Cluster(ClusterCommand::Keys(slot, count)) if !self.auth.is_unrestricted() => {
+                self.readable_keys_in(slot, count)
+            }
             Command::Cluster(command) => {
                 let server = self.server().expect("admission requires a serving node");
                 self.reply_with(|out, dialect| {
@@ -169,6 +178,7 @@ impl Session {
                 self.connection.with_info(|info| (info.name, info.dialect) = Default::default());
                 self.pipeline.deadline = None;
                 self.multi = None;
+                self.log_out();
                 // RESET gets a reply after CLIENT REPLY OFF, but not after SKIP.
                 self.pipeline.is_muted &= self.reply_mode == ReplyMode::On;
                 self.reply_mode = ReplyMode::On;
@@ -286,6 +296,9 @@ impl Session {
     }
 
     fn hello(&mut self, version: Option<u8>, name: Option<&[u8]>) {
+        if self.auth.user().is_none() {
+            return self.refuse(&HELLO_NOAUTH);
+        }
         if let Some(Err(error)) = name.map(|name| self.set_name(name)) {
             return self.reply_with(|out, _| reply::error(out, &error));
         }
@@ -326,8 +339,13 @@ impl Session {
         let slots = (0..RING_SIZE).map(|slot| (first + u64::from(slot)) % u64::from(RING_SIZE));
         let slots = slots.map(|slot| Slot(u16::try_from(slot).expect("a slot fits in u16")));
         let mut keys = Some(slots).filter(|_| node.counts().1 > 0).into_iter().flatten();
+        let mut examined = 0;
         let keys = keys.find_map(|slot| {
-            Some(node.keys_in(slot, knob!(RANDOM_KEY_SAMPLE))).filter(|k| !k.is_empty())
+            let mut keys =
+                node.keys_in(slot, knob!(RANDOM_KEY_SAMPLE).min(MAX_EXAMINED_KEYS - examined));
+            examined += keys.len();
+            self.auth.hide_keys(&mut keys);
+            Some(keys).filter(|keys| !keys.is_empty())
         });
         let key = keys.map(|mut keys| {
             let index = usize::try_from(random >> 32).unwrap_or_default() % keys.len();
@@ -337,6 +355,15 @@ impl Session {
             Some(key) => reply::bulk(out, key.as_bytes()),
             None => reply::null(out, dialect),
         });
+    }
+
+    /// Runs CLUSTER GETKEYSINSLOT for a user who may not read every key.
+    fn readable_keys_in(&mut self, slot: Slot, count: usize) {
+        let server = self.server().expect("admission requires a serving node");
+        let mut keys = server.node.keys_in(slot, MAX_EXAMINED_KEYS);
+        self.auth.hide_keys(&mut keys);
+        let keys: Vec<&[u8]> = keys.iter().take(count).map(Key::as_bytes).collect();
+        self.reply_with(|out, _| reply::command(out, &keys));
     }
 
     /// Runs WAIT: replies with the number of other replicas known to have every acknowledged write of this connection.
@@ -365,7 +392,7 @@ impl Session {
         });
     }
 
-    fn ok(&mut self) {
+    pub(super) fn ok(&mut self) {
         self.reply_with(|out, _| reply::simple(out, "OK"));
     }
 

@@ -17,6 +17,7 @@ use crate::{
         ring::RING_SIZE,
         types::{Key, Slot, Value},
     },
+    node::io::delivery::SessionRequest,
     resp::{command::scan::Scan, glob::Pattern},
     server::state::Server,
 };
@@ -184,6 +185,36 @@ impl Session {
         };
         unsent.next = sequence.wrapping_add(1);
         sent.is_some()
+    }
+
+    fn send(&mut self, sequence: u32, request: Request, access: Access) {
+        self.pipeline.sent(sequence, request.key(), access);
+        if access == Access::Write {
+            self.note_write();
+        }
+        let handle = self.handle.as_mut().expect("admission requires a serving node");
+        handle.refresh_routes();
+        let node = &handle.server.node;
+        if let Some(versions) = &mut self.versions {
+            versions.sent(sequence, request.key(), node.epoch());
+        }
+        self.counters.forwarded += u64::from(handle.routes.is_forwarded(request.key()));
+        let id = SessionRequest { session: handle.session, sequence }.id();
+        node.request(&mut handle.batch, id, request);
+    }
+
+    pub(super) fn note_write(&mut self) {
+        let level = self.write_level;
+        self.weakest_write = Some(self.weakest_write.map_or(level, |one| one.weaker(level)));
+    }
+
+    /// Requests a page of a slot's keys.
+    fn send_list(&mut self, sequence: u32, slot: Slot, from: u32) {
+        let handle = self.handle.as_mut().expect("admission requires a serving node");
+        self.pipeline.sent_keyless();
+        self.did_bulk_work = true;
+        let id = SessionRequest { session: handle.session, sequence }.id();
+        handle.server.node.list(&mut handle.batch, id, slot, from);
     }
 
     fn send_read(&mut self, sequence: u32, key: Key) {

@@ -84,7 +84,7 @@ impl Session {
             && self.admission == Admission::Client
     }
 
-    /// Collects plain commands from offset `from`, up to the first that is not local or may exceed a limit.
+    /// Collects plain commands from offset `from`, up to the first that is not local, may exceed a limit or is denied.
     fn gather<'a>(&self, parser: &mut Parser, input: &'a [u8], from: usize) -> LocalBatch<'a> {
         let placeholder =
             LocalRequest { slot: Slot(0), key: &[], value: None, level: self.read_level };
@@ -93,12 +93,13 @@ impl Session {
             offsets: [from; MAX_BATCH + 1],
             count: 0,
         };
-        let Some(handle) = &self.handle else { return run };
+        let (Some(handle), Some(user)) = (&self.handle, self.auth.user()) else { return run };
         let (max_count, is_full) =
             (knob!(MAX_BATCH).min(self.max_in_flight()), handle.server.is_full());
         while run.count < max_count
             && let Some(plain) = parser.plain(&input[run.offsets[run.count]..])
             && plain.key.len() <= handle.limits.key
+            && user.may_get_or_set(plain.key, plain.value.is_some())
         {
             let level = match plain.value {
                 None => self.read_level,
@@ -189,7 +190,7 @@ impl Session {
                         Some(value) => Command::Set(key, Value::trusted(value), None),
                         None => Command::Get(key),
                     };
-                    self.run_one(Ok(command), range);
+                    self.run_one(command, range);
                 }
             }
         }

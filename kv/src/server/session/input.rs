@@ -1,6 +1,6 @@
 //! Session input: parses commands, and admits or rejects each one.
 
-use std::ops::Range;
+use std::{fmt, ops::Range};
 
 use bytes::BytesMut;
 use tracing::warn;
@@ -13,11 +13,16 @@ use crate::{
     core::{quorum::Level, types::Key},
     resp::{
         codec::{
+            args::Args,
             fast_path,
-            frame::{CommandTooLarge, FrameError, Parsed},
+            frame::{FrameError, Parsed},
             reply,
         },
-        command::{Command, client::ReplyMode},
+        command::{
+            Command,
+            access::AccessCommand,
+            client::{ClientCommand, ReplyMode},
+        },
         error::{CommandError, MAX_CLIENTS_REACHED},
         table::{Lookup, spec::CommandSpec},
     },
@@ -43,6 +48,12 @@ impl Session {
         let needs_input = stop == Stop::NeedsInput;
         if self.is_closing || self.input_ended || !needs_input && self.input.len() >= LARGE_READ {
             return false;
+        }
+        if self.auth.user().is_none() {
+            if !needs_input {
+                return false;
+            }
+            self.read_size = self.read_size.min(SMALL_READ);
         }
         if needs_input {
             self.shrink_buffers(self.read_size);
@@ -88,6 +99,7 @@ impl Session {
 
     /// Parses commands, and adds their requests to the batch.
     pub(super) fn run_commands(&mut self, used: &mut usize, at_once: &mut usize) -> Stop {
+        self.refresh_user();
         let mut parser = std::mem::take(&mut self.parser);
         let input = std::mem::take(&mut self.input);
         let mut last = None;
@@ -118,26 +130,25 @@ impl Session {
                         self.blocked = Some(size);
                         break Stop::NeedsReplies;
                     }
-                    match Command::parse(args, &self.limits()) {
-                        Ok(command) if self.must_wait(&command) => {
-                            self.blocked = Some(size);
-                            break Stop::NeedsReplies;
-                        }
-                        parsed => {
-                            *at_once += usize::from(self.run_one(parsed, *used..*used + size));
-                        }
-                    }
+                    let Some(is_immediate) = self.start(args, *used..*used + size) else {
+                        self.blocked = Some(size);
+                        break Stop::NeedsReplies;
+                    };
+                    *at_once += usize::from(is_immediate);
                     last = Some((*used, args.name_at()));
                     self.counters.commands += 1;
                     *used += size;
                 }
                 Ok(Parsed::Skipped(size, error)) => {
-                    self.refuse_oversized(&error);
+                    self.refuse_next(&error);
                     self.counters.commands += 1;
                     *used += size;
                 }
                 Ok(Parsed::Nothing(size)) => *used += size,
-                Ok(Parsed::Incomplete) => break Stop::NeedsInput,
+                Ok(Parsed::Incomplete) => {
+                    self.limit_unauthenticated(input.len() - *used);
+                    break Stop::NeedsInput;
+                }
                 Err(error) => self.protocol_error(&error),
             }
         };
@@ -174,33 +185,47 @@ impl Session {
         }
     }
 
-    /// Rejects a command that the parser skipped as too large.
-    fn refuse_oversized(&mut self, error: &CommandTooLarge) {
+    /// Rejects the next command without parsing it.
+    pub(super) fn refuse_next(&mut self, error: &impl fmt::Display) {
         self.apply_reply_mode();
         self.refuse(error);
     }
 
-    /// Runs the command at `range` of the input. Returns true if it sent no request.
-    pub(super) fn run_one(
-        &mut self,
-        parsed: Result<Command<'_>, CommandError>,
-        range: Range<usize>,
-    ) -> bool {
+    /// Checks, parses and runs the command at `range` of the input. Returns whether it sent no request, or `None` if it
+    /// must wait.
+    fn start(&mut self, args: Args<'_>, range: Range<usize>) -> Option<bool> {
+        if !self.auth.is_unrestricted() && self.deny(args) {
+            return Some(true);
+        }
+        // Only `run_one` passes a command to the slow log, so no password gets there, not even in a mistyped command.
+        match Command::parse(args, &self.limits()) {
+            Ok(Command::Client(ClientCommand::Kill { .. }))
+            | Err(CommandError::NoUsers | CommandError::User(_)) => {
+                match AccessCommand::parse(args) {
+                    Ok(command) if self.access_must_wait(&command) => return None,
+                    Ok(command) => {
+                        self.apply_reply_mode();
+                        self.run_access(command);
+                    }
+                    Err(error) => self.refuse_next(&error),
+                }
+            }
+            Ok(command) if self.must_wait(&command) => return None,
+            Ok(command) => return Some(self.run_one(command, range)),
+            Err(error) => self.refuse_next(&error),
+        }
+        Some(true)
+    }
+
+    /// Runs the command at `range` of the input, which the user may run. Returns true if it sent no request.
+    pub(super) fn run_one(&mut self, command: Command<'_>, range: Range<usize>) -> bool {
         let (number, before) = (self.pipeline.next_number(), self.pipeline.in_flight());
-        self.run_parsed(parsed);
+        self.apply_reply_mode();
+        self.admit(command);
         if self.pipeline.next_number() > number {
             self.timer.track(number, range);
         }
         self.pipeline.in_flight() == before
-    }
-
-    /// Runs a command, or replies with its parse error.
-    fn run_parsed(&mut self, parsed: Result<Command<'_>, CommandError>) {
-        self.apply_reply_mode();
-        match parsed {
-            Ok(command) => self.admit(command),
-            Err(error) => self.refuse(&error),
-        }
     }
 
     /// Returns whether a command with many requests is in flight.
@@ -225,7 +250,7 @@ impl Session {
     }
 
     /// Runs a command if the connection's admission, the node's state and the memory limit allow it.
-    fn admit(&mut self, command: Command<'_>) {
+    pub(super) fn admit(&mut self, command: Command<'_>) {
         match (admission::classify(&command), self.admission) {
             (CommandClass::Data | CommandClass::Connection, Admission::Operator) => {
                 self.refuse_connection()

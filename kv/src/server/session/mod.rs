@@ -5,6 +5,7 @@
 //! or SET that needs no other node takes the fast path (`fast_path.rs`).
 
 pub(super) mod admission;
+mod auth;
 mod client_command;
 pub(super) mod dispatch;
 pub(super) mod fanout;
@@ -33,10 +34,11 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 
 use self::{
     admission::Admission,
+    auth::state::Auth,
     guarantees::SessionVersions,
     node_handle::NodeHandle,
     pipeline::{
-        Access, Pipeline, ReplyKind,
+        Pipeline, ReplyKind,
         unsent::{MAX_IN_FLIGHT, UnsentRequests},
     },
     socket::{
@@ -50,9 +52,9 @@ use super::{
 };
 use crate::{
     core::{
-        env::{Reply, Request},
+        env::Reply,
         quorum::Level,
-        types::{Limits, RequestId, Slot},
+        types::{Limits, RequestId},
     },
     node::{Outbox, io::delivery::SessionRequest},
     resp::{
@@ -74,6 +76,7 @@ pub struct Session {
     /// The connection's entry in CLIENT LIST, shared with other sessions.
     pub(super) connection: Arc<Connection>,
     admission: Admission,
+    auth: Auth,
     memory: MemoryShare,
     /// The process's pause count when the connection was accepted. No command runs after the next pause.
     pause_count: u64,
@@ -137,6 +140,7 @@ pub(super) struct MultiState {
 
 impl Drop for Session {
     fn drop(&mut self) {
+        self.leave_lobby();
         self.process.connections.unregister(self.connection.id);
     }
 }
@@ -150,6 +154,7 @@ impl Session {
         Self {
             connection: process.connections.register(number, None),
             admission,
+            auth: Auth::new(&process.security),
             memory: process.memory.open(number),
             pause_count: process.pauses(),
             handle: process.serving().map(NodeHandle::open),
@@ -194,14 +199,16 @@ impl Session {
         self
     }
 
-    /// Starts to close the connection on request, or after a process pause, which leaves stale commands in the socket.
-    /// Commands in flight still get their replies.
+    /// Starts to close the connection on request, if it fails to log in, or after a process pause, which leaves stale
+    /// commands in the socket. Commands in flight still get their replies.
     fn check_closing(&mut self) {
         self.is_closing |= self.memory.must_drain();
         self.is_closing |= match &self.handle {
             Some(handle) => handle.server.node.check_for_pause() != handle.era,
             None => self.has_paused(),
         };
+        self.check_auth_deadline();
+        self.reject_tls_handshake();
     }
 
     /// Returns whether the process has paused since the connection was accepted.
@@ -245,8 +252,9 @@ impl Session {
             }
         };
         if self.pipeline.in_flight() > 0 {
-            // Cancel the requests of all sequence numbers.
+            // Cancel the requests of all sequence numbers, which are one more than a count can hold.
             self.cancel(0, u32::MAX);
+            self.cancel(u32::MAX, 1);
             self.run();
         }
         ended.map(drop)
@@ -273,6 +281,10 @@ impl Session {
             return linger(io).await.map(|()| false);
         }
         self.report_buffers();
+        if let Some(delay) = self.auth.delay.take() {
+            tokio::time::sleep(delay).await;
+            return Ok(true);
+        }
         if self.input.len() > input_len || self.is_unblocked(stop) {
             return Ok(true);
         }
@@ -294,7 +306,7 @@ impl Session {
         tokio::select! {
             biased;
             () = self.memory.close_requested() => return Ok(!self.memory.must_close()),
-            () = sleep_until(self.pipeline.due()) => {}
+            () = sleep_until(self.auth.deadline.or(self.pipeline.due())) => {}
             open = replies => {
                 self.is_closing |= !open;
             }
@@ -440,40 +452,13 @@ impl Session {
         if let (Some(versions), Some(handle)) = (&mut self.versions, &self.handle) {
             reply = versions.on_reply(sequence, reply, || handle.server.node.ring().epoch());
         }
+        if let Reply::Listed(keys, _) = &mut reply {
+            self.auth.hide_keys(keys);
+        }
         self.counters.count(&reply);
         if let Some(next) = self.pipeline.on_reply(sequence, reply) {
             self.send_follow_up(next);
         }
-    }
-
-    pub(super) fn send(&mut self, sequence: u32, request: Request, access: Access) {
-        self.pipeline.sent(sequence, request.key(), access);
-        if access == Access::Write {
-            self.note_write();
-        }
-        let handle = self.handle.as_mut().expect("admission requires a serving node");
-        handle.refresh_routes();
-        let node = &handle.server.node;
-        if let Some(versions) = &mut self.versions {
-            versions.sent(sequence, request.key(), node.epoch());
-        }
-        self.counters.forwarded += u64::from(handle.routes.is_forwarded(request.key()));
-        let id = SessionRequest { session: handle.session, sequence }.id();
-        node.request(&mut handle.batch, id, request);
-    }
-
-    fn note_write(&mut self) {
-        let level = self.write_level;
-        self.weakest_write = Some(self.weakest_write.map_or(level, |one| one.weaker(level)));
-    }
-
-    /// Requests a page of a slot's keys.
-    pub(super) fn send_list(&mut self, sequence: u32, slot: Slot, from: u32) {
-        let handle = self.handle.as_mut().expect("admission requires a serving node");
-        self.pipeline.sent_keyless();
-        self.did_bulk_work = true;
-        let id = SessionRequest { session: handle.session, sequence }.id();
-        handle.server.node.list(&mut handle.batch, id, slot, from);
     }
 
     /// Adds a reply that needs no request, after the replies to all earlier commands.

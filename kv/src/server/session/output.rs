@@ -4,7 +4,7 @@ use std::{
     future::poll_fn,
     io,
     pin::Pin,
-    task::{Poll, ready},
+    task::{Context, Poll, ready},
     time::Instant,
 };
 
@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{
     Session,
-    socket::{LARGE_READ, memory_or_close, next_replies},
+    socket::{LARGE_READ, memory_or_close, next_replies, sleep_until},
 };
 
 /// Bytes per read while a write is blocked.
@@ -22,8 +22,8 @@ const READ_CHUNK: usize = 16 * 1024;
 /// The result of one socket operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Transfer {
-    /// This many bytes were written.
-    Sent(usize),
+    /// This many bytes were written, and whether the output is now complete and flushed.
+    Sent(usize, bool),
     /// This many bytes were read. Zero means end of input.
     Received(usize),
 }
@@ -45,13 +45,14 @@ impl Session {
         &mut self,
         io: &mut (impl AsyncRead + AsyncWrite + Unpin),
     ) -> io::Result<bool> {
-        let mut sent = 0;
-        while sent < self.output.len() {
+        let (mut sent, mut is_sent) = (0, self.output.is_empty());
+        while !is_sent {
             self.memory.set_sending(true);
             let is_over_budget = self.memory.is_over_limit();
             // Stop reading from a killed client, which could otherwise stay connected by sending without reading.
             let is_killed = self.memory.is_closing();
             let may_read = !is_over_budget && !self.is_closing && !self.input_ended && !is_killed;
+            let may_read = may_read && self.auth.user().is_some();
             let input = may_read.then_some(&mut self.input);
             // Replies that arrive meanwhile count toward this client's memory. They go into a separate vector, because
             // polling with a non-empty one always returns at once.
@@ -67,13 +68,14 @@ impl Session {
                     self.memory.set_usage(self.memory_usage());
                     continue;
                 }
+                () = sleep_until(self.auth.deadline) => break,
                 () = memory_or_close(&mut self.memory, is_over_budget) => match self.memory.is_closing() {
                     true => break,
                     false => continue,
                 }
             };
             match transfer {
-                Transfer::Sent(size) => sent += size,
+                Transfer::Sent(size, is_complete) => (sent, is_sent) = (sent + size, is_complete),
                 Transfer::Received(size) => {
                     self.input_ended = size == 0;
                     self.input_capacity = self.input_capacity.max(self.input.capacity());
@@ -84,11 +86,25 @@ impl Session {
         self.memory.set_sending(false);
         // A request to close may have arrived meanwhile, and is signaled only once.
         self.is_closing |= self.memory.must_drain();
-        let is_sent = sent == self.output.len();
         self.output.clear();
         self.output.shrink_to(LARGE_READ);
         Ok(is_sent)
     }
+}
+
+/// Writes some of `output`. After the last byte, flushes what TLS has buffered.
+fn poll_send(
+    mut io: Pin<&mut impl AsyncWrite>,
+    cx: &mut Context<'_>,
+    output: &[u8],
+) -> Poll<io::Result<Transfer>> {
+    if output.is_empty() {
+        return io.poll_flush(cx).map_ok(|()| Transfer::Sent(0, true));
+    }
+    Poll::Ready(match ready!(io.as_mut().poll_write(cx, output))? {
+        0 => Err(io::ErrorKind::WriteZero.into()),
+        size => Ok(Transfer::Sent(size, size == output.len() && io.poll_flush(cx)?.is_ready())),
+    })
 }
 
 /// Writes some of `output`. While the write is blocked, reads into `input`, if given: many clients send an entire
@@ -99,10 +115,8 @@ async fn write_or_read(
     mut input: Option<&mut BytesMut>,
 ) -> io::Result<Transfer> {
     poll_fn(|cx| {
-        match Pin::new(&mut *io).poll_write(cx, output) {
-            Poll::Ready(Ok(0)) => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-            Poll::Ready(sent) => return Poll::Ready(sent.map(Transfer::Sent)),
-            Poll::Pending => {}
+        if let Poll::Ready(sent) = poll_send(Pin::new(&mut *io), cx, output) {
+            return Poll::Ready(sent);
         }
         let Some(input) = &mut input else { return Poll::Pending };
         let mut bytes = [0; READ_CHUNK];

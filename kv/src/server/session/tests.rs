@@ -7,10 +7,11 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use super::*;
 use crate::{
     core::{
+        env::Request,
         message::{Body, KeyAnswer, KeyRequest, Message},
         record::{Record, Version},
         time::{Micros, Timestamp},
-        types::{Key, NodeId, Value},
+        types::{Key, NodeId, Slot, Value},
     },
     node::config::NodeConfig,
     resp::{codec::reply, command::client::Filter},
@@ -400,7 +401,8 @@ fn reply_skip_covers_one_command_even_if_oversized() {
 fn hello_validates_all_options() {
     let (server, _) = first_of(1, 1);
     for (options, prefix) in [
-        ("SETNAME app AUTH default secret", "-ERR "),
+        ("SETNAME app AUTH nobody secret", "-WRONGPASS "),
+        ("SETNAME app AUTH default", "-ERR Syntax error in HELLO option 'AUTH'"),
         ("SETNAME app NOTHING", "-ERR Syntax error in HELLO option 'NOTHING'"),
         ("SETNAME", "-ERR Syntax error in HELLO option 'SETNAME'"),
         ("SETNAME one SETNAME two", "*14"),

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -36,6 +36,8 @@ pub struct Connection {
 pub struct ClientInfo {
     /// The name of the connection.
     pub name: String,
+    /// The user that it has authenticated as.
+    pub user: Option<String>,
     /// The name of the client's library, and its version.
     pub library: [String; 2],
     /// The last command, and when it arrived.
@@ -72,9 +74,10 @@ impl Connections {
     /// Registers a connection. The caller must call [`Self::unregister`] when it closes.
     pub fn register(&self, id: u64, address: Option<SocketAddr>) -> Arc<Connection> {
         let since = Instant::now();
-        let (name, library, dialect, buffers) = Default::default();
+        let (name, user, library, dialect, buffers) = Default::default();
         let last = ("NULL", since);
-        let info = Mutex::new(ClientInfo { name, library, last, dialect, buffers, output_peak: 0 });
+        let info =
+            Mutex::new(ClientInfo { name, user, library, last, dialect, buffers, output_peak: 0 });
         let connection = Arc::new(Connection { id, address, since, info });
         self.0.lock().insert(id, connection.clone());
         connection
@@ -122,6 +125,15 @@ impl Connection {
         (address.unwrap_or_default(), self.info.lock().name.clone())
     }
 
+    pub fn ip(&self) -> Option<IpAddr> {
+        self.address.map(|address| address.ip())
+    }
+
+    /// Returns whether the connection has this user. One that has not authenticated counts as the default user.
+    pub fn has_user(&self, name: &[u8]) -> bool {
+        self.info.lock().user.as_deref().unwrap_or(USER).as_bytes() == name
+    }
+
     /// Records the arrival of a command.
     pub fn record_command(&self, command: &'static str) {
         self.info.lock().last = (command, Instant::now());
@@ -137,12 +149,14 @@ impl Connection {
     pub fn list_line(&self, local: SocketAddr, held: usize) -> String {
         let ClientInfo {
             name,
+            user,
             library: [library, version],
             last: (command, at),
             dialect,
             buffers,
             output_peak,
         } = self.info.lock().clone();
+        let user = user.as_deref().unwrap_or(USER);
         let mut list_line = format!("id={} addr=", self.id);
         // Writing to a `String` cannot fail.
         let _ = match self.address {
@@ -162,7 +176,7 @@ impl Connection {
             " laddr={local} fd=-1 name={name} age={age} idle={idle} flags={flags} db=0 sub=0 psub=0 ssub=0 \
              multi={multi} qbuf={input} qbuf-free={input_free} argv-mem={arguments} multi-mem=0 \
              rbs={output_capacity} rbp={output_peak} obl={output} oll={queued_replies} omem={queued_bytes} \
-             tot-mem={held} events={events} cmd={command} user={USER} redir=-1 \
+             tot-mem={held} events={events} cmd={command} user={user} redir=-1 \
              resp={resp} lib-name={library} lib-ver={version}"
         );
         list_line

@@ -6,6 +6,7 @@ pub(super) mod duplicates;
 pub(super) mod memory_limit;
 pub(super) mod peer_links;
 pub(super) mod pending_joins;
+pub(super) mod security;
 pub(super) mod slot_map;
 pub(super) mod status;
 
@@ -27,6 +28,7 @@ use self::{
     memory_limit::MemoryLimit,
     peer_links::Links,
     pending_joins::PendingJoins,
+    security::Security,
     slot_map::SlotMap,
     status::{Condition, Pressure, Status},
 };
@@ -77,6 +79,9 @@ pub struct ProcessState {
     pub max_memory: u64,
     /// The address on which the process listens for clients.
     pub client_address: SocketAddr,
+    /// The address on which it listens for peers.
+    pub peer_address: SocketAddr,
+    pub security: Security,
     /// The outcomes of the requests of all connections.
     pub outcomes: Totals,
     /// Commands per second.
@@ -104,7 +109,12 @@ pub struct ProcessState {
 
 impl ProcessState {
     /// Creates the state of a process without connections.
-    pub fn new(settings: Settings, options: &Options, client_address: SocketAddr) -> Self {
+    pub fn new(
+        settings: Settings,
+        options: &Options,
+        security: Security,
+        [client_address, peer_address]: [SocketAddr; 2],
+    ) -> Self {
         let operators = Arc::new(Semaphore::new(settings.places.operators));
         let started = Instant::now();
         Self {
@@ -119,6 +129,8 @@ impl ProcessState {
             }),
             settings,
             client_address,
+            peer_address,
+            security,
             outcomes: Totals::default(),
             rate: Rate::default(),
             started,
@@ -144,6 +156,11 @@ impl ProcessState {
     /// Sets or clears the current membership.
     pub fn set_node(&self, server: Option<Arc<Server>>) {
         *self.node.lock() = server.map_or_else(Weak::new, |server| Arc::downgrade(&server));
+    }
+
+    /// Describes the protection that this process lacks, if it listens beyond loopback.
+    pub fn exposure(&self) -> Option<String> {
+        self.security.exposure(self.client_address, self.peer_address)
     }
 
     /// Returns the time since the process started.

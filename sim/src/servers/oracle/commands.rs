@@ -146,7 +146,8 @@ impl Oracle {
             Id::Reset => return self.reset(),
             Id::Quit => return vec![with(&[], Expect::Quit), self.invalid(spec).silent()],
             Id::Consistency => self.consistency(),
-            Id::Hello => self.hello(),
+            Id::Hello if spec.name == "hello" => self.hello(),
+            Id::Hello => access_command(spec),
             Id::ConfigGet => self.config_get(),
             Id::Ping | Id::Echo => with(&["a\r\nb"], Expect::Reply(bulk("a\r\nb"))),
             Id::Time => with(&[], Expect::Time),
@@ -346,6 +347,16 @@ impl Oracle {
             &["CONFIG", "GET", name],
             Expect::Reply(Reply::Array(vec![bulk(name), bulk(value)])),
         )
+    }
+}
+
+/// Generates AUTH or an ACL command, for a node without users. The AccessControl drill covers one that has some.
+fn access_command(spec: &CommandSpec) -> Step {
+    match spec.name {
+        "auth" => Step::ok(&["AUTH", "default", "anything"]),
+        "acl" | "acl|load" => Step::refused(&name(spec)),
+        "acl|whoami" => Step::new(&name(spec), Expect::Reply(bulk("default"))),
+        _ => Step::new(&name(spec), Expect::Success),
     }
 }
 

@@ -24,7 +24,7 @@ use super::format::BackupDir;
 use crate::{
     cli::{
         args::NodeArgs,
-        client::{Connection, Progress, error_message, print_line},
+        client::{AccessDenied, Connection, Progress, error_message, print_line},
     },
     core::{
         quorum::Level,
@@ -255,7 +255,9 @@ impl Restore<'_> {
             }
             match result {
                 Ok(()) => {}
-                Err(RestoreError::Transient(_)) if last_progress.elapsed() <= timeout => {
+                Err(RestoreError::Transient(error))
+                    if last_progress.elapsed() <= timeout && !error.is::<AccessDenied>() =>
+                {
                     std::thread::sleep(RETRY_DELAY)
                 }
                 Err(RestoreError::Transient(error))

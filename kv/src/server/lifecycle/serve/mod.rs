@@ -1,6 +1,7 @@
 //! The main loop of a server process, which runs one membership after another.
 
 mod data_dir;
+mod reload;
 mod startup;
 
 use std::{
@@ -30,9 +31,12 @@ use crate::{
             settings::{Ended, Settings, Start},
         },
         host::timers::Timers,
-        net::framing::{HANDSHAKE_TIMEOUT, read_frame, write_frame},
-        platform::{JoinSet, TcpListener, TcpStream, blocking, raise_backlog},
-        state::{ProcessState, Server},
+        net::{
+            accept::accept_peer,
+            framing::{HANDSHAKE_TIMEOUT, read_frame, write_frame},
+        },
+        platform::{JoinSet, TcpListener, TcpStream, Tls, blocking, raise_backlog},
+        state::{ProcessState, Server, security::Security},
         storage::data_dir::{DataDir, OpenJournal},
     },
     wire::{self, Join, Refusal, Welcome},
@@ -60,7 +64,8 @@ pub async fn serve(
 ///
 /// # Errors
 ///
-/// As for [`serve`]. Also fails if [`Options::require_data`] is set and there is no journal.
+/// As for [`serve`]. Also fails if [`Options::require_data`] is set and there is no journal, or if an ACL
+/// file, a password file or a certificate is invalid.
 pub async fn serve_with(
     settings: Settings,
     options: Options,
@@ -68,6 +73,8 @@ pub async fn serve_with(
     mut ready: impl FnMut(SocketAddr, NodeId),
 ) -> Result<Ended> {
     let mut stop = std::pin::pin!(stop);
+    let (task_options, task_settings) = (options.clone(), settings.clone());
+    let security = blocking(move || Security::load(&task_options, &task_settings)).await?;
     let formed = tokio::select! {
         biased;
         formed = first_ring(&settings, &options) => formed?,
@@ -81,13 +88,14 @@ pub async fn serve_with(
     })?;
     raise_backlog(&peer_listener)?;
     raise_backlog(&client_listener)?;
-    let client_address = client_listener.local_addr()?;
+    let addresses = [client_listener.local_addr()?, peer_listener.local_addr()?];
     // After the ports: a second start of a running node fails there, and does not move on to another directory.
     let (mut settings, task_options) = (settings, options.clone());
     let take = move || data_dir::lock(&mut settings, &task_options).map(|dir| (dir, settings));
     let (dir, settings) = blocking(take).await?;
     let peer_listener = Arc::new(peer_listener);
-    let process = Arc::new(ProcessState::new(settings, &options, client_address));
+    let process = Arc::new(ProcessState::new(settings, &options, security, addresses));
+    tokio::spawn(reload::run(process.clone(), options.reload.clone()));
     let listener_task = tokio::spawn(process.clone().listen(client_listener));
     tokio::spawn(info::sample_ops_per_sec(Arc::downgrade(&process)));
     tokio::spawn(watchdog::run(Arc::downgrade(&process)));
@@ -138,9 +146,10 @@ async fn run_memberships(
     // A process without records of that cluster may join any other.
     let mut cluster = salvaged.cluster.filter(|_| salvaged.records.counts().0 > 0);
     if let (Some(identity), None) = (&next, &open_journal) {
+        let tls = process.security.tls();
         tokio::select! {
             biased;
-            checked = bootstrap::check(identity, &salvaged.records) => checked?,
+            checked = bootstrap::check(&tls, identity, &salvaged.records) => checked?,
             () = &mut stop => return Ok(Ended::Drained),
         }
     }
@@ -158,8 +167,15 @@ async fn run_memberships(
                     settings.advertised_client_address(process.client_address),
                     cluster,
                 );
-                let joined =
-                    join_as_new_member(&join, &known, dir, records, &peer_listener, stop.as_mut());
+                let joined = join_as_new_member(
+                    process,
+                    &join,
+                    &known,
+                    dir,
+                    records,
+                    &peer_listener,
+                    stop.as_mut(),
+                );
                 let Some(joined) = joined.await? else { return Ok(Ended::Drained) };
                 joined
             }
@@ -224,6 +240,7 @@ async fn reload_records(dir: Option<&DataDir>, settings: &Settings) -> Result<Sa
 /// Joins a cluster as a new member, with the records of the previous membership. Returns `None` if `stop` completes
 /// first.
 async fn join_as_new_member(
+    process: &Arc<ProcessState>,
     join: &Join,
     known: &[String],
     dir: Option<&DataDir>,
@@ -241,8 +258,8 @@ async fn join_as_new_member(
     let joined = tokio::select! {
         biased;
         () = &mut stop => None,
-        joined = request_membership(join, known) => Some(joined),
-        never = reject_handshakes(peers) => match never {},
+        joined = request_membership(process, join, known) => Some(joined),
+        never = reject_handshakes(&process.security, peers) => match never {},
     };
     let is_ours = |identity: Identity| origin.check(&identity.ring).map(|()| identity);
     match (joined.map(|joined| joined.and_then(is_ours)).transpose(), dir.zip(staged)) {
@@ -263,7 +280,7 @@ async fn join_as_new_member(
 
 /// Rejects all handshakes while this process is not in a ring. Members connect to check that it is reachable, and other
 /// new processes may try to join through it.
-async fn reject_handshakes(peers: &TcpListener) -> Infallible {
+async fn reject_handshakes(security: &Security, peers: &TcpListener) -> Infallible {
     let mut handshakes = JoinSet::new();
     loop {
         tokio::select! {
@@ -271,7 +288,7 @@ async fn reject_handshakes(peers: &TcpListener) -> Infallible {
             Some(_) = handshakes.join_next() => {}
             accepted = peers.accept() => match accepted {
                 Ok((stream, _)) if handshakes.len() < MAX_REJECTED_HANDSHAKES => {
-                    handshakes.spawn(timeout(HANDSHAKE_TIMEOUT, reject_handshake(stream)));
+                    handshakes.spawn(timeout(HANDSHAKE_TIMEOUT, reject_handshake(security.tls(), stream)));
                 }
                 Ok(_) => {}
                 Err(_) => sleep(Duration::from_millis(100)).await,
@@ -283,7 +300,8 @@ async fn reject_handshakes(peers: &TcpListener) -> Infallible {
 /// Maximum number of handshakes being rejected at a time.
 const MAX_REJECTED_HANDSHAKES: usize = 16;
 
-async fn reject_handshake(mut peer: TcpStream) {
+async fn reject_handshake(tls: Arc<Tls>, socket: TcpStream) {
+    let Ok(Some(mut peer)) = accept_peer(&tls, socket).await else { return };
     let greeting = read_frame(&mut peer, &mut BytesMut::new(), wire::MAX_GREETING).await;
     if let Ok(Some(_)) = greeting {
         let _ = write_frame(&mut peer, &Welcome::Refused(Refusal::NotAMember)).await;
@@ -323,9 +341,13 @@ fn join_addresses(server: &Server, before: Vec<String>) -> Vec<String> {
 }
 
 /// Joins a cluster as a new member, through any of `members`.
-async fn request_membership(join: &Join, members: &[String]) -> Result<Identity> {
+async fn request_membership(
+    process: &Arc<ProcessState>,
+    join: &Join,
+    members: &[String],
+) -> Result<Identity> {
     info!(members = %members.join(","), "requesting to join");
-    let ring = join::join_any(join, members).await?;
+    let ring = join::join_any(process, join, members).await?;
     identity(ring, join.instance)
 }
 

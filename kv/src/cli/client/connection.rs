@@ -1,0 +1,187 @@
+//! The blocking RESP connection that all commands share.
+
+use std::{
+    io::{self, ErrorKind, Read, Write},
+    net::{TcpStream, ToSocketAddrs as _},
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use bytes::{Buf as _, BytesMut};
+use rustix::net::sockopt;
+use rustls::ClientConnection;
+
+use crate::{
+    cli::args::ConnectArgs,
+    resp::codec::{reply, reply_parser::RespValue},
+    tls::{Connector, server_name},
+};
+
+/// Timeout for connecting, sending and receiving. Longer than the node's own request timeout.
+const IO_TIMEOUT: Duration = Duration::from_secs(5);
+/// Bytes per socket read.
+const READ_BYTES: usize = 64 * 1024;
+
+/// A node has rejected the credentials or the certificate, or the command cannot use its own. Nothing was applied, and
+/// retrying does not help.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct AccessDenied(String);
+
+pub struct Connection {
+    socket: TcpStream,
+    tls: Option<(ClientConnection, Connector)>,
+    /// Received bytes that are not parsed yet.
+    input: BytesMut,
+    /// Whether the server has replied before, which shows that this is a node's client port.
+    has_replied: bool,
+}
+
+/// Both directions of a connection.
+trait Duplex: Read + Write {}
+impl<T: Read + Write> Duplex for T {}
+
+impl Connection {
+    /// Connects to the node that the arguments name.
+    pub fn connect(args: &ConnectArgs) -> Result<Self> {
+        Self::connect_to(args, args.address())
+    }
+
+    /// Connects to a node's client address, with the credentials in the arguments.
+    pub fn connect_to(args: &ConnectArgs, address: &str) -> Result<Self> {
+        let credentials = args.credentials().map_err(|error| AccessDenied(format!("{error:#}")))?;
+        let mut socket = dial(address)?;
+        let tls = credentials.tls.clone().map(|connector| -> Result<_> {
+            let mut session =
+                ClientConnection::new(connector.config.clone(), server_name(address)?)?;
+            let handshake = session.complete_io(&mut socket);
+            handshake
+                .map_err(|error| explain(connector.files.explain_handshake(error).into(), true))?;
+            Ok((session, connector))
+        });
+        let tls =
+            tls.transpose().with_context(|| format!("TLS handshake with {address} failed"))?;
+        let mut connection = Self { socket, tls, input: BytesMut::new(), has_replied: false };
+        if let Some(auth) = &credentials.auth {
+            connection.send(auth)?;
+            if let RespValue::Error(error) = connection.next_reply()? {
+                bail!(error);
+            }
+        }
+        Ok(connection)
+    }
+
+    /// Sends a command and returns its reply.
+    pub fn request(&mut self, command: &[impl AsRef<[u8]>]) -> Result<RespValue> {
+        let mut answers = self.pipeline(&[command])?;
+        Ok(answers.pop().expect("one reply per command"))
+    }
+
+    /// Pipelines commands and returns their replies, in order.
+    pub fn pipeline<W: AsRef<[u8]>>(
+        &mut self,
+        commands: &[impl AsRef<[W]>],
+    ) -> Result<Vec<RespValue>> {
+        let mut out = Vec::new();
+        commands.iter().for_each(|command| reply::command(&mut out, command.as_ref()));
+        self.send(&out)?;
+        commands.iter().map(|_| self.next_reply()).collect()
+    }
+
+    fn with_stream<T>(
+        &mut self,
+        call: impl FnOnce(&mut dyn Duplex) -> io::Result<T>,
+    ) -> io::Result<T> {
+        match &mut self.tls {
+            Some((session, connector)) => call(&mut rustls::Stream::new(session, &mut self.socket))
+                .map_err(|error| connector.files.explain(error)),
+            None => call(&mut self.socket),
+        }
+    }
+
+    fn send(&mut self, bytes: &[u8]) -> Result<()> {
+        let sent = self.with_stream(|stream| stream.write_all(bytes).and_then(|()| stream.flush()));
+        sent.context("failed to send the command")
+    }
+
+    fn next_reply(&mut self) -> Result<RespValue> {
+        let has_replied = std::mem::replace(&mut self.has_replied, true);
+        let reply = self.read_reply().map_err(|error| {
+            // Zero linger discards unsent data on close: a write must not reach the node after this process has exited.
+            let _ = sockopt::set_socket_linger(&self.socket, Some(Duration::ZERO));
+            explain(error, has_replied)
+        })?;
+        let RespValue::Error(error) = &reply else { return Ok(reply) };
+        bail!(AccessDenied(match error.split(' ').next() {
+            Some("NOAUTH") =>
+                format!("{error} Pass --password-file or set ORRERY_PASSWORD, and --user"),
+            Some("WRONGPASS") =>
+                format!("{error} Check --user, and --password-file or ORRERY_PASSWORD"),
+            Some("NOPERM") => error.clone(),
+            _ => return Ok(reply),
+        }))
+    }
+
+    fn read_reply(&mut self) -> Result<RespValue> {
+        loop {
+            if let Some((answer, size)) = RespValue::read(&self.input)? {
+                self.input.advance(size);
+                return Ok(answer);
+            }
+            let (filled, mut input) = (self.input.len(), std::mem::take(&mut self.input));
+            input.resize(filled + READ_BYTES, 0);
+            let read = self.with_stream(|stream| stream.read(&mut input[filled..]));
+            input.truncate(filled + *read.as_ref().unwrap_or(&0));
+            self.input = input;
+            match read {
+                // A socket with a timeout reports this after SIGSTOP and SIGCONT, even without a signal handler.
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
+                    bail!("connection closed")
+                }
+                read => ensure!(read? > 0, "connection closed"),
+            }
+        }
+    }
+}
+
+fn dial(address: &str) -> Result<TcpStream> {
+    let addresses =
+        address.to_socket_addrs().with_context(|| format!("cannot resolve {address}"))?;
+    // A hostname such as localhost may resolve to several addresses.
+    let mut result = Err(anyhow!("cannot resolve {address}"));
+    for socket_address in addresses {
+        result =
+            TcpStream::connect_timeout(&socket_address, IO_TIMEOUT).map_err(anyhow::Error::from);
+        if result.is_ok() {
+            break;
+        }
+    }
+    let socket = result.with_context(|| {
+        format!("cannot connect to {address}; is the node running? (see --connect)")
+    })?;
+    socket.set_read_timeout(Some(IO_TIMEOUT))?;
+    socket.set_write_timeout(Some(IO_TIMEOUT))?;
+    // A command follows the last message of a TLS handshake at once.
+    socket.set_nodelay(true)?;
+    Ok(socket)
+}
+
+/// Explains why there is no reply.
+fn explain(error: anyhow::Error, has_replied: bool) -> anyhow::Error {
+    match error.downcast_ref::<io::Error>().map(io::Error::kind) {
+        Some(ErrorKind::WouldBlock | ErrorKind::TimedOut) => anyhow!(
+            "the node did not reply within {} s; it may be starting, paused or overloaded",
+            IO_TIMEOUT.as_secs()
+        ),
+        Some(ErrorKind::PermissionDenied) => AccessDenied(error.to_string()).into(),
+        Some(ErrorKind::Unsupported) => error,
+        Some(ErrorKind::ConnectionReset) => {
+            error.context("the node closed the connection: it was paused or has exited; try again")
+        }
+        _ if has_replied => error.context("no reply from the node"),
+        _ => error.context(
+            "no valid reply; --connect needs a node's client address, not its peer address",
+        ),
+    }
+}

@@ -1,0 +1,108 @@
+//! The security flags of `orrery serve`, and the files with which `orrery dev --secure` sets them.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use data_encoding::HEXLOWER;
+
+use super::certs::{Authority, DEFAULT_DAYS, LOOPBACK, Subject, write_private};
+use crate::{
+    cli::args::{PASSWORD_VARIABLE, password_from_environment},
+    resp::acl::Users,
+    secrets::Password,
+    server::{Options, TlsMode, TlsOptions},
+};
+
+#[derive(Args)]
+#[command(next_help_heading = "Security")]
+pub struct SecurityArgs {
+    /// File of users, in Redis's ACL syntax. SIGHUP reloads it, and the other files here.
+    #[arg(long, value_name = "FILE")]
+    acl_file: Option<PathBuf>,
+    /// File with the password of the default user [default: the variable ORRERY_PASSWORD, or no password]
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    /// Certificate of this node, in PEM format, which must name its advertised hosts. Enables TLS. `orrery certs` creates
+    /// one.
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    tls_cert: Option<PathBuf>,
+    /// Private key of the certificate.
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    tls_key: Option<PathBuf>,
+    /// CAs of the cluster. Only nodes with a certificate from one of them can be peers.
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    tls_ca: Option<PathBuf>,
+    /// Require of each TLS client a certificate from one of these CAs.
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    tls_client_ca: Option<PathBuf>,
+    /// TLS on the client port [default: required, with --tls-cert]
+    #[arg(long, value_name = "MODE", value_enum, requires = "tls_cert")]
+    client_tls: Option<TlsMode>,
+    /// Mutual TLS between peers [default: required, with --tls-cert]
+    #[arg(long, value_name = "MODE", value_enum, requires = "tls_cert")]
+    peer_tls: Option<TlsMode>,
+}
+
+impl SecurityArgs {
+    /// Copies the flags, and the password in the environment, to a server's options.
+    pub fn apply(&self, options: &mut Options) -> Result<()> {
+        (options.acl_file, options.password_file) =
+            (self.acl_file.clone(), self.password_file.clone());
+        let password = password_from_environment().filter(|_| self.password_file.is_none());
+        let password = password.map(Password::new).transpose();
+        options.password = password.with_context(|| format!("cannot use {PASSWORD_VARIABLE}"))?;
+        options.tls =
+            self.tls_cert.clone().zip(self.tls_key.clone()).map(|(cert, key)| TlsOptions {
+                cert,
+                key,
+                ca: self.tls_ca.clone(),
+                client_ca: self.tls_client_ca.clone(),
+                clients: self.client_tls.unwrap_or_default(),
+                peers: self.peer_tls.unwrap_or_default(),
+            });
+        Ok(())
+    }
+}
+
+/// The only user of a new development cluster.
+pub(super) const DEV_USER: &str = "admin";
+
+/// The files of a development cluster, which all its nodes share.
+pub(super) struct DevSecurity {
+    pub(super) ca: PathBuf,
+    pub(super) password_file: PathBuf,
+    cert: PathBuf,
+    key: PathBuf,
+    acl_file: PathBuf,
+}
+
+impl DevSecurity {
+    /// Creates the files that a directory lacks, and renews the certificate.
+    pub(super) fn create(dir: &Path) -> Result<Self> {
+        let authority = Authority::open(dir)?;
+        let (cert, key) = authority.issue(Subject::Node(LOOPBACK), DEFAULT_DAYS)?;
+        let (password_file, acl_file) = (dir.join("password"), dir.join("users.acl"));
+        if !password_file.exists() || !acl_file.exists() {
+            let mut bytes = [0; 32];
+            getrandom::fill(&mut bytes).map_err(anyhow::Error::msg)?;
+            let password = HEXLOWER.encode(&bytes);
+            let users = Users::parse(&format!(
+                "user default off\nuser {DEV_USER} on >{password} ~* +@all"
+            ))?;
+            write_private(&acl_file, &users.lines().map(|line| line + "\n").collect::<String>())?;
+            write_private(&password_file, &(password + "\n"))?;
+        }
+        Ok(Self { ca: authority.cert, password_file, cert, key, acl_file })
+    }
+
+    /// Returns the flags of `orrery serve`.
+    pub(super) fn flags(&self) -> [(&'static str, &Path); 4] {
+        [
+            ("--tls-ca", &self.ca),
+            ("--tls-cert", &self.cert),
+            ("--tls-key", &self.key),
+            ("--acl-file", &self.acl_file),
+        ]
+    }
+}

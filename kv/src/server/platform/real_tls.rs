@@ -1,0 +1,213 @@
+//! TLS on a node's ports. A port serves TLS and plaintext at the same number, and tells them apart by the first bytes.
+
+use std::{
+    io::{self, ErrorKind},
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use rustls::{
+    RootCertStore, ServerConfig,
+    client::{verify_server_cert_signed_by_trust_anchor, verify_server_name},
+    pki_types::{CertificateDer, UnixTime},
+    server::{ParsedCertificate, WebPkiClientVerifier, danger::ClientCertVerifier},
+    sign::SingleCertAndKey,
+};
+use tokio::{io::AsyncWriteExt as _, net::TcpStream, time::timeout};
+use tokio_rustls::TlsAcceptor;
+use tracing::warn;
+
+pub use crate::tls::Stream;
+use crate::{
+    server::config::{
+        settings::Settings,
+        tls_options::{TlsMode, TlsOptions},
+    },
+    tls::{
+        Connector, Files,
+        pem::{self, Identity},
+        provider, server_name,
+    },
+};
+
+/// A fatal `protocol_version` alert, by which a plaintext peer learns that TLS is required.
+const PEER_REJECTION: &[u8] = &[0x15, 3, 3, 0, 2, 2, 70];
+const CLIENT_REJECTION: &[u8] =
+    b"-ERR this port requires TLS: use a rediss:// URL, redis-cli --tls, or orrery --tls-ca\r\n";
+/// How long a rejected connection stays open, so that the other side can read why.
+const LINGER: Duration = Duration::from_millis(300);
+
+/// A node's loaded certificate and CAs. The default has no TLS.
+#[derive(Default)]
+pub struct Tls {
+    clients: Option<Port>,
+    peers: Option<(Port, Connector, Arc<RootCertStore>)>,
+    expires_at: Option<i64>,
+}
+
+/// The accepting side of a port.
+struct Port {
+    acceptor: TlsAcceptor,
+    files: Arc<Files>,
+    is_required: bool,
+}
+
+impl Tls {
+    /// Loads the files, and checks that peers would accept the certificate.
+    pub fn load(options: &TlsOptions, settings: &Settings) -> Result<Self> {
+        ensure!(
+            options.client_ca.is_none() || options.clients != TlsMode::Off,
+            "--tls-client-ca cannot require certificates of clients while --client-tls is off"
+        );
+        let identity = Identity::load(&options.cert, &options.key)?;
+        let mut tls = Self { expires_at: Some(identity.expires_at), ..Self::default() };
+        if options.clients != TlsMode::Off {
+            let ca = options.client_ca.as_deref();
+            let verifier = ca.map(|ca| verifier(pem::roots(ca)?)).transpose()?;
+            let verifier = verifier.unwrap_or_else(WebPkiClientVerifier::no_client_auth);
+            tls.clients = Some(Port::new(&identity, verifier, ca, options.clients)?);
+            if check_name(&identity.key.cert[0], &settings.advertise_client).is_err() {
+                warn!(
+                    certificate = %options.cert.display(),
+                    address = settings.advertise_client,
+                    "the certificate does not name the advertised client address; cluster clients and backups will reject it"
+                );
+            }
+        }
+        if options.peers != TlsMode::Off {
+            let ca = options
+                .ca
+                .as_deref()
+                .context("TLS between peers needs the cluster's CA (--tls-ca)")?;
+            let roots = pem::roots(ca)?;
+            let verifier = verifier(roots.clone())?;
+            let port = Port::new(&identity, verifier.clone(), Some(ca), options.peers)?;
+            let chain = &identity.key.cert;
+            check_node_usage(chain, &roots)
+                .and_then(|()| verifier.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()))
+                .and_then(|_| check_name(&chain[0], &settings.advertise_peer))
+                .map_err(|error| match error {
+                    rustls::Error::InvalidCertificate(error) => {
+                        anyhow!("it {}", port.files.describe(&error))
+                    }
+                    other => other.into(),
+                })
+                .with_context(|| {
+                    format!("cannot use the certificate {}", options.cert.display())
+                })?;
+            tls.peers =
+                Some((port, Connector::new(roots.clone(), Some(ca), Some(&identity))?, roots));
+        }
+        Ok(tls)
+    }
+
+    /// Returns the end of the certificate's validity, in Unix seconds.
+    pub fn expires_at(&self) -> Option<i64> {
+        self.expires_at
+    }
+
+    /// Waits for a client's first byte, and performs the handshake if it begins one.
+    pub async fn accept_client(&self, socket: TcpStream) -> io::Result<Stream> {
+        match &self.clients {
+            Some(port) => port.accept(socket, CLIENT_REJECTION).await,
+            None => Ok(socket.into()),
+        }
+    }
+
+    /// Like [`Tls::accept_client`], for a peer, which must present a node certificate.
+    pub async fn accept_peer(&self, socket: TcpStream) -> io::Result<Stream> {
+        let Some((port, _, roots)) = &self.peers else { return Ok(socket.into()) };
+        let stream = port.accept(socket, PEER_REJECTION).await?;
+        if let Stream::Tls(tls, files) = &stream {
+            // The cluster's CA may also sign client certificates, which must not admit a peer.
+            check_node_usage(tls.get_ref().1.peer_certificates().unwrap_or_default(), roots)
+                .map_err(|error| files.explain(io::Error::other(error)))?;
+        }
+        Ok(stream)
+    }
+
+    /// Performs the handshake with the peer that advertises `address`. Returns `None` if the caller should connect again
+    /// in plaintext.
+    pub async fn connect_peer(
+        &self,
+        address: &str,
+        socket: TcpStream,
+    ) -> io::Result<Option<Stream>> {
+        let Some((port, connector, _)) = &self.peers else { return Ok(Some(socket.into())) };
+        match connector.connect(address, socket).await {
+            Err(error) if error.kind() == ErrorKind::Unsupported && !port.is_required => Ok(None),
+            connected => connected.map(Some),
+        }
+    }
+}
+
+impl Port {
+    fn new(
+        identity: &Identity,
+        verifier: Arc<dyn ClientCertVerifier>,
+        ca: Option<&Path>,
+        mode: TlsMode,
+    ) -> Result<Self> {
+        let config = ServerConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()?
+            .with_client_cert_verifier(verifier)
+            .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity.key.clone())));
+        let files =
+            Files { ca: ca.map(Path::to_path_buf), certificate: Some(identity.path.clone()) };
+        let is_required = mode == TlsMode::Required;
+        Ok(Self { acceptor: Arc::new(config).into(), files: Arc::new(files), is_required })
+    }
+
+    /// Fails with `UnexpectedEof` if the other side closes without sending anything, as a health probe does.
+    async fn accept(&self, mut socket: TcpStream, rejection: &[u8]) -> io::Result<Stream> {
+        let mut start = [0; 3];
+        let length = socket.peek(&mut start).await?;
+        if length == 0 {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
+        // A handshake record and its version. No command starts like this, and as a length it exceeds any greeting.
+        let is_handshake = matches!(start[..length], [0x16] | [0x16, 3] | [0x16, 3, 1..=4]);
+        let (error, mut socket) = if is_handshake {
+            match self.acceptor.accept(socket).into_fallible().await {
+                Ok(stream) => return Ok(Stream::Tls(Box::new(stream.into()), self.files.clone())),
+                Err((error, socket)) => (self.files.explain(error), socket),
+            }
+        } else if self.is_required {
+            socket.write_all(rejection).await?;
+            (io::Error::other("plaintext on a port that requires TLS"), socket)
+        } else {
+            return Ok(socket.into());
+        };
+        // Closing with unread input would reset the connection, and the reason could be lost.
+        let _ = socket.shutdown().await;
+        let _ = timeout(LINGER, tokio::io::copy(&mut socket, &mut tokio::io::sink())).await;
+        Err(error)
+    }
+}
+
+fn verifier(roots: Arc<RootCertStore>) -> Result<Arc<dyn ClientCertVerifier>> {
+    Ok(WebPkiClientVerifier::builder_with_provider(roots, provider()).build()?)
+}
+
+/// Checks that one of `roots` has signed a chain for use by a server.
+fn check_node_usage(
+    chain: &[CertificateDer<'_>],
+    roots: &RootCertStore,
+) -> Result<(), rustls::Error> {
+    let (own, intermediates) = chain.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
+    let (own, algorithms) = (own.try_into()?, provider().signature_verification_algorithms.all);
+    verify_server_cert_signed_by_trust_anchor(
+        &own,
+        roots,
+        intermediates,
+        UnixTime::now(),
+        algorithms,
+    )
+}
+
+fn check_name(certificate: &CertificateDer<'_>, address: &str) -> Result<(), rustls::Error> {
+    let name = server_name(address).map_err(|error| rustls::Error::General(error.to_string()))?;
+    verify_server_name(&ParsedCertificate::try_from(certificate)?, &name)
+}

@@ -1,0 +1,178 @@
+//! Authentication and authorization: the check of each command, and the limits that apply before a login.
+
+mod commands;
+pub(super) mod state;
+
+use std::{fmt::Display, time::Instant};
+
+use tracing::warn;
+
+use self::state::{AUTH_TIMEOUT, Auth};
+use super::{
+    Session,
+    socket::{idle_timeout, sleep_until},
+};
+use crate::{
+    resp::{
+        acl::Denial,
+        codec::{args::Args, reply},
+        error::excerpt,
+        table::{
+            Lookup,
+            spec::{CommandId, CommandSpec},
+        },
+    },
+    server::{
+        config::tls_options::TlsMode,
+        state::security::{denial_log::Reason, lobby::Ticket},
+    },
+};
+
+/// Maximum size of an incomplete command before the login, in bytes.
+const MAX_UNAUTHENTICATED_INPUT: usize = 4 * 1024;
+/// The start of a TLS handshake: the record type, and the major version.
+const TLS_HANDSHAKE: &[u8] = b"\x16\x03";
+
+const NOAUTH: &str = "NOAUTH Authentication required.";
+
+impl Session {
+    /// Enters the lobby, if a handshake or a login is due. A connection that replaces another has its ticket already.
+    pub fn enter_lobby(&mut self, ticket: Option<Ticket>) -> Option<Ticket> {
+        let security = &self.process.security;
+        let is_due = self.auth.user.is_none() || security.tls_modes().0 == TlsMode::Required;
+        let ticket = ticket.or_else(|| is_due.then(|| security.lobby.enter()));
+        self.auth.ticket = ticket.as_ref().map(|ticket| ticket.number);
+        ticket
+    }
+
+    /// Leaves the lobby. A connection that has just been replaced there runs no further command.
+    pub(super) fn leave_lobby(&mut self) {
+        if let Some(ticket) = self.auth.ticket.take() {
+            self.is_closing |= !self.process.security.lobby.leave(ticket);
+        }
+    }
+
+    /// Waits for the TLS handshake. Returns `None` if it times out, or if the connection must close.
+    pub async fn await_handshake<T>(&mut self, handshake: impl Future<Output = T>) -> Option<T> {
+        // Otherwise this may be a plaintext client, which may stay idle.
+        let deadline = self.auth.ticket.map(|_| Instant::now() + AUTH_TIMEOUT);
+        let result = tokio::select! {
+            biased;
+            result = handshake => result,
+            () = self.memory.close_requested() => return None,
+            () = sleep_until(deadline) => return None,
+            () = idle_timeout(self.admission.idle_timeout()) => return None,
+        };
+        if self.auth.user.is_some() {
+            self.leave_lobby();
+        }
+        Some(result)
+    }
+
+    /// Applies a reload of the users, once the commands in flight have completed. Closes the connection if its user is
+    /// gone or disabled.
+    #[inline]
+    pub(super) fn refresh_user(&mut self) {
+        let generation = self.process.security.generation();
+        if generation == self.auth.generation {
+            return;
+        }
+        if !self.pipeline.is_empty() {
+            self.is_exclusive = true;
+            return;
+        }
+        self.auth.generation = generation;
+        let (Some(old), users) = (&self.auth.user, self.process.security.users()) else { return };
+        let new = match self.auth.is_anonymous {
+            true => users.anonymous(),
+            false => users.get(old.name().as_bytes()).filter(|user| user.is_enabled()),
+        };
+        self.auth.user = new.cloned();
+        self.is_closing |= new.is_none();
+    }
+
+    /// Rejects a command that the connection may not run, and returns whether it did. As in Redis, the parser's errors
+    /// for an unknown command and a wrong number of arguments come first.
+    pub(super) fn deny(&mut self, args: Args<'_>) -> bool {
+        let command = match CommandSpec::lookup(args.get(0), args.from(1)) {
+            Lookup::Entry(command) if command.takes_count(args.len()) => Some(command),
+            Lookup::NoSubcommand(_) if args.get(1).eq_ignore_ascii_case(b"HELP") => None,
+            Lookup::Entry(_) | Lookup::NoSubcommand(_) | Lookup::Nothing => return false,
+        };
+        if command.is_some_and(|command| command.flags.contains(&"no_auth")) {
+            return false;
+        }
+        let Some(user) = self.auth.user() else {
+            self.refuse_denied(command, &NOAUTH);
+            return true;
+        };
+        let Some(Err(denial)) = command.map(|command| user.check(command, args)) else {
+            return false;
+        };
+        let (reason, object) = match denial {
+            Denial::Command(name) => (Reason::Command, name.into()),
+            Denial::Key(key) => (Reason::Key, excerpt(key)),
+        };
+        command.iter().for_each(|command| self.connection.record_command(command.name));
+        self.record_denial(reason, object, user.name());
+        self.refuse_denied(command, &denial);
+        true
+    }
+
+    /// Replies with a denial. As in Redis, a denied EXEC ends its block.
+    fn refuse_denied(&mut self, command: Option<&CommandSpec>, denial: &dyn Display) {
+        if command.is_some_and(|command| command.word == CommandId::Exec) {
+            self.multi = None;
+            return self.refuse_next(&format_args!(
+                "EXECABORT Transaction discarded because of: {denial}"
+            ));
+        }
+        self.refuse_next(&denial);
+    }
+
+    fn record_denial(&self, reason: Reason, object: String, user: &str) {
+        let client = self.client_line(&self.connection);
+        self.process.security.denials.record(reason, object, user.into(), client);
+    }
+
+    /// Closes the connection if an incomplete command is too long for one that has not authenticated.
+    pub(super) fn limit_unauthenticated(&mut self, incomplete: usize) {
+        if self.auth.user.is_none() && incomplete > MAX_UNAUTHENTICATED_INPUT {
+            self.close_with_error(&format!(
+                "{NOAUTH} Until then, a command has at most {MAX_UNAUTHENTICATED_INPUT} bytes"
+            ));
+        }
+    }
+
+    /// Closes the connection if it begins a TLS handshake, which would otherwise wait forever.
+    pub(super) fn reject_tls_handshake(&mut self) {
+        if !self.is_closing && self.input.starts_with(TLS_HANDSHAKE) {
+            let client = self.connection.address_and_name().0;
+            warn!(
+                cause = "TLS",
+                client, "closed a TLS connection: the client port has no TLS (see --tls-cert)"
+            );
+            self.close_with_error("ERR this port does not use TLS");
+        }
+    }
+
+    /// Closes the connection if it has not authenticated in time.
+    pub(super) fn check_auth_deadline(&mut self) {
+        // No error is sent: an idle client would take it for the reply to its next command.
+        self.is_closing |= self.auth.deadline.is_some_and(|deadline| deadline <= Instant::now());
+    }
+
+    fn close_with_error(&mut self, error: &str) {
+        self.reply_with(|out, _| reply::error(out, error));
+        self.is_closing = true;
+    }
+
+    /// Returns to the state before the login, for RESET.
+    pub(super) fn log_out(&mut self) {
+        // Otherwise RESET would extend the time limit.
+        if self.auth.user.is_some() {
+            self.auth = Auth::new(&self.process.security);
+            self.connection.with_info(|info| info.user = None);
+        }
+    }
+}

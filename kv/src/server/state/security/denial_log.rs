@@ -1,0 +1,69 @@
+//! The denial log: the latest failed logins and denied commands, for ACL LOG, and their totals, for INFO.
+
+use std::{
+    collections::VecDeque,
+    time::{Duration, Instant},
+};
+
+use crate::node::sync::locks::Mutex;
+
+/// Maximum number of entries, as in Redis.
+const MAX_DENIALS: usize = 128;
+/// A denial that repeats within this time increments its entry.
+const GROUPING_WINDOW: Duration = Duration::from_secs(60);
+
+/// The check that failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
+pub enum Reason {
+    Auth,
+    Command,
+    Key,
+}
+
+/// An entry of the log.
+#[derive(Clone, Debug)]
+pub struct Entry {
+    pub count: usize,
+    pub reason: Reason,
+    /// The command or the key.
+    pub object: String,
+    pub user: String,
+    /// The time and the CLIENT LIST line of the latest denial.
+    pub at: Instant,
+    pub client: String,
+}
+
+/// The entries, newest first, and the totals by reason.
+#[derive(Default)]
+pub struct DenialLog(Mutex<(VecDeque<Entry>, [u64; 3])>);
+
+impl DenialLog {
+    pub fn record(&self, reason: Reason, object: String, user: String, client: String) {
+        let (entries, totals) = &mut *self.0.lock();
+        totals[reason as usize] += 1;
+        let at = Instant::now();
+        let is_same = |entry: &Entry| {
+            (entry.reason, &entry.object, &entry.user) == (reason, &object, &user)
+                && at - entry.at < GROUPING_WINDOW
+        };
+        let earlier = entries.iter().position(is_same).and_then(|index| entries.remove(index));
+        let count = 1 + earlier.map_or(0, |entry| entry.count);
+        entries.truncate(knob!(MAX_DENIALS) - 1);
+        entries.push_front(Entry { count, reason, object, user, at, client });
+    }
+
+    /// Returns at most `count` entries, newest first.
+    pub fn latest(&self, count: usize) -> Vec<Entry> {
+        self.0.lock().0.iter().take(count).cloned().collect()
+    }
+
+    /// Removes the entries, and keeps the totals.
+    pub fn clear(&self) {
+        self.0.lock().0.clear();
+    }
+
+    pub fn total(&self, reason: Reason) -> u64 {
+        self.0.lock().1[reason as usize]
+    }
+}

@@ -1,0 +1,174 @@
+//! The users and certificates of a process. A reload replaces them, and a file that is invalid changes nothing.
+
+pub mod denial_log;
+pub mod lobby;
+pub mod throttle;
+
+use std::{net::SocketAddr, sync::Arc};
+
+use anyhow::{Context as _, Result, ensure};
+use tracing::{error, info, warn};
+
+use self::{denial_log::DenialLog, lobby::Lobby, throttle::Throttle};
+use crate::{
+    node::sync::locks::{
+        Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
+    resp::acl::Users,
+    secrets::{Password, read_text},
+    server::{
+        config::{options::Options, settings::Settings, tls_options::TlsMode},
+        platform::Tls,
+    },
+};
+
+/// The state of access control and TLS.
+pub struct Security {
+    options: Options,
+    users: Mutex<Arc<Users>>,
+    /// The number of times that the users were replaced.
+    generation: AtomicU64,
+    tls: Mutex<Arc<Tls>>,
+    /// The error of the last reload of the users, and of the certificates.
+    reload_errors: Mutex<[Option<String>; 2]>,
+    pub denials: DenialLog,
+    pub throttle: Throttle,
+    pub lobby: Lobby,
+}
+
+impl Security {
+    /// Loads the files that `options` name.
+    pub fn load(options: &Options, settings: &Settings) -> Result<Self> {
+        Ok(Self {
+            users: Mutex::new(load_users(options)?),
+            generation: AtomicU64::new(0),
+            tls: Mutex::new(load_tls(options, settings)?),
+            reload_errors: Mutex::default(),
+            options: options.clone(),
+            denials: DenialLog::default(),
+            throttle: Throttle::default(),
+            lobby: Lobby::default(),
+        })
+    }
+
+    /// Returns a number that changes after the users have.
+    #[inline]
+    pub fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
+    }
+
+    pub fn users(&self) -> Arc<Users> {
+        self.users.lock().clone()
+    }
+
+    pub fn tls(&self) -> Arc<Tls> {
+        self.tls.lock().clone()
+    }
+
+    /// Returns the modes of the client port and of peer links.
+    pub fn tls_modes(&self) -> (TlsMode, TlsMode) {
+        self.options
+            .tls
+            .as_ref()
+            .map_or((TlsMode::Off, TlsMode::Off), |tls| (tls.clients, tls.peers))
+    }
+
+    fn has_user_files(&self) -> bool {
+        self.options.acl_file.is_some() || self.options.password_file.is_some()
+    }
+
+    /// Reads the ACL file and the password file again.
+    pub fn reload_users(&self) -> Result<()> {
+        ensure!(self.has_user_files(), "this node has no ACL file; start it with --acl-file");
+        let reloaded = load_users(&self.options).map(|users| {
+            *self.users.lock() = users;
+            self.generation.fetch_add(1, Ordering::AcqRel);
+        });
+        self.report_reload(0, "users", &reloaded);
+        reloaded
+    }
+
+    /// Reads all files again. Open connections and peer links keep the certificates of their handshakes.
+    pub fn reload(&self, settings: &Settings) {
+        if self.options.tls.is_some() {
+            let reloaded = load_tls(&self.options, settings).map(|tls| *self.tls.lock() = tls);
+            self.report_reload(1, "certificates", &reloaded);
+        } else if !self.has_user_files() {
+            info!("received SIGHUP; nothing to reload");
+        }
+        // A failure is logged.
+        let _ = self.reload_users();
+    }
+
+    fn report_reload(&self, index: usize, files: &str, result: &Result<()>) {
+        let error = result.as_ref().err().map(|error| format!("{error:#}"));
+        match &error {
+            None => info!(files, "reloaded"),
+            Some(error) => {
+                error!(files, error, "failed to reload; the previous ones stay in force")
+            }
+        }
+        self.reload_errors.lock()[index] = error;
+    }
+
+    /// Returns the errors of the last reloads that failed.
+    pub fn reload_error(&self) -> Option<String> {
+        joined(self.reload_errors.lock().iter().flatten().map(String::as_str))
+    }
+
+    /// Describes the protection that a node lacks, if it listens beyond loopback at these addresses.
+    pub fn exposure(&self, client: SocketAddr, peer: SocketAddr) -> Option<String> {
+        let [client, peer] = [client, peer].map(|at| !at.ip().to_canonical().is_loopback());
+        let (has_client_tls, has_peer_tls) = {
+            let (clients, peers) = self.tls_modes();
+            (clients == TlsMode::Required, peers == TlsMode::Required)
+        };
+        let has_client_ca = self.options.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some());
+        let is_open = self.users().anonymous().is_some() && !(has_client_tls && has_client_ca);
+        let gaps = [
+            (client && is_open, "clients need no password (see --acl-file, --password-file)"),
+            (client && !has_client_tls, "the client port accepts plaintext (see --tls-cert)"),
+            (peer && !has_peer_tls, "anyone who reaches the peer port can join (see --tls-ca)"),
+        ];
+        joined(gaps.into_iter().filter_map(|(applies, gap)| applies.then_some(gap)))
+    }
+}
+
+fn joined<'a>(parts: impl Iterator<Item = &'a str>) -> Option<String> {
+    Some(parts.collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty())
+}
+
+fn load_tls(options: &Options, settings: &Settings) -> Result<Arc<Tls>> {
+    let tls = options.tls.as_ref().map(|tls| Tls::load(tls, settings)).transpose()?;
+    Ok(Arc::new(tls.unwrap_or_default()))
+}
+
+fn load_users(options: &Options) -> Result<Arc<Users>> {
+    let from_file = options.password_file.as_deref().map(Password::read).transpose()?;
+    let password = from_file.as_ref().or(options.password.as_ref()).map(Password::as_bytes);
+    let mut users = Users::default();
+    let Some(path) = &options.acl_file else {
+        users.add_default(password);
+        return Ok(Arc::new(users));
+    };
+    let mut load = || {
+        users = Users::parse(&read_text(path)?)?;
+        // A file that is being rewritten may be empty, which would admit everyone as the default user.
+        ensure!(users.names().next().is_some(), "it defines no user");
+        let is_added = users.add_default(password);
+        ensure!(
+            is_added || password.is_none(),
+            "it defines the default user, whose password is also set by --password-file or ORRERY_PASSWORD"
+        );
+        if is_added && password.is_none() {
+            warn!(
+                file = %path.display(),
+                "the ACL file has no default user, so clients may do anything without a password; add `user default off`"
+            );
+        }
+        Ok(())
+    };
+    load().with_context(|| format!("cannot use the ACL file {}", path.display()))?;
+    Ok(Arc::new(users))
+}
