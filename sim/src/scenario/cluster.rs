@@ -190,6 +190,9 @@ pub enum Drill {
     /// Clients give up on requests that wait at an isolated member.
     #[strum(serialize = "abandoned requests")]
     AbandonedRequests(u32),
+    /// A member restarts with users.
+    #[strum(serialize = "access control")]
+    AccessControl(u32),
 }
 
 impl Drill {
@@ -199,7 +202,8 @@ impl Drill {
         | Self::FullMemory(node)
         | Self::ClockSkew(node)
         | Self::ClientLimits(node)
-        | Self::AbandonedRequests(node)) = self;
+        | Self::AbandonedRequests(node)
+        | Self::AccessControl(node)) = self;
         node
     }
 }

@@ -15,9 +15,10 @@ use pipes::{Link, Network};
 use sim::{
     generate::{self, Fixed},
     runner::World,
-    scenario::untuned,
+    scenario::{Drill, untuned},
     system::{Answer, Done, Store},
 };
+use strum::VariantNames as _;
 
 use crate::determinism::same;
 
@@ -33,6 +34,18 @@ fn sim(args: &[&str]) -> String {
     let out = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{out}{}", String::from_utf8_lossy(&output.stderr));
     out
+}
+
+/// A sweep repeats only a few of its seeds, and a drill may ask for a reply that contains a path.
+#[test]
+fn every_drill_passes_with_the_same_log_twice() {
+    for name in Drill::VARIANTS {
+        let mut all = (0..1_000).map(|seed| World::Full.fit_tuned(generate::focus::scenario(seed)));
+        let found = all.find(|it| it.cluster.drill.map(<&str>::from) == Some(name));
+        let scenario = found.unwrap_or_else(|| panic!("no seed has the drill {name}"));
+        let [first, second] = [(); 2].map(|()| World::Full.run_tuned(&scenario, false));
+        assert_eq!((first.violation, first.hash), (None, second.hash), "{name}");
+    }
 }
 
 #[test]

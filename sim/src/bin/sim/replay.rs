@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Args;
-use harness::{story, text};
+use harness::{story, tally::Topic, text};
 use sim::{
     generate,
     scenario::{file, untuned},
@@ -53,6 +53,14 @@ pub fn run(args: &ReplayArgs) -> Result<bool> {
         text::print(&story::story_of_file::<Store>(file, &base, &verdict, text::width()))?;
     } else {
         text::print(&story::story::<Store>(&base, &verdict, text::width()))?;
+    }
+    if let Some(drill) = scenario.cluster.drill.map(<&str>::from)
+        && verdict.violation.is_none()
+        && verdict.tally.count(Topic::Fault, drill) == 0
+    {
+        text::tell(&format!(
+            "note: the drill ({drill}) did not run: it needs enough full servers with disks, and a ring that cannot change"
+        ));
     }
     if let Some(reason) = generate::unfair(&scenario) {
         text::tell(&format!(

@@ -4,6 +4,7 @@
 //! cannot recognize an outdated copy of a peer.
 
 mod abandoned_requests;
+mod access_control;
 mod client_limits;
 mod clock_skew;
 mod cloned_disk;
@@ -60,6 +61,7 @@ impl Run<'_> {
             Drill::FullMemory(node) => self.fill_memory(node).await,
             Drill::ClientLimits(node) => self.limit_clients(node).await,
             Drill::AbandonedRequests(node) => self.abandon_requests(node).await,
+            Drill::AccessControl(node) => self.restrict_access(node).await,
             Drill::ClockSkew(node) => self.skew_clock(node).await,
         }
     }
