@@ -21,7 +21,7 @@ use rand_chacha::ChaCha8Rng;
 #[test]
 fn every_corpus_file_passes_its_target() {
     let corpora = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus");
-    for (name, body) in tests::fuzz::TARGETS {
+    for (name, body) in tests::fuzz::TARGETS.into_iter().chain([("acl", tests::fuzz::acl as _)]) {
         let directory = corpora.join(name);
         let mut files: Vec<_> =
             fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path()).collect();
@@ -54,6 +54,21 @@ fn corrupt_journals_are_recovered_or_rejected() {
 #[test]
 fn random_changes_yield_valid_ring_transitions() {
     run_random_inputs(tests::fuzz::ring, 2_000);
+}
+
+#[test]
+fn mutated_acl_files_are_rejected_or_list_as_themselves() {
+    let valid = include_bytes!("../../fuzz/corpus/acl/every-rule");
+    let mut random = ChaCha8Rng::seed_from_u64(14);
+    for _ in 0..5_000 {
+        let mut data = valid.to_vec();
+        for _ in 0..random.random_range(1..4) {
+            let other = valid[random.random_range(0..valid.len())];
+            let byte = if random.random_bool(0.5) { other } else { random.random() };
+            data[random.random_range(0..valid.len())] = byte;
+        }
+        tests::fuzz::acl(&data);
+    }
 }
 
 #[test]

@@ -16,6 +16,7 @@ use kv::{
         types::{Key, Limits, NodeId, Value},
     },
     resp::{
+        acl::Users,
         codec::frame::{Parsed, Parser},
         command::Command,
     },
@@ -27,7 +28,7 @@ pub use self::{journal::journal, ring::ring, session::session};
 /// A target's body.
 pub type Body = fn(&[u8]);
 
-/// All targets by name.
+/// The targets by name, apart from [`acl`].
 pub const TARGETS: [(&str, Body); 6] = [
     ("resp", resp),
     ("session", session),
@@ -70,6 +71,18 @@ fn commands(pieces: &[&[u8]]) -> Vec<String> {
         }
     }
     found
+}
+
+/// Fuzzes the ACL parser: the users of a valid file must list as an equivalent file, and as the same file once more.
+pub fn acl(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    let list = |text: &str| Users::parse(text).map(|users| users.lines().collect::<Vec<_>>());
+    let listed = list(&text);
+    assert_eq!(list(&format!("\u{feff}{}", text.replace('\n', "\r\n"))), listed);
+    // A listing has a few more rules than its file, which could exceed the limit.
+    if let Some(lines) = listed.ok().filter(|_| data.len() < 1_000) {
+        assert_eq!(list(&lines.join("\n")), Ok(lines));
+    }
 }
 
 /// Fuzzes the peer codec: any input that decodes as a handshake, messages or a ring must re-encode to the same bytes.
