@@ -62,20 +62,12 @@ pub static INSTALLED: LazyLock<Installed> = LazyLock::new(Installed::new);
 
 impl Installed {
     fn new() -> Self {
-        let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients");
-        fs::create_dir_all(&directory).expect("a directory");
-        let from = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients");
-        for file in fs::read_dir(from).expect("the clients' directory") {
-            let file = file.expect("a file").path();
-            fs::copy(&file, directory.join(file.file_name().expect("a name"))).expect("a copy");
-        }
+        let directory = directory();
+        copy_files("clients", &directory);
         let available = INSTALLERS.into_iter().filter(|(runtime, files, command)| {
             let installed = install(&directory, runtime, files, command);
             if let Err(error) = &installed {
-                // Write to stderr directly, because the test runner captures the output of passing tests.
-                let message =
-                    format!("SKIPPED: no clients of {runtime} can be installed here: {error}");
-                writeln!(std::io::stderr(), "{message}").expect("an output");
+                skip(&format!("no clients of {runtime} can be installed here: {error}"));
             }
             installed.is_ok()
         });
@@ -138,10 +130,29 @@ impl Drop for Running {
     }
 }
 
-/// Installs the clients that these files specify, unless the files are unchanged since the last install.
-fn install(directory: &Path, runtime: &str, files: &[&str], command: &str) -> Result<(), String> {
-    let stamp = directory.join(format!("{runtime}.installed"));
-    let read = |file: &&str| fs::read(directory.join(file)).expect("a list of clients");
+/// Reports a skipped test. Writes to stderr directly, because the test runner captures the output of passing tests.
+pub fn skip(reason: &str) {
+    writeln!(std::io::stderr(), "SKIPPED: {reason}").expect("an output");
+}
+
+/// Returns the directory in which the clients are installed.
+pub fn directory() -> PathBuf {
+    Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients")
+}
+
+/// Copies the files of one of this package's directories.
+pub fn copy_files(from: &str, to: &Path) {
+    fs::create_dir_all(to).expect("a directory");
+    for file in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(from)).expect("sources") {
+        let file = file.expect("a file").path();
+        fs::copy(&file, to.join(file.file_name().expect("a name"))).expect("a copy");
+    }
+}
+
+/// Installs the packages that these files specify, unless the files are unchanged since the last install of `name`.
+pub fn install(directory: &Path, name: &str, files: &[&str], command: &str) -> Result<(), String> {
+    let stamp = directory.join(format!("{name}.installed"));
+    let read = |file: &&str| fs::read(directory.join(file)).expect("a list of packages");
     let wanted: Vec<u8> = files.iter().flat_map(read).collect();
     if fs::read(&stamp).is_ok_and(|stamped| stamped == wanted) {
         return Ok(());

@@ -7,6 +7,7 @@ mod frameworks;
 mod installed;
 mod page;
 mod resends;
+mod secure;
 
 use std::{
     collections::BTreeMap,
