@@ -35,6 +35,8 @@ enum Benchmark {
     Throughput(suites::throughput::Options),
     /// One node against redis-server, under redis-benchmark
     Redis(suites::redis::Options),
+    /// The cost of a user, and TLS against redis-server with TLS
+    Security(suites::security::Options),
     /// Memory use against redis-server
     Memory(suites::memory::Options),
     /// Recovery time, durable quorum writes and disk usage
@@ -62,6 +64,7 @@ fn main() -> support::Result<()> {
     match cli.benchmark.unwrap_or(Benchmark::Throughput(cli.throughput)) {
         Benchmark::Throughput(options) => suites::throughput::run(options),
         Benchmark::Redis(options) => suites::redis::run(options),
+        Benchmark::Security(options) => suites::security::run(&options),
         Benchmark::Memory(options) => suites::memory::run(options),
         Benchmark::Disk(options) => suites::disk::run(options),
         Benchmark::Rebalance(options) => suites::rebalance::run(options),

@@ -8,4 +8,5 @@ pub mod log_storm;
 pub mod memory;
 pub mod rebalance;
 pub mod redis;
+pub mod security;
 pub mod throughput;

@@ -62,7 +62,7 @@ const VALUE: usize = 100;
 
 /// A redis-benchmark workload.
 #[derive(Clone, Copy)]
-struct Test {
+pub(super) struct Test {
     name: &'static str,
     pipeline: u32,
     /// Number of keys. `None` means a single key.
@@ -70,16 +70,16 @@ struct Test {
 }
 
 impl Test {
-    fn label(self) -> String {
+    pub(super) fn label(self) -> String {
         let keys = self.keys.map(|keys| format!(" -r {keys}")).unwrap_or_default();
         format!("{} -P {}{keys}", self.name, self.pipeline)
     }
 }
 
 /// Operations per second, CPU time per operation, and p99 latency.
-struct Measurement {
-    rate: f64,
-    cpu_us: f64,
+pub(super) struct Measurement {
+    pub(super) rate: f64,
+    pub(super) cpu_us: f64,
     p99_ms: f64,
 }
 
@@ -99,11 +99,17 @@ fn settle(server: &Server) -> Result<()> {
     })
 }
 
-/// Runs redis-benchmark once. With persistence, the CPU time includes background work until the server is idle.
-fn measure(server: &Server, test: Test, operations: u32, is_on_disk: bool) -> Result<Measurement> {
+/// Runs redis-benchmark once, with further `flags`. With persistence, the CPU time includes background work until the server is idle.
+pub(super) fn measure(
+    server: &Server,
+    flags: &[String],
+    test: Test,
+    operations: u32,
+    is_on_disk: bool,
+) -> Result<Measurement> {
     let before = server.cpu_us()?;
     let mut command = Command::new("redis-benchmark");
-    command.args(["-p", &server.port.to_string(), "-t", test.name, "--csv"]);
+    command.args(["-p", &server.port.to_string(), "-t", test.name, "--csv"]).args(flags);
     command.args(["-P", &test.pipeline.to_string(), "-d", &VALUE.to_string()]);
     command.args(["-n", &operations.to_string()]);
     command.args(test.keys.iter().flat_map(|keys| ["-r".into(), keys.to_string()]));
@@ -120,7 +126,7 @@ fn measure(server: &Server, test: Test, operations: u32, is_on_disk: bool) -> Re
 }
 
 /// Writes the redis-benchmark keys with these numbers, so that every GET hits and every SET overwrites.
-fn fill(server: &Server, numbers: Range<u32>) -> Result<()> {
+pub(super) fn fill(server: &Server, numbers: Range<u32>) -> Result<()> {
     const BATCH: u32 = 1_000;
     let mut client = Client::connect(server.port)?;
     let set = |key: String| vec!["SET".into(), key, "x".repeat(VALUE)];
@@ -225,14 +231,14 @@ pub fn run(options: Options) -> Result<()> {
         filled = filled.max(keys);
         // Run fewer operations in the slower configurations.
         let slower = if test.pipeline == 1 { 8 } else { 1 } * if is_on_disk { 4 } else { 1 };
-        let once = |server| measure(server, test, operations / slower, is_on_disk);
+        let once = |server| measure(server, &[], test, operations / slower, is_on_disk);
         let round = |_| servers.iter().map(once).collect::<Result<Vec<_>>>();
         writeln!(out, "{}", row(test, &(0..pairs).map(round).collect::<Result<Vec<_>>>()?))?;
     }
     Ok(())
 }
 
-const fn test(name: &'static str, pipeline: u32, keys: Option<u32>) -> Test {
+pub(super) const fn test(name: &'static str, pipeline: u32, keys: Option<u32>) -> Test {
     Test { name, pipeline, keys }
 }
 
