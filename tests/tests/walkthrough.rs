@@ -196,7 +196,64 @@ const STRAY: &[Entry] = &[
     ),
 ];
 
+/// A cluster with TLS and users. Each entry depends on those before it.
+const SECURITY: &[Entry] = &[
+    entry("orrery certs", &["orrery certs --dir {dir}"], Expect::Exits(0), "a temporary directory"),
+    entry(
+        "orrery certs 10.0.0.1 10.0.0.2 10.0.0.3",
+        &[
+            "orrery certs 127.0.0.1 --dir {dir}",
+            "write {dir}/admin.password admin-secret",
+            "write {dir}/users.acl user default off\nuser admin on >admin-secret ~* +@all\n\
+             user app on >app-secret ~app:* +@all -@admin",
+        ],
+        Expect::Exits(0),
+        "one local address, a temporary directory, and fixed passwords",
+    ),
+    entry(
+        "orrery serve --client 10.0.0.1:7001 --peer 10.0.0.1:17001 --data /var/lib/orrery --initial-cluster \
+         10.0.0.1:17001,10.0.0.2:17001,10.0.0.3:17001 --tls-ca ca.crt --tls-cert 10.0.0.1.crt --tls-key 10.0.0.1.key \
+         --acl-file users.acl",
+        &[
+            "orrery serve --client {n1} --peer {p1} --initial-cluster {p1},{p2} --tls-ca {dir}/ca.crt \
+             --tls-cert {dir}/127.0.0.1.crt --tls-key {dir}/127.0.0.1.key --acl-file {dir}/users.acl",
+            "orrery serve --client {n2} --peer {p2} --initial-cluster {p1},{p2} --tls-ca {dir}/ca.crt \
+             --tls-cert {dir}/127.0.0.1.crt --tls-key {dir}/127.0.0.1.key --acl-file {dir}/users.acl",
+        ],
+        Expect::Serves,
+        "two nodes at local addresses, and no data directory",
+    ),
+    entry(
+        "orrery ring --connect rediss://admin@10.0.0.1:7001 --tls-ca ca.crt --password-file admin.password",
+        &[
+            "orrery ring --connect rediss://admin@{n2} --tls-ca {dir}/ca.crt --password-file {dir}/admin.password",
+        ],
+        Expect::Exits(0),
+        "a local address",
+    ),
+    entry(
+        "redis-cli -h 10.0.0.1 -p 7001 --tls --cacert ca.crt --user admin --askpass ACL WHOAMI",
+        &[
+            "redis-cli -p {port} --tls --cacert {dir}/ca.crt --user admin --pass admin-secret ACL WHOAMI",
+        ],
+        Expect::Outputs("admin"),
+        "a local address, and no prompt for the password",
+    ),
+    entry(
+        "orrery certs --renew 10.0.0.1",
+        &["orrery certs --renew 127.0.0.1 --dir {dir}"],
+        Expect::Exits(0),
+        "a local address, and a temporary directory",
+    ),
+];
+
 const STANDALONE: &[Entry] = &[
+    entry(
+        "orrery dev --secure",
+        &["orrery dev --secure --nodes 1 --port {port}"],
+        Expect::Prints("Ctrl-C stops the cluster"),
+        "one node, on another port",
+    ),
     entry("cargo verify --list", &["cargo verify --list"], Expect::Exits(0), ""),
     entry(
         "cargo verify --long",
@@ -485,6 +542,12 @@ const BENCHMARKS: &[Entry] = &[
         DEBUG,
     ),
     entry(
+        "cargo run --release -p kv --example bench -- security",
+        &["example bench security --quick"],
+        Expect::Exits(0),
+        DEBUG,
+    ),
+    entry(
         "cargo run --release -p kv --example bench -- memory",
         &["example bench memory --records 2000 --wait 0 --connections 50"],
         Expect::Exits(0),
@@ -608,7 +671,7 @@ fn entries_match_the_documented_commands() {
 }
 
 fn all() -> impl Iterator<Item = &'static Entry> {
-    [DEVELOPMENT, MEMBERS, STRAY, STANDALONE, DATA, HARNESS, SIMULATIONS, BENCHMARKS]
+    [DEVELOPMENT, MEMBERS, STRAY, SECURITY, STANDALONE, DATA, HARNESS, SIMULATIONS, BENCHMARKS]
         .into_iter()
         .flatten()
 }
@@ -626,6 +689,11 @@ fn documented_membership_commands_work() {
 #[test]
 fn documented_join_moves_a_lone_node_into_a_cluster() {
     Scene::new(2).play(STRAY);
+}
+
+#[test]
+fn documented_security_commands_work() {
+    Scene::new(2).play(SECURITY);
 }
 
 #[test]
@@ -741,6 +809,9 @@ impl Scene {
             let number: usize = words[1].trim_start_matches('n').parse().expect("a number");
             return self.nodes[number - 1].kill();
         }
+        if words[0] == "write" {
+            return std::fs::write(&words[1], words[2..].join(" ")).unwrap();
+        }
         if words[0] == "start" {
             let number: usize = words[1].trim_start_matches('n').parse().expect("a number");
             let words = self.started[number - 1].clone();
@@ -787,6 +858,9 @@ impl Scene {
 
 /// Returns a program that the command needs but that is not installed.
 fn missing_program(documented: &str) -> Option<&'static str> {
+    if documented.starts_with("redis-cli") && documented.contains(" --tls ") {
+        return (!redis_cli_has_tls()).then_some("redis-cli with TLS");
+    }
     let needs_redis = NEED_REDIS.iter().any(|trial| documented.ends_with(trial));
     let needed: &[&str] = match needs_redis {
         true => &["redis-server", "redis-benchmark"],
@@ -795,6 +869,12 @@ fn missing_program(documented: &str) -> Option<&'static str> {
     };
     let is_missing = |program: &&&str| Command::new(program).arg("--version").output().is_err();
     needed.iter().find(is_missing).copied()
+}
+
+fn redis_cli_has_tls() -> bool {
+    Command::new("redis-cli").arg("--help").output().is_ok_and(|help| {
+        String::from_utf8_lossy(&[help.stdout, help.stderr].concat()).contains("--tls")
+    })
 }
 
 fn cargo() -> Command {
