@@ -9,7 +9,7 @@ use std::{
     process::{Child, Command, Stdio},
     sync::{
         Arc,
-        mpsc::{self, Sender},
+        mpsc::{self, Receiver, Sender},
     },
     thread,
     time::{Duration, Instant},
@@ -270,7 +270,12 @@ pub fn run(args: &DevArgs) -> Result<bool> {
     }
     let next = existing.with_data.iter().chain(&numbers).max().map_or(1, |last| last + 1);
     output.line(banner(args, files.security.as_ref(), &clients, replication, next).as_bytes());
-    let mut left = clients.len();
+    supervise(&events, clients.len())?;
+    Ok(shut_down(nodes, args, &output))
+}
+
+/// Reports the nodes that exit, until a termination signal arrives. Fails once none of the `left` nodes is running.
+fn supervise(events: &Receiver<Event>, mut left: usize) -> Result<()> {
     loop {
         match events.recv() {
             Ok(Event::Exited(number)) => {
@@ -281,7 +286,7 @@ pub fn run(args: &DevArgs) -> Result<bool> {
                 print_diagnostic(&format_args!("node {number} exited; {left} still running"));
             }
             Ok(Event::Ready(..)) => {}
-            Ok(Event::Stop) | Err(_) => return Ok(shut_down(nodes, args, &output)),
+            Ok(Event::Stop) | Err(_) => return Ok(()),
         }
     }
 }
