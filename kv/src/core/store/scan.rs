@@ -29,7 +29,8 @@ impl Store {
         let leaves = leaves.filter(|leaf| usize::from(leaf.counts.tombstones) < leaf.len());
         let (mut keys, mut last) = (Vec::new(), None);
         for (read, leaf) in leaves.enumerate() {
-            if read == knob!(MAX_LEAVES_READ) {
+            // The first leaf may have no key after `after`, and stopping without a key would mean the end of the slot.
+            if read >= knob!(MAX_LEAVES_READ) && last.is_some() {
                 return (keys, last.map(Key::trusted));
             }
             for cell in self.first_in_leaf(leaf, after, usize::MAX).0 {
