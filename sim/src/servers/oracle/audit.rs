@@ -43,7 +43,9 @@ impl Oracle {
             |names: [&str; 3]| names.iter().any(|it| self.setup.tuning.knobs.contains_key(*it));
         let has_room = self.setup.config.max_in_flight >= 1_024 && !has_any(LOSSY_KNOBS);
         let may_list_all = has_room && !has_any(SLOW_LISTING_KNOBS);
-        self.is_healthy = has_room && self.cluster.ring_stays();
+        // Each of a write's two rounds may wait at the coordinator and at a replica, for an fsync in progress and its own.
+        let has_time = self.setup.config.request_timeout.0 > 8 * self.setup.sync_us.1;
+        self.is_healthy = has_room && has_time && self.cluster.ring_stays();
         if self.load.is_none() {
             self.fill().await?;
         }
