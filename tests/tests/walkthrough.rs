@@ -650,7 +650,8 @@ const BENCHMARKS: &[Entry] = &[
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Benchmarks that need redis-server and redis-benchmark.
-const NEED_REDIS: [&str; 4] = ["-- redis", "-- memory", "-- rebalance", "-- disk recovery"];
+const NEED_REDIS: [&str; 5] =
+    ["-- redis", "-- security", "-- memory", "-- rebalance", "-- disk recovery"];
 
 #[test]
 fn entries_match_the_documented_commands() {

@@ -27,6 +27,8 @@ use super::{
 const JOURNAL_TARGET: &str = "kv::simulated_journal";
 /// The modules that log the opening and closing of connections between servers.
 const LINK_TARGETS: [&str; 2] = ["kv::server::cluster::dialer", "kv::server::cluster::transport"];
+/// The module that warns of a node without protection, as every simulated one is.
+const EXPOSURE_TARGET: &str = "kv::server::lifecycle::serve::reload";
 
 /// A subscriber for the log lines of all servers on this thread.
 struct LogCapture(Arc<Recorder>);
@@ -108,6 +110,7 @@ impl Subscriber for LogCapture {
         metadata.is_event()
             && *metadata.level() <= Level::INFO
             && metadata.target().starts_with("kv")
+            && metadata.target() != EXPOSURE_TARGET
     }
 
     fn new_span(&self, _: &Attributes<'_>) -> Id {

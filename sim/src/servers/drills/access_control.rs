@@ -74,7 +74,8 @@ fn draw(user: &mut Option<&'static str>, random: &mut Random) -> (Words, Option<
         9..13 => (format!("SET {key} {}", value(may_write)), may_write),
         13 => (format!("MSET {} {2} {} {2}", KEYS[0], KEYS[1], value(is_admin)), is_admin),
         14 => (format!("MGET {} {key}", KEYS[0]), may_read),
-        15 => (format!("SCAN {} COUNT 1", slot << 32), true),
+        // A cursor inside a slot lists only that one, so later commands can start meanwhile.
+        15 => (format!("SCAN {}", slot << 32 | 1), true),
         16 => (format!("CLUSTER GETKEYSINSLOT {slot} 10"), true),
         17 => ("RANDOMKEY".into(), true),
         18 => ("CONSISTENCY READ ONE".into(), true),
@@ -152,7 +153,9 @@ impl Run<'_> {
 
     async fn check_pipelines(&self, node: u32) -> Result<(), Violation> {
         let random = &mut Random::new(self.scenario.seed, "access control");
-        let (mut client, mut user) = (Client::connect(node).await?, None);
+        let (mut client, mut user) = (Client::connect(node).await?, Some("admin"));
+        let writes = KEYS.map(|key| (words(&format!("SET {key} allowed")), None));
+        client.check(&[&[(login("admin"), None)], &writes[..]].concat()).await?;
         for _ in 0..PIPELINES {
             let (mut steps, mut users) = (Vec::new(), Vec::new());
             for _ in 0..pick(&[1, 4, 16], random) {

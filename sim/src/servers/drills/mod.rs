@@ -20,7 +20,7 @@ use super::{
     POLL_INTERVAL, Run,
     client::{Connection, reply_parser::Reply},
     cluster::client_address,
-    eligibility::is_possible,
+    eligibility::{durability_delay, is_possible},
     recorder::Recorder,
 };
 use crate::scenario::Drill;
@@ -51,6 +51,8 @@ impl Run<'_> {
         let drill =
             self.scenario.cluster.drill.filter(|planned| is_possible(*planned, self.scenario));
         let Some(drill) = drill else { return Ok(()) };
+        // Most drills kill a process, which must not lose writes that the run has yet to check.
+        sleep(durability_delay(self.scenario).unwrap_or_default()).await;
         self.phase("drill");
         self.recorder.count(Topic::Fault, <&str>::from(drill));
         self.await_full_mesh().await?;
