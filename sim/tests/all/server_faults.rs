@@ -132,7 +132,8 @@ fn overlapping_slow_faults_add_up_and_end_separately() {
         Run::of(&scenario(&faults, &[500, 1_500, 2_500])).assert_latencies(&[
             140..160,
             100..120,
-            0..20,
+            // A slow client waits 20 ms before it reads.
+            0..25,
         ]);
     }
 }

@@ -59,8 +59,8 @@ fn write_then_read() -> Scenario {
 
 fn assert_reads_its_write(verdict: &Verdict) {
     assert_eq!(verdict.violation, None);
-    let of_client = verdict.history.iter().filter(|done| done.client == 0);
-    let found = of_client.filter_map(found_at).find_map(|(_, record)| record?.value.as_ref());
+    // The final reads follow the client's two operations.
+    let found = found_at(&verdict.history[1]).and_then(|(_, record)| record?.value.as_ref());
     assert_eq!(found, Some(&Value::trusted("v")));
 }
 
