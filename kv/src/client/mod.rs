@@ -70,6 +70,7 @@ mod routing;
 use std::{
     collections::BTreeMap,
     fmt::Display,
+    panic::AssertUnwindSafe,
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
@@ -136,7 +137,8 @@ pub struct Client(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     config: ClientConfig,
-    credentials: Credentials,
+    /// Never changes, so a panic cannot leave it invalid. rustls's configuration alone is not `UnwindSafe`.
+    credentials: AssertUnwindSafe<Credentials>,
     /// The addresses given to `connect`.
     seeds: Vec<String>,
     nodes: Mutex<Arc<SlotMap>>,
@@ -186,7 +188,7 @@ impl Client {
         }
         let client = Self(Arc::new(Inner {
             config,
-            credentials: options.load(&seeds).map_err(refused)?,
+            credentials: AssertUnwindSafe(options.load(&seeds).map_err(refused)?),
             seeds: seeds.into_iter().map(|seed| seed.address).collect(),
             nodes: Mutex::default(),
             cluster: OnceLock::new(),
@@ -373,7 +375,7 @@ impl Client {
         links.retain(|_, link| link.is_open());
         let cluster = self.0.cluster.get().cloned();
         let handshake = Handshake {
-            credentials: self.0.credentials.clone(),
+            credentials: self.0.credentials.0.clone(),
             levels: levels(&self.0.config),
             cluster,
         };

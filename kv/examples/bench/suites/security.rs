@@ -58,7 +58,7 @@ fn start(directory: &Path) -> Result<(Server, Server, u16)> {
 }
 
 pub fn run(options: &Options) -> Result<()> {
-    let (pairs, operations) = if options.quick { (1, 20_000) } else { (options.pairs, 2_000_000) };
+    let (pairs, operations) = if options.quick { (1, 20_000) } else { (options.pairs, 1_000_000) };
     require("redis-server", "redis-server")?;
     require("redis-benchmark", "redis-tools")?;
     let directory = tempfile::tempdir()?;

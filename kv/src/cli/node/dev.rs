@@ -21,7 +21,7 @@ use tempfile::TempDir;
 
 use super::{
     check::last_member,
-    security::{DEV_USER, DevSecurity},
+    dev_security::{DEV_USER, DevSecurity},
     serve::LimitArgs,
 };
 use crate::{
