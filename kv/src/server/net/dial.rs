@@ -75,6 +75,7 @@ pub async fn connect(address: &str) -> Result<TcpStream> {
 /// # Errors
 ///
 /// The peer is unreachable, or the TLS handshake fails.
+#[allow(clippy::useless_conversion, reason = "a simulated stream is its socket")]
 pub async fn connect_peer(tls: &Tls, name: &str, address: &str) -> Result<Stream> {
     let socket = async || connect(address).await.inspect(set_peer_options);
     let handshake = timeout(HANDSHAKE_TIMEOUT, tls.connect_peer(name, socket().await?));
