@@ -107,7 +107,7 @@ impl std::fmt::Debug for ConnectOptions {
     }
 }
 
-/// What each connection needs to authenticate.
+/// The login and TLS configuration of each connection.
 #[derive(Clone, Default)]
 pub(crate) struct Credentials {
     /// The encoded AUTH command.

@@ -105,7 +105,9 @@ async fn rust_client_logs_in_over_tls_at_every_node() {
         assert!(
             matches!(client.get("other").await, Err(ClientError::Refused(why)) if why.starts_with("NOPERM"))
         );
-        assert!(!format!("{client:?}").contains("secret"));
+        // A derived `Debug` would print the password as a list of bytes.
+        let as_bytes = format!("{:?}", b"app-secret");
+        assert!(!format!("{client:?}").contains(as_bytes.trim_matches(['[', ']'])));
     }
     let cases = [
         ("", &options, "NOAUTH"),

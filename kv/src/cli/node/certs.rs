@@ -105,7 +105,7 @@ pub fn run(args: &CertsArgs) -> Result<bool> {
     }
     let key = files(&args.dir, "ca").1;
     print_line(&format_args!(
-        "Keep {} off the nodes: whoever has it can join the cluster.",
+        "Keep {} off the nodes: anyone who has it can join the cluster.",
         Escaped(key.display())
     ))?;
     Ok(true)

@@ -7,7 +7,7 @@ use crate::resp::{glob::Pattern, table::spec::Keys};
 /// Maximum length of a key pattern, in bytes.
 const MAX_KEY_PATTERN_BYTES: usize = 512;
 
-/// What a command does with a key, or what a pattern allows. Any pattern allows a command that does neither, such as
+/// The key access that a command needs or a pattern grants. Any pattern allows a command that needs neither, such as
 /// EXISTS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct KeyAccess {

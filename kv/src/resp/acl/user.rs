@@ -55,7 +55,7 @@ pub(crate) struct User {
     /// Channel patterns are only listed, because there is no Pub/Sub.
     channels: Vec<String>,
     commands: CommandSet,
-    /// What follows from the rules, for the checks that every request passes.
+    /// Derived from the rules, and cached for the checks that every request passes.
     is_unrestricted: bool,
     may_get: bool,
     may_set: bool,

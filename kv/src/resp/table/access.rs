@@ -1,4 +1,4 @@
-//! The commands of access control. They share [`CommandId::Hello`], and a session tells them apart by name.
+//! The commands of access control. They share [`CommandId::Hello`], and a session distinguishes them by name.
 
 use super::{
     common::{ADMIN, CLIENT_ADMIN_FLAGS, CLIENT_FLAGS, FAST_CONNECTION, HANDSHAKE},

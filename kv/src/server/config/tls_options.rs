@@ -24,7 +24,7 @@ pub struct TlsOptions {
     pub cert: PathBuf,
     /// The certificate's unencrypted private key.
     pub key: PathBuf,
-    /// The cluster's CAs. Whoever has a node certificate from one of them can join. Required unless `peers` is off.
+    /// The cluster's CAs. Anyone with a node certificate from one of them can join. Required unless `peers` is off.
     pub ca: Option<PathBuf>,
     /// If set, a client that uses TLS must present a certificate from one of these CAs. The default is `None`.
     pub client_ca: Option<PathBuf>,

@@ -1,4 +1,4 @@
-//! TLS on a node's ports. A port serves TLS and plaintext at the same number, and tells them apart by the first bytes.
+//! TLS on a node's ports. A port serves TLS and plaintext at the same number, and distinguishes them by the first bytes.
 
 use std::{
     io::{self, ErrorKind},

@@ -3,7 +3,7 @@
 //! Invariant: each command of a pipeline is checked against the user that the commands before it leave, on either path.
 //! A denied write has no effect, and a listing reveals no key that the user may not read. A reload takes effect on open
 //! connections, unless its file is invalid. Guessing passwords is slow, and connections that never log in are closed and
-//! lock nobody out.
+//! do not lock out operators.
 
 use std::{fs, path::Path, time::Duration};
 
