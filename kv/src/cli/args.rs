@@ -72,9 +72,9 @@ impl ConnectArgs {
     }
 }
 
-/// Parses `--connect`. Unlike clap's own errors, its errors do not quote a URL, which may hold a password.
+/// Parses an address or a URL. Unlike clap's own errors, its errors do not quote a URL, which may hold a password.
 #[derive(Clone)]
-struct EndpointParser;
+pub(super) struct EndpointParser;
 
 impl TypedValueParser for EndpointParser {
     type Value = Endpoint;
@@ -85,10 +85,12 @@ impl TypedValueParser for EndpointParser {
         arg: Option<&clap::Arg>,
         value: &OsStr,
     ) -> Result<Endpoint, clap::Error> {
+        let name =
+            arg.and_then(clap::Arg::get_long).map_or("URL".into(), |long| format!("--{long}"));
         let endpoint = Endpoint::parse(&value.to_string_lossy()).map_err(|error| {
             clap::Error::raw(
                 ErrorKind::ValueValidation,
-                format!("invalid value for '--connect': {error}\n"),
+                format!("invalid value for '{name}': {error}\n"),
             )
         })?;
         client_address.parse_ref(command, arg, endpoint.address.as_ref()).map(|_| endpoint)

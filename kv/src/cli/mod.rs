@@ -3,15 +3,22 @@
 mod args;
 mod backup;
 mod client;
+mod manual;
 mod node;
 pub mod ring;
 mod signals;
+mod transfer;
 
-use std::{ffi::OsString, os::unix::ffi::OsStrExt as _, process::ExitCode};
+use std::{ffi::OsString, os::unix::ffi::OsStrExt as _, path::PathBuf, process::ExitCode};
 
+use anyhow::Result;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use self::args::{ChangeArgs, ClientArgs};
+use self::{
+    args::{ChangeArgs, ClientArgs, exit_with_usage_error},
+    node::config::{check::ConfigCommand, layers::Layers, options::ServeArgs},
+    transfer::Direction,
+};
 use crate::{core::types::NodeId, log};
 
 /// A leaderless, replicated key-value store that speaks the Redis protocol.
@@ -25,7 +32,10 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     /// Run a node.
-    Serve(node::serve::ServeArgs),
+    Serve(ServeArgs),
+    /// Check the configuration of a node.
+    #[command(subcommand)]
+    Config(ConfigCommand),
     /// Run a local cluster with one process per node, until Ctrl-C.
     Dev(node::dev::DevArgs),
     /// Create a CA, and TLS certificates for nodes and clients.
@@ -76,6 +86,10 @@ enum Command {
     /// Restore a backup into a cluster of any size. Records keep their versions, so newer values and deletes in the
     /// cluster win, unless --undelete or --overwrite is given.
     Restore(backup::restore::RestoreArgs),
+    /// Copy string keys, with their expiry times, from Redis or Valkey. Exits with 3 if some keys cannot be copied.
+    Import(transfer::TransferArgs),
+    /// Copy keys, with their expiry times, to Redis or Valkey.
+    Export(transfer::TransferArgs),
     /// Decommission a member: it hands over its data, leaves the ring and exits with 0.
     Leave {
         /// Id of the member, such as n4 [default: the connected node]
@@ -112,13 +126,29 @@ enum Command {
         #[command(flatten)]
         change: ChangeArgs,
     },
+    /// Print a completion script for a shell.
+    Completions {
+        /// Shell to complete in.
+        shell: clap_complete::Shell,
+    },
+    /// Write the man pages to a directory.
+    Man {
+        /// Directory, created if missing.
+        dir: PathBuf,
+    },
 }
 
 impl Command {
     /// Returns whether the command was given `--json`.
     fn wants_json(&self) -> bool {
         match self {
-            Command::Serve(_) | Command::Dev(_) | Command::Certs(_) => false,
+            Command::Serve(_)
+            | Command::Dev(_)
+            | Command::Certs(_)
+            | Command::Completions { .. }
+            | Command::Man { .. } => false,
+            Command::Config(ConfigCommand::Check(args)) => args.json,
+            Command::Import(args) | Command::Export(args) => args.node.json,
             Command::Get { client, .. }
             | Command::Put { client, .. }
             | Command::Del { client, .. }
@@ -135,13 +165,54 @@ impl Command {
     }
 }
 
-/// Runs the command line. Exits with 0 on success, 1 on failure or a missing key, and 2 on invalid usage.
+/// Runs the command line. Exits with 0 on success, 1 on failure or a missing key, 2 on invalid usage, and 3 after an
+/// import that skipped keys.
 pub fn main() -> ExitCode {
-    let matches = allow_negative_numbers(Cli::command()).get_matches();
-    let command = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command;
+    let (command, layers) = parse(std::env::args_os().collect());
     let wants_json = command.wants_json();
-    let result = match command {
-        Command::Serve(args) => node::serve::run(args),
+    let incomplete = match command {
+        Command::Import(_) | Command::Export(_) => transfer::SKIPPED_KEYS,
+        _ => 1,
+    };
+    let code = match run(command, &layers) {
+        Err(error) if wants_json => {
+            // The exit code reports the failure even if the output cannot be written.
+            let _ = client::print_line(&serde_json::json!({ "error": format!("{error:#}") }));
+            ExitCode::from(1)
+        }
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::from(incomplete),
+        Err(error) => {
+            client::print_diagnostic(&format_args!("error: {error:#}"));
+            ExitCode::from(1)
+        }
+    };
+    log::flush();
+    code
+}
+
+/// Parses the command line. A command that takes the options of a node also gets those from the variables and the file.
+fn parse(mut arguments: Vec<OsString>) -> (Command, Layers) {
+    // A flag may require an option from a lower layer, so errors are left to the second pass.
+    let flags = lenient(Cli::command()).ignore_errors(true).try_get_matches_from(&arguments).ok();
+    let node_flags = match flags.as_ref().and_then(clap::ArgMatches::subcommand) {
+        Some(("serve", flags)) => Some(flags),
+        Some(("config", config)) => config.subcommand_matches("check"),
+        _ => None,
+    };
+    let layers = node_flags.map_or_else(|| Ok(Layers::defaults()), Layers::resolve);
+    let layers =
+        layers.unwrap_or_else(|error| exit_with_usage_error(log::Escaped(format!("{error:#}"))));
+    arguments.extend(layers.flags());
+    let matches = lenient(Cli::command()).get_matches_from(arguments);
+    (Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command, layers)
+}
+
+/// Runs a command. Returns false if it found no key, or could do only part of its work.
+fn run(command: Command, layers: &Layers) -> Result<bool> {
+    match command {
+        Command::Serve(args) => node::serve::run(&args, layers),
+        Command::Config(ConfigCommand::Check(args)) => node::config::check::run(&args, layers),
         Command::Dev(args) => node::dev::run(&args),
         Command::Certs(args) => node::certs::run(&args),
         Command::Get { key, raw, client } => client::get(&client, key.as_bytes(), raw),
@@ -161,31 +232,21 @@ pub fn main() -> ExitCode {
         }
         Command::Cancel { change } => ring::membership::cancel(&change),
         Command::Join { member, change } => ring::membership::join(&member, &change),
-    };
-    let code = match result {
-        Err(error) if wants_json => {
-            // The exit code reports the failure even if the output cannot be written.
-            let _ = client::print_line(&serde_json::json!({ "error": format!("{error:#}") }));
-            ExitCode::from(1)
-        }
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::from(1),
-        Err(error) => {
-            client::print_diagnostic(&format_args!("error: {error:#}"));
-            ExitCode::from(1)
-        }
-    };
-    log::flush();
-    code
+        Command::Import(args) => transfer::run(&args, Direction::Import),
+        Command::Export(args) => transfer::run(&args, Direction::Export),
+        Command::Completions { shell } => manual::completions(Cli::command(), shell),
+        Command::Man { dir } => manual::man_pages(Cli::command(), &dir),
+    }
 }
 
-/// Makes clap parse a negative number as a value, so that the error names the valid range instead of an unknown option.
-fn allow_negative_numbers(command: clap::Command) -> clap::Command {
+/// Makes clap accept a choice in any letter case. It also parses a negative number as a value, so that the error names
+/// the valid range instead of an unknown option.
+fn lenient(command: clap::Command) -> clap::Command {
     let allow = |arg: clap::Arg| match arg.get_action().takes_values() {
-        true => arg.allow_negative_numbers(true),
+        true => arg.allow_negative_numbers(true).ignore_case(true),
         false => arg,
     };
-    command.mut_args(allow).mut_subcommands(allow_negative_numbers)
+    command.mut_args(allow).mut_subcommands(lenient)
 }
 
 released_names!(cli);

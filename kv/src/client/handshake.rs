@@ -24,6 +24,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Minimum connect timeout per address, however many addresses a hostname has.
 const MIN_CONNECT_TIMEOUT: Duration = Duration::from_millis(250);
 /// `TCP_USER_TIMEOUT`: if sent data stays unacknowledged this long, the OS drops the connection and that data.
+#[cfg(target_os = "linux")]
 const USER_TIMEOUT_MS: u32 = 5_000;
 
 /// The commands and checks with which a connection starts.
@@ -60,6 +61,7 @@ impl Handshake {
         let socket = dial(address).await?;
         let _ = socket.set_nodelay(true);
         // Make the OS discard unsent data when the connection closes or the process exits.
+        #[cfg(target_os = "linux")]
         let _ = sockopt::set_tcp_user_timeout(&socket, USER_TIMEOUT_MS);
         let _ = sockopt::set_socket_linger(&socket, Some(Duration::ZERO));
         let mut stream = match tls {

@@ -2,6 +2,7 @@
 
 mod escape;
 mod filter;
+mod format;
 mod rate_limit;
 mod writer;
 
@@ -14,13 +15,14 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use tracing_subscriber::{
-    fmt::{MakeWriter, format},
+    Layer as _,
+    fmt::{MakeWriter, format::debug_fn},
     layer::SubscriberExt as _,
     util::SubscriberInitExt as _,
 };
 
-pub(crate) use self::escape::Escaped;
 pub use self::writer::{DroppedLines, NonBlockingWriter};
+pub(crate) use self::{escape::Escaped, format::LogFormat};
 use self::{filter::Filter, rate_limit::RateLimiter};
 
 /// Maximum time that an exiting process waits for queued lines to be written.
@@ -47,15 +49,24 @@ impl NonBlockingWriter {
 ///
 /// `ORRERY_LOG` is malformed, or the writer thread cannot be spawned.
 pub fn start() -> Result<NonBlockingWriter> {
+    start_as(LogFormat::Text)
+}
+
+/// Like [`start`], in a given format.
+pub(crate) fn start_as(log_format: LogFormat) -> Result<NonBlockingWriter> {
+    let is_json = *format::FORMAT.get_or_init(|| log_format) == LogFormat::Json;
     let Filter { filter, ignored } = Filter::from_env()?;
     let limiter = RateLimiter::default();
     let ticker = limiter.clone();
     let lines = NonBlockingWriter::spawn("log", io::stderr(), move || ticker.log_summaries());
     let lines = lines.context("failed to spawn the output thread")?;
-    let fmt_layer = tracing_subscriber::fmt::layer()
+    let json = tracing_subscriber::fmt::layer().with_writer(LogWriter(lines.clone())).json();
+    let json = json.flatten_event(true).with_current_span(false).with_span_list(false);
+    let text = tracing_subscriber::fmt::layer()
         .with_writer(LogWriter(lines.clone()))
-        .fmt_fields(format::debug_fn(rate_limit::write_field))
+        .fmt_fields(debug_fn(rate_limit::write_field))
         .with_ansi(io::stderr().is_terminal() && allows_color());
+    let fmt_layer = if is_json { json.boxed() } else { text.boxed() };
     let _ = tracing_subscriber::registry().with(fmt_layer).with(limiter).with(filter).try_init();
     let _ = STANDARD_ERROR.set(Some(lines.clone()));
     for directive in ignored {
@@ -76,7 +87,7 @@ pub fn print_stderr(line: &str) {
     let lines =
         STANDARD_ERROR.get_or_init(|| NonBlockingWriter::spawn("errors", io::stderr(), || {}).ok());
     if let Some(lines) = lines {
-        lines.line(line.as_bytes());
+        lines.line(format::wrap("ERROR", line).as_bytes());
     }
 }
 
@@ -122,7 +133,11 @@ impl<'a> MakeWriter<'a> for LogWriter {
 impl io::Write for LogWriter {
     /// Queues one line. `tracing_subscriber` writes each event with a single call.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.0.line(line);
+        match line.len() > writer::MAX_LINE_BYTES && format::is_json() {
+            // The writer would cut the object short.
+            true => self.0.line(format::wrap("WARN", &String::from_utf8_lossy(line)).as_bytes()),
+            false => self.0.line(line),
+        }
         Ok(line.len())
     }
 

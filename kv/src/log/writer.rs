@@ -18,7 +18,7 @@ use std::{
 const MAX_QUEUED_LINES: usize = 4_096;
 const MAX_QUEUED_BYTES: usize = 1024 * 1024;
 /// Longer lines are truncated.
-const MAX_LINE_BYTES: usize = 8 * 1024;
+pub(super) const MAX_LINE_BYTES: usize = 8 * 1024;
 /// Interval at which the thread calls `tick` and, if idle, reports dropped lines.
 const TICK: Duration = Duration::from_millis(200);
 /// Delay before retrying a write that would block.
@@ -149,7 +149,8 @@ impl<W: Write> Writer<W> {
         if unreported == 0 {
             return;
         }
-        let line = format!("failed to write some lines dropped={unreported} total={dropped}\n");
+        let line = format!("failed to write some lines dropped={unreported} total={dropped}");
+        let line = super::format::wrap("WARN", &line) + "\n";
         if self.write(line.as_bytes()) {
             self.reported = dropped;
         }

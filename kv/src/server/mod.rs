@@ -10,6 +10,8 @@ pub mod admin;
 mod cluster;
 pub mod config;
 mod host;
+#[cfg_attr(madsim, path = "http/simulated.rs")]
+mod http;
 mod lifecycle;
 mod net;
 mod platform;
@@ -18,6 +20,8 @@ mod state;
 mod stats;
 mod storage;
 
+#[allow(unused_imports, reason = "only the command line uses it")]
+pub(crate) use self::lifecycle::serve::check_files;
 #[cfg(madsim)]
 pub use self::platform::{
     Directory, FsyncedBatch, Written, fsynced, lose_power, set_journal, synced_files, written,

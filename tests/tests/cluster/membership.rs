@@ -210,7 +210,12 @@ fn invalid_membership_commands_are_rejected_with_advice() {
     let (code, _, message) = orrery(&[&serve[..], &[client_address.as_str()]].concat());
     assert_eq!(code, Some(1), "{message}");
     assert!(message.contains(&format!("{client_address} is not a peer port")), "{message}");
-    assert_eq!(orrery(&[&serve[..], &[&client_address, "--replication", "3"]].concat()).0, Some(2));
+    let (code, _, message) =
+        orrery(&[&serve[..], &[&peer_address, "--replication", "99"]].concat());
+    assert!(
+        code == Some(1) && message.contains("--replication is 99, but the cluster"),
+        "{message}"
+    );
     // Listen on the peer address of a live member.
     let taken = ["serve", "--client", &client, "--peer", &peer_address, "--join", &peer];
     let (code, _, message) = orrery(&taken);

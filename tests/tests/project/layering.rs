@@ -48,9 +48,9 @@ const LAYERS: [(&str, &str, &str); 7] = [
     (
         "kv/src",
         "server",
-        "config < platform < host net stats < storage < state < cluster < admin < session < lifecycle",
+        "config < platform < host net stats < storage < state < cluster < admin < http session < lifecycle",
     ),
-    ("kv/src", "cli", "args signals < client < backup node ring"),
+    ("kv/src", "cli", "args signals < client < backup manual node ring transfer"),
     (
         "sim/src",
         "",

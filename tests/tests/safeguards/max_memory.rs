@@ -90,5 +90,5 @@ fn limit_has_a_default_and_rejects_a_number_in_another_unit() {
     let cluster = Cluster::start(1, &[]);
     assert_ne!(field(&mut cluster.connect(0), &["INFO"], "maxmemory"), "0");
     let (code, _, stderr) = orrery(&["serve", "--max-memory", "512"]);
-    assert!(code == Some(2) && stderr.contains("at least 1048576"), "{stderr}");
+    assert!(code == Some(2) && stderr.contains("from 1MiB"), "{stderr}");
 }

@@ -310,7 +310,7 @@ fn status_watch_prints_a_short_summary() {
 #[test]
 fn negative_numbers_are_invalid_options_but_valid_keys() {
     for (args, expected) in [
-        (&["serve", "--evict-after", "-1"][..], "-1 is not in 0..=86400"),
+        (&["serve", "--evict-after", "-1"][..], "from 1s to 1d, or 0"),
         (&["serve", "--shards", "-8"], "-8 is not in 1..=256"),
         (&["dev", "--nodes", "-3"], "-3 is not in 1..=100"),
         (&["ring", "--wait", "--timeout", "-5"], "-5 is not in 1..=604800"),

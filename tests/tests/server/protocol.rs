@@ -224,8 +224,16 @@ fn info_returns_the_requested_sections() {
         info.lines().filter_map(|line| line.strip_prefix("# ")).map(ToString::to_string).collect()
     };
     let all = info(&mut connection, &[]);
-    for word in ["all", "DEFAULT", "everything"] {
-        assert_eq!(headings(&info(&mut connection, &[word])), headings(&all), "{word}");
+    assert_eq!(headings(&info(&mut connection, &["DEFAULT"])), headings(&all));
+    for word in ["all", "everything"] {
+        let mut further = headings(&info(&mut connection, &[word]));
+        let count = further.len();
+        further.retain(|heading| !headings(&all).contains(heading));
+        assert_eq!(
+            (further, count),
+            (vec!["Commandstats".into()], headings(&all).len() + 1),
+            "{word}"
+        );
     }
     assert_eq!(headings(&info(&mut connection, &["server", "KEYSPACE"])), ["Server", "Keyspace"]);
     assert_eq!(info(&mut connection, &["nonsense"]), "");

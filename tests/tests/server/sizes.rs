@@ -151,9 +151,6 @@ fn size_limits_are_fixed_at_bootstrap() {
     assert!(cluster.nodes[0].line("ready ").is_some());
     cluster.nodes[0].logs("max_value=400 cluster_max_key=");
     assert!(set(&cluster, 301).is_err());
-    let joins = ["serve", "--join", "127.0.0.1:1", "--max-value", "400"];
-    let (code, _, error) = orrery(&joins);
-    assert!(code == Some(2) && error.contains("cannot be used with"), "{code:?}: {error}");
 }
 
 #[test]

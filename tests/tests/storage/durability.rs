@@ -383,12 +383,8 @@ fn unusable_or_foreign_directories_are_rejected_and_left_unchanged() {
         fs::rename(from, to).unwrap();
     }
     let mut swapped = cluster.process(0);
-    assert_eq!(swapped.wait().code(), Some(1));
-    assert!(
-        swapped.log().contains("the journal belongs to n2, whose peer address is"),
-        "{}",
-        swapped.log()
-    );
+    swapped.logs("peer address has changed node=n2");
+    swapped.kill();
     for (from, to) in [(&first, &aside), (&second, &first), (&aside, &second)] {
         fs::rename(from, to).unwrap();
     }

@@ -13,6 +13,7 @@ use rustls::ClientConnection;
 
 use crate::{
     cli::args::ConnectArgs,
+    client::options::Credentials,
     resp::codec::{reply, reply_parser::RespValue},
     tls::{Connector, server_name},
 };
@@ -28,7 +29,25 @@ const READ_BYTES: usize = 64 * 1024;
 #[error("{0}")]
 pub struct AccessDenied(String);
 
+/// The options that errors about a connection point to.
+#[derive(Clone, Copy)]
+pub struct OptionNames {
+    pub address: &'static str,
+    pub user: &'static str,
+    pub password: &'static str,
+}
+
+impl OptionNames {
+    /// The options of a connection to a node.
+    pub const NODE: Self = Self {
+        address: "--connect",
+        user: "--user",
+        password: "--password-file or ORRERY_PASSWORD",
+    };
+}
+
 pub struct Connection {
+    names: OptionNames,
     socket: TcpStream,
     tls: Option<(ClientConnection, Connector)>,
     /// Received bytes that are not parsed yet.
@@ -50,18 +69,29 @@ impl Connection {
     /// Connects to a node's client address, with the credentials in the arguments.
     pub fn connect_to(args: &ConnectArgs, address: &str) -> Result<Self> {
         let credentials = args.credentials().map_err(|error| AccessDenied(format!("{error:#}")))?;
-        let mut socket = dial(address)?;
+        Self::open(credentials, address, OptionNames::NODE)
+    }
+
+    /// Connects to any server that speaks the Redis protocol.
+    pub(crate) fn open(
+        credentials: &Credentials,
+        address: &str,
+        names: OptionNames,
+    ) -> Result<Self> {
+        let mut socket = dial(address, names)?;
         let tls = credentials.tls.clone().map(|connector| -> Result<_> {
             let mut session =
                 ClientConnection::new(connector.config.clone(), server_name(address)?)?;
             let handshake = session.complete_io(&mut socket);
-            handshake
-                .map_err(|error| explain(connector.files.explain_handshake(error).into(), true))?;
+            handshake.map_err(|error| {
+                explain(connector.files.explain_handshake(error).into(), true, names)
+            })?;
             Ok((session, connector))
         });
         let tls =
             tls.transpose().with_context(|| format!("TLS handshake with {address} failed"))?;
-        let mut connection = Self { socket, tls, input: BytesMut::new(), has_replied: false };
+        let mut connection =
+            Self { names, socket, tls, input: BytesMut::new(), has_replied: false };
         if let Some(auth) = &credentials.auth {
             connection.send(auth)?;
             if let RespValue::Error(error) = connection.next_reply()? {
@@ -109,14 +139,13 @@ impl Connection {
         let reply = self.read_reply().map_err(|error| {
             // Zero linger discards unsent data on close: a write must not reach the node after this process has exited.
             let _ = sockopt::set_socket_linger(&self.socket, Some(Duration::ZERO));
-            explain(error, has_replied)
+            explain(error, has_replied, self.names)
         })?;
+        let OptionNames { user, password, .. } = self.names;
         let RespValue::Error(error) = &reply else { return Ok(reply) };
         bail!(AccessDenied(match error.split(' ').next() {
-            Some("NOAUTH") =>
-                format!("{error} Pass --password-file or set ORRERY_PASSWORD, and --user"),
-            Some("WRONGPASS") =>
-                format!("{error} Check --user, and --password-file or ORRERY_PASSWORD"),
+            Some("NOAUTH") => format!("{error} Use {password}, and {user}"),
+            Some("WRONGPASS") => format!("{error} Check {user}, and {password}"),
             Some("NOPERM") => error.clone(),
             _ => return Ok(reply),
         }))
@@ -145,7 +174,7 @@ impl Connection {
     }
 }
 
-fn dial(address: &str) -> Result<TcpStream> {
+fn dial(address: &str, names: OptionNames) -> Result<TcpStream> {
     let addresses =
         address.to_socket_addrs().with_context(|| format!("cannot resolve {address}"))?;
     // A hostname such as localhost may resolve to several addresses.
@@ -158,7 +187,7 @@ fn dial(address: &str) -> Result<TcpStream> {
         }
     }
     let socket = result.with_context(|| {
-        format!("cannot connect to {address}; is the node running? (see --connect)")
+        format!("cannot connect to {address}; is the node running? (see {})", names.address)
     })?;
     socket.set_read_timeout(Some(IO_TIMEOUT))?;
     socket.set_write_timeout(Some(IO_TIMEOUT))?;
@@ -168,7 +197,7 @@ fn dial(address: &str) -> Result<TcpStream> {
 }
 
 /// Explains why there is no reply.
-fn explain(error: anyhow::Error, has_replied: bool) -> anyhow::Error {
+fn explain(error: anyhow::Error, has_replied: bool, names: OptionNames) -> anyhow::Error {
     match error.downcast_ref::<io::Error>().map(io::Error::kind) {
         Some(ErrorKind::WouldBlock | ErrorKind::TimedOut) => anyhow!(
             "the node did not reply within {} s; it may be starting, paused or overloaded",
@@ -180,8 +209,9 @@ fn explain(error: anyhow::Error, has_replied: bool) -> anyhow::Error {
             error.context("the node closed the connection: it was paused or has exited; try again")
         }
         _ if has_replied => error.context("no reply from the node"),
-        _ => error.context(
-            "no valid reply; --connect needs a node's client address, not its peer address",
-        ),
+        _ => error.context(format!(
+            "no valid reply; {} needs a node's client address, not its peer address",
+            names.address
+        )),
     }
 }

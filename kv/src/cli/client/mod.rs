@@ -14,7 +14,7 @@ use std::{
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Map, Number, Value, json};
 
-pub use self::connection::{AccessDenied, Connection};
+pub use self::connection::{AccessDenied, Connection, OptionNames};
 use self::escape::{JsonBytes, printable};
 use super::{args::ClientArgs, signals::on_signal};
 use crate::{core::types::MAX_VALUE_BYTES, log, resp::codec::reply_parser::RespValue};

@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     io::{BufRead as _, BufReader},
-    net::TcpListener,
+    net::{SocketAddr, TcpListener},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::{
@@ -21,8 +21,8 @@ use tempfile::TempDir;
 
 use super::{
     check::last_member,
+    config::{layers, options::LimitArgs},
     dev_security::{DEV_USER, DevSecurity},
-    serve::LimitArgs,
 };
 use crate::{
     cli::{args::PASSWORD_VARIABLE, client::print_diagnostic, signals::on_signal},
@@ -36,6 +36,8 @@ const DEFAULT_NODES: u16 = 3;
 const MAX_NODES: u16 = 200;
 /// A node's peer port is its client port plus this offset.
 const PEER_PORT_OFFSET: u16 = 10_000;
+/// A node's HTTP port is its client port plus this offset, if that port is free.
+const HTTP_PORT_OFFSET: u16 = 1_000;
 
 #[derive(Args)]
 pub struct DevArgs {
@@ -45,7 +47,8 @@ pub struct DevArgs {
     /// Number of replicas of each key; in a smaller cluster, every node is a replica [default: 3]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=100))]
     replication: Option<u16>,
-    /// Client port of the first node; the others use the following ports. Peer ports are 10000 higher.
+    /// Client port of the first node; the others use the following ports. HTTP ports are 1000 higher, and peer
+    /// ports 10000.
     #[arg(long, default_value_t = 7_001, value_parser = clap::value_parser!(u16).range(1..=55_000))]
     port: u16,
     /// Directory for the nodes' data, with one subdirectory per node. A later run resumes the cluster from it [default:
@@ -219,6 +222,15 @@ fn check_ports(clients: &[u16]) -> Result<()> {
     Ok(())
 }
 
+/// Picks the HTTP address of each node. A port that is in use is replaced by any free one.
+fn http_addresses(clients: &[u16]) -> Result<Vec<SocketAddr>> {
+    let bind = |port| TcpListener::bind(("127.0.0.1", port));
+    let listeners = clients.iter().map(|port| bind(port + HTTP_PORT_OFFSET).or_else(|_| bind(0)));
+    // All stay bound until the last is picked, so that they differ.
+    let listeners: Vec<_> = listeners.collect::<Result<_, _>>().context("no free port for HTTP")?;
+    Ok(listeners.iter().map(TcpListener::local_addr).collect::<Result<_, _>>()?)
+}
+
 /// Starts the nodes and supervises them until a termination signal arrives.
 pub fn run(args: &DevArgs) -> Result<bool> {
     let existing = match &args.data {
@@ -243,8 +255,9 @@ pub fn run(args: &DevArgs) -> Result<bool> {
         let _ = stop.send(Event::Stop);
     })?;
     let mut nodes = Nodes(Vec::new());
-    for number in &numbers {
-        nodes.0.push(start(args, (&clients, &existing), *number, &files, &sender)?);
+    let http = http_addresses(&clients)?;
+    for (number, http) in numbers.iter().zip(&http) {
+        nodes.0.push(start(args, (&clients, &existing), (*number, *http), &files, &sender)?);
     }
     drop(sender);
 
@@ -265,9 +278,11 @@ pub fn run(args: &DevArgs) -> Result<bool> {
             Err(_) => bail!("the nodes are not ready after {STARTUP_TIMEOUT:?}"),
         }
     }
+    let scheme = if args.secure { "https" } else { "http" };
     for (id, port) in ready.values().zip(&clients) {
         output.line(format!("{id}  127.0.0.1:{port}").as_bytes());
     }
+    output.line(format!("Status page: {scheme}://{}/", http[0]).as_bytes());
     let next = existing.with_data.iter().chain(&numbers).max().map_or(1, |last| last + 1);
     output.line(banner(args, files.security.as_ref(), &clients, replication, next).as_bytes());
     supervise(&events, clients.len())?;
@@ -359,7 +374,7 @@ fn shut_down(nodes: Nodes, args: &DevArgs, output: &NonBlockingWriter) -> bool {
 fn start(
     args: &DevArgs,
     (clients, existing): (&[u16], &ExistingCluster),
-    number: u16,
+    (number, http): (u16, SocketAddr),
     files: &Files,
     events: &Sender<Event>,
 ) -> Result<Child> {
@@ -372,9 +387,13 @@ fn start(
         .args(["serve", "--exit-with-stdin", "--allow-flush"])
         .args(["--client", &format!("127.0.0.1:{client}")])
         .args(["--peer", &format!("127.0.0.1:{}", client + PEER_PORT_OFFSET)])
+        .args(["--http", &http.to_string()])
         .env_remove(PASSWORD_VARIABLE)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped());
+    for name in layers::variables() {
+        command.env_remove(name);
+    }
     // A member that lost its data directory must rejoin.
     if existing.ring.is_some() && !existing.with_data.contains(&number) {
         command.args(["--join", &peers.join(",")]);

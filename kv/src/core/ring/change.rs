@@ -1,7 +1,7 @@
 //! Membership changes: the legal transitions between rings, and the members that must agree and report.
 //!
 //! A final ring is followed by a joint ring whose old replica sets are the final ring's, or by a final ring that
-//! differs only in client addresses. A joint ring is followed by its final ring, by the old ring (a cancellation), or
+//! differs only in addresses. A joint ring is followed by its final ring, by the old ring (a cancellation), or
 //! by a joint ring with the same old sets, so that a member that dies during a change does not block it.
 
 use std::{
@@ -391,19 +391,35 @@ impl Ring {
         }
         let same_old = next.settles_like(self, MemberState::is_old);
         match (self.is_joint(), next.is_joint()) {
-            (false, false) => self.differs_in_clients_from(next),
+            (false, false) => self.differs_in_addresses_from(next),
             (_, true) => same_old,
             (true, false) => same_old || next.settles_like(self, MemberState::is_new),
         }
     }
 
-    /// Returns whether two rings have the same members, and differ in at least one client address.
-    fn differs_in_clients_from(&self, next: &Ring) -> bool {
-        let without_clients = |ring: &Ring| -> Members {
-            let members = ring.members().iter();
-            members.map(|(id, m)| (*id, Member { client: String::new(), ..m.clone() })).collect()
+    /// Returns whether two rings have the same members, and differ in at least one address.
+    fn differs_in_addresses_from(&self, next: &Ring) -> bool {
+        let blank = |member: &Member| Member {
+            address: String::new(),
+            client: String::new(),
+            ..member.clone()
         };
-        self.members() != next.members() && without_clients(self) == without_clients(next)
+        let without_addresses = |ring: &Ring| -> Members {
+            ring.members().iter().map(|(id, member)| (*id, blank(member))).collect()
+        };
+        self.members() != next.members() && without_addresses(self) == without_addresses(next)
+    }
+
+    /// Returns the members with these peer addresses, or `None` if nothing changes or the ring is joint.
+    pub(crate) fn with_peer_addresses(&self, moved: &BTreeMap<NodeId, String>) -> Option<Members> {
+        if moved.is_empty() || self.is_joint() {
+            return None;
+        }
+        let mut members = self.members().clone();
+        for (id, member) in &mut members {
+            moved.get(id).inspect(|address| member.address.clone_from(address));
+        }
+        (members != *self.members()).then_some(members)
     }
 
     /// Returns whether `nodes` can decide the next ring, which takes a majority of the old members. Agreement needs

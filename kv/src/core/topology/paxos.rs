@@ -28,9 +28,14 @@ impl Topology {
     fn is_due(&self) -> bool {
         let (changes, is_synced) = self.changes_to_propose();
         (!changes.is_empty() || is_synced) && self.ring.is_due(&changes, is_synced)
+            || self.ring.with_peer_addresses(&self.moved).is_some()
     }
 
     fn proposed_ring(&self) -> Option<Ring> {
+        // Addresses come first: a joiner replaces the member at its address.
+        if let Some(members) = self.ring.with_peer_addresses(&self.moved) {
+            return self.ring.next(members).ok();
+        }
         let (changes, is_synced) = self.changes_to_propose();
         match changes.is_empty() && !is_synced {
             true => None,

@@ -26,6 +26,8 @@ pub struct Topology {
     pub(super) gone: BTreeSet<NodeId>,
     /// The joiners that the failure detector considers dead. A joiner that has since become active is not evicted.
     pub(super) dead_joiners: BTreeSet<NodeId>,
+    /// The new peer addresses of members, to be proposed for the next ring.
+    pub(super) moved: BTreeMap<NodeId, String>,
     /// Whether this node has withdrawn its join. That has no effect once it is active.
     pub(super) has_withdrawn: bool,
     pub(super) acceptor: Acceptor,
@@ -108,6 +110,7 @@ impl Topology {
             pending: BTreeMap::new(),
             gone: BTreeSet::new(),
             dead_joiners: BTreeSet::new(),
+            moved: BTreeMap::new(),
             has_withdrawn: false,
             acceptor,
             proposer: Proposer::default(),

@@ -1,6 +1,9 @@
 //! Input dispatch for the topology, and the fetching and adoption of newer rings.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{
     config::TopologyInput,
@@ -56,6 +59,16 @@ impl Topology {
         env: &mut impl TopologyEnv,
     ) {
         self.dead_joiners = joiners;
+        self.propose(env);
+    }
+
+    /// Proposes new peer addresses. The request lapses with the next ring.
+    pub(crate) fn set_addresses(
+        &mut self,
+        moved: BTreeMap<NodeId, String>,
+        env: &mut impl TopologyEnv,
+    ) {
+        self.moved = moved;
         self.propose(env);
     }
 
@@ -186,6 +199,7 @@ impl Topology {
         if self.newer_epoch.is_some_and(|(epoch, _)| epoch <= ring.epoch()) {
             self.newer_epoch = None;
         }
+        self.moved.clear();
         self.ring = ring.clone();
         self.role = Role::for_ring(&ring, self.config.node);
         let is_fresh = |requested_at: Epoch| ring.epoch().0 <= requested_at.0 + PENDING_EPOCHS;

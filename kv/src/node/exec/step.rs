@@ -1,6 +1,6 @@
 //! Steps: running a state machine under its lock, and passing its outputs through the durability barrier.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use super::env::{StepEnv, TopologyTag};
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
         ring::Ring,
         shard::Input,
         time::{Micros, Timestamp},
-        topology::TopologyInput,
+        topology::{Topology, TopologyInput},
         types::NodeId,
     },
     node::{
@@ -74,17 +74,26 @@ impl<P: Ports> Node<P> {
             self.run_and_flush(&mut batch);
         }
         if let Some(joiners) = dead_joiners {
-            let mut outbox = Outbox::default();
-            let mut outputs = StepOutputs::new(&mut outbox);
-            self.step(TopologyTag, self.times(), &self.topology, &mut outputs, |topology, env| {
-                topology.set_dead_joiners(joiners, env);
-            });
-            self.submit(outputs);
-            self.flush(&mut outbox);
+            self.step_topology(|topology, env| topology.set_dead_joiners(joiners, env));
         }
         if let Some((era, epoch)) = confirmed {
             self.confirm(era, epoch);
         }
+    }
+
+    /// Proposes new peer addresses for members.
+    #[allow(dead_code, reason = "only the server calls it")]
+    pub(crate) fn set_addresses(&self, moved: BTreeMap<NodeId, String>) {
+        self.step_topology(|topology, env| topology.set_addresses(moved, env));
+    }
+
+    /// Runs one step of the topology, and sends its outputs.
+    fn step_topology(&self, run: impl FnOnce(&mut Topology, &mut StepEnv<'_, P, TopologyTag>)) {
+        let mut outbox = Outbox::default();
+        let mut outputs = StepOutputs::new(&mut outbox);
+        self.step(TopologyTag, self.times(), &self.topology, &mut outputs, run);
+        self.submit(outputs);
+        self.flush(&mut outbox);
     }
 
     /// Hands a ring to the shards, one by one, each under its lock.

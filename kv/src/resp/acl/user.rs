@@ -154,6 +154,12 @@ impl User {
         self.is_unrestricted
     }
 
+    /// Returns whether the user may run a command without keys, given its full name.
+    #[allow(dead_code, reason = "only the HTTP endpoint calls it, and the simulation builds none")]
+    pub(crate) fn may_run(&self, name: &'static str) -> bool {
+        self.commands.contains(name)
+    }
+
     /// Checks a command, whose arguments satisfy its arity.
     pub(crate) fn check<'a>(
         &self,

@@ -171,7 +171,7 @@ pub const UNSUPPORTED: &[UnsupportedGroup] = &[
         names: &["BITCOUNT", "BITFIELD_RO", "BITPOS", "GETBIT", "LCS"],
     },
     UnsupportedGroup {
-        why: "use `orrery backup` and `orrery restore` to copy keys between clusters",
+        why: "use `orrery import` and `orrery export` to copy keys from and to Redis, or `orrery backup` and `orrery restore`",
         names: &["DUMP", "MIGRATE", "RESTORE", "RESTORE-ASKING"],
     },
     UnsupportedGroup {

@@ -86,7 +86,7 @@ pub fn unavailable_slots(server: &Server) -> usize {
 }
 
 /// Returns the members that cannot currently act as replicas.
-fn unreachable(server: &Server, ring: &Ring) -> BTreeSet<NodeId> {
+pub(in crate::server) fn unreachable(server: &Server, ring: &Ring) -> BTreeSet<NodeId> {
     let (me, liveness) = (server.node.id(), server.node.health());
     let is_reachable = |peer: &NodeId| {
         let status = server.links.status(*peer);

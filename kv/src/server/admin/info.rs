@@ -1,12 +1,13 @@
 //! The `INFO` command: sections, each with a heading and `name:value` lines.
 
 use std::{
+    collections::BTreeMap,
     fmt::{Display, Write as _},
     sync::Weak,
     time::Instant,
 };
 
-use super::health;
+use super::{health, readiness};
 use crate::{
     core::{detector::Health, shard::Shard},
     log::Escaped,
@@ -19,7 +20,12 @@ use crate::{
             security::denial_log::Reason,
             status::{Condition, Pressure},
         },
-        stats::{ops_per_sec::SAMPLE_INTERVAL, process},
+        stats::{
+            commands::{CommandLabel, Outcome},
+            histogram::Histogram,
+            ops_per_sec::SAMPLE_INTERVAL,
+            process,
+        },
     },
 };
 
@@ -34,8 +40,11 @@ enum SectionWriter {
     Node(fn(&Server, &mut Lines)),
 }
 
+/// As in Redis, this section is not among the default ones.
+const COMMANDSTATS: &str = "Commandstats";
+
 /// All sections in output order: Redis's first, under the names that its tools request, then Orrery's own.
-const SECTIONS: [Section; 13] = [
+const SECTIONS: [Section; 15] = [
     ("Server", SectionWriter::Process(server_section)),
     ("Clients", SectionWriter::Process(clients_section)),
     ("Memory", SectionWriter::Process(memory_section)),
@@ -43,6 +52,8 @@ const SECTIONS: [Section; 13] = [
     ("Stats", SectionWriter::Process(stats_section)),
     ("Replication", SectionWriter::Process(replication_section)),
     ("CPU", SectionWriter::Process(cpu_section)),
+    (COMMANDSTATS, SectionWriter::Process(commandstats_section)),
+    ("Errorstats", SectionWriter::Process(errorstats_section)),
     ("Cluster", SectionWriter::Process(cluster_section)),
     ("Keyspace", SectionWriter::Node(keyspace_section)),
     ("Security", SectionWriter::Process(security_section)),
@@ -51,13 +62,15 @@ const SECTIONS: [Section; 13] = [
     ("Branches", SectionWriter::Node(branches_section)),
 ];
 
-/// Returns the `INFO` text for the named sections, or for all of them if none is named.
+/// Returns the `INFO` text for the named sections, or for the default ones if none is named.
 pub fn text(process: &ProcessState, wanted: &[&[u8]]) -> String {
     let is_named = |name: &str| wanted.iter().any(|w| w.eq_ignore_ascii_case(name.as_bytes()));
-    let are_all = wanted.is_empty() || ["all", "default", "everything"].into_iter().any(is_named);
+    let are_all = is_named("all") || is_named("everything");
+    let are_default = wanted.is_empty() || is_named("default");
+    let is_wanted = |name| are_all || is_named(name) || are_default && name != COMMANDSTATS;
     let node = process.node();
     let mut lines = Lines(String::new());
-    for (name, writer) in SECTIONS.iter().filter(|(name, _)| are_all || is_named(name)) {
+    for (name, writer) in SECTIONS.iter().filter(|(name, _)| is_wanted(name)) {
         if matches!(writer, SectionWriter::Node(_)) && node.is_none() {
             continue;
         }
@@ -104,6 +117,7 @@ fn server_section(process: &ProcessState, lines: &mut Lines) {
         "health",
         process.node().map_or(Condition::Loading, |server| health::condition(&server)),
     );
+    lines.add("ready", u8::from(readiness::check(process).is_ok()));
 }
 
 fn clients_section(process: &ProcessState, lines: &mut Lines) {
@@ -148,6 +162,11 @@ fn stats_section(process: &ProcessState, lines: &mut Lines) {
     let (_, opened, rejected) = process.counts();
     lines.add("total_connections_received", opened);
     lines.add("instantaneous_ops_per_sec", process.rate.per_second());
+    let table = process.commands.total();
+    lines.add("total_net_input_bytes", table.received);
+    lines.add("total_net_output_bytes", table.sent);
+    let errors = table.latencies.iter().filter(|((_, outcome), _)| *outcome != Outcome::Ok);
+    lines.add("total_error_replies", errors.map(|(_, of)| of.count).sum::<u64>());
     lines.add("rejected_connections", rejected);
     let expired = process.node().map_or(0, |server| server.node.expiry().1);
     lines.add("expired_keys", expired);
@@ -172,6 +191,35 @@ fn cpu_section(_: &ProcessState, lines: &mut Lines) {
     let (user, system) = process::cpu();
     lines.add("used_cpu_sys", format_args!("{:.6}", system.as_secs_f64()));
     lines.add("used_cpu_user", format_args!("{:.6}", user.as_secs_f64()));
+}
+
+fn commandstats_section(process: &ProcessState, lines: &mut Lines) {
+    let mut commands: BTreeMap<&str, (Histogram, u64)> = BTreeMap::new();
+    for ((label, outcome), latencies) in process.commands.total().latencies {
+        let (calls, failed) = commands.entry(label.name).or_default();
+        calls.merge(&latencies);
+        *failed += if outcome == Outcome::Ok { 0 } else { latencies.count };
+    }
+    commands.remove(CommandLabel::UNKNOWN.name);
+    for (name, (Histogram { count, sum, .. }, failed)) in commands {
+        let (usec, mean) = (sum.as_micros(), sum.as_secs_f64() * 1e6 / count as f64);
+        let fields = format_args!(
+            "calls={count},usec={usec},usec_per_call={mean:.2},rejected_calls=0,failed_calls={failed}"
+        );
+        lines.add(&format!("cmdstat_{name}"), fields);
+    }
+}
+
+fn errorstats_section(process: &ProcessState, lines: &mut Lines) {
+    let mut errors: BTreeMap<&str, u64> = BTreeMap::new();
+    for ((_, outcome), latencies) in process.commands.total().latencies {
+        if outcome != Outcome::Ok {
+            *errors.entry(outcome.into()).or_default() += latencies.count;
+        }
+    }
+    for (code, count) in errors {
+        lines.add(&format!("errorstat_{code}"), format_args!("count={count}"));
+    }
 }
 
 fn cluster_section(process: &ProcessState, lines: &mut Lines) {
@@ -270,7 +318,7 @@ fn branches_section(server: &Server, lines: &mut Lines) {
     }
 }
 
-fn snake_case(name: &str) -> String {
+pub(in crate::server) fn snake_case(name: &str) -> String {
     let mut text = String::new();
     for (at, letter) in name.char_indices() {
         if letter.is_uppercase() && at > 0 {

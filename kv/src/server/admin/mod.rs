@@ -4,6 +4,8 @@ pub(super) mod cluster;
 pub(super) mod health;
 pub(super) mod info;
 pub(super) mod introspection;
+pub(super) mod readiness;
 pub(super) mod ring;
+pub(super) mod vitals;
 
 pub use self::introspection::*;

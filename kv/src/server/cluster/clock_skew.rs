@@ -29,7 +29,7 @@ pub struct ClockOffsets {
     /// Microseconds ahead of the median. Includes this node only once it has compared its clock with enough peers.
     pub ahead_us: BTreeMap<NodeId, i64>,
     /// The maximum tolerated skew.
-    max_skew: Micros,
+    pub max_skew: Micros,
 }
 
 impl ClockOffsets {

@@ -2,15 +2,18 @@
 //!
 //! Delivery is not guaranteed: a full queue drops messages, and a broken connection loses those in flight.
 
-use std::{future::poll_fn, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, future::poll_fn, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow};
 use bytes::BytesMut;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::time::{sleep, timeout};
-use tracing::{error, info, warn};
+use tokio::{
+    sync::mpsc,
+    time::{sleep, timeout},
+};
+use tracing::{debug, error, info, warn};
 
-use super::handshake::{self, LinkReply};
+use super::handshake::{self, LinkReply, WITH_MOVES};
 use crate::{
     core::{message::Message, types::NodeId},
     node::{Outbox, Ports as _, io::delivery::Peer, sync::queue::Queue},
@@ -28,12 +31,26 @@ use crate::{
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Runs a sender for each peer.
+/// Runs one sender for each peer. A peer that the ring gives a new address gets a new sender.
 pub async fn manage(server: Arc<Server>) {
+    let mut senders: BTreeMap<NodeId, mpsc::Sender<()>> = BTreeMap::new();
     loop {
         let directory = server.node.ports().directory();
         for (id, peer) in poll_fn(|cx| directory.poll_new(cx)).await {
-            server.spawn(send(server.clone(), id, peer));
+            let (stop, mut stopped) = mpsc::channel(1);
+            senders.retain(|_, sender| !sender.is_closed());
+            if let Some(previous) = senders.insert(id, stop) {
+                let _ = previous.try_send(());
+                previous.closed().await;
+            }
+            let sender = send(server.clone(), id, peer);
+            server.spawn(async move {
+                tokio::select! {
+                    biased;
+                    _ = stopped.recv() => {}
+                    () = sender => {}
+                }
+            });
         }
     }
 }
@@ -59,9 +76,8 @@ pub fn probe_clock(server: &Server, peer: NodeId) {
 async fn send(server: Arc<Server>, id: NodeId, peer: Arc<Peer>) {
     let mut backoff = INITIAL_BACKOFF;
     let mut last_error = String::new();
-    let address = &peer.address;
     loop {
-        let linked = connect(&server, id, address).await;
+        let (address, linked) = locate(&server, id, &peer.address).await;
         // These messages are stale: their senders have retried or timed out.
         peer.queue.clear();
         match linked {
@@ -73,8 +89,7 @@ async fn send(server: Arc<Server>, id: NodeId, peer: Arc<Peer>) {
                 server.set_rejected(id, false);
                 probe_clock(&server, id);
                 let ended = send_all(&server, id, link, &peer.queue).await;
-                server.links.disconnected(id);
-                server.node.set_link_down(id, true);
+                set_down(&server, id);
                 info!(peer = %id, error = format!("{ended:#}"), "disconnected from peer");
             }
             Err(DialError::Fenced) => return server.fenced(id),
@@ -109,6 +124,46 @@ async fn send(server: Arc<Server>, id: NodeId, peer: Arc<Peer>) {
         let jitter = Duration::from_millis(u64::from(server.node.id().0 * 7 + id.0 * 3) % 20);
         sleep(backoff + jitter).await;
         backoff = (backoff * 2).min(MAX_BACKOFF);
+    }
+}
+
+/// Dials a peer at its current address and, if it does not answer there, at the one to which it claims to have moved.
+async fn locate(server: &Server, id: NodeId, in_ring: &str) -> (String, Result<Link, DialError>) {
+    let mut address = server.links.address_of(id, in_ring);
+    let mut linked = connect(server, id, &address).await;
+    if let Err(DialError::Other(_)) = linked
+        && let Some(claimed) = server.links.follow_move(id, in_ring)
+    {
+        linked = connect(server, id, &claimed).await;
+        address = claimed;
+    }
+    match linked {
+        Ok(_) => server.links.drop_move(id),
+        // A sender that was replaced leaves its link marked as up, so that requests do not fail in between.
+        Err(_) if server.links.is_up(id) => set_down(server, id),
+        Err(_) => {}
+    }
+    (address, linked)
+}
+
+fn set_down(server: &Server, peer: NodeId) {
+    server.links.disconnected(peer);
+    server.node.set_link_down(peer, true);
+}
+
+/// Greets the node at an address, whichever member it is, so that it learns this node's new address. It then dials
+/// this node, and so reveals its own.
+pub async fn introduce(server: Arc<Server>, address: String) {
+    let (links, mut greeting) = (&server.links, Vec::new());
+    let hello = links.hello(server.node.id());
+    handshake::encode_hello(handshake::NEWEST, hello, links.lineage(), &mut greeting);
+    let greeted = async {
+        let mut stream =
+            dial::connect_peer(&server.process.security.tls(), &address, &address).await?;
+        exchange::<LinkReply>(&mut stream, &greeting, &mut BytesMut::new()).await
+    };
+    if let Err(error) = greeted.await {
+        debug!(address, error = format!("{error:#}"), "failed to announce the new peer address");
     }
 }
 
@@ -213,8 +268,12 @@ async fn send_all(
             () = &mut claimed => return anyhow!("another process connected as {peer}"),
             // Before the queue, which is never empty under load.
             frame = read_frame(&mut stream, &mut input, wire::MAX_GREETING) => {
-                match frame.map(|frame| frame.map(|frame| wire::decode(&frame))) {
-                    Ok(Some(Ok(status))) if version > PROTOCOL => server.links.reported(peer, status),
+                let decode = |frame: &[u8]| match version >= WITH_MOVES {
+                    true => wire::decode(frame).map(|(status, vitals)| (status, Some(vitals))),
+                    false => wire::decode(frame).map(|status| (status, None)),
+                };
+                match frame.map(|frame| frame.map(|frame| decode(&frame))) {
+                    Ok(Some(Ok((status, vitals)))) if version > PROTOCOL => server.links.reported(peer, status, vitals),
                     Ok(Some(_)) => return anyhow!("unexpected frame from the peer"),
                     Ok(None) => return anyhow!("closed by the peer"),
                     Err(error) => return error,

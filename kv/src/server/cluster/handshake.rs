@@ -2,12 +2,13 @@
 //!
 //! The dialer greets with its newest version. A node that does not speak it refuses with the newest version that it has
 //! in common, and the dialer connects again with that one. Every release speaks [`PROTOCOL`] 16, which is also the version
-//! of join and bootstrap requests.
+//! of bootstrap requests, and of join requests without settings.
 //!
 //! | version | adds |
 //! | --- | --- |
 //! | 16 | the handshake and the messages of [`wire`] |
 //! | 17 | each side's [`Lineage`]; [`Status`] frames from the acceptor to the dialer |
+//! | 18 | links from a member at a new address; [`Vitals`](crate::server::state::status::Vitals) with each status; [`RingSettings`] in a join request |
 
 use std::sync::Arc;
 
@@ -15,12 +16,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     core::{canonical, ring::Ring},
-    server::{state::status::Status, storage::lineage::Lineage},
-    wire::{self, Greeting, Hello, PROTOCOL, Purpose, Refusal},
+    server::{
+        config::ring_settings::RingSettings, state::status::Status, storage::lineage::Lineage,
+    },
+    wire::{self, Greeting, Hello, Join, PROTOCOL, Purpose, Refusal},
 };
 
 /// The newest version of the peer protocol.
-pub const NEWEST: u16 = 17;
+pub const NEWEST: u16 = 18;
+/// The version that added lineages and status frames.
+const WITH_STATUS: u16 = 17;
+/// The version that added address changes, vitals and the settings of a joiner.
+pub const WITH_MOVES: u16 = 18;
 
 /// The reply to a link's handshake. The first four variants are those of [`wire::Welcome`], byte for byte.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -50,18 +57,47 @@ pub fn encode_hello(version: u16, hello: Hello, lineage: &Lineage, out: &mut Vec
     }
 }
 
-/// Decodes a greeting of any supported version. Protocol 16 has no lineage.
-pub fn decode_greeting(frame: &[u8]) -> Result<(Purpose, Option<Lineage>), Refusal> {
-    match wire::version_of(frame)? {
-        ..=PROTOCOL => Ok((wire::decode_greeting(frame)?.purpose, None)),
-        NEWEST => {
-            let (greeting, lineage): (Greeting, Lineage) =
-                canonical::decode(frame).map_err(|_| Refusal::NotOrrery)?;
-            greeting.purpose.check_addresses()?;
-            Ok((greeting.purpose, Some(lineage)))
-        }
-        _ => Err(Refusal::Protocol(NEWEST)),
+/// Encodes a join request, in protocol 16 unless it has settings for the member to check.
+pub fn encode_join(join: Join, expected: RingSettings, out: &mut Vec<u8>) {
+    let mut greeting = Greeting::new(Purpose::Join(join));
+    if expected == RingSettings::default() {
+        return wire::encode(&greeting, out);
     }
+    greeting.protocol = WITH_MOVES;
+    wire::encode(&(greeting, expected), out);
+}
+
+/// A decoded greeting.
+#[derive(Debug, PartialEq)]
+pub struct Request {
+    pub version: u16,
+    pub purpose: Purpose,
+    /// Present in the greeting of a link, from protocol 17.
+    pub lineage: Option<Lineage>,
+    /// The settings that a joiner expects.
+    pub expected: RingSettings,
+}
+
+/// Decodes a greeting of any supported version.
+pub fn decode_greeting(frame: &[u8]) -> Result<Request, Refusal> {
+    let (version, expected) = (wire::version_of(frame)?, RingSettings::default());
+    if version <= PROTOCOL {
+        let purpose = wire::decode_greeting(frame)?.purpose;
+        return Ok(Request { version, purpose, lineage: None, expected });
+    }
+    if !(WITH_STATUS..=NEWEST).contains(&version) {
+        return Err(Refusal::Protocol(NEWEST));
+    }
+    let invalid = |_| Refusal::NotOrrery;
+    let (Greeting { purpose, .. }, rest) = canonical::take(frame).map_err(invalid)?;
+    purpose.check_addresses()?;
+    let (lineage, expected) = match purpose {
+        Purpose::Join(_) => (None, canonical::decode(rest).map_err(invalid)?),
+        Purpose::Link(_) | Purpose::Form(_) => {
+            (Some(canonical::decode(rest).map_err(invalid)?), expected)
+        }
+    };
+    Ok(Request { version, purpose, lineage, expected })
 }
 
 /// The version to try after a greeting in version `tried` got this reply, if there is one.
@@ -75,7 +111,7 @@ mod tests {
     use super::*;
     use crate::{
         core::types::NodeId,
-        server::state::status::{Condition, Pressure},
+        server::state::status::{Condition, Pressure, Vitals},
         wire::{MAX_ADDRESS, MAX_GREETING, Welcome},
     };
 
@@ -102,8 +138,9 @@ mod tests {
         let lineage = Lineage::sample();
         let frame = greeting(17, "a:1", &lineage);
         assert_eq!(frame, b"ORRY\x11\x00\x09\x01\x02\x07\x03a:1\x03a:1\x01\x02\x03\x01\x04");
-        let decoded = (Purpose::Link(hello("a:1")), Some(lineage.clone()));
-        assert_eq!(decode_greeting(&frame), Ok(decoded));
+        let decoded = decode_greeting(&frame).unwrap();
+        assert_eq!(decoded.purpose, Purpose::Link(hello("a:1")));
+        assert_eq!((decoded.version, decoded.lineage), (17, Some(lineage.clone())));
 
         let status = Status { condition: Condition::ClockSkew, memory: Pressure::Full };
         let linked = LinkReply::Linked { instance: 7, lineage, status };
@@ -118,6 +155,31 @@ mod tests {
     }
 
     #[test]
+    fn protocol_18_keeps_its_bytes() {
+        let (address, client) = ("a:1".into(), "b:1".into());
+        let join = Join { cluster: None, address, client, instance: 7 };
+        let expected = RingSettings { replication: Some(3), max_key: None, max_value: Some(9) };
+        let mut frame = Vec::new();
+        encode_join(join, expected, &mut frame);
+        assert_eq!(&frame[4..], b"ORRY\x12\x01\x00\x03a:1\x03b:1\x07\x01\x03\x00\x01\x09");
+        assert_eq!(decode_greeting(&frame[4..]).unwrap().expected, expected);
+
+        let vitals = Vitals {
+            epoch: 1,
+            commands_per_second: 2,
+            records: 3,
+            dataset_bytes: 4,
+            max_memory: 5,
+            records_behind: 6,
+            peers_to_compare: 7,
+            hints: 8,
+            slots_to_pull: 9,
+            slots_to_hand_over: 10,
+        };
+        assert_eq!(bytes(&(Status::LOADING, vitals)), [1, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);
+    }
+
+    #[test]
     fn dialer_falls_back_to_16_when_a_released_node_refuses() {
         // `wire::decode_greeting` and `Welcome` are what the previous release runs.
         let refusal = wire::decode_greeting(&greeting(NEWEST, "a:1", &Lineage::first()));
@@ -127,13 +189,14 @@ mod tests {
 
         let frame = greeting(16, "a:1", &Lineage::first());
         assert_eq!(wire::decode_greeting(&frame).unwrap().purpose, Purpose::Link(hello("a:1")));
-        assert_eq!(decode_greeting(&frame), Ok((Purpose::Link(hello("a:1")), None)));
+        let Request { purpose, lineage, .. } = decode_greeting(&frame).unwrap();
+        assert_eq!((purpose, lineage), (Purpose::Link(hello("a:1")), None));
         assert_eq!(bytes(&LinkReply::Accepted(7)), bytes(&Welcome::Accepted(7)));
     }
 
     #[test]
     fn acceptor_offers_the_nearest_version_that_it_speaks() {
-        for (requested, offered) in [(15, 16), (18, 17), (u16::MAX, 17)] {
+        for (requested, offered) in [(15, 16), (19, 18), (u16::MAX, 18)] {
             let frame = greeting(requested, "a:1", &Lineage::first());
             assert_eq!(decode_greeting(&frame), Err(Refusal::Protocol(offered)));
         }

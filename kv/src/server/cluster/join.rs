@@ -12,13 +12,14 @@ use bytes::BytesMut;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
+use super::handshake;
 use crate::{
     core::{
         ring::{Change, ChangeError, Joiner, MemberState, Ring},
         types::{Epoch, NodeId},
     },
     server::{
-        config::fatal::FatalError,
+        config::{fatal::FatalError, ring_settings::RingSettings},
         net::{
             dial,
             framing::{HANDSHAKE_TIMEOUT, is_tls_rejection, read_frame, send},
@@ -26,7 +27,7 @@ use crate::{
         platform::{JoinSet, Tls},
         state::{ProcessState, Server, pending_joins::CANCELLATION_TTL},
     },
-    wire::{self, Greeting, Join, Purpose, Refusal, Welcome},
+    wire::{self, Join, Refusal, Welcome},
 };
 
 /// How long a member waits for the decision before it has the joiner retry.
@@ -64,7 +65,7 @@ impl Drop for JoinRequest<'_> {
 }
 
 /// Handles a join request, and returns the reply.
-pub async fn handle_request(server: &Server, join: &Join) -> Welcome {
+pub async fn handle_request(server: &Server, join: &Join, expected: RingSettings) -> Welcome {
     let ring = server.node.ring();
     if !ring.members().contains_key(&server.node.id()) {
         return Welcome::Refused(Refusal::NotAMember);
@@ -72,6 +73,10 @@ pub async fn handle_request(server: &Server, join: &Join) -> Welcome {
     let Join { cluster, address, client, instance } = join.clone();
     if let Err(refusal) = cluster.map_or(Ok(()), |theirs| server.links.check_cluster(theirs)) {
         return Welcome::Refused(refusal);
+    }
+    if let Some(mismatch) = expected.mismatch(&ring) {
+        // Of the final refusals, only this one and `Full` carry a text.
+        return Welcome::Refused(Refusal::Address(mismatch));
     }
     let replaces = members_at(&ring, &address).await;
     if replaces.contains(&server.node.id()) {
@@ -304,7 +309,7 @@ async fn join_with_retries(
 ) -> Result<Arc<Ring>, JoinError> {
     let mut last_error = String::new();
     loop {
-        let error = match request_join(&process.security.tls(), &join, &member).await {
+        let error = match request_join(&process, &join, &member).await {
             Ok(Some(ring)) => return Ok(ring),
             Ok(None) => {
                 "the join is not decided yet: another membership change is in progress, or too few members are up; \
@@ -323,15 +328,40 @@ async fn join_with_retries(
     }
 }
 
-/// Sends one join request to one member. Returns `None` if the join is not decided yet.
+/// Requests a join from one member. Returns `None` if the join is not decided yet.
 pub async fn request_join(
-    tls: &Tls,
+    process: &ProcessState,
     join: &Join,
     member: &str,
 ) -> Result<Option<Arc<Ring>>, JoinError> {
+    let (tls, unchecked) = (process.security.tls(), RingSettings::default());
+    let mut welcome = exchange(&tls, join, process.expected, member).await?;
+    // A member of an earlier release cannot check the settings.
+    if matches!(welcome, Welcome::Refused(Refusal::Protocol(_))) && process.expected != unchecked {
+        welcome = exchange(&tls, join, unchecked, member).await?;
+    }
+    match welcome {
+        Welcome::Member(ring) => {
+            if let Some(mismatch) = process.expected.mismatch(&ring) {
+                warn!(mismatch, "joined with the cluster's settings");
+            }
+            Ok(Some(ring))
+        }
+        Welcome::Accepted(_) | Welcome::Wait => Ok(None),
+        Welcome::Refused(refusal) => Err(rejection(join, member, &refusal)),
+    }
+}
+
+/// Sends one join request, and returns the member's last reply.
+async fn exchange(
+    tls: &Tls,
+    join: &Join,
+    expected: RingSettings,
+    member: &str,
+) -> Result<Welcome, JoinError> {
     let mut stream = dial::connect_peer(tls, member, member).await?;
     let mut out = Vec::new();
-    wire::encode(&Greeting::new(Purpose::Join(join.clone())), &mut out);
+    handshake::encode_join(join.clone(), expected, &mut out);
     send(&mut stream, &out).await?;
     let no_peer_port = || {
         JoinError::Incompatible(anyhow!(
@@ -367,9 +397,7 @@ pub async fn request_join(
             Welcome::Accepted(_) => {
                 reply_timeout = DECISION_TIMEOUT + 2 * HANDSHAKE_TIMEOUT + lookups
             }
-            Welcome::Member(ring) => return Ok(Some(ring)),
-            Welcome::Wait => return Ok(None),
-            Welcome::Refused(refusal) => return Err(rejection(join, member, &refusal)),
+            last @ (Welcome::Member(_) | Welcome::Wait | Welcome::Refused(_)) => return Ok(last),
         }
     }
 }

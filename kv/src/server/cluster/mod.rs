@@ -7,4 +7,5 @@ pub(super) mod dialer;
 pub(super) mod handshake;
 pub(super) mod join;
 pub(super) mod membership_log;
+pub(super) mod relocation;
 pub(super) mod transport;

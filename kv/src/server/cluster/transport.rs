@@ -10,12 +10,12 @@ use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
 };
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 pub use super::dialer::{greet, manage};
 use super::{
     dialer::probe_clock,
-    handshake::{self, LinkReply},
+    handshake::{self, LinkReply, Request, WITH_MOVES},
     join,
 };
 use crate::{
@@ -25,15 +25,19 @@ use crate::{
     },
     node::{Batch, Outbox},
     server::{
+        config::ring_settings::RingSettings,
         net::{
             accept::{Acceptor, accept_peer},
             framing::{HANDSHAKE_TIMEOUT, read_frame, write_frame},
         },
         platform::{TcpListener, watch},
-        state::{Server, status::Status},
+        state::{
+            Server,
+            status::{Status, Vitals},
+        },
         storage::lineage::Lineage,
     },
-    wire::{self, Hello, Purpose, Refusal, Welcome},
+    wire::{self, Hello, Join, Purpose, Refusal, Welcome},
 };
 
 /// The error that a node logs when it fences a process.
@@ -118,26 +122,14 @@ async fn receive(
     let greeting = read_frame(&mut io, &mut buffer, wire::MAX_GREETING);
     let greeting = timeout(HANDSHAKE_TIMEOUT, greeting).await.context("handshake timed out")??;
     let Some(greeting) = greeting else { return Ok(()) };
-    let (hello, lineage) = match handshake::decode_greeting(&greeting) {
-        Ok((Purpose::Link(hello), lineage)) => (hello, lineage),
-        Ok((Purpose::Join(join), _)) => {
-            // Acknowledge the request immediately, so that the joiner waits for the decision.
-            write_frame(&mut io, &Welcome::Accepted(server.links.instance())).await?;
-            let Ok(_permit) = joins.try_acquire() else {
-                return Ok(write_frame(&mut io, &Welcome::Wait).await?);
-            };
-            let welcome = tokio::select! {
-                biased;
-                welcome = join::handle_request(server, &join) => welcome,
-                () = wait_for_close(&mut io) => return Ok(()),
-            };
-            write_frame(&mut io, &welcome).await?;
-            return match welcome {
-                Welcome::Refused(refusal) => bail!("{} may not join: {refusal}", join.address),
-                Welcome::Accepted(_) | Welcome::Member(_) | Welcome::Wait => Ok(()),
-            };
+    let (hello, version, lineage) = match handshake::decode_greeting(&greeting) {
+        Ok(Request { purpose: Purpose::Link(hello), version, lineage, .. }) => {
+            (hello, version, lineage)
         }
-        Ok((Purpose::Form(cluster), _)) => {
+        Ok(Request { purpose: Purpose::Join(join), expected, .. }) => {
+            return answer_join(server, io, &join, expected, joins).await;
+        }
+        Ok(Request { purpose: Purpose::Form(cluster), .. }) => {
             let welcome = match server.links.check_cluster(cluster) {
                 Ok(()) => Welcome::Accepted(server.links.instance()),
                 Err(refusal) => Welcome::Refused(refusal),
@@ -149,6 +141,11 @@ async fn receive(
             bail!("handshake refused: {refusal}");
         }
     };
+    if let Some(lineage) = lineage.as_ref().filter(|_| version >= WITH_MOVES)
+        && server.links.is_move(&server.node.ring(), &hello)
+    {
+        return answer_move(server, io, &hello, lineage).await;
+    }
     let mut status = server.status.subscribe();
     let reply = reply_to(server, &hello, lineage.as_ref(), &mut status);
     server.links.save_instances().await;
@@ -163,7 +160,47 @@ async fn receive(
     }
     drop(permit);
     debug!(peer = %hello.from, "accepted peer connection");
-    receive_messages(server, &hello, lineage.as_ref(), status, io, buffer).await
+    receive_messages(server, &hello, (version, lineage.as_ref()), status, io, buffer).await
+}
+
+/// Answers a join request.
+async fn answer_join(
+    server: &Server,
+    mut io: impl AsyncRead + AsyncWrite + Unpin,
+    join: &Join,
+    expected: RingSettings,
+    joins: &Semaphore,
+) -> Result<()> {
+    // Acknowledge the request immediately, so that the joiner waits for the decision.
+    write_frame(&mut io, &Welcome::Accepted(server.links.instance())).await?;
+    let Ok(_permit) = joins.try_acquire() else {
+        return Ok(write_frame(&mut io, &Welcome::Wait).await?);
+    };
+    let welcome = tokio::select! {
+        biased;
+        welcome = join::handle_request(server, join, expected) => welcome,
+        () = wait_for_close(&mut io) => return Ok(()),
+    };
+    write_frame(&mut io, &welcome).await?;
+    match welcome {
+        Welcome::Refused(refusal) => bail!("{} may not join: {refusal}", join.address),
+        Welcome::Accepted(_) | Welcome::Member(_) | Welcome::Wait => Ok(()),
+    }
+}
+
+/// Answers a member that claims a new address. It gets no link until the dialer has followed the claim.
+async fn answer_move(
+    server: &Server,
+    mut io: impl AsyncWrite + Unpin,
+    hello: &Hello,
+    lineage: &Lineage,
+) -> Result<()> {
+    if server.links.claim_move(&server.node.ring(), hello, lineage).is_err() {
+        write_frame(&mut io, &LinkReply::Fenced).await?;
+        bail!("{DUPLICATE} that ran as {}", hello.from);
+    }
+    info!(peer = %hello.from, address = hello.address, "member claims a new peer address");
+    Ok(write_frame(&mut io, &LinkReply::Refused(Refusal::Identity)).await?)
 }
 
 /// Decides whether a process may send messages as a peer. It has a lineage unless it speaks protocol 16.
@@ -194,7 +231,7 @@ fn reply_to(
 async fn receive_messages(
     server: &Server,
     hello: &Hello,
-    lineage: Option<&Lineage>,
+    (version, lineage): (u16, Option<&Lineage>),
     mut status: watch::Receiver<Status>,
     mut io: impl AsyncRead + AsyncWrite + Unpin,
     mut buffer: BytesMut,
@@ -206,16 +243,21 @@ async fn receive_messages(
         outbox: Outbox::default(),
     };
     let (mut is_first, mut has_client) = (true, false);
+    let mut vitals = server.vitals.subscribe();
+    let mut has_news = version >= WITH_MOVES;
     loop {
+        if has_news {
+            let news = (*status.borrow_and_update(), *vitals.borrow_and_update());
+            report(&mut io, version, news).await?;
+        }
         let frame = tokio::select! {
             biased;
-            Ok(()) = status.changed(), if lineage.is_some() => {
-                let status = *status.borrow_and_update();
-                timeout(HANDSHAKE_TIMEOUT, write_frame(&mut io, &status)).await.context("status write timed out")??;
-                continue;
-            }
-            frame = read_frame(&mut io, &mut buffer, wire::MAX_FRAME) => frame?,
+            Ok(()) = status.changed(), if lineage.is_some() => None,
+            Ok(()) = vitals.changed(), if version >= WITH_MOVES => None,
+            frame = read_frame(&mut io, &mut buffer, wire::MAX_FRAME) => Some(frame?),
         };
+        has_news = frame.is_none();
+        let Some(frame) = frame else { continue };
         let Some(frame) = frame else { return Ok(()) };
         let is_current = lineage.is_none_or(|theirs| server.links.is_current(hello.from, theirs));
         ensure!(is_current, "another process now runs as {}", hello.from);
@@ -236,6 +278,21 @@ async fn receive_messages(
         inbox.run(server);
         server.charge_memory(received - buffer.len());
     }
+}
+
+/// Sends this node's status to a peer, with the vitals if the link's version has them.
+async fn report(
+    io: &mut (impl AsyncWrite + Unpin),
+    version: u16,
+    (status, vitals): (Status, Vitals),
+) -> Result<()> {
+    let write = async {
+        match version >= WITH_MOVES {
+            true => write_frame(io, &(status, vitals)).await,
+            false => write_frame(io, &status).await,
+        }
+    };
+    Ok(timeout(HANDSHAKE_TIMEOUT, write).await.context("status write timed out")??)
 }
 
 /// A peer's messages that were received and have not run yet.

@@ -4,7 +4,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use tokio::sync::Notify;
 
-use super::tls_options::TlsOptions;
+use super::{ring_settings::RingSettings, tls_options::TlsOptions};
 use crate::secrets::Password;
 
 /// Options for [`serve_with`](crate::server::serve_with) and
@@ -28,6 +28,10 @@ pub struct Options {
     pub password_file: Option<PathBuf>,
     /// TLS for clients and peers. The default is none.
     pub tls: Option<TlsOptions>,
+    /// The `host:port` at which to serve metrics, health checks and the status page over HTTP. The default is none.
+    pub http: Option<String>,
+    /// The settings that a cluster must have for this process to join it.
+    pub(crate) expected: RingSettings,
     /// The password of the user `default`, unless there is a file.
     pub(crate) password: Option<Password>,
     /// Notified to reload the users and the certificates.

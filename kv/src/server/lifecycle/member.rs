@@ -349,7 +349,7 @@ impl<R: FnMut(SocketAddr, NodeId)> MemberRun<'_, R> {
         // No cluster id: the request is meant for another cluster.
         let join = self.server.settings.join_request(self.server.client.clone(), None);
         for _ in 0..JOIN_ATTEMPTS {
-            match join::request_join(&self.server.process.security.tls(), &join, member).await {
+            match join::request_join(&self.server.process, &join, member).await {
                 Ok(Some(ring)) => {
                     // Check again: an operation that started before the drain may have completed since.
                     ring::check_can_join(self.server).map_err(|error| {

@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use rustix::{
     io::Errno,
-    net::{SocketFlags, accept_with, listen, sockopt},
+    net::{accept, listen, sockopt},
 };
 pub use tokio::{
     net::{TcpListener, TcpStream, lookup_host},
@@ -32,7 +32,8 @@ use crate::{
 
 /// A link fails once sent data stays unacknowledged for this long. By default the kernel retransmits for about 15
 /// minutes, and backs off so far that it is slow to notice a healed network.
-const TCP_USER_TIMEOUT: Duration = Duration::from_secs(5);
+#[cfg(target_os = "linux")]
+const TCP_USER_TIMEOUT_MS: u32 = 5_000;
 /// Idle time before the first keepalive probe on a peer link.
 const PEER_KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
 /// The interval between keepalive probes on a peer link, and the number of probes.
@@ -43,14 +44,14 @@ const LISTEN_BACKLOG: i32 = 4_096;
 /// Maximum number of connections that one call of [`close_backlog`] closes.
 const MAX_CLOSED_AT_ONCE: usize = 10_000;
 
-/// Enables TCP keepalive and a user timeout on a peer link, so that a link broken by the network is detected.
+/// Enables TCP keepalive and, on Linux, a user timeout on a peer link, so that a link broken by the network is detected.
 ///
 /// # Errors
 ///
 /// The OS does not support these options.
 pub fn set_peer_keepalive(stream: &TcpStream) -> std::io::Result<()> {
-    let timeout_ms = u32::try_from(TCP_USER_TIMEOUT.as_millis()).expect("the timeout fits in u32");
-    sockopt::set_tcp_user_timeout(stream, timeout_ms)?;
+    #[cfg(target_os = "linux")]
+    sockopt::set_tcp_user_timeout(stream, TCP_USER_TIMEOUT_MS)?;
     sockopt::set_tcp_keepidle(stream, PEER_KEEPALIVE_IDLE)?;
     sockopt::set_tcp_keepintvl(stream, PEER_KEEPALIVE_INTERVAL)?;
     sockopt::set_tcp_keepcnt(stream, KEEPALIVE_PROBES)?;
@@ -89,7 +90,7 @@ pub fn raise_backlog(listener: &TcpListener) -> std::io::Result<()> {
 /// Closes the connections in the listen backlog. Returns whether it is now empty.
 pub fn close_backlog(listener: &TcpListener) -> bool {
     for _ in 0..MAX_CLOSED_AT_ONCE {
-        match accept_with(listener, SocketFlags::CLOEXEC) {
+        match accept(listener) {
             Ok(connection) => drop(connection),
             Err(Errno::INTR | Errno::CONNABORTED) => {}
             Err(error) => return error == Errno::WOULDBLOCK,

@@ -21,6 +21,7 @@ use crate::{
         codec::{frame::Parser, reply},
         command::{Command, client::ReplyMode},
     },
+    server::stats::commands::{self, CommandLabel},
 };
 
 /// Maximum number of commands that run together.
@@ -151,10 +152,18 @@ impl Session {
         });
         self.counters.ok += completed as u64;
         self.pipeline.is_muted = false;
-        if requests.iter().any(|request| request.value.is_some()) {
+        let writes = requests.iter().filter(|request| request.value.is_some()).count();
+        if writes > 0 {
             self.note_write();
         }
         if completed == run.count {
+            for (is_write, count) in [(true, writes), (false, run.count - writes)] {
+                self.meter.complete(
+                    self.plain_label(is_write),
+                    commands::Outcome::Ok,
+                    count as u32,
+                );
+            }
             let replies =
                 outcomes[..run.count].iter().filter_map(|outcome| outcome.encoded_reply(&encoded));
             replies.for_each(|encoded_reply| self.output.extend_from_slice(encoded_reply));
@@ -166,32 +175,54 @@ impl Session {
         }
     }
 
+    /// Returns the label under which a SET or a GET is counted.
+    #[inline]
+    fn plain_label(&self, is_write: bool) -> CommandLabel {
+        match is_write {
+            true => CommandLabel { name: "set", level: Some(self.write_level) },
+            false => CommandLabel { name: "get", level: Some(self.read_level) },
+        }
+    }
+
     /// Adds each command to the pipeline, under the sequence number that the node was given for it.
     #[cold]
     fn enter_pipeline(&mut self, run: &LocalBatch<'_>, outcomes: &[Outcome], encoded: &[u8]) {
         for (at, outcome) in outcomes[..run.count].iter().enumerate() {
             let (request, range) = (&run.requests[at], run.offsets[at]..run.offsets[at + 1]);
-            let key = Key::trusted(request.key);
-            match outcome {
-                Outcome::Written | Outcome::Found(_) => {
-                    self.reply_with(|out, _| {
-                        out.extend(outcome.encoded_reply(encoded).unwrap_or_default())
-                    });
-                    self.pipeline.skip_sequence();
-                }
-                Outcome::Held => {
-                    self.timer.track(self.pipeline.next_number(), range);
-                    let sequence = self.pipeline.begin(ReplyKind::Written, 1);
-                    self.pipeline.sent(sequence, &key, Access::Write);
-                }
-                // No need to wait for the earlier commands: they are local, and the node runs them in order.
-                Outcome::NotRun => {
-                    let command = match request.value {
-                        Some(value) => Command::Set(key, Value::trusted(value), None),
-                        None => Command::Get(key),
-                    };
-                    self.run_one(command, range);
-                }
+            self.measure(self.plain_label(request.value.is_some()), |session| {
+                session.enter_one(request, range, outcome, encoded);
+                Some(())
+            });
+        }
+    }
+
+    fn enter_one(
+        &mut self,
+        request: &LocalRequest<'_>,
+        range: Range<usize>,
+        outcome: &Outcome,
+        encoded: &[u8],
+    ) {
+        let key = Key::trusted(request.key);
+        match outcome {
+            Outcome::Written | Outcome::Found(_) => {
+                self.reply_with(|out, _| {
+                    out.extend(outcome.encoded_reply(encoded).unwrap_or_default())
+                });
+                self.pipeline.skip_sequence();
+            }
+            Outcome::Held => {
+                self.timer.track(self.pipeline.next_number(), range);
+                let sequence = self.pipeline.begin(ReplyKind::Written, 1);
+                self.pipeline.sent(sequence, &key, Access::Write);
+            }
+            // No need to wait for the earlier commands: they are local, and the node runs them in order.
+            Outcome::NotRun => {
+                let command = match request.value {
+                    Some(value) => Command::Set(key, Value::trusted(value), None),
+                    None => Command::Get(key),
+                };
+                self.run_one(command, range);
             }
         }
     }
@@ -266,7 +297,7 @@ mod tests {
     }
 
     /// Sends bytes to a new node in chunks of size `piece`. Returns the replies and the node's counters.
-    async fn replies(sent: &[u8], piece: usize) -> (String, Vec<(&'static str, u64)>) {
+    async fn replies(sent: &[u8], piece: usize) -> (String, Vec<(String, u64)>) {
         let config = NodeConfig { shards: 2, ..NodeConfig::default() };
         let (server, _) = first_of(1, 1, config).unwrap();
         let mut client = connect(&server);
@@ -278,7 +309,10 @@ mod tests {
         let mut replies = String::new();
         client.read_to_string(&mut replies).await.unwrap();
         server.process.close();
-        (replies, server.process.outcomes.named().collect())
+        let counters = server.process.outcomes.named().map(|(name, count)| (name.into(), count));
+        let commands = server.process.commands.total().latencies.into_iter();
+        let commands = commands.map(|(series, of)| (format!("{series:?}"), of.count));
+        (replies, counters.chain(commands).collect())
     }
 
     fn session_with(limits: Limits) -> Session {

@@ -1,6 +1,6 @@
 //! Session input: parses commands, and admits or rejects each one.
 
-use std::{fmt, ops::Range};
+use std::{fmt, ops::Range, time::Instant};
 
 use bytes::BytesMut;
 use tracing::warn;
@@ -26,10 +26,13 @@ use crate::{
         error::{CommandError, MAX_CLIENTS_REACHED},
         table::{Lookup, spec::CommandSpec},
     },
-    server::session::{
-        admission::{self, Admission, CommandClass},
-        pipeline::unsent::MAX_IN_FLIGHT,
-        write_guard,
+    server::{
+        session::{
+            admission::{self, Admission, CommandClass},
+            pipeline::unsent::MAX_IN_FLIGHT,
+            write_guard,
+        },
+        stats::commands::{CommandLabel, Outcome},
     },
 };
 
@@ -75,6 +78,7 @@ impl Session {
         if self.pipeline.is_empty() {
             self.pipeline.shrink(knob!(IDLE_CAPACITY));
             self.timer.shrink(knob!(IDLE_CAPACITY));
+            self.meter.shrink(knob!(IDLE_CAPACITY));
             self.received.shrink_to(knob!(IDLE_CAPACITY));
             self.replies.shrink_to(knob!(IDLE_CAPACITY));
             self.handle.iter_mut().for_each(|handle| handle.batch.shrink(knob!(IDLE_CAPACITY)));
@@ -118,11 +122,8 @@ impl Session {
                 (last, *at_once) = (Some((at, [fast_path::NAME, 0..0])), *at_once + LOCAL_WEIGHT);
                 continue;
             }
-            let parsed = match self.blocked.take() {
-                Some(size) => Ok(Parsed::Command(size)),
-                None => parser.parse(&input[*used..]),
-            };
-            match parsed {
+            let blocked = self.blocked.take().map(|size| Ok(Parsed::Command(size)));
+            match blocked.unwrap_or_else(|| parser.parse(&input[*used..])) {
                 Ok(Parsed::Command(size)) => {
                     let args = parser.args(&input[*used..]);
                     // Check first, so that a large command is not parsed again after each wait.
@@ -130,7 +131,8 @@ impl Session {
                         self.blocked = Some(size);
                         break Stop::NeedsReplies;
                     }
-                    let Some(is_immediate) = self.start(args, *used..*used + size) else {
+                    let (label, range) = (self.label(args), *used..*used + size);
+                    let Some(is_immediate) = self.measure(label, |it| it.start(args, range)) else {
                         self.blocked = Some(size);
                         break Stop::NeedsReplies;
                     };
@@ -140,7 +142,7 @@ impl Session {
                     *used += size;
                 }
                 Ok(Parsed::Skipped(size, error)) => {
-                    self.refuse_next(&error);
+                    self.refuse_unparsed(|session| session.refuse_next(&error));
                     self.counters.commands += 1;
                     *used += size;
                 }
@@ -149,7 +151,7 @@ impl Session {
                     self.limit_unauthenticated(input.len() - *used);
                     break Stop::NeedsInput;
                 }
-                Err(error) => self.protocol_error(&error),
+                Err(error) => self.refuse_unparsed(|session| session.protocol_error(&error)),
             }
         };
         if let Some((at, words)) = last {
@@ -157,6 +159,60 @@ impl Session {
         }
         (self.parser, self.input) = (parser, input);
         stop
+    }
+
+    /// Does the work of one turn, and adds it to the command statistics.
+    pub(super) fn measured_work(&mut self) -> Stop {
+        let (start, unparsed) = (Instant::now(), self.input.len());
+        let stop = self.work();
+        self.pipeline.errors.drain(..).for_each(|(number, error)| self.meter.fail(number, error));
+        let (turn, pending) =
+            (start..Instant::now(), self.pipeline.first_number..self.pipeline.next_number());
+        self.process.commands.update(self.connection.id, |table| {
+            self.meter.end_turn(turn, pending, table);
+            table.received += unparsed.saturating_sub(self.input.len()) as u64;
+            table.sent += self.output.len() as u64;
+        });
+        stop
+    }
+
+    /// Returns the label under which a command is counted.
+    fn label(&self, args: Args<'_>) -> CommandLabel {
+        let following = (1..args.len()).map(|index| args.get(index));
+        let (Lookup::Entry(spec) | Lookup::NoSubcommand(spec)) =
+            CommandSpec::lookup(args.get(0), following)
+        else {
+            return CommandLabel::UNKNOWN;
+        };
+        let level = spec.flags.iter().find_map(|flag| match *flag {
+            "write" => Some(self.write_level),
+            "readonly" => Some(self.read_level),
+            _ => None,
+        });
+        CommandLabel { name: spec.name, level }
+    }
+
+    /// Calls `start`, and measures the command unless it returns `None`.
+    pub(super) fn measure<T>(
+        &mut self,
+        label: CommandLabel,
+        start: impl FnOnce(&mut Self) -> Option<T>,
+    ) -> Option<T> {
+        let (number, written) = (self.pipeline.next_number(), self.output.len());
+        let result = start(self)?;
+        match self.pipeline.next_number() > number {
+            true => self.meter.wait(label, number),
+            false => self.meter.complete(label, Outcome::of(&self.output[written..]), 1),
+        }
+        Some(result)
+    }
+
+    /// Counts the rejection of input that has no command name.
+    fn refuse_unparsed(&mut self, refuse: impl FnOnce(&mut Self)) {
+        self.measure(CommandLabel::UNKNOWN, |session| {
+            refuse(session);
+            Some(())
+        });
     }
 
     /// Records the last command for CLIENT LIST. `second` is empty if the command has no arguments.

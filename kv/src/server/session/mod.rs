@@ -48,7 +48,7 @@ use self::{
 };
 use super::{
     state::{ProcessState, Server, client_memory::MemoryShare, connections::Connection},
-    stats::requests::RequestCounters,
+    stats::{meter::CommandMeter, requests::RequestCounters},
 };
 use crate::{
     core::{
@@ -87,6 +87,7 @@ pub struct Session {
     replies: Vec<(RequestId, Reply)>,
     pub(super) pipeline: Pipeline,
     timer: CommandTimer,
+    meter: CommandMeter,
     /// Requests of a large command that are not sent yet.
     pub(super) unsent: UnsentRequests,
     /// A command with many requests is in flight, and no other command starts until it completes.
@@ -163,6 +164,7 @@ impl Session {
             replies: Vec::new(),
             pipeline: Pipeline::new(max_bytes),
             timer: CommandTimer::default(),
+            meter: CommandMeter::default(),
             unsent: UnsentRequests::default(),
             is_exclusive: false,
             did_bulk_work: false,
@@ -266,7 +268,7 @@ impl Session {
             return Ok(false);
         }
         self.check_closing();
-        let stop = self.work();
+        let stop = self.measured_work();
         self.report_buffers();
         self.memory.set_usage(self.memory_usage());
         let input_len = self.input.len();

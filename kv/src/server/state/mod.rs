@@ -4,6 +4,7 @@ pub(super) mod client_memory;
 pub(super) mod connections;
 pub(super) mod duplicates;
 pub(super) mod memory_limit;
+mod moves;
 pub(super) mod peer_links;
 pub(super) mod pending_joins;
 pub(super) mod security;
@@ -15,7 +16,7 @@ use std::{
     mem::replace,
     net::SocketAddr,
     sync::{Arc, Weak},
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use anyhow::Result;
@@ -30,20 +31,24 @@ use self::{
     pending_joins::PendingJoins,
     security::Security,
     slot_map::SlotMap,
-    status::{Condition, Pressure, Status},
+    status::{Condition, Pressure, Status, Vitals},
 };
 use super::{
     config::{
         identity::{Identity, random},
         options::Options,
+        ring_settings::RingSettings,
         settings::Settings,
     },
     host::{
         ports::{self, ServerNode, ServerPorts},
         timers::Timers,
     },
-    platform::watch,
-    stats::{ops_per_sec::Rate, process, requests::Totals, slowlog::SlowLog},
+    platform::{wall_clock, watch},
+    stats::{
+        commands::CommandStats, histogram::Histogram, ops_per_sec::Rate, process, requests::Totals,
+        slowlog::SlowLog,
+    },
     storage::{
         data_dir::{DirLock, OpenJournal},
         journal_writer::Writer,
@@ -84,6 +89,11 @@ pub struct ProcessState {
     pub security: Security,
     /// The outcomes of the requests of all connections.
     pub outcomes: Totals,
+    pub commands: CommandStats,
+    /// The durations of the journal's fsyncs.
+    pub fsyncs: Arc<Mutex<Histogram>>,
+    /// The settings that a cluster must have for this process to join it.
+    pub expected: RingSettings,
     /// Commands per second.
     pub rate: Rate,
     /// The memory budget of the client connections.
@@ -92,6 +102,9 @@ pub struct ProcessState {
     /// SLOWLOG and LATENCY.
     pub slowlog: SlowLog,
     pub(super) started: Instant,
+    /// The wall clock at the start.
+    #[allow(dead_code, reason = "only the HTTP endpoint reads it, and the simulation builds none")]
+    pub started_at: SystemTime,
     /// The current membership, which may not be serving yet. Weak, because the server holds this state.
     pub(super) node: Mutex<Weak<Server>>,
     pub(super) open: AtomicUsize,
@@ -132,8 +145,12 @@ impl ProcessState {
             peer_address,
             security,
             outcomes: Totals::default(),
+            commands: CommandStats::default(),
+            fsyncs: Arc::default(),
+            expected: options.expected,
             rate: Rate::default(),
             started,
+            started_at: wall_clock(),
             node: Mutex::default(),
             open: AtomicUsize::new(0),
             opened: AtomicU64::new(0),
@@ -219,6 +236,10 @@ pub struct Server {
     directory: Weak<DirLock>,
     /// The status that peers receive.
     pub(super) status: watch::Sender<Status>,
+    /// The load and lag that peers receive.
+    pub(super) vitals: watch::Sender<Vitals>,
+    /// Whether the node has been ready. It does not have to catch up again.
+    pub(super) has_caught_up: AtomicBool,
     memory: MemoryLimit,
     /// Whether the dataset is above its limit. Every write reads this, so it is kept beside `status`.
     is_full: AtomicBool,
@@ -256,19 +277,16 @@ impl Server {
         let commit = open_journal.is_some().then(|| Arc::new(Commit::default()));
         let journal = commit.clone().map(|commit| (commit, settings.durability));
         let offset = settings.clock_offset_ms;
-        let was_evicted =
-            open_journal.as_ref().is_some_and(|open_journal| open_journal.was_evicted);
+        let was_evicted = open_journal.as_ref().is_some_and(|journal| journal.was_evicted);
         let ports =
             ServerPorts::new(me, ring.clone(), timers.clone(), offset, journal, was_evicted);
         let client = settings.advertised_client_address(process.client_address);
-        let directory = open_journal
-            .as_ref()
-            .map_or_else(Weak::new, |open_journal| Arc::downgrade(&open_journal.lock));
-        let address = settings.advertise_peer.clone();
-        let (cluster, from, to) = (ring.cluster(), me, me);
+        let directory =
+            open_journal.as_ref().map_or_else(Weak::new, |journal| Arc::downgrade(&journal.lock));
+        let (cluster, from, to, address) =
+            (ring.cluster(), me, me, settings.advertise_peer.clone());
         let hello = Hello { cluster, from, to, instance, address, client: client.clone() };
-        let links =
-            Links::new(hello, open_journal.as_ref().map(|open_journal| open_journal.dir.clone()));
+        let links = Links::new(hello, open_journal.as_ref().map(|journal| journal.dir.clone()));
         let (recovered, writer_parts) = match open_journal {
             Some(OpenJournal { recovered, log, pending, lock, .. }) => {
                 (recovered, Some((log, pending, lock)))
@@ -277,18 +295,18 @@ impl Server {
         };
         let recovered = recovered.with_nonce(random());
         let node = Arc::new(Node::start(me, &settings.node, ring, recovered, ports));
-        let writer = match (commit, writer_parts) {
-            (Some(commit), Some((log, pending, lock))) => {
-                Some(Writer::start(log, pending, lock, commit, &node, settings.durability)?)
-            }
-            (_, None) | (None, _) => None,
-        };
+        let writer = commit.zip(writer_parts).map(|(commit, (log, pending, lock))| {
+            let fsyncs = process.fsyncs.clone();
+            Writer::start(log, pending, lock, commit, &node, settings.durability, fsyncs)
+        });
         let (events, receiver) = watch::channel(MemberEvents::default());
         let server = Self {
             node,
-            writer: Mutex::new(writer),
+            writer: Mutex::new(writer.transpose()?),
             settings,
             status: watch::Sender::new(Status::LOADING),
+            vitals: watch::Sender::new(Vitals::default()),
+            has_caught_up: AtomicBool::new(false),
             memory: MemoryLimit::new(process.max_memory),
             is_full: AtomicBool::new(false),
             process,

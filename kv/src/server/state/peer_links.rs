@@ -14,7 +14,8 @@ use tokio::sync::Notify;
 
 use super::{
     duplicates::{Claimants, Claims, Fenced},
-    status::{Pressure, Status},
+    moves::Moves,
+    status::{Pressure, Status, Vitals},
 };
 use crate::{
     core::{
@@ -58,12 +59,14 @@ struct Inner {
     restarted: BTreeSet<NodeId>,
     /// The client addresses that the peers advertise.
     clients: BTreeMap<NodeId, String>,
+    moves: Moves,
 }
 
 #[derive(Debug)]
 struct Connected {
     version: u16,
     status: Status,
+    vitals: Option<Vitals>,
 }
 
 /// The processes that have run as one instance of a peer.
@@ -166,7 +169,7 @@ impl Links {
     pub fn connected(&self, peer: NodeId, version: u16, status: Status) {
         self.update(|inner| {
             inner.stopped.remove(&peer);
-            inner.connected.insert(peer, Connected { version, status });
+            inner.connected.insert(peer, Connected { version, status, vitals: None });
         });
     }
 
@@ -176,9 +179,11 @@ impl Links {
     }
 
     /// Records a new status of a connected peer.
-    pub fn reported(&self, peer: NodeId, status: Status) {
+    pub fn reported(&self, peer: NodeId, status: Status, vitals: Option<Vitals>) {
         self.update(|inner| {
-            inner.connected.get_mut(&peer).into_iter().for_each(|link| link.status = status)
+            if let Some(link) = inner.connected.get_mut(&peer) {
+                (link.status, link.vitals) = (status, vitals);
+            }
         });
     }
 
@@ -210,6 +215,43 @@ impl Links {
     /// Returns the last status of a peer, if the link to it is up.
     pub fn status(&self, peer: NodeId) -> Option<Status> {
         self.inner.lock().connected.get(&peer).map(|link| link.status)
+    }
+
+    /// Returns the last vitals of a peer, if the link to it is up and it reports them.
+    #[allow(dead_code, reason = "only the HTTP endpoint calls it, and the simulation builds none")]
+    pub fn vitals(&self, peer: NodeId) -> Option<Vitals> {
+        self.inner.lock().connected.get(&peer)?.vitals
+    }
+
+    /// Returns the current address of a peer, given the one in the ring.
+    pub fn address_of(&self, peer: NodeId, in_ring: &str) -> String {
+        self.inner.lock().moves.address(peer, in_ring).into()
+    }
+
+    /// Returns whether a handshake comes from a member, with its data, at a new address.
+    pub fn is_move(&self, ring: &Ring, hello: &Hello) -> bool {
+        let Some(member) = ring.members().get(&hello.from) else { return false };
+        hello.cluster == self.hello.cluster
+            && hello.from != self.hello.from
+            && hello.address != self.address_of(hello.from, &member.address)
+            && !self.is_another(ring, hello.from, hello.instance)
+    }
+
+    /// Records that a member claims to have moved. Fails if the process is a duplicate.
+    pub fn claim_move(&self, ring: &Ring, hello: &Hello, lineage: &Lineage) -> Result<(), Fenced> {
+        self.claim(hello, lineage)?;
+        self.inner.lock().moves.claim(ring, hello.from, &hello.address);
+        Ok(())
+    }
+
+    /// See [`Moves::follow_claim`].
+    pub fn follow_move(&self, peer: NodeId, in_ring: &str) -> Option<String> {
+        self.inner.lock().moves.follow_claim(peer, in_ring)
+    }
+
+    /// Drops the claim of a peer that has answered at its current address.
+    pub fn drop_move(&self, peer: NodeId) {
+        self.inner.lock().moves.drop_claim(peer);
     }
 
     /// Returns the protocol version of the link to a peer, if it is up.
@@ -346,7 +388,7 @@ impl Links {
     /// mistake this node for an earlier member at this address.
     pub fn check_hello(&self, node: &ServerNode, hello: &Hello) -> Result<(), Refusal> {
         let ring = node.ring();
-        let at = |address: &String| *address == hello.address;
+        let at = |in_ring: &str| self.address_of(hello.from, in_ring) == hello.address;
         let is_address_valid =
             ring.members().get(&hello.from).is_none_or(|member| at(&member.address));
         let is_another = || self.is_another(&ring, hello.from, hello.instance);

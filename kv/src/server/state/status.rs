@@ -1,6 +1,6 @@
 //! The status that a node reports to its peers, and to health checks.
 //!
-//! These types are part of peer protocol 17: append variants, never insert them.
+//! These types are part of the peer protocol: append variants, never insert them.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,8 +16,35 @@ impl Status {
     pub const LOADING: Self = Self { condition: Condition::Loading, memory: Pressure::Normal };
 }
 
+/// A node's load and lag, for the status pages of its peers. Part of peer protocol 18.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Vitals {
+    /// The epoch of the ring to which the slot counts refer.
+    pub epoch: u64,
+    pub commands_per_second: u64,
+    pub records: u64,
+    pub dataset_bytes: u64,
+    pub max_memory: u64,
+    pub records_behind: u64,
+    pub peers_to_compare: u64,
+    pub hints: u64,
+    pub slots_to_pull: u64,
+    pub slots_to_hand_over: u64,
+}
+
 /// Whether a node can coordinate requests, or why not.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    strum::Display,
+    strum::VariantArray,
+)]
 #[strum(serialize_all = "snake_case")]
 pub enum Condition {
     /// Also assumed of a peer that speaks protocol 16, which reports nothing.

@@ -14,11 +14,15 @@ use super::{data_dir::DirLock, salvage::sole_replica_slots};
 use crate::{
     core::{env::Entry, record::Version},
     journal::{COMPACTION_STEP_BYTES, Error, MaintenanceStep, format::Pending, log::Log},
-    node::durability::group_commit::{Commit, Taken, Wait},
+    node::{
+        durability::group_commit::{Commit, Taken, Wait},
+        sync::locks::Mutex,
+    },
     server::{
         config::settings::Durability,
         host::ports::ServerNode,
         platform::{self, BackgroundThread, Directory},
+        stats::histogram::Histogram,
     },
 };
 
@@ -58,6 +62,7 @@ struct WriterThread {
     commit: Arc<Commit>,
     node: Weak<ServerNode>,
     durability: Durability,
+    fsyncs: Arc<Mutex<Histogram>>,
     pending: Pending,
     /// The time of the first write since the last fsync.
     unsynced_since: Option<Instant>,
@@ -98,6 +103,7 @@ impl Writer {
         commit: Arc<Commit>,
         node: &Arc<ServerNode>,
         durability: Durability,
+        fsyncs: Arc<Mutex<Histogram>>,
     ) -> Result<Self> {
         let last_busy_batch = log.last();
         let writer = WriterThread {
@@ -105,6 +111,7 @@ impl Writer {
             commit: commit.clone(),
             node: Arc::downgrade(node),
             durability,
+            fsyncs,
             pending,
             unsynced_since: None,
             unsynced: 0,
@@ -310,7 +317,10 @@ impl WriterThread {
 
     fn sync(&mut self) -> Result<(), Error> {
         (self.unsynced_since, self.unsynced) = (None, 0);
-        self.log.sync()
+        let start = Instant::now();
+        self.log.sync()?;
+        self.fsyncs.lock().record(start.elapsed(), 1);
+        Ok(())
     }
 
     /// Performs one step of preallocation or compaction. Returns whether there is more to do.

@@ -132,7 +132,7 @@ pub enum WouldLose {
 pub fn run(server: &Arc<Server>, command: &RingCommand<'_>) -> Result<String, RingError> {
     let ring = server.node.ring();
     match command {
-        RingCommand::Show => Ok(format!("{:#}", describe(server))),
+        RingCommand::Show => Ok(format!("{:#}", describe(server, &server.node.ring()))),
         RingCommand::Leave(node) => leave(server, &ring, *node),
         RingCommand::Evict { nodes, force, accept_loss: true } => {
             accept_loss(server, &ring, nodes, *force)
@@ -309,9 +309,16 @@ fn slots_per_member(ring: &Ring) -> BTreeMap<NodeId, usize> {
     counts
 }
 
-fn describe(server: &Server) -> Value {
-    let ring = server.node.ring();
-    let counts = slots_per_member(&ring);
+/// Returns what blocks membership changes, as this node sees it.
+pub(in crate::server) fn blocker(server: &Server, ring: &Ring) -> Option<Blocker> {
+    let mut health = server.node.health();
+    health.retain(|_, health| *health == Health::Down);
+    Blocker::find(ring, &health.into_keys().collect())
+}
+
+/// Describes a ring, and this node's part in it.
+pub(in crate::server) fn describe(server: &Server, ring: &Ring) -> Value {
+    let counts = slots_per_member(ring);
     let health = server.node.health();
     let clocks = clock_skew::measured(&server.node).ahead_us;
     let total: usize = counts.values().sum();
@@ -338,8 +345,6 @@ fn describe(server: &Server) -> Value {
     let (to_pull, to_hand_over) = server.node.moving();
     let behind = server.node.lag();
     let to_compare: Vec<String> = behind.peers_to_compare.iter().map(ToString::to_string).collect();
-    let down = health.iter().filter(|(_, health)| **health == Health::Down).map(|(id, _)| *id);
-    let blocker = Blocker::find(&ring, &down.collect());
     json!({
         "cluster": ring.cluster().to_string(),
         "epoch": ring.epoch().0,
@@ -357,7 +362,7 @@ fn describe(server: &Server) -> Value {
         "peers_to_compare": to_compare,
         "records_behind": behind.records_behind,
         "hints_waiting": server.node.hints().0,
-        "blocked": blocker.as_ref().map(Blocker::to_json),
+        "blocked": blocker(server, ring).as_ref().map(Blocker::to_json),
         "join_error": *server.join_error.lock(),
     })
 }

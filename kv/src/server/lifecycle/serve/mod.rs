@@ -22,8 +22,8 @@ use super::{
 use crate::{
     core::types::NodeId,
     server::{
-        admin::{health, info},
-        cluster::{advertise, bootstrap, clock_skew, join, transport},
+        admin::{health, info, vitals},
+        cluster::{advertise, bootstrap, clock_skew, join, relocation, transport},
         config::fatal::FatalError,
         config::{
             identity::{Identity, identity},
@@ -31,6 +31,7 @@ use crate::{
             settings::{Ended, Settings, Start},
         },
         host::timers::Timers,
+        http,
         net::{
             accept::accept_peer,
             framing::{HANDSHAKE_TIMEOUT, read_frame, write_frame},
@@ -86,6 +87,7 @@ pub async fn serve_with(
     let client_listener = TcpListener::bind(&settings.client).await.with_context(|| {
         format!("cannot listen for clients at {} (see --client)", settings.client)
     })?;
+    let http_listener = http::bind(options.http.as_deref()).await?;
     raise_backlog(&peer_listener)?;
     raise_backlog(&client_listener)?;
     let addresses = [client_listener.local_addr()?, peer_listener.local_addr()?];
@@ -97,6 +99,7 @@ pub async fn serve_with(
     let process = Arc::new(ProcessState::new(settings, &options, security, addresses));
     tokio::spawn(reload::run(process.clone(), options.reload.clone()));
     let listener_task = tokio::spawn(process.clone().listen(client_listener));
+    let http_task = tokio::spawn(http::serve(process.clone(), http_listener));
     tokio::spawn(info::sample_ops_per_sec(Arc::downgrade(&process)));
     tokio::spawn(watchdog::run(Arc::downgrade(&process)));
     let ended = async {
@@ -107,8 +110,8 @@ pub async fn serve_with(
     };
     let ended = ended.await;
     process.close();
-    // The last membership's tasks drop the listener a moment later. Wait, so that both ports are free on return.
-    let _ = listener_task.await;
+    // The last membership's tasks drop the listener a moment later. Wait, so that all ports are free on return.
+    let _ = (listener_task.await, http_task.await);
     for _ in 0..1_000 {
         if Arc::strong_count(&peer_listener) == 1 {
             break;
@@ -116,6 +119,12 @@ pub async fn serve_with(
         sleep(Duration::from_millis(1)).await;
     }
     ended
+}
+
+/// Checks the files that `options` name, as a start would.
+#[allow(dead_code, reason = "only the command line calls it, and the simulation builds none")]
+pub(crate) fn check_files(settings: &Settings, options: &Options) -> Result<()> {
+    Security::load(options, settings).map(drop)
 }
 
 /// The ring that the flags describe, if they describe one. A former member goes by its journal instead, so for it an error
@@ -313,9 +322,11 @@ fn spawn_tasks(server: &Arc<Server>, timers: Arc<Timers>, peer_listener: Arc<Tcp
     server.spawn(timers.run(server.node.clone()));
     server.spawn(clock_skew::watch(server.clone()));
     server.spawn(health::monitor(server.clone()));
+    server.spawn(vitals::publish(server.clone()));
     server.spawn(transport::listen(server.clone(), peer_listener));
     server.spawn(transport::manage(server.clone()));
     server.spawn(advertise::announce(server.clone()));
+    server.spawn(relocation::run(server.clone()));
 }
 
 /// Checks that a process whose id was rejected may rejoin as a new member. It may not if its journal has records,

@@ -18,7 +18,7 @@ use crate::{
             identity::Identity,
             settings::{DEFAULT_REPLICATION, Settings, Start},
         },
-        storage::data_dir::{DataDir, LastMember, OpenJournal},
+        storage::data_dir::{DataDir, LastMember, OpenJournal, record_owner},
     },
 };
 
@@ -195,15 +195,10 @@ fn check_member(
         info!(node = %me, records, then, "restarting as a former member; handing over its records");
         return Ok(());
     };
-    ensure!(
-        member.address == settings.advertise_peer,
-        "the journal belongs to {me}, whose peer address is {}, but this process has {}. Start it with --peer {0}, or \
-         with the right directory (--data). If the address has changed permanently, run `orrery evict {me}` at another \
-         member (unless {me} is already removed), then start with an empty directory and --join. If all members have \
-         moved, keep their directories, and route the old addresses to the new machines",
-        member.address,
-        settings.advertise_peer,
-    );
+    if member.address != settings.advertise_peer {
+        warn!(node = %me, from = member.address, to = settings.advertise_peer, "peer address has changed");
+    }
+    record_owner(&open_journal.dir, &settings.advertise_peer);
     info!(node = %me, "restarting as the same member");
     let (Start::Form { members, .. } | Start::Join { members }) = &settings.start;
     if ring.members().len() == 1 && members.iter().any(|at| *at != settings.advertise_peer) {

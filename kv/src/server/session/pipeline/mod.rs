@@ -22,6 +22,7 @@ use crate::{
         types::{Key, Value},
     },
     resp::codec::reply::{self, Dialect},
+    server::stats::commands::Outcome,
 };
 
 /// The sequence number of a connection's first request. Sequence numbers wrap around.
@@ -59,6 +60,8 @@ pub struct Pipeline {
     pub(crate) idle_delete_error: Option<Box<str>>,
     /// The number of in-flight commands that list keys.
     lists: usize,
+    /// The numbers and codes of the error replies that were encoded, until the session takes them.
+    pub(crate) errors: Vec<(u64, Outcome)>,
 }
 
 impl Pipeline {
@@ -81,6 +84,7 @@ impl Pipeline {
             deletes: Vec::new(),
             idle_delete_error: None,
             lists: 0,
+            errors: Vec::new(),
         }
     }
 
@@ -341,11 +345,16 @@ impl Pipeline {
                 self.held_bytes -= held_bytes;
                 continue;
             }
+            let start = out.len();
             match entry.encode(out, dialect) {
                 Some(values) => {
                     self.remainder = ReplyRemainder { values: values.into_iter(), held_bytes }
                 }
                 None => self.held_bytes -= held_bytes,
+            }
+            match Outcome::of(&out[start..]) {
+                Outcome::Ok => {}
+                error => self.errors.push((self.first_number - 1, error)),
             }
         }
     }

@@ -21,6 +21,7 @@ use tracing::{info, warn};
 
 use self::lock::LOCK;
 pub use self::lock::{DirLock, is_in_use};
+pub use self::owner::record_owner;
 use super::salvage::Salvage;
 use crate::{
     core::{
@@ -251,7 +252,6 @@ impl DataDir {
             let was_evicted = rings.evicted(me);
             let pending = Pending::default();
             let lock = self.lock.clone();
-            owner::record(&path, &identity);
             let open_journal =
                 OpenJournal { dir: path, recovered, was_evicted, log, pending, lock };
             return Ok(LastMember::Member(identity, Box::new(open_journal)));
@@ -340,7 +340,8 @@ impl DataDir {
         let finished =
             commit().with_context(|| format!("cannot write the journal in {}", path.display()));
         finished.inspect_err(|_| drop(remove_unused(&path)))?;
-        owner::record(&path, identity);
+        let member = identity.ring.members().get(&identity.me);
+        member.inspect(|member| record_owner(&path, &member.address));
         identity_entries.into_iter().for_each(|entry| recovered.take(entry));
         let number = self.current.fetch_add(1, Ordering::Relaxed) + 1;
         self.remove_others(number);

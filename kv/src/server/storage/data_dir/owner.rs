@@ -1,6 +1,6 @@
 //! The owner of a data directory: the peer address of the member whose journal it holds.
 //!
-//! A member's address never changes, so the file `address` beside its journal caches it. Without that file, as in a
+//! The file `address` beside the journal holds the address of the member's last start. Without that file, as in a
 //! directory of an earlier release, the journal is read. Neither needs the directory's lock.
 
 use std::{collections::BTreeMap, fs, path::Path};
@@ -8,15 +8,14 @@ use std::{collections::BTreeMap, fs, path::Path};
 use crate::{
     core::env::Entry,
     journal::{directory::Directory, scan::scan},
-    server::config::identity::Identity,
 };
 
 const ADDRESS: &str = "address";
 
-/// Caches a member's address in its directory. Neither a failure nor a crash does harm.
-pub fn record(member_dir: &Path, Identity { ring, me, .. }: &Identity) {
-    if let Some(member) = ring.members().get(me).filter(|_| cached(member_dir).is_none()) {
-        let _ = fs::write(member_dir.join(ADDRESS), format!("{}\n", member.address));
+/// Stores a member's address in its directory. Neither a failure nor a crash does harm.
+pub fn record_owner(member_dir: &Path, address: &str) {
+    if cached(member_dir).as_deref() != Some(address) {
+        let _ = fs::write(member_dir.join(ADDRESS), format!("{address}\n"));
     }
 }
 

@@ -1,0 +1,179 @@
+//! `orrery import` and `orrery export`: copy string keys, with their expiry times, from and to Redis.
+//!
+//! Both list the source with SCAN and write each key with one SET, so a run can be repeated after an interruption.
+
+mod report;
+mod store;
+
+use std::{collections::BTreeMap, ffi::OsString, os::unix::ffi::OsStringExt as _, path::PathBuf};
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+
+use self::{
+    report::{Report, Skip},
+    store::{Entry, Shape, Store},
+};
+use super::{
+    args::{EndpointParser, NodeArgs},
+    client::{OptionNames, print_diagnostic},
+};
+use crate::{
+    client::options::{ConnectOptions, Endpoint},
+    core::types::{Key, Limits, MAX_VALUE_BYTES, Value},
+};
+
+/// The exit code of a run that has copied all keys but those that it names.
+pub const SKIPPED_KEYS: u8 = 3;
+/// Approximate bytes of values that are read and written together.
+const BATCH_BYTES: usize = 4 * 1024 * 1024;
+/// The variable from which redis-cli, too, takes its password.
+const REDIS_PASSWORD_VARIABLE: &str = "REDISCLI_AUTH";
+
+const REDIS_OPTIONS: OptionNames = OptionNames {
+    address: "the URL",
+    user: "the user in the URL",
+    password: "--redis-password-file or REDISCLI_AUTH",
+};
+
+#[derive(Args)]
+pub struct TransferArgs {
+    /// The Redis or Valkey server, or any node of its cluster: redis://[USER@]HOST:PORT, or rediss:// for TLS.
+    #[arg(value_name = "URL", value_parser = EndpointParser)]
+    url: Endpoint,
+    /// Copy only the keys that match this glob pattern, as in SCAN.
+    #[arg(long = "match", value_name = "PATTERN", default_value = "*")]
+    pattern: OsString,
+    /// Read the keys and report on them, but write nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Name every skipped key on standard error. By default only the first few are named.
+    #[arg(long)]
+    verbose: bool,
+    #[command(flatten)]
+    pub node: NodeArgs,
+    #[command(flatten)]
+    redis: RedisArgs,
+}
+
+#[derive(Args)]
+#[command(next_help_heading = "Redis")]
+struct RedisArgs {
+    /// Number of the Redis database.
+    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
+    redis_db: u32,
+    /// File with the Redis user's password [default: the variable REDISCLI_AUTH]
+    #[arg(long, value_name = "FILE")]
+    redis_password_file: Option<PathBuf>,
+    /// Use TLS with Redis, and trust the CAs in this file [default for rediss://: those of the operating system]
+    #[arg(long, value_name = "FILE")]
+    redis_tls_ca: Option<PathBuf>,
+    /// Client certificate for Redis.
+    #[arg(long, value_name = "FILE", requires = "redis_tls_key")]
+    redis_tls_cert: Option<PathBuf>,
+    /// Private key of that certificate.
+    #[arg(long, value_name = "FILE", requires = "redis_tls_cert")]
+    redis_tls_key: Option<PathBuf>,
+}
+
+/// The direction of a transfer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Direction {
+    Import,
+    Export,
+}
+
+/// Copies the keys. Returns whether none was skipped.
+pub fn run(args: &TransferArgs, direction: Direction) -> Result<bool> {
+    let redis = connect_to_redis(args).with_context(|| format!("Redis at {}", args.url.address))?;
+    let connect = &args.node.connect;
+    let orrery = Store::connect(connect.credentials()?, connect.address(), OptionNames::NODE, 0)?;
+    let limits = orrery.limits.with_context(|| {
+        format!("{} is not a serving Orrery node (see --connect)", connect.address())
+    })?;
+    let (mut source, mut target, limits) = match direction {
+        Direction::Import => (redis, orrery, limits),
+        Direction::Export => (orrery, redis, Limits::MAX),
+    };
+    for (db, keys) in source.keys_per_db.iter().filter(|(db, _)| **db != source.db) {
+        print_diagnostic(&format_args!(
+            "warning: database {db} has {keys} keys, which are not copied; see --redis-db"
+        ));
+    }
+    let pattern = args.pattern.clone().into_vec();
+    let mut report = Report::new((pattern == b"*").then_some(source.size), args.verbose);
+    let mut copy = || -> Result<()> {
+        for node in 0..source.node_count() {
+            let mut cursor = None;
+            while let Some(keys) = source.scan(node, &mut cursor, &pattern)? {
+                for batch in select(source.shapes(node, keys)?, &limits, &mut report) {
+                    let count = batch.len();
+                    let mut entries = source.read(node, batch)?;
+                    report.vanished(count - entries.len());
+                    entries.retain(|entry| fits(entry, &limits, &mut report));
+                    if !args.dry_run {
+                        target.write(&entries)?;
+                    }
+                    report.copied(&entries);
+                }
+            }
+        }
+        Ok(())
+    };
+    let result = copy();
+    report.finish(result, args.dry_run, args.node.json)
+}
+
+fn connect_to_redis(TransferArgs { url, redis, .. }: &TransferArgs) -> Result<Store> {
+    if url.password.is_some() {
+        print_diagnostic(
+            &"warning: other users can see a password in the URL; use --redis-password-file",
+        );
+    }
+    let password = std::env::var_os(REDIS_PASSWORD_VARIABLE).filter(|text| !text.is_empty());
+    let options = ConnectOptions {
+        user: None,
+        password: password.map(OsString::into_vec),
+        password_file: redis.redis_password_file.clone(),
+        ca_file: redis.redis_tls_ca.clone(),
+        identity: redis.redis_tls_cert.clone().zip(redis.redis_tls_key.clone()),
+    };
+    let credentials = options.load(std::slice::from_ref(url))?;
+    Store::connect(&credentials, &url.address, REDIS_OPTIONS, redis.redis_db)
+}
+
+/// Reports the keys that cannot be copied, and divides the others into batches. A value that is certain to be too long is
+/// never read.
+fn select(
+    shapes: Vec<(Vec<u8>, Shape)>,
+    limits: &Limits,
+    report: &mut Report,
+) -> impl Iterator<Item = Vec<Vec<u8>>> + use<> {
+    let (mut batches, mut bytes) = (BTreeMap::<usize, Vec<_>>::new(), 0);
+    for (key, shape) in shapes {
+        match shape {
+            Shape::Missing => report.vanished(1),
+            Shape::Other(kind) => report.skip(&key, Skip::Type(kind)),
+            Shape::String(_) if Key::new(&key, limits).is_err() => {
+                report.skip(&key, Skip::KeyTooLong(limits.key));
+            }
+            // A UTF-8 character takes up to four bytes.
+            Shape::String(length) if length > MAX_VALUE_BYTES.min(4 * limits.value) => {
+                report.skip(&key, Skip::ValueTooLong(limits.value));
+            }
+            Shape::String(length) => {
+                bytes += length;
+                batches.entry(bytes / BATCH_BYTES).or_default().push(key);
+            }
+        }
+    }
+    batches.into_values()
+}
+
+fn fits(entry: &Entry, limits: &Limits, report: &mut Report) -> bool {
+    let fits = Value::new(&entry.value, limits).is_ok();
+    if !fits {
+        report.skip(&entry.key, Skip::ValueTooLong(limits.value));
+    }
+    fits
+}

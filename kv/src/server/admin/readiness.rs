@@ -1,0 +1,64 @@
+//! Readiness: whether a node serves, and has caught up enough for the next node to be restarted.
+
+use std::fmt;
+
+use super::health;
+use crate::{
+    core::{ring::MemberState, types::NodeId},
+    node::sync::locks::atomic::Ordering,
+    server::state::{ProcessState, RECONNECT_WINDOW, status::Condition},
+};
+
+/// The reason why a node is not ready.
+#[derive(Debug)]
+pub enum NotReady {
+    Unhealthy(Condition),
+    Joining,
+    /// Peers may not have reconnected yet.
+    Connecting,
+    /// Anti-entropy has yet to confirm that this node has the records of these peers.
+    CatchingUp(Vec<NodeId>),
+}
+
+impl fmt::Display for NotReady {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unhealthy(condition) => write!(f, "not serving: {condition}"),
+            Self::Joining => f.write_str("joining the cluster"),
+            Self::Connecting => f.write_str("waiting for peers to connect"),
+            Self::CatchingUp(peers) => {
+                f.write_str("catching up with")?;
+                peers.iter().try_for_each(|peer| write!(f, " {peer}"))
+            }
+        }
+    }
+}
+
+/// Checks that a node is ready.
+///
+/// Peers that are down do not count, and neither does lag after the node has caught up once. Otherwise one failure or one
+/// ring change would take every node out of a load balancer.
+pub fn check(process: &ProcessState) -> Result<(), NotReady> {
+    let server = process.node().ok_or(NotReady::Unhealthy(Condition::Loading))?;
+    match health::condition(&server) {
+        Condition::Ok => {}
+        condition => return Err(NotReady::Unhealthy(condition)),
+    }
+    if server.has_caught_up.load(Ordering::Relaxed) {
+        return Ok(());
+    }
+    let node = &server.node;
+    if node.ring().states().get(node.id()) == Some(MemberState::Joining) {
+        return Err(NotReady::Joining);
+    }
+    if server.started.elapsed() < RECONNECT_WINDOW {
+        return Err(NotReady::Connecting);
+    }
+    let down = health::unreachable(&server, &node.ring());
+    let peers: Vec<NodeId> = node.lag().peers_to_compare.difference(&down).copied().collect();
+    if !peers.is_empty() {
+        return Err(NotReady::CatchingUp(peers));
+    }
+    server.has_caught_up.store(true, Ordering::Relaxed);
+    Ok(())
+}

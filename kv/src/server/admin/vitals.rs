@@ -1,0 +1,39 @@
+//! Vitals: the load and lag of this node, which it reports to its peers.
+
+use std::{sync::Arc, time::Duration};
+
+use super::readiness;
+use crate::server::state::{Server, memory_limit::dataset_bytes, status::Vitals};
+
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Measures this node's vitals.
+pub fn measure(server: &Server) -> Vitals {
+    let node = &server.node;
+    // Before the lag, so that the slot counts are of this ring or a later one.
+    let epoch = node.oldest_epoch().0;
+    let lag = node.lag();
+    Vitals {
+        epoch,
+        commands_per_second: server.process.rate.per_second(),
+        records: node.counts().0 as u64,
+        dataset_bytes: dataset_bytes(node),
+        max_memory: server.process.max_memory,
+        records_behind: lag.records_behind,
+        peers_to_compare: lag.peers_to_compare.len() as u64,
+        hints: node.hints().0 as u64,
+        slots_to_pull: lag.slots_to_pull as u64,
+        slots_to_hand_over: lag.slots_to_hand_over as u64,
+    }
+}
+
+/// Keeps the vitals that peers receive up to date. Never returns.
+pub async fn publish(server: Arc<Server>) {
+    loop {
+        let vitals = measure(&server);
+        server.vitals.send_if_modified(|last| std::mem::replace(last, vitals) != vitals);
+        // The check remembers that the node has caught up, which must not depend on when a probe arrives.
+        let _ = readiness::check(&server.process);
+        tokio::time::sleep(REFRESH_INTERVAL).await;
+    }
+}

@@ -1,0 +1,270 @@
+//! Prometheus metrics. They are read from the node's own counters at each scrape, so they cost nothing in between.
+
+use std::time::UNIX_EPOCH;
+
+use prometheus::{
+    TextEncoder,
+    proto::{self, LabelPair, Metric, MetricFamily, MetricType},
+};
+use strum::VariantArray as _;
+
+use super::status::ChangeProgress;
+use crate::{
+    core::ring::MemberState,
+    server::{
+        admin::{health, info::snake_case, readiness, ring::blocker, vitals},
+        cluster::clock_skew,
+        state::{ProcessState, Server, security::denial_log::Reason, status::Condition},
+        stats::{
+            histogram::{BOUNDS_US, Histogram},
+            process,
+        },
+    },
+};
+
+/// Returns all metrics, in the text exposition format.
+pub fn render(process: &ProcessState) -> String {
+    let mut metrics = Metrics::default();
+    process_metrics(process, &mut metrics);
+    client_metrics(process, &mut metrics);
+    security_metrics(process, &mut metrics);
+    if let Some(server) = process.node() {
+        data_metrics(&server, &mut metrics);
+        member_metrics(&server, &mut metrics);
+        ring_metrics(&server, &mut metrics);
+    }
+    metrics.0.retain(|family| !family.get_metric().is_empty());
+    TextEncoder::new().encode_to_string(&metrics.0).expect("each family has a name and a sample")
+}
+
+#[derive(Default)]
+struct Metrics(Vec<MetricFamily>);
+
+/// A family that samples are being added to.
+struct Family<'a>(&'a mut MetricFamily);
+
+type Labels<'a> = &'a [(&'a str, &'a str)];
+
+impl Metrics {
+    fn family(&mut self, kind: MetricType, name: &str, help: &str) -> Family<'_> {
+        let mut family = MetricFamily::default();
+        family.set_name(name.into());
+        family.set_help(help.into());
+        family.set_field_type(kind);
+        Family(self.0.push_mut(family))
+    }
+
+    fn gauge(&mut self, name: &str, help: &str) -> Family<'_> {
+        self.family(MetricType::GAUGE, name, help)
+    }
+
+    fn counter(&mut self, name: &str, help: &str) -> Family<'_> {
+        self.family(MetricType::COUNTER, name, help)
+    }
+
+    fn histogram(&mut self, name: &str, help: &str) -> Family<'_> {
+        self.family(MetricType::HISTOGRAM, name, help)
+    }
+}
+
+impl Family<'_> {
+    fn sample(&mut self, labels: Labels<'_>) -> &mut Metric {
+        let pair = |(name, value): &(&str, &str)| {
+            let mut pair = LabelPair::default();
+            pair.set_name((*name).into());
+            pair.set_value((*value).into());
+            pair
+        };
+        self.0.mut_metric().push_mut(Metric::from_label(labels.iter().map(pair).collect()))
+    }
+
+    /// Adds a sample to a gauge or a counter.
+    fn add(&mut self, labels: Labels<'_>, value: f64) {
+        if self.0.get_field_type() == MetricType::COUNTER {
+            let mut counter = proto::Counter::default();
+            counter.set_value(value);
+            return self.sample(labels).set_counter(counter);
+        }
+        let mut gauge = proto::Gauge::default();
+        gauge.set_value(value);
+        self.sample(labels).set_gauge(gauge);
+    }
+
+    /// Adds the only sample of a gauge or a counter.
+    fn set(mut self, value: impl TryInto<u64>) {
+        self.add(&[], value.try_into().unwrap_or_default() as f64);
+    }
+
+    fn add_histogram(&mut self, labels: Labels<'_>, of: &Histogram) {
+        let (mut histogram, mut count) = (proto::Histogram::default(), 0);
+        let buckets = BOUNDS_US.iter().zip(of.buckets).map(|(bound, samples)| {
+            count += samples;
+            let mut bucket = proto::Bucket::default();
+            bucket.set_upper_bound(*bound as f64 / 1e6);
+            bucket.set_cumulative_count(count);
+            bucket
+        });
+        histogram.set_bucket(buckets.collect());
+        histogram.set_sample_count(of.count);
+        histogram.set_sample_sum(of.sum.as_secs_f64());
+        self.sample(labels).set_histogram(histogram);
+    }
+}
+
+fn process_metrics(process: &ProcessState, metrics: &mut Metrics) {
+    let version = [("version", env!("CARGO_PKG_VERSION"))];
+    metrics.gauge("orrery_build_info", "The version of the program.").add(&version, 1.0);
+    let current = process.node().map_or(Condition::Loading, |server| health::condition(&server));
+    let mut family = metrics.gauge("orrery_health", "1 for the node's current condition.");
+    for condition in Condition::VARIANTS {
+        family.add(&[("condition", &condition.to_string())], (*condition == current).into());
+    }
+    metrics.gauge("orrery_ready", "1 if /readyz succeeds.").set(readiness::check(process).is_ok());
+    metrics.counter("orrery_pauses_total", "Detected process pauses.").set(process.pauses());
+    metrics
+        .gauge("orrery_memory_limit_bytes", "The limit on the dataset; 0 means none.")
+        .set(process.max_memory);
+    metrics.gauge("process_resident_memory_bytes", "Resident set size.").set(process::memory().0);
+    let (user, system) = process::cpu();
+    metrics
+        .counter("process_cpu_seconds_total", "User and system CPU time.")
+        .add(&[], (user + system).as_secs_f64());
+    let started = process.started_at.duration_since(UNIX_EPOCH).unwrap_or_default();
+    metrics.gauge("process_start_time_seconds", "Unix time of the start.").set(started.as_secs());
+    let fsyncs = process.fsyncs.lock().clone();
+    metrics
+        .histogram("orrery_fsync_duration_seconds", "Duration of the journal's fsyncs.")
+        .add_histogram(&[], &fsyncs);
+}
+
+fn client_metrics(process: &ProcessState, metrics: &mut Metrics) {
+    let table = process.commands.total();
+    let each_series = |add: &mut dyn FnMut(Labels<'_>, &Histogram)| {
+        for ((command, outcome), latencies) in &table.latencies {
+            let level = command.level.map_or("none".into(), |level| level.to_string());
+            let [level, outcome] = [&level, <&str>::from(outcome)].map(str::to_lowercase);
+            add(&[("command", command.name), ("level", &level), ("outcome", &outcome)], latencies);
+        }
+    };
+    let mut family = metrics.counter("orrery_commands_total", "Completed commands.");
+    each_series(&mut |labels, latencies| family.add(labels, latencies.count as f64));
+    let mut family = metrics
+        .histogram("orrery_command_duration_seconds", "Time from parsing a command to its reply.");
+    each_series(&mut |labels, latencies| family.add_histogram(labels, latencies));
+    let total = |name| process.outcomes.named().find(|it| it.0 == name).map_or(0, |it| it.1);
+    let (open, _, rejected) = process.counts();
+    for (name, help, value) in [
+        ("orrery_keyspace_hits_total", "Reads that found a value.", total("keyspace_hits")),
+        ("orrery_keyspace_misses_total", "Reads that found none.", total("keyspace_misses")),
+        ("orrery_network_receive_bytes_total", "Bytes of clients' commands.", table.received),
+        ("orrery_network_transmit_bytes_total", "Bytes of replies to clients.", table.sent),
+        ("orrery_client_connections_rejected_total", "Clients beyond the limit.", rejected),
+    ] {
+        metrics.counter(name, help).set(value);
+    }
+    metrics.gauge("orrery_client_connections", "Open client connections.").set(open);
+    metrics
+        .gauge("orrery_client_connections_limit", "The limit on client connections.")
+        .set(process.settings.places.clients);
+}
+
+fn security_metrics(process: &ProcessState, metrics: &mut Metrics) {
+    let security = &process.security;
+    let mut family = metrics.counter("orrery_access_denied_total", "Denied logins and commands.");
+    for (name, of) in [("auth", Reason::Auth), ("command", Reason::Command), ("key", Reason::Key)] {
+        family.add(&[("reason", name)], security.denials.total(of) as f64);
+    }
+    if let Some(at) = security.tls().expires_at() {
+        let help = "Unix time at which the node's certificate expires.";
+        metrics.gauge("orrery_certificate_expiry_timestamp_seconds", help).set(at);
+    }
+    metrics
+        .gauge("orrery_reload_failed", "1 if the last reload of users or certificates failed.")
+        .set(security.reload_error().is_some());
+}
+
+fn data_metrics(server: &Server, metrics: &mut Metrics) {
+    let (vitals, (records, keys)) = (vitals::measure(server), server.node.counts());
+    for (name, help, value) in [
+        ("orrery_keys", "Records with a value on this node.", keys as u64),
+        ("orrery_tombstones", "Tombstones on this node.", records.saturating_sub(keys) as u64),
+        ("orrery_memory_dataset_bytes", "Memory of records and hints.", vitals.dataset_bytes),
+        ("orrery_hints_pending", "Hints stored for other replicas.", vitals.hints),
+        (
+            "orrery_anti_entropy_records_behind",
+            "A lower bound on the records that this node is missing.",
+            vitals.records_behind,
+        ),
+        (
+            "orrery_anti_entropy_peers_pending",
+            "Peers that may have records that this node is missing.",
+            vitals.peers_to_compare,
+        ),
+        ("orrery_slots_to_pull", "Slots that this node has yet to receive.", vitals.slots_to_pull),
+        (
+            "orrery_slots_to_hand_over",
+            "Slots that this node has yet to transfer.",
+            vitals.slots_to_hand_over,
+        ),
+    ] {
+        metrics.gauge(name, help).set(value);
+    }
+    let mut family = metrics.counter("orrery_protocol_events_total", "Protocol events by kind.");
+    for (event, count) in server.node.ports().notes() {
+        family.add(&[("event", &snake_case(&format!("{event:?}")))], count as f64);
+    }
+}
+
+fn member_metrics(server: &Server, metrics: &mut Metrics) {
+    let (ring, clocks) = (server.node.ring(), clock_skew::measured(&server.node));
+    let (node, cluster) = (server.node.id().to_string(), ring.cluster().to_string());
+    metrics
+        .gauge("orrery_node_info", "The node's member id and cluster id.")
+        .add(&[("node", &node), ("cluster", &cluster)], 1.0);
+    let down = health::unreachable(server, &ring);
+    let mut family = metrics.gauge("orrery_member_up", "1 if this node can reach the member.");
+    for id in ring.members().keys() {
+        family.add(&[("member", &id.to_string())], (!down.contains(id)).into());
+    }
+    let mut family = metrics.gauge("orrery_members", "Members of the ring by state.");
+    use MemberState::{Active, Evicted, Joining, Leaving};
+    for state in [Joining, Active, Leaving, Evicted] {
+        let count = ring.members().values().filter(|member| member.state == state).count();
+        family.add(&[("state", &format!("{state:?}").to_lowercase())], count as f64);
+    }
+    let mut family = metrics
+        .gauge("orrery_clock_offset_seconds", "How far a member's clock is ahead of the median.");
+    for (id, ahead_us) in &clocks.ahead_us {
+        family.add(&[("member", &id.to_string())], *ahead_us as f64 / 1e6);
+    }
+    metrics
+        .gauge("orrery_clock_offset_limit_seconds", "The offset at which a node rejects writes.")
+        .add(&[], clocks.max_skew.duration().as_secs_f64());
+}
+
+fn ring_metrics(server: &Server, metrics: &mut Metrics) {
+    let ring = server.node.ring();
+    let progress = ChangeProgress::of(server, &ring).unwrap_or_default();
+    for (name, help, value) in [
+        ("orrery_ring_epoch", "The sequence number of the ring.", ring.epoch().0),
+        ("orrery_ring_change_in_progress", "1 during a membership change.", ring.is_joint().into()),
+        (
+            "orrery_ring_change_blocked",
+            "1 if members that are down block membership changes.",
+            blocker(server, &ring).is_some().into(),
+        ),
+        ("orrery_ring_change_slots", "Slot transfers of the change.", progress.slots_total),
+        (
+            "orrery_ring_change_slots_remaining",
+            "Slot transfers that the change still needs.",
+            progress.slots_remaining,
+        ),
+        (
+            "orrery_slots_unavailable",
+            "Slots with too few reachable replicas for the default levels.",
+            health::unavailable_slots(server) as u64,
+        ),
+    ] {
+        metrics.gauge(name, help).set(value);
+    }
+}
