@@ -193,6 +193,17 @@ pub enum Drill {
     /// A member restarts with users.
     #[strum(serialize = "access control")]
     AccessControl(u32),
+    /// A member restarts with its data at a new address. Then a copy of it claims another.
+    #[strum(serialize = "address change")]
+    AddressChange {
+        /// The member.
+        node: u32,
+        /// Whether all other members move at the same time.
+        moves_all: bool,
+    },
+    /// A member misses writes, and restarts.
+    #[strum(serialize = "readiness")]
+    Readiness(u32),
 }
 
 impl Drill {
@@ -203,6 +214,8 @@ impl Drill {
         | Self::ClockSkew(node)
         | Self::ClientLimits(node)
         | Self::AbandonedRequests(node)
+        | Self::AddressChange { node, .. }
+        | Self::Readiness(node)
         | Self::AccessControl(node)) = self;
         node
     }

@@ -55,12 +55,14 @@ pub fn durability_delay(scenario: &TunedScenario) -> Option<Duration> {
 pub fn draw(scenario: &TunedScenario) -> Option<Drill> {
     let random = &mut Random::new(scenario.seed, "drill");
     let node = random.random_range(1..=scenario.cluster.nodes);
-    let drill = match random.random_range(0..7_u32) {
+    let drill = match random.random_range(0..10_u32) {
         0 => Drill::FullMemory(node),
         1 => Drill::ClockSkew(node),
         2 => Drill::ClientLimits(node),
         3 => Drill::AbandonedRequests(node),
         4 => Drill::AccessControl(node),
+        5 => Drill::Readiness(node),
+        6 | 7 => Drill::AddressChange { node, moves_all: random.random_bool(0.5) },
         _ => Drill::ClonedDisk {
             node,
             while_running: random.random_bool(0.5),
@@ -75,7 +77,10 @@ pub fn is_possible(drill: Drill, scenario: &TunedScenario) -> bool {
     let cluster = &scenario.cluster;
     let min_nodes = match drill {
         Drill::FullMemory(_) | Drill::ClientLimits(_) | Drill::AccessControl(_) => 1,
-        Drill::ClonedDisk { .. } | Drill::AbandonedRequests(_) => 2,
+        Drill::ClonedDisk { .. } | Drill::AbandonedRequests(_) | Drill::AddressChange { .. } => 2,
+        // Writes must succeed without the member.
+        Drill::Readiness(_) if cluster.replication < 3 => return false,
+        Drill::Readiness(_) => 3,
         Drill::ClockSkew(_) if cluster.config.max_clock_drift == Micros(0) => return false,
         // A majority has to outvote the skewed clock.
         Drill::ClockSkew(_) => 3,

@@ -19,7 +19,7 @@ const SPARE: u32 = 1_000;
 /// One key for the clients of each copy. Each key is its own value.
 const KEYS: [&str; 2] = ["read at the original", "read at the copy"];
 
-fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
+pub(super) fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
@@ -39,11 +39,7 @@ impl Run<'_> {
         takes_address: bool,
     ) -> Result<(), Violation> {
         for key in KEYS {
-            let is_written = async || self.text(node, &["SET", key, key]).await == "OK";
-            expect(async || {
-                (!is_written().await).then(|| format!("n{node} does not accept writes"))
-            })
-            .await?;
+            self.write(node, &["SET", key, key]).await?;
         }
         let settings = self.cluster.take(node);
         let data = settings.data.clone().expect("simulated servers have data directories");

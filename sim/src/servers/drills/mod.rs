@@ -5,11 +5,13 @@
 
 mod abandoned_requests;
 mod access_control;
+mod address_change;
 mod client_limits;
 mod clock_skew;
 mod cloned_disk;
 mod full_memory;
 mod process;
+mod readiness;
 
 use std::{sync::Arc, time::Duration};
 
@@ -64,6 +66,8 @@ impl Run<'_> {
             Drill::ClientLimits(node) => self.limit_clients(node).await,
             Drill::AbandonedRequests(node) => self.abandon_requests(node).await,
             Drill::AccessControl(node) => self.restrict_access(node).await,
+            Drill::AddressChange { node, moves_all } => self.move_members(node, moves_all).await,
+            Drill::Readiness(node) => self.probe_readiness(node).await,
             Drill::ClockSkew(node) => self.skew_clock(node).await,
         }
     }
@@ -80,6 +84,15 @@ impl Run<'_> {
             Some(Reply::Bulk(text) | Reply::Simple(text) | Reply::Error(text)) => text,
             _ => String::new(),
         }
+    }
+
+    /// Waits until a node has accepted a write.
+    async fn write(&self, node: u32, words: &[&str]) -> Result<(), Violation> {
+        expect(async || {
+            let reply = self.text(node, words).await;
+            (reply != "OK").then(|| format!("n{node} does not accept writes: {reply:?}"))
+        })
+        .await
     }
 
     /// Waits until every node answers PONG and reports every peer as healthy.

@@ -1,0 +1,96 @@
+//! Members restart with their data on other machines. Then a copy of one of them starts on yet another.
+//!
+//! Invariant: the members keep their ids and their data, and every ring gets the new addresses. The copy is fenced, and
+//! does not take the member's place.
+
+use std::collections::BTreeMap;
+
+use harness::violation::Violation;
+use kv::server::{Options, Settings, Start};
+use madsim::time::sleep;
+
+use super::{cloned_disk::copy_directory, expect, process::DrillProcess, violated};
+use crate::servers::{
+    Run,
+    cluster::{client_address, peer_address},
+    eligibility::durability_delay,
+};
+
+/// Member `n` moves to the machine of node `MOVED + n`, and the copy runs on that of `MOVED`.
+const MOVED: u32 = 1_000;
+const KEY: &str = "written before the move";
+
+/// Returns a member's settings on another machine.
+fn on_machine(machine: u32, settings: Settings) -> Settings {
+    let (client, peer) = (client_address(machine), peer_address(machine));
+    Settings {
+        advertise_client: client.clone(),
+        advertise_peer: peer.clone(),
+        client,
+        peer,
+        ..settings
+    }
+}
+
+impl Run<'_> {
+    pub(super) async fn move_members(&self, node: u32, moves_all: bool) -> Result<(), Violation> {
+        self.write(node, &["SET", KEY, KEY]).await?;
+        sleep(durability_delay(self.scenario).unwrap_or_default()).await;
+        let machine = |id| if moves_all || id == node { MOVED + id } else { id };
+        let machines: BTreeMap<u32, u32> =
+            (1..=self.scenario.cluster.nodes).map(|id| (id, machine(id))).collect();
+        // One address is enough to find the others.
+        let start = Start::Join { members: vec![peer_address(machine(node))] };
+        let mut moved = BTreeMap::new();
+        for (id, machine) in machines.iter().filter(|(id, machine)| id != machine) {
+            let settings =
+                Settings { start: start.clone(), ..on_machine(*machine, self.cluster.take(*id)) };
+            self.recorder.narrate("fault", format!("n{id} restarts on the machine of n{machine}"));
+            let process =
+                DrillProcess::start(&self.network, *machine, settings.clone(), Options::default());
+            moved.insert(*id, (process, settings));
+        }
+        self.await_addresses(&machines).await?;
+
+        let (original, settings) = &moved[&node];
+        let data = settings.data.as_ref().expect("simulated servers have data directories");
+        let copied = data.with_extension("copy");
+        copy_directory(data, &copied).expect("the files of a node can be copied");
+        let settings = Settings { data: Some(copied), ..on_machine(MOVED, settings.clone()) };
+        let copy = DrillProcess::start(&self.network, MOVED, settings, Options::default());
+        self.recorder.narrate("fault", format!("a copy of n{node} claims to have moved again"));
+        let complaint = || format!("a copy of the running n{node} at a new address is not fenced");
+        expect(async || (!copy.is_fenced()).then(complaint)).await?;
+        match original.is_running() {
+            true => self.await_addresses(&machines).await,
+            false => Err(violated(format!("n{node} exited after a copy claimed a new address"))),
+        }
+    }
+
+    /// Waits until each member has the key, and a ring with each member on its machine.
+    async fn await_addresses(&self, machines: &BTreeMap<u32, u32>) -> Result<(), Violation> {
+        expect(async || {
+            for (id, machine) in machines {
+                let info = self.text(*machine, &["INFO", "node", "peers"]).await;
+                let line = |(other, at): (&u32, &u32)| match other == id {
+                    true => format!("\nnode:n{id}\r"),
+                    false => format!(
+                        "\npeer_n{other}:address={},client={},link=up",
+                        peer_address(*at),
+                        client_address(*at)
+                    ),
+                };
+                if let Some(line) = machines.iter().map(line).find(|line| !info.contains(line)) {
+                    return Some(format!("after the move, INFO of n{id} lacks {:?}", line.trim()));
+                }
+                let found = self.text(*machine, &["GET", KEY]).await;
+                // Without a bound on the time until a write is durable, the restarts may have lost it.
+                if found != KEY && durability_delay(self.scenario).is_some() {
+                    return Some(format!("after the move, n{id} reads {found:?}"));
+                }
+            }
+            None
+        })
+        .await
+    }
+}

@@ -1,0 +1,66 @@
+//! A member is down while clients write, and restarts.
+//!
+//! Invariant: the member becomes ready, and by then has every record that it missed.
+
+use std::{cell::Cell, time::Duration};
+
+use harness::violation::Violation;
+use kv::{core::time::Micros, server::Options};
+use madsim::time::sleep;
+
+use super::{expect, process::DrillProcess, violated};
+use crate::servers::Run;
+
+const MISSED_WRITES: u32 = 50;
+/// Longer than a node waits for its peers to connect, so that it is still behind after that.
+const SYNC_INTERVAL: Micros = Micros::from_millis(2_000);
+/// How long records may still arrive after the member has reported that it is ready.
+const OBSERVATION: Duration = Duration::from_secs(5);
+
+impl Run<'_> {
+    pub(super) async fn probe_readiness(&self, node: u32) -> Result<(), Violation> {
+        let start =
+            |id, settings| DrillProcess::start(&self.network, id, settings, Options::default());
+        // Hints, or the others' anti-entropy, would repair the member before it could be ready.
+        let without_hints = |id| {
+            let mut settings = self.cluster.take(id);
+            let interval = if id == node { SYNC_INTERVAL } else { Micros(5 * SYNC_INTERVAL.0) };
+            (settings.node.max_hints, settings.node.sync_every) = (0, interval);
+            settings
+        };
+        let settings = without_hints(node);
+        let others = (1..=self.scenario.cluster.nodes).filter(|id| *id != node);
+        let _others: Vec<_> = others.map(|id| start(id, without_hints(id))).collect();
+        self.recorder.narrate("fault", format!("n{node} stops, and misses {MISSED_WRITES} writes"));
+        let via = node % self.scenario.cluster.nodes + 1;
+        let keys: Vec<String> =
+            (0..MISSED_WRITES).map(|number| format!("missed {number}")).collect();
+        for keys in keys.chunks(10) {
+            let pairs = keys.iter().flat_map(|key| [key.as_str(), "v"]);
+            self.write(via, &Vec::from_iter(["MSET"].into_iter().chain(pairs))).await?;
+        }
+        let _process = start(node, settings);
+        let when_ready = Cell::new(0);
+        expect(async || {
+            let (is_ready, keys) = self.readiness(node).await;
+            when_ready.set(keys);
+            (!is_ready).then(|| format!("n{node} does not become ready"))
+        })
+        .await?;
+        sleep(OBSERVATION).await;
+        // Keys may also expire, so only growth is a violation.
+        match (when_ready.get(), self.readiness(node).await.1) {
+            (before, after) if after > before => Err(violated(format!(
+                "ready too early: n{node} reported ready with {before} keys, and then caught up to {after}"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns whether a node is ready, and its number of keys.
+    async fn readiness(&self, node: u32) -> (bool, u64) {
+        let info = self.text(node, &["INFO", "server", "node"]).await;
+        let field = |name| info.lines().find_map(|line| line.strip_prefix(name)?.parse().ok());
+        (field("ready:") == Some(1), field("live_records:").unwrap_or(0))
+    }
+}
