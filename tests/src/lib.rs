@@ -20,3 +20,9 @@ pub mod load;
 pub mod process;
 pub mod rings;
 pub mod rolling;
+
+/// Reports that a test is skipped. Unlike the output of `println!`, this is not captured, so `cargo verify` shows it.
+pub fn skip(reason: &str) {
+    use std::io::Write as _;
+    writeln!(std::io::stderr(), "SKIPPED: {reason}").expect("an output");
+}

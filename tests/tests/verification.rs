@@ -3,14 +3,13 @@
 //! The engines need their own compiler flags, so each test runs a cargo alias. The first run builds it, which takes a few
 //! minutes.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use serde_json::Value;
 
 /// Runs a cargo alias, asserts that it succeeds, and returns its standard output and standard error.
 fn cargo(args: &[&str]) -> (String, String) {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let output = Command::new(cargo)
+    let output = tests::process::cargo()
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
         // These would override the flags of the alias.
         .env_remove("RUSTFLAGS")

@@ -2,7 +2,10 @@
 //!
 //! An alias runs `bench` through cargo instead of including its source, so the benchmarks are compiled only once.
 
-use std::{env, io, os::unix::process::CommandExt as _, process::Command};
+use std::{env, io, os::unix::process::CommandExt as _};
+
+#[path = "../bench/support/cargo.rs"]
+mod cargo;
 
 /// Replaces this process with `bench SUBCOMMAND ARGS...`, keeping the profile, the target directory and the working
 /// directory. Returns only if cargo cannot be started.
@@ -17,7 +20,7 @@ pub fn to(subcommand: &str) -> io::Result<()> {
     };
     let manifest = env::var_os("ORRERY_BENCH_MANIFEST")
         .unwrap_or_else(|| concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml").into());
-    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    let mut cargo = cargo::cargo();
     cargo.args(["run", "--quiet", "--example", "bench", "--manifest-path"]).arg(manifest);
     cargo.arg("--target-dir").arg(target);
     if profile != "debug" {

@@ -20,7 +20,7 @@ pub fn directory() -> PathBuf {
 
 /// A cargo command in the workspace.
 pub fn cargo() -> Command {
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    let mut cargo = tests::process::cargo();
     cargo.current_dir(workspace()).stdin(Stdio::null());
     cargo
 }

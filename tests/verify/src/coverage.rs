@@ -144,8 +144,7 @@ struct InstrumentedBuild<'a> {
 
 impl InstrumentedBuild<'_> {
     fn cargo(&self, args: &[&str], is_simulated: bool, profile: &str) -> Command {
-        let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-        let mut command = Command::new(cargo);
+        let mut command = crate::cargo::cargo();
         command.current_dir(self.root).stdin(Stdio::null()).arg(args[0]);
         if is_simulated {
             // Favor build time: this run is not a benchmark.

@@ -1,5 +1,6 @@
 //! `cargo verify`: runs all checks, and prints a summary.
 
+mod cargo;
 mod coverage;
 
 use std::{
@@ -29,8 +30,9 @@ const OVERRIDES: [&str; 4] =
 #[derive(Parser)]
 #[command(name = "cargo verify", version)]
 struct Cli {
-    /// Also check compatibility with the previous release: a rolling upgrade, and the public API. The first run builds that
-    /// release from the git history and installs cargo-semver-checks, both under target/.
+    /// Also check the Debian package, the Kubernetes manifests, and compatibility with the previous release: a rolling
+    /// upgrade, and the public API. The first run builds that release from the git history and installs tools, all under
+    /// target/.
     #[arg(long)]
     long: bool,
     /// Run only this step, which may be one of --long.
@@ -138,9 +140,9 @@ fn processes(names: &'static str) -> Check {
     Check { lane: Lane::Processes, ..store("processes", None, &[&args]) }
 }
 
-/// An ignored test of `tests/tests/compatibility`.
-fn long(name: &'static str, filter: &'static str) -> Check {
-    let args = ["test", "--quiet", "--test", "compatibility", "--", "--ignored", "--nocapture"];
+/// One ignored test of a test program.
+fn long(name: &'static str, program: &'static str, filter: &'static str) -> Check {
+    let args = ["test", "--quiet", "--test", program, "--", "--ignored", "--nocapture"];
     Check {
         lane: Lane::Long,
         expected_output: "ok. 1 passed",
@@ -221,11 +223,10 @@ impl Check {
     }
 
     fn try_run(&self) -> io::Result<(bool, Vec<String>)> {
-        let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         // A file, not a pipe: a process that a test left behind could keep a pipe open.
         let mut output = tempfile::tempfile()?;
         let share = |file: &File| file.try_clone().map(Stdio::from);
-        let mut command = Command::new(cargo);
+        let mut command = cargo::cargo();
         // The target directories in the arguments are relative to the workspace.
         command.args(&self.args).current_dir(ROOT);
         command.stdin(Stdio::null()).stdout(share(&output)?).stderr(share(&output)?);
@@ -295,7 +296,12 @@ fn main() -> ExitCode {
     }
     let mut steps = steps();
     if cli.long || cli.only.is_some() {
-        steps.extend([long("upgrade", "upgrade::"), long("semver", "semver::")]);
+        steps.extend([
+            long("deb", "operations", "packaging::debian::"),
+            long("manifests", "operations", "packaging::lints::"),
+            long("upgrade", "compatibility", "upgrade::"),
+            long("semver", "compatibility", "semver::"),
+        ]);
     }
     if let Some(only) = &cli.only {
         steps.retain(|step| step.name == only);

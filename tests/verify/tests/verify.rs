@@ -115,7 +115,7 @@ const LONG_STEPS_PASS: &str =
 #[test]
 fn long_adds_the_upgrade_and_semver_steps_at_the_end() {
     let (code, out, stderr) = verify(LONG_STEPS_PASS, &["--long"], &[]);
-    assert_eq!((code, last_line(&out)), (Some(0), &*format!("{} passed, 0 failed", steps() + 2)));
+    assert_eq!((code, last_line(&out)), (Some(0), &*format!("{} passed, 0 failed", steps() + 4)));
     let last: Vec<&str> = stderr.lines().rev().take(2).collect();
     assert!(last[1].contains(" upgrade ") && last[0].contains(" semver "), "{stderr}");
     let (_, short, _) = verify(LONG_STEPS_PASS, &["--verbose"], &[]);
@@ -124,7 +124,7 @@ fn long_adds_the_upgrade_and_semver_steps_at_the_end() {
 
 #[test]
 fn long_step_runs_alone_and_fails_if_no_test_ran() {
-    for step in ["upgrade", "semver"] {
+    for step in ["deb", "manifests", "upgrade", "semver"] {
         let (code, out, _) = verify(LONG_STEPS_PASS, &["--only", step], &[]);
         assert_eq!((code, last_line(&out)), (Some(0), "1 passed, 0 failed"));
         let (code, _, stderr) = verify("echo 'test result: ok. 0 passed'", &["--only", step], &[]);

@@ -1,5 +1,6 @@
 //! Support code shared by the benchmarks: process control, a RESP client, polling and statistics.
 
+mod cargo;
 mod client;
 pub mod null_server;
 mod process;

@@ -22,8 +22,7 @@ pub fn binary() -> Result<PathBuf> {
     let ancestor =
         |levels| example.ancestors().nth(levels).ok_or("not in a target directory; set ORRERY_BIN");
     let (profile, target) = (ancestor(2)?, ancestor(3)?);
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let status = Command::new(cargo)
+    let status = super::cargo::cargo()
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .args(["build", "--quiet", "-p", "kv", "--bin", "orrery", "--target-dir"])
         .arg(target)
