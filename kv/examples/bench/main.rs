@@ -37,6 +37,8 @@ enum Benchmark {
     Redis(suites::redis::Options),
     /// The cost of a user, and TLS against redis-server with TLS
     Security(suites::security::Options),
+    /// The cost of scraping metrics every second
+    Metrics(suites::metrics::Options),
     /// Memory use against redis-server
     Memory(suites::memory::Options),
     /// Recovery time, durable quorum writes and disk usage
@@ -65,6 +67,7 @@ fn main() -> support::Result<()> {
         Benchmark::Throughput(options) => suites::throughput::run(options),
         Benchmark::Redis(options) => suites::redis::run(options),
         Benchmark::Security(options) => suites::security::run(&options),
+        Benchmark::Metrics(options) => suites::metrics::run(&options),
         Benchmark::Memory(options) => suites::memory::run(options),
         Benchmark::Disk(options) => suites::disk::run(options),
         Benchmark::Rebalance(options) => suites::rebalance::run(options),

@@ -6,6 +6,8 @@ pub mod hot_slot;
 pub mod large_values;
 pub mod log_storm;
 pub mod memory;
+pub mod metrics;
+pub mod pairs;
 pub mod rebalance;
 pub mod redis;
 pub mod security;

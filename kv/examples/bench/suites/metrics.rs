@@ -1,0 +1,72 @@
+//! The cost of monitoring under redis-benchmark: a node whose metrics are scraped every second, against one without HTTP.
+
+use std::{
+    io::{Read as _, Write as _},
+    net::TcpStream,
+    path::{Path, PathBuf},
+    process::Command,
+    sync::mpsc::{self, RecvTimeoutError},
+    thread,
+    time::Duration,
+};
+
+use clap::Args;
+
+use super::{
+    pairs,
+    redis::{fill, measure, test},
+};
+use crate::support::{Result, Server, binary, free_ports, require};
+
+#[derive(Args)]
+pub struct Options {
+    #[command(flatten)]
+    pairs: pairs::Options,
+    /// Program that runs the node without HTTP, to compare two builds [default: the same one]
+    #[arg(long, value_name = "FILE")]
+    baseline: Option<PathBuf>,
+}
+
+fn start(program: &Path, [client, peer]: [u16; 2], extra: &[&str]) -> Result<Server> {
+    let mut command = Command::new(program);
+    let flags = format!(
+        "serve --in-memory --workers 1 --client 127.0.0.1:{client} --peer 127.0.0.1:{peer}"
+    );
+    command.args(flags.split(' ')).args(extra);
+    Server::start("orrery", command, client)
+}
+
+fn scrape(address: &str) -> std::io::Result<()> {
+    let (mut stream, mut response) = (TcpStream::connect(address)?, String::new());
+    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
+    stream.read_to_string(&mut response)?;
+    let has_metrics = response.contains("\norrery_commands_total{");
+    has_metrics.then_some(()).ok_or(std::io::Error::other("the scrape returned no metrics"))
+}
+
+pub fn run(Options { pairs, baseline }: &Options) -> Result<()> {
+    require("redis-benchmark", "redis-tools")?;
+    let [client, peer, other_client, other_peer, http] = free_ports()?;
+    let (program, http) = (binary()?, format!("127.0.0.1:{http}"));
+    let servers = [
+        start(&program, [client, peer], &["--http", &http])?,
+        start(baseline.as_ref().unwrap_or(&program), [other_client, other_peer], &[])?,
+    ];
+    servers.iter().try_for_each(|server| fill(server, 0..pairs.keys()))?;
+    let (is_running, stopped) = mpsc::channel::<()>();
+    let scraper = thread::spawn(move || {
+        scrape(&http)?;
+        while stopped.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout) {
+            scrape(&http)?;
+        }
+        std::io::Result::Ok(())
+    });
+    pairs.print_heading("one thread per server")?;
+    for workload in ["set", "get"].map(|command| test(command, 16, Some(pairs.keys()))) {
+        let operations = pairs.operations(2_000_000);
+        let once = |side: usize| measure(&servers[side], &[], workload, operations, false);
+        pairs.compare("scraped / no HTTP", &workload.label(), once)?;
+    }
+    drop(is_running);
+    Ok(scraper.join().map_err(|_| "the scraper panicked")??)
+}
