@@ -1,0 +1,46 @@
+//! The defaults of the image's entry point. `scaling` runs nodes through it.
+
+use std::{fs, process::Command};
+
+use super::tools::{link_binary, run, script};
+
+fn entrypoint(variables: &[(&str, &str)], args: &[&str]) -> String {
+    let dir = tempfile::tempdir().unwrap();
+    link_binary(dir.path());
+    fs::write(dir.path().join("orrery.toml"), "client = \"127.0.0.1:7009\"\n").unwrap();
+    let mut command = script("docker/entrypoint.sh", dir.path());
+    run(command.current_dir(&dir).envs(variables.iter().copied()).args(args))
+}
+
+fn assert_settings(variables: &[(&str, &str)], flags: &[&str], present: &[&str], absent: &[&str]) {
+    let settings = entrypoint(variables, &[&["config", "check"], flags].concat());
+    let host = run(Command::new("uname").arg("-n"));
+    let contains = |text: &&str| settings.contains(&text.replace("HOST", host.trim()));
+    assert!(present.iter().all(contains) && !absent.iter().any(contains), "{flags:?}:\n{settings}");
+}
+
+#[test]
+fn defaults_listen_on_all_interfaces_and_advertise_the_host_name() {
+    let listening = ["0.0.0.0:7001", "0.0.0.0:17001", "0.0.0.0:8001", "/var/lib/orrery/data"];
+    assert_settings(&[], &[], &[&listening[..], &["HOST:7001", "HOST:17001"]].concat(), &[]);
+}
+
+#[test]
+fn flags_variables_and_files_replace_the_container_defaults() {
+    let ports = ["--client", "0.0.0.0:6379", "--peer=127.0.0.1:16379"];
+    assert_settings(&[], &ports, &["HOST:6379"], &["HOST:7001", "HOST:17001", "HOST:16379"]);
+    let advertised = [("ORRERY_ADVERTISE_CLIENT", "127.0.0.1:6379")];
+    assert_settings(&advertised, &[], &["127.0.0.1:6379"], &["HOST:7001"]);
+    assert_settings(&[], &["--in-memory"], &[], &["/var/lib/orrery"]);
+    assert_settings(&[("ORRERY_IN_MEMORY", "True")], &[], &[], &["/var/lib/orrery"]);
+    assert_settings(&[("ORRERY_IN_MEMORY", "0")], &[], &["/var/lib/orrery/data"], &[]);
+    assert_settings(&[], &["--config", "orrery.toml"], &["127.0.0.1:7009"], &["0.0.0.0"]);
+    assert_settings(&[("ORRERY_CONFIG", "orrery.toml")], &[], &["127.0.0.1:7009"], &["0.0.0.0"]);
+}
+
+#[test]
+fn leading_flag_selects_serve_and_other_commands_pass_through() {
+    assert!(entrypoint(&[], &["--in-memory", "--help"]).contains("orrery serve [OPTIONS]"));
+    assert!(entrypoint(&[], &["ring", "--help"]).contains("orrery ring [OPTIONS]"));
+    assert!(entrypoint(&[], &["--version"]).starts_with("orrery "));
+}

@@ -1,0 +1,39 @@
+//! Static checks of the shell scripts and the manifests.
+
+use std::{fs, process::Command};
+
+use walkdir::WalkDir;
+
+use super::tools::{deploy, find_or_install, run};
+
+fn conda(package: &str) -> String {
+    format!("micromamba create --yes --quiet --prefix \"$0\" --channel conda-forge {package}")
+}
+
+#[test]
+fn shellcheck_accepts_every_script_under_deploy() {
+    let Some(shellcheck) = find_or_install("shellcheck", &conda("shellcheck")) else { return };
+    let files = WalkDir::new(deploy("")).into_iter().map(|entry| entry.unwrap().into_path());
+    let is_script = |path: &_| fs::read(path).is_ok_and(|text| text.starts_with(b"#!/bin/sh"));
+    let scripts: Vec<_> = files.filter(is_script).collect();
+    assert!(scripts.len() >= 4, "{scripts:?}");
+    run(Command::new(shellcheck).args(scripts));
+}
+
+#[test]
+#[ignore = "installs kubectl and kubernetes-validate; run by `cargo verify --long`"]
+fn manifests_match_the_schemas_of_the_kubernetes_api() {
+    let pip =
+        "python3 -m venv \"$0\" && \"$0/bin/pip\" install --quiet kubernetes-validate==1.37.0";
+    let Some(kubectl) = find_or_install("kubectl", &conda("kubernetes-client")) else { return };
+    let Some(validate) = find_or_install("kubernetes-validate", pip) else { return };
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("all.yaml");
+    for overlay in ["kubernetes/base", "kubernetes/secure"] {
+        let rendered = run(Command::new(&kubectl).arg("kustomize").arg(deploy(overlay)));
+        assert!(rendered.contains("resourceNames:\n  - orrery\n"), "the Role names another object");
+        fs::write(&file, rendered).unwrap();
+        let report = run(Command::new(&validate).arg("--strict").arg(&file));
+        assert_eq!(report.matches(" passed ").count(), 8, "{report}");
+    }
+}

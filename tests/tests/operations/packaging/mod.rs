@@ -1,0 +1,11 @@
+//! The packages under `deploy/`: the Debian package, the container's entry point and the Kubernetes manifests. No
+//! container engine takes part: the scripts run as ordinary processes.
+
+mod api_server;
+mod debian;
+mod entrypoint;
+mod lints;
+mod pre_stop;
+mod scaling;
+mod stateful_set;
+mod tools;

@@ -1,0 +1,84 @@
+//! External programs: finding, installing and running them.
+
+use std::{
+    env,
+    ffi::OsString,
+    os::unix::fs::symlink,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+};
+
+use tests::skip;
+use tests::{documents::root, process::binary};
+
+/// Returns the path of a file under `deploy/`.
+pub fn deploy(path: &str) -> PathBuf {
+    root().join("deploy").join(path)
+}
+
+fn find(program: &str) -> Option<PathBuf> {
+    env::split_paths(&env::var_os("PATH")?).map(|dir| dir.join(program)).find(|path| path.is_file())
+}
+
+/// Returns whether all these programs are on the PATH. If not, reports the test as skipped.
+pub fn require(programs: &[&str]) -> bool {
+    let missing = programs.iter().find(|program| find(program).is_none());
+    missing.inspect(|program| skip(&format!("packaging: {program} is not installed"))).is_none()
+}
+
+/// Returns a program from the PATH, or else from the prefix under `target/` that the shell command `install` creates at
+/// `$0`. If that fails, reports the test as skipped.
+pub fn find_or_install(program: &str, install: &str) -> Option<PathBuf> {
+    // Cargo's tools share a prefix. The others each need their own.
+    let prefix = match program.starts_with("cargo-") {
+        true => root().join("target/tools"),
+        false => Path::new(env!("CARGO_TARGET_TMPDIR")).join(program),
+    };
+    let installed = prefix.join("bin").join(program);
+    find(program).or_else(|| installed.is_file().then(|| installed.clone())).or_else(|| {
+        let output = Command::new("sh").args(["-c", install]).arg(&prefix).output().unwrap();
+        if !output.status.success() {
+            let log = String::from_utf8_lossy(&output.stderr);
+            let cause = log.trim().lines().last().unwrap_or("no error message");
+            skip(&format!("packaging: cannot install {program}: {cause}"));
+        }
+        output.status.success().then_some(installed)
+    })
+}
+
+/// Returns the PATH with `dir` in front.
+pub fn path_with(dir: &Path) -> OsString {
+    let path = env::var_os("PATH").unwrap();
+    env::join_paths([dir.to_path_buf()].into_iter().chain(env::split_paths(&path))).unwrap()
+}
+
+/// Makes the binary under test available as `orrery` in `dir`.
+pub fn link_binary(dir: &Path) {
+    symlink(binary().canonicalize().unwrap(), dir.join("orrery")).unwrap();
+}
+
+/// A command for a script of the image. It inherits no variable, and finds `orrery` in `bin`.
+pub fn script(path: &str, bin: &Path) -> Command {
+    let mut command = Command::new(deploy(path));
+    command.env_clear().env("PATH", path_with(bin));
+    command
+}
+
+/// Runs a command, asserts that it succeeds, and returns its standard output.
+pub fn run(command: &mut Command) -> String {
+    let output = command.stdin(Stdio::null()).output().unwrap();
+    let [stdout, stderr] = [output.stdout, output.stderr].map(|b| String::from_utf8(b).unwrap());
+    assert!(output.status.success(), "{command:?} failed:\n{stdout}{stderr}");
+    stdout
+}
+
+/// Returns whether `/readyz` at a loopback port answers 200, over TLS if a CA is given.
+pub fn is_ready(port: u16, ca: Option<&Path>) -> bool {
+    let mut curl = Command::new("curl");
+    curl.args(["--silent", "--fail", "--max-time", "5", "--noproxy", "*"]);
+    match ca {
+        Some(ca) => curl.arg("--cacert").arg(ca).arg(format!("https://127.0.0.1:{port}/readyz")),
+        None => curl.arg(format!("http://127.0.0.1:{port}/readyz")),
+    };
+    curl.output().unwrap().status.success()
+}
