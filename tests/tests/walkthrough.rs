@@ -23,6 +23,7 @@ use std::{
 };
 
 use rustix::process::{Pid, Signal, kill_process};
+use tests::process::cargo;
 use tests::{
     cluster::{consecutive_ports, local},
     documents::commands,
@@ -247,6 +248,80 @@ const SECURITY: &[Entry] = &[
     ),
 ];
 
+/// A node with a configuration file, and transfers between it and a Redis server at `{n1}`.
+const CONFIGURED: &[Entry] = &[
+    entry(
+        "orrery config check --config /etc/orrery/orrery.toml --client 10.0.0.1:7001 --peer 10.0.0.1:17001",
+        &[
+            "write {dir}/orrery.toml initial-cluster = [\"{p2}\"]\njoin = [\"{p2}\"]\nreplication = 3\n\
+             max-value = \"64KiB\"\ndata = \"{dir}/data\"",
+            "orrery config check --config {dir}/orrery.toml --client {n2} --peer {p2}",
+        ],
+        Expect::Exits(0),
+        "one founder, local addresses, and a temporary directory",
+    ),
+    entry(
+        "orrery serve --config /etc/orrery/orrery.toml --client 10.0.0.1:7001 --peer 10.0.0.1:17001 --http \
+         10.0.0.1:8001",
+        &[
+            "orrery serve --config {dir}/orrery.toml --client {n2} --peer {p2} --http 127.0.0.1:0",
+            "orrery serve --config {dir}/orrery.toml --client {n3} --peer {p3} --data {dir}/joiner",
+        ],
+        Expect::Serves,
+        "one founder and one joiner, at local addresses",
+    ),
+    entry(
+        "orrery import redis://10.0.0.9:6379 --connect 10.0.0.1:7001 --dry-run",
+        &["orrery import redis://{n1} --connect {n2} --dry-run"],
+        Expect::Outputs("would copy 2 keys, 0 with an expiry time; skipped 0"),
+        "local addresses, and other keys",
+    ),
+    entry(
+        "orrery import redis://10.0.0.9:6379 --connect 10.0.0.1:7001",
+        &["orrery import redis://{n1} --connect {n2}"],
+        Expect::Outputs("copied 2 keys, 0 with an expiry time; skipped 0"),
+        "local addresses",
+    ),
+    entry(
+        "orrery export redis://10.0.0.9:6379 --connect 10.0.0.1:7001",
+        &["orrery export redis://{n1} --connect {n3}"],
+        Expect::Outputs("copied 2 keys, 0 with an expiry time; skipped 0"),
+        "local addresses",
+    ),
+];
+
+/// Installation and packaging.
+const INSTALLATION: &[Entry] = &[
+    entry("cargo install --locked --path kv", &[], Expect::Skip, "it installs a release build"),
+    entry("cargo install cargo-deb --locked", &[], Expect::Skip, "it installs a program"),
+    entry(
+        "cargo test --test operations packaging::",
+        &[],
+        Expect::Skip,
+        "it is in a step of cargo verify",
+    ),
+    entry("orrery completions bash", &["orrery completions bash"], Expect::Exits(0), ""),
+    entry(
+        "orrery completions bash > ~/.local/share/bash-completion/completions/orrery",
+        &[],
+        Expect::Skip,
+        "same as the command above",
+    ),
+    entry(
+        "orrery man DIR",
+        &["orrery man {dir}/man1"],
+        Expect::Outputs(""),
+        "a temporary directory",
+    ),
+    entry("orrery man ~/.local/share/man/man1", &[], Expect::Skip, "same as the command above"),
+    entry(
+        "orrery certs \"orrery.orrery.svc,$(seq -s, -f 'orrery-%g.orrery-peers.orrery.svc' 0 19),127.0.0.1\"",
+        &["orrery certs orrery.orrery.svc,orrery-0.orrery-peers.orrery.svc,127.0.0.1 --dir {dir}"],
+        Expect::Exits(0),
+        "one pod, and a temporary directory",
+    ),
+];
+
 const STANDALONE: &[Entry] = &[
     entry(
         "orrery dev --secure",
@@ -261,8 +336,11 @@ const STANDALONE: &[Entry] = &[
         Expect::Exits(0),
         "only lists the steps",
     ),
+    entry("orrery dev", &[], Expect::Skip, "only the name of a command"),
     entry("orrery backup", &[], Expect::Skip, "only the name of a command"),
     entry("orrery restore", &[], Expect::Skip, "only the name of a command"),
+    entry("orrery import", &[], Expect::Skip, "only the name of a command"),
+    entry("orrery export", &[], Expect::Skip, "only the name of a command"),
     entry("cargo test", &[], Expect::Skip, "this test is part of it"),
     entry("cargo verify --only unit", &[], Expect::Skip, "it is a step of cargo verify"),
     entry("cargo verify --only processes", &[], Expect::Skip, "this test is part of it"),
@@ -548,6 +626,12 @@ const BENCHMARKS: &[Entry] = &[
         DEBUG,
     ),
     entry(
+        "cargo run --release -p kv --example bench -- metrics",
+        &["example bench metrics --quick"],
+        Expect::Exits(0),
+        DEBUG,
+    ),
+    entry(
         "cargo run --release -p kv --example bench -- memory",
         &["example bench memory --records 2000 --wait 0 --connections 50"],
         Expect::Exits(0),
@@ -650,8 +734,8 @@ const BENCHMARKS: &[Entry] = &[
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Benchmarks that need redis-server and redis-benchmark.
-const NEED_REDIS: [&str; 5] =
-    ["-- redis", "-- security", "-- memory", "-- rebalance", "-- disk recovery"];
+const NEED_REDIS: [&str; 6] =
+    ["-- redis", "-- security", "-- metrics", "-- memory", "-- rebalance", "-- disk recovery"];
 
 #[test]
 fn entries_match_the_documented_commands() {
@@ -672,9 +756,21 @@ fn entries_match_the_documented_commands() {
 }
 
 fn all() -> impl Iterator<Item = &'static Entry> {
-    [DEVELOPMENT, MEMBERS, STRAY, SECURITY, STANDALONE, DATA, HARNESS, SIMULATIONS, BENCHMARKS]
-        .into_iter()
-        .flatten()
+    [
+        DEVELOPMENT,
+        MEMBERS,
+        STRAY,
+        SECURITY,
+        CONFIGURED,
+        INSTALLATION,
+        STANDALONE,
+        DATA,
+        HARNESS,
+        SIMULATIONS,
+        BENCHMARKS,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 #[test]
@@ -695,6 +791,23 @@ fn documented_join_moves_a_lone_node_into_a_cluster() {
 #[test]
 fn documented_security_commands_work() {
     Scene::new(2).play(SECURITY);
+}
+
+#[test]
+fn documented_configuration_and_migration_commands_work() {
+    let mut scene = Scene::new(3);
+    if missing_program("orrery import").is_none() {
+        let mut redis = scene.words("redis-server --bind 127.0.0.1 --port {port} --dir {dir}");
+        redis.extend(["--save", ""].map(String::from));
+        scene.run(&redis, Expect::Background("Ready to accept connections"));
+        scene.run(&scene.words("redis-cli -p {port} MSET a 1 b 2"), Expect::Outputs("OK"));
+    }
+    scene.play(CONFIGURED);
+}
+
+#[test]
+fn documented_installation_commands_work() {
+    Scene::new(1).play(INSTALLATION);
 }
 
 #[test]
@@ -863,8 +976,11 @@ fn missing_program(documented: &str) -> Option<&'static str> {
         return (!redis_cli_has_tls()).then_some("redis-cli with TLS");
     }
     let needs_redis = NEED_REDIS.iter().any(|trial| documented.ends_with(trial));
+    let is_transfer =
+        ["orrery import", "orrery export"].iter().any(|it| documented.starts_with(it));
     let needed: &[&str] = match needs_redis {
         true => &["redis-server", "redis-benchmark"],
+        false if is_transfer => &["redis-server", "redis-cli"],
         false if documented.starts_with("redis-cli") => &["redis-cli"],
         false => &[],
     };
@@ -876,10 +992,6 @@ fn redis_cli_has_tls() -> bool {
     Command::new("redis-cli").arg("--help").output().is_ok_and(|help| {
         String::from_utf8_lossy(&[help.stdout, help.stderr].concat()).contains("--tls")
     })
-}
-
-fn cargo() -> Command {
-    Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
 }
 
 /// Returns the path of a workspace example or binary, all of which are built together. `cargo run` would rebuild the

@@ -123,17 +123,34 @@ fn configuration_page_lists_exactly_the_flags_of_serve() {
 }
 
 #[test]
-fn monitoring_page_lists_exactly_the_info_and_ring_fields() {
-    let path = "docs/operating/monitoring.md";
+fn metrics_page_lists_exactly_the_metrics_of_a_node() {
+    let path = "docs/reference/metrics.md";
+    // The source also has the metrics that a node serves only with TLS or with peers.
+    let source = page("kv/src/server/http/metrics.rs");
+    let is_name = |text: &&str| text.starts_with("orrery_") || text.starts_with("process_");
+    let metrics = source.split('"').filter(is_name).map(String::from).collect();
+    assert_same_names(&metrics, &defined_names(&page(path)), path);
+}
+
+#[test]
+fn info_page_lists_exactly_the_info_and_ring_fields() {
+    let path = "docs/reference/info.md";
     let text = page(path);
-    // Some fields appear only with a data directory, a peer or a key.
+    // Some fields appear only with a data directory, a peer, a key or an error.
     let cluster = Cluster::start_with_data(2, &[]);
     let mut connection = cluster.connect(0);
     redis::cmd("SET").arg("key").arg("value").exec(&mut connection).unwrap();
+    redis::cmd("GET").exec(&mut connection).unwrap_err();
 
-    let info: String = redis::cmd("INFO").query(&mut connection).unwrap();
+    let info: String = redis::cmd("INFO").arg("all").query(&mut connection).unwrap();
     let names = info.lines().filter_map(|line| Some(line.split_once(':')?.0));
-    let info_fields = names.map(|name| name.replace("peer_n2", "peer_<id>")).collect();
+    let pattern = |name| match str::split_once(name, '_') {
+        Some(("peer", "n2")) => "peer_<id>",
+        Some(("cmdstat", _)) => "cmdstat_<command>",
+        Some(("errorstat", _)) => "errorstat_<code>",
+        _ => name,
+    };
+    let info_fields = names.map(pattern).map(String::from).collect();
     assert_same_names(&info_fields, &defined_names(section(&text, "INFO fields")), path);
 
     let ring: String = redis::cmd("RING").query(&mut connection).unwrap();

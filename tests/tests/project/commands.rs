@@ -67,6 +67,6 @@ fn commands_page_matches_the_command_table() {
     let written = fs::read_to_string(path).unwrap_or_default();
     assert!(
         written == document,
-        "stale page: run RENEW_DOCS=1 cargo test -p tests --test commands"
+        "stale page: run RENEW_DOCS=1 cargo test -p tests --test project commands::"
     );
 }
