@@ -34,7 +34,7 @@ pub struct Entry {
     pub expires_at: Option<i64>,
 }
 
-/// What a key holds.
+/// The type and size of a key's value.
 pub enum Shape {
     Missing,
     /// A string of this many bytes.
@@ -140,7 +140,7 @@ impl Store {
             .map(Some)
     }
 
-    /// Returns what each of a node's keys holds.
+    /// Returns the shape of each of these keys of a node.
     pub fn shapes(&mut self, node: usize, keys: Vec<Vec<u8>>) -> Result<Vec<(Vec<u8>, Shape)>> {
         let replies = self.call_twice(node, &keys, [b"TYPE", b"STRLEN"])?;
         let shape = |pair| match pair {

@@ -15,7 +15,7 @@ fn redis_exporter_reports_command_counts_errors_and_network_bytes() {
     let Some(mut exporter) = program("prometheus-redis-exporter") else { return };
     let [node] = &cluster(&["--max-value", "50000"]);
     node.run(&format!("SET key {}", "v".repeat(50_000)));
-    ask(&stream(node.client), "GET key\r\nGET key\r\nGET key\r\nDEL\r\nAUTH nobody wrong\r\n");
+    ask(&stream(node.client), "GET key\r\nGET key\r\nGET key\r\nDEL\r\nAUTH absent wrong\r\n");
 
     let address = local(consecutive_ports(1));
     exporter.arg(format!("-redis.addr=redis://{}", node.client));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// What 0 means, for an option that accepts it below its range.
+/// The meaning of 0, for an option that accepts it below its range.
 type Zero = Option<&'static str>;
 
 /// Returns a parser of sizes from `min` to `max`. A bare number counts bytes.

@@ -309,7 +309,7 @@ fn slots_per_member(ring: &Ring) -> BTreeMap<NodeId, usize> {
     counts
 }
 
-/// Returns what blocks membership changes, as this node sees it.
+/// Returns the blocker of membership changes, as this node sees it.
 pub(in crate::server) fn blocker(server: &Server, ring: &Ring) -> Option<Blocker> {
     let mut health = server.node.health();
     health.retain(|_, health| *health == Health::Down);
