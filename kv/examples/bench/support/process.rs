@@ -3,8 +3,10 @@
 use std::{
     fs,
     net::TcpListener,
+    ops::RangeInclusive,
     path::PathBuf,
     process::{Child, Command, Stdio},
+    sync::atomic::{AtomicUsize, Ordering},
 };
 
 use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process, setrlimit};
@@ -54,14 +56,21 @@ pub fn raise_file_limit(needed: u64) -> Result<()> {
     Ok(setrlimit(Resource::Nofile, limit)?)
 }
 
-/// Returns distinct loopback ports that are currently free.
+/// Returns loopback ports that are free, and that no earlier call has returned.
+///
+/// They lie above Linux's ephemeral range. A port from that range could go to any outgoing connection before its server
+/// binds it.
 pub fn free_ports<const COUNT: usize>() -> Result<[u16; COUNT]> {
+    const PORTS: RangeInclusive<u16> = 61_000..=u16::MAX;
+    static NEXT: AtomicUsize = AtomicUsize::new(0);
+    // Concurrent benchmarks start at different offsets.
+    let start = std::process::id() as usize * 257;
+    let next = |_| PORTS.clone().nth((start + NEXT.fetch_add(1, Ordering::Relaxed)) % PORTS.len());
+    let mut free =
+        PORTS.filter_map(next).filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
     let mut ports = [0; COUNT];
-    let mut listeners = Vec::new();
     for port in &mut ports {
-        let listener = TcpListener::bind("127.0.0.1:0")?;
-        *port = listener.local_addr()?.port();
-        listeners.push(listener);
+        *port = free.next().ok_or("no port above 61000 is free")?;
     }
     Ok(ports)
 }

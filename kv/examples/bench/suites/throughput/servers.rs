@@ -111,7 +111,10 @@ impl Running {
                     command.args(["--save", "", "--appendonly", "no", "--port", &port.to_string()]);
                 }
             }
-            processes.push(Process::start(server.name, &mut command)?);
+            processes.push(match server.name {
+                "orrery" => Process::start_logging_errors(&mut command)?,
+                name => Process::start(name, &mut command)?,
+            });
         }
         let (name, protocol) = (server.name, server.protocol);
         let running = Self { name, protocol, processes, ports, filled: (0, 0) };
