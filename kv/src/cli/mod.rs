@@ -112,6 +112,12 @@ enum Command {
         #[command(flatten)]
         change: ChangeArgs,
     },
+    /// Enable conditional writes in a cluster that an earlier release formed. Every member must run this release, and
+    /// none can be rolled back afterwards.
+    Upgrade {
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
     /// Cancel the membership change in progress, and the joins queued at the connected node. A node whose join is
     /// cancelled exits with 1.
     Cancel {
@@ -160,6 +166,7 @@ impl Command {
             Command::Leave { change, .. }
             | Command::Evict { change, .. }
             | Command::Cancel { change }
+            | Command::Upgrade { change }
             | Command::Join { change, .. } => change.node.json,
         }
     }
@@ -230,6 +237,7 @@ fn run(command: Command, layers: &Layers) -> Result<bool> {
         Command::Evict { nodes, force, accept_loss, change } => {
             ring::membership::evict(&nodes, force, accept_loss, &change)
         }
+        Command::Upgrade { change } => ring::membership::upgrade(&change),
         Command::Cancel { change } => ring::membership::cancel(&change),
         Command::Join { member, change } => ring::membership::join(&member, &change),
         Command::Import(args) => transfer::run(&args, Direction::Import),

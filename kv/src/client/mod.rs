@@ -251,8 +251,8 @@ impl Client {
 
     /// Deletes `key`, and returns whether it had a value.
     ///
-    /// The node reads the key and then writes a tombstone. The two steps are not atomic, so concurrent deletes may each
-    /// return `true`.
+    /// Of concurrent deletes only one returns `true`, unless they are written at ONE or the cluster has no conditional
+    /// writes.
     ///
     /// # Errors
     ///
@@ -260,6 +260,39 @@ impl Client {
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool, ClientError> {
         match self.request_key(key.as_ref(), &[b"DEL", key.as_ref()], RequestKind::Write).await? {
             RespValue::Number(count) => Ok(count > 0),
+            other => Err(ClientError::unexpected_reply(&other)),
+        }
+    }
+
+    /// Atomically sets `key` to `value` if its value is `expected`, or if it has none and `expected` is `None`. Returns
+    /// whether it did. The new value has no TTL.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Client::put`]. After [`ClientError::Unknown`] the command takes effect once at most.
+    pub async fn compare_and_set(
+        &self,
+        key: impl AsRef<[u8]>,
+        expected: Option<&[u8]>,
+        value: impl AsRef<[u8]>,
+    ) -> Result<bool, ClientError> {
+        let (key, value) = (key.as_ref(), value.as_ref());
+        let args: &[&[u8]] = match expected {
+            Some(expected) => &[b"SET", key, value, b"IFEQ", expected],
+            None => &[b"SET", key, value, b"NX"],
+        };
+        Ok(self.request_key(key, args, RequestKind::Write).await? != RespValue::Nothing)
+    }
+
+    /// Atomically adds to the decimal integer at `key`, and returns the sum. A key without a value counts as 0.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Client::compare_and_set`]. A value that is not an integer, or an overflow, is [`ClientError::Refused`].
+    pub async fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> Result<i64, ClientError> {
+        let (key, by) = (key.as_ref(), by.to_string());
+        match self.request_key(key, &[b"INCRBY", key, by.as_bytes()], RequestKind::Write).await? {
+            RespValue::Number(sum) => Ok(sum),
             other => Err(ClientError::unexpected_reply(&other)),
         }
     }

@@ -4,7 +4,7 @@
 //! timestamp, so incrementing it is plain addition.
 
 use crate::core::{
-    env::{Entry, Env},
+    env::{Clock, Entry, Env},
     node_map::NodeMap,
     time::{ClockError, Micros, Timestamp},
     types::NodeId,
@@ -64,7 +64,7 @@ impl HybridClock {
     ///
     /// A lead above `MAX_STARTUP_WAIT` existed before the restart, and the peers' clocks share it. They still
     /// coordinate writes, so this node waits no longer than that.
-    pub fn started_ahead_by(&self, env: &impl Env) -> Micros {
+    pub fn started_ahead_by(&self, env: &impl Clock) -> Micros {
         let remaining = Self::MAX_STARTUP_WAIT
             .0
             .saturating_sub(env.uptime().0.saturating_sub(self.started_at.0));
@@ -145,11 +145,11 @@ impl ClockGuard {
     }
 
     /// Returns the wall clock minus the monotonic clock, which is constant except for jumps and drift.
-    fn base_now(env: &impl Env) -> i64 {
+    fn base_now(env: &impl Clock) -> i64 {
         signed(env.now().micros()).wrapping_sub(signed(env.uptime().0))
     }
 
-    fn has_jumped(&self, base: i64, env: &impl Env) -> bool {
+    fn has_jumped(&self, base: i64, env: &impl Clock) -> bool {
         base.abs_diff(Self::base_now(env)) > self.eighth().unsigned_abs()
     }
 
@@ -247,7 +247,7 @@ impl ClockGuard {
         &self,
         peers: usize,
         clock: &HybridClock,
-        env: &impl Env,
+        env: &impl Clock,
     ) -> Result<(), ClockError> {
         if !self.is_on() {
             return Ok(());
@@ -614,7 +614,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::proptest_config::default_cases())]
+        #![proptest_config(crate::core::tests::default_cases())]
 
         #[test]
         fn offset_error_is_at_most_half_the_round_trip(

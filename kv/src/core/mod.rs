@@ -3,18 +3,21 @@
 
 pub mod canonical;
 pub mod clock;
+// Public for the models only. It is not part of the stable API.
+#[doc(hidden)]
+pub mod conditional;
 pub mod detector;
 pub mod env;
 pub mod message;
 pub mod node_map;
-#[cfg(test)]
-pub(crate) mod proptest_config;
 pub mod quorum;
 pub mod record;
 pub mod ring;
 pub mod session;
 pub mod shard;
 pub mod store;
+#[cfg(test)]
+pub(crate) mod tests;
 pub mod time;
 pub mod topology;
 pub mod types;

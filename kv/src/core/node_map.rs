@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        #![proptest_config(crate::core::proptest_config::default_cases())]
+        #![proptest_config(crate::core::tests::default_cases())]
 
         #[test]
         fn node_map_behaves_like_btree_map(

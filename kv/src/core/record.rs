@@ -1,6 +1,6 @@
 //! Versions and records: the data stored under a key, and the last-write-wins merge.
 
-use std::fmt;
+use std::{cmp::Ordering, fmt};
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -12,18 +12,70 @@ use crate::core::{
 
 /// The version of a record: the coordinator's hybrid timestamp, then its id.
 ///
-/// Versions are totally ordered, and no two writes ever share one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+/// Versions are totally ordered, and no two writes ever share one. The result of a conditional command has the version
+/// of the record that it read with the next *step*, and so sorts directly after that record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Version {
     /// The timestamp from the coordinator's hybrid clock.
     pub timestamp: Timestamp,
-    /// The coordinator.
+    /// The coordinator. The highest bits hold the step, which is zero for a plain write.
     pub node: NodeId,
+}
+
+/// The bits of [`Version::node`] that hold the step. The others suffice for a million member ids.
+const STEP_BITS: u32 = 12;
+const STEP_SHIFT: u32 = u32::BITS - STEP_BITS;
+/// The last step of a version.
+pub(crate) const MAX_STEP: u32 = (1 << STEP_BITS) - 1;
+
+impl Version {
+    /// Returns the number of conditional commands that have built on the plain write of this version.
+    pub(crate) fn step(self) -> u32 {
+        self.node.0 >> STEP_SHIFT
+    }
+
+    /// Returns the version at step zero.
+    pub(crate) fn origin(self) -> Self {
+        Self { node: NodeId(self.node.0 & ((1 << STEP_SHIFT) - 1)), ..self }
+    }
+
+    /// Returns the lowest version of a timestamp that a conditional command can write. No member has the id 0.
+    pub(crate) fn first_step(timestamp: Timestamp) -> Self {
+        Self { timestamp, node: NodeId(1 << STEP_SHIFT) }
+    }
+
+    /// Returns the version with the next step or, after the last step, the first one of the next timestamp.
+    pub(crate) fn next_step(self) -> Self {
+        match self.node.0.checked_add(1 << STEP_SHIFT) {
+            Some(node) => Self { node: NodeId(node), ..self },
+            None => Self::first_step(self.timestamp.successor()),
+        }
+    }
+}
+
+impl Ord for Version {
+    /// Orders by timestamp, coordinator and step.
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        let key = |version: &Self| (version.timestamp, version.node.0.rotate_left(STEP_BITS));
+        key(self).cmp(&key(other))
+    }
+}
+
+impl PartialOrd for Version {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 impl fmt::Display for Version {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@{}", self.timestamp, self.node)
+        write!(f, "{}@{}", self.timestamp, self.origin().node)?;
+        match self.step() {
+            0 => Ok(()),
+            step => write!(f, "+{step}"),
+        }
     }
 }
 
@@ -213,7 +265,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::proptest_config::default_cases())]
+        #![proptest_config(crate::core::tests::default_cases())]
 
         #[test]
         fn merge_is_commutative(a in record(), b in record()) {

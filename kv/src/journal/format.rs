@@ -25,9 +25,11 @@ use crate::core::{canonical, env::Entry, record::Version, types::Limits};
 
 /// The page size in bytes: the unit in which disks write, or a multiple of it.
 pub const PAGE: usize = 4096;
-/// The current format version. All earlier versions are readable: 1 lacks hints and tombstone purges, 2 lacks the key
-/// and value limits at the end of a ring, and 3 lacks expiry times.
-pub const VERSION: u32 = 4;
+/// The newest format version. All earlier versions are readable: 1 lacks hints and tombstone purges, 2 lacks the key
+/// and value limits at the end of a ring, 3 lacks expiry times, and 4 lacks registers and versions with a step.
+pub const VERSION: u32 = 5;
+/// The version that is written until a ring enables conditional writes, so that the node can be rolled back until then.
+pub(super) const BASE_VERSION: u32 = 4;
 
 const SEGMENT_MAGIC: [u8; 16] = *b"orrery journal\n\0";
 const BATCH_MAGIC: u32 = 0x7961_426f;
@@ -128,6 +130,17 @@ impl Pending {
     /// Returns the metadata entries, each with its on-disk size in bytes.
     pub fn sized_states(&self) -> impl Iterator<Item = (&Entry, usize)> {
         self.states.iter().zip(self.state_sizes.iter().copied())
+    }
+
+    /// Returns the format version that the entries need.
+    pub(super) fn version(&self) -> u32 {
+        let has_conditional_writes = |entry: &Entry| match entry {
+            Entry::Acceptor(_, acceptor) => {
+                acceptor.accepted.iter().any(|(_, ring)| ring.has_conditional_writes())
+            }
+            other => matches!(other, Entry::Ring(ring) if ring.has_conditional_writes()),
+        };
+        if self.states.iter().any(has_conditional_writes) { VERSION } else { BASE_VERSION }
     }
 
     /// Returns the number of entries.

@@ -6,7 +6,7 @@ use super::{
     corruption::number_of,
     disk::{Disk, DiskFile},
     error::{AtPlace as _, Error, Place},
-    format::{BatchHead, PAGE, Pending, VERSION, pages, size_of, write_batch},
+    format::{BASE_VERSION, BatchHead, PAGE, Pending, pages, size_of, write_batch},
     mark::{self, Mark},
     metadata::Metadata,
     scan::{Scan, Segment, scan},
@@ -69,6 +69,8 @@ pub struct Log<D: Disk> {
     pub(super) settings: Settings,
     pub(super) directory_id: u64,
     opening: u64,
+    /// The format version of new segments.
+    pub(super) version: u32,
     /// In batch order. The last one is being written.
     pub(super) used: VecDeque<UsedSegment<D::File>>,
     pub(super) free: Vec<Segment<D::File>>,
@@ -146,6 +148,11 @@ impl<D: Disk> Log<D> {
             settings,
             directory_id,
             opening: scan.opening + 1,
+            version: scan
+                .segments
+                .values()
+                .filter_map(|segment| segment.version)
+                .fold(BASE_VERSION, u32::max),
             used: VecDeque::new(),
             free: Vec::new(),
             partial: None,
@@ -187,10 +194,7 @@ impl<D: Disk> Log<D> {
             }
             self.page = u64::from(head.page) + pages(head.length);
         }
-        if let Some(last) = self.used.back().filter(|last| last.segment.version != Some(VERSION)) {
-            // Treat the segment as full: new entries may need a later format version than its header declares.
-            self.page = last.segment.length / PAGE as u64;
-        }
+        self.raise_version(self.version);
         // Rewrite the batches that are not known to be durable. The previous process may have died before its fsync, or
         // because it failed. After a failed fsync the kernel marks the pages clean, and would not write them again.
         for head in scan.batches.iter().filter(|head| head.number > scan.synced) {
@@ -212,6 +216,16 @@ impl<D: Disk> Log<D> {
         self.free = segments.into_values().collect();
         self.disk.sync_names().at(Place::Folder)?;
         self.set_mark()
+    }
+
+    /// Writes at least this format version from now on. A segment whose header declares an earlier one counts as full.
+    fn raise_version(&mut self, version: u32) {
+        self.version = self.version.max(version);
+        if let Some(last) =
+            self.used.back().filter(|last| last.segment.version != Some(self.version))
+        {
+            self.page = last.segment.length / PAGE as u64;
+        }
     }
 
     /// Advances the mark to the last durable batch.
@@ -304,6 +318,7 @@ impl<D: Disk> Log<D> {
         if entries.peek().is_none() && self.next_floor <= self.floor {
             return self.set_mark();
         }
+        self.raise_version(pending.version());
         let first = self.next;
         let mut buffer = std::mem::take(&mut self.buffer);
         let mut result: Result<(), Error> = Ok(());

@@ -3,11 +3,12 @@
 use serde::{Deserialize, Serialize};
 
 use crate::core::{
+    conditional::RegisterConfig,
     detector::DetectorConfig,
     shard::{Bounds, ShardConfig},
     time::Micros,
     topology::TopologyConfig,
-    types::{Limits, NodeId},
+    types::{Incarnation, Limits, NodeId},
 };
 
 /// The settings of a node.
@@ -118,6 +119,27 @@ impl NodeConfig {
             period: self.detect_every,
             evict_after: self.evict_after,
         }
+    }
+
+    /// Returns the configuration of the node's register machine.
+    #[doc(hidden)]
+    pub fn registers(&self, node: NodeId, incarnation: Incarnation) -> RegisterConfig {
+        RegisterConfig {
+            node,
+            incarnation,
+            request_timeout: self.request_timeout,
+            tick_every: self.hedge_after,
+            gc_grace: self.gc_grace,
+            write_lifetime: Micros(
+                self.request_timeout.0.saturating_mul(2).saturating_add(self.max_clock_drift.0),
+            ),
+            max_in_flight: self.max_in_flight,
+        }
+    }
+
+    /// Returns whether [`NodeConfig::gc_grace`] is zero, or long enough for conditional writes.
+    pub fn allows_conditional_writes(&self) -> bool {
+        self.registers(NodeId(0), Incarnation(0)).is_safe()
     }
 
     /// Returns the configuration of one of the node's shards.

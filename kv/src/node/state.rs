@@ -12,6 +12,7 @@ use super::{
     },
 };
 use crate::core::{
+    conditional::Registers,
     detector::{Detector, Health},
     ring::Ring,
     shard::{Lag, Shard},
@@ -54,6 +55,9 @@ pub struct Node<P: Ports> {
     /// The newest ring that is durable in the journal.
     pub(super) ring: P::Lock<Arc<Ring>>,
     pub(super) detector: P::Lock<Guarded<Detector>>,
+    pub(super) registers: P::Lock<Guarded<Registers>>,
+    /// Whether the register machine is in use. No guarantee depends on it, so it is hidden from loom.
+    pub(super) has_conditional_writes: std::sync::atomic::AtomicBool,
     pub(super) barrier: DurabilityBarrier,
     pub(super) pauses: Pauses,
 }
@@ -134,7 +138,7 @@ impl<P: Ports> Node<P> {
             let records = shard.record_bytes() + RECORD_OVERHEAD_BYTES * shard.counts().0;
             (records, shard.hint_bytes() + HINT_OVERHEAD_BYTES * shard.hints().0)
         });
-        (records + hints) as u64
+        (records + hints + self.registers.lock().machine.bytes()) as u64
     }
 
     /// Returns the numbers of slots that this node still has to pull and to hand over.

@@ -206,7 +206,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::proptest_config::default_cases())]
+        #![proptest_config(crate::core::tests::default_cases())]
 
         /// The prefix moves the rest of the pattern across the boundary between two words of states.
         #[test]

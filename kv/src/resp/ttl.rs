@@ -27,7 +27,7 @@ pub enum Expiry {
 }
 
 impl Unit {
-    fn in_ms(self) -> u64 {
+    pub(crate) fn in_ms(self) -> u64 {
         match self {
             Self::Seconds => 1_000,
             Self::Milliseconds => 1,
@@ -84,7 +84,7 @@ impl Expiry {
 }
 
 /// Caps an expiry time at the latest that a record can hold: about two million years from now.
-fn capped(ms: u64) -> Deadline {
+pub(crate) fn capped(ms: u64) -> Deadline {
     Deadline::try_from(ms.min(Deadline::MAX_MS)).expect("the expiry time is positive")
 }
 

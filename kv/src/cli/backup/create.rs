@@ -64,6 +64,8 @@ struct Ring {
     epoch: u64,
     replication: usize,
     members: Vec<Member>,
+    #[serde(default)]
+    conditional_writes: bool,
 }
 
 #[derive(Deserialize)]
@@ -115,7 +117,8 @@ pub fn run(args: &BackupArgs) -> Result<bool> {
         unreachable: BTreeSet::new(),
         slots_per_read: 1,
     };
-    backup.cluster = backup.ring()?.cluster;
+    let Ring { cluster, conditional_writes, .. } = backup.ring()?;
+    backup.cluster = cluster;
     let (parts, dir_name) = (BackupDir::create(&args.dir)?, Escaped(args.dir.display()));
     let total_parts = BackupDir::all().count();
     let (existing_parts, mut records, mut values) = backup.verify_existing(&parts)?;
@@ -140,7 +143,7 @@ pub fn run(args: &BackupArgs) -> Result<bool> {
                     newest_records.iter().filter(|(_, record)| record.value.is_some()).count();
             }))
         });
-        parts.write(&cluster, &slots, chunks)?;
+        parts.write((&cluster, conditional_writes), &slots, chunks)?;
         progress.show(&format_args!("file {} of {total_parts}, {records} records", index + 1));
     }
     progress.end();

@@ -265,6 +265,18 @@ pub fn cancel(args: &ChangeArgs) -> Result<bool> {
     node.finish(&format!("{reply}; {}", view.progress()))
 }
 
+/// `orrery upgrade`.
+pub fn upgrade(args: &ChangeArgs) -> Result<bool> {
+    let (mut node, command) = (AdminClient::new(&args.node), ["RING", "UPGRADE"].map(String::from));
+    node.change(&command)?;
+    if args.no_wait {
+        return node.finish("requested to enable conditional writes");
+    }
+    follow(&mut node, &[], |_| command.to_vec(), |view| view.conditional_writes)
+        .map_err(FollowError::into_error)?;
+    node.finish("conditional writes are enabled")
+}
+
 /// `orrery join`.
 pub fn join(member: &str, args: &ChangeArgs) -> Result<bool> {
     let mut node = AdminClient::new(&args.node);

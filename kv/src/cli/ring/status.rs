@@ -22,6 +22,8 @@ pub struct View {
     pub join_error: Option<String>,
     /// Nodes of the previous release do not report it.
     pub blocked: Option<Blocked>,
+    #[serde(default)]
+    pub conditional_writes: bool,
 }
 
 /// Why membership changes cannot finish.

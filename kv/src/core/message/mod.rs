@@ -3,6 +3,7 @@
 //! Any message may be lost, delayed, duplicated or reordered. Each carries its sender's epoch. Bodies are nested by the
 //! receiving state machine, so that no machine is handed another's messages.
 
+mod extension;
 mod shard;
 mod summary;
 mod topology;
@@ -11,6 +12,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::extension::Extension;
 pub use self::{
     shard::{
         KeyAnswer, KeyRequest, Offer, PulledPage, Range, RangeDiff, ShardBody, SlotPull,
@@ -38,8 +40,8 @@ pub enum Body {
     Shard(ShardBody),
     /// Topology to topology.
     Topology(TopologyBody),
-    /// Detector to detector: an encoded SWIM message.
-    Gossip(Vec<u8>),
+    /// Detector to detector: an encoded SWIM message. Also carries the messages of conditional commands.
+    Gossip(#[serde(with = "extension::byte_string")] Vec<u8>),
 }
 
 impl Body {
@@ -57,7 +59,8 @@ impl Body {
         match self {
             Body::KeyRequest(KeyRequest::Write { key, record, .. }) => record.bytes(key),
             Body::Shard(body) => body.bytes(),
-            Body::KeyRequest(KeyRequest::Read { .. }) | Body::Topology(_) | Body::Gossip(_) => 0,
+            Body::Gossip(_) => self.extension().map_or(0, |(_, content)| content.len()),
+            Body::KeyRequest(KeyRequest::Read { .. }) | Body::Topology(_) => 0,
         }
     }
 
@@ -77,7 +80,11 @@ impl Body {
             Body::KeyRequest(request) => request.into(),
             Body::Shard(body) => body.name(),
             Body::Topology(body) => body.name(),
-            Body::Gossip(_) => "gossip",
+            Body::Gossip(_) => match self.extension() {
+                Some((Extension::Register, _)) => "register",
+                Some((Extension::Script, _)) => "script",
+                None => "gossip",
+            },
         }
     }
 }

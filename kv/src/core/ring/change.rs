@@ -378,6 +378,9 @@ impl Ring {
     /// Returns whether `next` is a legal successor of this ring.
     pub fn may_be_followed_by(&self, next: &Ring) -> bool {
         let (ours, theirs) = (&self.value, &next.value);
+        if !self.has_conditional_writes() && next.has_conditional_writes() {
+            return self.upgraded().as_ref() == Some(next);
+        }
         let constant = |ring: &RingValue| (ring.cluster, ring.size, ring.replication, ring.limits);
         let same_cluster = constant(ours) == constant(theirs);
         let is_reused = |id: &NodeId| !ours.members.contains_key(id) && *id < ours.next_id;
@@ -395,6 +398,13 @@ impl Ring {
             (_, true) => same_old,
             (true, false) => same_old || next.settles_like(self, MemberState::is_new),
         }
+    }
+
+    /// Returns the next ring with conditional writes enabled, unless they are already or the ring is joint.
+    pub(crate) fn upgraded(&self) -> Option<Ring> {
+        let next = (!self.has_conditional_writes() && !self.is_joint())
+            .then(|| self.next(self.members().clone()))?;
+        Some(next.ok()?.with_conditional_writes())
     }
 
     /// Returns whether two rings have the same members, and differ in at least one address.

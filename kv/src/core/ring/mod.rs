@@ -175,7 +175,7 @@ struct RingValue {
     cluster: ClusterId,
     epoch: Epoch,
     size: u16,
-    replication: usize,
+    replication: Replication,
     /// The id of the next member to join. Ids are never reused.
     next_id: NodeId,
     members: BTreeMap<NodeId, Member>,
@@ -184,6 +184,20 @@ struct RingValue {
     /// The key and value limits. All members must share them, or one would reject what another accepts. This field must
     /// stay last, because older journals hold rings without it.
     limits: Limits,
+}
+
+/// The replication factor, and whether conditional writes are enabled. They share a number, so that a ring without them
+/// has the encoding of the first release, and that release rejects a ring with them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+struct Replication(usize);
+
+impl Replication {
+    const CONDITIONAL_WRITES: usize = 1 << 16;
+
+    fn factor(self) -> usize {
+        self.0 & !Self::CONDITIONAL_WRITES
+    }
 }
 
 impl PartialEq for Ring {
@@ -267,6 +281,7 @@ impl Ring {
         let cluster = ClusterId(xxh3_64(identity.as_bytes()));
         let next_id = NodeId(u32::try_from(count + 1).expect("at most MAX_MEMBERS"));
         let (epoch, given_up, limits) = (Epoch(1), Vec::new(), Limits::default());
+        let replication = Replication(replication);
         RingValue { cluster, epoch, size, replication, next_id, members, given_up, limits }
             .try_into()
     }
@@ -334,7 +349,19 @@ impl Ring {
 
     /// Returns the replication factor R: the number of distinct members that store each key.
     pub fn replication(&self) -> usize {
-        self.value.replication
+        self.value.replication.factor()
+    }
+
+    /// Returns whether conditional writes are enabled.
+    pub fn has_conditional_writes(&self) -> bool {
+        self.value.replication.0 & Replication::CONDITIONAL_WRITES != 0
+    }
+
+    /// Enables conditional writes in a ring that no node has adopted yet. The cluster id stays.
+    #[must_use]
+    pub fn with_conditional_writes(self) -> Self {
+        let replication = Replication(self.value.replication.0 | Replication::CONDITIONAL_WRITES);
+        RingValue { replication, ..self.value }.try_into().expect("the ring stays valid")
     }
 
     /// Returns the key and value limits.
@@ -418,8 +445,8 @@ impl RingValue {
         if let Some(id) = self.members.keys().find(|id| **id >= self.next_id) {
             return Err(RingError::Id(*id));
         }
-        if self.replication == 0 || self.replication > MAX_MEMBERS {
-            let (replication, members) = (self.replication, self.members.len());
+        let (replication, members) = (self.replication.factor(), self.members.len());
+        if replication == 0 || replication > MAX_MEMBERS {
             return Err(RingError::Replication { replication, members });
         }
         let mut taken = vec![false; usize::from(self.size)];

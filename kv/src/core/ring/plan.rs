@@ -126,6 +126,7 @@ fn first(
     let next_id = members.keys().max().map_or(NodeId(1), |id| NodeId(id.0 + 1));
     let (cluster, epoch) = (ClusterId(0), Epoch(1));
     let (given_up, limits) = (Vec::new(), Limits::default());
+    let replication = super::Replication(replication);
     RingValue { cluster, epoch, size, replication, next_id, members, given_up, limits }.try_into()
 }
 
@@ -284,7 +285,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::proptest_config::cases(24))]
+        #![proptest_config(crate::core::tests::cases(24))]
 
         #[test]
         fn only_joiners_gain_and_only_last_replicas_lose(

@@ -3,7 +3,7 @@
 use super::state::Shard;
 use crate::core::{
     clock::ClockGuard,
-    env::Env,
+    env::{Clock, Env},
     message::ShardBody,
     time::{ClockError, Micros, Timestamp},
     types::NodeId,
@@ -22,7 +22,7 @@ impl Shard {
     }
 
     /// Checks that this node's clock is trusted for writes.
-    pub(crate) fn check_clock(&self, env: &impl Env) -> Result<(), ClockError> {
+    pub(crate) fn check_clock(&self, env: &impl Clock) -> Result<(), ClockError> {
         self.guard.check_write(self.peer_count(), &self.clock, env)
     }
 

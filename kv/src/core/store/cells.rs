@@ -431,7 +431,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::proptest_config::default_cases())]
+        #![proptest_config(crate::core::tests::default_cases())]
 
         /// Compares the cells with a `Vec`. Few distinct lengths make chunks fill, and long ones make them fill soon.
         #[test]

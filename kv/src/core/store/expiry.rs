@@ -136,7 +136,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::proptest_config::default_cases())]
+        #![proptest_config(crate::core::tests::default_cases())]
 
         /// After any inserts and removals, one sweep turns every expired value into a tombstone, and changes no digest.
         #[test]

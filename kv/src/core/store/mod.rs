@@ -615,7 +615,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::proptest_config::default_cases())]
+        #![proptest_config(crate::core::tests::default_cases())]
 
         /// Compares the store with a `BTreeMap`, using long and short keys and values.
         #[test]

@@ -29,9 +29,13 @@ impl Topology {
         let (changes, is_synced) = self.changes_to_propose();
         (!changes.is_empty() || is_synced) && self.ring.is_due(&changes, is_synced)
             || self.ring.with_peer_addresses(&self.moved).is_some()
+            || self.wants_upgrade
     }
 
     fn proposed_ring(&self) -> Option<Ring> {
+        if self.wants_upgrade {
+            return self.ring.upgraded();
+        }
         // Addresses come first: a joiner replaces the member at its address.
         if let Some(members) = self.ring.with_peer_addresses(&self.moved) {
             return self.ring.next(members).ok();

@@ -19,7 +19,10 @@ impl Topology {
         }
         joint.shards_done.insert(shard);
         let is_reporter = joint.reporters.contains(&self.config.node);
-        let all = joint.shards_done.len() == usize::from(self.config.shards);
+        // The register machine reports like one more shard.
+        let machines =
+            usize::from(self.config.shards) + usize::from(self.ring.has_conditional_writes());
+        let all = joint.shards_done.len() == machines;
         if all && is_reporter && joint.reports.is_none() {
             joint.reports = Some(0);
             joint.synced.insert(self.config.node);

@@ -28,6 +28,8 @@ pub struct Topology {
     pub(super) dead_joiners: BTreeSet<NodeId>,
     /// The new peer addresses of members, to be proposed for the next ring.
     pub(super) moved: BTreeMap<NodeId, String>,
+    /// Whether to propose conditional writes for the next ring.
+    pub(super) wants_upgrade: bool,
     /// Whether this node has withdrawn its join. That has no effect once it is active.
     pub(super) has_withdrawn: bool,
     pub(super) acceptor: Acceptor,
@@ -111,6 +113,7 @@ impl Topology {
             gone: BTreeSet::new(),
             dead_joiners: BTreeSet::new(),
             moved: BTreeMap::new(),
+            wants_upgrade: false,
             has_withdrawn: false,
             acceptor,
             proposer: Proposer::default(),

@@ -72,6 +72,12 @@ impl Topology {
         self.propose(env);
     }
 
+    /// Proposes to enable conditional writes. The request lapses with the next ring.
+    pub(crate) fn upgrade(&mut self, env: &mut impl TopologyEnv) {
+        self.wants_upgrade = !self.ring.has_conditional_writes() && !self.ring.is_joint();
+        self.propose(env);
+    }
+
     fn timer(&mut self, timer: TopologyTimer, env: &mut impl TopologyEnv) {
         match timer {
             TopologyTimer::Fetch => {
@@ -200,6 +206,7 @@ impl Topology {
             self.newer_epoch = None;
         }
         self.moved.clear();
+        self.wants_upgrade = false;
         self.ring = ring.clone();
         self.role = Role::for_ring(&ring, self.config.node);
         let is_fresh = |requested_at: Epoch| ring.epoch().0 <= requested_at.0 + PENDING_EPOCHS;

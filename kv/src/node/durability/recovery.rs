@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::recovered_records::Records;
 use crate::{
     core::{
+        conditional::{Register, RegisterConfig, Registers},
         env::Entry,
         record::Hint,
         ring::{Acceptor, RING_SIZE, Ring},
@@ -31,6 +32,7 @@ pub struct Recovered {
     /// The GC horizon of each slot.
     horizons: BTreeMap<Slot, Timestamp>,
     hints: BTreeMap<(NodeId, Key), Hint>,
+    registers: BTreeMap<Slot, Register>,
     /// The hints, partitioned by shard when the first shard is built.
     hints_by_shard: Vec<Vec<(NodeId, Key, Hint)>>,
 }
@@ -50,6 +52,10 @@ impl Recovered {
 
     /// Applies the next journal entry.
     pub fn take(&mut self, entry: Entry) {
+        if let Some((slot, register)) = Register::from_entry(&entry) {
+            self.registers.remove(&slot);
+            return self.registers.extend(register.map(|register| (slot, register)));
+        }
         match entry {
             Entry::Opened(incarnation) => self.incarnation = incarnation,
             Entry::Member(member) => self.member = Some(member),
@@ -138,6 +144,12 @@ impl Recovered {
         let is_for_this_ring = *epoch == ring.epoch();
         let acceptor = acceptor.clone();
         Topology::new(config, ring, if is_for_this_ring { acceptor } else { Acceptor::default() })
+    }
+
+    /// Builds the register machine on `ring`, and moves the recovered registers into it.
+    #[doc(hidden)]
+    pub fn registers(&mut self, config: RegisterConfig, ring: Arc<Ring>) -> Registers {
+        Registers::new(config, ring, std::mem::take(&mut self.registers))
     }
 
     /// Returns the number of records, with and without tombstones.

@@ -10,7 +10,10 @@ use super::{
     step::StepOutputs,
 };
 use crate::{
-    core::{shard::Input, time::Micros, topology::TopologyInput, types::Epoch},
+    core::{
+        conditional::RegisterInput, shard::Input, time::Micros, topology::TopologyInput,
+        types::Epoch,
+    },
     node::{
         io::{outbox::Outbox, ports::Ports},
         pause::{
@@ -65,6 +68,9 @@ impl<P: Ports> Node<P> {
         for (shard, machine) in (0..).zip(&self.shards) {
             let name = ShardTag(shard);
             self.step(name, times, machine, &mut outputs, |s, env| s.handle(Input::Paused, env));
+        }
+        if self.has_conditional_writes() {
+            self.run_registers(&mut vec![RegisterInput::Paused], era, times, &mut outputs);
         }
         self.step(TopologyTag, times, &self.topology, &mut outputs, |topology, env| {
             topology.handle(TopologyInput::Paused(era.0), env);

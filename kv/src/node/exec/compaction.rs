@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::{
     core::{
+        conditional::Register,
         env::Entry,
         record::{Hint, Version},
         ring::slot_of,
@@ -43,6 +44,14 @@ impl<P: Ports> Node<P> {
         // Many entries of a slot may have the same GC horizon; one is enough.
         let mut horizons = BTreeSet::new();
         for entry in entries {
+            if let Some((slot, Some(register))) = Register::from_entry(&entry) {
+                let guarded = self.registers.lock();
+                if guarded.machine.register(slot) == Some(&register) {
+                    bytes += size(&entry);
+                    self.ports.append(entry);
+                }
+                continue;
+            }
             if let Entry::Collected(slot, horizon, _) = &entry
                 && !horizons.insert((*slot, *horizon))
             {
@@ -93,6 +102,7 @@ fn size(entry: &Entry) -> usize {
     match entry {
         Entry::Record(key, record) => record.bytes(key) + RECORD_OVERHEAD_BYTES,
         Entry::Hint(_, key, Hint::Kept(record)) => record.bytes(key) + HINT_OVERHEAD_BYTES,
+        Entry::HintsOver(_, pieces) => pieces.iter().map(|piece| piece.as_bytes().len()).sum(),
         _ => HINT_OVERHEAD_BYTES,
     }
 }

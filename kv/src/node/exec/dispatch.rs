@@ -3,11 +3,13 @@
 use std::{ops::RangeInclusive, sync::Arc};
 
 use super::{
+    conditional,
     env::{DetectorTag, ShardTag, StepEnv, TopologyTag},
     step::StepOutputs,
 };
 use crate::{
     core::{
+        conditional::{RegisterInput, RegisterMessage},
         detector::{Detector, DetectorInput},
         env::{Clients as _, Counter, Entry, Failure, Reply, Request, Trace as _},
         message::{Body, Message},
@@ -53,6 +55,7 @@ impl<P: Ports> Node<P> {
         let guard = |machine| Lock::new(Guarded { machine, positions });
         let topology = recovered.topology(config.topology(id), ring.clone());
         let detector = Detector::new(config.detector(id), ring.clone(), incarnation);
+        let registers = recovered.registers(config.registers(id, incarnation), ring.clone());
         let times = (ports.now(), ports.uptime());
         let node = Self {
             id,
@@ -62,6 +65,8 @@ impl<P: Ports> Node<P> {
             topology: Lock::new(Guarded { machine: topology, positions }),
             ring: Lock::new(ring.clone()),
             detector: Lock::new(Guarded { machine: detector, positions }),
+            registers: Lock::new(Guarded { machine: registers, positions }),
+            has_conditional_writes: ring.has_conditional_writes().into(),
             barrier: DurabilityBarrier::new(config.request_timeout, opened),
             pauses: Pauses::new(config.pause_after, incarnation, times),
             ports,
@@ -77,6 +82,9 @@ impl<P: Ports> Node<P> {
         for (shard, machine) in (0..).zip(&node.shards) {
             node.step(ShardTag(shard), times, machine, &mut outputs, |s, env| s.start(env));
         }
+        if ring.has_conditional_writes() {
+            node.start_registers(times, &mut outputs);
+        }
         node.submit(outputs);
         node.flush(&mut outbox);
         node
@@ -86,7 +94,7 @@ impl<P: Ports> Node<P> {
     pub fn batch(&self) -> Batch {
         let shards = self.shards.iter().map(|_| Vec::new()).collect();
         let (topology, detector, outbox) = (Vec::new(), Vec::new(), Outbox::default());
-        Batch { shards, topology, detector, era: self.era(), outbox }
+        Batch { shards, topology, detector, registers: Vec::new(), era: self.era(), outbox }
     }
 
     /// Adds a client's request to a batch.
@@ -113,6 +121,12 @@ impl<P: Ports> Node<P> {
         if message.epoch.0 > self.epoch.load(Ordering::Acquire) {
             batch.topology.push(TopologyInput::Seen(from, message.epoch));
         }
+        if message.body.extension().is_some() {
+            let decoded = RegisterMessage::decode(&message);
+            return batch
+                .registers
+                .extend(decoded.map(|message| RegisterInput::Message(from, message)));
+        }
         let Message { epoch, body } = message;
         match body {
             Body::KeyRequest(body) => {
@@ -133,6 +147,7 @@ impl<P: Ports> Node<P> {
         let times = self.times();
         if self.is_disk_stalled(times.1) {
             batch.shards.iter_mut().for_each(|inputs| shed_load(inputs, outbox));
+            conditional::shed_load(&mut batch.registers, outbox);
         }
         let mut outputs = StepOutputs::new(outbox);
         for (index, inputs) in batch.shards.iter_mut().enumerate() {
@@ -142,6 +157,9 @@ impl<P: Ports> Node<P> {
                     self.feed(inputs, batch.era, shard, env);
                 });
             }
+        }
+        if !batch.registers.is_empty() {
+            self.run_registers(&mut batch.registers, batch.era, times, &mut outputs);
         }
         if !batch.topology.is_empty() {
             self.step(TopologyTag, times, &self.topology, &mut outputs, |topology, env| {
@@ -185,6 +203,7 @@ impl<P: Ports> Node<P> {
     /// Adds the expiry of a timer to a batch.
     pub fn timer(&self, batch: &mut Batch, alarm: Alarm) {
         match alarm {
+            Alarm::REGISTERS => batch.registers.push(RegisterInput::Tick),
             Alarm::Shard(shard, timer) => {
                 batch.shards[usize::from(shard)].push(Input::Timer(timer));
             }
@@ -235,7 +254,7 @@ impl<P: Ports> Node<P> {
 fn shed_load(inputs: &mut Vec<Input>, outbox: &mut Outbox) {
     inputs.retain(|input| match input {
         Input::Request(id, ..) | Input::List(id, ..) => {
-            outbox.replies.push((*id, Reply::Failed(Failure::Busy)));
+            outbox.reply(*id, Reply::Failed(Failure::Busy));
             false
         }
         Input::KeyRequest(..) | Input::Message(..) => false,

@@ -92,7 +92,7 @@ impl<P: Ports, N> Journal for StepEnv<'_, P, N> {
 
 impl<P> Clients for StepEnv<'_, P, ShardTag> {
     fn reply(&mut self, request: RequestId, reply: Reply) {
-        self.outbox.replies.push((request, reply));
+        self.outbox.reply(request, reply);
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub(super) mod after_pause;
 pub(super) mod compaction;
+pub(super) mod conditional;
 pub(super) mod dispatch;
 pub(super) mod env;
 pub(super) mod export;

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::env::{StepEnv, TopologyTag};
 use crate::{
     core::{
+        conditional::RegisterInput,
         detector::DetectorInput,
         message::Message,
         ring::Ring,
@@ -58,14 +59,27 @@ impl<P: Ports> Node<P> {
     #[cold]
     fn deliver_internal_events(
         &self,
-        InternalEvents { rings, synced, silent, gone, dead_joiners, confirmed }: InternalEvents,
+        InternalEvents {
+            rings,
+            synced,
+            registers,
+            requests,
+            silent,
+            gone,
+            dead_joiners,
+            confirmed,
+        }: InternalEvents,
     ) {
         for ring in rings {
             self.publish(&ring);
         }
+        self.deliver_to_registers(registers, requests);
         let mut batch = self.batch();
         if let Some(silent) = silent.map(Arc::new) {
             batch.shards.iter_mut().for_each(|inputs| inputs.push(Input::Silent(silent.clone())));
+            batch
+                .registers
+                .extend(self.has_conditional_writes().then_some(RegisterInput::Silent(silent)));
         }
         let synced = synced.into_iter().map(|(shard, epoch)| TopologyInput::Synced(shard, epoch));
         batch.topology.extend(synced);
@@ -85,6 +99,11 @@ impl<P: Ports> Node<P> {
     #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn set_addresses(&self, moved: BTreeMap<NodeId, String>) {
         self.step_topology(|topology, env| topology.set_addresses(moved, env));
+    }
+
+    /// Proposes to enable conditional writes, which every member must support. [`Node::ring`] shows whether it happens.
+    pub fn enable_conditional_writes(&self) {
+        self.step_topology(|topology, env| topology.upgrade(env));
     }
 
     /// Runs one step of the topology, and sends its outputs.
@@ -110,7 +129,12 @@ impl<P: Ports> Node<P> {
             inputs.push(Input::Ring(ring.clone()));
         }
         batch.detector.push(DetectorInput::Ring(ring.clone()));
+        batch
+            .registers
+            .extend(ring.has_conditional_writes().then(|| RegisterInput::Ring(ring.clone())));
         self.run_and_flush(&mut batch);
+        self.has_conditional_writes
+            .fetch_or(ring.has_conditional_writes(), std::sync::atomic::Ordering::Relaxed);
         self.epoch.fetch_max(ring.epoch().0, Ordering::AcqRel);
     }
 
@@ -192,7 +216,7 @@ impl<P: Ports> Node<P> {
 /// The outputs of a batch's steps. All held outputs wait for the batch's last entry, so that the client gets its
 /// replies together instead of once per shard.
 pub(crate) struct StepOutputs<'a> {
-    immediate: &'a mut Outbox,
+    pub(super) immediate: &'a mut Outbox,
     /// `None` for most batches, which write nothing.
     held: Option<Held>,
 }

@@ -11,6 +11,7 @@ use std::{
 
 use crate::{
     core::{
+        conditional::Registers,
         env::Reply,
         message::Message,
         ring::Ring,
@@ -258,7 +259,8 @@ impl Sessions {
         let session = loop {
             let opened = self.opened.fetch_add(1, Ordering::Relaxed) + knob!(FIRST_SESSION);
             let session = u32::try_from(opened & u64::from(u32::MAX)).expect("32 bits");
-            if !open.queues.contains_key(&session) {
+            let is_reserved = Registers::is_own(SessionRequest { session, sequence: 0 }.id());
+            if !is_reserved && !open.queues.contains_key(&session) {
                 break session;
             }
         };

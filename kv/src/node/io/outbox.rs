@@ -4,8 +4,9 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use crate::{
     core::{
+        conditional::{RegisterInput, Registers},
         detector::DetectorInput,
-        env::Reply,
+        env::{Reply, Request},
         message::Message,
         ring::Ring,
         shard::Input,
@@ -33,6 +34,10 @@ pub(crate) struct InternalEvents {
     pub(crate) rings: Vec<Arc<Ring>>,
     /// Shards that have finished their part of a ring change, for the topology.
     pub(crate) synced: Vec<(u16, Epoch)>,
+    /// Inputs for the register machine: its own votes, and the shards' replies.
+    pub(crate) registers: Vec<RegisterInput>,
+    /// The register machine's requests, for the shards.
+    pub(crate) requests: Vec<(RequestId, Request)>,
     /// The detector's latest set of unresponsive members, for the shards.
     pub(crate) silent: Option<BTreeSet<NodeId>>,
     /// The detector's latest set of members presumed dead, for the topology.
@@ -44,10 +49,15 @@ pub(crate) struct InternalEvents {
 }
 
 impl InternalEvents {
-    fn is_empty(&self) -> bool {
+    fn marks(&self) -> [usize; 3] {
+        [self.rings.len(), self.synced.len(), self.registers.len()]
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
         let is_about_rings = !self.rings.is_empty() || !self.synced.is_empty();
         let is_advice = self.silent.is_some() || self.gone.is_some() || self.dead_joiners.is_some();
-        !is_about_rings && !is_advice && self.confirmed.is_none()
+        let is_about_registers = !self.registers.is_empty() || !self.requests.is_empty();
+        !is_about_rings && !is_advice && !is_about_registers && self.confirmed.is_none()
     }
 }
 
@@ -62,18 +72,26 @@ impl Outbox {
         self.internal.get_or_insert_default()
     }
 
+    /// Adds a shard's reply, for a client or for the register machine.
     #[inline]
-    pub(crate) fn marks(&self) -> [usize; 4] {
-        let internal =
-            self.internal.as_ref().map(|internal| [internal.rings.len(), internal.synced.len()]);
-        let [rings, synced] = internal.unwrap_or_default();
-        [self.messages.len(), self.replies.len(), rings, synced]
+    pub(crate) fn reply(&mut self, request: RequestId, reply: Reply) {
+        match Registers::is_own(request) {
+            true => self.internal().registers.push(RegisterInput::Reply(request, reply)),
+            false => self.replies.push((request, reply)),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn marks(&self) -> [usize; 5] {
+        let [rings, synced, registers] =
+            self.internal.as_deref().map(InternalEvents::marks).unwrap_or_default();
+        [self.messages.len(), self.replies.len(), rings, synced, registers]
     }
 
     /// Extracts the messages added since [`Outbox::marks`] that do not depend on a record being durable.
     pub(crate) fn take_requests(
         &mut self,
-        [messages, ..]: [usize; 4],
+        [messages, ..]: [usize; 5],
         into: &mut Vec<(NodeId, Message)>,
     ) {
         let is_independent =
@@ -84,16 +102,17 @@ impl Outbox {
     /// Moves the outputs added since [`Outbox::marks`] to another outbox.
     pub(crate) fn move_since(
         &mut self,
-        [messages, replies, rings, synced]: [usize; 4],
+        [messages, replies, rings, synced, registers]: [usize; 5],
         to: &mut Self,
     ) {
         to.messages.extend(self.messages.drain(messages..));
         to.replies.extend(self.replies.drain(replies..));
         if let Some(internal) = &mut self.internal
-            && (internal.rings.len(), internal.synced.len()) != (rings, synced)
+            && internal.marks() != [rings, synced, registers]
         {
             to.internal().rings.extend(internal.rings.drain(rings..));
             to.internal().synced.extend(internal.synced.drain(synced..));
+            to.internal().registers.extend(internal.registers.drain(registers..));
             self.internal.take_if(|internal| internal.is_empty());
         }
     }
@@ -106,6 +125,8 @@ impl Outbox {
         let internal = self.internal();
         internal.rings.append(&mut other.rings);
         internal.synced.append(&mut other.synced);
+        internal.registers.append(&mut other.registers);
+        internal.requests.append(&mut other.requests);
         internal.silent = other.silent.or(internal.silent.take());
         internal.gone = other.gone.or(internal.gone.take());
         internal.dead_joiners = other.dead_joiners.or(internal.dead_joiners.take());
@@ -119,6 +140,7 @@ pub struct Batch {
     pub(crate) shards: Vec<Vec<Input>>,
     pub(crate) topology: Vec<TopologyInput>,
     pub(crate) detector: Vec<DetectorInput>,
+    pub(crate) registers: Vec<RegisterInput>,
     /// The era of the client requests in the batch.
     pub(crate) era: Era,
     /// Empty between runs; kept only for its capacity.
@@ -135,11 +157,12 @@ impl Batch {
     pub fn shrink(&mut self, capacity: usize) {
         let capacity = (capacity / self.shards.len()).max(4);
         self.shards.iter_mut().for_each(|inputs| inputs.shrink_to(capacity));
+        self.registers.shrink_to(capacity * self.shards.len());
     }
 
     /// Returns the number of inputs.
     pub fn len(&self) -> usize {
-        let others = self.topology.len() + self.detector.len();
+        let others = self.topology.len() + self.detector.len() + self.registers.len();
         self.shards.iter().map(Vec::len).sum::<usize>() + others
     }
 

@@ -33,9 +33,13 @@ pub enum Alarm {
 }
 
 impl Alarm {
+    /// The register machine's timer. No shard has its index.
+    pub(crate) const REGISTERS: Self = Self::Shard(u16::MAX, ShardTimer::Pull);
+
     /// Returns the timer's name, with its shard unless that is shard 0.
     pub fn name(self) -> String {
         match self {
+            Alarm::REGISTERS => "Resubmit".into(),
             Alarm::Shard(0, timer) => format!("{timer:?}"),
             Alarm::Shard(shard, timer) => format!("{timer:?} of shard {shard}"),
             Alarm::Topology(timer) => format!("{timer:?}"),
@@ -47,7 +51,8 @@ impl Alarm {
 /// Formats the state machine and the timer.
 impl fmt::Display for Alarm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
+        match *self {
+            Alarm::REGISTERS => write!(f, "Registers {}", self.name()),
             Alarm::Shard(shard, timer) => write!(f, "Shard({shard}) {timer:?}"),
             Alarm::Topology(timer) => write!(f, "Topology {timer:?}"),
             Alarm::Detector => write!(f, "Detector {}", self.name()),

@@ -16,7 +16,7 @@ pub(crate) const CATEGORIES: &str = "keyspace read write set sortedset list hash
      pubsub admin fast slow blocking dangerous connection transaction scripting";
 
 /// The subcommands of Redis that the command table lacks, by container. A rule may name them, but not a misspelling.
-const UNSUPPORTED_SUBCOMMANDS: [(&str, &str); 8] = [
+const UNSUPPORTED_SUBCOMMANDS: [(&str, &str); 9] = [
     ("acl", "deluser dryrun getuser save setuser"),
     ("client", "caching getredir pause tracking trackinginfo unblock unpause"),
     (
@@ -29,6 +29,7 @@ const UNSUPPORTED_SUBCOMMANDS: [(&str, &str); 8] = [
     ("latency", "doctor graph histogram"),
     ("memory", "doctor malloc-stats purge stats"),
     ("object", "freq idletime refcount"),
+    ("script", "debug kill"),
 ];
 
 /// Returns whether only `+@admin`, `+@all` or a rule with its name grants a command. In Redis, `+@write` would grant

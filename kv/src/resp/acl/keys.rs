@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::resp::{glob::Pattern, table::spec::Keys};
+use crate::resp::glob::Pattern;
 
 /// Maximum length of a key pattern, in bytes.
 const MAX_KEY_PATTERN_BYTES: usize = 512;
@@ -20,9 +20,9 @@ impl KeyAccess {
     pub(super) const WRITE: Self = Self { reads: false, writes: true };
     pub(super) const BOTH: Self = Self { reads: true, writes: true };
 
-    /// Derives the access from a key specification of the command table.
-    pub(super) fn of(keys: Keys) -> Self {
-        let has = |flag| keys.access.contains(&flag);
+    /// Derives the access from the flags of a key specification.
+    pub(super) fn of(flags: &[&str]) -> Self {
+        let has = |flag| flags.contains(&flag);
         Self { reads: has("access"), writes: has("insert") || has("update") || has("delete") }
     }
 

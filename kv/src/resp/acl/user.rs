@@ -12,6 +12,7 @@ use super::{
 };
 use crate::resp::{
     codec::args::Args,
+    command::script_keys,
     table::spec::{CommandId, CommandSpec},
 };
 
@@ -178,10 +179,26 @@ impl User {
         if on_all_keys.is_some_and(|access| !self.may_access_all(access)) {
             return Err(Denial::Key(b"*"));
         }
+        if let Some(flags) = command.script_key_access() {
+            let keys = script_keys(args.get(2), args.from(3)).unwrap_or_default();
+            return self.check_keys(keys.into_iter(), KeyAccess::of(flags));
+        }
         let Some(keys) = command.keys else { return Ok(()) };
-        let access = KeyAccess::of(keys);
-        let mut named = keys.indices(args.len()).map(|index| args.get(index));
-        named.find(|key| !self.may_access(key, access)).map_or(Ok(()), |key| Err(Denial::Key(key)))
+        let reveals_value =
+            |word: &[u8]| word.eq_ignore_ascii_case(b"GET") || word.eq_ignore_ascii_case(b"IFEQ");
+        let access = match command.name == "set" && args.from(3).any(reveals_value) {
+            true => KeyAccess::BOTH,
+            false => KeyAccess::of(keys.access),
+        };
+        self.check_keys(keys.indices(args.len()).map(|index| args.get(index)), access)
+    }
+
+    fn check_keys<'a>(
+        &self,
+        mut keys: impl Iterator<Item = &'a [u8]>,
+        access: KeyAccess,
+    ) -> Result<(), Denial<'a>> {
+        keys.find(|key| !self.may_access(key, access)).map_or(Ok(()), |key| Err(Denial::Key(key)))
     }
 
     /// Returns whether [`User::check`] passes a GET or a SET of a key.

@@ -2,6 +2,36 @@
 
 use std::ops::Range;
 
+/// A copy of a command's arguments.
+#[cfg(feature = "server")]
+#[derive(Debug, Default)]
+pub(crate) struct OwnedArgs {
+    buffer: Vec<u8>,
+    ranges: Vec<Range<usize>>,
+}
+
+#[cfg(feature = "server")]
+impl OwnedArgs {
+    pub(crate) fn new(words: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Self {
+        let mut owned = Self::default();
+        for word in words {
+            let start = owned.buffer.len();
+            owned.buffer.extend_from_slice(word.as_ref());
+            owned.ranges.push(start..owned.buffer.len());
+        }
+        owned
+    }
+
+    pub(crate) fn args(&self) -> Args<'_> {
+        Args::new(&self.buffer, &self.ranges)
+    }
+
+    /// Returns the memory use in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        size_of::<Self>() + self.buffer.len() + size_of_val(&self.ranges[..])
+    }
+}
+
 /// A command's arguments, as ranges of a buffer. There is always at least one: the command's name.
 #[derive(Clone, Copy, Debug)]
 pub struct Args<'a> {

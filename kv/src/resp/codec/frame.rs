@@ -552,7 +552,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::core::proptest_config::default_cases())]
+        #![proptest_config(crate::core::tests::default_cases())]
 
         #[test]
         fn chunking_of_random_bytes_does_not_matter(

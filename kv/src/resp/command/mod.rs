@@ -7,6 +7,8 @@ pub mod cluster;
 mod hello;
 pub mod scan;
 pub mod slowlog;
+#[cfg(feature = "server")]
+pub(crate) mod statement;
 pub mod value_query;
 
 use std::ops::RangeInclusive;
@@ -124,7 +126,7 @@ pub enum Command<'a> {
     RecordsRestore(Key, Record),
 }
 
-/// A transaction command. Transactions are not supported, but these commands are recognized.
+/// A transaction command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transaction {
     /// `MULTI`
@@ -200,6 +202,9 @@ impl<'a> Command<'a> {
         };
         if !entry.takes_count(args.len()) {
             return Err(CommandError::Arity(entry.name));
+        }
+        if entry.is_extension() {
+            return Err(CommandError::Refused(excerpt(name), "this parser cannot represent it"));
         }
         let key = |at: usize| Key::new(args.get(at), limits);
         Ok(match entry.word {
@@ -338,15 +343,17 @@ fn on_or_off(word: &[u8]) -> Result<Command<'_>, CommandError> {
     if is_valid { Ok(Command::Accepted) } else { Err(CommandError::Syntax) }
 }
 
+/// Returns whether an option of SET depends on the existing value. [`Command`] cannot represent those.
+pub(crate) fn is_conditional_option(word: &[u8]) -> bool {
+    ["NX", "XX", "GET", "KEEPTTL", "IFEQ"]
+        .iter()
+        .any(|option| word.eq_ignore_ascii_case(option.as_bytes()))
+}
+
 fn set<'a>(args: Args<'a>, limits: &Limits) -> Result<Command<'a>, CommandError> {
-    /// Options of Redis that depend on the existing value.
-    const UNSUPPORTED_OPTIONS: [&str; 4] = ["NX", "XX", "GET", "KEEPTTL"];
     let (mut expiry, mut options): (Option<(&[u8], Expiry)>, _) = (None, args.from(3));
     while let Some(word) = options.next() {
-        if UNSUPPORTED_OPTIONS
-            .iter()
-            .any(|option_name| word.eq_ignore_ascii_case(option_name.as_bytes()))
-        {
+        if is_conditional_option(word) {
             let option = excerpt(word).to_uppercase();
             return Err(CommandError::Option { command: "SET", option });
         }
@@ -388,11 +395,23 @@ fn keys_of(args: Args<'_>) -> Result<Vec<&[u8]>, CommandError> {
     let Lookup::Entry(entry) = CommandSpec::lookup(words[0], words[1..].iter().copied()) else {
         return Err(CommandError::NoCommand);
     };
+    if entry.script_key_access().is_some() && entry.takes_count(words.len()) {
+        return script_keys(words[2], words[3..].iter().copied()).ok_or(CommandError::ArityToo);
+    }
     let keys = entry.keys.ok_or(CommandError::NoKeys)?;
     if !entry.takes_count(words.len()) {
         return Err(CommandError::ArityToo);
     }
     Ok(keys.indices(words.len()).map(|index| words[index]).collect())
+}
+
+/// Returns the keys that a script declares, given their number and the arguments after it.
+pub(super) fn script_keys<'a>(
+    count: &[u8],
+    following: impl Iterator<Item = &'a [u8]>,
+) -> Option<Vec<&'a [u8]>> {
+    let count = usize::try_from(integer(count).ok()?).ok()?;
+    Some(following.take(count).collect::<Vec<_>>()).filter(|keys| keys.len() == count)
 }
 
 fn consistency(args: Args<'_>) -> Result<Command<'_>, CommandError> {

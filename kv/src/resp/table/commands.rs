@@ -5,11 +5,12 @@
 use super::{
     access::{ACL, AUTH, HELLO_AUTH},
     common::{
-        ADMIN, ALL_SHARDS_OK, ALL_SHARDS_SUM, EXPIRY_OPTIONS, FAST_CONNECTION, FAST_TRANSACTION,
-        FLUSH_MODES, HANDSHAKE, KEY, LOADING_FLAGS, RANGE_ARGS, READS, READS_STRINGS, RING_FLAGS,
-        SHARDS_OK, SHARDS_SUM, SLOW_CONNECTION, SLOW_STRINGS, TRANSACTION_FLAGS, UNORDERED, VALUE,
-        WRITES, WRITES_STRINGS,
+        ADMIN, ALL_SHARDS_OK, ALL_SHARDS_SUM, FAST_CONNECTION, FAST_TRANSACTION, FLUSH_MODES,
+        HANDSHAKE, KEY, LOADING_FLAGS, RANGE_ARGS, READS, READS_STRINGS, RING_FLAGS, SHARDS_OK,
+        SHARDS_SUM, SLOW_CONNECTION, SLOW_STRINGS, TRANSACTION_FLAGS, UNORDERED, VALUE, WRITES,
+        WRITES_STRINGS,
     },
+    conditional,
     spec::{Argument, CommandId, CommandSpec},
     subcommands::{
         CLIENT_SUBCOMMANDS, CLUSTER_SUBCOMMANDS, COMMAND_SUBCOMMANDS, CONFIG_SUBCOMMANDS,
@@ -26,12 +27,12 @@ pub const COMMANDS: &[CommandSpec] = &[
         .with_flags(READS, READS_STRINGS, &[])
         .keys(1, 1, &["RO", "access"])
         .with_args(&[KEY]),
-    // Redis's other options are rejected by name.
     CommandSpec::new(CommandId::Set, "set", -3, "Set the string value of a key")
         .redis("1.0.0", "string")
         .with_flags(WRITES, WRITES_STRINGS, &[])
         .keys(1, 1, &["OW", "update"])
-        .with_args(&[KEY, VALUE, Argument::of("expiration", "oneof", EXPIRY_OPTIONS).optional()]),
+        .with_args(conditional::SET_ARGS),
+    conditional::INCR,
     CommandSpec::new(CommandId::Mget, "mget", -2, "Get the values of all the given keys")
         .redis("1.0.0", "string")
         .with_flags(READS, READS_STRINGS, &["request_policy:multi_shard"])
@@ -61,7 +62,7 @@ pub const COMMANDS: &[CommandSpec] = &[
         .with_flags(READS, READS_STRINGS, &[])
         .keys(1, 1, &["RO"])
         .with_args(&[KEY]),
-    CommandSpec::new(CommandId::Del, "unlink", -2, "Delete one or more keys; the same as DEL")
+    CommandSpec::new(CommandId::Del, "unlink", -2, "Delete one or more keys with plain writes; the count is not atomic")
         .redis("4.0.0", "generic")
         .with_flags(&["write", "fast"], &["@keyspace", "@write", "@fast"], SHARDS_SUM)
         .keys(-1, 1, &["RM", "delete"])
@@ -138,6 +139,26 @@ pub const COMMANDS: &[CommandSpec] = &[
     .with_flags(READS, &["@keyspace", "@read", "@fast"], &[])
     .keys(1, 1, &["RO", "access"])
     .with_args(&[KEY]),
+    conditional::EVALSHA,
+    conditional::INCRBY,
+    conditional::EXPIRE,
+    conditional::PEXPIRE,
+    conditional::DECR,
+    conditional::DECRBY,
+    conditional::INCRBYFLOAT,
+    conditional::SETNX,
+    conditional::GETSET,
+    conditional::GETDEL,
+    conditional::GETEX,
+    conditional::APPEND,
+    conditional::SETRANGE,
+    conditional::EXPIREAT,
+    conditional::PEXPIREAT,
+    conditional::PERSIST,
+    conditional::EVAL,
+    conditional::EVAL_RO,
+    conditional::EVALSHA_RO,
+    conditional::SCRIPT,
     CommandSpec::new(CommandId::Ping, "ping", -1, "Ping the server")
         .redis("1.0.0", "connection")
         .with_flags(&["fast"], FAST_CONNECTION, ALL_SHARDS_OK)
@@ -304,22 +325,22 @@ pub const COMMANDS: &[CommandSpec] = &[
         CommandId::Multi,
         "multi",
         1,
-        "Start a transaction block; transactions are not supported, so every command in it is rejected",
+        "Start a transaction on one key",
     )
     .redis("1.2.0", "transactions")
     .with_flags(TRANSACTION_FLAGS, FAST_TRANSACTION, &[]),
-    CommandSpec::new(CommandId::Exec, "exec", 1, "End a transaction block; fails unless the block is empty")
+    CommandSpec::new(CommandId::Exec, "exec", 1, "Run the commands of a transaction")
         .redis("1.2.0", "transactions")
         .with_flags(&["noscript", "loading", "stale", "skip_slowlog"], &["@slow", "@transaction"], &[]),
     CommandSpec::new(CommandId::Discard, "discard", 1, "Discard a transaction block")
         .redis("2.0.0", "transactions")
         .with_flags(TRANSACTION_FLAGS, FAST_TRANSACTION, &[]),
-    CommandSpec::new(CommandId::Watch, "watch", -2, "Always fails: transactions are not supported")
+    CommandSpec::new(CommandId::Watch, "watch", -2, "Make the next transaction fail if its key changes")
         .redis("2.2.0", "transactions")
         .with_flags(TRANSACTION_FLAGS, FAST_TRANSACTION, &[])
         .keys(-1, 1, &["RO"])
         .with_args(&[KEY.multiple()]),
-    CommandSpec::new(CommandId::Unwatch, "unwatch", 1, "No effect: keys are never watched")
+    CommandSpec::new(CommandId::Unwatch, "unwatch", 1, "Stop watching the key")
         .redis("2.2.0", "transactions")
         .with_flags(TRANSACTION_FLAGS, FAST_TRANSACTION, &[]),
     CommandSpec::new(

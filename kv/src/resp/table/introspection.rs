@@ -83,7 +83,9 @@ fn details(out: &mut Vec<u8>, dialect: Dialect, entry: &CommandSpec) {
     words(out, dialect, entry.categories);
     reply::set(out, entry.tips.len(), dialect);
     entry.tips.iter().for_each(|tip| reply::bulk(out, tip.as_bytes()));
-    reply::set(out, usize::from(entry.keys.is_some()), dialect);
+    let script_access = entry.script_key_access();
+    reply::set(out, usize::from(entry.keys.is_some() || script_access.is_some()), dialect);
+    script_access.iter().for_each(|access| script_key_spec(out, dialect, access));
     entry.keys.iter().for_each(|keys| key_spec(out, dialect, *keys));
     // Redis sends an array here in both protocol versions, but a set if it is empty.
     match entry.subcommands {
@@ -105,6 +107,16 @@ fn key_spec(out: &mut Vec<u8>, dialect: Dialect, keys: Keys) {
     // `lastkey` is relative to the first key, unless it counts from the end.
     let last = i64::from(if keys.last > 0 { keys.last - keys.first } else { keys.last });
     spec(out, dialect, "range", &[("lastkey", last), ("keystep", keys.step.into()), ("limit", 0)]);
+}
+
+fn script_key_spec(out: &mut Vec<u8>, dialect: Dialect, access: &'static [&'static str]) {
+    reply::map(out, 3, dialect);
+    reply::bulk(out, b"flags");
+    words(out, dialect, access);
+    reply::bulk(out, b"begin_search");
+    spec(out, dialect, "index", &[("index", 2)]);
+    reply::bulk(out, b"find_keys");
+    spec(out, dialect, "keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)]);
 }
 
 fn spec(out: &mut Vec<u8>, dialect: Dialect, kind: &str, values: &[(&str, i64)]) {

@@ -1,9 +1,11 @@
 //! The command table: the single source for what the parser accepts, what ACL rules select, and what COMMAND and HELP
-//! report. The entries are in `commands.rs`, `subcommands.rs` and `access.rs`.
+//! report. The entries are in `commands.rs`, `subcommands.rs`, `conditional.rs` and
+//! `access.rs`.
 
 mod access;
 pub(super) mod commands;
 pub(super) mod common;
+mod conditional;
 pub mod introspection;
 pub mod spec;
 pub(super) mod subcommands;

@@ -250,6 +250,13 @@ pub(crate) const RING_SUBCOMMANDS: &[CommandSpec] = &[
     )
     .with_flags(RING_FLAGS, ADMIN, &[]),
     CommandSpec::new(
+        CommandId::RingCancel,
+        "ring|upgrade",
+        2,
+        "Enable conditional writes in a cluster of an earlier release",
+    )
+    .with_flags(RING_FLAGS, ADMIN, &[]),
+    CommandSpec::new(
         CommandId::RingEvict,
         "ring|evict",
         -3,

@@ -12,32 +12,8 @@ pub struct UnsupportedGroup {
 /// All unsupported commands, grouped by reason.
 pub const UNSUPPORTED: &[UnsupportedGroup] = &[
     UnsupportedGroup {
-        why: "read-modify-write commands are not supported",
-        names: &[
-            "APPEND",
-            "BITFIELD",
-            "BITOP",
-            "COPY",
-            "DECR",
-            "DECRBY",
-            "EXPIRE",
-            "EXPIREAT",
-            "GETDEL",
-            "GETEX",
-            "GETSET",
-            "INCR",
-            "INCRBY",
-            "INCRBYFLOAT",
-            "MSETNX",
-            "PERSIST",
-            "PEXPIRE",
-            "PEXPIREAT",
-            "RENAME",
-            "RENAMENX",
-            "SETBIT",
-            "SETNX",
-            "SETRANGE",
-        ],
+        why: "a command is atomic on one key only",
+        names: &["COPY", "MSETNX", "RENAME", "RENAMENX"],
     },
     UnsupportedGroup {
         why: "only string values are supported",
@@ -168,7 +144,16 @@ pub const UNSUPPORTED: &[UnsupportedGroup] = &[
     },
     UnsupportedGroup {
         why: "bit operations and LCS are not supported; GET the value and compute in the client",
-        names: &["BITCOUNT", "BITFIELD_RO", "BITPOS", "GETBIT", "LCS"],
+        names: &[
+            "BITCOUNT",
+            "BITFIELD",
+            "BITFIELD_RO",
+            "BITOP",
+            "BITPOS",
+            "GETBIT",
+            "LCS",
+            "SETBIT",
+        ],
     },
     UnsupportedGroup {
         why: "use `orrery import` and `orrery export` to copy keys from and to Redis, or `orrery backup` and `orrery restore`",
@@ -180,17 +165,8 @@ pub const UNSUPPORTED: &[UnsupportedGroup] = &[
     },
     UnsupportedGroup { why: "only database 0 exists", names: &["MOVE", "SWAPDB"] },
     UnsupportedGroup {
-        why: "scripts and functions are not supported",
-        names: &[
-            "EVAL",
-            "EVALSHA",
-            "EVALSHA_RO",
-            "EVAL_RO",
-            "FCALL",
-            "FCALL_RO",
-            "FUNCTION",
-            "SCRIPT",
-        ],
+        why: "functions are not supported; use EVAL",
+        names: &["FCALL", "FCALL_RO", "FUNCTION"],
     },
     UnsupportedGroup {
         why: "Pub/Sub is not supported",

@@ -225,6 +225,14 @@ fn errorstats_section(process: &ProcessState, lines: &mut Lines) {
 fn cluster_section(process: &ProcessState, lines: &mut Lines) {
     // Off by default: every node accepts every key, so clients need no slot map.
     lines.add("cluster_enabled", u8::from(process.settings.cluster_clients));
+    if let Some(server) = process.node() {
+        let state = match server.check_conditional_writes() {
+            Ok(()) => "enabled",
+            Err(_) if server.node.has_conditional_writes() => "unavailable",
+            Err(_) => "disabled",
+        };
+        lines.add("conditional_writes", state);
+    }
 }
 
 fn keyspace_section(server: &Server, lines: &mut Lines) {

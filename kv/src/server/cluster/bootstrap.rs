@@ -38,7 +38,7 @@ pub fn form(
     name: &str,
 ) -> Result<Identity> {
     let ring = Ring::form(members, replication, RING_SIZE)?;
-    let ring = ring.with_limits(settings.node.limits)?.named(name)?;
+    let ring = ring.with_limits(settings.node.limits)?.named(name)?.with_conditional_writes();
     let peer = &settings.advertise_peer;
     let me = ring.members().iter().find(|(_, member)| member.address == *peer).map(|(id, _)| *id);
     let me = me.ok_or_else(|| {
@@ -200,7 +200,11 @@ pub fn form_alone(settings: &Settings, before: &Ring) -> Result<Identity> {
     let members = [settings.advertise_peer.clone()];
     let ring = Ring::form(&members, before.replication(), before.size())?;
     let ring = ring.with_limits(before.limits())?.named(&identity::random().to_string())?;
-    let ring = Arc::new(ring);
+    let ring = Arc::new(if before.has_conditional_writes() {
+        ring.with_conditional_writes()
+    } else {
+        ring
+    });
     let me = *ring.members().keys().next().expect("the ring has one member");
     Ok(Identity { ring, me, instance: identity::random() })
 }

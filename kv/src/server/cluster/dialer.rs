@@ -13,7 +13,7 @@ use tokio::{
 };
 use tracing::{debug, error, info, warn};
 
-use super::handshake::{self, LinkReply, WITH_MOVES};
+use super::handshake::{self, LinkReply, WITH_CONDITIONAL_WRITES, WITH_MOVES};
 use crate::{
     core::{message::Message, types::NodeId},
     node::{Outbox, Ports as _, io::delivery::Peer, sync::queue::Queue},
@@ -242,6 +242,9 @@ async fn connect(server: &Server, peer: NodeId, address: &str) -> Result<Link, D
             return Err(anyhow!("invalid handshake reply").into());
         }
     };
+    if !handshake::supports(version, &server.node.ring()) {
+        return Err(anyhow!("the peer runs a release without conditional writes, which this cluster uses; upgrade it").into());
+    }
     if !links.admit(&server.node.ring(), peer, instance) {
         return Err(anyhow!("{}", Refusal::Restarted).into());
     }
@@ -268,12 +271,16 @@ async fn send_all(
             () = &mut claimed => return anyhow!("another process connected as {peer}"),
             // Before the queue, which is never empty under load.
             frame = read_frame(&mut stream, &mut input, wire::MAX_GREETING) => {
-                let decode = |frame: &[u8]| match version >= WITH_MOVES {
-                    true => wire::decode(frame).map(|(status, vitals)| (status, Some(vitals))),
-                    false => wire::decode(frame).map(|status| (status, None)),
+                let gc_grace = server.settings.node.gc_grace;
+                let decode = |frame: &[u8]| match version {
+                    WITH_CONDITIONAL_WRITES.. => wire::decode(frame).map(|(status, vitals, theirs)| (status, Some(vitals), theirs)),
+                    WITH_MOVES => wire::decode(frame).map(|(status, vitals)| (status, Some(vitals), gc_grace)),
+                    _ => wire::decode(frame).map(|status| (status, None, gc_grace)),
                 };
                 match frame.map(|frame| frame.map(|frame| decode(&frame))) {
-                    Ok(Some(Ok((status, vitals)))) if version > PROTOCOL => server.links.reported(peer, status, vitals),
+                    Ok(Some(Ok((status, vitals, theirs)))) if version > PROTOCOL => {
+                        server.links.reported(peer, status, vitals, theirs != gc_grace);
+                    }
                     Ok(Some(_)) => return anyhow!("unexpected frame from the peer"),
                     Ok(None) => return anyhow!("closed by the peer"),
                     Err(error) => return error,

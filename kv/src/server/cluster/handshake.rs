@@ -2,13 +2,14 @@
 //!
 //! The dialer greets with its newest version. A node that does not speak it refuses with the newest version that it has
 //! in common, and the dialer connects again with that one. Every release speaks [`PROTOCOL`] 16, which is also the version
-//! of bootstrap requests, and of join requests without settings.
+//! of bootstrap requests.
 //!
 //! | version | adds |
 //! | --- | --- |
 //! | 16 | the handshake and the messages of [`wire`] |
 //! | 17 | each side's [`Lineage`]; [`Status`] frames from the acceptor to the dialer |
 //! | 18 | links from a member at a new address; [`Vitals`](crate::server::state::status::Vitals) with each status; [`RingSettings`] in a join request |
+//! | 19 | conditional writes and the exchange of scripts; the grace period of tombstones with each status |
 
 use std::sync::Arc;
 
@@ -23,11 +24,13 @@ use crate::{
 };
 
 /// The newest version of the peer protocol.
-pub const NEWEST: u16 = 18;
+pub const NEWEST: u16 = 19;
 /// The version that added lineages and status frames.
 const WITH_STATUS: u16 = 17;
 /// The version that added address changes, vitals and the settings of a joiner.
 pub const WITH_MOVES: u16 = 18;
+/// The version that added conditional writes.
+pub const WITH_CONDITIONAL_WRITES: u16 = 19;
 
 /// The reply to a link's handshake. The first four variants are those of [`wire::Welcome`], byte for byte.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -57,13 +60,18 @@ pub fn encode_hello(version: u16, hello: Hello, lineage: &Lineage, out: &mut Vec
     }
 }
 
-/// Encodes a join request, in protocol 16 unless it has settings for the member to check.
-pub fn encode_join(join: Join, expected: RingSettings, out: &mut Vec<u8>) {
+/// Returns whether a node that speaks this version can be a member of a ring.
+pub fn supports(version: u16, ring: &Ring) -> bool {
+    version >= WITH_CONDITIONAL_WRITES || !ring.has_conditional_writes()
+}
+
+/// Encodes a join request. Before [`WITH_MOVES`] it has no settings for the member to check.
+pub fn encode_join(version: u16, join: Join, expected: RingSettings, out: &mut Vec<u8>) {
     let mut greeting = Greeting::new(Purpose::Join(join));
-    if expected == RingSettings::default() {
+    if version < WITH_MOVES {
         return wire::encode(&greeting, out);
     }
-    greeting.protocol = WITH_MOVES;
+    greeting.protocol = version;
     wire::encode(&(greeting, expected), out);
 }
 
@@ -160,7 +168,12 @@ mod tests {
         let join = Join { cluster: None, address, client, instance: 7 };
         let expected = RingSettings { replication: Some(3), max_key: None, max_value: Some(9) };
         let mut frame = Vec::new();
-        encode_join(join, expected, &mut frame);
+        encode_join(
+            if expected == RingSettings::default() { PROTOCOL } else { WITH_MOVES },
+            join,
+            expected,
+            &mut frame,
+        );
         assert_eq!(&frame[4..], b"ORRY\x12\x01\x00\x03a:1\x03b:1\x07\x01\x03\x00\x01\x09");
         assert_eq!(decode_greeting(&frame[4..]).unwrap().expected, expected);
 

@@ -65,7 +65,11 @@ impl Drop for JoinRequest<'_> {
 }
 
 /// Handles a join request, and returns the reply.
-pub async fn handle_request(server: &Server, join: &Join, expected: RingSettings) -> Welcome {
+pub async fn handle_request(
+    server: &Server,
+    join: &Join,
+    (version, expected): (u16, RingSettings),
+) -> Welcome {
     let ring = server.node.ring();
     if !ring.members().contains_key(&server.node.id()) {
         return Welcome::Refused(Refusal::NotAMember);
@@ -73,6 +77,9 @@ pub async fn handle_request(server: &Server, join: &Join, expected: RingSettings
     let Join { cluster, address, client, instance } = join.clone();
     if let Err(refusal) = cluster.map_or(Ok(()), |theirs| server.links.check_cluster(theirs)) {
         return Welcome::Refused(refusal);
+    }
+    if !handshake::supports(version, &ring) {
+        return Welcome::Refused(Refusal::Protocol(handshake::NEWEST));
     }
     if let Some(mismatch) = expected.mismatch(&ring) {
         // Of the final refusals, only this one and `Full` carry a text.
@@ -334,11 +341,10 @@ pub async fn request_join(
     join: &Join,
     member: &str,
 ) -> Result<Option<Arc<Ring>>, JoinError> {
-    let (tls, unchecked) = (process.security.tls(), RingSettings::default());
-    let mut welcome = exchange(&tls, join, process.expected, member).await?;
-    // A member of an earlier release cannot check the settings.
-    if matches!(welcome, Welcome::Refused(Refusal::Protocol(_))) && process.expected != unchecked {
-        welcome = exchange(&tls, join, unchecked, member).await?;
+    let tls = process.security.tls();
+    let mut welcome = exchange(&tls, join, (handshake::NEWEST, process.expected), member).await?;
+    if let Welcome::Refused(Refusal::Protocol(offered @ ..handshake::NEWEST)) = welcome {
+        welcome = exchange(&tls, join, (offered, process.expected), member).await?;
     }
     match welcome {
         Welcome::Member(ring) => {
@@ -356,12 +362,12 @@ pub async fn request_join(
 async fn exchange(
     tls: &Tls,
     join: &Join,
-    expected: RingSettings,
+    (version, expected): (u16, RingSettings),
     member: &str,
 ) -> Result<Welcome, JoinError> {
     let mut stream = dial::connect_peer(tls, member, member).await?;
     let mut out = Vec::new();
-    handshake::encode_join(join.clone(), expected, &mut out);
+    handshake::encode_join(version, join.clone(), expected, &mut out);
     send(&mut stream, &out).await?;
     let no_peer_port = || {
         JoinError::Incompatible(anyhow!(

@@ -15,12 +15,13 @@ use tracing::{debug, info, warn};
 pub use super::dialer::{greet, manage};
 use super::{
     dialer::probe_clock,
-    handshake::{self, LinkReply, Request, WITH_MOVES},
+    handshake::{self, LinkReply, Request, WITH_CONDITIONAL_WRITES, WITH_MOVES},
     join,
 };
 use crate::{
     core::{
-        message::{Message, TopologyBody},
+        message::{Extension, Message, TopologyBody},
+        time::Micros,
         types::{Epoch, NodeId},
     },
     node::{Batch, Outbox},
@@ -126,8 +127,8 @@ async fn receive(
         Ok(Request { purpose: Purpose::Link(hello), version, lineage, .. }) => {
             (hello, version, lineage)
         }
-        Ok(Request { purpose: Purpose::Join(join), expected, .. }) => {
-            return answer_join(server, io, &join, expected, joins).await;
+        Ok(Request { purpose: Purpose::Join(join), version, expected, .. }) => {
+            return answer_join(server, io, &join, (version, expected), joins).await;
         }
         Ok(Request { purpose: Purpose::Form(cluster), .. }) => {
             let welcome = match server.links.check_cluster(cluster) {
@@ -147,7 +148,7 @@ async fn receive(
         return answer_move(server, io, &hello, lineage).await;
     }
     let mut status = server.status.subscribe();
-    let reply = reply_to(server, &hello, lineage.as_ref(), &mut status);
+    let reply = reply_to(server, &hello, (version, lineage.as_ref()), &mut status);
     server.links.save_instances().await;
     write_frame(&mut io, &reply).await?;
     match reply {
@@ -168,7 +169,7 @@ async fn answer_join(
     server: &Server,
     mut io: impl AsyncRead + AsyncWrite + Unpin,
     join: &Join,
-    expected: RingSettings,
+    expected: (u16, RingSettings),
     joins: &Semaphore,
 ) -> Result<()> {
     // Acknowledge the request immediately, so that the joiner waits for the decision.
@@ -207,7 +208,7 @@ async fn answer_move(
 fn reply_to(
     server: &Server,
     hello: &Hello,
-    lineage: Option<&Lineage>,
+    (version, lineage): (u16, Option<&Lineage>),
     status: &mut watch::Receiver<Status>,
 ) -> LinkReply {
     let (links, instance) = (&server.links, server.links.instance());
@@ -217,6 +218,9 @@ fn reply_to(
                 exchange_rings(server, hello);
             }
             LinkReply::Refused(refusal)
+        }
+        _ if !handshake::supports(version, &server.node.ring()) => {
+            LinkReply::Refused(Refusal::Protocol(handshake::NEWEST))
         }
         (Ok(()), None) => LinkReply::Accepted(instance),
         (Ok(()), Some(theirs)) if links.claim(hello, theirs).is_err() => LinkReply::Fenced,
@@ -248,7 +252,7 @@ async fn receive_messages(
     loop {
         if has_news {
             let news = (*status.borrow_and_update(), *vitals.borrow_and_update());
-            report(&mut io, version, news).await?;
+            report(&mut io, version, news, server.settings.node.gc_grace).await?;
         }
         let frame = tokio::select! {
             biased;
@@ -280,16 +284,18 @@ async fn receive_messages(
     }
 }
 
-/// Sends this node's status to a peer, with the vitals if the link's version has them.
+/// Sends this node's status to a peer, with what the link's version adds to it.
 async fn report(
     io: &mut (impl AsyncWrite + Unpin),
     version: u16,
     (status, vitals): (Status, Vitals),
+    gc_grace: Micros,
 ) -> Result<()> {
     let write = async {
-        match version >= WITH_MOVES {
-            true => write_frame(io, &(status, vitals)).await,
-            false => write_frame(io, &status).await,
+        match version {
+            WITH_CONDITIONAL_WRITES.. => write_frame(io, &(status, vitals, gc_grace)).await,
+            WITH_MOVES => write_frame(io, &(status, vitals)).await,
+            _ => write_frame(io, &status).await,
         }
     };
     Ok(timeout(HANDSHAKE_TIMEOUT, write).await.context("status write timed out")??)
@@ -307,7 +313,10 @@ struct Inbox {
 impl Inbox {
     fn push(&mut self, server: &Server, from: NodeId, frame: &[u8]) -> Result<()> {
         for message in wire::decode_messages(frame)? {
-            server.node.message(&mut self.batch, from, message);
+            match message.body.decode_extension(Extension::Script) {
+                Some(message) => server.scripts.on_message(&server.node, from, message),
+                None => server.node.message(&mut self.batch, from, message),
+            }
             self.messages += 1;
             if self.messages >= self.max_messages {
                 self.run(server);

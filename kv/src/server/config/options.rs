@@ -30,6 +30,8 @@ pub struct Options {
     pub tls: Option<TlsOptions>,
     /// The `host:port` at which to serve metrics, health checks and the status page over HTTP. The default is none.
     pub http: Option<String>,
+    /// Let a MULTI block without WATCH name several keys, and run it as one transaction for each. The default is false.
+    pub non_atomic_multi: bool,
     /// The settings that a cluster must have for this process to join it.
     pub(crate) expected: RingSettings,
     /// The password of the user `default`, unless there is a file.

@@ -69,7 +69,11 @@ pub(crate) fn first_of(
     config: NodeConfig,
 ) -> Result<(Arc<Server>, Arc<Timers>)> {
     let members: Vec<String> = (1..=nodes).map(|n| format!("host{n}:1")).collect();
-    let ring = Arc::new(Ring::form(&members, replication, RING_SIZE)?.with_limits(config.limits)?);
+    let ring = Arc::new(
+        Ring::form(&members, replication, RING_SIZE)?
+            .with_limits(config.limits)?
+            .with_conditional_writes(),
+    );
     let settings = Settings {
         client: String::new(),
         peer: members[0].clone(),

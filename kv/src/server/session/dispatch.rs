@@ -128,7 +128,6 @@ impl Session {
     }
 
     pub(crate) fn command(&mut self, command: Command<'_>) {
-        let Some(command) = self.reject_in_multi(command) else { return };
         self.did_bulk_work |= is_bulk_work(&command);
         match command {
             Command::Get(key) => self.read(ReplyKind::Get, key),
@@ -177,7 +176,7 @@ impl Session {
                 self.write_level = self.process.settings.default_write;
                 self.connection.with_info(|info| (info.name, info.dialect) = Default::default());
                 self.pipeline.deadline = None;
-                self.multi = None;
+                (self.multi, self.watch) = (None, None);
                 self.log_out();
                 // RESET gets a reply after CLIENT REPLY OFF, but not after SKIP.
                 self.pipeline.is_muted &= self.reply_mode == ReplyMode::On;

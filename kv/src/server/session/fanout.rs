@@ -13,6 +13,7 @@ use super::{
 use crate::{
     core::{
         env::Request,
+        quorum::Level,
         record::Record,
         ring::RING_SIZE,
         types::{Key, Slot, Value},
@@ -118,6 +119,17 @@ impl Session {
             FollowUp::Tombstones { first, keys } => {
                 self.send_requests(keys.len(), first, Requests::Tombstones(keys.into_iter()));
             }
+            FollowUp::Repairs { first, keys } => {
+                self.send_requests(keys.len(), first, Requests::Repairs(keys.into_iter()))
+            }
+            FollowUp::Spread { sequence, record } => {
+                let (key, record) = *record;
+                self.send(
+                    sequence,
+                    Request::Restore { key, record, level: Level::All },
+                    Access::Write,
+                );
+            }
             FollowUp::Page { sequence, slot, from } => {
                 self.unsent.pages.push_back((sequence, slot, from))
             }
@@ -132,7 +144,7 @@ impl Session {
     }
 
     /// Sends a command's requests, or only the first wave if there are too many.
-    fn send_requests(&mut self, count: usize, first: u32, requests: Requests) {
+    pub(super) fn send_requests(&mut self, count: usize, first: u32, requests: Requests) {
         let mut unsent = UnsentRequests { next: first, requests, pages: VecDeque::new() };
         if count > self.max_in_flight() {
             // Nothing else is in flight: the command waited for an empty pipeline, or continues an exclusive DEL.
@@ -156,9 +168,11 @@ impl Session {
         }
         let limit = match unsent.requests {
             Requests::Slots(_, limit) => limit.min(self.max_in_flight()),
-            Requests::Reads(_) | Requests::Writes(_) | Requests::Tombstones(_) => {
-                self.max_in_flight()
-            }
+            Requests::Reads(_)
+            | Requests::Writes(_)
+            | Requests::Tombstones(_)
+            | Requests::Updates(_)
+            | Requests::Repairs(_) => self.max_in_flight(),
         };
         while self.pipeline.awaited() < limit && self.send_next(&mut unsent) {}
         self.unsent = unsent;
@@ -179,6 +193,17 @@ impl Session {
             Requests::Tombstones(keys) => {
                 keys.next().map(|key| self.send_write(sequence, key, None))
             }
+            Requests::Updates(commands) => {
+                commands.next().map(|command| self.send_update(sequence, command))
+            }
+            // They count as writes, so that later reads wait for them.
+            Requests::Repairs(keys) => keys.next().map(|key| {
+                self.send(
+                    sequence,
+                    Request::Get { key, level: Level::All, at_least: None },
+                    Access::Write,
+                )
+            }),
             Requests::Slots(slots, _) => {
                 slots.next().map(|slot| self.send_list(sequence, Slot(slot), 0))
             }
@@ -187,24 +212,32 @@ impl Session {
         sent.is_some()
     }
 
-    fn send(&mut self, sequence: u32, request: Request, access: Access) {
-        self.pipeline.sent(sequence, request.key(), access);
-        if access == Access::Write {
-            self.note_write();
+    pub(super) fn send(&mut self, sequence: u32, request: Request, access: Access) {
+        self.track(sequence, request.key(), access);
+        let handle = self.handle.as_mut().expect("admission requires a serving node");
+        let id = SessionRequest { session: handle.session, sequence }.id();
+        handle.server.node.request(&mut handle.batch, id, request);
+    }
+
+    /// Records that a request for a key is in flight.
+    #[inline]
+    pub(super) fn track(&mut self, sequence: u32, key: &Key, access: Access) {
+        self.pipeline.sent(sequence, key, access);
+        match access {
+            Access::Read => {}
+            Access::Write => self.note_write(self.write_level),
+            // DEL at ALL goes on to every replica, which WAIT does not count.
+            Access::Update | Access::Exclusive => self.note_write(Level::Quorum),
         }
         let handle = self.handle.as_mut().expect("admission requires a serving node");
         handle.refresh_routes();
-        let node = &handle.server.node;
         if let Some(versions) = &mut self.versions {
-            versions.sent(sequence, request.key(), node.epoch());
+            versions.sent(sequence, key, handle.server.node.epoch());
         }
-        self.counters.forwarded += u64::from(handle.routes.is_forwarded(request.key()));
-        let id = SessionRequest { session: handle.session, sequence }.id();
-        node.request(&mut handle.batch, id, request);
+        self.counters.forwarded += u64::from(handle.routes.is_forwarded(key));
     }
 
-    pub(super) fn note_write(&mut self) {
-        let level = self.write_level;
+    pub(super) fn note_write(&mut self, level: Level) {
         self.weakest_write = Some(self.weakest_write.map_or(level, |one| one.weaker(level)));
     }
 
@@ -220,6 +253,16 @@ impl Session {
     fn send_read(&mut self, sequence: u32, key: Key) {
         let level = self.read_level;
         let request = match &self.versions {
+            // The transaction's guard covers only what is at least as new as the read of WATCH.
+            _ if !level.is_majority()
+                && self.watch.as_ref().is_some_and(|watch| watch.covers(&key)) =>
+            {
+                return self.send(
+                    sequence,
+                    Request::Get { key, level: Level::Quorum, at_least: None },
+                    Access::Read,
+                );
+            }
             Some(versions) => versions.read(key),
             None => Request::Get { key, level, at_least: None },
         };

@@ -80,6 +80,7 @@ impl Session {
             && handle.batch.is_empty()
             && self.blocked.is_none()
             && self.multi.is_none()
+            && self.watch.is_none()
             && self.versions.is_none()
             && self.reply_mode == ReplyMode::On
             && self.admission == Admission::Client
@@ -154,7 +155,7 @@ impl Session {
         self.pipeline.is_muted = false;
         let writes = requests.iter().filter(|request| request.value.is_some()).count();
         if writes > 0 {
-            self.note_write();
+            self.note_write(self.write_level);
         }
         if completed == run.count {
             for (is_write, count) in [(true, writes), (false, run.count - writes)] {

@@ -131,8 +131,7 @@ impl Session {
                         self.blocked = Some(size);
                         break Stop::NeedsReplies;
                     }
-                    let (label, range) = (self.label(args), *used..*used + size);
-                    let Some(is_immediate) = self.measure(label, |it| it.start(args, range)) else {
+                    let Some(is_immediate) = self.start_measured(args, *used..*used + size) else {
                         self.blocked = Some(size);
                         break Stop::NeedsReplies;
                     };
@@ -176,12 +175,15 @@ impl Session {
         stop
     }
 
+    /// Calls [`Session::start`], and measures the command.
+    fn start_measured(&mut self, args: Args<'_>, range: Range<usize>) -> Option<bool> {
+        let lookup = CommandSpec::lookup(args.get(0), args.from(1));
+        self.measure(self.label(lookup), |session| session.start(lookup, args, range))
+    }
+
     /// Returns the label under which a command is counted.
-    fn label(&self, args: Args<'_>) -> CommandLabel {
-        let following = (1..args.len()).map(|index| args.get(index));
-        let (Lookup::Entry(spec) | Lookup::NoSubcommand(spec)) =
-            CommandSpec::lookup(args.get(0), following)
-        else {
+    fn label(&self, lookup: Lookup) -> CommandLabel {
+        let (Lookup::Entry(spec) | Lookup::NoSubcommand(spec)) = lookup else {
             return CommandLabel::UNKNOWN;
         };
         let level = spec.flags.iter().find_map(|flag| match *flag {
@@ -234,7 +236,7 @@ impl Session {
     }
 
     /// Applies the CLIENT REPLY mode to the next command.
-    fn apply_reply_mode(&mut self) {
+    pub(super) fn apply_reply_mode(&mut self) {
         self.pipeline.is_muted = self.reply_mode != ReplyMode::On;
         if self.reply_mode == ReplyMode::Skip {
             self.reply_mode = ReplyMode::On;
@@ -249,11 +251,22 @@ impl Session {
 
     /// Checks, parses and runs the command at `range` of the input. Returns whether it sent no request, or `None` if it
     /// must wait.
-    fn start(&mut self, args: Args<'_>, range: Range<usize>) -> Option<bool> {
+    fn start(&mut self, lookup: Lookup, args: Args<'_>, range: Range<usize>) -> Option<bool> {
         if !self.auth.is_unrestricted() && self.deny(args) {
             return Some(true);
         }
-        // Only `run_one` passes a command to the slow log, so no password gets there, not even in a mistyped command.
+        // Only a command that is in flight goes to the slow log, so no password gets there, not even in a mistyped command.
+        if let Lookup::Entry(spec) = lookup
+            && spec.takes_count(args.len())
+            && self.is_conditional(spec, args)
+        {
+            let (number, before) = (self.pipeline.next_number(), self.pipeline.in_flight());
+            self.start_conditional(spec, args).then_some(())?;
+            if self.pipeline.in_flight() > before {
+                self.timer.track(number, range);
+            }
+            return Some(self.pipeline.in_flight() == before);
+        }
         match Command::parse(args, &self.limits()) {
             Ok(Command::Client(ClientCommand::Kill { .. }))
             | Err(CommandError::NoUsers | CommandError::User(_)) => {
@@ -268,6 +281,9 @@ impl Session {
             }
             Ok(command) if self.must_wait(&command) => return None,
             Ok(command) => return Some(self.run_one(command, range)),
+            Err(CommandError::Arity("exec")) => {
+                self.refuse_exec(&"wrong number of arguments for 'exec' command")
+            }
             Err(error) => self.refuse_next(&error),
         }
         Some(true)

@@ -7,12 +7,12 @@
 pub(super) mod admission;
 mod auth;
 mod client_command;
+mod conditional;
 pub(super) mod dispatch;
 pub(super) mod fanout;
 mod fast_path;
 pub(super) mod guarantees;
 mod input;
-pub(super) mod multi;
 mod node_handle;
 mod output;
 pub(super) mod pipeline;
@@ -35,6 +35,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use self::{
     admission::Admission,
     auth::state::Auth,
+    conditional::transaction::{MultiState, Watch},
     guarantees::SessionVersions,
     node_handle::NodeHandle,
     pipeline::{
@@ -52,6 +53,7 @@ use super::{
 };
 use crate::{
     core::{
+        conditional::NO_VERSION,
         env::Reply,
         quorum::Level,
         types::{Limits, RequestId},
@@ -95,7 +97,9 @@ pub struct Session {
     /// This turn has listed keys or run a command of similar cost: the next such work waits for the next turn.
     pub(super) did_bulk_work: bool,
     /// Set from MULTI until EXEC, DISCARD or RESET.
-    pub(super) multi: Option<MultiState>,
+    multi: Option<MultiState>,
+    /// Set from WATCH until EXEC, DISCARD, UNWATCH or RESET.
+    watch: Option<Watch>,
     parser: Parser,
     /// The size of a parsed command that must wait for earlier ones.
     blocked: Option<usize>,
@@ -132,13 +136,6 @@ enum Stop {
     Yield,
 }
 
-/// The state between MULTI and EXEC.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct MultiState {
-    /// A command in the block was rejected, so EXEC fails.
-    pub(super) is_aborted: bool,
-}
-
 impl Drop for Session {
     fn drop(&mut self) {
         self.leave_lobby();
@@ -169,6 +166,7 @@ impl Session {
             is_exclusive: false,
             did_bulk_work: false,
             multi: None,
+            watch: None,
             parser: Parser::new(max_bytes),
             blocked: None,
             input: BytesMut::new(),
@@ -343,7 +341,11 @@ impl Session {
     fn memory_usage(&self) -> usize {
         let buffers = self.input_capacity + self.output.capacity() + self.parser.held();
         let received: usize = self.received.iter().map(|(_, reply)| value_size(reply)).sum();
-        buffers + self.pipeline.held_bytes() + self.unsent.held_bytes() + received
+        buffers
+            + self.pipeline.held_bytes()
+            + self.unsent.held_bytes()
+            + received
+            + self.multi.as_ref().map_or(0, |multi| multi.bytes)
     }
 
     /// Collects all queued replies without waiting, so that commands that have completed do not time out.
@@ -451,13 +453,25 @@ impl Session {
     }
 
     fn on_reply(&mut self, sequence: u32, mut reply: Reply) {
+        self.watch.iter_mut().for_each(|watch| watch.on_reply(sequence, &reply));
+        // The record in the reply to a conditional command is no read: it must count neither as a hit nor as stale.
+        let written = match &reply {
+            Reply::Found(record) if self.pipeline.is_update(sequence) => {
+                Some(Reply::Written(record.as_ref().map_or(NO_VERSION, |record| record.version)))
+            }
+            _ => None,
+        };
         if let (Some(versions), Some(handle)) = (&mut self.versions, &self.handle) {
-            reply = versions.on_reply(sequence, reply, || handle.server.node.ring().epoch());
+            let epoch = || handle.server.node.ring().epoch();
+            match written.clone() {
+                Some(written) => _ = versions.on_reply(sequence, written, epoch),
+                None => reply = versions.on_reply(sequence, reply, epoch),
+            }
         }
         if let Reply::Listed(keys, _) = &mut reply {
             self.auth.hide_keys(keys);
         }
-        self.counters.count(&reply);
+        self.counters.count(written.as_ref().unwrap_or(&reply));
         if let Some(next) = self.pipeline.on_reply(sequence, reply) {
             self.send_follow_up(next);
         }

@@ -42,6 +42,18 @@ pub fn check(server: &Server, command: &Command<'_>) -> Result<(), OutOfMemory> 
     }
 }
 
+/// Checks that every replica has memory for new values of these keys.
+#[inline]
+pub fn check_values<'a>(
+    server: &Server,
+    keys: impl IntoIterator<Item = &'a Key>,
+) -> Result<(), OutOfMemory> {
+    match server.is_any_member_full() {
+        true => check_keys(server, keys, Pressure::Full),
+        false => Ok(()),
+    }
+}
+
 /// Checks that every replica has memory for the tombstones of keys that turn out to have no value.
 pub fn check_tombstones(server: &Server, keys: &[Key]) -> Result<(), OutOfMemory> {
     match server.is_any_member_full() {

@@ -7,6 +7,7 @@ pub(super) mod memory_limit;
 mod moves;
 pub(super) mod peer_links;
 pub(super) mod pending_joins;
+pub(super) mod scripts;
 pub(super) mod security;
 pub(super) mod slot_map;
 pub(super) mod status;
@@ -29,6 +30,7 @@ use self::{
     memory_limit::MemoryLimit,
     peer_links::Links,
     pending_joins::PendingJoins,
+    scripts::Scripts,
     security::Security,
     slot_map::SlotMap,
     status::{Condition, Pressure, Status, Vitals},
@@ -94,6 +96,8 @@ pub struct ProcessState {
     pub fsyncs: Arc<Mutex<Histogram>>,
     /// The settings that a cluster must have for this process to join it.
     pub expected: RingSettings,
+    /// Whether a MULTI block may name several keys.
+    pub non_atomic_multi: bool,
     /// Commands per second.
     pub rate: Rate,
     /// The memory budget of the client connections.
@@ -148,6 +152,7 @@ impl ProcessState {
             commands: CommandStats::default(),
             fsyncs: Arc::default(),
             expected: options.expected,
+            non_atomic_multi: options.non_atomic_multi,
             rate: Rate::default(),
             started,
             started_at: wall_clock(),
@@ -232,6 +237,7 @@ pub struct Server {
     /// The advertised client address.
     pub(super) client: String,
     pub(super) links: Links,
+    pub(super) scripts: Scripts,
     /// Weak, so that a task that outlives this server does not keep the directory locked.
     directory: Weak<DirLock>,
     /// The status that peers receive.
@@ -313,6 +319,7 @@ impl Server {
             serves: AtomicBool::new(false),
             client,
             links,
+            scripts: Scripts::new(),
             directory,
             slot_map: Mutex::default(),
             started: Instant::now(),
@@ -386,6 +393,28 @@ impl Server {
     #[inline]
     pub(super) fn is_any_member_full(&self) -> bool {
         self.is_full() || self.links.is_any_full()
+    }
+
+    /// Checks that conditional writes are enabled, and that the members' settings allow them.
+    ///
+    /// # Errors
+    ///
+    /// The reason why they are refused.
+    #[inline]
+    pub(super) fn check_conditional_writes(&self) -> Result<(), &'static str> {
+        if !self.node.has_conditional_writes() {
+            Err(
+                "conditional writes are not enabled; upgrade every member, then run `orrery upgrade`",
+            )
+        } else if !self.settings.node.allows_conditional_writes() {
+            Err(
+                "conditional writes need a --gc-grace of 0 or at least a minute, and four times the sum of twice the request timeout and the clock drift",
+            )
+        } else if self.links.has_other_gc_grace() {
+            Err("conditional writes need the same --gc-grace on every member")
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns whether the data directory was lost, so that nothing more can be acknowledged.

@@ -42,6 +42,8 @@ pub struct Links {
     member_dir: Option<PathBuf>,
     /// Whether a connected peer is above its memory limit. Every write reads this, so it is outside the lock.
     is_any_full: AtomicBool,
+    /// Whether a connected peer has another grace period of tombstones. Every conditional command reads this.
+    has_other_gc_grace: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -67,6 +69,7 @@ struct Connected {
     version: u16,
     status: Status,
     vitals: Option<Vitals>,
+    has_other_gc_grace: bool,
 }
 
 /// The processes that have run as one instance of a peer.
@@ -96,7 +99,14 @@ impl Links {
         let lineage = member_dir.as_deref().map_or_else(Lineage::first, Lineage::record_start);
         let instances = member_dir.as_deref().map(peer_instances::read).unwrap_or_default();
         let inner = Mutex::new(Inner { instances, ..Inner::default() });
-        Self { hello, lineage, inner, member_dir, is_any_full: AtomicBool::new(false) }
+        Self {
+            hello,
+            lineage,
+            inner,
+            member_dir,
+            is_any_full: AtomicBool::new(false),
+            has_other_gc_grace: AtomicBool::new(false),
+        }
     }
 
     /// Returns the starts that led to this process.
@@ -169,7 +179,10 @@ impl Links {
     pub fn connected(&self, peer: NodeId, version: u16, status: Status) {
         self.update(|inner| {
             inner.stopped.remove(&peer);
-            inner.connected.insert(peer, Connected { version, status, vitals: None });
+            inner.connected.insert(
+                peer,
+                Connected { version, status, vitals: None, has_other_gc_grace: false },
+            );
         });
     }
 
@@ -179,10 +192,17 @@ impl Links {
     }
 
     /// Records a new status of a connected peer.
-    pub fn reported(&self, peer: NodeId, status: Status, vitals: Option<Vitals>) {
+    pub fn reported(
+        &self,
+        peer: NodeId,
+        status: Status,
+        vitals: Option<Vitals>,
+        has_other_gc_grace: bool,
+    ) {
         self.update(|inner| {
             if let Some(link) = inner.connected.get_mut(&peer) {
-                (link.status, link.vitals) = (status, vitals);
+                (link.status, link.vitals, link.has_other_gc_grace) =
+                    (status, vitals, has_other_gc_grace);
             }
         });
     }
@@ -192,6 +212,8 @@ impl Links {
         change(&mut inner);
         let is_any_full = inner.connected.values().any(|link| link.status.memory >= Pressure::Full);
         self.is_any_full.store(is_any_full, Relaxed);
+        self.has_other_gc_grace
+            .store(inner.connected.values().any(|link| link.has_other_gc_grace), Relaxed);
     }
 
     /// Records why a dial failed.
@@ -268,6 +290,17 @@ impl Links {
     #[inline]
     pub fn is_any_full(&self) -> bool {
         self.is_any_full.load(Relaxed)
+    }
+
+    /// Returns whether a connected peer has another grace period of tombstones than this node.
+    #[inline]
+    pub fn has_other_gc_grace(&self) -> bool {
+        self.has_other_gc_grace.load(Relaxed)
+    }
+
+    /// Returns the peers to which a link is up.
+    pub fn connected_peers(&self) -> Vec<NodeId> {
+        self.inner.lock().connected.keys().copied().collect()
     }
 
     /// Returns the connected peers under at least this memory pressure.

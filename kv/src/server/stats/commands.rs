@@ -37,6 +37,7 @@ pub enum Outcome {
     NoAuth,
     NoPerm,
     NoProto,
+    NoScript,
     Oom,
     Partial,
     Paused,

@@ -65,6 +65,9 @@ pub struct ServeArgs {
     /// volume cannot make it start empty.
     #[arg(long)]
     pub require_data: bool,
+    /// Let a MULTI block without WATCH name several keys. It is then atomic for each key, but not as a whole.
+    #[arg(long)]
+    pub non_atomic_multi: bool,
     /// Write nothing to disk. The node loses its data when it exits, and rejoins as a new member.
     #[arg(long, conflicts_with_all = ["data", "require_data", "durability", "accept_loss"])]
     pub in_memory: bool,

@@ -95,6 +95,7 @@ impl ServeArgs {
         };
         let mut options = Options::default();
         (options.max_memory, options.require_data) = (self.max_memory, self.require_data);
+        options.non_atomic_multi = self.non_atomic_multi;
         options.http.clone_from(&self.http);
         options.expected = RingSettings {
             replication: self.replication.map(usize::from),

@@ -69,10 +69,17 @@ impl Shard {
                 Err(TooLate)
             };
         }
+        // A result that builds on the record does not count as newer, or the write would be reissued over it.
+        let is_newer = |held: &Version| held.origin() > record.version;
         match self.merge(slot, key, record, env) {
             true => Ok(None),
-            false => Ok(self.store.version(key.as_bytes()).filter(|held| *held > record.version)),
+            false => Ok(self.store.version(key.as_bytes()).filter(is_newer)),
         }
+    }
+
+    /// Returns the record of a key of this slot, whether or not its value has expired.
+    pub(crate) fn record_in(&self, slot: Slot, key: &Key) -> Option<Record> {
+        self.store.get_in(slot, key.as_bytes())
     }
 
     /// Returns the horizon for a read response: the slot's GC horizon if there is no record, and zero otherwise.
@@ -87,7 +94,7 @@ impl Shard {
     ///
     /// A record that loses may be acknowledged too: the winner is in the journal, and no output of this shard leaves
     /// before that is durable.
-    pub(super) fn merge(
+    pub(crate) fn merge(
         &mut self,
         slot: Slot,
         key: &Key,

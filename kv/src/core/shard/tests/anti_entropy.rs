@@ -776,7 +776,7 @@ fn startup_time_is_not_a_pause() {
 }
 
 proptest! {
-    #![proptest_config(crate::core::proptest_config::default_cases())]
+    #![proptest_config(crate::core::tests::default_cases())]
 
     #[test]
     fn digest_requests_are_answered_unless_catching_up(

@@ -16,7 +16,7 @@ use crate::{
     },
     resp::command::RingCommand,
     server::{
-        cluster::{clock_skew, join::evict_if_admitted},
+        cluster::{clock_skew, handshake::WITH_CONDITIONAL_WRITES, join::evict_if_admitted},
         config::settings::NOT_A_MEMBER_YET,
         state::Server,
     },
@@ -56,6 +56,14 @@ pub enum RingError {
     /// A forced eviction names the node that received it.
     #[error("{0} received this command, so it is not lost; connect to a member that will remain")]
     EvictsSelf(NodeId),
+    /// A member may not support conditional writes.
+    #[error(
+        "{0} is not connected, or runs an earlier release; upgrade and start every member first"
+    )]
+    NotUpgraded(NodeId),
+    /// A membership change is in progress.
+    #[error("a membership change is in progress; retry when it has completed")]
+    Changing,
     /// The address to join is this node's own.
     #[error("{member} is {me} itself; give the peer address of another member")]
     JoinsSelf {
@@ -156,6 +164,30 @@ fn check_is_member(server: &Server, ring: &Ring) -> Result<(), RingError> {
             Err(RingError::NotMember { me, other: other.map(str::to_string) })
         }
     }
+}
+
+/// Runs `RING UPGRADE`, which proposes to enable conditional writes.
+///
+/// # Errors
+///
+/// The command was rejected, and nothing was changed.
+pub fn upgrade(server: &Server) -> Result<(), RingError> {
+    let ring = server.node.ring();
+    check_is_member(server, &ring)?;
+    if ring.has_conditional_writes() {
+        return Ok(());
+    }
+    let is_old = |id: &&NodeId| {
+        **id != server.node.id() && server.links.version(**id) < Some(WITH_CONDITIONAL_WRITES)
+    };
+    if let Some(old) = ring.members().keys().find(is_old) {
+        return Err(RingError::NotUpgraded(*old));
+    }
+    if ring.is_joint() {
+        return Err(RingError::Changing);
+    }
+    server.node.enable_conditional_writes();
+    Ok(())
 }
 
 fn leave(server: &Server, ring: &Ring, node: NodeId) -> Result<String, RingError> {
@@ -352,6 +384,7 @@ pub(in crate::server) fn describe(server: &Server, ring: &Ring) -> Value {
         "replication": ring.replication(),
         "max_key": ring.limits().key,
         "max_value": ring.limits().value,
+        "conditional_writes": ring.has_conditional_writes(),
         "node": server.node.id().to_string(),
         "clock_offset_us": clocks.get(&server.node.id()),
         "released": server.node.is_released(),

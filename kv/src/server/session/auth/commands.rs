@@ -51,9 +51,6 @@ impl Session {
     }
 
     pub(in crate::server::session) fn run_access(&mut self, command: AccessCommand<'_>) {
-        if self.reject_in_multi(Command::Accepted).is_none() {
-            return;
-        }
         match command {
             AccessCommand::Auth(None, _) if self.process.security.users().anonymous().is_some() => {
                 self.refuse(&NO_PASSWORD);

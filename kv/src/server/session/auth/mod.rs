@@ -119,13 +119,10 @@ impl Session {
         true
     }
 
-    /// Replies with a denial. As in Redis, a denied EXEC ends its block.
+    /// Replies with a denial.
     fn refuse_denied(&mut self, command: Option<&CommandSpec>, denial: &dyn Display) {
         if command.is_some_and(|command| command.word == CommandId::Exec) {
-            self.multi = None;
-            return self.refuse_next(&format_args!(
-                "EXECABORT Transaction discarded because of: {denial}"
-            ));
+            return self.refuse_exec(denial);
         }
         self.refuse_next(&denial);
     }

@@ -41,6 +41,11 @@ impl Auth {
         self.user.as_deref()
     }
 
+    /// Returns the user, for work that outlives the command.
+    pub(crate) fn shared_user(&self) -> Option<Arc<User>> {
+        self.user.clone()
+    }
+
     #[inline]
     pub fn is_unrestricted(&self) -> bool {
         self.user().is_some_and(User::is_unrestricted)

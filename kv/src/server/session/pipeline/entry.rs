@@ -30,8 +30,16 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    /// Returns the request for a slot's next page, if the command lists all keys and the slot has more.
-    pub(crate) fn next_page(&self, sequence: u32, part: u32, reply: &Reply) -> Option<FollowUp> {
+    /// Returns the request that continues one under its sequence number: a slot's next page, if the command lists all keys
+    /// and the slot has more, or the write that follows a read of a conditional DEL.
+    pub(crate) fn next_request(&self, sequence: u32, part: u32, reply: &Reply) -> Option<FollowUp> {
+        if let (ReplyKind::Del(keys), Reply::Found(Some(record))) = (&self.kind, reply) {
+            let key = keys.get(part.checked_sub(self.count / 2)? as usize)?;
+            return Some(FollowUp::Spread {
+                sequence,
+                record: Box::new((key.clone(), record.clone())),
+            });
+        }
         let (ReplyKind::Keys(_) | ReplyKind::Flush, Reply::Listed(_, Some(from))) =
             (&self.kind, reply)
         else {
@@ -54,7 +62,17 @@ impl Entry {
 
     /// Records the reply to request number `part`. Returns the number of additional bytes held.
     pub(crate) fn record_reply(&mut self, part: usize, reply: Reply) -> usize {
+        // A guarded block that did not run gets the current record.
+        let is_result = !matches!(&self.kind, ReplyKind::Block(block) if block.watched.is_some());
+        self.results.is_written |=
+            self.results.is_conditional && is_result && matches!(reply, Reply::Found(_));
         let value = match reply {
+            // The reads of a conditional DEL follow its deletes, and do not count.
+            Reply::Found(_)
+                if matches!(self.kind, ReplyKind::Del(_)) && part >= self.count as usize / 2 =>
+            {
+                None
+            }
             Reply::Failed(failure) => {
                 self.results.record_failure(failure);
                 return 0;
@@ -84,17 +102,18 @@ impl Entry {
         let length = value.as_ref().map_or(0, |value| value.as_bytes().len());
         self.results.found += u32::from(value.is_some());
         match self.kind {
-            ReplyKind::Get | ReplyKind::Query(_) => {
+            ReplyKind::Get | ReplyKind::Query(_) | ReplyKind::Update(_) | ReplyKind::Encoded(_) => {
                 self.results.value = value;
                 return length;
             }
-            ReplyKind::Mget if !self.results.is_too_large => {
+            ReplyKind::Mget | ReplyKind::Block(_) if !self.results.is_too_large => {
                 let bulk = self.results.bulk();
                 bulk.values[part] = value;
                 bulk.bytes += length;
                 return length;
             }
             ReplyKind::Mget
+            | ReplyKind::Block(_)
             | ReplyKind::Written
             | ReplyKind::Exists
             | ReplyKind::Del(_)
@@ -110,20 +129,21 @@ impl Entry {
     pub(crate) fn drop_results(&mut self) -> usize {
         let held_bytes = self.held_bytes();
         (self.results.bulk, self.results.is_too_large) = (None, true);
-        held_bytes
+        held_bytes - self.held_bytes()
     }
 
     /// Returns the number of bytes held.
     pub(crate) fn held_bytes(&self) -> usize {
+        let value_bytes = self.results.value.as_ref().map_or(0, |value| value.as_bytes().len());
         match &self.kind {
             ReplyKind::Literal(bytes) => bytes.len(),
             ReplyKind::Mget => {
                 let values = self.results.bulk.as_ref().map_or(0, |bulk| bulk.values.len());
                 values * size_of::<Option<Value>>() + self.results.bytes()
             }
-            ReplyKind::Get | ReplyKind::Query(_) => {
-                self.results.value.as_ref().map_or(0, |value| value.as_bytes().len())
-            }
+            ReplyKind::Get | ReplyKind::Query(_) | ReplyKind::Update(_) => value_bytes,
+            ReplyKind::Encoded(bytes) => bytes + value_bytes,
+            ReplyKind::Block(block) => block.bytes + self.results.bytes(),
             ReplyKind::Scan(_) | ReplyKind::Keys(_) | ReplyKind::Flush => self.results.bytes(),
             ReplyKind::Written | ReplyKind::Exists | ReplyKind::Del(_) => 0,
         }
@@ -147,7 +167,12 @@ impl Entry {
             return None;
         }
         let first = self.first.wrapping_add(self.count / 2);
-        Some(FollowUp::Tombstones { first, keys: std::mem::take(keys) })
+        let keys = if self.results.is_conditional { keys.clone() } else { std::mem::take(keys) };
+        Some(if self.results.is_conditional {
+            FollowUp::Repairs { first, keys }
+        } else {
+            FollowUp::Tombstones { first, keys }
+        })
     }
 
     /// Encodes the reply. For MGET, encodes only the array header, and returns the values for the caller to encode.
@@ -172,6 +197,11 @@ impl Entry {
                 reply::error(out, TOO_MANY_KEYS)
             }
             ReplyKind::Flush => {}
+            ReplyKind::Update(update) => update.0.run(&mut results.value, &update.1, out, dialect),
+            ReplyKind::Block(block) => block.encode(results, out, dialect),
+            ReplyKind::Encoded(_) => {
+                results.value.iter().for_each(|value| out.extend_from_slice(value.as_bytes()))
+            }
             ReplyKind::Keys(_) => {
                 let keys = &results.bulk().keys;
                 reply::array(out, keys.len());

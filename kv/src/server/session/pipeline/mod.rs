@@ -1,12 +1,14 @@
 //! Pipeline: the in-flight commands of a connection. Replies are sent in command order, and a connection sees its own
 //! writes in the order in which it sent them.
 
+pub(crate) mod block;
 mod entry;
 pub(crate) mod reply_kind;
 pub(crate) mod results;
 pub(crate) mod unsent;
 
 use std::{
+    cell::LazyCell,
     collections::VecDeque,
     time::{Duration, Instant},
 };
@@ -14,7 +16,7 @@ use std::{
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::entry::Entry;
-pub use self::reply_kind::{Access, FollowUp, ReplyKind};
+pub(crate) use self::reply_kind::{Access, FollowUp, ReplyKind};
 use self::results::{CommandResults, ReplyRemainder, bulk_or_null, size_of_keys};
 use crate::{
     core::{
@@ -50,6 +52,9 @@ pub struct Pipeline {
     /// The key hash and sequence number of each in-flight read, and of each in-flight write.
     reads: VecDeque<(u64, u32)>,
     writes: VecDeque<(u64, u32)>,
+    /// The same for conditional commands, and for exclusive requests.
+    updates: VecDeque<(u64, u32)>,
+    exclusive: VecDeque<(u64, u32)>,
     /// The time limit for each command (CLIENT DEADLINE). With `None`, only the node's own timeout applies.
     pub(crate) deadline: Option<Duration>,
     /// The first sequence number and the deadline of each command that has a deadline.
@@ -79,6 +84,8 @@ impl Pipeline {
             max_reply_bytes,
             reads: VecDeque::new(),
             writes: VecDeque::new(),
+            updates: VecDeque::new(),
+            exclusive: VecDeque::new(),
             deadline: None,
             due: VecDeque::new(),
             deletes: Vec::new(),
@@ -144,6 +151,8 @@ impl Pipeline {
         self.entries.shrink_to(capacity);
         self.reads.shrink_to(capacity);
         self.writes.shrink_to(capacity);
+        self.updates.shrink_to(capacity);
+        self.exclusive.shrink_to(capacity);
     }
 
     /// Returns whether a reply, or part of one, can be sent now.
@@ -157,33 +166,47 @@ impl Pipeline {
     /// A read waits for writes, so that it sees them, and a write waits for reads, so that they do not see it, unless
     /// the node runs the key's requests in arrival order. (To order a write after writes, the caller also checks it as
     /// a read.) Both wait for a DEL that has yet to write its tombstones, and writes wait for commands that list keys.
+    ///
+    /// A conditional command or a script is ordered with any other request only by waiting, and the reverse.
     pub fn must_wait(&self, key: &Key, access: Access, is_in_order: impl Fn() -> bool) -> bool {
-        let (others, lists) = match access {
-            Access::Read => (&self.writes, false),
-            Access::Write => (&self.reads, self.lists > 0),
+        let lists = access != Access::Read && self.lists > 0;
+        let key_hash = LazyCell::new(|| hash(key));
+        let is_match = |(other, _): &(u64, u32)| *other == *key_hash;
+        let is_in = |requests: &VecDeque<(u64, u32)>| requests.iter().any(is_match);
+        let waits_for_plain = match access {
+            Access::Read => is_in(&self.writes) && !is_in_order(),
+            Access::Write => is_in(&self.reads) && !is_in_order(),
+            Access::Update | Access::Exclusive => is_in(&self.reads) || is_in(&self.writes),
         };
-        if others.is_empty() && self.deletes.is_empty() {
-            return lists;
-        }
-        let hash = hash(key);
-        let is_match = |(other, _): &(u64, u32)| *other == hash;
-        lists || self.deletes.iter().any(is_match) || others.iter().any(is_match) && !is_in_order()
+        lists
+            || waits_for_plain
+            || self.deletes.iter().any(is_match)
+            || is_in(&self.exclusive)
+            || access != Access::Update && is_in(&self.updates)
     }
 
     /// Adds a command that waits for `count` requests. Returns the sequence number of the first.
-    pub fn begin(&mut self, kind: ReplyKind, count: usize) -> u32 {
+    pub(crate) fn begin(&mut self, kind: ReplyKind, count: usize) -> u32 {
         let first = self.next;
         let count = u32::try_from(count).expect("commands have a bounded number of arguments");
         match &kind {
             ReplyKind::Literal(bytes) => self.held_bytes += bytes.len(),
             ReplyKind::Del(keys) => self.deletes.extend(keys.iter().map(|key| (hash(key), first))),
             ReplyKind::Mget => self.held_bytes += count as usize * size_of::<Option<Value>>(),
-            ReplyKind::Get | ReplyKind::Query(_) | ReplyKind::Written | ReplyKind::Exists => {}
+            ReplyKind::Encoded(bytes) => self.held_bytes += bytes,
+            ReplyKind::Block(block) => self.held_bytes += block.bytes,
+            ReplyKind::Get
+            | ReplyKind::Query(_)
+            | ReplyKind::Written
+            | ReplyKind::Exists
+            | ReplyKind::Update(_) => {}
             ReplyKind::Scan(_) | ReplyKind::Keys(_) | ReplyKind::Flush => self.lists += 1,
         }
         let mut results = CommandResults::default();
         match &kind {
-            ReplyKind::Mget => results.bulk().values = vec![None; count as usize],
+            ReplyKind::Mget | ReplyKind::Block(_) => {
+                results.bulk().values = vec![None; count as usize]
+            }
             ReplyKind::Scan(_) => results.bulk().slots = vec![(Vec::new(), None); count as usize],
             _ => {}
         }
@@ -194,6 +217,19 @@ impl Pipeline {
         let is_silent = self.is_muted;
         self.entries.push_back(Entry { first, count, pending: count, kind, results, is_silent });
         first
+    }
+
+    /// Like [`Pipeline::begin`], for requests that are conditional commands.
+    pub(crate) fn begin_conditional(&mut self, kind: ReplyKind, count: usize) -> u32 {
+        let first = self.begin(kind, count);
+        self.entries.back_mut().expect("the entry was just added").results.is_conditional = true;
+        first
+    }
+
+    /// Returns whether a request in flight is a conditional command, or an exclusive one.
+    #[inline]
+    pub fn is_update(&self, sequence: u32) -> bool {
+        self.updates.iter().chain(&self.exclusive).any(|(_, other)| *other == sequence)
     }
 
     /// Returns the sequence number of the next request.
@@ -225,10 +261,13 @@ impl Pipeline {
                 // Later commands on the same keys need not wait for the node's replies.
                 let (first, count) = (entry.first, entry.count);
                 let is_other = |(_, of): &(u64, u32)| of.wrapping_sub(first) >= count;
-                let before = self.reads.len() + self.writes.len();
-                self.reads.retain(is_other);
-                self.writes.retain(is_other);
-                self.abandoned += before - self.reads.len() - self.writes.len();
+                for requests in
+                    [&mut self.reads, &mut self.writes, &mut self.updates, &mut self.exclusive]
+                {
+                    self.abandoned += requests.len();
+                    requests.retain(is_other);
+                    self.abandoned -= requests.len();
+                }
                 match ranges.last_mut() {
                     // The ranges are usually adjacent.
                     Some((first, count)) if first.wrapping_add(*count) == entry.first => {
@@ -246,6 +285,8 @@ impl Pipeline {
         match access {
             Access::Read => self.reads.push_back((hash(key), sequence)),
             Access::Write => self.writes.push_back((hash(key), sequence)),
+            Access::Update => self.updates.push_back((hash(key), sequence)),
+            Access::Exclusive => self.exclusive.push_back((hash(key), sequence)),
         }
         self.in_flight += 1;
     }
@@ -264,7 +305,7 @@ impl Pipeline {
         if part >= entry.count || entry.pending == 0 {
             return None;
         }
-        let next = entry.next_page(sequence, part, &reply).filter(|_| !entry.results.is_error());
+        let next = entry.next_request(sequence, part, &reply).filter(|_| !entry.results.is_error());
         entry.pending -= u32::from(next.is_none());
         self.held_bytes += entry.record_reply(part as usize, reply);
         // The keys that FLUSHALL lists are never sent, so they get a higher limit. They still count toward the client
@@ -316,9 +357,12 @@ impl Pipeline {
             self.abandoned = 0;
             self.reads.clear();
             self.writes.clear();
+            self.updates.clear();
+            self.exclusive.clear();
             return;
         }
-        for requests in [&mut self.reads, &mut self.writes] {
+        for requests in [&mut self.reads, &mut self.writes, &mut self.updates, &mut self.exclusive]
+        {
             // Usually the first matches, because replies arrive roughly in request order.
             if let Some(at) = requests.iter().position(|(_, other)| *other == sequence) {
                 requests.swap_remove_front(at);

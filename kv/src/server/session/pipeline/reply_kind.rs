@@ -1,16 +1,20 @@
 //! Reply kinds, and the follow-up requests that a reply can trigger.
 
+use super::block::Block;
 use crate::{
-    core::types::{Key, Slot},
+    core::{
+        record::Record,
+        types::{Key, Limits, Slot},
+    },
     resp::{
-        command::{scan::Scan, value_query::ValueQuery},
+        command::{scan::Scan, statement::KeyOperation, value_query::ValueQuery},
         glob::Pattern,
     },
 };
 
 /// The kind of reply that a command needs.
 #[derive(Debug)]
-pub enum ReplyKind {
+pub(crate) enum ReplyKind {
     /// An already encoded reply.
     Literal(Vec<u8>),
     /// A value or null.
@@ -31,6 +35,12 @@ pub enum ReplyKind {
     Keys(Box<Pattern>),
     /// No reply: a follow-up command deletes the listed keys, and replies.
     Flush,
+    /// The reply of an operation, given the value on which it ran.
+    Update(Box<(KeyOperation, Limits)>),
+    /// The reply to EXEC.
+    Block(Box<Block>),
+    /// The value is the encoded reply of a script, whose arguments take this many bytes.
+    Encoded(usize),
 }
 
 /// The kind of access that a request makes to its key.
@@ -40,6 +50,10 @@ pub enum Access {
     Read,
     /// A write.
     Write,
+    /// A conditional command. The node runs those of one key in order.
+    Update,
+    /// A script or a WATCH, which runs beside no other request of its key.
+    Exclusive,
 }
 
 /// Requests to send as a result of a reply.
@@ -51,6 +65,20 @@ pub enum FollowUp {
         first: u32,
         /// The keys to delete.
         keys: Vec<Key>,
+    },
+    /// The reads with which a conditional DEL at ALL finds the records to bring to every replica.
+    Repairs {
+        /// The first request's sequence number.
+        first: u32,
+        /// The deleted keys.
+        keys: Vec<Key>,
+    },
+    /// The write of such a record.
+    Spread {
+        /// The sequence number, reused from the read.
+        sequence: u32,
+        /// The key, and its record.
+        record: Box<(Key, Record)>,
     },
     /// The next page of a slot's keys.
     Page {

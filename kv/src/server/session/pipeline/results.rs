@@ -27,6 +27,8 @@ pub struct CommandResults {
     pub failure: Option<Failure>,
     /// At least one write succeeded.
     pub is_written: bool,
+    /// The requests are conditional commands.
+    pub is_conditional: bool,
     /// The results exceeded the size limit, and were dropped.
     pub is_too_large: bool,
 }
@@ -84,6 +86,7 @@ impl CommandResults {
             Some((code, _)) if self.is_written && failure.is_definite() => {
                 format!("{PARTIAL} ({code})")
             }
+            _ if self.is_conditional && *failure == Failure::Timeout => CONDITIONAL_TIMEOUT.into(),
             _ => text,
         }
     }
@@ -92,6 +95,9 @@ impl CommandResults {
 /// The error for a command that wrote some keys and failed on others. The code of the failure follows it.
 const PARTIAL: &str =
     "PARTIAL only some keys were written; retry the command, or read the keys to find out which";
+
+/// The error for a conditional command that timed out. Unlike a plain write, it is not safe to repeat.
+const CONDITIONAL_TIMEOUT: &str = "TIMEOUT too few replicas responded in time; the command may have been applied, once at most; read the key before you retry";
 
 /// The error for a reply that would exceed the size limit.
 pub const REPLY_TOO_LARGE: &str = "ERR reply too large; request fewer keys";

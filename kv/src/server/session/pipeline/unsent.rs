@@ -2,7 +2,10 @@
 
 use std::{collections::VecDeque, ops::Range, vec};
 
-use crate::core::types::{Key, Slot, Value};
+use crate::core::{
+    conditional::Command,
+    types::{Key, Slot, Value},
+};
 
 /// Maximum number of commands, and of requests, in flight per session. At the limit, no further command starts. A
 /// command that needs more requests sends them in waves.
@@ -22,6 +25,9 @@ pub(crate) enum Requests {
     Reads(vec::IntoIter<Key>),
     Writes(vec::IntoIter<(Key, Value)>),
     Tombstones(vec::IntoIter<Key>),
+    Updates(vec::IntoIter<Command>),
+    /// Reads at ALL, whose records are then written to every replica.
+    Repairs(vec::IntoIter<Key>),
     /// Key listings of these slots, and how many may be in flight.
     Slots(Range<u16>, usize),
 }
@@ -36,7 +42,10 @@ impl UnsentRequests {
     /// Returns the number of unsent requests.
     pub fn len(&self) -> usize {
         match &self.requests {
-            Requests::Reads(keys) | Requests::Tombstones(keys) => keys.len(),
+            Requests::Reads(keys) | Requests::Tombstones(keys) | Requests::Repairs(keys) => {
+                keys.len()
+            }
+            Requests::Updates(commands) => commands.len(),
             Requests::Writes(pairs) => pairs.len(),
             Requests::Slots(slots, _) => slots.len() + self.pages.len(),
         }
@@ -45,7 +54,10 @@ impl UnsentRequests {
     /// Returns the memory use in bytes, excluding the heap data of keys and values too long to be inline.
     pub fn held_bytes(&self) -> usize {
         match &self.requests {
-            Requests::Reads(keys) | Requests::Tombstones(keys) => keys.len() * size_of::<Key>(),
+            Requests::Reads(keys) | Requests::Tombstones(keys) | Requests::Repairs(keys) => {
+                keys.len() * size_of::<Key>()
+            }
+            Requests::Updates(commands) => commands.len() * size_of::<Command>(),
             Requests::Writes(pairs) => pairs.len() * size_of::<(Key, Value)>(),
             Requests::Slots(..) => self.len() * size_of::<u16>(),
         }

@@ -24,7 +24,7 @@ pub fn default_cases() -> ProptestConfig {
 }
 
 #[cfg(test)]
-mod tests {
+mod persistence {
     use std::path::Path;
 
     use proptest::{

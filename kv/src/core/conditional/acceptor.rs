@@ -1,0 +1,92 @@
+//! The acceptor role: promises ballots and accepts rounds, and has its idle registers emptied.
+
+use std::sync::Arc;
+
+use super::{
+    contents::{BATCH_LIFETIME, Batch},
+    env::RegisterEnv,
+    message::{Ballot, Proposal, Register, RegisterBody},
+    state::{Registers, elapsed},
+};
+use crate::core::{
+    time::Timestamp,
+    types::{NodeId, Slot},
+};
+
+/// Maximum number of registers whose emptying one tick requests.
+const MAX_EMPTIED_PER_TICK: usize = 64;
+
+impl Registers {
+    pub(super) fn on_prepare(
+        &mut self,
+        from: NodeId,
+        slot: Slot,
+        ballot: Ballot,
+        env: &mut impl RegisterEnv,
+    ) {
+        let Some(mut register) = self.admit(from, slot, ballot, env) else { return };
+        register.promised = Some(ballot);
+        let accepted = register.accepted.clone();
+        self.store(slot, register, env);
+        self.send(from, RegisterBody::Promise(slot, ballot, accepted), env);
+    }
+
+    pub(super) fn on_accept(
+        &mut self,
+        from: NodeId,
+        slot: Slot,
+        proposal: Proposal,
+        env: &mut impl RegisterEnv,
+    ) {
+        let round = proposal.0;
+        let Some(register) = self.admit(from, slot, round.ballot, env) else { return };
+        // A late message of an earlier round under the same ballot.
+        if register.accepted.is_some_and(|(accepted, _)| accepted > round) {
+            return;
+        }
+        self.store(slot, Register { promised: Some(round.ballot), accepted: Some(proposal) }, env);
+        self.send(from, RegisterBody::Accepted(slot, round), env);
+    }
+
+    /// Returns a copy of a slot's register, or refuses the ballot if a higher one is promised.
+    fn admit(
+        &self,
+        from: NodeId,
+        slot: Slot,
+        ballot: Ballot,
+        env: &mut impl RegisterEnv,
+    ) -> Option<Register> {
+        let register = self.registers.get(&slot).cloned().unwrap_or_default();
+        let Some(higher) = register.promised.filter(|promised| *promised > ballot) else {
+            return Some(register);
+        };
+        self.send(from, RegisterBody::Refused(slot, higher), env);
+        None
+    }
+
+    /// Replaces a slot's register, and journals it if it has changed.
+    pub(super) fn store(&mut self, slot: Slot, register: Register, env: &mut impl RegisterEnv) {
+        if self.registers.get(&slot) == Some(&register) {
+            return;
+        }
+        env.persist_register(slot, Some(&register));
+        match register.contents().is_some_and(|contents| !contents.is_empty()) {
+            true => self.occupied.insert(slot, env.uptime()),
+            false => self.occupied.remove(&slot),
+        };
+        self.registers.insert(slot, register);
+    }
+
+    /// Submits an empty batch for each register that has kept its contents for a batch's lifetime. Its round completes the
+    /// writes of a proposer that has failed, and drops what is no longer needed.
+    pub(super) fn empty_idle_registers(&mut self, env: &mut impl RegisterEnv) {
+        let idle =
+            self.occupied.iter().filter(|(_, since)| elapsed(**since, env) >= BATCH_LIFETIME);
+        for slot in Vec::from_iter(idle.map(|(slot, _)| *slot).take(knob!(MAX_EMPTIED_PER_TICK))) {
+            self.occupied.insert(slot, env.uptime());
+            let batch =
+                Batch { coordinator: self.process(), id: Timestamp(0), commands: Vec::new() };
+            self.send(self.proposer_of(slot, 0), RegisterBody::Submit(slot, Arc::new(batch)), env);
+        }
+    }
+}

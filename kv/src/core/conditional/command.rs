@@ -1,0 +1,94 @@
+//! Conditional commands, and their replies.
+//!
+//! A reply names the value on which the command ran. Operations are deterministic, so the caller derives any other answer
+//! by applying them to that value again.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::operation::Operation;
+use crate::core::{
+    env::Reply,
+    record::{Record, Version},
+    time::Timestamp,
+    types::{Key, Limits, NodeId, Value},
+};
+
+/// Operations on one key, which take effect together.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Command {
+    /// The key.
+    pub key: Key,
+    /// The operations, in order. One that fails does not stop the others.
+    pub operations: Arc<[Operation]>,
+    /// The kind of reply.
+    pub mode: Mode,
+}
+
+/// The kind of reply to a [`Command`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Mode {
+    /// [`Reply::Found`], with the value before the command and the version after it.
+    Value,
+    /// The same, but the value has no bytes: only its presence and its expiry time matter.
+    Presence,
+    /// The command runs only if the key is still in this state, and then gets [`Reply::Written`]. Otherwise it gets
+    /// [`Reply::Found`] with the current record.
+    Guarded(Snapshot),
+}
+
+/// The state of a key as a read found it: the version of its record, and whether that had a live value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Snapshot(Option<(Version, bool)>);
+
+impl Snapshot {
+    /// Takes the snapshot of a record, or of its absence.
+    pub fn of(record: Option<&Record>) -> Self {
+        Self(record.map(|record| (record.version, record.value.is_some())))
+    }
+}
+
+/// The version in a reply about a key without a record. It is below all others.
+pub const NO_VERSION: Version = Version { timestamp: Timestamp(0), node: NodeId(0) };
+
+impl Command {
+    /// Returns whether the command may run on a record.
+    pub(super) fn admits(&self, current: Option<&Record>) -> bool {
+        !matches!(self.mode, Mode::Guarded(expected) if expected != Snapshot::of(current))
+    }
+
+    /// Runs the command on a record that it admits, and whose value is live or absent. Returns the result, which gets the
+    /// version `next`, if there is one to write; and the reply.
+    pub(super) fn run(
+        &self,
+        current: Option<Record>,
+        next: Version,
+        limits: &Limits,
+    ) -> (Option<Record>, Reply) {
+        let (version, before) =
+            current.map_or((None, None), |record| (Some(record.version), record.value));
+        let mut value = before.clone();
+        for operation in self.operations.iter() {
+            // The caller meets the same error when it applies the operation.
+            let _ = operation.apply(&mut value, limits);
+        }
+        // A record without a live value may be one that has expired by this clock only. A tombstone makes that final.
+        let is_written = value != before || version.is_some() && before.is_none();
+        let version = if is_written { Some(next) } else { version };
+        let found = |value| Reply::Found(version.map(|version| Record { version, value }));
+        let reply = match self.mode {
+            Mode::Value => found(before),
+            Mode::Presence => found(before.map(|value| Value::trusted("").until(value.deadline()))),
+            Mode::Guarded(_) => Reply::Written(version.unwrap_or(NO_VERSION)),
+        };
+        (is_written.then_some(Record { version: next, value }), reply)
+    }
+
+    /// Returns the size of the key, plus the weight of the operations.
+    pub(super) fn weight(&self, limits: &Limits) -> usize {
+        let operations =
+            self.operations.iter().map(|operation| size_of::<u64>() + operation.weight(limits));
+        self.key.as_bytes().len() + operations.sum::<usize>()
+    }
+}

@@ -1,0 +1,190 @@
+//! The contents of a register, and the computation of the next contents from batches of commands.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use serde::{Deserialize, Serialize};
+
+use super::{command::Command, env::RegisterConfig};
+use crate::core::{
+    env::Reply,
+    record::{MAX_STEP, Record, Version},
+    ring::Ring,
+    time::{Micros, Timestamp},
+    types::{Incarnation, Key, Limits, NodeId},
+};
+
+/// A batch is refused once it is this old, so that its replies need not be kept any longer.
+pub(super) const BATCH_LIFETIME: Micros = Micros::from_millis(5_000);
+
+/// Replies beyond this size are not kept in the register. A batch that is submitted again then times out.
+const MAX_KEPT_REPLY_BYTES: usize = 8 * 1024;
+/// The approximate size of a reply or a pending record, without its bytes.
+const ITEM_OVERHEAD_BYTES: usize = 16;
+
+/// One start of a member's process. Its batch ids increase, whatever its clock did before that start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Process {
+    pub node: NodeId,
+    pub incarnation: Incarnation,
+}
+
+/// Commands of one coordinator on keys of one slot. They run together, in order, at most once.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Batch {
+    pub coordinator: Process,
+    /// The coordinator's time when it formed the batch.
+    pub id: Timestamp,
+    /// Empty in a batch that only completes abandoned writes.
+    pub commands: Vec<Command>,
+}
+
+/// The value on which the replicas of a slot agree.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Contents {
+    /// The results that are not known to be on a majority.
+    pub(super) pending: BTreeMap<Key, Record>,
+    /// The id and the replies of each coordinator's last batch. Long replies are left out.
+    pub(super) applied: BTreeMap<Process, (Timestamp, Option<Arc<[Reply]>>)>,
+    /// Batches with ids up to this one are refused.
+    pub(super) floor: Timestamp,
+}
+
+/// The inputs of a round, apart from the batches.
+pub(super) struct Circumstances {
+    /// The proposer's time.
+    pub now: Timestamp,
+    gc_grace: Micros,
+    write_lifetime: Micros,
+    /// The slot's GC horizon at the proposer.
+    horizon: Timestamp,
+    pub limits: Limits,
+}
+
+impl Circumstances {
+    pub fn new(config: &RegisterConfig, ring: &Ring, now: Timestamp, horizon: Timestamp) -> Self {
+        let RegisterConfig { gc_grace, write_lifetime, .. } = *config;
+        Self { now, gc_grace, write_lifetime, horizon, limits: ring.limits() }
+    }
+
+    fn ago(&self, duration: Micros) -> Timestamp {
+        Timestamp::from_micros(self.now.micros().saturating_sub(duration.0))
+    }
+
+    /// Returns the time that lies this many quarters of the grace period back, or zero if tombstones are kept forever.
+    fn grace_ago(&self, quarters: u64) -> Timestamp {
+        match self.gc_grace {
+            Micros(0) => Timestamp(0),
+            grace => self.ago(Micros(grace.0 / 4 * quarters)),
+        }
+    }
+
+    /// Returns whether a result may follow a version that was read at `read_at` or later.
+    ///
+    /// After the last step comes the next timestamp, which passes over any plain write with the same timestamp and a higher
+    /// node id. The read must therefore begin after such a write has ended. The second half of the steps is spread over that
+    /// time, so that a hot key slows down instead of stopping.
+    pub fn may_follow(&self, version: Version, read_at: Timestamp) -> bool {
+        let paced_steps = u64::from(version.step().saturating_sub(MAX_STEP / 2));
+        let min_age = self.write_lifetime.0 * paced_steps / u64::from(MAX_STEP.div_ceil(2));
+        read_at.micros().saturating_sub(version.timestamp.micros()) >= min_age
+    }
+
+    /// Returns the version of the result that follows a record. It is above every GC horizon, and below every plain write
+    /// that is still in flight.
+    pub fn version_after(&self, record: Option<&Record>) -> Version {
+        // The horizon is the later one only after the grace period has been lengthened.
+        let oldest = self.grace_ago(2).max(self.horizon.successor());
+        match record.filter(|record| record.version.timestamp >= oldest) {
+            Some(record) => record.version.next_step(),
+            None => Version::first_step(oldest),
+        }
+    }
+}
+
+impl Contents {
+    /// Returns whether nothing remains to be written or answered.
+    pub fn is_empty(&self) -> bool {
+        self.pending.is_empty() && self.applied.is_empty()
+    }
+
+    /// Returns the approximate size of the pending records, in bytes.
+    pub(super) fn pending_bytes(&self) -> usize {
+        self.pending.iter().map(|(key, record)| ITEM_OVERHEAD_BYTES + record.bytes(key)).sum()
+    }
+
+    /// Returns the approximate size, in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        let replies =
+            self.applied.values().map(|(_, replies)| replies.as_deref().unwrap_or_default());
+        self.pending_bytes()
+            + replies.map(|replies| ITEM_OVERHEAD_BYTES + size_of_replies(replies)).sum::<usize>()
+    }
+
+    /// Drops the replies to batches that can no longer run, and the results that are so old that a purged tombstone may
+    /// have deleted them.
+    pub(super) fn expire(&mut self, at: &Circumstances) {
+        let too_old = at.ago(BATCH_LIFETIME);
+        self.floor = self.floor.max(too_old);
+        self.applied.retain(|_, (id, _)| *id > too_old);
+        self.pending.retain(|_, record| record.version.timestamp >= at.grace_ago(3));
+    }
+
+    /// Runs a batch on the newer of each key's pending record and the one that was read at `read_at` or later. Skips a
+    /// batch that has run before, is too old, or must be submitted again. Returns its replies, if they are known.
+    pub(super) fn run(
+        &mut self,
+        batch: &Batch,
+        (read, read_at): (&BTreeMap<Key, Record>, Timestamp),
+        at: &Circumstances,
+    ) -> Option<Arc<[Reply]>> {
+        match self.applied.get(&batch.coordinator) {
+            Some((id, replies)) if *id == batch.id => return replies.clone(),
+            Some((id, _)) if *id > batch.id => return None,
+            _ if batch.id <= self.floor || batch.commands.is_empty() => return None,
+            _ => {}
+        }
+        let newest = |pending: &BTreeMap<Key, Record>, key: &Key| {
+            let known = pending.get(key).into_iter().chain(read.get(key));
+            known.cloned().reduce(Record::merge).map(|record| record.at(at.now))
+        };
+        let mut records = batch.commands.iter().filter_map(|it| newest(&self.pending, &it.key));
+        if !records.all(|record| at.may_follow(record.version, read_at)) {
+            return None;
+        }
+        let mut changed = BTreeSet::new();
+        let run = |command: &Command| {
+            let (key, current) = (&command.key, newest(&self.pending, &command.key));
+            // A batch leaves one result for each key.
+            let own = current.as_ref().filter(|_| changed.contains(key));
+            let next = own.map_or_else(|| at.version_after(current.as_ref()), |it| it.version);
+            let (result, reply) =
+                command.admits(current.as_ref()).then(|| command.run(current, next, &at.limits))?;
+            if let Some(result) = result {
+                changed.insert(key.clone());
+                self.pending.insert(key.clone(), result);
+            }
+            Some(reply)
+        };
+        let replies: Vec<_> = batch.commands.iter().map(run).collect();
+        // A conflict names the record that the batch leaves, because the ones before it share its version.
+        let conflict = |command: &Command| Reply::Found(newest(&self.pending, &command.key));
+        let replies = replies.into_iter().zip(&batch.commands);
+        let replies: Arc<[Reply]> =
+            replies.map(|(reply, command)| reply.unwrap_or_else(|| conflict(command))).collect();
+        let kept = Some(replies.clone())
+            .filter(|replies| size_of_replies(replies) <= knob!(MAX_KEPT_REPLY_BYTES));
+        self.applied.insert(batch.coordinator, (batch.id, kept));
+        Some(replies)
+    }
+}
+
+fn size_of_replies(replies: &[Reply]) -> usize {
+    let value_bytes = |reply: &Reply| match reply {
+        Reply::Found(Some(Record { value: Some(value), .. })) => value.as_bytes().len(),
+        Reply::Found(_) | Reply::Written(_) | Reply::Listed(..) | Reply::Failed(_) => 0,
+    };
+    replies.iter().map(|reply| ITEM_OVERHEAD_BYTES + value_bytes(reply)).sum()
+}

@@ -1,0 +1,55 @@
+//! The direct path: a slot's only replica runs a command in one step of its shard, without a round.
+
+use super::{command::Command, contents::Circumstances, state::Registers};
+use crate::core::{
+    env::{Env, Reply},
+    shard::Shard,
+    types::Slot,
+};
+
+impl Registers {
+    /// Returns whether this node is the only replica of a slot, and no command or result of that slot is outstanding.
+    pub(crate) fn is_direct(&self, slot: Slot) -> bool {
+        let is_settled = || match self.proposers.get(&slot) {
+            Some(proposer) => proposer.is_at_rest(),
+            None => !self.occupied.contains_key(&slot),
+        };
+        self.ring.has_conditional_writes()
+            && self.ring.owners(slot).are_only(self.config.node)
+            && !self.submissions.contains_key(&slot)
+            && is_settled()
+    }
+
+    /// Runs a command of a slot for which [`Registers::is_direct`] holds. Returns `None` if nothing was applied, and the
+    /// command needs a round.
+    pub(crate) fn run_direct(
+        &self,
+        shard: &mut Shard,
+        slot: Slot,
+        command: &Command,
+        env: &mut impl Env,
+    ) -> Option<Reply> {
+        if shard.epoch() != self.ring.epoch() || shard.check_clock(env).is_err() {
+            return None;
+        }
+        let at = Circumstances::new(&self.config, &self.ring, env.now(), shard.horizon(slot));
+        let current = shard.record_in(slot, &command.key).map(|record| record.at(at.now));
+        // Only another member can have a plain write in flight.
+        let is_alone = self.ring.members().len() == 1;
+        if current
+            .as_ref()
+            .is_some_and(|record| !is_alone && !at.may_follow(record.version, at.now))
+        {
+            return None;
+        }
+        if !command.admits(current.as_ref()) {
+            return Some(Reply::Found(current));
+        }
+        let next = at.version_after(current.as_ref());
+        let (result, reply) = command.run(current, next, &at.limits);
+        if let Some(result) = result {
+            shard.merge(slot, &command.key, &result, env);
+        }
+        Some(reply)
+    }
+}

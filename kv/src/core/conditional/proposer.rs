@@ -1,0 +1,339 @@
+//! The proposer role: prepares a ballot, and then reads, computes, proposes, writes and answers for each batch.
+//!
+//! Only the voting is serial. The reads for the next round and the writes of the last one run meanwhile, so a hot key
+//! completes one round per round trip, for all batches that wait. After any setback the proposer forgets everything, and
+//! the coordinators submit again.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    mem,
+    sync::Arc,
+};
+
+use super::{
+    contents::{Batch, Circumstances, Contents, Process},
+    env::RegisterEnv,
+    message::{Ballot, Proposal, RegisterBody, Round},
+    state::{
+        Answer, Backoff, ChosenRound, Phase, Proposer, Purpose, REQUEST_PREFIX, Registers,
+        ShardRequest, WaitingBatch, Write, elapsed, max_message_bytes,
+    },
+};
+use crate::core::{
+    env::{Reply, Request},
+    quorum::{Level, Tally},
+    record::{Record, Version},
+    time::{Micros, Timestamp},
+    types::{Key, NodeId, RequestId, Slot},
+};
+
+/// An unused ballot is kept for this long, so that neither the next command nor the emptying of the register prepares one.
+const BALLOT_LIFETIME: Micros = Micros::from_millis(10_000);
+
+impl Registers {
+    /// Takes a coordinator's batch, unless it is already in progress.
+    pub(super) fn on_submit(&mut self, slot: Slot, batch: Arc<Batch>, env: &mut impl RegisterEnv) {
+        let mut proposer = self.proposers.remove(&slot).unwrap_or_else(|| self.prepare(slot, env));
+        if !proposer.has(batch.coordinator, batch.id) {
+            if proposer.is_at_rest() {
+                proposer.since = env.uptime();
+            }
+            let unread = batch.commands.iter().map(|command| command.key.clone()).collect();
+            let waiting =
+                WaitingBatch { batch, arrived_at: env.now(), read: BTreeMap::new(), unread };
+            if !matches!(proposer.phase, Phase::Preparing(..)) {
+                self.read_keys(slot, proposer.round.ballot, &waiting, env);
+            }
+            proposer.waiting.insert(waiting.batch.coordinator, waiting);
+        }
+        self.advance(slot, proposer, env);
+    }
+
+    fn prepare(&mut self, slot: Slot, env: &mut impl RegisterEnv) -> Proposer {
+        let epoch = self.ring.epoch();
+        let promised = self.registers.get(&slot).and_then(|register| register.promised);
+        let promised =
+            promised.filter(|ballot| ballot.epoch == epoch).map_or(0, |ballot| ballot.number);
+        self.last_ballot = self.last_ballot.max(promised).saturating_add(1);
+        let ballot = Ballot { epoch, number: self.last_ballot, proposer: self.process() };
+        let proposer = Proposer {
+            round: Round { ballot, number: 0 },
+            phase: Phase::Preparing(Tally::new(self.ring.owners(slot).clone()), None),
+            since: env.uptime(),
+            resend: Backoff::new(&self.config, 0, env),
+            contents: Arc::default(),
+            waiting: BTreeMap::new(),
+            writes: BTreeMap::new(),
+            chosen: VecDeque::new(),
+        };
+        self.request_votes(slot, &proposer, env);
+        proposer
+    }
+
+    /// Sends the current phase's request to the acceptors that have not answered it.
+    fn request_votes(&self, slot: Slot, proposer: &Proposer, env: &mut impl RegisterEnv) {
+        let (votes, body) = match &proposer.phase {
+            Phase::Preparing(votes, _) => {
+                (votes, RegisterBody::Prepare(slot, proposer.round.ballot))
+            }
+            Phase::Accepting(votes, _) => {
+                (votes, RegisterBody::Accept(slot, (proposer.round, proposer.contents.clone())))
+            }
+            Phase::Idle => return,
+        };
+        votes.missing().for_each(|acceptor| self.send(acceptor, body.clone(), env));
+    }
+
+    pub(super) fn on_promise(
+        &mut self,
+        from: NodeId,
+        (slot, ballot): (Slot, Ballot),
+        accepted: Option<Proposal>,
+        env: &mut impl RegisterEnv,
+    ) {
+        let Some(mut proposer) = self.take_proposer(slot, ballot) else { return };
+        if let Phase::Preparing(votes, highest) = &mut proposer.phase {
+            votes.count(from);
+            *highest = highest.take().max(accepted);
+            if votes.meets(Level::Quorum) {
+                proposer.contents =
+                    highest.take().map(|(_, contents)| contents).unwrap_or_default();
+                (proposer.phase, proposer.since) = (Phase::Idle, env.uptime());
+                // Not earlier: a result that is no longer in these contents is on a majority by now.
+                proposer
+                    .waiting
+                    .values()
+                    .for_each(|waiting| self.read_keys(slot, ballot, waiting, env));
+            }
+        }
+        self.advance(slot, proposer, env);
+    }
+
+    pub(super) fn on_accepted(
+        &mut self,
+        from: NodeId,
+        slot: Slot,
+        round: Round,
+        env: &mut impl RegisterEnv,
+    ) {
+        let Some(mut proposer) = self.take_proposer(slot, round.ballot) else { return };
+        if let Phase::Accepting(votes, answers) = &mut proposer.phase
+            && proposer.round == round
+        {
+            votes.count(from);
+            if votes.meets(Level::Quorum) {
+                let answers = mem::take(answers);
+                (proposer.phase, proposer.since) = (Phase::Idle, env.uptime());
+                self.write_results(slot, &mut proposer, answers, env);
+            }
+        }
+        self.advance(slot, proposer, env);
+    }
+
+    /// Gives up a ballot that a higher one has overtaken.
+    pub(super) fn on_refused(&mut self, slot: Slot, promised: Ballot) {
+        if self.proposers.get(&slot).is_some_and(|proposer| proposer.round.ballot < promised) {
+            self.last_ballot = self.last_ballot.max(promised.number);
+            self.proposers.remove(&slot);
+        }
+    }
+
+    /// Handles the end of a read or a write.
+    pub(super) fn on_reply(&mut self, id: RequestId, reply: Reply, env: &mut impl RegisterEnv) {
+        let Some(ShardRequest { slot, ballot, key, purpose }) = self.requests.remove(&id) else {
+            return;
+        };
+        let Some(mut proposer) = self.take_proposer(slot, ballot) else { return };
+        match (purpose, reply) {
+            (Purpose::Read(coordinator, id), Reply::Found(record)) => {
+                let waiting = proposer.waiting.get_mut(&coordinator);
+                if let Some(waiting) = waiting.filter(|waiting| waiting.batch.id == id) {
+                    waiting.unread.remove(&key);
+                    record.into_iter().for_each(|record| waiting.learn(&key, record));
+                }
+            }
+            (Purpose::Write(version), Reply::Written(_)) => proposer.on_written(&key, version),
+            _ => return,
+        }
+        proposer.since = env.uptime();
+        self.advance(slot, proposer, env);
+    }
+
+    /// Forgets the proposers that are stuck or unused, and repeats the requests of the others.
+    pub(super) fn retry_proposals(&mut self, env: &mut impl RegisterEnv) {
+        let timeout = self.config.request_timeout;
+        self.proposers.retain(|_, proposer| {
+            elapsed(proposer.since, env)
+                < if proposer.is_at_rest() { BALLOT_LIFETIME } else { timeout }
+        });
+        let voting =
+            self.proposers.iter_mut().filter(|(_, proposer)| proposer.phase != Phase::Idle);
+        let due =
+            voting.filter_map(|(slot, proposer)| proposer.resend.is_due(env).then_some(*slot));
+        for slot in Vec::from_iter(due) {
+            self.request_votes(slot, &self.proposers[&slot], env);
+        }
+    }
+
+    fn take_proposer(&mut self, slot: Slot, ballot: Ballot) -> Option<Proposer> {
+        self.proposers.get(&slot).filter(|proposer| proposer.round.ballot == ballot)?;
+        self.proposers.remove(&slot)
+    }
+
+    /// Answers the rounds whose results are written, starts the next round if one is due, and puts the proposer back.
+    fn advance(&mut self, slot: Slot, mut proposer: Proposer, env: &mut impl RegisterEnv) {
+        while let Some(round) = proposer.chosen.pop_front_if(|round| round.unwritten.is_empty()) {
+            for (coordinator, id, replies) in round.answers {
+                self.send(
+                    coordinator.node,
+                    RegisterBody::Answer(slot, coordinator, id, replies),
+                    env,
+                );
+            }
+        }
+        let is_due = proposer.waiting.values().any(|waiting| waiting.unread.is_empty());
+        // A register that is full waits for its writes.
+        let has_room =
+            proposer.chosen.is_empty() || proposer.contents.pending_bytes() < max_message_bytes();
+        if proposer.phase == Phase::Idle && is_due && has_room {
+            // The clock decides what has expired, and which batches are too old.
+            if env.check_clock().is_err() {
+                return;
+            }
+            let at = Circumstances::new(&self.config, &self.ring, env.now(), env.horizon(slot));
+            let answers = proposer.compute(&at);
+            proposer.phase = Phase::Accepting(Tally::new(self.ring.owners(slot).clone()), answers);
+            proposer.resend = Backoff::new(&self.config, proposer.contents.bytes(), env);
+            self.request_votes(slot, &proposer, env);
+        }
+        self.proposers.insert(slot, proposer);
+    }
+
+    fn read_keys(
+        &mut self,
+        slot: Slot,
+        ballot: Ballot,
+        waiting: &WaitingBatch,
+        env: &mut impl RegisterEnv,
+    ) {
+        let purpose = Purpose::Read(waiting.batch.coordinator, waiting.batch.id);
+        for key in &waiting.unread {
+            let read = Request::Get { key: key.clone(), level: Level::Quorum, at_least: None };
+            self.request((slot, ballot), purpose, read, env);
+        }
+    }
+
+    /// Writes the results of a chosen round, including those that it has taken over from an earlier proposer.
+    fn write_results(
+        &mut self,
+        slot: Slot,
+        proposer: &mut Proposer,
+        answers: Vec<Answer>,
+        env: &mut impl RegisterEnv,
+    ) {
+        let mut unwritten = BTreeMap::new();
+        for (key, record) in &proposer.contents.pending {
+            let version = record.version;
+            if proposer.writes.get(key).is_none_or(|write| write.version != version) {
+                proposer.writes.insert(key.clone(), Write { version, is_done: false });
+                let write = Request::Restore {
+                    key: key.clone(),
+                    record: record.clone(),
+                    level: Level::Quorum,
+                };
+                self.request((slot, proposer.round.ballot), Purpose::Write(version), write, env);
+            }
+            if !proposer.writes[key].is_done {
+                unwritten.insert(key.clone(), version);
+            }
+        }
+        proposer.chosen.push_back(ChosenRound { unwritten, answers });
+    }
+
+    fn request(
+        &mut self,
+        (slot, ballot): (Slot, Ballot),
+        purpose: Purpose,
+        request: Request,
+        env: &mut impl RegisterEnv,
+    ) {
+        self.last_request = self.last_request.wrapping_add(1);
+        let id = RequestId(u64::from(REQUEST_PREFIX) << u32::BITS | u64::from(self.last_request));
+        let key = request.key().clone();
+        self.requests.insert(id, ShardRequest { slot, ballot, key, purpose });
+        env.request(id, slot, request);
+    }
+}
+
+impl Proposer {
+    /// Returns whether this batch of a coordinator, or a later one, is in progress.
+    fn has(&self, coordinator: Process, id: Timestamp) -> bool {
+        let proposed = match &self.phase {
+            Phase::Accepting(_, answers) => &answers[..],
+            Phase::Preparing(..) | Phase::Idle => &[],
+        };
+        let mut answers = self.chosen.iter().flat_map(|round| &round.answers).chain(proposed);
+        self.waiting.get(&coordinator).is_some_and(|waiting| waiting.batch.id >= id)
+            || answers.any(|answer| answer.0 == coordinator && answer.1 >= id)
+    }
+
+    /// Returns whether every batch is answered, and every result of the last round is on a majority.
+    pub(super) fn is_at_rest(&self) -> bool {
+        self.phase == Phase::Idle && self.waiting.is_empty() && self.chosen.is_empty()
+    }
+
+    fn on_written(&mut self, key: &Key, version: Version) {
+        if let Some(write) = self.writes.get_mut(key) {
+            write.is_done |= write.version == version;
+        }
+        for round in &mut self.chosen {
+            if round.unwritten.get(key).is_some_and(|needed| *needed <= version) {
+                round.unwritten.remove(key);
+            }
+        }
+    }
+
+    /// Computes the next round from the batches whose reads have ended, as far as the register has room.
+    fn compute(&mut self, at: &Circumstances) -> Vec<Answer> {
+        let mut contents = Contents::clone(&self.contents);
+        contents.expire(at);
+        let is_written = |key: &Key, record: &mut Record| {
+            self.writes.get(key) == Some(&Write { version: record.version, is_done: true })
+        };
+        for (key, record) in contents.pending.extract_if(.., is_written) {
+            // A read that began before the write ended may have missed it.
+            self.waiting.values_mut().for_each(|waiting| waiting.learn(&key, record.clone()));
+        }
+        self.writes.retain(|key, _| contents.pending.contains_key(key));
+        // The oldest first, so that no coordinator starves while the register is full.
+        let ready = self.waiting.values().filter(|waiting| waiting.unread.is_empty());
+        let mut ready: Vec<_> = ready.map(|it| (it.batch.id, it.batch.coordinator)).collect();
+        ready.sort_unstable();
+        let mut answers = Vec::new();
+        for (id, coordinator) in ready {
+            if contents.pending_bytes() < max_message_bytes()
+                && let Some(WaitingBatch { batch, arrived_at, read, .. }) =
+                    self.waiting.remove(&coordinator)
+            {
+                answers.extend(
+                    contents
+                        .run(&batch, (&read, arrived_at), at)
+                        .map(|replies| (coordinator, id, replies)),
+                );
+            }
+        }
+        self.contents = Arc::new(contents);
+        self.round.number += 1;
+        answers
+    }
+}
+
+impl WaitingBatch {
+    /// Takes note of a record, if the batch names its key.
+    fn learn(&mut self, key: &Key, record: Record) {
+        if self.batch.commands.iter().any(|command| command.key == *key) {
+            let newest = self.read.remove(key).into_iter().fold(record, Record::merge);
+            self.read.insert(key.clone(), newest);
+        }
+    }
+}

@@ -1,0 +1,250 @@
+//! The state of the register machine.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
+
+use super::{
+    command::Command,
+    contents::{Batch, Contents, Process},
+    env::{RegisterConfig, RegisterEnv},
+    message::{Ballot, Proposal, Register, RegisterBody, RegisterMessage, Round},
+};
+use crate::core::{
+    env::Reply,
+    quorum::Tally,
+    record::{Record, Version},
+    ring::Ring,
+    time::{Micros, Timestamp},
+    types::{Epoch, Key, NodeId, RequestId, Slot},
+};
+
+/// Approximate limit on the bytes of keys and values in a batch, in a register, and in a page of registers.
+const MAX_MESSAGE_BYTES: usize = 512 * 1024;
+/// The assumed throughput of a shared link.
+const BYTES_PER_MICRO: u64 = 10;
+/// The approximate size of a register without contents in the journal, in bytes.
+const EMPTY_REGISTER_BYTES: usize = 48;
+/// The high half of the ids of this machine's requests. Clients must use other ids.
+pub(super) const REQUEST_PREFIX: u32 = 0xCA5C_A5CA;
+
+/// The state machine of conditional commands. It is their coordinator for this node's clients, and an acceptor and
+/// possibly the proposer of each slot that this node replicates.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Registers {
+    pub(super) config: RegisterConfig,
+    pub(super) ring: Arc<Ring>,
+    pub(super) silent: Arc<BTreeSet<NodeId>>,
+    pub(super) is_tick_armed: bool,
+    /// The coordinator's commands, by slot.
+    pub(super) submissions: BTreeMap<Slot, Submission>,
+    pub(super) in_flight: usize,
+    /// The uptime at which each proposer last answered a batch.
+    pub(super) answered_at: BTreeMap<NodeId, Micros>,
+    pub(super) last_batch_id: Timestamp,
+    /// The acceptor's registers, each made at first use.
+    pub(super) registers: BTreeMap<Slot, Register>,
+    /// The registers with contents, each with the uptime of its last change.
+    pub(super) occupied: BTreeMap<Slot, Micros>,
+    pub(super) proposers: BTreeMap<Slot, Proposer>,
+    /// The highest ballot number that this node has used or been refused for.
+    pub(super) last_ballot: u64,
+    /// The proposers' requests to the shards.
+    pub(super) requests: BTreeMap<RequestId, ShardRequest>,
+    pub(super) last_request: u32,
+    /// For each old member, the slot at which the pull from it continues. A member is removed after its last page. `None`
+    /// while nothing has to be pulled.
+    pub(super) pulls: Option<BTreeMap<NodeId, Slot>>,
+}
+
+/// A coordinator's batch in flight for a slot, and the commands that wait for the next one.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Submission {
+    pub(super) batch: Arc<Batch>,
+    /// The request of each command in the batch.
+    pub(super) requests: Vec<RequestId>,
+    /// The uptime at which the batch was formed.
+    pub(super) since: Micros,
+    /// The number of replicas that have had their turn to propose it, and the uptime at which the current turn began.
+    pub(super) turn: (usize, Micros),
+    pub(super) resend: Backoff,
+    /// Each with the uptime at which it arrived.
+    pub(super) queued: VecDeque<(RequestId, Command, Micros)>,
+}
+
+/// Exponential backoff for an unanswered message. Without it, resends would overload a node that is merely slow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Backoff {
+    due: Micros,
+    delay: Micros,
+}
+
+impl Backoff {
+    /// Starts the backoff of a message of this size that is sent now.
+    pub(super) fn new(config: &RegisterConfig, bytes: usize, env: &impl RegisterEnv) -> Self {
+        let delay = Micros(config.tick_every.0 + bytes as u64 / BYTES_PER_MICRO);
+        Self { due: Micros(env.uptime().0 + delay.0), delay }
+    }
+
+    /// Returns whether to send the message again now.
+    pub(super) fn is_due(&mut self, env: &impl RegisterEnv) -> bool {
+        let is_due = env.uptime() >= self.due;
+        if is_due {
+            self.delay.0 = self.delay.0.saturating_mul(2);
+            self.due = Micros(env.uptime().0.saturating_add(self.delay.0));
+        }
+        is_due
+    }
+}
+
+/// The proposer of a slot, from its prepare until it loses its ballot.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Proposer {
+    /// The round in progress, or else the last one.
+    pub(super) round: Round,
+    pub(super) phase: Phase,
+    /// The uptime of the last progress.
+    pub(super) since: Micros,
+    /// The resending of the current phase's request.
+    pub(super) resend: Backoff,
+    /// The contents of `round`.
+    pub(super) contents: Arc<Contents>,
+    /// The batches that no round includes yet.
+    pub(super) waiting: BTreeMap<Process, WaitingBatch>,
+    /// The write of each pending record that a round has chosen.
+    pub(super) writes: BTreeMap<Key, Write>,
+    /// The replies of chosen rounds that wait for writes, oldest first.
+    pub(super) chosen: VecDeque<ChosenRound>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Phase {
+    /// Collecting promises, and the highest proposal among them.
+    Preparing(Tally, Option<Proposal>),
+    /// The ballot is held, and no round is in progress.
+    Idle,
+    /// Collecting votes for a round with these replies.
+    Accepting(Tally, Vec<Answer>),
+}
+
+/// The coordinator, the id and the replies of a batch.
+pub(super) type Answer = (Process, Timestamp, Arc<[Reply]>);
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct WaitingBatch {
+    pub(super) batch: Arc<Batch>,
+    /// The time at which the batch arrived. Its reads begin no earlier.
+    pub(super) arrived_at: Timestamp,
+    /// The newest known record of each key.
+    pub(super) read: BTreeMap<Key, Record>,
+    /// The keys whose reads have not ended.
+    pub(super) unread: BTreeSet<Key>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Write {
+    pub(super) version: Version,
+    /// Whether a majority has stored it.
+    pub(super) is_done: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct ChosenRound {
+    /// The round's pending records that no majority is known to have.
+    pub(super) unwritten: BTreeMap<Key, Version>,
+    pub(super) answers: Vec<Answer>,
+}
+
+/// A proposer's request to a shard.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct ShardRequest {
+    pub(super) slot: Slot,
+    /// The ballot under which it was made. The reply counts only under the same.
+    pub(super) ballot: Ballot,
+    pub(super) key: Key,
+    pub(super) purpose: Purpose,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Purpose {
+    /// A read for the batch with this coordinator and id.
+    Read(Process, Timestamp),
+    Write(Version),
+}
+
+impl Registers {
+    /// Creates the machine from the journaled registers. Call [`Registers::start`] next.
+    pub fn new(
+        config: RegisterConfig,
+        ring: Arc<Ring>,
+        registers: BTreeMap<Slot, Register>,
+    ) -> Self {
+        let is_occupied =
+            |register: &Register| register.contents().is_some_and(|it| !it.is_empty());
+        let occupied = registers.iter().filter(|(_, register)| is_occupied(register));
+        Self {
+            config,
+            ring,
+            silent: Arc::default(),
+            is_tick_armed: false,
+            submissions: BTreeMap::new(),
+            in_flight: 0,
+            answered_at: BTreeMap::new(),
+            last_batch_id: Timestamp(0),
+            occupied: occupied.map(|(slot, _)| (*slot, Micros(0))).collect(),
+            registers,
+            proposers: BTreeMap::new(),
+            last_ballot: 0,
+            requests: BTreeMap::new(),
+            last_request: 0,
+            pulls: None,
+        }
+    }
+
+    /// Returns the epoch of the machine's ring.
+    pub fn epoch(&self) -> Epoch {
+        self.ring.epoch()
+    }
+
+    /// Returns this node's register for a slot.
+    pub fn register(&self, slot: Slot) -> Option<&Register> {
+        self.registers.get(&slot)
+    }
+
+    /// Returns the approximate size of the registers in the journal, in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        let contents = self.occupied.keys().filter_map(|slot| self.registers.get(slot)?.contents());
+        self.registers.len() * EMPTY_REGISTER_BYTES + contents.map(Contents::bytes).sum::<usize>()
+    }
+
+    /// Returns whether a request to a shard comes from this machine.
+    #[inline]
+    pub fn is_own(request: RequestId) -> bool {
+        request.0 >> u32::BITS == u64::from(REQUEST_PREFIX)
+    }
+
+    pub(super) fn process(&self) -> Process {
+        Process { node: self.config.node, incarnation: self.config.incarnation }
+    }
+
+    /// Returns whether this node is an old or a new replica of a slot.
+    pub(super) fn owns(&self, slot: Slot) -> bool {
+        self.ring.has_conditional_writes()
+            && slot.0 < self.ring.size()
+            && self.ring.owners(slot).position(self.config.node).is_some()
+    }
+
+    pub(super) fn send(&self, to: NodeId, body: RegisterBody, env: &mut impl RegisterEnv) {
+        env.send_register(to, RegisterMessage { epoch: self.ring.epoch(), body });
+    }
+}
+
+pub(super) fn max_message_bytes() -> usize {
+    knob!(MAX_MESSAGE_BYTES)
+}
+
+/// Returns the time that has passed since an uptime.
+pub(super) fn elapsed(since: Micros, env: &impl RegisterEnv) -> Micros {
+    Micros(env.uptime().0.saturating_sub(since.0))
+}

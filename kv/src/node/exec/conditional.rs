@@ -1,0 +1,230 @@
+//! The node's part of conditional commands: runs the register machine, and connects it to the shards.
+//!
+//! The register machine's lock is taken before a shard's, never after.
+
+use std::{collections::VecDeque, mem, sync::atomic::Ordering::Relaxed};
+
+use super::{
+    env::{ShardTag, StepEnv},
+    step::StepOutputs,
+};
+use crate::{
+    core::{
+        conditional::{Command, Register, RegisterEnv, RegisterInput, RegisterMessage, Registers},
+        env::{Clients as _, Clock, Counter, Failure, Journal as _, Reply, Request},
+        time::{ClockError, Micros, Timestamp},
+        types::{Epoch, NodeId, RequestId, Slot},
+    },
+    node::{
+        io::{
+            outbox::{Batch, Outbox},
+            ports::{Alarm, Ports},
+        },
+        pause::{detector::Times, era::Era},
+        state::Node,
+        sync::locks::Lock as _,
+    },
+};
+
+/// The index under which the register machine reports to the topology. No shard has it.
+const REGISTERS: u16 = u16::MAX;
+
+/// Marks a step of the register machine.
+struct RegisterTag;
+
+/// The environment of one step of the register machine.
+struct RegisterStep<'a, 'b, P: Ports> {
+    node: &'a Node<P>,
+    /// Its outputs wait for the machine's journal entries.
+    held: &'a mut StepEnv<'b, P, RegisterTag>,
+    /// The outputs that depend on no register. Under load some register is always waiting for an fsync, so holding them
+    /// would add one to every phase. `None` until this incarnation is durable.
+    early: Option<&'a mut Outbox>,
+    inputs: VecDeque<RegisterInput>,
+    clock: Option<Result<(), ClockError>>,
+}
+
+impl<P: Ports> Node<P> {
+    /// Returns whether this node has adopted a ring with conditional writes. Takes no lock.
+    #[inline]
+    pub fn has_conditional_writes(&self) -> bool {
+        self.has_conditional_writes.load(Relaxed)
+    }
+
+    /// Adds a conditional command to a batch. It is not ordered with the batch's plain requests.
+    #[doc(hidden)]
+    pub fn command(&self, batch: &mut Batch, id: RequestId, command: Command) {
+        batch.registers.push(RegisterInput::Command(id, command));
+    }
+
+    /// Runs and empties the inputs of the register machine. The commands among them belong to `era`.
+    pub(super) fn run_registers(
+        &self,
+        inputs: &mut Vec<RegisterInput>,
+        era: Era,
+        times: Times,
+        outputs: &mut StepOutputs<'_>,
+    ) {
+        if inputs.iter().any(|input| matches!(input, RegisterInput::Command(..))) {
+            self.run_direct(inputs, era, times, outputs);
+        }
+        if !inputs.is_empty() {
+            self.step_registers(times, outputs, |_, env| env.inputs.extend(inputs.drain(..)), era);
+        }
+    }
+
+    /// Starts the register machine.
+    pub(super) fn start_registers(&self, times: Times, outputs: &mut StepOutputs<'_>) {
+        self.step_registers(times, outputs, |registers, env| registers.start(env), self.era());
+    }
+
+    /// Calls `begin` under the register machine's lock, and then feeds it until it has no more input for itself.
+    fn step_registers(
+        &self,
+        times: Times,
+        outputs: &mut StepOutputs<'_>,
+        begin: impl FnOnce(&mut Registers, &mut RegisterStep<'_, '_, P>),
+        era: Era,
+    ) {
+        let mut outbox = Outbox::default();
+        let early = Some(&mut outbox).filter(|_| self.ports.durable() >= self.barrier.opened);
+        self.step(RegisterTag, times, &self.registers, outputs, |registers, held| {
+            let mut env =
+                RegisterStep { node: self, held, early, inputs: VecDeque::new(), clock: None };
+            begin(registers, &mut env);
+            while let Some(input) = env.inputs.pop_front() {
+                match input {
+                    RegisterInput::Command(id, _)
+                        if !self.pauses.admits(era, registers.epoch()) =>
+                    {
+                        self.ports.note(Counter::RefusedAfterPause);
+                        env.answer(id, Reply::Failed(Failure::Paused));
+                    }
+                    input => registers.handle(input, &mut env),
+                }
+            }
+        });
+        outputs.immediate.append(outbox);
+    }
+
+    /// Runs and removes the commands that need no round.
+    fn run_direct(
+        &self,
+        inputs: &mut Vec<RegisterInput>,
+        era: Era,
+        times: Times,
+        outputs: &mut StepOutputs<'_>,
+    ) {
+        let registers = &self.registers.lock().machine;
+        // Once a shard has declined a command, no later one may overtake it.
+        let mut has_declined = false;
+        inputs.retain(|input| {
+            let RegisterInput::Command(id, command) = input else { return true };
+            let (slot, index) = self.locate(&command.key);
+            if has_declined || !registers.is_direct(slot) {
+                return true;
+            }
+            let name = ShardTag(u16::try_from(index).expect("at most 2^16 shards"));
+            self.step(name, times, &self.shards[index], outputs, |shard, env| {
+                let is_admitted = self.pauses.admits(era, shard.epoch());
+                match is_admitted.then(|| registers.run_direct(shard, slot, command, env)).flatten()
+                {
+                    Some(reply) => env.reply(*id, reply),
+                    None => has_declined = true,
+                }
+            });
+            has_declined
+        });
+    }
+
+    /// Delivers the register machine's inputs and requests, and then those that they cause. On a node without peers or a
+    /// journal, all queued batches run here, so this is a loop rather than a recursion.
+    pub(super) fn deliver_to_registers(
+        &self,
+        inputs: Vec<RegisterInput>,
+        requests: Vec<(RequestId, Request)>,
+    ) {
+        let (mut batch, mut outbox, mut next) =
+            (self.batch(), Outbox::default(), (inputs, requests));
+        while !next.0.is_empty() || !next.1.is_empty() {
+            batch.registers = next.0;
+            next.1.into_iter().for_each(|(id, request)| self.request(&mut batch, id, request));
+            self.run(&mut batch, &mut outbox);
+            let events = outbox.internal.as_mut();
+            next = events
+                .map(|it| (mem::take(&mut it.registers), mem::take(&mut it.requests)))
+                .unwrap_or_default();
+            outbox.internal.take_if(|events| events.is_empty());
+            self.flush(&mut outbox);
+        }
+    }
+}
+
+impl<P: Ports> RegisterStep<'_, '_, P> {
+    fn early(&mut self) -> &mut Outbox {
+        self.early.as_deref_mut().unwrap_or(self.held.outbox)
+    }
+}
+
+impl<P: Ports> Clock for RegisterStep<'_, '_, P> {
+    fn now(&self) -> Timestamp {
+        self.held.now
+    }
+
+    fn uptime(&self) -> Micros {
+        self.held.uptime
+    }
+}
+
+impl<P: Ports> RegisterEnv for RegisterStep<'_, '_, P> {
+    fn check_clock(&mut self) -> Result<(), ClockError> {
+        *self
+            .clock
+            .get_or_insert_with(|| self.node.inspect(0, |shard| shard.check_clock(self.held)))
+    }
+
+    fn horizon(&self, slot: Slot) -> Timestamp {
+        self.node.inspect(self.node.shard_of(slot), |shard| shard.horizon(slot))
+    }
+
+    fn set_tick(&mut self, after: Micros) {
+        self.node.ports.set_timer(Alarm::REGISTERS, after);
+    }
+
+    fn send_register(&mut self, to: NodeId, message: RegisterMessage) {
+        match (to == self.node.id, message.waits_for_journal()) {
+            (true, true) => {
+                self.held.outbox.internal().registers.push(RegisterInput::Message(to, message))
+            }
+            (true, false) => self.inputs.push_back(RegisterInput::Message(to, message)),
+            (false, true) => self.held.outbox.messages.push((to, message.encode())),
+            (false, false) => self.early().messages.push((to, message.encode())),
+        }
+    }
+
+    fn persist_register(&mut self, slot: Slot, register: Option<&Register>) {
+        self.held.persist(Register::to_entry(slot, register));
+    }
+
+    fn request(&mut self, id: RequestId, _: Slot, request: Request) {
+        self.early().internal().requests.push((id, request));
+    }
+
+    fn answer(&mut self, id: RequestId, reply: Reply) {
+        self.early().replies.push((id, reply));
+    }
+
+    fn registers_synced(&mut self, epoch: Epoch) {
+        self.held.outbox.internal().synced.push((REGISTERS, epoch));
+    }
+}
+
+/// Sheds load while the disk is stalled: commands fail with BUSY, and peer messages are dropped.
+pub(super) fn shed_load(inputs: &mut Vec<RegisterInput>, outbox: &mut Outbox) {
+    inputs.retain(|input| {
+        if let RegisterInput::Command(id, _) = input {
+            outbox.replies.push((*id, Reply::Failed(Failure::Busy)));
+        }
+        !matches!(input, RegisterInput::Command(..) | RegisterInput::Message(..))
+    });
+}

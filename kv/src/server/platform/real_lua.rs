@@ -1,0 +1,224 @@
+//! The Lua interpreter. Each run gets a fresh one, so that no script can leave anything behind for another user's.
+//! `sandbox.lua` removes what a script must not reach, and bounds the work of the functions written in C.
+
+use std::{
+    cell::RefCell,
+    thread,
+    time::{Duration, Instant},
+};
+
+use mlua::{
+    Function, HookTriggers, Lua, LuaOptions, LuaString, StdLib, Table, Value, Variadic, VmState,
+    chunk::ChunkMode,
+};
+use sha1::{Digest as _, Sha1};
+use tokio::sync::oneshot;
+
+use crate::resp::codec::{
+    args::OwnedArgs,
+    reply::{self, Dialect},
+    reply_parser::RespValue,
+};
+
+const TIME_LIMIT: Duration = Duration::from_secs(1);
+const MEMORY_LIMIT_MIB: usize = 16;
+/// The number of instructions between two checks of the time limit.
+const INSTRUCTIONS_PER_CHECK: u32 = 100;
+const MAX_REPLY_MIB: usize = 4;
+const MAX_REPLY_DEPTH: usize = 32;
+/// Lua allows 200 nested calls of C functions, and some have large frames.
+const STACK_BYTES: usize = 16 << 20;
+
+/// Runs work on a thread of its own. Returns `None` if the thread cannot be started.
+pub async fn on_script_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    let (done, result) = oneshot::channel();
+    thread::Builder::new()
+        .name("script".into())
+        .stack_size(STACK_BYTES)
+        .spawn(|| done.send(work()).is_ok())
+        .ok()?;
+    result.await.ok()
+}
+
+/// Checks the syntax of a script.
+///
+/// # Errors
+///
+/// The text of the error reply.
+pub fn compile_script(source: &[u8]) -> Result<(), String> {
+    interpreter().and_then(|lua| compile(&lua, source).map(drop)).map_err(|error| describe(&error))
+}
+
+/// Runs a script with its key and arguments, and returns the encoded reply. `call` runs its commands.
+///
+/// # Errors
+///
+/// The text of the error reply, if the script did not return.
+pub(in crate::server) fn run_script(
+    source: &[u8],
+    (key, args): (Option<&[u8]>, &OwnedArgs),
+    dialect: Dialect,
+    call: &mut dyn FnMut(&OwnedArgs) -> RespValue,
+) -> Result<Vec<u8>, String> {
+    let (deadline, call) = (Instant::now() + TIME_LIMIT, RefCell::new(call));
+    let check_time = move || {
+        if Instant::now() < deadline { Ok(()) } else { Err(mlua::Error::runtime("time limit")) }
+    };
+    let run = |lua: Lua| {
+        let script = compile(&lua, source)?;
+        let triggers = HookTriggers::new().every_nth_instruction(INSTRUCTIONS_PER_CHECK);
+        lua.set_hook(triggers, move |_, _| check_time().map(|()| VmState::Continue))?;
+        lua.globals().set("KEYS", strings(&lua, key.into_iter())?)?;
+        lua.globals().set("ARGV", strings(&lua, args.args().from(0))?)?;
+        let (has_returned, result): (bool, Value) = lua.scope(|scope| {
+            let call = scope.create_function(|lua, words: Variadic<LuaString>| {
+                // The words may all be one large string.
+                if words.iter().map(|word| word.as_bytes().len()).sum::<usize>()
+                    > MEMORY_LIMIT_MIB << 20
+                {
+                    return Err(mlua::Error::runtime(OUT_OF_MEMORY));
+                }
+                let args = OwnedArgs::new(words.iter().map(LuaString::as_bytes));
+                to_lua(lua, call.borrow_mut()(&args))
+            })?;
+            let sha1 = lua.create_function(|_, text: LuaString| {
+                Ok(data_encoding::HEXLOWER.encode(&Sha1::digest(text.as_bytes())))
+            })?;
+            let check_time = lua.create_function(move |_, ()| check_time())?;
+            lua.load(include_str!("sandbox.lua"))
+                .set_name("=sandbox")
+                .call((script, call, sha1, check_time))
+        })?;
+        let mut out = Vec::new();
+        match has_returned {
+            true => encode(&result, &mut out, dialect, 0).map(|()| out),
+            false => Err(mlua::Error::runtime(
+                lua.coerce_string(result)?.map(|text| text.to_string_lossy()).unwrap_or_default(),
+            )),
+        }
+    };
+    interpreter().and_then(run).map_err(|error| match check_time() {
+        Ok(()) => describe(&error),
+        Err(_) => format!(
+            "ERR script exceeded its time limit of {} s; nothing was written",
+            TIME_LIMIT.as_secs()
+        ),
+    })
+}
+
+/// Lua's text for a failed allocation.
+const OUT_OF_MEMORY: &str = "not enough memory";
+
+fn interpreter() -> mlua::Result<Lua> {
+    let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::default())?;
+    lua.set_memory_limit(MEMORY_LIMIT_MIB << 20)?;
+    Ok(lua)
+}
+
+/// Compiles source text. Lua does not verify bytecode, so that is refused.
+fn compile(lua: &Lua, source: &[u8]) -> mlua::Result<Function> {
+    lua.load(source).set_name("@user_script").set_mode(ChunkMode::Text).into_function()
+}
+
+fn strings<'a>(lua: &Lua, words: impl Iterator<Item = &'a [u8]>) -> mlua::Result<Table> {
+    let table = lua.create_table()?;
+    words.into_iter().try_for_each(|word| table.raw_push(lua.create_string(word)?))?;
+    Ok(table)
+}
+
+fn describe(error: &mlua::Error) -> String {
+    /// A script can raise a text of any length.
+    const MAX_ERROR_BYTES: usize = 1_024;
+    let mut text = match error {
+        mlua::Error::SyntaxError { message, .. } => {
+            format!("ERR Error compiling script (new function): {message}")
+        }
+        mlua::Error::CallbackError { cause, .. } => describe(cause),
+        error if error.to_string().contains(OUT_OF_MEMORY) => {
+            format!(
+                "ERR script exceeded its memory limit of {MEMORY_LIMIT_MIB} MiB; nothing was written"
+            )
+        }
+        mlua::Error::RuntimeError(message) => message.clone(),
+        other => format!("ERR {other}"),
+    };
+    text.truncate(text.floor_char_boundary(MAX_ERROR_BYTES));
+    text
+}
+
+/// Converts a command's reply as Redis does.
+fn to_lua(lua: &Lua, reply: RespValue) -> mlua::Result<Value> {
+    Ok(match reply {
+        RespValue::Text(text) => Value::Table(lua.create_table_from([("ok", text)])?),
+        RespValue::Error(text) => Value::Table(lua.create_table_from([("err", text)])?),
+        RespValue::Bytes(bytes) => Value::String(lua.create_string(bytes)?),
+        RespValue::Number(number) => Value::Number(number as f64),
+        RespValue::Nothing => Value::Boolean(false),
+        RespValue::All(items) => {
+            let table = lua.create_table()?;
+            items.into_iter().try_for_each(|item| table.raw_push(to_lua(lua, item)?))?;
+            Value::Table(table)
+        }
+    })
+}
+
+/// Encodes a script's result as Redis does. Runs no metamethod.
+fn encode(value: &Value, out: &mut Vec<u8>, dialect: Dialect, depth: usize) -> mlua::Result<()> {
+    match value {
+        Value::Integer(number) => reply::signed(out, *number),
+        Value::Number(number) => reply::signed(out, *number as i64),
+        Value::String(text) => reply::bulk(out, &text.as_bytes()),
+        Value::Boolean(true) => reply::integer(out, 1),
+        Value::Table(table) if depth < MAX_REPLY_DEPTH => {
+            encode_table(table, out, dialect, depth + 1)?
+        }
+        Value::Table(_) => return Err(reply_limit(&format!("{MAX_REPLY_DEPTH} levels"))),
+        _ => reply::null(out, dialect),
+    }
+    match out.len() > MAX_REPLY_MIB << 20 {
+        true => Err(reply_limit(&format!("{MAX_REPLY_MIB} MiB"))),
+        false => Ok(()),
+    }
+}
+
+/// Encodes a table: as the type that one of its fields names, or else as an array.
+fn encode_table(
+    table: &Table,
+    out: &mut Vec<u8>,
+    dialect: Dialect,
+    depth: usize,
+) -> mlua::Result<()> {
+    let line = |out: &mut Vec<u8>, kind: char, text: &str| match (kind, dialect) {
+        (',' | '(', Dialect::Resp2) => reply::bulk(out, text.as_bytes()),
+        _ => out.extend(format!("{kind}{}\r\n", text.replace(['\r', '\n'], " ")).bytes()),
+    };
+    for field in ["err", "ok", "double", "big_number", "map", "set"] {
+        match (field, table.raw_get(field)?) {
+            ("err", Value::String(text)) => line(out, '-', &text.to_string_lossy()),
+            ("ok", Value::String(text)) => line(out, '+', &text.to_string_lossy()),
+            ("double", Value::Integer(number)) => line(out, ',', &number.to_string()),
+            ("double", Value::Number(number)) => line(out, ',', &number.to_string().to_lowercase()),
+            ("big_number", Value::String(text)) => line(out, '(', &text.to_string_lossy()),
+            ("map" | "set", Value::Table(items)) => {
+                let header = if field == "map" { reply::map } else { reply::set };
+                header(out, items.pairs::<Value, Value>().count(), dialect);
+                items.for_each(|key: Value, value: Value| {
+                    encode(&key, out, dialect, depth)?;
+                    if field == "map" { encode(&value, out, dialect, depth) } else { Ok(()) }
+                })?;
+            }
+            _ => continue,
+        }
+        return Ok(());
+    }
+    reply::array(out, table.sequence_values::<Value>().count());
+    table.sequence_values().try_for_each(|item| encode(&item?, out, dialect, depth))
+}
+
+fn reply_limit(limit: &str) -> mlua::Error {
+    mlua::Error::runtime(format!(
+        "ERR script exceeded the reply limit of {limit}; nothing was written"
+    ))
+}

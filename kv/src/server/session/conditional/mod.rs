@@ -1,0 +1,193 @@
+//! Conditional commands, transactions and scripts: the commands that [`Command`] cannot represent, or that need the
+//! register machine.
+
+mod script_commands;
+mod script_runner;
+pub(super) mod transaction;
+
+use std::fmt::Display;
+
+use super::{
+    Session,
+    admission::Admission,
+    pipeline::{Access, ReplyKind, unsent::Requests},
+    write_guard,
+};
+use crate::{
+    core::{
+        conditional::{Command as KeyCommand, Mode, Operation},
+        quorum::Level,
+        types::Key,
+    },
+    node::{Ports as _, io::delivery::SessionRequest},
+    resp::{
+        codec::args::Args,
+        command::{
+            Command, is_conditional_option,
+            statement::{Statement, StatementError},
+        },
+        error::{CommandError, excerpt},
+        table::spec::{CommandId, CommandSpec},
+    },
+    server::admin::{health::LOADING, ring},
+};
+
+/// The reason why a command does not run now.
+enum NotStarted {
+    /// It must wait for earlier commands.
+    MustWait,
+    /// It is rejected with this error.
+    Refused(String),
+}
+
+impl<E: Display> From<E> for NotStarted {
+    fn from(error: E) -> Self {
+        Self::Refused(error.to_string())
+    }
+}
+
+type Started = Result<(), NotStarted>;
+
+fn wait_if(must_wait: bool) -> Started {
+    if must_wait { Err(NotStarted::MustWait) } else { Ok(()) }
+}
+
+impl Session {
+    /// Returns whether this module runs a command, whose arguments satisfy its arity.
+    #[inline]
+    pub(super) fn is_conditional(&self, spec: &CommandSpec, args: Args<'_>) -> bool {
+        match spec.word {
+            CommandId::Multi | CommandId::Discard | CommandId::Quit | CommandId::Reset => false,
+            CommandId::Exec | CommandId::Watch => true,
+            _ if self.multi.is_some() || spec.is_extension() => true,
+            CommandId::Set => args.from(3).any(is_conditional_option),
+            CommandId::Del => {
+                spec.name == "del"
+                    && self.write_level.is_majority()
+                    && self
+                        .handle
+                        .as_ref()
+                        .is_some_and(|handle| handle.server.check_conditional_writes().is_ok())
+            }
+            _ => false,
+        }
+    }
+
+    /// Runs or rejects such a command. Returns false if it must wait.
+    pub(super) fn start_conditional(&mut self, spec: &'static CommandSpec, args: Args<'_>) -> bool {
+        let reply_mode = self.reply_mode;
+        self.apply_reply_mode();
+        match self.run_conditional(spec, args) {
+            Ok(()) => {}
+            Err(NotStarted::Refused(error)) => self.refuse(&error),
+            Err(NotStarted::MustWait) => {
+                self.reply_mode = reply_mode;
+                return false;
+            }
+        }
+        true
+    }
+
+    fn run_conditional(&mut self, spec: &'static CommandSpec, args: Args<'_>) -> Started {
+        let is_upgrade = spec.word == CommandId::RingCancel && self.multi.is_none();
+        if self.admission == Admission::Operator && !is_upgrade {
+            self.refuse_connection();
+            return Ok(());
+        }
+        if spec.word == CommandId::Exec {
+            return self.exec();
+        }
+        let server = &self.handle.as_ref().ok_or(LOADING)?.server;
+        if is_upgrade {
+            ring::upgrade(server).map_err(|error| format!("ERR {error}"))?;
+            self.ok();
+            return Ok(());
+        }
+        server.check_conditional_writes().map_err(|reason| match spec.is_extension() {
+            // Clients fall back to other commands when they see this text.
+            true => CommandError::Refused(excerpt(args.get(0)), reason).to_string(),
+            false => format!("ERR {reason}; nothing was done"),
+        })?;
+        match spec.word {
+            CommandId::Watch => self.watch(args),
+            _ if self.multi.is_some() => self.queue(spec, args),
+            CommandId::Del => self.delete_exactly(args),
+            _ if spec.group == "scripting" => self.script_command(spec, args),
+            _ => self.update(spec, args),
+        }
+    }
+
+    fn parse_statement(
+        &self,
+        spec: &CommandSpec,
+        args: Args<'_>,
+    ) -> Result<Statement, StatementError> {
+        let handle = self.handle.as_ref().expect("admission requires a serving node");
+        Statement::parse(spec, args, &handle.limits, &|| handle.server.node.ports().now())
+    }
+
+    /// Checks that every replica has memory for the values that a statement may write.
+    fn check_memory(&self, statement: &Statement) -> Result<(), write_guard::OutOfMemory> {
+        let growing = statement.operations().iter().filter(|part| part.operation.may_grow());
+        self.handle.as_ref().map_or(Ok(()), |handle| {
+            write_guard::check_values(&handle.server, growing.map(|part| &part.key))
+        })
+    }
+
+    fn waits_for(&self, key: &Key, access: Access) -> bool {
+        self.pipeline.must_wait(key, access, || false)
+    }
+
+    /// Runs a command on one key.
+    fn update(&mut self, spec: &CommandSpec, args: Args<'_>) -> Started {
+        let statement = self.parse_statement(spec, args)?;
+        self.check_memory(&statement)?;
+        let Statement::Single(part) = statement else {
+            return Err(StatementError::NotAllowed(spec.name).into());
+        };
+        wait_if(self.waits_for(&part.key, Access::Update))?;
+        let command = KeyCommand {
+            key: part.key.clone(),
+            operations: [part.operation.clone()].into(),
+            mode: part.mode(),
+        };
+        let sequence =
+            self.pipeline.begin_conditional(ReplyKind::Update(Box::new((part, self.limits()))), 1);
+        self.send_update(sequence, command);
+        Ok(())
+    }
+
+    /// Runs DEL as one conditional command for each key. At ALL, it then brings each key's record to every replica.
+    fn delete_exactly(&mut self, args: Args<'_>) -> Started {
+        let Command::Del(mut keys) = Command::parse(args, &self.limits())? else {
+            unreachable!("the command is DEL")
+        };
+        wait_if(keys.iter().any(|key| self.waits_for(key, Access::Update)))?;
+        keys.sort_unstable();
+        keys.dedup();
+        self.pipeline.idle_delete_error = None;
+        let first = match self.write_level {
+            Level::All => {
+                self.pipeline.begin_conditional(ReplyKind::Del(keys.clone()), 2 * keys.len())
+            }
+            _ => self.pipeline.begin_conditional(ReplyKind::Exists, keys.len()),
+        };
+        let operations = [Operation::Delete].into();
+        let delete = |key| KeyCommand {
+            key,
+            operations: std::sync::Arc::clone(&operations),
+            mode: Mode::Presence,
+        };
+        let commands: Vec<_> = keys.into_iter().map(delete).collect();
+        self.send_requests(commands.len(), first, Requests::Updates(commands.into_iter()));
+        Ok(())
+    }
+
+    /// Adds a conditional command to the batch.
+    pub(super) fn send_update(&mut self, sequence: u32, command: KeyCommand) {
+        self.track(sequence, &command.key, Access::Update);
+        let handle = self.handle.as_mut().expect("admission requires a serving node");
+        let id = SessionRequest { session: handle.session, sequence }.id();
+        handle.server.node.command(&mut handle.batch, id, command);
+    }
+}

@@ -1,0 +1,156 @@
+//! EVAL, EVALSHA and SCRIPT: parses them, and hands their work to a task.
+
+use std::{sync::Arc, time::Instant};
+
+use super::{Started, script_runner, wait_if};
+use crate::{
+    core::{
+        conditional::NO_VERSION,
+        types::{Key, RequestId},
+    },
+    node::io::delivery::SessionRequest,
+    resp::{
+        codec::{
+            args::{Args, OwnedArgs},
+            reply,
+        },
+        error::{CommandError, integer},
+        table::spec::CommandSpec,
+    },
+    server::{
+        platform::compile_script,
+        session::{
+            Session,
+            pipeline::{Access, ReplyKind},
+        },
+        state::{
+            Server,
+            scripts::{MAX_SCRIPT_BYTES, ScriptCall, ScriptId},
+        },
+    },
+};
+
+const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
+
+fn source_of(text: &[u8]) -> Result<Arc<[u8]>, String> {
+    match text.len() > MAX_SCRIPT_BYTES {
+        true => {
+            Err(format!("ERR the script has {} bytes, the limit is {MAX_SCRIPT_BYTES}", text.len()))
+        }
+        false => Ok(text.into()),
+    }
+}
+
+impl Session {
+    pub(super) fn script_command(&mut self, spec: &CommandSpec, args: Args<'_>) -> Started {
+        let server = self.server().expect("admission requires a serving node");
+        if spec.script_key_access().is_some() {
+            return self.eval(server, spec, args);
+        }
+        // An earlier command may still add to the cache.
+        wait_if(!self.pipeline.is_empty())?;
+        match spec.own_name() {
+            "load" => {
+                let source = source_of(args.get(2))?;
+                let request = self.begin_script(None, source.len());
+                // A pipelined EVALSHA must find the script.
+                self.is_exclusive = true;
+                server.spawn(load(server.clone(), request, source));
+            }
+            "exists" => self.reply_with(|out, _| {
+                reply::array(out, args.len() - 2);
+                let is_cached =
+                    |hex| ScriptId::parse(hex).and_then(|id| server.scripts.get(id)).is_some();
+                args.from(2).for_each(|hex| reply::integer(out, is_cached(hex).into()));
+            }),
+            _ => {
+                let is_mode = |word: &[u8]| {
+                    word.eq_ignore_ascii_case(b"SYNC") || word.eq_ignore_ascii_case(b"ASYNC")
+                };
+                if args.len() > 3 || !args.from(2).all(is_mode) {
+                    return Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".into());
+                }
+                server.scripts.flush(&server.node, &server.links.connected_peers());
+                self.ok();
+            }
+        }
+        Ok(())
+    }
+
+    fn eval(&mut self, server: Arc<Server>, spec: &CommandSpec, args: Args<'_>) -> Started {
+        let key = match integer(args.get(2))? {
+            ..0 => return Err("ERR Number of keys can't be negative".into()),
+            count if count.cast_unsigned() > args.len() as u64 - 3 => {
+                return Err("ERR Number of keys can't be greater than number of args".into());
+            }
+            0 => None,
+            1 => Some(Key::new(args.get(3), &self.limits()).map_err(CommandError::from)?),
+            _ => return Err("ERR a script may declare one key at most; nothing was done".into()),
+        };
+        wait_if(key.as_ref().is_some_and(|key| self.waits_for(key, Access::Exclusive)))?;
+        let id = match spec.name.starts_with("evalsha") {
+            true => ScriptId::parse(args.get(1)).ok_or(NO_SCRIPT)?,
+            false => server.scripts.insert(&source_of(args.get(1))?),
+        };
+        let (cached, args) =
+            (server.scripts.get(id), OwnedArgs::new(args.from(3 + usize::from(key.is_some()))));
+        // A connection fetches one script at a time.
+        self.is_exclusive |= cached.is_none();
+        let request = self.begin_script(
+            key.as_ref(),
+            args.bytes() + cached.as_ref().map_or(0, |source| source.len()),
+        );
+        let era = self.handle.as_ref().expect("admission requires a serving node").era;
+        let user = self.auth.shared_user().expect("only a user may run a script");
+        let (dialect, is_read_only, received) =
+            (self.dialect, spec.flags.contains(&"readonly"), Instant::now());
+        server.clone().spawn(async move {
+            let source = match cached {
+                Some(source) => Some(source),
+                None => {
+                    server.scripts.fetch(&server.node, &server.links.connected_peers(), id).await
+                }
+            };
+            let Some(source) = source else {
+                return script_runner::answer(&server, request, Err(NO_SCRIPT.into()), NO_VERSION);
+            };
+            let call = ScriptCall {
+                request: (request, era),
+                source,
+                args,
+                user,
+                dialect,
+                is_read_only,
+                received,
+            };
+            script_runner::submit(&server, key, call).await;
+        });
+        Ok(())
+    }
+
+    /// Adds a command whose encoded reply a task will supply, and which holds `bytes` until then.
+    fn begin_script(&mut self, key: Option<&Key>, bytes: usize) -> RequestId {
+        let sequence = self.pipeline.begin_conditional(ReplyKind::Encoded(bytes), 1);
+        match key {
+            Some(key) => self.track(sequence, key, Access::Exclusive),
+            None => self.pipeline.sent_keyless(),
+        }
+        SessionRequest {
+            session: self.handle.as_ref().expect("admission requires a serving node").session,
+            sequence,
+        }
+        .id()
+    }
+}
+
+/// Caches a script that compiles.
+async fn load(server: Arc<Server>, request: RequestId, source: Arc<[u8]>) {
+    let compiled =
+        script_runner::on_thread(&server, move || compile_script(&source).map(|()| source)).await;
+    let encoded = compiled.flatten().map(|source| {
+        let mut out = Vec::new();
+        reply::bulk(&mut out, server.scripts.insert(&source).hex().as_bytes());
+        out
+    });
+    script_runner::answer(&server, request, encoded, NO_VERSION);
+}

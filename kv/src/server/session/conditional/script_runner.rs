@@ -1,0 +1,234 @@
+//! The execution of scripts, by optimistic concurrency control. One task for each key reads it, runs all the scripts that
+//! wait for it, and commits their result if the key has not changed. Otherwise it runs them again.
+//!
+//! A conflict comes with the current record. The loser thus skips the read that the winner needs next, and coordinators
+//! take turns on a hot key.
+
+use std::{collections::btree_map::Entry, future::poll_fn, sync::Arc, time::Instant};
+
+use crate::{
+    core::{
+        conditional::{Command, Condition, Mode, NO_VERSION, Operation, Snapshot, Ttl},
+        env::{Failure, Reply, Request},
+        quorum::Level,
+        record::{Record, Version},
+        types::{Key, Limits, RequestId, Value},
+    },
+    node::{Batch, Ports as _, io::delivery::SessionRequest},
+    resp::{
+        codec::{
+            args::{Args, OwnedArgs},
+            reply::{self, Dialect},
+            reply_parser::RespValue,
+        },
+        command::statement::{Statement, Values},
+        table::{Lookup, spec::CommandSpec},
+    },
+    server::{
+        platform::{on_script_thread, run_script},
+        session::{node_handle::NodeHandle, write_guard},
+        state::{Server, scripts::ScriptCall},
+    },
+};
+
+/// Maximum number of scripts that are committed together.
+const MAX_GROUP: usize = 64;
+/// A script fails once it has waited for its key for this many request timeouts.
+const PATIENCE_TIMEOUTS: u32 = 5;
+/// Maximum size of the reply to one command of a script, in bytes.
+const MAX_CALL_REPLY_BYTES: usize = 4 * 1024 * 1024;
+
+const CONTENDED: &str =
+    "UNAVAILABLE other writes kept changing the key; nothing was written; retry";
+const NO_THREAD: &str =
+    "BUSY failed to start a thread for the script; nothing was done; retry later";
+
+/// An encoded reply, or the text of an error.
+type Outcome = Result<Vec<u8>, String>;
+
+/// Delivers a reply to its session, as the value of a record with the key's latest version.
+pub(super) fn answer(server: &Server, request: RequestId, outcome: Outcome, version: Version) {
+    let encoded = outcome.unwrap_or_else(|error| {
+        let mut out = Vec::new();
+        reply::error(&mut out, &error);
+        out
+    });
+    let reply = Reply::Found(Some(Record { version, value: Some(Value::trusted(&encoded)) }));
+    server.node.ports().sessions().answer(vec![(request, reply)]);
+}
+
+/// Runs work on a script thread, as soon as one is free.
+pub(super) async fn on_thread<T: Send + 'static>(
+    server: &Server,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, String> {
+    let _permit = server.scripts.threads.acquire().await;
+    on_script_thread(work).await.ok_or_else(|| NO_THREAD.into())
+}
+
+/// Runs a script, or leaves it to the task that works on its key.
+pub(super) async fn submit(server: &Arc<Server>, key: Option<Key>, call: ScriptCall) {
+    let Some(key) = key else {
+        let (request, owner) = (call.request.0, server.clone());
+        let outcome = on_thread(server, move || run(&owner, &call, None, &mut Values::new())).await;
+        return answer(server, request, outcome.flatten(), NO_VERSION);
+    };
+    match server.scripts.waiting.lock().entry(key.clone()) {
+        Entry::Occupied(mut waiting) => return waiting.get_mut().push_back(call),
+        Entry::Vacant(waiting) => waiting.insert([call].into()),
+    };
+    loop {
+        let group: Vec<ScriptCall> = {
+            let mut all = server.scripts.waiting.lock();
+            match all.get_mut(&key).filter(|waiting| !waiting.is_empty()) {
+                Some(waiting) => waiting.drain(..waiting.len().min(MAX_GROUP)).collect(),
+                None => return drop(all.remove(&key)),
+            }
+        };
+        run_group(NodeHandle::open(server.clone()), &key, group).await;
+    }
+}
+
+/// Runs scripts on a key until their result is committed, and answers each of them.
+async fn run_group(mut handle: NodeHandle, key: &Key, mut calls: Vec<ScriptCall>) {
+    let server = handle.server.clone();
+    let fail = |calls: Vec<ScriptCall>, failure| {
+        let replies = calls.iter().map(|call| (call.request.0, Reply::Failed(failure)));
+        server.node.ports().sessions().answer(replies.collect());
+    };
+    fail(calls.extract_if(.., |call| call.request.1 != handle.era).collect(), Failure::Paused);
+    let read = Request::Get { key: key.clone(), level: Level::Quorum, at_least: None };
+    let mut reply =
+        match request(&mut handle, |batch, id| server.node.request(batch, id, read)).await {
+            Reply::Failed(Failure::Timeout) => Reply::Failed(Failure::Unavailable),
+            other => other,
+        };
+    let patience = server.settings.node.request_timeout.duration() * PATIENCE_TIMEOUTS;
+    while let Reply::Found(record) = reply {
+        for late in calls.extract_if(.., |call| Instant::now() > call.received + patience) {
+            answer(&server, late.request.0, Err(CONTENDED.into()), NO_VERSION);
+        }
+        let before = record.as_ref().and_then(|record| record.value.clone());
+        let (outcomes, after) = run_all(&server, key, &mut calls, before.clone()).await;
+        // A value that has expired by this node's clock only needs the tombstone that a command leaves.
+        let is_unchanged = after == before && (record.is_none() || before.is_some());
+        reply = if is_unchanged || calls.is_empty() {
+            Reply::Written(record.map_or(NO_VERSION, |record| record.version))
+        } else {
+            let operation = after.map_or(Operation::Delete, |value| {
+                let ttl = value.deadline().map_or(Ttl::Never, Ttl::At);
+                Operation::Set(value.into(), ttl, Condition::Always)
+            });
+            let mode = Mode::Guarded(Snapshot::of(record.as_ref()));
+            let command = Command { key: key.clone(), operations: [operation].into(), mode };
+            request(&mut handle, |batch, id| server.node.command(batch, id, command)).await
+        };
+        if let Reply::Written(version) = reply {
+            return calls
+                .iter()
+                .zip(outcomes)
+                .for_each(|(call, outcome)| answer(&server, call.request.0, outcome, version));
+        }
+    }
+    fail(calls, if let Reply::Failed(failure) = reply { failure } else { Failure::Timeout });
+}
+
+/// Sends one request to the node, and waits for its reply.
+async fn request(handle: &mut NodeHandle, add: impl FnOnce(&mut Batch, RequestId)) -> Reply {
+    add(&mut handle.batch, SessionRequest { session: handle.session, sequence: 0 }.id());
+    handle.server.node.run_and_flush(&mut handle.batch);
+    let mut replies = Vec::new();
+    loop {
+        poll_fn(|cx| handle.replies.poll_take(cx, &mut replies)).await;
+        if let Some((_, reply)) = replies.pop() {
+            return reply;
+        }
+    }
+}
+
+/// Runs scripts one after another on a value. Returns their outcomes, and the value that they leave.
+///
+/// The scripts that do not get their turn within a request timeout go back to the queue, so that slow ones commit too.
+async fn run_all(
+    server: &Arc<Server>,
+    key: &Key,
+    calls: &mut Vec<ScriptCall>,
+    value: Option<Value>,
+) -> (Vec<Outcome>, Option<Value>) {
+    let shared = Arc::new(std::mem::take(calls));
+    let (owner, own_key, all, first) = (server.clone(), key.clone(), shared.clone(), value.clone());
+    let work = move || {
+        let until = Instant::now() + owner.settings.node.request_timeout.duration();
+        let mut values: Values = first.map(|value| (own_key.clone(), value)).into_iter().collect();
+        let due =
+            all.iter().enumerate().take_while(|(index, _)| *index == 0 || Instant::now() < until);
+        let outcomes: Vec<_> =
+            due.map(|(_, call)| run(&owner, call, Some(&own_key), &mut values)).collect();
+        (outcomes, values.into_values().next())
+    };
+    let (outcomes, value) = on_thread(server, work)
+        .await
+        .unwrap_or_else(|error| (vec![Err(error); shared.len()], value));
+    *calls = Arc::into_inner(shared).expect("the work has ended, and dropped what it held");
+    if let Some(waiting) = server.scripts.waiting.lock().get_mut(key) {
+        calls.drain(outcomes.len()..).rev().for_each(|call| waiting.push_front(call));
+    }
+    (outcomes, value)
+}
+
+/// Runs a script. One that does not return leaves the values as they were.
+fn run(server: &Server, call: &ScriptCall, key: Option<&Key>, values: &mut Values) -> Outcome {
+    // As in Redis, time stands still during a script.
+    let (limits, now, mut changed) =
+        (server.node.ring().limits(), server.node.ports().now(), values.clone());
+    let mut command = |args: &OwnedArgs| {
+        let parse = |spec, args| {
+            Statement::parse(spec, args, &limits, &|| now).map_err(|error| error.to_string())
+        };
+        let statement = check_command(call, args.args()).and_then(|spec| parse(spec, args.args()));
+        statement
+            .and_then(|it| run_statement(server, &it, key, &limits, &mut changed))
+            .unwrap_or_else(RespValue::Error)
+    };
+    let encoded =
+        run_script(&call.source, (key.map(Key::as_bytes), &call.args), call.dialect, &mut command)?;
+    *values = changed;
+    Ok(encoded)
+}
+
+/// Looks up a command of a script, and checks that the call may run it.
+fn check_command(call: &ScriptCall, args: Args<'_>) -> Result<&'static CommandSpec, String> {
+    let Lookup::Entry(spec) = CommandSpec::lookup(args.get(0), args.from(1)) else {
+        return Err("ERR Unknown Redis command called from script".into());
+    };
+    if !spec.takes_count(args.len()) {
+        return Err("ERR Wrong number of args calling Redis command from script".into());
+    }
+    if spec.flags.contains(&"noscript") {
+        return Err("ERR This Redis command is not allowed from script".into());
+    }
+    call.user.check(spec, args).map_err(|denial| denial.to_string())?;
+    match call.is_read_only && spec.flags.contains(&"write") {
+        true => Err("ERR Write commands are not allowed from read-only scripts.".into()),
+        false => Ok(spec),
+    }
+}
+
+fn run_statement(
+    server: &Server,
+    statement: &Statement,
+    key: Option<&Key>,
+    limits: &Limits,
+    values: &mut Values,
+) -> Result<RespValue, String> {
+    if statement.operations().iter().any(|part| Some(&part.key) != key) {
+        return Err("ERR a script may access only the key that it declares".into());
+    }
+    let growing =
+        key.filter(|_| statement.operations().iter().any(|part| part.operation.may_grow()));
+    write_guard::check_values(server, growing).map_err(|full| full.to_string())?;
+    let mut out = Vec::new();
+    let fits = statement.run(values, limits, (&mut out, MAX_CALL_REPLY_BYTES), Dialect::Resp2);
+    let parsed = RespValue::read(&out).ok().flatten().filter(|_| fits);
+    parsed.map(|(reply, _)| reply).ok_or_else(|| "ERR reply too large".into())
+}

@@ -1,0 +1,61 @@
+//! The reply to EXEC, computed from the values on which the block ran.
+
+use super::results::CommandResults;
+use crate::{
+    core::types::{Key, Limits, Value},
+    resp::{
+        codec::reply::{self, Dialect},
+        command::statement::{Statement, Values},
+    },
+};
+
+const TOO_LARGE: &str = "ERR reply too large; the transaction may have been applied";
+
+/// A MULTI block in flight.
+#[derive(Debug)]
+pub struct Block {
+    pub(crate) statements: Vec<Statement>,
+    /// The key of each request.
+    pub keys: Vec<Key>,
+    /// The value that WATCH found, if there was a WATCH.
+    pub watched: Option<Option<Value>>,
+    pub limits: Limits,
+    pub max_reply_bytes: usize,
+    /// The memory use in bytes.
+    pub bytes: usize,
+}
+
+impl Block {
+    /// Encodes the reply to a block whose watched key has changed.
+    pub fn encode_conflict(out: &mut Vec<u8>, dialect: Dialect) {
+        match dialect {
+            Dialect::Resp2 => out.extend_from_slice(b"*-1\r\n"),
+            Dialect::Resp3 => reply::null(out, dialect),
+        }
+    }
+
+    /// Encodes the reply, given that no request failed.
+    pub fn encode(self, mut results: CommandResults, out: &mut Vec<u8>, dialect: Dialect) {
+        let found = match self.watched {
+            Some(_) if !results.is_written => return Self::encode_conflict(out, dialect),
+            Some(value) => vec![value],
+            None if results.is_too_large => return reply::error(out, TOO_LARGE),
+            None => std::mem::take(&mut results.bulk().values),
+        };
+        let mut values: Values = self
+            .keys
+            .into_iter()
+            .zip(found)
+            .filter_map(|(key, value)| Some((key, value?)))
+            .collect();
+        let start = out.len();
+        reply::array(out, self.statements.len());
+        let mut statements = self.statements.iter();
+        if !statements.all(|statement| {
+            statement.run(&mut values, &self.limits, (out, start + self.max_reply_bytes), dialect)
+        }) {
+            out.truncate(start);
+            reply::error(out, TOO_LARGE);
+        }
+    }
+}
