@@ -8,11 +8,15 @@
 mod aliases;
 
 pub mod actor;
+#[doc(hidden)]
+pub mod conditional;
 pub mod models;
 pub mod path;
 pub mod replay;
 pub mod report;
 pub mod shortest;
+#[doc(hidden)]
+pub mod summary;
 pub mod trace;
 pub mod world;
 

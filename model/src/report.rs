@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Maximum interval between progress reports.
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The result of exploring a model.
 pub struct Explored {

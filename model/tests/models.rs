@@ -126,6 +126,16 @@ fn every_model_holds_and_its_paths_replay() {
         paths += explored.seen.iter().filter(|path| is_replayed(&explored.setup, path)).count();
     }
     assert!(paths > 15, "{paths} paths were replayed");
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    for model in model::conditional::all() {
+        let summary = model::conditional::explore(&model, threads, &|_| {});
+        let stories: Vec<_> = summary.violated.iter().map(|path| &path.story).collect();
+        let (name, states, impossible) = (summary.name, summary.states, &summary.impossible);
+        assert!(
+            summary.holds(),
+            "{name}: {states} states, never seen {impossible:?}, {stories:#?}"
+        );
+    }
 }
 
 const PLANTED: &str = "planted: no client is ever answered";

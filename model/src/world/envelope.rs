@@ -21,7 +21,7 @@ impl<T: Hash> Hashed<T> {
         Self(Arc::new((hasher.finish(), value)))
     }
 
-    pub(super) fn fingerprint(&self) -> u64 {
+    pub(crate) fn fingerprint(&self) -> u64 {
         self.0.0
     }
 }

@@ -3,6 +3,7 @@
 //!
 //! Source: Groce et al., "Swarm Testing" (2012).
 
+mod conditional;
 pub mod explore;
 mod fault_budget;
 pub mod focus;
@@ -68,7 +69,11 @@ impl Fixed {
 
 /// Generates the scenario of a seed.
 pub fn scenario(seed: u64, fixed: &Fixed) -> TunedScenario {
-    if fixed.is_focused { focus::scenario(seed) } else { mixed(seed, fixed) }
+    let mut scenario = if fixed.is_focused { focus::scenario(seed) } else { mixed(seed, fixed) };
+    if !fixed.is_focused && fixed.level.is_none() && fixed.operations.is_none() {
+        conditional::add(&mut scenario);
+    }
+    scenario
 }
 
 /// Generates an unfocused scenario, which may mix all features.

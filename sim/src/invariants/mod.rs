@@ -45,7 +45,7 @@ use crate::{
         expiry::Deadlines,
         no_resurrection::{COLLECTED, Collected, is_old_owner},
     },
-    scenario::Cluster,
+    scenario::{Cluster, conditional},
     system::{
         Answer, Done, Store, inspect,
         journal_view::{newest, stored_or_purged},
@@ -272,6 +272,9 @@ impl Watch<Store> for StoreWatch {
         op: &Done,
         answer: &Answer,
     ) -> Result<(), Violation> {
+        if conditional::concerns(&op.action) {
+            return Ok(());
+        }
         if let Answer::Written(_) = answer {
             self.floors.check_write(scene, &self.rings, op)?;
         }

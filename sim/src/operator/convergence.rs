@@ -8,12 +8,14 @@ use kv::core::{detector::Health, quorum::Level, ring::Ring, types::NodeId};
 use super::StoreOperator;
 use crate::{
     properties::evidence,
-    scenario::Action,
+    scenario::{Action, conditional::KEY_PREFIX},
     system::{Done, Store, inspect},
 };
 
 /// The maximum number of keys that the auditor reads.
 const AUDITED_KEYS: usize = 12;
+/// The maximum number of members through which it sends a conditional command.
+const AUDITED_COORDINATORS: usize = 5;
 
 impl StoreOperator {
     /// Returns why the cluster has not converged, or `None` if it has.
@@ -116,6 +118,14 @@ impl StoreOperator {
             (node.0, Action::Put("audit".into(), value, Level::Quorum))
         };
         let mut audit_requests: Vec<(u32, Action)> = members.iter().map(put).collect();
+        if self.current().has_conditional_writes() {
+            let increment = |node: &NodeId| {
+                let (key, text) =
+                    (format!("{KEY_PREFIX}audit"), format!("incr by {node} among {among}"));
+                (node.0, Action::Put(key, text, Level::Quorum))
+            };
+            audit_requests.extend(members.iter().take(AUDITED_COORDINATORS).map(increment));
+        }
         for key in evidence::keys(history).into_iter().take(AUDITED_KEYS) {
             for node in &members {
                 let level = levels[node.0 as usize % levels.len()];

@@ -30,16 +30,14 @@ use kv::{
 
 use self::{
     evictions::{can_evict, is_joiner},
+    permanent_failures::on_disk,
     verdicts::Verdicts,
 };
 use crate::{
     coverage::Sometimes,
     properties::evidence,
-    scenario::{Action, ChangeKind, Cluster, Scenario},
-    system::{
-        Done, Store, inspect,
-        journal_view::{OnDisk, newest},
-    },
+    scenario::{Action, ChangeKind, Cluster, Scenario, conditional},
+    system::{Done, Store, inspect, journal_view::OnDisk},
 };
 
 /// The interval at which the operator polls the cluster, in microseconds.
@@ -106,6 +104,8 @@ pub struct StoreOperator {
     /// Whether failure detection is on.
     detects: bool,
     verdicts: Option<Verdicts>,
+    /// Whether a client will enable conditional writes.
+    expects_upgrade: bool,
 }
 
 impl StoreOperator {
@@ -179,6 +179,7 @@ impl StoreOperator {
             seen_alive: BTreeMap::new(),
             detects: config.detect_every.0 > 0,
             verdicts: Verdicts::of(scenario),
+            expects_upgrade: scenario.operations.iter().any(|op| conditional::concerns(&op.action)),
         }
     }
 
@@ -355,7 +356,7 @@ impl Operator<Store> for StoreOperator {
     fn first_look(&self) -> Option<u64> {
         let pending = self.pending.iter().map(|pending| pending.at);
         let deaths = self.deaths.iter().map(|(at, _)| *at);
-        let from_start = self.evicts || self.verdicts.is_some();
+        let from_start = self.evicts || self.verdicts.is_some() || self.expects_upgrade;
         pending.chain(deaths).chain(from_start.then_some(0)).min()
     }
 
@@ -481,20 +482,5 @@ impl Operator<Store> for StoreOperator {
         if flapped.iter().any(all_stay) && world.setup().config.evict_after.0 > 0 {
             world.tally.sometimes(Sometimes::FlappingStayed);
         }
-    }
-}
-
-/// Returns the durable versions on a node's disk.
-fn on_disk(world: &World<Store>, id: NodeId) -> Option<OnDisk> {
-    let records = newest(&world.hosts.durable_entries(id.0)?);
-    Some(records.into_iter().map(|(key, record)| (key, record.version)).collect())
-}
-
-impl StoreOperator {
-    /// Returns the contents of each permanently lost disk, and of the disks of stranded nodes.
-    pub fn disks_lost(&self, world: &World<Store>) -> BTreeMap<NodeId, OnDisk> {
-        let stranded = self.stranded(&world.hosts);
-        let stranded = stranded.into_iter().filter_map(|node| Some((node, on_disk(world, node)?)));
-        self.disks_lost.clone().into_iter().chain(stranded).collect()
     }
 }

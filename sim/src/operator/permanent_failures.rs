@@ -1,12 +1,19 @@
 //! Scheduling of permanent failures. A scenario assumes its planned members, but peers may evict a live node, after
 //! which the cluster may not tolerate another loss. A failure is therefore postponed until it does.
 
+use std::collections::BTreeMap;
+
+use harness::world::World;
 use kv::core::{
     ring::{Change, Member, MemberState, NodeSet, Ring},
     types::NodeId,
 };
 
 use super::{POLL_INTERVAL_US, StoreOperator};
+use crate::system::{
+    Store,
+    journal_view::{OnDisk, newest},
+};
 
 /// A failure that is still postponed this long after the faults heal is skipped, in microseconds.
 const MAX_POSTPONEMENT_US: u64 = 10_000_000;
@@ -72,5 +79,20 @@ impl StoreOperator {
                 change(&mut wanted.at);
             }
         }
+    }
+}
+
+/// Returns the durable versions on a node's disk.
+pub(super) fn on_disk(world: &World<Store>, id: NodeId) -> Option<OnDisk> {
+    let records = newest(&world.hosts.durable_entries(id.0)?);
+    Some(records.into_iter().map(|(key, record)| (key, record.version)).collect())
+}
+
+impl StoreOperator {
+    /// Returns the contents of each permanently lost disk, and of the disks of stranded nodes.
+    pub fn disks_lost(&self, world: &World<Store>) -> BTreeMap<NodeId, OnDisk> {
+        let stranded = self.stranded(&world.hosts);
+        let stranded = stranded.into_iter().filter_map(|node| Some((node, on_disk(world, node)?)));
+        self.disks_lost.clone().into_iter().chain(stranded).collect()
     }
 }

@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use harness::{property::Judged, run::Verdict, tally::Tally};
 
 /// The name of each property, indexed by its number. `docs/guarantees.md` defines them.
-pub const NAMES: [&str; 19] = [
+pub const NAMES: [&str; 20] = [
     "read-validity",
     "convergence",
     "monotonic-replica",
@@ -28,6 +28,7 @@ pub const NAMES: [&str; 19] = [
     "no-delayed-writes",
     "expiry",
     "scan-completeness",
+    "conditional-writes",
 ];
 
 thread_local! {
@@ -101,6 +102,6 @@ mod tests {
     #[test]
     fn label_adds_the_name_to_numbered_properties_only() {
         assert_eq!(label("P3"), "P3 quorum-visibility");
-        assert_eq!(["liveness", "P19"].map(label), ["liveness", "P19"]);
+        assert_eq!(["liveness", "P99"].map(label), ["liveness", "P99"]);
     }
 }

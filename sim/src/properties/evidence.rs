@@ -10,6 +10,7 @@ use harness::world::{World, host::Hosts};
 use kv::{
     core::{
         env::Entry,
+        quorum::Level,
         record::{Record, Version},
         ring::Ring,
         types::{Key, NodeId, Slot, Value},
@@ -20,7 +21,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::durability::AllCrashed;
 use crate::{
-    scenario::Action,
+    scenario::{Action, conditional},
     system::{
         Answer, Done, Outcome, Store, history::History, inspect, journal_view::OnDisk, records,
         version, written_at,
@@ -63,6 +64,21 @@ impl Evidence {
         (first, ring): (&Arc<Ring>, &Arc<Ring>),
         disks_lost: BTreeMap<NodeId, OnDisk>,
     ) -> Self {
+        // P19 judges the keys of conditional commands. Their operations stay as failed reads, so that no index changes.
+        let masked = |op: &Done| match conditional::concerns(&op.action) {
+            true => Done {
+                action: Action::Get(op.action.key().into(), Level::One),
+                outcome: Outcome::Failed("conditional"),
+                ..op.clone()
+            },
+            false => op.clone(),
+        };
+        let history: &[Done] = &history.iter().map(masked).collect::<Vec<_>>();
+        let plain_records = |node| {
+            let mut records = records(&world.hosts, node);
+            records.retain(|key, _| !key.as_str().starts_with(conditional::KEY_PREFIX));
+            records
+        };
         let (hosts, mut collected) = (&world.hosts, world.watch.collected(world.at()));
         // A replica that has purged newer tombstones of the slot, and holds nothing for the key, need not store a
         // tombstone or an expired value.
@@ -101,7 +117,7 @@ impl Evidence {
             config: world.setup().config.clone(),
             ring_changes: ring.epoch() > first.epoch(),
             ring: ring.clone(),
-            held: running.map(|node| (node, records(hosts, node))).collect(),
+            held: running.map(|node| (node, plain_records(node))).collect(),
             disks_lost,
             least_owners: world.watch.rings.least_owners(),
             collected: collected.last(),

@@ -5,7 +5,7 @@ use harness::{run::Run, sweep::caught};
 use kv::core::message::Message;
 
 use crate::{
-    properties::catalog::counted,
+    properties::{catalog::counted, consistency::conditional},
     scenario::{Scenario, TunedScenario, untuned},
     system::{
         Store, Verdict,
@@ -45,12 +45,20 @@ pub fn run_metered(
     })
 }
 
+/// Ends a run, and checks P19, which the released [`Property`](crate::properties::Property) cannot name.
+fn close(run: Run<'_, Store>) -> Verdict {
+    let mut verdict = run.close();
+    verdict.violation =
+        verdict.violation.or_else(|| conditional::check_history(&verdict.history).err());
+    verdict
+}
+
 #[cfg(not(madsim))]
 fn drive(_: &Scenario, mut run: Run<'_, Store>) -> Verdict {
     while let Some(at) = run.next_at() {
         run.advance(at);
     }
-    run.close()
+    close(run)
 }
 
 #[cfg(madsim)]
@@ -72,6 +80,6 @@ fn drive(scenario: &Scenario, mut run: Run<'_, Store>) -> Verdict {
             }
             run.advance(at);
         }
-        run.close()
+        close(run)
     })
 }

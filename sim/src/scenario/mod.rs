@@ -1,6 +1,8 @@
 //! Scenarios of the store: the cluster, the client operations and the ring changes.
 
 mod cluster;
+#[doc(hidden)]
+pub mod conditional;
 pub mod file;
 pub(crate) mod knobs;
 mod tuning;
@@ -125,6 +127,7 @@ impl scenario::Action for Action {
 
     fn name(&self) -> &'static str {
         match self {
+            _ if conditional::concerns(self) => "conditional",
             Action::Put(..) | Action::PutFor(..) => at_level!("put", self.level()),
             Action::Delete(..) => at_level!("delete", self.level()),
             Action::Get(..) => at_level!("get", self.level()),

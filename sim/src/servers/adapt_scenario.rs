@@ -12,7 +12,7 @@ use super::eligibility;
 use crate::{
     adapter::journal::JournalSpec,
     generate::tuning,
-    scenario::{Action, ChangeName, Storage, TunedScenario, World},
+    scenario::{Action, ChangeName, Storage, TunedScenario, World, conditional},
 };
 
 /// The journal settings for a scenario that specifies none.
@@ -43,8 +43,10 @@ pub(crate) fn fit_untuned(scenario: TunedScenario) -> TunedScenario {
 
 fn adapt(scenario: TunedScenario, draws: bool) -> TunedScenario {
     let is_new = scenario.cluster.world != World::Full;
-    let TunedScenario { mut changes, mut cluster, mut faults, .. } = scenario;
+    let TunedScenario { mut changes, mut cluster, mut faults, mut operations, .. } = scenario;
     cluster.world = World::Full;
+    // Full servers have their own clients of conditional commands.
+    operations.retain(|operation| !conditional::concerns(&operation.action));
     if is_new {
         for fault in &mut faults {
             if let FaultKind::SlowDisk(_, by_us) = &mut fault.kind {
@@ -95,7 +97,8 @@ fn adapt(scenario: TunedScenario, draws: bool) -> TunedScenario {
         true => scenario.cut_off,
         false => Vec::new(),
     };
-    let mut fitted = TunedScenario { cluster, changes, faults, stale: None, cut_off, ..scenario };
+    let mut fitted =
+        TunedScenario { cluster, changes, faults, operations, stale: None, cut_off, ..scenario };
     if is_new && draws && fitted.cluster.drill.is_none() {
         fitted.cluster.drill = eligibility::draw(&fitted);
     }

@@ -171,16 +171,8 @@ impl<'a> Run<'a> {
         let operator = spawn(self.operator.clone().run());
         let oracle = Oracle::of(self.scenario, &self.cluster, &self.recorder, self.max_skew_us());
         let oracle = oracle.map(|oracle| spawn(oracle.run_under_load()));
-        for (at_ms, event) in self.events() {
-            sleep_until(load + Duration::from_millis(at_ms)).await;
-            match event {
-                Event::Fault(fault, true) => self.faults.begin(fault),
-                Event::Fault(fault, false) => self.faults.end(fault),
-                Event::Flap(fault, is_on) => self.faults.flap(fault, is_on),
-                Event::Sigterm(node) => self.cluster.terminate(node),
-                Event::Change(change) => self.operator.begin(change),
-            }
-        }
+        let contenders = oracle::contend(self.scenario, &self.cluster, &self.recorder);
+        self.apply_events(load).await;
         sleep_until(load + Duration::from_millis(self.scenario.heal_at_ms)).await;
         self.phase("heal");
         self.cluster.audit_journals();
@@ -192,6 +184,7 @@ impl<'a> Run<'a> {
         for client in clients {
             client.await.expect("a client does not panic");
         }
+        contenders.await?;
         let oracle = match oracle {
             Some(task) => Some(task.await.expect("the oracle does not panic")?),
             None => None,
@@ -217,6 +210,20 @@ impl<'a> Run<'a> {
         }
         self.drill().await?;
         Ok(Converged { took_us, audit })
+    }
+
+    /// Applies the faults and ring changes of a load that began at `load`.
+    async fn apply_events(&self, load: Instant) {
+        for (at_ms, event) in self.events() {
+            sleep_until(load + Duration::from_millis(at_ms)).await;
+            match event {
+                Event::Fault(fault, true) => self.faults.begin(fault),
+                Event::Fault(fault, false) => self.faults.end(fault),
+                Event::Flap(fault, is_on) => self.faults.flap(fault, is_on),
+                Event::Sigterm(node) => self.cluster.terminate(node),
+                Event::Change(change) => self.operator.begin(change),
+            }
+        }
     }
 
     /// Runs the oracle's audit, and sometimes reads its keys again after a restart of all nodes.

@@ -347,8 +347,8 @@ fn affected_shards(input: &Input<Store>, all: usize) -> Range<usize> {
         Input::Message(_, message) => match &message.body {
             Body::Shard(ShardBody::KeyAnswer(answer)) => one(answer.op().shard),
             Body::Shard(ShardBody::SlotsAnswer { shard, .. }) => one(*shard),
-            Body::Gossip(_) => 0..0,
-            Body::Shard(_) | Body::KeyRequest(_) | Body::Topology(_) => 0..all,
+            Body::Gossip(_) if message.body.name() == "gossip" => 0..0,
+            Body::Shard(_) | Body::KeyRequest(_) | Body::Topology(_) | Body::Gossip(_) => 0..all,
         },
         Input::Timer(Alarm::Detector) => 0..0,
         Input::Timer(Alarm::Topology(_))

@@ -24,7 +24,11 @@ use kv::{
 use crate::{
     adapter::{exchange::Exchange, ports::SimPorts},
     coverage::Reached,
-    scenario::{Cluster, Scheduling},
+    scenario::{
+        Cluster, Scheduling,
+        conditional::{Op, value_of},
+    },
+    text::as_text::AsText as _,
 };
 
 /// The scheduler's own timers. They belong to a shard that no node has.
@@ -62,6 +66,7 @@ pub(super) struct Scheduler<S: System> {
     /// Responses that the node has received, for delivering again.
     answers: VecDeque<(u32, Box<Message>)>,
     pause_after: Micros,
+    allows_conditional_writes: bool,
     /// The node's monotonic clock when it last ran.
     ran_at: Micros,
     /// The last request that a client has sent to the node, whether or not the node has read it.
@@ -84,6 +89,7 @@ where
             preempted: Vec::new(),
             answers: VecDeque::new(),
             pause_after: setup.config.pause_after,
+            allows_conditional_writes: setup.config.allows_conditional_writes(),
             ran_at: node.ports().uptime(),
             last_ticket: Cell::new(None),
         }
@@ -206,6 +212,7 @@ where
         let id = RequestId(ticket);
         match asked {
             Asked::Request(request) => {
+                let Some(request) = self.plain_request(node, id, request) else { return };
                 let shard = node.locate(request.key()).1;
                 let requested = Exchange::Requested { ticket, shard, request: request.clone() };
                 node.ports().exchanges().push(requested);
@@ -227,6 +234,34 @@ where
                 node.list(&mut self.batch, id, slot, scan_position(key.as_bytes()));
             }
         }
+    }
+
+    /// Returns a plain request, or adds the conditional command that it stands for to the batch.
+    ///
+    /// A simulated cluster starts without conditional writes, and the client that finds them missing acts as the operator.
+    /// Every run with such commands thus includes the upgrade.
+    fn plain_request(
+        &mut self,
+        node: &Node<SimPorts<S>>,
+        id: RequestId,
+        request: Request,
+    ) -> Option<Request> {
+        let Request::Put { key, value: Some(value), level } = &request else {
+            return Some(request);
+        };
+        let Some(op) = Op::parse(key.as_str(), value.as_str()) else { return Some(request) };
+        if let Op::Set(number) = op {
+            return Some(Request::Put {
+                key: key.clone(),
+                value: Some(value_of(number)),
+                level: *level,
+            });
+        }
+        if self.allows_conditional_writes && !node.has_conditional_writes() {
+            node.enable_conditional_writes();
+        }
+        node.command(&mut self.batch, id, op.command(key.clone())?);
+        None
     }
 
     /// Runs the requests for the fast path, and then the batch, which gets those that the fast path declined.

@@ -1,5 +1,8 @@
 //! The guarantees of the consistency levels.
 
+pub(crate) mod conditional;
+#[doc(hidden)]
+pub mod key_spec;
 pub mod linearizability;
 pub mod monotonic_reads;
 pub mod one_all_overlap;

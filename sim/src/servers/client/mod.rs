@@ -138,7 +138,7 @@ impl Connection {
         let mut parts = match &actions[0] {
             Action::Get(..) => vec!["MGET"],
             Action::Put(..) => vec!["MSET"],
-            Action::Delete(..) => vec!["DEL"],
+            Action::Delete(..) => vec!["UNLINK"],
             Action::PutFor(..) | Action::List(_) => {
                 unreachable!("these actions have no multi-key command")
             }
@@ -186,7 +186,7 @@ impl Connection {
             Action::PutFor(key, value, ms, _) => {
                 self.queue(&["SET", key, value, "PX", &ms.to_string()], expected);
             }
-            Action::Delete(key, _) => self.queue(&["DEL", key], expected),
+            Action::Delete(key, _) => self.queue(&["UNLINK", key], expected),
             Action::List(key) => {
                 let cursor = Cursor { slot: slot_of(key, RING_SIZE), from: 0 };
                 self.queue(&["SCAN", &cursor.number().to_string(), "COUNT", "1"], expected);

@@ -58,7 +58,14 @@ impl Oracle {
         reply: Option<&Reply>,
         now: &Window,
     ) -> Option<String> {
-        let (connection, writes) = (self.session.number, self.writes(&step.expect, now));
+        let (mut connection, writes) = (self.session.number, self.writes(&step.expect, now));
+        // An exact DEL is ordered with no write whose outcome is unknown: it may miss one, and may itself run after a later
+        // one. It thus counts as the only write of a connection.
+        let is_exact_delete = self.is_exact_delete(step);
+        if is_exact_delete {
+            self.serial += 1;
+            connection = u32::MAX - self.serial as u32;
+        }
         let Some(reply) = reply.filter(|reply| !is_transient(reply)) else {
             let code = reply.and_then(code);
             if code.is_none_or(|code| INDETERMINATE_CODES.contains(&code)) {
@@ -88,6 +95,8 @@ impl Oracle {
                     continue;
                 }
                 (Expect::Flush, _) if !self.model.is_written(&key) => continue,
+                // It leaves no tombstone for a key without a record.
+                _ if is_exact_delete && !self.model.is_written(&key) => continue,
                 (_, Some(Stored { value, expiry: None })) => {
                     self.recorder.exposed(&key, value, self.session.write);
                 }

@@ -52,7 +52,7 @@ impl Oracle {
         let roll = self.random.random_range(0..100);
         let specs: Vec<&CommandSpec> = match roll {
             // The table begins with the most frequent commands.
-            0..40 => COMMANDS[..6].iter().collect(),
+            0..40 => COMMANDS[..7].iter().collect(),
             40..55 => all.filter(|spec| spec.keys.is_some()).collect(),
             55..62 => all.filter(|spec| spec.word == CommandId::Scan).collect(),
             _ => all.collect(),
@@ -106,7 +106,7 @@ impl Oracle {
                 "SET",
                 &key,
                 "refused",
-                pick(&["NX", "GET", "EX", "BOGUS"], &mut self.random),
+                pick(&["IFEQ", "EX", "BOGUS"], &mut self.random),
             ]),
             2 => Step::refused(&["SET", &key, &"é".repeat(limits.value + 1)]),
             3 => Step::refused(&["MSET", &key, "refused", &"k".repeat(limits.key + 1), "refused"]),
@@ -136,6 +136,8 @@ impl Oracle {
             Id::Left(unit) => self.read(spec, Query::Ttl(unit)),
             Id::Ends(unit) => self.read(spec, Query::ExpiryTime(unit)),
             Id::GetRange => self.get_range(spec),
+            Id::Set if spec.name != "set" => self.conditional(spec),
+            Id::Watch => return self.watch(),
             Id::Set | Id::SetFor(_) => self.set(spec),
             Id::Mget | Id::Exists | Id::Del | Id::Mset => self.multi_key(spec),
             Id::Scan => self.next_scan(),
@@ -167,7 +169,7 @@ impl Oracle {
             Id::Select => with(&["0"], ok),
             // The operator changes the ring. These name no member.
             Id::RingEvict | Id::RingLeave => with(&["n9999"], Expect::Anything),
-            Id::RingJoin | Id::RingCancel | Id::Watch => with(&["?"], refused),
+            Id::RingJoin | Id::RingCancel => with(&["?"], refused),
             // These visit every slot, so only the final audit runs them.
             Id::Flush if !self.setup.tuning.server.allow_flush => with(&[], refused),
             Id::Keys | Id::Flush => with(&["*", "*"], refused),
@@ -298,7 +300,7 @@ impl Oracle {
 
     /// Generates a command on keys whose reply is suppressed.
     fn muted_step(&mut self) -> Step {
-        let spec = pick(&COMMANDS[..6], &mut self.random);
+        let spec = pick(&COMMANDS[..7], &mut self.random);
         self.steps(&spec).remove(0).silent()
     }
 
@@ -308,13 +310,6 @@ impl Oracle {
         let timeout_ms = self.setup.config.request_timeout.0 / 1_000;
         let ms = pick(&[1, timeout_ms / 20 + 1, timeout_ms / 3 + 1], &mut self.random);
         Step::ok(&["CLIENT", "DEADLINE", &ms.to_string()])
-    }
-
-    /// Generates a MULTI block, whose commands must have no effect.
-    fn transaction(&mut self) -> Vec<Step> {
-        let rejected = Step { expect: Expect::Error("ERR"), ..self.plain_step() };
-        let ends = [Step::new(&["EXEC"], Expect::Error("EXECABORT")), Step::ok(&["DISCARD"])];
-        vec![Step::ok(&["MULTI"]), rejected, ends[self.random.random_range(0..2_usize)].clone()]
     }
 
     /// Generates a RESET, and selects the levels again. That would end a session, so weak levels skip it.

@@ -7,6 +7,8 @@
 mod audit;
 mod check;
 mod commands;
+mod conditional;
+mod contenders;
 mod errors;
 mod model;
 mod session;
@@ -24,6 +26,7 @@ use kv::{
 };
 use madsim::time::sleep;
 
+pub use self::contenders::contend;
 use self::{
     errors::is_transient,
     model::{Model, Window},

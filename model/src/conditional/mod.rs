@@ -1,0 +1,61 @@
+//! Models of conditional commands. Each node runs the real register machine on a real shard.
+//!
+//! One property covers safety: the history is linearizable, also with one more read from any majority.
+//!
+//! To keep the models small, a response is delivered at once or lost, and a node's messages to itself take no time.
+//! Requests stay in the network for any time, in any order, or forever.
+
+mod history;
+mod node;
+mod scenarios;
+mod world;
+
+use std::{collections::BTreeSet, time::Instant};
+
+use stateright::{Checker as _, Expectation, HasDiscoveries, Model as _};
+
+pub use self::{scenarios::all, world::ConditionalModel};
+use crate::summary::{Counterexample, Summary};
+
+/// Explores a model exhaustively, or up to its first violation. Calls `progress` with the number of states so far.
+pub fn explore(model: &ConditionalModel, threads: usize, progress: &dyn Fn(usize)) -> Summary {
+    let started = Instant::now();
+    let run = |threads| {
+        let checker = model.clone().checker().threads(threads);
+        let checker = checker.finish_when(HasDiscoveries::AnyFailures).spawn_bfs();
+        while !checker.is_done() {
+            progress(checker.unique_state_count());
+            std::thread::sleep(crate::report::PROGRESS_INTERVAL.min(started.elapsed() / 8));
+        }
+        checker.join()
+    };
+    let mut checker = run(threads);
+    if threads > 1 && checker.discovery(world::LINEARIZABLE).is_some() {
+        // One thread finds a shortest path, and always the same.
+        checker = run(1);
+    }
+    let violated = checker.discovery(world::LINEARIZABLE).map(|path| {
+        let mut story: Vec<String> =
+            path.clone().into_actions().iter().map(ToString::to_string).collect();
+        let steps = story.len();
+        story.extend(path.last_state().violation().map(String::from));
+        let no_file = Some("the simulator does not run conditional commands".into());
+        Counterexample { property: world::LINEARIZABLE, steps, file: None, no_file, story }
+    });
+    let required =
+        model.properties().into_iter().filter(|it| it.expectation == Expectation::Sometimes);
+    let discovered: BTreeSet<_> = checker.discoveries().into_keys().collect();
+    let (seen, impossible) = required.map(|it| it.name).partition(|name| discovered.contains(name));
+    Summary {
+        name: model.name,
+        about: model.about,
+        states: checker.unique_state_count(),
+        pinned: model.states,
+        depth: checker.max_depth(),
+        seconds: started.elapsed().as_secs_f64(),
+        is_complete: violated.is_none(),
+        violated: violated.into_iter().collect(),
+        seen,
+        impossible,
+    }
+}

@@ -1,0 +1,328 @@
+//! A node of the conditional models: a register machine, and the shard through which it reads and writes.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
+
+use kv::{
+    core::{
+        conditional::{
+            Register, RegisterBody, RegisterEnv, RegisterInput, RegisterMessage, Registers,
+        },
+        env::{
+            Clients, Clock, Counter, Entry, Journal, Network, Progress, Reply, Request, ShardTimer,
+            Timers, Trace,
+        },
+        message::{Body, Message, ShardBody, SlotsRequest},
+        quorum::Level,
+        record::Record,
+        ring::Ring,
+        shard::{Input, Shard},
+        time::{ClockError, Micros, Timestamp},
+        types::{Epoch, Key, NodeId, RequestId, Slot, Value},
+    },
+    node::{config::NodeConfig, durability::recovery::Recovered},
+};
+
+use sim::{
+    properties::consistency::key_spec::Response,
+    scenario::conditional::{Op, value_of},
+};
+
+use super::history::Outcome;
+use crate::{actor, world::KEY};
+
+pub const GC_GRACE: Micros = Micros::from_millis(60_000);
+
+/// A message of either state machine.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Payload {
+    Shard(Message),
+    Register(RegisterMessage),
+}
+
+impl Payload {
+    pub fn epoch(&self) -> Epoch {
+        match self {
+            Self::Shard(message) => message.epoch,
+            Self::Register(message) => message.epoch,
+        }
+    }
+
+    pub fn is_submit(&self) -> bool {
+        matches!(self, Self::Register(RegisterMessage { body: RegisterBody::Submit(..), .. }))
+    }
+
+    pub fn is_response(&self) -> bool {
+        use RegisterBody::{Accept, Prepare, Pull, Submit};
+        match self {
+            Self::Shard(Message { body, .. }) => {
+                matches!(body, Body::Shard(ShardBody::KeyAnswer(_) | ShardBody::SlotsAnswer { .. }))
+            }
+            Self::Register(message) => {
+                !matches!(message.body, Submit(..) | Prepare(..) | Accept(..) | Pull(_))
+            }
+        }
+    }
+}
+
+/// An input of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Event {
+    /// The client with this index sends its operation.
+    Client(usize, Op),
+    Message(NodeId, Payload),
+    /// The monotonic clock advances by this much, and the register machine's timer fires.
+    Tick(Micros),
+    /// The wall clock advances.
+    Elapse(Micros),
+    Timer(ShardTimer),
+    Ring(Arc<Ring>),
+    Restart,
+}
+
+/// The outputs of a step that leave the node.
+#[derive(Debug, Default)]
+pub struct Effects {
+    pub sent: Vec<(NodeId, Payload)>,
+    pub finished: Vec<(usize, Outcome)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Node {
+    pub shard: Shard,
+    pub registers: Registers,
+    pub host: Host,
+}
+
+/// The state of a node outside its state machines.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Host {
+    pub id: NodeId,
+    pub ring: Arc<Ring>,
+    pub now: Timestamp,
+    pub uptime: Micros,
+    /// Whether the node takes all other members for unresponsive, and so proposes its own commands.
+    pub proposes: bool,
+    /// The journal, if the node will restart.
+    pub journal: Option<Recovered>,
+    /// The clients' operations in flight, by their index.
+    pub ops: BTreeMap<usize, Op>,
+    /// The shard's GC horizon.
+    pub horizon: Timestamp,
+    /// The shard's record. Its own hash covers only the version, which results in different states may share.
+    pub record: Option<Record>,
+    /// The last epochs for which the shard and the register machine have completed their transfers.
+    pub synced: [Epoch; 2],
+}
+
+/// An input that one state machine has produced for one on the same node.
+enum Local {
+    Shard(Input),
+    Registers(RegisterInput),
+}
+
+/// The environment of a step.
+struct Step<'a> {
+    host: &'a mut Host,
+    local: VecDeque<Local>,
+    effects: Effects,
+}
+
+impl Node {
+    /// Starts a node from its journal.
+    pub fn start(mut host: Host, mut records: Recovered) -> (Self, Effects) {
+        let config = NodeConfig { gc_grace: GC_GRACE, ..actor::config() };
+        let (id, incarnation) = (host.id, records.next_incarnation());
+        let mut shard = records.shard(config.shard(id, 0), host.ring.clone());
+        let mut registers = records.registers(config.registers(id, incarnation), host.ring.clone());
+        let silent: BTreeSet<_> =
+            (1..=4).map(NodeId).filter(|it| host.proposes && *it != id).collect();
+        let mut step =
+            Step { host: &mut host, local: VecDeque::new(), effects: Effects::default() };
+        step.persist(Entry::Opened(incarnation));
+        shard.start(&mut step);
+        registers.start(&mut step);
+        registers.handle(RegisterInput::Silent(Arc::new(silent)), &mut step);
+        let effects = step.effects;
+        (Self { shard, registers, host }, effects)
+    }
+
+    /// Returns the node after an event, and its outputs.
+    pub fn after(&self, event: &Event) -> (Self, Effects) {
+        let Self { mut shard, mut registers, mut host } = self.clone();
+        let (slot, mut local) = (host.ring.slot_of(KEY), VecDeque::new());
+        match event.clone() {
+            Event::Client(index, op) => {
+                host.ops.insert(index, op);
+                local.push_back(request(RequestId(index as u64), slot, op));
+            }
+            Event::Message(from, payload) => local.extend(route(from, slot, payload)),
+            Event::Tick(time) => {
+                host.uptime.0 += time.0;
+                local.push_back(Local::Registers(RegisterInput::Tick));
+            }
+            Event::Elapse(time) => host.now = host.now.plus(time),
+            Event::Timer(timer) => local.push_back(Local::Shard(Input::Timer(timer))),
+            Event::Ring(ring) => {
+                host.ring = ring.clone();
+                local.push_back(Local::Shard(Input::Ring(ring.clone())));
+                local.push_back(Local::Registers(RegisterInput::Ring(ring)));
+            }
+            Event::Restart => {
+                let journal = host.journal.clone().expect("the node keeps a journal");
+                host.ops.clear();
+                return Self::start(host, journal);
+            }
+        }
+        let mut step = Step { host: &mut host, local, effects: Effects::default() };
+        while let Some(input) = step.local.pop_front() {
+            match input {
+                Local::Shard(input) => shard.handle(input, &mut step),
+                Local::Registers(input) => registers.handle(input, &mut step),
+            }
+            (step.host.horizon, step.host.record) = (shard.horizon(slot), shard.record(KEY));
+        }
+        let effects = step.effects;
+        (Self { shard, registers, host }, effects)
+    }
+}
+
+pub fn number_in(value: &Value) -> i64 {
+    value.text().parse().expect("the models write only numbers")
+}
+
+fn request(id: RequestId, slot: Slot, op: Op) -> Local {
+    let (key, level) = (Key::trusted(KEY), Level::Quorum);
+    let plain = |request| Local::Shard(Input::Request(id, slot, request));
+    match op {
+        Op::Get => plain(Request::Get { key, level, at_least: None }),
+        Op::Set(new) => plain(Request::Put { key, value: Some(value_of(new)), level }),
+        Op::Unlink => plain(Request::Put { key, value: None, level }),
+        _ => Local::Registers(RegisterInput::Command(
+            id,
+            op.command(key).expect("a client can send it"),
+        )),
+    }
+}
+
+fn route(from: NodeId, slot: Slot, payload: Payload) -> Option<Local> {
+    Some(match payload {
+        Payload::Register(message) => Local::Registers(RegisterInput::Message(from, message)),
+        Payload::Shard(Message { epoch, body: Body::KeyRequest(body) }) => {
+            Local::Shard(Input::KeyRequest(from, slot, Message { epoch, body }))
+        }
+        Payload::Shard(Message { epoch, body: Body::Shard(body) }) => {
+            Local::Shard(Input::Message(from, Message { epoch, body }))
+        }
+        Payload::Shard(Message { body: Body::Topology(_) | Body::Gossip(_), .. }) => return None,
+    })
+}
+
+impl Step<'_> {
+    fn finish(&mut self, id: RequestId, reply: Reply) {
+        let index = id.0 as usize;
+        let outcome = match reply {
+            Reply::Found(record) => {
+                let value = record.and_then(|record| record.value).as_ref().map(number_in);
+                Outcome::Answered(Response::of(self.host.ops[&index], value))
+            }
+            Reply::Written(_) | Reply::Listed(..) => Outcome::Answered(Response::Done),
+            Reply::Failed(failure) if failure.is_definite() => Outcome::Rejected,
+            Reply::Failed(_) => Outcome::Unknown,
+        };
+        self.host.ops.remove(&index);
+        self.effects.finished.push((index, outcome));
+    }
+}
+
+impl Clock for Step<'_> {
+    fn now(&self) -> Timestamp {
+        self.host.now
+    }
+
+    fn uptime(&self) -> Micros {
+        self.host.uptime
+    }
+}
+
+/// Timers fire only where a model says so.
+impl Timers<ShardTimer> for Step<'_> {
+    fn set_timer(&mut self, _: ShardTimer, _: Micros) {}
+}
+
+impl Trace for Step<'_> {
+    fn note(&mut self, _: Counter) {}
+}
+
+impl Network for Step<'_> {
+    fn send(&mut self, to: NodeId, message: Message) {
+        // No quorum depends on a handover.
+        let is_offer = matches!(
+            message.body,
+            Body::Shard(ShardBody::SlotsRequest { request: SlotsRequest::Offer { .. }, .. })
+        );
+        if !is_offer {
+            self.effects.sent.push((to, Payload::Shard(message)));
+        }
+    }
+}
+
+impl Journal for Step<'_> {
+    fn persist(&mut self, entry: Entry) {
+        if let Some(records) = &mut self.host.journal {
+            records.take(entry);
+        }
+    }
+}
+
+impl Progress for Step<'_> {
+    fn synced(&mut self, epoch: Epoch) {
+        self.host.synced[0] = epoch;
+    }
+}
+
+impl Clients for Step<'_> {
+    fn reply(&mut self, id: RequestId, reply: Reply) {
+        match Registers::is_own(id) {
+            true => self.local.push_back(Local::Registers(RegisterInput::Reply(id, reply))),
+            false => self.finish(id, reply),
+        }
+    }
+}
+
+impl RegisterEnv for Step<'_> {
+    fn check_clock(&mut self) -> Result<(), ClockError> {
+        Ok(())
+    }
+
+    fn horizon(&self, _: Slot) -> Timestamp {
+        self.host.horizon
+    }
+
+    fn set_tick(&mut self, _: Micros) {}
+
+    fn send_register(&mut self, to: NodeId, message: RegisterMessage) {
+        match to == self.host.id {
+            true => self.local.push_back(Local::Registers(RegisterInput::Message(to, message))),
+            false => self.effects.sent.push((to, Payload::Register(message))),
+        }
+    }
+
+    fn persist_register(&mut self, slot: Slot, register: Option<&Register>) {
+        self.persist(Register::to_entry(slot, register));
+    }
+
+    fn request(&mut self, id: RequestId, slot: Slot, request: Request) {
+        self.local.push_back(Local::Shard(Input::Request(id, slot, request)));
+    }
+
+    fn answer(&mut self, id: RequestId, reply: Reply) {
+        self.finish(id, reply);
+    }
+
+    fn registers_synced(&mut self, epoch: Epoch) {
+        self.host.synced[1] = epoch;
+    }
+}

@@ -1,0 +1,308 @@
+//! The conditional models. Each has three replicas.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use kv::core::{
+    env::ShardTimer,
+    record::{Record, Version},
+    ring::{Change, Joiner, Ring},
+    time::{Deadline, Micros, Timestamp},
+    types::NodeId,
+};
+use sim::{
+    properties::consistency::key_spec::Response,
+    scenario::conditional::{Op, value_of},
+};
+
+use super::{
+    history::Outcome,
+    node::GC_GRACE,
+    world::{ConditionalModel, Goal, Incident, Plan, World},
+};
+use crate::world::{KEY, ring_of};
+
+/// The time at which the models start, in milliseconds.
+const START_MS: u64 = 100_000;
+const SLOTS: u16 = 4;
+/// The time after which an unanswered message is first sent again.
+const RESEND: Micros = Micros::from_millis(21);
+/// The times after which a coordinator tries the next replica, a command fails, and an idle register is emptied.
+const FAILOVER: Micros = Micros::from_millis(250);
+const TIMEOUT: Micros = Micros::from_millis(1_000);
+const IDLE: Micros = Micros::from_millis(5_001);
+
+const ALL_ANSWERED: Goal = ("every operation is answered", |_, world| all_answered(world));
+
+/// Returns all conditional models.
+pub fn all() -> Vec<ConditionalModel> {
+    vec![
+        contention(),
+        batches(),
+        failover(),
+        timeout(),
+        restart(),
+        lock(),
+        plain_write(),
+        step_overflow(),
+        expiry(),
+        emptied(),
+        collected(),
+        ring_change(),
+    ]
+}
+
+fn at(offset_ms: i64) -> Timestamp {
+    Timestamp::from_micros(START_MS.saturating_add_signed(offset_ms) * 1_000)
+}
+
+fn base(name: &'static str, about: &'static str, states: usize) -> ConditionalModel {
+    ConditionalModel {
+        name,
+        about,
+        states,
+        clocks: vec![at(0); 3],
+        proposers: vec![1, 2],
+        initial: None,
+        plans: Vec::new(),
+        script: Vec::new(),
+        losses: 0,
+        rings: vec![Arc::new(ring_of(3, SLOTS).with_conditional_writes())],
+        goals: vec![ALL_ANSWERED],
+    }
+}
+
+fn via(via: u32, op: Op) -> Plan {
+    Plan { via, op, after: None }
+}
+
+impl Plan {
+    fn after(self, index: usize) -> Self {
+        Self { after: Some(index), ..self }
+    }
+}
+
+/// Returns the record of a plain write of 10 through n1.
+fn written_at(timestamp: Timestamp) -> Record {
+    Record { version: Version { timestamp, node: NodeId(1) }, value: Some(value_of(10)) }
+}
+
+fn all_answered(world: &World) -> bool {
+    (0..world.history.0.len())
+        .all(|index| matches!(world.history.outcome(index), Some(Outcome::Answered(_))))
+}
+
+fn answers(world: &World, index: usize, response: Response) -> bool {
+    world.history.outcome(index) == Some(Outcome::Answered(response))
+}
+
+fn counts(world: &World, index: usize, sum: i64) -> bool {
+    answers(world, index, Response::Value(Some(sum)))
+}
+
+/// Returns the key's replicas, in the order in which coordinators try them.
+fn replicas(ring: &Ring) -> Vec<u32> {
+    ring.owners(ring.slot_of(KEY)).all().iter().map(|id| id.0).collect()
+}
+
+fn contention() -> ConditionalModel {
+    let first_is_second: Goal =
+        ("the first increment takes effect last", |_, world| counts(world, 0, 2));
+    ConditionalModel {
+        plans: vec![via(1, Op::Increment), via(2, Op::Increment)],
+        script: vec![Incident::Tick(1, RESEND)],
+        losses: 1,
+        goals: vec![ALL_ANSWERED, first_is_second],
+        ..base("cas-contention", "two proposers increment; a response is lost, and one retries", 0)
+    }
+}
+
+fn batches() -> ConditionalModel {
+    let model =
+        base("cas-batches", "one proposer runs the overlapping batches of two coordinators", 0);
+    let [first, second, _] = replicas(&model.rings[0])[..] else { unreachable!("three replicas") };
+    let plans = [first, first, second].map(|node| via(node, Op::Increment)).into();
+    ConditionalModel { proposers: Vec::new(), plans, ..model }
+}
+
+fn failover() -> ConditionalModel {
+    let model =
+        base("cas-failover", "a batch reaches two proposers, and the next one follows it", 0);
+    let last = replicas(&model.rings[0])[2];
+    ConditionalModel {
+        proposers: Vec::new(),
+        plans: vec![via(last, Op::Increment), via(last, Op::Increment).after(0)],
+        script: vec![Incident::Tick(last, FAILOVER)],
+        ..model
+    }
+}
+
+fn timeout() -> ConditionalModel {
+    let late: Goal = ("a command takes effect after its timeout", |_, world| {
+        world.history.outcome(0) == Some(Outcome::Unknown) && counts(world, 1, 2)
+    });
+    ConditionalModel {
+        plans: vec![
+            via(1, Op::Increment),
+            via(2, Op::Increment).after(0),
+            via(3, Op::Get).after(1),
+        ],
+        script: vec![Incident::Tick(1, TIMEOUT)],
+        losses: 1,
+        goals: vec![late],
+        ..base("cas-timeout", "a proposer gives up at any point, and another one takes over", 0)
+    }
+}
+
+fn restart() -> ConditionalModel {
+    ConditionalModel {
+        plans: vec![via(1, Op::Increment), via(2, Op::Increment)],
+        script: vec![Incident::Restart(3), Incident::Restart(1)],
+        ..base("cas-restart", "two proposers increment; an acceptor and a proposer restart", 0)
+    }
+}
+
+fn lock() -> ConditionalModel {
+    let is_handed_on: Goal = ("the lock is acquired twice", |_, world| {
+        [0, 2].into_iter().all(|index| answers(world, index, Response::Applied(true)))
+    });
+    ConditionalModel {
+        plans: vec![
+            via(1, Op::SetIfAbsent(1)),
+            via(1, Op::Delete).after(0),
+            via(2, Op::SetIfAbsent(2)),
+        ],
+        goals: vec![is_handed_on],
+        ..base(
+            "cas-lock",
+            "a client acquires and releases a lock while another tries to acquire it",
+            0,
+        )
+    }
+}
+
+fn plain_write() -> ConditionalModel {
+    let builds_on_it: Goal =
+        ("an increment builds on the plain write", |_, world| counts(world, 0, 21));
+    let is_missed: Goal = ("the plain write wins over an increment", |_, world| {
+        counts(world, 0, 11) && answers(world, 2, Response::Applied(true))
+    });
+    ConditionalModel {
+        clocks: vec![at(0), at(0), at(-500)],
+        initial: Some((written_at(at(-1_000)), vec![1, 2])),
+        plans: vec![
+            via(1, Op::Increment),
+            via(3, Op::Set(20)),
+            via(2, Op::SetIfEqual(20, 30)).after(0),
+        ],
+        goals: vec![builds_on_it, is_missed],
+        ..base(
+            "cas-plain",
+            "a plain write with a slow clock, beside an increment and a compare-and-set",
+            0,
+        )
+    }
+}
+
+/// The plain write gets the timestamp of the record, and a higher node id. The next timestamp is above it.
+fn step_overflow() -> ConditionalModel {
+    let write_lifetime =
+        crate::actor::config().registers(NodeId(1), Default::default()).write_lifetime;
+    let mut record = written_at(at(0));
+    record.version.node.0 |= u32::MAX << 20;
+    ConditionalModel {
+        initial: Some((record, vec![1, 2])),
+        plans: vec![via(1, Op::Increment), via(3, Op::Set(20))],
+        script: vec![Incident::Elapse(write_lifetime), Incident::Tick(1, RESEND)],
+        goals: vec![("an increment follows the last step", |_, world| counts(world, 0, 11))],
+        ..base(
+            "cas-overflow",
+            "an increment of a version at its last step, beside a plain write",
+            0,
+        )
+    }
+}
+
+fn expiry() -> ConditionalModel {
+    let mut record = written_at(at(-1_000));
+    record.value = Some(value_of(10).until(Deadline::try_from(START_MS).ok()));
+    ConditionalModel {
+        clocks: vec![at(100), at(-100), at(0)],
+        initial: Some((record, vec![1, 2, 3])),
+        plans: vec![via(1, Op::Persist), via(2, Op::Persist)],
+        script: vec![Incident::Tick(1, RESEND)],
+        goals: vec![
+            ("the value expires for both", |_, world| answers(world, 1, Response::Applied(false))),
+            ("the value is kept for both", |_, world| answers(world, 0, Response::Applied(true))),
+        ],
+        ..base("cas-expiry", "two proposers disagree on whether the expiry time has passed", 0)
+    }
+}
+
+fn emptied() -> ConditionalModel {
+    let model =
+        base("cas-emptied", "a register is emptied while a copy of its batch is in the network", 0);
+    let [first, _, last] = replicas(&model.rings[0])[..] else { unreachable!("three replicas") };
+    let is_empty: Goal = ("the register is empty again", |_, world| {
+        let slot = world.newest_ring().slot_of(KEY);
+        let is_empty =
+            |id| world.node(id).registers.register(slot)?.contents().map(|it| it.is_empty());
+        counts(world, 0, 1) && (1..=3).all(|id| is_empty(NodeId(id)) == Some(true))
+    });
+    ConditionalModel {
+        proposers: Vec::new(),
+        plans: vec![via(last, Op::Increment)],
+        script: vec![
+            Incident::Tick(last, FAILOVER),
+            Incident::Jump(first, IDLE),
+            Incident::Tick(first, IDLE),
+            Incident::Tick(first, RESEND),
+        ],
+        goals: vec![ALL_ANSWERED, is_empty],
+        ..model
+    }
+}
+
+fn collected() -> ConditionalModel {
+    let collect = Incident::Timer(replicas(&ring_of(3, SLOTS))[0], ShardTimer::Collect);
+    let is_purged: Goal = ("the tombstone is purged", |_, world| {
+        answers(world, 1, Response::Done)
+            && world.nodes.iter().all(|node| node.shard.record(KEY).is_none())
+    });
+    ConditionalModel {
+        plans: vec![
+            via(1, Op::Increment),
+            via(3, Op::Unlink).after(0),
+            via(2, Op::Increment).after(1),
+        ],
+        script: vec![Incident::Settle(Micros(2 * GC_GRACE.0)), collect],
+        goals: vec![ALL_ANSWERED, is_purged],
+        ..base(
+            "cas-collected",
+            "a result is deleted, and its tombstone purged, while it stays in the register",
+            0,
+        )
+    }
+}
+
+fn ring_change() -> ConditionalModel {
+    let first = ring_of(3, SLOTS).with_conditional_writes();
+    let joint =
+        first.after(&[Change::Join(Joiner::new("node4:1", 4))].into(), false).expect("a join");
+    let last = joint.after(&BTreeSet::new(), true).expect("the final ring");
+    let stays = replicas(&last);
+    assert!(stays.contains(&4), "the joiner gains the key's slot");
+    let leaves = (1..=3).find(|id| !stays.contains(id)).expect("a replica is replaced");
+    let on_final_ring: Goal =
+        ("both increments are answered, and the change completes", |model, world| {
+            all_answered(world) && world.nodes.iter().all(|node| node.host.ring == model.rings[2])
+        });
+    ConditionalModel {
+        clocks: vec![at(0); 4],
+        proposers: vec![leaves, 4],
+        plans: vec![via(leaves, Op::Increment), via(4, Op::Increment).after(0)],
+        script: vec![Incident::Tick(leaves, TIMEOUT)],
+        rings: [first, joint, last].map(Arc::new).into(),
+        goals: vec![on_final_ring],
+        ..base("cas-ring", "a proposer is replaced by a joiner, which proposes next", 0)
+    }
+}

@@ -1,0 +1,81 @@
+//! The workloads of conditional commands: counters, locks, and keys with plain writes beside them.
+
+use harness::{random::Random, swarm::pick};
+use kv::core::quorum::Level;
+
+use crate::scenario::{Action, Operation, TunedScenario, conditional::KEY_PREFIX};
+
+#[derive(Clone, Copy)]
+enum Workload {
+    Counter,
+    Lock,
+    /// Plain writes at this level, beside increments and compare-and-sets.
+    Mixed(Level),
+}
+
+/// Adds clients of conditional commands to most scenarios whose settings allow them.
+pub(super) fn add(scenario: &mut TunedScenario) {
+    let random = &mut Random::new(scenario.seed, "conditional commands");
+    if !scenario.cluster.config.allows_conditional_writes() || !random.random_bool(0.6) {
+        return;
+    }
+    let first = scenario.operations.iter().map(|operation| operation.client + 1).max().unwrap_or(0);
+    let nodes = scenario
+        .operations
+        .iter()
+        .map(|operation| operation.node)
+        .fold(scenario.cluster.nodes, u32::max);
+    let kinds = [
+        Workload::Counter,
+        Workload::Lock,
+        Workload::Mixed(Level::Linearizable),
+        Workload::Mixed(Level::Quorum),
+    ];
+    // Keys with one hash tag share a register.
+    let tag = pick(&["", "{tag}"], random);
+    let keys: Vec<_> = (0..pick(&[1, 2, 4], random))
+        .map(|key| (format!("{KEY_PREFIX}{tag}{key}"), pick(&kinds, random)))
+        .collect();
+    let (clients, mut unique, mut last_set) = (pick(&[2, 3, 6], random), 0, 0);
+    let count = 24 * keys.len() as u64 / clients + 1;
+    // Some clients wait until a fault is likely, and then send everything at once.
+    let (is_burst, load_us) = (random.random_bool(0.3), scenario.heal_at_ms * 1_000);
+    let start_us = random.random_range(0..load_us / 2);
+    for client in (first..).take(clients as usize) {
+        for turn in 0..count {
+            unique += 1_000;
+            let (key, workload) = keys[random.random_range(0..keys.len())].clone();
+            let (text, level) = match (workload, random.random_range(0..10_u32)) {
+                (_, 0) => (String::new(), Level::Quorum),
+                (Workload::Lock, 1..6) => (format!("setnx {unique}"), Level::Quorum),
+                (Workload::Lock, _) | (Workload::Mixed(_), 1) => {
+                    (format!("del {unique}"), Level::Quorum)
+                }
+                (Workload::Mixed(_), 2) => (format!("ifeq {last_set} {unique}"), Level::Quorum),
+                (Workload::Mixed(level), 3) | (Workload::Mixed(level @ Level::Linearizable), 4) => {
+                    last_set = unique;
+                    (format!("set {unique}"), level)
+                }
+                (Workload::Counter | Workload::Mixed(_), _) => {
+                    (format!("incr {unique}"), Level::Quorum)
+                }
+            };
+            let action = if text.is_empty() {
+                Action::Get(key, level)
+            } else {
+                Action::Put(key, text, level)
+            };
+            let after_us = match (is_burst, turn) {
+                (true, 1) => start_us,
+                (true, _) => random.random_range(0..5_000),
+                (false, _) => random.random_range(0..load_us / count),
+            };
+            scenario.operations.push(Operation {
+                client,
+                after_us,
+                node: random.random_range(1..=nodes),
+                action,
+            });
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Conditional commands in scenarios. [`Action`] is released as an exhaustive enum, so they are puts of a key that starts
+//! with [`KEY_PREFIX`], whose value is the text of the command: `set 7`, `setnx 7`, `ifeq 7 8`, `del` or `incr`. Further
+//! words make a value unique.
+
+use kv::core::{
+    conditional::{Command, Condition, Mode, Operation, Ttl, TtlCondition},
+    types::{Key, Value},
+};
+use serde::{Deserialize, Serialize};
+
+use super::Action;
+
+/// The start of the keys that conditional commands use. Only P19 judges their operations.
+pub const KEY_PREFIX: &str = "conditional:";
+
+/// A request to the key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Op {
+    /// A plain read.
+    Get,
+    /// A plain write.
+    Set(i64),
+    /// A plain delete.
+    Unlink,
+    /// `SET … NX`, which acquires a lock.
+    SetIfAbsent(i64),
+    /// `SET … IFEQ`: the expected value, and the new one.
+    SetIfEqual(i64, i64),
+    /// A delete with an exact count.
+    Delete,
+    /// `INCR`.
+    Increment,
+    /// Removes the expiry time. Applies to any value, with or without one.
+    Persist,
+    /// A plain write with an expiry time.
+    SetExpiring(i64),
+    /// The expiry time passes. No client sends this.
+    Expire,
+}
+
+impl Op {
+    /// Parses the command that a put of this key and value stands for, if any.
+    pub(crate) fn parse(key: &str, text: &str) -> Option<Self> {
+        let mut words =
+            key.starts_with(KEY_PREFIX).then(|| text.trim_end_matches('!').split(' '))?;
+        let name = words.next()?;
+        let mut number = || words.next()?.parse().ok();
+        Some(match name {
+            "set" => Self::Set(number()?),
+            "setnx" => Self::SetIfAbsent(number()?),
+            "ifeq" => Self::SetIfEqual(number()?, number()?),
+            "del" => Self::Delete,
+            "incr" => Self::Increment,
+            _ => return None,
+        })
+    }
+
+    /// Returns the command that an action stands for, if any.
+    pub(crate) fn of(action: &Action) -> Option<Self> {
+        let Action::Put(key, text, _) = action else { return None };
+        Self::parse(key, text)
+    }
+
+    /// Returns the conditional command, unless this is a plain request.
+    pub fn command(self, key: Key) -> Option<Command> {
+        let set = |new, condition| Operation::Set(value_of(new).into(), Ttl::Never, condition);
+        let operation = match self {
+            Self::SetIfAbsent(new) => set(new, Condition::Absent),
+            Self::SetIfEqual(old, new) => set(new, Condition::Equals(value_of(old).into())),
+            Self::Delete => Operation::Delete,
+            Self::Increment => Operation::Increment(1),
+            Self::Persist => Operation::Expire(Ttl::Never, TtlCondition::default()),
+            Self::Get | Self::Set(_) | Self::Unlink | Self::SetExpiring(_) | Self::Expire => {
+                return None;
+            }
+        };
+        Some(Command { key, operations: [operation].into(), mode: Mode::Value })
+    }
+}
+
+/// Returns the value that holds a number.
+pub fn value_of(number: i64) -> Value {
+    Value::trusted(&number.to_string())
+}
+
+/// Returns whether an action is on a key of conditional commands.
+pub(crate) fn concerns(action: &Action) -> bool {
+    action.key().starts_with(KEY_PREFIX)
+}

@@ -1,0 +1,85 @@
+//! The oracle's conditional commands, transactions and scripts. Each runs on a new key outside the map, so it has one right
+//! reply. The contenders cover their concurrency.
+
+use kv::resp::table::spec::CommandSpec;
+
+use super::{
+    KEY_MARK, Oracle,
+    step::{Expect, Query, Step},
+};
+use crate::servers::client::reply_parser::Reply;
+
+const UNKNOWN_SCRIPT: &str = "0123456789012345678901234567890123456789";
+
+impl Oracle {
+    /// Returns what to expect of a command that needs conditional writes.
+    fn if_allowed(&self, expect: Expect) -> Expect {
+        if self.setup.config.allows_conditional_writes() { expect } else { Expect::Error("ERR") }
+    }
+
+    /// Returns whether a step is a DEL that runs as conditional commands.
+    pub(super) fn is_exact_delete(&self, step: &Step) -> bool {
+        step.words[0] == "del"
+            && self.session.write.is_majority()
+            && self.setup.config.allows_conditional_writes()
+    }
+
+    /// Generates a command that shares SET's id.
+    pub(super) fn conditional(&mut self, spec: &CommandSpec) -> Step {
+        self.serial += 1;
+        let key = &format!("{{new{KEY_MARK}{}", self.serial);
+        let (integer, null) = (
+            |number| Expect::Reply(Reply::Integer(number)),
+            Expect::Read(key.clone(), Query::Value),
+        );
+        let (args, expect): (&[&str], _) = match spec.name {
+            "incr" => (&[key], integer(1)),
+            "decr" => (&[key], integer(-1)),
+            "incrby" => (&[key, "5"], integer(5)),
+            "decrby" => (&[key, "5"], integer(-5)),
+            "incrbyfloat" => (&[key, "0.5"], Expect::Reply(Reply::Bulk("0.5".into()))),
+            "setnx" => (&[key, "v"], integer(1)),
+            "getset" => (&[key, "v"], null),
+            "getdel" | "getex" => (&[key], null),
+            "append" => (&[key, "ab"], integer(2)),
+            "setrange" => (&[key, "3", "ab"], integer(5)),
+            "expire" | "pexpire" | "expireat" | "pexpireat" => (&[key, "9"], integer(0)),
+            "persist" => (&[key], integer(0)),
+            "eval" => (&["INCR KEY\nINCR KEY", "1", key], integer(2)),
+            "eval_ro" => (&["EXISTS KEY", "1", key], integer(0)),
+            "evalsha" | "evalsha_ro" => (&[UNKNOWN_SCRIPT, "1", key], Expect::Error("NOSCRIPT")),
+            "script" => (&[], Expect::Error("ERR")),
+            "script|load" => (&["PING"], Expect::Success),
+            "script|exists" => {
+                (&[UNKNOWN_SCRIPT], Expect::Reply(Reply::Array(vec![Reply::Integer(0)])))
+            }
+            "script|flush" => (&[], Step::ok(&[]).expect),
+            other => panic!("the oracle does not know what to expect of {other}"),
+        };
+        Step::new(&[&Vec::from_iter(spec.name.split('|')), args].concat(), self.if_allowed(expect))
+    }
+
+    /// Generates a MULTI block that is discarded or aborted, so that its commands must have no effect.
+    pub(super) fn transaction(&mut self) -> Vec<Step> {
+        let queued = Step {
+            expect: self.if_allowed(Expect::Reply(Reply::Simple("QUEUED".into()))),
+            ..self.plain_step()
+        };
+        let end = match self.random.random_bool(0.5) {
+            true => vec![
+                Step::refused(&["NO-SUCH-COMMAND"]),
+                Step::new(&["EXEC"], Expect::Error("EXECABORT")),
+            ],
+            false => vec![Step::ok(&["DISCARD"])],
+        };
+        [vec![Step::ok(&["MULTI"]), queued], end].concat()
+    }
+
+    pub(super) fn watch(&mut self) -> Vec<Step> {
+        let key = self.key();
+        vec![
+            Step::new(&["WATCH", &key], self.if_allowed(Step::ok(&[]).expect)),
+            Step::ok(&["UNWATCH"]),
+        ]
+    }
+}
