@@ -43,6 +43,10 @@ enum Benchmark {
     Memory(suites::memory::Options),
     /// Recovery time, durable quorum writes and disk usage
     Disk(suites::disk::Options),
+    /// Three nodes against a Valkey primary with two replicas, and larger clusters
+    Replicated(suites::replicated::Options),
+    /// Conditional writes against redis-server and etcd, and their cost to other commands
+    Conditional(suites::conditional::Options),
     /// Throughput and latency while one node joins and another leaves
     Rebalance(suites::rebalance::Options),
     /// Client latency before and after one of three members is killed
@@ -70,6 +74,8 @@ fn main() -> support::Result<()> {
         Benchmark::Metrics(options) => suites::metrics::run(&options),
         Benchmark::Memory(options) => suites::memory::run(options),
         Benchmark::Disk(options) => suites::disk::run(options),
+        Benchmark::Replicated(options) => suites::replicated::run(&options),
+        Benchmark::Conditional(options) => suites::conditional::run(&options),
         Benchmark::Rebalance(options) => suites::rebalance::run(options),
         Benchmark::Failover(options) => suites::failover::run(options),
         Benchmark::HotSlot(options) => suites::hot_slot::run(options),

@@ -3,13 +3,12 @@
 
 use std::{
     io::{self, Write as _},
-    process::Command,
     time::{Duration, Instant},
 };
 
 use clap::Args;
 
-use crate::support::{Client, Process, Result, binary, free_ports, wait_until_serving};
+use crate::support::{Client, Result, Server, binary};
 
 #[derive(Args)]
 pub struct Options {
@@ -54,20 +53,10 @@ fn print_phase(phase: &str, [gets, sets]: [Vec<f64>; 2]) -> Result<()> {
 
 pub fn run(options: Options) -> Result<()> {
     let time = Duration::from_secs(options.seconds);
-    let (binary, ports, peers) = (binary()?, free_ports::<3>()?, free_ports::<3>()?);
-    let all = peers.map(|port| format!("127.0.0.1:{port}")).join(",");
-    let mut members = Vec::new();
-    for (client, peer) in ports.into_iter().zip(peers) {
-        let mut command = Command::new(&binary);
-        command.args(["serve", "--in-memory", "--initial-cluster", &all, "--replication", "3"]);
-        command.args(["--client", &format!("127.0.0.1:{client}")]);
-        command.args(["--peer", &format!("127.0.0.1:{peer}")]);
-        members.push(Process::start("orrery", &mut command)?);
-    }
-    ports.iter().try_for_each(|port| wait_until_serving("orrery", *port))?;
-    let mut client = Client::connect(ports[0])?;
+    let mut cluster = Server::orrery(&binary()?, 3, None, &[])?;
+    let mut client = Client::connect(cluster.port())?;
     print_phase("all members up", measure(&mut client, time)?)?;
-    drop(members.pop());
+    cluster.kill_last();
     print_phase("one killed", measure(&mut client, time)?)?;
     print_phase("failure detected", measure(&mut client, time)?)
 }

@@ -50,17 +50,17 @@ fn measure(server: &Server, options: &Options) -> Result<Measurement> {
     let empty = server.memory()?;
     let mut clients = Vec::new();
     for _ in 0..options.connections {
-        let mut client = Client::connect(server.port)?;
+        let mut client = Client::connect(server.port())?;
         client.request(&["PING"])?;
         clients.push(client);
     }
     let connected = server.memory()?;
     drop(clients);
-    for_each_record(server.port, options.records, |number| {
+    for_each_record(server.port(), options.records, |number| {
         vec!["SET".into(), key(number), format!("{number:0100}")]
     })?;
     let full = server.memory()?;
-    for_each_record(server.port, options.records, |number| vec!["DEL".into(), key(number)])?;
+    for_each_record(server.port(), options.records, |number| vec!["DEL".into(), key(number)])?;
     sleep(Duration::from_secs(options.wait));
     Ok(Measurement { empty, connected, full, deleted: server.memory()? })
 }

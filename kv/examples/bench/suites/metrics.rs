@@ -3,8 +3,7 @@
 use std::{
     io::{Read as _, Write as _},
     net::TcpStream,
-    path::{Path, PathBuf},
-    process::Command,
+    path::PathBuf,
     sync::mpsc::{self, RecvTimeoutError},
     thread,
     time::Duration,
@@ -12,10 +11,7 @@ use std::{
 
 use clap::Args;
 
-use super::{
-    pairs,
-    redis::{fill, measure, test},
-};
+use super::pairs::{self, ONE_WORKER};
 use crate::support::{Result, Server, binary, free_ports, require};
 
 #[derive(Args)]
@@ -25,15 +21,6 @@ pub struct Options {
     /// Program that runs the node without HTTP, to compare two builds [default: the same one]
     #[arg(long, value_name = "FILE")]
     baseline: Option<PathBuf>,
-}
-
-fn start(program: &Path, [client, peer]: [u16; 2], extra: &[&str]) -> Result<Server> {
-    let mut command = Command::new(program);
-    let flags = format!(
-        "serve --in-memory --workers 1 --client 127.0.0.1:{client} --peer 127.0.0.1:{peer}"
-    );
-    command.args(flags.split(' ')).args(extra);
-    Server::start("orrery", command, client)
 }
 
 fn scrape(address: &str) -> std::io::Result<()> {
@@ -46,13 +33,12 @@ fn scrape(address: &str) -> std::io::Result<()> {
 
 pub fn run(Options { pairs, baseline }: &Options) -> Result<()> {
     require("redis-benchmark", "redis-tools")?;
-    let [client, peer, other_client, other_peer, http] = free_ports()?;
+    let [http] = free_ports()?;
     let (program, http) = (binary()?, format!("127.0.0.1:{http}"));
     let servers = [
-        start(&program, [client, peer], &["--http", &http])?,
-        start(baseline.as_ref().unwrap_or(&program), [other_client, other_peer], &[])?,
+        &Server::orrery(&program, 1, None, &[ONE_WORKER, &["--http", &http]].concat())?,
+        &Server::orrery(baseline.as_ref().unwrap_or(&program), 1, None, ONE_WORKER)?,
     ];
-    servers.iter().try_for_each(|server| fill(server, 0..pairs.keys()))?;
     let (is_running, stopped) = mpsc::channel::<()>();
     let scraper = thread::spawn(move || {
         scrape(&http)?;
@@ -62,11 +48,7 @@ pub fn run(Options { pairs, baseline }: &Options) -> Result<()> {
         std::io::Result::Ok(())
     });
     pairs.print_heading("one thread per server")?;
-    for workload in ["set", "get"].map(|command| test(command, 16, Some(pairs.keys()))) {
-        let operations = pairs.operations(2_000_000);
-        let once = |side: usize| measure(&servers[side], &[], workload, operations, false);
-        pairs.compare("scraped / no HTTP", &workload.label(), once)?;
-    }
+    pairs.compare_plain("scraped / no HTTP", servers, &["set", "get"], 2_000_000)?;
     drop(is_running);
     Ok(scraper.join().map_err(|_| "the scraper panicked")??)
 }

@@ -1,5 +1,6 @@
 //! Benchmarks that start real server processes.
 
+pub mod conditional;
 pub mod disk;
 pub mod failover;
 pub mod hot_slot;
@@ -10,5 +11,6 @@ pub mod metrics;
 pub mod pairs;
 pub mod rebalance;
 pub mod redis;
+pub mod replicated;
 pub mod security;
 pub mod throughput;

@@ -18,8 +18,8 @@ use std::{
 use clap::Args;
 
 use crate::support::{
-    Client, Result, Server, binary, free_ports, median, null_server, parse_redis_benchmark,
-    require, wait_until,
+    Client, Measurement, Result, Server, binary, free_ports, load, median, null_server,
+    parse_redis_benchmark, require, wait_until,
 };
 
 #[derive(Args)]
@@ -58,7 +58,7 @@ enum Durability {
 }
 
 /// Value size in bytes.
-const VALUE: usize = 100;
+pub(super) const VALUE: usize = 100;
 
 /// A redis-benchmark workload.
 #[derive(Clone, Copy)]
@@ -76,16 +76,9 @@ impl Test {
     }
 }
 
-/// Operations per second, CPU time per operation, and p99 latency.
-pub(super) struct Measurement {
-    pub(super) rate: f64,
-    pub(super) cpu_us: f64,
-    p99_ms: f64,
-}
-
 /// Waits until a server is idle. Both compact their files after a load, which would take CPU time from the other.
 fn settle(server: &Server) -> Result<()> {
-    let mut client = Client::connect(server.port)?;
+    let mut client = Client::connect(server.port())?;
     let mut previous = server.cpu_us()?;
     wait_until("the server is idle", || {
         sleep(Duration::from_millis(250));
@@ -93,23 +86,24 @@ fn settle(server: &Server) -> Result<()> {
         else {
             return false;
         };
-        // Allow two ticks. Redis rewrites its log in a child process, which its own CPU time does not show.
-        now - std::mem::replace(&mut previous, now) <= 20_000.0
+        // Allow two ticks per process. Redis rewrites its log in a child process, which its own CPU time does not show.
+        now - std::mem::replace(&mut previous, now) <= 20_000.0 * server.ports.len() as f64
             && !info.contains("aof_rewrite_in_progress:1")
     })
 }
 
-/// Runs redis-benchmark once, with further `flags`. With persistence, the CPU time includes background work until the server is idle.
+/// Runs redis-benchmark once, with further `flags`. If the server `has_backlog`, from persistence or replication, the CPU
+/// time includes its work until it is idle.
 pub(super) fn measure(
     server: &Server,
     flags: &[String],
     test: Test,
     operations: u32,
-    is_on_disk: bool,
+    has_backlog: bool,
 ) -> Result<Measurement> {
     let before = server.cpu_us()?;
     let mut command = Command::new("redis-benchmark");
-    command.args(["-p", &server.port.to_string(), "-t", test.name, "--csv"]).args(flags);
+    command.args(["-p", &server.port().to_string(), "-t", test.name, "--csv"]).args(flags);
     command.args(["-P", &test.pipeline.to_string(), "-d", &VALUE.to_string()]);
     command.args(["-n", &operations.to_string()]);
     command.args(test.keys.iter().flat_map(|keys| ["-r".into(), keys.to_string()]));
@@ -119,7 +113,7 @@ pub(super) fn measure(
         format!("redis-benchmark printed {text:?}, {:?}", String::from_utf8_lossy(&output.stderr))
     };
     let (rate, p99_ms) = parse_redis_benchmark(&text).ok_or_else(error)?;
-    if is_on_disk {
+    if has_backlog {
         settle(server)?;
     }
     Ok(Measurement { rate, p99_ms, cpu_us: (server.cpu_us()? - before) / f64::from(operations) })
@@ -128,10 +122,10 @@ pub(super) fn measure(
 /// Writes the redis-benchmark keys with these numbers, so that every GET hits and every SET overwrites.
 pub(super) fn fill(server: &Server, numbers: Range<u32>) -> Result<()> {
     const BATCH: u32 = 1_000;
-    let mut client = Client::connect(server.port)?;
+    let mut client = Client::connect(server.port())?;
     let set = |key: String| vec!["SET".into(), key, "x".repeat(VALUE)];
     for first in numbers.clone().step_by(BATCH as usize) {
-        let keys = (first..numbers.end.min(first + BATCH)).map(|n| format!("key:{n:012}"));
+        let keys = (first..numbers.end.min(first + BATCH)).map(|number| load::key(number.into()));
         client.pipeline(BATCH as usize + 1, keys.chain(["key:__rand_int__".into()]).map(set))?;
     }
     Ok(())

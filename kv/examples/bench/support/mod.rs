@@ -1,9 +1,12 @@
-//! Support code shared by the benchmarks: process control, a RESP client, polling and statistics.
+//! Support code shared by the benchmarks: process control, clients, polling and statistics.
 
 mod cargo;
 mod client;
+pub mod etcd;
+pub mod load;
 pub mod null_server;
 mod process;
+mod server;
 
 use std::{
     error::Error,
@@ -14,13 +17,22 @@ use std::{
 
 pub use self::{
     client::Client,
-    process::{Process, Server, binary, free_ports, raise_file_limit, require},
+    process::{Process, binary, free_ports, raise_file_limit, require, require_or_skip},
+    server::Server,
 };
 
 pub type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 /// Default limit on any wait.
 const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Operations per second, CPU time of all server processes per operation, and p99 latency.
+#[derive(Clone, Copy)]
+pub struct Measurement {
+    pub rate: f64,
+    pub cpu_us: f64,
+    pub p99_ms: f64,
+}
 
 /// Prints a line. Unlike `println!`, does not panic if stdout is closed.
 pub fn print_line(line: &str) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Process control: finding programs, starting servers, and reading their resource usage.
+//! Process control: finding programs, starting them, and reading their resource usage.
 
 use std::{
     fs,
@@ -11,7 +11,7 @@ use std::{
 
 use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process, setrlimit};
 
-use super::{Result, wait_until_serving};
+use super::{Result, print_line};
 
 /// Returns the path of `orrery`: ORRERY_BIN if set, or else the binary in this program's target directory, which cargo
 /// first brings up to date.
@@ -36,12 +36,25 @@ pub fn binary() -> Result<PathBuf> {
     }
 }
 
-/// Checks that a third-party program is installed. The error names its Debian package.
-pub fn require(program: &str, package: &str) -> Result<()> {
+fn check_installed(program: &str, install: &str) -> Result<()> {
     match Command::new(program).arg("--version").output() {
         Ok(_) => Ok(()),
+        Err(error) => Err(format!("failed to run {program}: {error}; try `{install}`").into()),
+    }
+}
+
+/// Checks that a third-party program is installed. The error names its Debian package.
+pub fn require(program: &str, package: &str) -> Result<()> {
+    check_installed(program, &format!("apt install {package}"))
+}
+
+/// Returns whether an optional program is installed. If not, prints the command that installs it.
+pub fn require_or_skip(program: &str, install: &str) -> Result<bool> {
+    match check_installed(program, install) {
+        Ok(()) => Ok(true),
         Err(error) => {
-            Err(format!("failed to run {program}: {error}; try `apt install {package}`").into())
+            print_line(&format!("SKIPPED, there is nothing to compare with: {error}"))?;
+            Ok(false)
         }
     }
 }
@@ -105,38 +118,18 @@ impl Process {
         }
         Ok(ticks as f64 * 10_000.0)
     }
+
+    /// Returns the resident set size in bytes.
+    pub fn memory(&self) -> Result<u64> {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.0.id()))?;
+        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).ok_or("no VmRSS")?;
+        Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? * 1_024)
+    }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
-    }
-}
-
-/// A RESP server that is killed on drop.
-pub struct Server {
-    process: Process,
-    pub port: u16,
-}
-
-impl Server {
-    /// Starts a server, and waits until it serves reads.
-    pub fn start(name: &str, mut command: Command, port: u16) -> Result<Self> {
-        let server = Self { process: Process::start(name, &mut command)?, port };
-        wait_until_serving(name, port)?;
-        Ok(server)
-    }
-
-    /// Returns the CPU time used so far, in microseconds.
-    pub fn cpu_us(&self) -> Result<f64> {
-        self.process.cpu_us()
-    }
-
-    /// Returns the resident set size in bytes.
-    pub fn memory(&self) -> Result<u64> {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.process.0.id()))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).ok_or("no VmRSS")?;
-        Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? * 1_024)
     }
 }

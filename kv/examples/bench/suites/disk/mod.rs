@@ -7,7 +7,6 @@
 //!
 //! `space` measures the data directory after many overwrites.
 
-mod etcd_client;
 mod quorum;
 
 use std::{
@@ -21,7 +20,8 @@ use clap::Args;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::support::{
-    Client, Result, Server, binary, free_ports, median, print_line, require, wait_until,
+    Client, Result, Server, binary, free_ports, load::block_on, median, print_line, require,
+    wait_until,
 };
 
 #[derive(Args)]
@@ -69,8 +69,7 @@ pub fn run(options: Options) -> Result<()> {
         Trial::Recovery => recovery(pairs, if quick { 5_000 } else { 1_000_000 }),
         Trial::Quorum => {
             let duration = Duration::from_millis(if quick { 100 } else { 2_000 });
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(quorum::compare(pairs, &pipeline, duration))
+            block_on(quorum::compare(pairs, &pipeline, duration))
         }
         Trial::Space if quick => space(1_000, 20_000),
         Trial::Space => space(100_000, 10_000_000),
@@ -78,10 +77,10 @@ pub fn run(options: Options) -> Result<()> {
 }
 
 /// Returns the command that starts a node with a data directory.
-fn orrery([client, peer]: [u16; 2], directory: &Path, durability: &str) -> Result<Command> {
+fn orrery([client, peer]: [u16; 2], directory: &Path) -> Result<Command> {
     let mut command = Command::new(binary()?);
     command.args(["serve", "--client", &format!("127.0.0.1:{client}")]);
-    command.args(["--peer", &format!("127.0.0.1:{peer}"), "--durability", durability]);
+    command.args(["--peer", &format!("127.0.0.1:{peer}"), "--durability", "interval"]);
     command.arg("--data").arg(directory);
     Ok(command)
 }
@@ -119,7 +118,7 @@ fn recovery(pairs: u16, records: u64) -> Result<()> {
     let [client, peer, port] = free_ports()?;
     let directory = tempfile::tempdir_in(".")?;
     let (orrery_dir, redis_dir) = (directory.path().join("ours"), directory.path());
-    let orrery = || orrery([client, peer], &orrery_dir, "interval");
+    let orrery = || orrery([client, peer], &orrery_dir);
     for (name, command, port) in
         [("orrery", orrery()?, client), ("redis-server", redis(port, redis_dir), port)]
     {
@@ -168,8 +167,7 @@ fn disk_usage(directory: &Path) -> Result<u64> {
 fn space(keys: u64, writes: u64) -> Result<()> {
     let [client, peer] = free_ports()?;
     let directory = tempfile::tempdir_in(".")?;
-    let server =
-        Server::start("orrery", orrery([client, peer], directory.path(), "interval")?, client)?;
+    let server = Server::start("orrery", orrery([client, peer], directory.path())?, client)?;
     write(client, 0..keys, 0)?;
     let (before, begin, mut peak) = (server.cpu_us()?, Instant::now(), 0);
     for round in 1..=writes / keys {

@@ -7,22 +7,15 @@
 //! Latency is measured at a fixed rate, half of etcd's best. If a connection is still waiting when its next request is
 //! due, that wait counts too (Tene, "How NOT to Measure Latency", on coordinated omission).
 
-use std::{
-    path::Path,
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
-    task::JoinSet,
-    time::{sleep, sleep_until},
-};
+use tokio::{net::TcpStream, task::JoinSet, time::sleep_until};
 
-use super::{VALUE, etcd_client, orrery};
+use super::VALUE;
 use crate::support::{
-    Process, Result, free_ports, median, p99_ms, print_line, require, wait_until_serving,
+    Measurement, Result, Server, binary, etcd,
+    load::{self, Batch, connect, drive},
+    median, print_line, require_or_skip,
 };
 
 /// Connections per workload.
@@ -51,112 +44,47 @@ struct Load {
     time: Duration,
 }
 
-/// Requests per second, CPU time of all members per request, and p99 latency.
-#[derive(Clone, Copy)]
-struct Measurement {
-    rate: f64,
-    cpu_us: f64,
-    p99_ms: f64,
-}
-
-/// The three processes of a cluster, and their client ports.
+/// Three Orrery nodes or etcd members.
 struct Cluster {
-    members: Vec<Process>,
-    ports: [u16; 3],
+    server: Server,
     is_etcd: bool,
-}
-
-impl Cluster {
-    fn cpu_us(&self) -> Result<f64> {
-        self.members.iter().map(Process::cpu_us).sum()
-    }
-}
-
-fn orrery_cluster(directory: &Path) -> Result<Cluster> {
-    let (ports, peers) = (free_ports::<3>()?, free_ports::<3>()?);
-    let all = peers.map(|port| format!("127.0.0.1:{port}")).join(",");
-    let mut members = Vec::new();
-    for (client, peer) in ports.into_iter().zip(peers) {
-        let mut command = orrery([client, peer], &directory.join(client.to_string()), "always")?;
-        command.args(["--initial-cluster", &all, "--replication", "3"]);
-        members.push(Process::start("orrery", &mut command)?);
-    }
-    ports.iter().try_for_each(|port| wait_until_serving("orrery", *port))?;
-    Ok(Cluster { members, ports, is_etcd: false })
-}
-
-fn etcd_cluster(directory: &Path) -> Result<Cluster> {
-    let (ports, peers) = (free_ports::<3>()?, free_ports::<3>()?);
-    let url = |port: u16| format!("http://127.0.0.1:{port}");
-    let all = peers.map(|port| format!("m{port}={}", url(port))).join(",");
-    let mut members = Vec::new();
-    for (client, peer) in ports.into_iter().zip(peers) {
-        let mut command = Command::new("etcd");
-        command.args(["--name", &format!("m{peer}"), "--initial-cluster", &all]);
-        command.args(["--listen-client-urls", &url(client), "--advertise-client-urls"]);
-        command.args([&url(client), "--listen-peer-urls", &url(peer)]);
-        command.args(["--initial-advertise-peer-urls", &url(peer), "--data-dir"]);
-        members.push(Process::start("etcd", command.arg(directory.join(format!("m{peer}"))))?);
-    }
-    Ok(Cluster { members, ports, is_etcd: true })
 }
 
 /// A connection to an Orrery node or an etcd member.
 enum Connection {
     Orrery(TcpStream),
-    Etcd(etcd_client::Connection),
+    Etcd(etcd::Connection),
 }
 
 impl Connection {
     async fn open(cluster: &Cluster, port: u16, level: &str) -> Result<Self> {
-        let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
-        stream.set_nodelay(true)?;
         if cluster.is_etcd {
-            return Ok(Self::Etcd(etcd_client::Connection::new(stream, port).await?));
+            return Ok(Self::Etcd(etcd::Connection::open(port).await?));
         }
-        let mut out = Vec::new();
-        kv::resp::codec::reply::command(&mut out, &["CONSISTENCY", "READ", level, "WRITE", level]);
-        exchange(&mut stream, &out, b"+OK\r\n").await?;
+        let (mut stream, mut batch) = (connect(port).await?, Batch::default());
+        batch.push(&["CONSISTENCY", "READ", level, "WRITE", level], "+OK\r\n");
+        batch.exchange(&mut stream).await?;
         Ok(Self::Orrery(stream))
     }
 
     /// Sends one request per key, and waits for the replies. All keys have the same value.
     async fn execute(&mut self, request: Request, keys: impl Iterator<Item = u64>) -> Result<()> {
-        let (mut out, mut expected) = (Vec::new(), Vec::new());
-        let value = "0".repeat(VALUE);
-        for key in keys.map(|number| format!("key:{number:012}")) {
+        let (mut batch, value) = (Batch::default(), "0".repeat(VALUE));
+        let found = format!("${VALUE}\r\n{value}\r\n");
+        for key in keys.map(load::key) {
             match (&mut *self, request) {
                 (Self::Etcd(etcd), Request::Put) => etcd.put(&key, &value).await?,
                 (Self::Etcd(etcd), Request::Get) => etcd.get(&key, &value).await?,
                 (Self::Orrery(_), Request::Put) => {
-                    kv::resp::codec::reply::command(&mut out, &["SET", &key, &value]);
-                    kv::resp::codec::reply::simple(&mut expected, "OK");
+                    _ = batch.push(&["SET", &key, &value], "+OK\r\n")
                 }
-                (Self::Orrery(_), Request::Get) => {
-                    kv::resp::codec::reply::command(&mut out, &["GET", &key]);
-                    kv::resp::codec::reply::bulk(&mut expected, value.as_bytes());
-                }
+                (Self::Orrery(_), Request::Get) => _ = batch.push(&["GET", &key], &found),
             }
         }
         match self {
-            Self::Orrery(stream) => exchange(stream, &out, &expected).await,
+            Self::Orrery(stream) => batch.exchange(stream).await.map(drop),
             Self::Etcd(_) => Ok(()),
         }
-    }
-}
-
-/// Sends commands, and checks that the replies are the expected bytes.
-async fn exchange(stream: &mut TcpStream, commands: &[u8], expected: &[u8]) -> Result<()> {
-    stream.write_all(commands).await?;
-    let mut replies = Vec::with_capacity(expected.len());
-    while replies.len() < expected.len() && expected.starts_with(&replies) {
-        if stream.read_buf(&mut replies).await? == 0 {
-            return Err("the connection was closed".into());
-        }
-    }
-    match replies == expected {
-        true => Ok(()),
-        false => Err(String::from_utf8_lossy(&replies).into_owned().into()),
     }
 }
 
@@ -194,7 +122,7 @@ async fn measure(cluster: &Cluster, load: Load) -> Result<Measurement> {
         false => (1, load.pipeline as u64),
     };
     let mut connections = Vec::new();
-    for port in cluster.ports.iter().cycle().take(CONNECTIONS) {
+    for port in cluster.server.ports.iter().cycle().take(CONNECTIONS) {
         let first = Connection::open(cluster, *port, load.level).await?;
         for _ in 1..clients_per_connection {
             connections.push(match &first {
@@ -204,33 +132,17 @@ async fn measure(cluster: &Cluster, load: Load) -> Result<Measurement> {
         }
         connections.push(first);
     }
-    let (clients, mut tasks) = (connections.len() as u64, JoinSet::new());
-    let (before, begin) = (cluster.cpu_us()?, Instant::now());
-    for (number, connection) in (0..).zip(connections) {
-        tasks.spawn(client(connection, (number, clients), batch_size, load, begin));
-    }
-    let mut latencies = Vec::new();
-    while let Some(client_latencies) = tasks.join_next().await {
-        latencies.extend(client_latencies??);
-    }
-    let done = (latencies.len() as u64 * batch_size) as f64;
-    let (rate, cpu_us) = (done / begin.elapsed().as_secs_f64(), cluster.cpu_us()? - before);
-    Ok(Measurement { rate, cpu_us: cpu_us / done, p99_ms: p99_ms(&mut latencies) })
+    let (clients, begin) = (connections.len() as u64, Instant::now());
+    let start =
+        |(number, connection)| client(connection, (number, clients), batch_size, load, begin);
+    drive(&cluster.server, batch_size, (0..).zip(connections).map(start)).await
 }
 
-/// Waits until the cluster accepts writes, which etcd does once it has a leader, and writes all keys.
+/// Writes all keys.
 async fn fill(cluster: &Cluster, keys: u64) -> Result<()> {
-    let open = async || Connection::open(cluster, cluster.ports[0], "ALL").await;
-    let end = Instant::now() + Duration::from_secs(60);
-    while let Err(error) = async { open().await?.execute(Request::Put, 0..1).await }.await {
-        if Instant::now() > end {
-            return Err(format!("the cluster accepted no write within 60 s: {error}").into());
-        }
-        sleep(Duration::from_millis(100)).await;
-    }
     let (mut tasks, part) = (JoinSet::new(), keys.div_ceil(200));
     for first in (0..keys).step_by(part as usize) {
-        let mut connection = open().await?;
+        let mut connection = Connection::open(cluster, cluster.server.port(), "ALL").await?;
         tasks.spawn(async move { connection.execute(Request::Put, first..first + part).await });
     }
     tasks.join_all().await.into_iter().collect()
@@ -268,10 +180,12 @@ async fn row(clusters: &[Cluster], load: Load, pairs: u16) -> Result<f64> {
 /// Runs all workloads. Each measurement lasts for `time`.
 pub async fn compare(pairs: u16, pipelines: &[u16], time: Duration) -> Result<()> {
     let directory = tempfile::tempdir_in(".")?;
-    let mut clusters = vec![orrery_cluster(directory.path())?];
-    match require("etcd", "etcd-server") {
-        Ok(()) => clusters.push(etcd_cluster(directory.path())?),
-        Err(error) => print_line(&format!("SKIPPED, there is nothing to compare with: {error}"))?,
+    let server = Server::orrery(&binary()?, 3, Some(directory.path()), &[])?;
+    let mut clusters = vec![Cluster { server, is_etcd: false }];
+    if require_or_skip("etcd", "apt install etcd-server")? {
+        let server = Server::etcd(directory.path())?;
+        etcd::wait_for_leader(server.port()).await?;
+        clusters.push(Cluster { server, is_etcd: true });
     }
     let keys = if time < Duration::from_secs(1) { KEYS / 100 } else { KEYS };
     for cluster in &clusters {

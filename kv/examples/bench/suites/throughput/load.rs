@@ -11,7 +11,7 @@ use tokio::{
 };
 
 use super::Protocol;
-use crate::support::Result;
+use crate::support::{Result, load::connect};
 
 /// Maximum wait for a reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -101,12 +101,6 @@ impl Batch {
         }
         Ok(())
     }
-}
-
-async fn connect(port: u16) -> Result<TcpStream> {
-    let stream = TcpStream::connect(("127.0.0.1", port)).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
 }
 
 /// Writes all keys once.
