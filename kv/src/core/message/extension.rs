@@ -8,21 +8,38 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::Body;
 use crate::core::canonical;
 
+/// The bytes to reserve for a short extension.
+const TYPICAL_EXTENSION_BYTES: usize = 32;
+
 /// The receiver of an extension.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::FromRepr, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
+#[repr(u8)]
 pub(crate) enum Extension {
     /// The register machine.
     Register = 1,
     /// The server's script cache.
     Script = 2,
+    /// A replica's shard.
+    Batch = 3,
+    /// A coordinator's shard.
+    BatchAck = 4,
+}
+
+impl Extension {
+    /// Encodes an extension, with room for this many further bytes.
+    pub(super) fn encode(self, content: &impl Serialize, further_bytes: usize) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(TYPICAL_EXTENSION_BYTES + further_bytes);
+        bytes.extend([0, self as u8]);
+        canonical::append(content, &mut bytes).expect("encoding into a Vec cannot fail");
+        bytes
+    }
 }
 
 impl Body {
     /// Encodes an extension.
     pub(crate) fn from_extension(kind: Extension, content: &impl Serialize) -> Self {
-        let mut bytes = vec![0, kind as u8];
-        canonical::append(content, &mut bytes).expect("encoding into a Vec cannot fail");
-        Self::Gossip(bytes)
+        Self::Gossip(kind.encode(content, 0))
     }
 
     /// Returns the kind and the encoded content of an extension.
@@ -30,10 +47,7 @@ impl Body {
     pub(crate) fn extension(&self) -> Option<(Extension, &[u8])> {
         let Self::Gossip(bytes) = self else { return None };
         let [0, kind, content @ ..] = &bytes[..] else { return None };
-        let known = [Extension::Register, Extension::Script]
-            .into_iter()
-            .find(|known| *known as u8 == *kind);
-        Some((known?, content))
+        Some((Extension::from_repr(*kind)?, content))
     }
 
     /// Decodes an extension, if it is a valid one of this kind.

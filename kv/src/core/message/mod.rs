@@ -3,6 +3,7 @@
 //! Any message may be lost, delayed, duplicated or reordered. Each carries its sender's epoch. Bodies are nested by the
 //! receiving state machine, so that no machine is handed another's messages.
 
+pub(crate) mod batch;
 mod extension;
 mod shard;
 mod summary;
@@ -40,7 +41,7 @@ pub enum Body {
     Shard(ShardBody),
     /// Topology to topology.
     Topology(TopologyBody),
-    /// Detector to detector: an encoded SWIM message. Also carries the messages of conditional commands.
+    /// Detector to detector: an encoded SWIM message. Also carries batches, and the messages of conditional commands.
     Gossip(#[serde(with = "extension::byte_string")] Vec<u8>),
 }
 
@@ -65,13 +66,13 @@ impl Body {
     }
 
     /// Returns whether the message may be sent before the sender's records are durable. This holds for single-key
-    /// requests and for clock probes.
+    /// requests, batches of them, and clock probes.
     pub fn is_independent_of_records(&self) -> bool {
         matches!(
             self,
             Body::KeyRequest(_)
                 | Body::Shard(ShardBody::Probe { .. } | ShardBody::ProbeReply { .. })
-        )
+        ) || matches!(self.extension(), Some((Extension::Batch, _)))
     }
 
     /// Returns a short name for logs and tables.
@@ -80,11 +81,7 @@ impl Body {
             Body::KeyRequest(request) => request.into(),
             Body::Shard(body) => body.name(),
             Body::Topology(body) => body.name(),
-            Body::Gossip(_) => match self.extension() {
-                Some((Extension::Register, _)) => "register",
-                Some((Extension::Script, _)) => "script",
-                None => "gossip",
-            },
+            Body::Gossip(_) => self.extension().map_or("gossip", |(kind, _)| kind.into()),
         }
     }
 }
@@ -120,7 +117,19 @@ impl fmt::Display for Body {
             Body::KeyRequest(request) => request.fmt(f),
             Body::Shard(body) => body.fmt(f),
             Body::Topology(body) => body.fmt(f),
-            Body::Gossip(bytes) => write!(f, "{} of {} bytes", self.name(), bytes.len()),
+            Body::Gossip(bytes) => match (self.batch(), self.decode_extension(Extension::BatchAck))
+            {
+                (Some((header, mut items)), _) => {
+                    f.write_str("batch")?;
+                    items.try_for_each(|item| write!(f, " [{}]", item.to_request(header.first)))
+                }
+                (_, Some(batch::BatchAck { first, items, .. })) => {
+                    f.write_str("batch-ack")?;
+                    batch::indices(items)
+                        .try_for_each(|index| write!(f, " #{}", first.plus(index).sequence))
+                }
+                (None, None) => write!(f, "{} of {} bytes", self.name(), bytes.len()),
+            },
         }
     }
 }

@@ -4,11 +4,12 @@ use std::{ops::RangeInclusive, sync::Arc};
 
 use super::{
     config::Input,
+    coordinator::batch::OpenBatches,
     state::{Pending, Shard, handovers::Handovers, pulls::Pulls},
 };
 use crate::core::{
     env::{Counter, Env, Failure, Reply, Request, ShardTimer},
-    message::{KeyAnswer, Message, ShardBody, SlotsAnswer, SlotsRequest},
+    message::{Extension, KeyAnswer, Message, ShardBody, SlotsAnswer, SlotsRequest},
     ring::{MemberState, Ring},
     time::Micros,
     types::{Epoch, NodeId, OpId, RequestId, Slot},
@@ -73,9 +74,37 @@ impl Shard {
         }
     }
 
+    /// Like [`Shard::handle`], but a request may join a batch. The caller must call [`Shard::send_batches`] in the same step.
+    #[doc(hidden)]
+    #[inline]
+    pub fn handle_in_batch(&mut self, input: Input, open: &mut OpenBatches, env: &mut impl Env) {
+        let Input::Request(id, slot, request) = input else {
+            self.send_batches(open, env);
+            return self.handle(input, env);
+        };
+        if !self.reject_if_busy(id, env)
+            && let Some(request) = self.add_to_batch(id, slot, request, open, env)
+        {
+            self.request(id, slot, request, env);
+        }
+    }
+
+    /// Handles peers' batches and their acknowledgements.
+    #[doc(hidden)]
+    pub fn handle_batches(&mut self, messages: &[(NodeId, Message)], env: &mut impl Env) {
+        self.on_batches(messages, env);
+        for (from, Message { epoch, body }) in messages {
+            if let Some(ack) = body.decode_extension(Extension::BatchAck)
+                && self.check_epoch(*from, *epoch, None, env)
+            {
+                self.on_batch_ack(*from, ack, env);
+            }
+        }
+    }
+
     /// Rejects a request with BUSY if too many are in flight. Returns whether it did.
     fn reject_if_busy(&self, id: RequestId, env: &mut impl Env) -> bool {
-        let is_full = self.pending.len() >= self.config.max_in_flight;
+        let is_full = self.in_flight() >= self.config.max_in_flight;
         if is_full {
             env.note(Counter::Busy);
             env.reply(id, Reply::Failed(Failure::Busy));
@@ -130,6 +159,7 @@ impl Shard {
     }
 
     fn on_key_answer(&mut self, from: NodeId, answer: KeyAnswer, env: &mut impl Env) {
+        self.detach_op(answer.op());
         match answer {
             KeyAnswer::Written { op, again, newer } => {
                 self.on_write_ack(from, op, again, newer, env);
@@ -283,6 +313,7 @@ impl Shard {
         if ring.epoch() <= self.ring.epoch() {
             return;
         }
+        self.detach_all(|_, _| true);
         self.ring = ring;
         let ring = &self.ring;
         self.guard.retain(|node| ring.has(node));
@@ -305,6 +336,7 @@ impl Shard {
 
     fn sweep_hedge(&mut self, env: &mut impl Env) {
         let Some(before) = self.hedge.fired() else { return };
+        self.hedge_batches(before);
         let mut pending = std::mem::take(&mut self.pending);
         let mut completed = Vec::new();
         for (op, pending) in pending.range_mut(..before) {
@@ -323,12 +355,13 @@ impl Shard {
                 self.complete_or_reissue(op, put, env);
             }
         }
-        let (next, is_idle, period) = (self.next_op, self.pending.is_empty(), self.hedge_after());
+        let (next, is_idle, period) = (self.next_op, self.in_flight() == 0, self.hedge_after());
         self.hedge.rearm(next, is_idle, period, env);
     }
 
     fn sweep_timeout(&mut self, env: &mut impl Env) {
         let Some(before) = self.timeout.fired() else { return };
+        self.detach_all(|first, _| first < before);
         let young = self.pending.split_off(&before);
         for (_, pending) in std::mem::replace(&mut self.pending, young) {
             self.fail(&pending, env);
@@ -338,7 +371,9 @@ impl Shard {
             self.hints.trailing_bytes -= put.bytes();
             self.hint(&put, env);
         }
-        let is_idle = self.pending.is_empty() && self.hints.trailing.is_empty();
+        let is_idle = self.pending.is_empty()
+            && self.hints.trailing.is_empty()
+            && self.batches.all.is_empty();
         let next = self.next_op;
         self.timeout.rearm(next, is_idle, self.config.request_timeout, env);
     }
@@ -346,6 +381,7 @@ impl Shard {
     /// Fails the puts that have no version yet or may still be reissued. A version assigned now would supersede writes
     /// that were acknowledged during the pause. All other puts keep their earlier version.
     fn on_pause(&mut self, env: &mut impl Env) {
+        self.detach_all(|_, _| true);
         let awaits_version =
             |pending: &mut Pending| matches!(pending, Pending::Put(put) if put.awaits_version());
         let awaiting: Vec<_> = self.pending.extract_if(.., |_, p| awaits_version(p)).collect();
@@ -357,6 +393,7 @@ impl Shard {
     /// Fails requests that their client has abandoned. A put must not get a new version, which could supersede the
     /// client's later writes: it keeps the version that it has, and without one it is never written.
     fn on_abandoned(&mut self, requests: &RangeInclusive<RequestId>, env: &mut impl Env) {
+        self.detach_all(|_, batch| batch.items.iter().any(|item| requests.contains(&item.request)));
         let is_among = |pending: &mut Pending| requests.contains(&pending.request());
         let abandoned: Vec<_> = self.pending.extract_if(.., |_, p| is_among(p)).collect();
         for (op, pending) in abandoned {

@@ -9,12 +9,12 @@ use super::{
 };
 use crate::{
     core::{
-        conditional::{RegisterInput, RegisterMessage},
+        conditional::RegisterInput,
         detector::{Detector, DetectorInput},
         env::{Clients as _, Counter, Entry, Failure, Reply, Request, Trace as _},
         message::{Body, Message},
         ring::{Change, Ring},
-        shard::{Input, Shard},
+        shard::{Input, OpenBatches, Shard},
         topology::TopologyInput,
         types::{NodeId, RequestId, Slot},
     },
@@ -33,6 +33,9 @@ use crate::{
         },
     },
 };
+
+/// The number of inputs from which a shard batches its requests.
+const MIN_BATCHED_INPUTS: usize = 2;
 
 impl<P: Ports> Node<P> {
     /// Starts a node from its recovered state. `first_ring` is used only if the journal has no ring.
@@ -94,7 +97,15 @@ impl<P: Ports> Node<P> {
     pub fn batch(&self) -> Batch {
         let shards = self.shards.iter().map(|_| Vec::new()).collect();
         let (topology, detector, outbox) = (Vec::new(), Vec::new(), Outbox::default());
-        Batch { shards, topology, detector, registers: Vec::new(), era: self.era(), outbox }
+        Batch {
+            shards,
+            peer_batches: vec![Vec::new(); self.shards.len()],
+            topology,
+            detector,
+            registers: Vec::new(),
+            era: self.era(),
+            outbox,
+        }
     }
 
     /// Adds a client's request to a batch.
@@ -121,11 +132,8 @@ impl<P: Ports> Node<P> {
         if message.epoch.0 > self.epoch.load(Ordering::Acquire) {
             batch.topology.push(TopologyInput::Seen(from, message.epoch));
         }
-        if message.body.extension().is_some() {
-            let decoded = RegisterMessage::decode(&message);
-            return batch
-                .registers
-                .extend(decoded.map(|message| RegisterInput::Message(from, message)));
+        if let Some((kind, _)) = message.body.extension() {
+            return self.route_extension(batch, from, kind, message);
         }
         let Message { epoch, body } = message;
         match body {
@@ -147,14 +155,21 @@ impl<P: Ports> Node<P> {
         let times = self.times();
         if self.is_disk_stalled(times.1) {
             batch.shards.iter_mut().for_each(|inputs| shed_load(inputs, outbox));
+            batch.peer_batches.iter_mut().for_each(Vec::clear);
             conditional::shed_load(&mut batch.registers, outbox);
         }
         let mut outputs = StepOutputs::new(outbox);
-        for (index, inputs) in batch.shards.iter_mut().enumerate() {
-            if !inputs.is_empty() {
+        for (index, (inputs, messages)) in
+            batch.shards.iter_mut().zip(&mut batch.peer_batches).enumerate()
+        {
+            if !inputs.is_empty() || !messages.is_empty() {
                 let name = ShardTag(u16::try_from(index).expect("at most 2^16 shards"));
                 self.step(name, times, &self.shards[index], &mut outputs, |shard, env| {
                     self.feed(inputs, batch.era, shard, env);
+                    if !messages.is_empty() {
+                        shard.handle_batches(messages, env);
+                        messages.clear();
+                    }
                 });
             }
         }
@@ -185,7 +200,8 @@ impl<P: Ports> Node<P> {
         env: &mut StepEnv<'_, P, ShardTag>,
     ) {
         shard.prefetch(inputs);
-        let mut is_admitted = None;
+        let (mut is_admitted, is_batched) = (None, inputs.len() >= knob!(MIN_BATCHED_INPUTS));
+        let mut open = OpenBatches::new(inputs.len());
         for input in inputs.drain(..) {
             match input {
                 Input::Request(id, ..) | Input::List(id, ..)
@@ -195,9 +211,11 @@ impl<P: Ports> Node<P> {
                     env.note(Counter::RefusedAfterPause);
                     env.reply(id, Reply::Failed(Failure::Paused));
                 }
+                input if is_batched => shard.handle_in_batch(input, &mut open, env),
                 input => shard.handle(input, env),
             }
         }
+        shard.send_batches(&mut open, env);
     }
 
     /// Adds the expiry of a timer to a batch.

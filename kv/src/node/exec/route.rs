@@ -2,11 +2,12 @@
 
 use crate::{
     core::{
-        message::{Message, Offer, ShardBody, SlotsRequest},
+        conditional::{RegisterInput, RegisterMessage},
+        message::{Extension, Message, Offer, ShardBody, SlotsRequest},
         record::Record,
         ring::slot_of,
         shard::{Input, may_share},
-        types::{Epoch, Key, NodeId, Slot},
+        types::{Epoch, Key, NodeId, OpId, Slot},
     },
     node::{
         io::{outbox::Batch, ports::Ports},
@@ -42,6 +43,40 @@ impl<P: Ports> Node<P> {
         if let Some(inputs) = batch.shards.get_mut(shard) {
             inputs.push(Input::Message(from, Message { epoch, body }));
         }
+    }
+
+    /// Routes an extension to the register machine, or to the shards that it concerns.
+    pub(crate) fn route_extension(
+        &self,
+        batch: &mut Batch,
+        from: NodeId,
+        kind: Extension,
+        message: Message,
+    ) {
+        let ours = u16::try_from(self.shards.len()).expect("at most 2^16 - 1 shards");
+        let sender = match kind {
+            Extension::Register => {
+                let decoded = RegisterMessage::decode(&message);
+                return batch
+                    .registers
+                    .extend(decoded.map(|message| RegisterInput::Message(from, message)));
+            }
+            Extension::Batch => {
+                message.body.batch().map(|(header, _)| (header.first.shard, header.shards))
+            }
+            Extension::BatchAck => {
+                message.body.decode_extension(kind).map(|first: OpId| (first.shard, ours))
+            }
+            Extension::Script => None,
+        };
+        let Some((shard, shards)) = sender.filter(|(shard, shards)| shard < shards) else { return };
+        if shards == ours {
+            return batch.peer_batches[usize::from(shard)].push((from, message));
+        }
+        let concerned = (0..ours)
+            .zip(&mut batch.peer_batches)
+            .filter(|(index, _)| may_share((shard, shards), (*index, ours)));
+        concerned.for_each(|(_, messages)| messages.push((from, message.clone())));
     }
 
     /// Splits a multi-slot request among the local shards by slot. The peer may have a different number of shards.

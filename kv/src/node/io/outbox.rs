@@ -138,6 +138,8 @@ impl Outbox {
 #[derive(Debug)]
 pub struct Batch {
     pub(crate) shards: Vec<Vec<Input>>,
+    /// For each shard, the peers' batches and their acknowledgements.
+    pub(crate) peer_batches: Vec<Vec<(NodeId, Message)>>,
     pub(crate) topology: Vec<TopologyInput>,
     pub(crate) detector: Vec<DetectorInput>,
     pub(crate) registers: Vec<RegisterInput>,
@@ -163,7 +165,12 @@ impl Batch {
     /// Returns the number of inputs.
     pub fn len(&self) -> usize {
         let others = self.topology.len() + self.detector.len() + self.registers.len();
-        self.shards.iter().map(Vec::len).sum::<usize>() + others
+        self.shards
+            .iter()
+            .map(Vec::len)
+            .chain(self.peer_batches.iter().map(Vec::len))
+            .sum::<usize>()
+            + others
     }
 
     /// Returns whether the batch has no inputs.

@@ -289,6 +289,12 @@ async fn send_all(
             }
             _ = poll_fn(|cx| queue.poll_take(cx, &mut messages)) => {}
         }
+        if version < WITH_CONDITIONAL_WRITES {
+            messages = messages
+                .drain(..)
+                .flat_map(|message| message.unbatched().unwrap_or_else(|| vec![message]))
+                .collect();
+        }
         wire::encode_messages(&messages, &mut out);
         messages.clear();
         if let Err(error) = framing::send(&mut stream, &out).await {

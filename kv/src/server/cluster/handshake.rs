@@ -9,7 +9,7 @@
 //! | 16 | the handshake and the messages of [`wire`] |
 //! | 17 | each side's [`Lineage`]; [`Status`] frames from the acceptor to the dialer |
 //! | 18 | links from a member at a new address; [`Vitals`](crate::server::state::status::Vitals) with each status; [`RingSettings`] in a join request |
-//! | 19 | conditional writes and the exchange of scripts; the grace period of tombstones with each status |
+//! | 19 | batches, conditional writes and the exchange of scripts; the grace period of tombstones with each status |
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ pub const NEWEST: u16 = 19;
 const WITH_STATUS: u16 = 17;
 /// The version that added address changes, vitals and the settings of a joiner.
 pub const WITH_MOVES: u16 = 18;
-/// The version that added conditional writes.
+/// The version that added conditional writes and batches.
 pub const WITH_CONDITIONAL_WRITES: u16 = 19;
 
 /// The reply to a link's handshake. The first four variants are those of [`wire::Welcome`], byte for byte.

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     core::{
-        message::{Extension, Message, TopologyBody},
+        message::{Extension, Message, TopologyBody, batch::MAX_BATCH_ITEMS},
         time::Micros,
         types::{Epoch, NodeId},
     },
@@ -48,6 +48,9 @@ const DUPLICATE: &str =
 /// Bytes of values that a peer's messages may request before the replies are flushed to its link, which drops any
 /// excess.
 const MAX_REPLY_BYTES: usize = 4 * 1024 * 1024;
+
+/// The size of the smallest item of a batch.
+const MIN_ITEM_BYTES: usize = 4;
 
 /// Accepts peer connections. Never returns.
 pub async fn listen(server: Arc<Server>, listener: Arc<TcpListener>) {
@@ -313,6 +316,11 @@ struct Inbox {
 impl Inbox {
     fn push(&mut self, server: &Server, from: NodeId, frame: &[u8]) -> Result<()> {
         for message in wire::decode_messages(frame)? {
+            // Each item of a batch may request a value.
+            self.messages += message
+                .body
+                .batch()
+                .map_or(0, |_| MAX_BATCH_ITEMS.min(message.body.bytes() / MIN_ITEM_BYTES));
             match message.body.decode_extension(Extension::Script) {
                 Some(message) => server.scripts.on_message(&server.node, from, message),
                 None => server.node.message(&mut self.batch, from, message),

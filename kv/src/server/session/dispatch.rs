@@ -75,26 +75,32 @@ impl Session {
         self.write_level.is_majority()
     }
 
+    /// Returns whether a plain read or write must wait for this connection's earlier requests of its key.
+    ///
+    /// At SESSION, a read also waits for earlier reads, so that it cannot return an older version than they do. The reads
+    /// within one command are unordered.
+    #[inline]
+    pub(super) fn must_wait_for_key(&self, key: &Key, access: Access) -> bool {
+        let conflicts = |access| self.pipeline.must_wait(key, access, || self.is_in_order(key));
+        match access {
+            Access::Write => {
+                conflicts(Access::Write) || self.serializes_writes() && conflicts(Access::Read)
+            }
+            _ => conflicts(Access::Read) || self.versions.is_some() && conflicts(Access::Write),
+        }
+    }
+
     /// Returns whether a command must wait for earlier commands of this connection.
     pub(crate) fn must_wait(&self, command: &Command<'_>) -> bool {
         if self.did_bulk_work && is_bulk_work(command) {
             return true;
         }
-        let conflicts =
-            |key: &Key, access| self.pipeline.must_wait(key, access, || self.is_in_order(key));
-        // At SESSION, a read also waits for earlier reads, so that it cannot return an older version than they do. The
-        // reads within one command are unordered.
-        let order_reads = self.versions.is_some();
-        let read = |key: &Key| {
-            conflicts(key, Access::Read) || order_reads && conflicts(key, Access::Write)
-        };
-        let order_writes = self.serializes_writes();
-        let write = |key: &Key| {
-            conflicts(key, Access::Write) || order_writes && conflicts(key, Access::Read)
-        };
+        let read = |key: &Key| self.must_wait_for_key(key, Access::Read);
+        let write = |key: &Key| self.must_wait_for_key(key, Access::Write);
         match command {
-            Command::Get(key) | Command::Look(key, _) | Command::Left(key, _) => read(key),
-            Command::Set(key, ..) | Command::RecordsRestore(key, _) => write(key),
+            // Their requests are parked instead.
+            Command::Get(_) | Command::Look(..) | Command::Left(..) | Command::Set(..) => false,
+            Command::RecordsRestore(key, _) => write(key),
             Command::Mget(keys) | Command::Exists(keys) => keys.iter().any(read),
             Command::Mset(pairs) => pairs.iter().any(|(key, _)| write(key)),
             Command::Del(keys) => keys.iter().any(|key| read(key) || write(key)),

@@ -7,6 +7,7 @@ use super::{
     Session,
     pipeline::{
         Access, FollowUp, ReplyKind,
+        parked::Parked,
         unsent::{MAX_IN_FLIGHT, Requests, UnsentRequests},
     },
 };
@@ -32,8 +33,8 @@ const RECORDS_PER_WAVE: usize = 8_192;
 impl Session {
     /// Reads one key.
     pub(crate) fn read(&mut self, kind: ReplyKind, key: Key) {
-        let first = self.pipeline.begin(kind, 1);
-        self.send_read(first, key);
+        let sequence = self.pipeline.begin(kind, 1);
+        self.send_or_park(Parked { sequence, key, value: None });
     }
 
     /// Reads several keys.
@@ -44,8 +45,23 @@ impl Session {
 
     /// Writes one value.
     pub(crate) fn write(&mut self, key: Key, value: Value) {
-        let first = self.pipeline.begin(ReplyKind::Written, 1);
-        self.send_write(first, key, Some(value));
+        let sequence = self.pipeline.begin(ReplyKind::Written, 1);
+        self.send_or_park(Parked { sequence, key, value: Some(value) });
+    }
+
+    #[inline]
+    fn send_or_park(&mut self, request: Parked) {
+        let access = if request.value.is_some() { Access::Write } else { Access::Read };
+        match request {
+            _ if self.must_wait_for_key(&request.key, access) => self.pipeline.park(request),
+            Parked { sequence, key, value: None } => self.send_read(sequence, key),
+            Parked { sequence, key, value } => self.send_write(sequence, key, value),
+        }
+    }
+
+    /// Sends the parked requests that need not wait any longer.
+    pub(super) fn send_parked(&mut self) {
+        self.pipeline.take_parked().for_each(|request| self.send_or_park(request));
     }
 
     /// Writes a record from a backup, keeping its version.

@@ -293,7 +293,8 @@ impl Session {
             return Ok(true);
         }
         // With no request in flight, no reply can wake the session.
-        let waits_for_nothing = stop == Stop::NeedsReplies && self.pipeline.in_flight() == 0;
+        let waits_for_nothing = (stop == Stop::NeedsReplies || self.pipeline.has_parked())
+            && self.pipeline.in_flight() == 0;
         if self.pipeline.is_ready() || waits_for_nothing {
             return Ok(true);
         }
@@ -380,8 +381,8 @@ impl Session {
             let (client, name) = self.connection.address_and_name();
             self.process.slowlog.command(took, args, client, name);
         }
-        if self.blocked.is_some() && !self.output.is_empty() {
-            // A blocked command waited for this reply. Send the reply first: if the connection is broken, the command
+        if (self.blocked.is_some() || self.pipeline.has_parked()) && !self.output.is_empty() {
+            // A blocked or parked command waited for this reply. Send the reply first: if the connection is broken, the command
             // never starts.
             self.run();
             self.process.outcomes.add(&mut self.counters);
@@ -390,6 +391,7 @@ impl Session {
         let (mut used, mut requests, mut at_once) = (0, 0, 0);
         let stop = loop {
             self.send_unsent();
+            self.send_parked();
             let stop = self.run_commands(&mut used, &mut at_once);
             let before = (self.pipeline.in_flight(), self.pipeline.len());
             requests += before.0;

@@ -47,10 +47,7 @@ impl Shard {
                 return env.reply(request, Reply::Written(version));
             }
             // The store has a newer version or rejected the record, so take the general path.
-            let acknowledged = Tally::new(owners);
-            let phase = PutPhase::Writing { record, acknowledged, attempt: Attempt::First };
-            let put = Put { request, key, slot, level, phase, hedges: 0 };
-            return self.begin_writing(op, put, env);
+            return self.put_versioned(request, (key, slot), record, level, env);
         }
         let phase = PutPhase::Querying { value, answered: Tally::new(owners) };
         let put = Put { request, key, slot, level, phase, hedges: 0 };
@@ -59,6 +56,20 @@ impl Shard {
         } else {
             self.write(op, put, env);
         }
+    }
+
+    /// Starts the write phase of a put that has its first version.
+    pub(super) fn put_versioned(
+        &mut self,
+        request: RequestId,
+        (key, slot): (Key, Slot),
+        record: Record,
+        level: Level,
+        env: &mut impl Env,
+    ) {
+        let (op, acknowledged) = (self.issue_op(), Tally::new(self.ring.owners(slot).clone()));
+        let phase = PutPhase::Writing { record, acknowledged, attempt: Attempt::First };
+        self.begin_writing(op, Put { request, key, slot, level, phase, hedges: 0 }, env);
     }
 
     /// Writes a record from a backup to all replicas under its original version.
@@ -166,7 +177,11 @@ impl Shard {
     }
 
     /// Issues a version for a request, or fails the request if the clock is untrusted.
-    fn first_version(&mut self, request: RequestId, env: &mut impl Env) -> Option<Version> {
+    pub(super) fn first_version(
+        &mut self,
+        request: RequestId,
+        env: &mut impl Env,
+    ) -> Option<Version> {
         let version = self.issue_version(env);
         if let Err(error) = version {
             env.note(Counter::ClockRefused);

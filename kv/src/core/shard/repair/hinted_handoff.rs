@@ -17,10 +17,11 @@ use std::collections::{BTreeMap, btree_map};
 
 use crate::core::{
     env::{Counter, Entry, Env, ShardTimer},
-    message::{ShardBody, SlotsAnswer, SlotsRequest},
+    message::{ShardBody, SlotsAnswer, SlotsRequest, batch::indices},
     record::{Hint, Record, Version},
     shard::state::{
-        Shard,
+        Pending, Shard,
+        batches::Batches,
         hints::Hints,
         requests::{Put, PutPhase},
     },
@@ -53,6 +54,29 @@ impl Shard {
         }
         self.hints.trailing.insert(op, put);
         self.timeout.register(op, self.config.request_timeout, env);
+    }
+
+    /// Applies the limits of [`Shard::track_trailing`] to the answered writes of batches.
+    #[inline]
+    pub(crate) fn limit_trailing_batches(&mut self, env: &mut impl Env) {
+        let is_full = |shard: &Self| {
+            let Batches { attached, unanswered, bytes, .. } = shard.batches;
+            attached - unanswered > shard.config.max_in_flight || bytes > knob!(MAX_TRAILING_BYTES)
+        };
+        while is_full(self)
+            && let Some((first, batch)) = self.batches.all.first_key_value()
+        {
+            let (first, answered) = (*first, batch.attached & !batch.unanswered);
+            for request in
+                Vec::from_iter(indices(answered).map(|index| self.request_of(batch, index)))
+            {
+                if let Pending::Put(put) = request {
+                    self.hint(&put, env);
+                }
+            }
+            self.batches.release(first, answered);
+            self.detach(first, u64::MAX);
+        }
     }
 
     /// Counts a replica's acknowledgement of a put that has already been answered.
@@ -272,6 +296,9 @@ impl Shard {
 
     /// Returns the number of stored hints, and of answered puts that may still become hints.
     pub fn hints(&self) -> (usize, usize) {
-        (self.hints.len(), self.hints.trailing.len())
+        (
+            self.hints.len(),
+            self.hints.trailing.len() + self.batches.attached - self.batches.unanswered,
+        )
     }
 }

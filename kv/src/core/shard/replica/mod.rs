@@ -1,5 +1,6 @@
 //! The replica role: merges records from coordinators and peers, and serves reads.
 
+mod batch;
 pub(super) mod expiry;
 pub(super) mod tombstone_gc;
 

@@ -1,6 +1,7 @@
 //! The state of a shard.
 
 pub(super) mod anti_entropy;
+pub(super) mod batches;
 pub(super) mod handovers;
 pub(super) mod hints;
 pub(super) mod pulls;
@@ -17,6 +18,7 @@ use std::{
 
 use self::{
     anti_entropy::AntiEntropyState,
+    batches::Batches,
     handovers::Handovers,
     hints::Hints,
     pulls::Pulls,
@@ -121,6 +123,7 @@ pub struct Shard {
     pub(super) round_trip: u64,
     pub(super) next_op: OpId,
     pub(super) pending: BTreeMap<OpId, Pending>,
+    pub(super) batches: Batches,
     pub(super) hedge: Generation,
     pub(super) timeout: Generation,
     pub(super) anti_entropy: AntiEntropyState,
@@ -162,6 +165,7 @@ impl Shard {
             round_trip: 0,
             next_op: OpId::first_of(config.shard, incarnation),
             pending: BTreeMap::new(),
+            batches: Batches::default(),
             hedge: Generation::new(ShardTimer::Hedge),
             timeout: Generation::new(ShardTimer::Timeout),
             anti_entropy: AntiEntropyState::new(&ring, config.node),
@@ -350,7 +354,7 @@ impl Shard {
     /// Returns whether a response to this operation may still matter: the operation is in flight or has not begun.
     pub fn may_await(&self, op: OpId) -> bool {
         let is_in_flight = self.pending.contains_key(&op) || self.hints.trailing.contains_key(&op);
-        is_in_flight || op >= self.next_op
+        is_in_flight || self.batches.find(op).is_some() || op >= self.next_op
     }
 
     /// Returns whether this replica's clock has reached a timestamp.
@@ -370,7 +374,7 @@ impl Shard {
 
     /// Returns the number of requests in flight.
     pub fn in_flight(&self) -> usize {
-        self.pending.len()
+        self.pending.len() + self.batches.unanswered
     }
 
     /// Checks every invariant, including those of the entire store, and panics on a violation.
@@ -393,7 +397,7 @@ impl Shard {
 
     /// Checks the invariants of in-flight requests and hints, and panics on a violation.
     pub fn check_requests(&self) {
-        assert!(self.pending.len() <= self.config.max_in_flight, "too many requests in flight");
+        assert!(self.in_flight() <= self.config.max_in_flight, "too many requests in flight");
         if let Some((last, _)) = self.pending.last_key_value() {
             assert!(*last < self.next_op, "a pending operation id was never issued");
             assert!(self.timeout.before.is_some(), "a pending request has no timeout timer");
@@ -402,6 +406,14 @@ impl Shard {
         assert!(
             self.hints.trailing.is_empty() || self.timeout.before.is_some(),
             "a trailing put has no timeout timer"
+        );
+        assert!(
+            self.batches.all.is_empty() || self.timeout.before.is_some(),
+            "a batch has no timeout timer"
+        );
+        assert!(
+            self.batches.unanswered == 0 || self.hedge.before.is_some(),
+            "a batch has no hedge timer"
         );
         self.hints.check(self.config.node);
     }

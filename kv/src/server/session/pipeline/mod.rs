@@ -3,6 +3,7 @@
 
 pub(crate) mod block;
 mod entry;
+pub(crate) mod parked;
 pub(crate) mod reply_kind;
 pub(crate) mod results;
 pub(crate) mod unsent;
@@ -15,9 +16,9 @@ use std::{
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use self::entry::Entry;
 pub(crate) use self::reply_kind::{Access, FollowUp, ReplyKind};
 use self::results::{CommandResults, ReplyRemainder, bulk_or_null, size_of_keys};
+use self::{entry::Entry, parked::Parked};
 use crate::{
     core::{
         env::{Failure, Reply},
@@ -55,6 +56,8 @@ pub struct Pipeline {
     /// The same for conditional commands, and for exclusive requests.
     updates: VecDeque<(u64, u32)>,
     exclusive: VecDeque<(u64, u32)>,
+    /// The parked requests, in command order, each with the hash of its key.
+    parked: Vec<(u64, Parked)>,
     /// The time limit for each command (CLIENT DEADLINE). With `None`, only the node's own timeout applies.
     pub(crate) deadline: Option<Duration>,
     /// The first sequence number and the deadline of each command that has a deadline.
@@ -86,6 +89,7 @@ impl Pipeline {
             writes: VecDeque::new(),
             updates: VecDeque::new(),
             exclusive: VecDeque::new(),
+            parked: Vec::new(),
             deadline: None,
             due: VecDeque::new(),
             deletes: Vec::new(),
@@ -152,6 +156,7 @@ impl Pipeline {
         self.reads.shrink_to(capacity);
         self.writes.shrink_to(capacity);
         self.updates.shrink_to(capacity);
+        self.parked.shrink_to(capacity);
         self.exclusive.shrink_to(capacity);
     }
 
@@ -180,9 +185,27 @@ impl Pipeline {
         };
         lists
             || waits_for_plain
+            || self.parked.iter().any(|(other, _)| *other == *key_hash)
             || self.deletes.iter().any(is_match)
             || is_in(&self.exclusive)
             || access != Access::Update && is_in(&self.updates)
+    }
+
+    /// Parks a request behind all that are parked already.
+    pub fn park(&mut self, request: Parked) {
+        self.held_bytes += request.bytes();
+        self.parked.push((hash(&request.key), request));
+    }
+
+    /// Returns whether any request is parked.
+    pub fn has_parked(&self) -> bool {
+        !self.parked.is_empty()
+    }
+
+    /// Removes the parked requests, in command order. The caller sends or parks each again.
+    pub fn take_parked(&mut self) -> impl Iterator<Item = Parked> + use<> {
+        self.held_bytes -= self.parked.iter().map(|(_, request)| request.bytes()).sum::<usize>();
+        std::mem::take(&mut self.parked).into_iter().map(|(_, request)| request)
     }
 
     /// Adds a command that waits for `count` requests. Returns the sequence number of the first.
@@ -268,6 +291,8 @@ impl Pipeline {
                     requests.retain(is_other);
                     self.abandoned -= requests.len();
                 }
+                let unsent = self.parked.extract_if(.., |(_, request)| request.sequence == first);
+                self.held_bytes -= unsent.map(|(_, request)| request.bytes()).sum::<usize>();
                 match ranges.last_mut() {
                     // The ranges are usually adjacent.
                     Some((first, count)) if first.wrapping_add(*count) == entry.first => {

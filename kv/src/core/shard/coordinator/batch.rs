@@ -1,0 +1,287 @@
+//! Batched coordination: the requests that arrive together share one message to each replica, one acknowledgement and one
+//! pending entry.
+//!
+//! Each request still begins where it stands among the inputs, with its version and its local read or write. Only its
+//! messages wait for the end of the inputs.
+
+use crate::core::{
+    env::{Counter, Env, Reply, Request},
+    message::{
+        Body,
+        batch::{BatchAck, BatchHeader, BatchItem, ItemRequest, MAX_BATCH_ITEMS, indices},
+    },
+    quorum::Level,
+    record::{Record, RecordRef},
+    shard::state::{
+        Pending, Shard,
+        batches::{Batch, Item, Share},
+        requests::{Get, GetPhase, reply_found},
+    },
+    time::Timestamp,
+    types::{Key, NodeId, OpId, RequestId, Slot, Value},
+};
+
+/// A larger value travels alone, so that it delays no other request.
+const MAX_BATCHED_VALUE_BYTES: usize = 2 * 1024;
+
+/// The batches that still take requests: one of reads, and one of writes.
+#[derive(Debug, Default)]
+pub struct OpenBatches {
+    batches: [Option<Batch>; 2],
+    /// The number of items for which a new batch reserves room.
+    capacity: usize,
+}
+
+impl OpenBatches {
+    /// Prepares for about this many requests.
+    pub fn new(requests: usize) -> Self {
+        Self { batches: [None, None], capacity: requests.min(MAX_BATCH_ITEMS) }
+    }
+}
+
+fn is_small(value: Option<&Value>) -> bool {
+    value.is_none_or(|value| value.as_bytes().len() <= knob!(MAX_BATCHED_VALUE_BYTES))
+}
+
+impl Shard {
+    /// Begins a request in an open batch. Returns the request if it must run on its own.
+    #[inline]
+    pub(crate) fn add_to_batch(
+        &mut self,
+        id: RequestId,
+        slot: Slot,
+        request: Request,
+        open: &mut OpenBatches,
+        env: &mut impl Env,
+    ) -> Option<Request> {
+        let (me, owners) = (self.config.node, self.ring.owners(slot));
+        let is_owner = owners.position(me).is_some();
+        if self.ring.is_joint() || owners.are_only(me) {
+            return Some(request);
+        }
+        let missing = (request.level().count_of(owners.all().len()) - usize::from(is_owner)) as u8;
+        let item = |key, record, horizon| Item { request: id, key, slot, record, horizon, missing };
+        match request {
+            Request::Put { key, value, level }
+                if level != Level::Linearizable && is_small(value.as_ref()) =>
+            {
+                let record = Record { version: self.first_version(id, env)?, value };
+                if is_owner
+                    && !self.store_if_newest(slot, &RecordRef::of(key.as_bytes(), &record), env)
+                {
+                    self.put_versioned(id, (key, slot), record, level, env);
+                    return None;
+                }
+                if missing == 0 {
+                    env.reply(id, Reply::Written(record.version));
+                }
+                self.push_item(item(key, Some(record), Timestamp(0)), (true, level), open, env);
+            }
+            Request::Get { key, level, at_least: None } if level.is_majority() && is_owner => {
+                let record = self.store.get_in(slot, key.as_bytes());
+                if !is_small(record.as_ref().and_then(|record| record.value.as_ref())) {
+                    return Some(Request::Get { key, level, at_least: None });
+                }
+                let horizon = self.horizon_of(slot, record.as_ref());
+                self.push_item(item(key, record, horizon), (false, level), open, env);
+            }
+            other => return Some(other),
+        }
+        None
+    }
+
+    #[inline]
+    fn push_item(
+        &mut self,
+        item: Item,
+        (is_write, level): (bool, Level),
+        open: &mut OpenBatches,
+        env: &mut impl Env,
+    ) {
+        let own = &mut open.batches[usize::from(is_write)];
+        if let Some(full) =
+            own.take_if(|batch| batch.level != level || batch.items.len() == MAX_BATCH_ITEMS)
+        {
+            self.send_batch(full, env);
+        }
+        let batch = own.get_or_insert_with(|| {
+            let (items, shares) = (Vec::with_capacity(open.capacity), Vec::new());
+            Batch {
+                is_write,
+                level,
+                items,
+                shares,
+                attached: 0,
+                unanswered: 0,
+                bytes: 0,
+                hedges: 0,
+            }
+        });
+        let bit = 1 << batch.items.len();
+        batch.attached |= bit;
+        batch.unanswered |= if item.missing > 0 { bit } else { 0 };
+        batch.bytes += item.record.as_ref().map_or(0, |record| record.bytes(&item.key));
+        self.batches.attached += 1;
+        self.batches.unanswered += usize::from(item.missing > 0);
+        batch.items.push(item);
+    }
+
+    /// Sends the open batches.
+    #[inline]
+    pub fn send_batches(&mut self, open: &mut OpenBatches, env: &mut impl Env) {
+        open.batches
+            .iter_mut()
+            .filter_map(Option::take)
+            .for_each(|batch| self.send_batch(batch, env));
+    }
+
+    fn send_batch(&mut self, mut batch: Batch, env: &mut impl Env) {
+        let (first, count) = (self.next_op, batch.items.len());
+        self.next_op = first.plus(count);
+        // Each item is encoded once, whatever the number of its replicas.
+        let mut encoded = Vec::with_capacity(
+            count * size_of::<Key>() * 3 + if batch.is_write { batch.bytes } else { 0 },
+        );
+        let mut ends = [0; MAX_BATCH_ITEMS + 1];
+        for (index, item) in batch.items.iter().enumerate() {
+            let key = item.key.as_bytes();
+            match &item.record {
+                Some(record) if batch.is_write => {
+                    BatchItem::write(index as u8, RecordRef::of(key, record))
+                }
+                held => BatchItem {
+                    index: index as u8,
+                    key,
+                    request: ItemRequest::Read(held.as_ref().map(|it| it.version)),
+                },
+            }
+            .encode(&mut encoded);
+            ends[index + 1] = encoded.len() as u32;
+            self.assign(item, (index, batch.is_write, first), &mut batch.shares);
+        }
+        let header = BatchHeader { first, shards: self.config.shards };
+        for share in &batch.shares {
+            let items = indices(share.sent)
+                .map(|index| &encoded[ends[index] as usize..ends[index + 1] as usize]);
+            self.send(share.peer, Body::from_batch(header, items, encoded.len()), env);
+        }
+        let (last, unanswered) = (first.plus(count - 1), batch.unanswered);
+        self.batches.bytes += batch.bytes;
+        self.batches.all.insert(first, batch);
+        if unanswered != 0 {
+            let hedge_after = self.hedge_after();
+            self.hedge.register(last, hedge_after, env);
+        }
+        self.timeout.register(last, self.config.request_timeout, env);
+        if self.config.max_hints == 0 {
+            self.batches.release(first, !unanswered);
+        }
+        self.limit_trailing_batches(env);
+    }
+
+    /// Adds an item to the shares of its peers: all replicas for a write, and as few as needed for a read. The reads of a
+    /// batch prefer the same responsive peers, and the next batch others.
+    #[inline]
+    fn assign(
+        &self,
+        item: &Item,
+        (index, is_write, first): (usize, bool, OpId),
+        shares: &mut Vec<Share>,
+    ) {
+        const MIX: u64 = 0x9e37_79b9_7f4a_7c15;
+        let peers = || {
+            self.ring
+                .owners(item.slot)
+                .all()
+                .iter()
+                .copied()
+                .filter(|peer| *peer != self.config.node)
+        };
+        let rank = |peer: NodeId| {
+            let mixed = (first.sequence.wrapping_mul(MIX) >> 32
+                ^ u64::from(peer.0).wrapping_mul(MIX))
+            .wrapping_mul(MIX);
+            (self.silent.contains(&peer), mixed, peer)
+        };
+        let is_asked = |peer| {
+            peers().filter(|other| rank(*other) < rank(peer)).count() < usize::from(item.missing)
+        };
+        for peer in peers().filter(|peer| is_write || is_asked(*peer)) {
+            match shares.iter_mut().find(|share| share.peer == peer) {
+                Some(share) => share.sent |= 1 << index,
+                None => shares.push(Share { peer, sent: 1 << index, acknowledged: 0 }),
+            }
+        }
+    }
+
+    /// Handles a replica's acknowledgement of a batch.
+    pub(crate) fn on_batch_ack(&mut self, from: NodeId, ack: BatchAck, env: &mut impl Env) {
+        self.clock.observe(ack.horizon, env);
+        let mut detached = ack.items;
+        if let Some(batch) =
+            self.batches.all.get_mut(&ack.first).filter(|batch| batch.is_write == ack.is_write)
+            && let Some(share) = batch.shares.iter_mut().find(|share| share.peer == from)
+        {
+            detached &= !batch.attached;
+            let fresh = ack.items & batch.attached & share.sent & !share.acknowledged;
+            share.acknowledged |= fresh;
+            for index in indices(fresh & batch.unanswered) {
+                let item = &mut batch.items[index];
+                item.missing -= 1;
+                if item.missing == 0 {
+                    batch.unanswered &= !(1 << index);
+                    self.batches.unanswered -= 1;
+                    match &item.record {
+                        Some(record) if batch.is_write => {
+                            env.reply(item.request, Reply::Written(record.version))
+                        }
+                        _ => reply_found(item.request, item.record.take(), env),
+                    }
+                }
+            }
+            // An answered write stays until every replica has it, because it may still become a hint.
+            let awaited =
+                batch.shares.iter().fold(0, |all, share| all | share.sent & !share.acknowledged);
+            let kept = batch.unanswered
+                | if batch.is_write && self.config.max_hints > 0 { awaited } else { 0 };
+            self.batches.release(ack.first, !kept);
+        }
+        for op in indices(detached).map(|index| ack.first.plus(index)) {
+            match ack.is_write {
+                true => self.on_write_ack(from, op, false, None, env),
+                false => self.on_agreement(from, op, env),
+            }
+        }
+    }
+
+    /// Counts a replica that agrees with this node's own response to a detached read.
+    fn on_agreement(&mut self, from: NodeId, op: OpId, env: &mut impl Env) {
+        let own = match self.pending.get(&op) {
+            Some(Pending::Get(Get { phase: GetPhase::Querying { answers, .. }, .. })) => {
+                answers.iter().find(|answer| answer.from == self.config.node)
+            }
+            Some(Pending::Get(_) | Pending::Put(_) | Pending::Scan(_)) | None => None,
+        };
+        match own.map(|own| own.record.clone()) {
+            // The acknowledgement has the highest horizon of several slots, which must not count as this slot's.
+            Some(record) => self.on_read_response(from, op, record, Timestamp(0), env),
+            None => env.note(Counter::LateAnswer),
+        }
+    }
+
+    /// Detaches the items without a reply from the batches before `before` that are due to be hedged.
+    pub(crate) fn hedge_batches(&mut self, before: OpId) {
+        let waiting = self.batches.all.range(..before).filter(|(_, batch)| batch.unanswered != 0);
+        let is_due = |batch: &Batch| self.should_hedge(batch.hedges + 1, 0, batch.is_write);
+        for (first, items, is_due) in
+            Vec::from_iter(waiting.map(|(first, batch)| (*first, batch.unanswered, is_due(batch))))
+        {
+            match is_due {
+                true => self.detach(first, items),
+                false => {
+                    self.batches.all.get_mut(&first).into_iter().for_each(|batch| batch.hedges += 1)
+                }
+            }
+        }
+    }
+}

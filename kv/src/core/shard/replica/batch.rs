@@ -1,0 +1,92 @@
+//! The replica's side of a batch: it stores each record straight from the message, or compares versions, and acknowledges
+//! them together.
+
+use crate::core::{
+    env::{Counter, Env},
+    message::{
+        Body, Extension, Message,
+        batch::{BatchAck, BatchItem, ItemRequest},
+    },
+    record::RecordRef,
+    shard::state::Shard,
+    time::Timestamp,
+    types::{NodeId, OpId, Slot},
+};
+
+impl Shard {
+    /// Serves batches. One from another epoch is dropped; the coordinator detaches its items, and they are fenced one by
+    /// one.
+    pub(crate) fn on_batches(&mut self, messages: &[(NodeId, Message)], env: &mut impl Env) {
+        let mut items: Vec<(usize, OpId, Slot, BatchItem<'_>)> = Vec::new();
+        for (number, (_, message)) in messages.iter().enumerate() {
+            let Some((header, all)) = message.body.batch() else { continue };
+            if message.epoch != self.ring.epoch() {
+                env.note(if message.epoch > self.ring.epoch() {
+                    Counter::Behind
+                } else {
+                    Counter::Fenced
+                });
+                continue;
+            }
+            let all = all.map(|item| (number, header.first, self.ring.slot_of(item.key), item));
+            // A peer with another number of shards sends items for several of ours.
+            items.extend(
+                all.filter(|(_, _, slot, _)| slot.0 % self.config.shards == self.config.shard),
+            );
+        }
+        self.store.prefetch(items.iter().map(|(_, _, slot, item)| (*slot, item.key)));
+        for batch in items.chunk_by(|left, right| left.0 == right.0) {
+            let (number, first, _, item) = batch[0];
+            let (from, is_write) = (messages[number].0, item.record().is_some());
+            let mut ack = BatchAck { first, items: 0, is_write, horizon: Timestamp(0) };
+            for (_, _, slot, item) in batch {
+                let is_owner = self.ring.owners(*slot).position(self.config.node).is_some();
+                match is_owner && self.serve_item(*slot, item, &mut ack, env) {
+                    true => ack.items |= 1 << item.index,
+                    false => self.on_key_request(from, *slot, item.to_request(first), env),
+                }
+            }
+            if ack.items != 0 {
+                self.send(from, Body::from_extension(Extension::BatchAck, &ack), env);
+            }
+        }
+    }
+
+    /// Serves an item. Returns false, and does nothing, if it needs an answer of its own.
+    #[inline]
+    fn serve_item(
+        &mut self,
+        slot: Slot,
+        item: &BatchItem<'_>,
+        ack: &mut BatchAck,
+        env: &mut impl Env,
+    ) -> bool {
+        let ItemRequest::Read(theirs) = item.request else {
+            return ack.is_write
+                && item.record().is_some_and(|record| self.store_if_newest(slot, &record, env));
+        };
+        let ours = self.store.version_in(slot, item.key);
+        if ours.is_none() {
+            ack.horizon = ack.horizon.max(self.gc.horizon(slot));
+        }
+        !ack.is_write && ours == theirs
+    }
+
+    /// Stores and journals a record that is above the GC horizon and newer than the key's. Returns whether it is.
+    #[inline]
+    pub(crate) fn store_if_newest(
+        &mut self,
+        slot: Slot,
+        record: &RecordRef<'_>,
+        env: &mut impl Env,
+    ) -> bool {
+        let is_stored =
+            record.version.timestamp > self.gc.horizon(slot) && self.store.merge_ref(slot, record);
+        if is_stored {
+            self.clock.observe(record.version.timestamp, env);
+            env.persist_record(record);
+            self.schedule_expiry(env);
+        }
+        is_stored
+    }
+}
