@@ -86,7 +86,11 @@ impl Registers {
             self.occupied.insert(slot, env.uptime());
             let batch =
                 Batch { coordinator: self.process(), id: Timestamp(0), commands: Vec::new() };
-            self.send(self.proposer_of(slot, 0), RegisterBody::Submit(slot, Arc::new(batch)), env);
+            self.send(
+                self.proposer_of(slot, env),
+                RegisterBody::Submit(slot, Arc::new(batch)),
+                env,
+            );
         }
     }
 }

@@ -13,13 +13,11 @@ use super::{
 use crate::core::{
     env::{Failure, Reply},
     time::{Micros, Timestamp},
-    types::{NodeId, RequestId, Slot},
+    types::{RequestId, Slot},
 };
 
 /// Maximum number of commands in a batch.
 const MAX_BATCH_COMMANDS: usize = 256;
-/// A batch goes to the next replica after this long without an answer, or a quarter of the request timeout if that is longer.
-const FAILOVER_AFTER: Micros = Micros::from_millis(250);
 
 impl Registers {
     /// Starts a client's command, or queues it behind the slot's batch in flight.
@@ -71,8 +69,8 @@ impl Registers {
             let batch =
                 Arc::new(Batch { coordinator: self.process(), id: self.last_batch_id, commands });
             let (since, resend) = (env.uptime(), self.backoff(&batch, env));
-            let submission =
-                Submission { batch, requests, since, turn: (0, since), resend, queued };
+            let turn = (self.proposer_of(slot, env), since);
+            let submission = Submission { batch, requests, since, turn, resend, queued };
             self.submit(slot, &submission, env);
             self.submissions.insert(slot, submission);
         }
@@ -84,29 +82,7 @@ impl Registers {
     }
 
     fn submit(&self, slot: Slot, submission: &Submission, env: &mut impl RegisterEnv) {
-        let proposer = self.proposer_of(slot, submission.turn.0);
-        self.send(proposer, RegisterBody::Submit(slot, submission.batch.clone()), env);
-    }
-
-    /// Returns whether a batch should go to the next replica. One that still answers other batches is probably just busy,
-    /// and a rival would slow it down further, so it gets most of the request timeout.
-    fn is_turn_over(
-        &self,
-        slot: Slot,
-        (turn, since): (usize, Micros),
-        env: &impl RegisterEnv,
-    ) -> bool {
-        let answered_at = self.answered_at.get(&self.proposer_of(slot, turn));
-        let is_busy = answered_at.is_some_and(|at| elapsed(*at, env) < FAILOVER_AFTER);
-        let share = Micros(self.config.request_timeout.0 / 4 * if is_busy { 3 } else { 1 });
-        elapsed(since, env) >= share.max(FAILOVER_AFTER)
-    }
-
-    /// Returns the replica whose turn it is to propose. All nodes start with the same one, so that proposers rarely duel.
-    pub(super) fn proposer_of(&self, slot: Slot, turn: usize) -> NodeId {
-        let mut owners = self.ring.owners(slot).all().to_vec();
-        owners.sort_by_key(|owner| self.silent.contains(owner));
-        owners[turn % owners.len()]
+        self.send(submission.turn.0, RegisterBody::Submit(slot, submission.batch.clone()), env);
     }
 
     /// Replies to the commands of a batch, and submits the next one.
@@ -135,19 +111,21 @@ impl Registers {
     /// Times out the commands that are overdue, and submits other batches again: those that are due, or all on a new ring.
     pub(super) fn resubmit(&mut self, is_new_ring: bool, env: &mut impl RegisterEnv) {
         let timeout = self.config.request_timeout;
-        self.answered_at.retain(|_, at| elapsed(*at, env) < FAILOVER_AFTER);
         for slot in Vec::from_iter(self.submissions.keys().copied()) {
             self.drop_queued(slot, timeout, Failure::Unavailable, env);
-            let Submission { batch, since, turn, resend, .. } = &self.submissions[&slot];
-            if elapsed(*since, env) >= timeout {
+            let Submission { since, mut turn, mut resend, .. } = self.submissions[&slot];
+            let (is_overdue, is_turn_over) =
+                (elapsed(since, env) >= timeout, self.is_turn_over(turn, env));
+            if is_overdue || is_turn_over {
+                self.failover.skipped_at.insert(turn.0, env.uptime());
+            }
+            if is_overdue {
                 self.complete(slot, |_| Reply::Failed(Failure::Timeout), env);
                 continue;
             }
-            let (is_turn_over, mut turn, mut resend) =
-                (self.is_turn_over(slot, *turn, env), *turn, *resend);
             if is_turn_over || is_new_ring {
-                (turn, resend) =
-                    ((turn.0 + usize::from(is_turn_over), env.uptime()), self.backoff(batch, env));
+                turn = (self.proposer_of(slot, env), env.uptime());
+                resend = self.backoff(&self.submissions[&slot].batch, env);
             } else if !resend.is_due(env) {
                 continue;
             }

@@ -71,11 +71,12 @@ impl RegisterMessage {
     /// Returns whether the message reports the state of an acceptor, which must be durable first.
     pub(crate) fn waits_for_journal(&self) -> bool {
         use RegisterBody::{
-            Accept, Accepted, Answer, Prepare, Promise, Pull, Pulled, Refused, Submit,
+            Accept, Accepted, Answer, InProgress, Prepare, Promise, Pull, Pulled, Refused, Submit,
         };
         match self.body {
             Promise(..) | Accepted(..) | Pulled { .. } => true,
-            Submit(..) | Answer(..) | Prepare(..) | Accept(..) | Refused(..) | Pull(_) => false,
+            Submit(..) | Answer(..) | Prepare(..) | Accept(..) | Refused(..) | Pull(_)
+            | InProgress => false,
         }
     }
 }
@@ -110,4 +111,6 @@ pub enum RegisterBody {
         /// The slot at which the next page starts, unless this is the last.
         next: Option<Slot>,
     },
+    /// A proposer is at work on a batch of this coordinator.
+    InProgress,
 }

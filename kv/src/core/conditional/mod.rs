@@ -17,6 +17,7 @@ mod coordinator;
 mod direct;
 mod entry;
 mod env;
+mod failover;
 mod float;
 mod message;
 mod operation;

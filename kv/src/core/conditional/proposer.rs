@@ -34,7 +34,7 @@ impl Registers {
     /// Takes a coordinator's batch, unless it is already in progress.
     pub(super) fn on_submit(&mut self, slot: Slot, batch: Arc<Batch>, env: &mut impl RegisterEnv) {
         let mut proposer = self.proposers.remove(&slot).unwrap_or_else(|| self.prepare(slot, env));
-        if !proposer.has(batch.coordinator, batch.id) {
+        if !proposer.batches().any(|(from, id)| from == batch.coordinator && id >= batch.id) {
             if proposer.is_at_rest() {
                 proposer.since = env.uptime();
             }
@@ -266,15 +266,15 @@ impl Registers {
 }
 
 impl Proposer {
-    /// Returns whether this batch of a coordinator, or a later one, is in progress.
-    fn has(&self, coordinator: Process, id: Timestamp) -> bool {
+    /// Returns the coordinator and the id of each batch in progress.
+    pub(super) fn batches(&self) -> impl Iterator<Item = (Process, Timestamp)> {
         let proposed = match &self.phase {
             Phase::Accepting(_, answers) => &answers[..],
             Phase::Preparing(..) | Phase::Idle => &[],
         };
-        let mut answers = self.chosen.iter().flat_map(|round| &round.answers).chain(proposed);
-        self.waiting.get(&coordinator).is_some_and(|waiting| waiting.batch.id >= id)
-            || answers.any(|answer| answer.0 == coordinator && answer.1 >= id)
+        let answers = self.chosen.iter().flat_map(|round| &round.answers).chain(proposed);
+        let waiting = self.waiting.values().map(|it| (it.batch.coordinator, it.batch.id));
+        waiting.chain(answers.map(|(coordinator, id, _)| (*coordinator, *id)))
     }
 
     /// Returns whether every batch is answered, and every result of the last round is on a majority.

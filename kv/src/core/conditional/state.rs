@@ -40,8 +40,7 @@ pub struct Registers {
     /// The coordinator's commands, by slot.
     pub(super) submissions: BTreeMap<Slot, Submission>,
     pub(super) in_flight: usize,
-    /// The uptime at which each proposer last answered a batch.
-    pub(super) answered_at: BTreeMap<NodeId, Micros>,
+    pub(super) failover: Failover,
     pub(super) last_batch_id: Timestamp,
     /// The acceptor's registers, each made at first use.
     pub(super) registers: BTreeMap<Slot, Register>,
@@ -66,11 +65,22 @@ pub(super) struct Submission {
     pub(super) requests: Vec<RequestId>,
     /// The uptime at which the batch was formed.
     pub(super) since: Micros,
-    /// The number of replicas that have had their turn to propose it, and the uptime at which the current turn began.
-    pub(super) turn: (usize, Micros),
+    /// The proposer, and the uptime at which its turn began.
+    pub(super) turn: (NodeId, Micros),
     pub(super) resend: Backoff,
     /// Each with the uptime at which it arrived.
     pub(super) queued: VecDeque<(RequestId, Command, Micros)>,
+}
+
+/// The uptimes that decide when a batch goes to another proposer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Failover {
+    /// The last answer or progress report of each proposer.
+    pub(super) heard_at: BTreeMap<NodeId, Micros>,
+    /// The last batch that each proposer failed to answer in time, unless it has answered one since.
+    pub(super) skipped_at: BTreeMap<NodeId, Micros>,
+    /// This node's last progress report.
+    pub(super) reported_at: Micros,
 }
 
 /// Exponential backoff for an unanswered message. Without it, resends would overload a node that is merely slow.
@@ -190,7 +200,7 @@ impl Registers {
             is_tick_armed: false,
             submissions: BTreeMap::new(),
             in_flight: 0,
-            answered_at: BTreeMap::new(),
+            failover: Failover::default(),
             last_batch_id: Timestamp(0),
             occupied: occupied.map(|(slot, _)| (*slot, Micros(0))).collect(),
             registers,

@@ -24,6 +24,7 @@ impl Registers {
                 self.is_tick_armed = false;
                 self.resubmit(false, env);
                 self.retry_proposals(env);
+                self.report_progress(env);
                 self.request_pages(env);
                 self.empty_idle_registers(env);
             }
@@ -46,16 +47,18 @@ impl Registers {
     fn on_message(&mut self, from: NodeId, message: RegisterMessage, env: &mut impl RegisterEnv) {
         let RegisterMessage { epoch, body } = message;
         match body {
-            // These two are valid at any epoch, because they count toward no quorum.
+            // These three are valid at any epoch, because they count toward no quorum.
             RegisterBody::Submit(slot, batch) if self.owns(slot) => {
                 self.on_submit(slot, batch, env)
             }
             RegisterBody::Answer(slot, coordinator, id, replies)
                 if coordinator == self.process() =>
             {
-                self.answered_at.insert(from, env.uptime());
+                self.failover.heard_at.insert(from, env.uptime());
+                self.failover.skipped_at.remove(&from);
                 self.on_answer(slot, id, &replies, env);
             }
+            RegisterBody::InProgress => _ = self.failover.heard_at.insert(from, env.uptime()),
             _ if epoch != self.ring.epoch() => {}
             RegisterBody::Prepare(slot, ballot) if self.owns(slot) => {
                 self.on_prepare(from, slot, ballot, env)
