@@ -58,6 +58,8 @@ pub struct Node<P: Ports> {
     pub(super) registers: P::Lock<Guarded<Registers>>,
     /// Whether the register machine is in use. No guarantee depends on it, so it is hidden from loom.
     pub(super) has_conditional_writes: std::sync::atomic::AtomicBool,
+    /// The shards whose open batches wait for [`Alarm::BATCHES`](super::Alarm). No lock is taken while this one is held.
+    pub(super) deferred: P::Lock<Vec<u16>>,
     pub(super) barrier: DurabilityBarrier,
     pub(super) pauses: Pauses,
 }

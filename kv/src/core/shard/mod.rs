@@ -14,8 +14,6 @@ mod step;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
-pub use self::coordinator::batch::OpenBatches;
 pub(crate) use self::state::anti_entropy::may_share;
 pub use self::{
     config::{Bounds, Input, ShardConfig},

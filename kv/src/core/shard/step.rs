@@ -4,7 +4,6 @@ use std::{ops::RangeInclusive, sync::Arc};
 
 use super::{
     config::Input,
-    coordinator::batch::OpenBatches,
     state::{Pending, Shard, handovers::Handovers, pulls::Pulls},
 };
 use crate::core::{
@@ -53,6 +52,7 @@ impl Shard {
 
     /// Handles one input.
     pub fn handle(&mut self, input: Input, env: &mut impl Env) {
+        self.send_batches(env);
         match input {
             Input::Request(id, slot, request) => self.request(id, slot, request, env),
             Input::List(id, slot, from) => {
@@ -74,16 +74,13 @@ impl Shard {
         }
     }
 
-    /// Like [`Shard::handle`], but a request may join a batch. The caller must call [`Shard::send_batches`] in the same step.
+    /// Like [`Shard::handle`], but a request may join a batch. The caller must call [`Shard::send_batches`] soon.
     #[doc(hidden)]
     #[inline]
-    pub fn handle_in_batch(&mut self, input: Input, open: &mut OpenBatches, env: &mut impl Env) {
-        let Input::Request(id, slot, request) = input else {
-            self.send_batches(open, env);
-            return self.handle(input, env);
-        };
+    pub fn handle_in_batch(&mut self, input: Input, env: &mut impl Env) {
+        let Input::Request(id, slot, request) = input else { return self.handle(input, env) };
         if !self.reject_if_busy(id, env)
-            && let Some(request) = self.add_to_batch(id, slot, request, open, env)
+            && let Some(request) = self.add_to_batch(id, slot, request, env)
         {
             self.request(id, slot, request, env);
         }

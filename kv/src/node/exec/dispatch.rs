@@ -14,7 +14,7 @@ use crate::{
         env::{Clients as _, Counter, Entry, Failure, Reply, Request, Trace as _},
         message::{Body, Message},
         ring::{Change, Ring},
-        shard::{Input, OpenBatches, Shard},
+        shard::{Input, Shard},
         topology::TopologyInput,
         types::{NodeId, RequestId, Slot},
     },
@@ -33,9 +33,6 @@ use crate::{
         },
     },
 };
-
-/// The number of inputs from which a shard batches its requests.
-const MIN_BATCHED_INPUTS: usize = 2;
 
 impl<P: Ports> Node<P> {
     /// Starts a node from its recovered state. `first_ring` is used only if the journal has no ring.
@@ -70,6 +67,7 @@ impl<P: Ports> Node<P> {
             detector: Lock::new(Guarded { machine: detector, positions }),
             registers: Lock::new(Guarded { machine: registers, positions }),
             has_conditional_writes: ring.has_conditional_writes().into(),
+            deferred: Lock::new(Vec::new()),
             barrier: DurabilityBarrier::new(config.request_timeout, opened),
             pauses: Pauses::new(config.pause_after, incarnation, times),
             ports,
@@ -103,6 +101,7 @@ impl<P: Ports> Node<P> {
             topology,
             detector,
             registers: Vec::new(),
+            sends_batches: false,
             era: self.era(),
             outbox,
         }
@@ -158,20 +157,27 @@ impl<P: Ports> Node<P> {
             batch.peer_batches.iter_mut().for_each(Vec::clear);
             conditional::shed_load(&mut batch.registers, outbox);
         }
-        let mut outputs = StepOutputs::new(outbox);
+        let (mut outputs, count) =
+            (StepOutputs::new(outbox), batch.shards.iter().map(Vec::len).sum());
         for (index, (inputs, messages)) in
             batch.shards.iter_mut().zip(&mut batch.peer_batches).enumerate()
         {
             if !inputs.is_empty() || !messages.is_empty() {
                 let name = ShardTag(u16::try_from(index).expect("at most 2^16 shards"));
                 self.step(name, times, &self.shards[index], &mut outputs, |shard, env| {
-                    self.feed(inputs, batch.era, shard, env);
+                    let (was_open, is_batched) =
+                        (shard.has_open_batches(), self.should_batch(count, shard));
+                    self.feed(inputs, (batch.era, is_batched), shard, env);
+                    self.send_or_defer_batches(shard, was_open, env);
                     if !messages.is_empty() {
                         shard.handle_batches(messages, env);
                         messages.clear();
                     }
                 });
             }
+        }
+        if std::mem::take(&mut batch.sends_batches) {
+            self.send_deferred_batches(times, &mut outputs);
         }
         if !batch.registers.is_empty() {
             self.run_registers(&mut batch.registers, batch.era, times, &mut outputs);
@@ -195,13 +201,12 @@ impl<P: Ports> Node<P> {
     fn feed(
         &self,
         inputs: &mut Vec<Input>,
-        era: Era,
+        (era, is_batched): (Era, bool),
         shard: &mut Shard,
         env: &mut StepEnv<'_, P, ShardTag>,
     ) {
         shard.prefetch(inputs);
-        let (mut is_admitted, is_batched) = (None, inputs.len() >= knob!(MIN_BATCHED_INPUTS));
-        let mut open = OpenBatches::new(inputs.len());
+        let mut is_admitted = None;
         for input in inputs.drain(..) {
             match input {
                 Input::Request(id, ..) | Input::List(id, ..)
@@ -211,17 +216,17 @@ impl<P: Ports> Node<P> {
                     env.note(Counter::RefusedAfterPause);
                     env.reply(id, Reply::Failed(Failure::Paused));
                 }
-                input if is_batched => shard.handle_in_batch(input, &mut open, env),
+                input if is_batched => shard.handle_in_batch(input, env),
                 input => shard.handle(input, env),
             }
         }
-        shard.send_batches(&mut open, env);
     }
 
     /// Adds the expiry of a timer to a batch.
     pub fn timer(&self, batch: &mut Batch, alarm: Alarm) {
         match alarm {
             Alarm::REGISTERS => batch.registers.push(RegisterInput::Tick),
+            Alarm::BATCHES => batch.sends_batches = true,
             Alarm::Shard(shard, timer) => {
                 batch.shards[usize::from(shard)].push(Input::Timer(timer));
             }

@@ -1,6 +1,7 @@
 //! Execution of inputs under the state machines' locks.
 
 pub(super) mod after_pause;
+mod batching;
 pub(super) mod compaction;
 pub(super) mod conditional;
 pub(super) mod dispatch;

@@ -140,6 +140,8 @@ pub struct Batch {
     pub(crate) shards: Vec<Vec<Input>>,
     /// For each shard, the peers' batches and their acknowledgements.
     pub(crate) peer_batches: Vec<Vec<(NodeId, Message)>>,
+    /// Whether the deferred batches are due.
+    pub(crate) sends_batches: bool,
     pub(crate) topology: Vec<TopologyInput>,
     pub(crate) detector: Vec<DetectorInput>,
     pub(crate) registers: Vec<RegisterInput>,
@@ -165,6 +167,7 @@ impl Batch {
     /// Returns the number of inputs.
     pub fn len(&self) -> usize {
         let others = self.topology.len() + self.detector.len() + self.registers.len();
+        let others = others + usize::from(self.sends_batches);
         self.shards
             .iter()
             .map(Vec::len)

@@ -35,11 +35,14 @@ pub enum Alarm {
 impl Alarm {
     /// The register machine's timer. No shard has its index.
     pub(crate) const REGISTERS: Self = Self::Shard(u16::MAX, ShardTimer::Pull);
+    /// The timer that sends the open batches.
+    pub(crate) const BATCHES: Self = Self::Shard(u16::MAX, ShardTimer::Sync);
 
     /// Returns the timer's name, with its shard unless that is shard 0.
     pub fn name(self) -> String {
         match self {
             Alarm::REGISTERS => "Resubmit".into(),
+            Alarm::BATCHES => "SendBatches".into(),
             Alarm::Shard(0, timer) => format!("{timer:?}"),
             Alarm::Shard(shard, timer) => format!("{timer:?} of shard {shard}"),
             Alarm::Topology(timer) => format!("{timer:?}"),
@@ -53,6 +56,7 @@ impl fmt::Display for Alarm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Alarm::REGISTERS => write!(f, "Registers {}", self.name()),
+            Alarm::BATCHES => write!(f, "Shards {}", self.name()),
             Alarm::Shard(shard, timer) => write!(f, "Shard({shard}) {timer:?}"),
             Alarm::Topology(timer) => write!(f, "Topology {timer:?}"),
             Alarm::Detector => write!(f, "Detector {}", self.name()),
@@ -71,6 +75,11 @@ pub trait Ports {
     fn uptime(&self) -> Micros;
     /// Arms a timer. The environment must call [`crate::node::Node::timer`] after at least this delay.
     fn set_timer(&self, alarm: Alarm, after: Micros);
+    /// Returns whether a timer without a delay fires as soon as the other ready work is done. If so, the node uses one to
+    /// collect the requests of several clients in one message to each peer.
+    fn defers_batches(&self) -> bool {
+        false
+    }
     /// Appends to the commit buffer. Called under a state machine's lock, so it must do no I/O.
     fn append(&self, entry: Entry) -> Position;
     /// Like [`Ports::append`], for a borrowed record.

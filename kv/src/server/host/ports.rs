@@ -166,6 +166,10 @@ impl Ports for ServerPorts {
         self.timers.set(alarm, after);
     }
 
+    fn defers_batches(&self) -> bool {
+        true
+    }
+
     /// Without a journal, acknowledged writes are only in memory. Peers then reject the process if it restarts.
     fn append(&self, entry: Entry) -> Position {
         if let Entry::Record(key, record) = &entry {

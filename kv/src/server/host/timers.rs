@@ -69,6 +69,10 @@ impl Timers {
             // Only the timers that are due now: while shards work off a backlog, another one always becomes due.
             let now = Instant::now();
             while let Some(alarm) = self.pop_due(now) {
+                if alarm == Alarm::BATCHES {
+                    // The other sessions that are ready add their requests first.
+                    tokio::task::yield_now().await;
+                }
                 node.timer(&mut batch, alarm);
                 node.run_and_flush(&mut batch);
             }

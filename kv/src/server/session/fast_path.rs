@@ -69,6 +69,30 @@ impl Session {
         Some(run.offsets[last])
     }
 
+    /// Starts the command at offset `at` of the input on the general path, if it is a plain GET or SET that needs no further
+    /// check. This saves only the parsing. Returns its size, and whether it sent no request.
+    #[inline]
+    pub(super) fn try_plain(
+        &mut self,
+        parser: &mut Parser,
+        input: &[u8],
+        at: usize,
+    ) -> Option<(usize, bool)> {
+        if self.blocked.is_some() || self.multi.is_some() {
+            return None;
+        }
+        let (limits, user) = (&self.handle.as_ref()?.limits, self.auth.user()?);
+        let plain = parser.plain(&input[at..])?;
+        let key = Key::new(plain.key, limits).ok()?;
+        let command = match plain.value {
+            _ if !user.may_get_or_set(plain.key, plain.value.is_some()) => return None,
+            Some(value) => Command::Set(key, Value::new(value, limits).ok()?, None),
+            None => Command::Get(key),
+        };
+        let run = |session: &mut Self| Some(session.run_one(command, at..at + plain.size));
+        Some((plain.size, self.measure(self.plain_label(plain.value.is_some()), run)?))
+    }
+
     /// Returns whether the connection is in its default state, with nothing to wait for.
     fn can_use_fast_path(&mut self) -> bool {
         let Some(handle) = &mut self.handle else { return false };

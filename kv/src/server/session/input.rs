@@ -122,6 +122,13 @@ impl Session {
                 (last, *at_once) = (Some((at, [fast_path::NAME, 0..0])), *at_once + LOCAL_WEIGHT);
                 continue;
             }
+            if let Some((size, is_immediate)) = self.try_plain(&mut parser, &input, *used) {
+                *at_once += usize::from(is_immediate);
+                last = Some((*used, [fast_path::NAME, 0..0]));
+                self.counters.commands += 1;
+                *used += size;
+                continue;
+            }
             let blocked = self.blocked.take().map(|size| Ok(Parsed::Command(size)));
             match blocked.unwrap_or_else(|| parser.parse(&input[*used..])) {
                 Ok(Parsed::Command(size)) => {

@@ -2,7 +2,7 @@
 //! pending entry.
 //!
 //! Each request still begins where it stands among the inputs, with its version and its local read or write. Only its
-//! messages wait for the end of the inputs.
+//! messages wait, until the batch is full, the node sends it, or the shard gets an input that is no request.
 
 use crate::core::{
     env::{Counter, Env, Reply, Request},
@@ -24,20 +24,8 @@ use crate::core::{
 /// A larger value travels alone, so that it delays no other request.
 const MAX_BATCHED_VALUE_BYTES: usize = 2 * 1024;
 
-/// The batches that still take requests: one of reads, and one of writes.
-#[derive(Debug, Default)]
-pub struct OpenBatches {
-    batches: [Option<Batch>; 2],
-    /// The number of items for which a new batch reserves room.
-    capacity: usize,
-}
-
-impl OpenBatches {
-    /// Prepares for about this many requests.
-    pub fn new(requests: usize) -> Self {
-        Self { batches: [None, None], capacity: requests.min(MAX_BATCH_ITEMS) }
-    }
-}
+/// The number of items for which a new batch reserves room.
+const INITIAL_ITEMS: usize = 16;
 
 fn is_small(value: Option<&Value>) -> bool {
     value.is_none_or(|value| value.as_bytes().len() <= knob!(MAX_BATCHED_VALUE_BYTES))
@@ -51,7 +39,6 @@ impl Shard {
         id: RequestId,
         slot: Slot,
         request: Request,
-        open: &mut OpenBatches,
         env: &mut impl Env,
     ) -> Option<Request> {
         let (me, owners) = (self.config.node, self.ring.owners(slot));
@@ -75,7 +62,7 @@ impl Shard {
                 if missing == 0 {
                     env.reply(id, Reply::Written(record.version));
                 }
-                self.push_item(item(key, Some(record), Timestamp(0)), (true, level), open, env);
+                self.push_item(item(key, Some(record), Timestamp(0)), (true, level), env);
             }
             Request::Get { key, level, at_least: None } if level.is_majority() && is_owner => {
                 let record = self.store.get_in(slot, key.as_bytes());
@@ -83,7 +70,7 @@ impl Shard {
                     return Some(Request::Get { key, level, at_least: None });
                 }
                 let horizon = self.horizon_of(slot, record.as_ref());
-                self.push_item(item(key, record, horizon), (false, level), open, env);
+                self.push_item(item(key, record, horizon), (false, level), env);
             }
             other => return Some(other),
         }
@@ -91,21 +78,15 @@ impl Shard {
     }
 
     #[inline]
-    fn push_item(
-        &mut self,
-        item: Item,
-        (is_write, level): (bool, Level),
-        open: &mut OpenBatches,
-        env: &mut impl Env,
-    ) {
-        let own = &mut open.batches[usize::from(is_write)];
-        if let Some(full) =
-            own.take_if(|batch| batch.level != level || batch.items.len() == MAX_BATCH_ITEMS)
+    fn push_item(&mut self, item: Item, (is_write, level): (bool, Level), env: &mut impl Env) {
+        let kind = usize::from(is_write);
+        if let Some(full) = self.batches.open[kind]
+            .take_if(|batch| batch.level != level || batch.items.len() == MAX_BATCH_ITEMS)
         {
             self.send_batch(full, env);
         }
-        let batch = own.get_or_insert_with(|| {
-            let (items, shares) = (Vec::with_capacity(open.capacity), Vec::new());
+        let batch = self.batches.open[kind].get_or_insert_with(|| {
+            let (items, shares) = (Vec::with_capacity(INITIAL_ITEMS), Vec::new());
             Batch {
                 is_write,
                 level,
@@ -127,12 +108,24 @@ impl Shard {
     }
 
     /// Sends the open batches.
+    #[doc(hidden)]
     #[inline]
-    pub fn send_batches(&mut self, open: &mut OpenBatches, env: &mut impl Env) {
-        open.batches
-            .iter_mut()
-            .filter_map(Option::take)
-            .for_each(|batch| self.send_batch(batch, env));
+    pub fn send_batches(&mut self, env: &mut impl Env) {
+        for kind in 0..self.batches.open.len() {
+            if let Some(batch) = self.batches.open[kind].take() {
+                self.send_batch(batch, env);
+            }
+        }
+    }
+
+    /// Returns whether a batch is open.
+    pub(crate) fn has_open_batches(&self) -> bool {
+        self.batches.open.iter().any(Option::is_some)
+    }
+
+    /// Returns whether the open batches may wait for more requests. A write that has its reply must not.
+    pub(crate) fn may_defer_batches(&self) -> bool {
+        self.batches.open.iter().flatten().all(|batch| batch.attached == batch.unanswered)
     }
 
     fn send_batch(&mut self, mut batch: Batch, env: &mut impl Env) {

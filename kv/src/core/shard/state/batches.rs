@@ -58,7 +58,9 @@ pub(crate) struct Batch {
 /// A shard's batches in flight.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Batches {
-    /// By the operation id of their first item.
+    /// The batch of reads and the batch of writes that still take requests.
+    pub(crate) open: [Option<Batch>; 2],
+    /// The sent ones, by the operation id of their first item.
     pub(crate) all: BTreeMap<OpId, Batch>,
     /// The number of attached items, and of those without a reply, including the items of open batches.
     pub(crate) attached: usize,
@@ -124,7 +126,7 @@ impl Shard {
     }
 
     /// Returns the put or get that an item stands for, with the responses so far.
-    pub(crate) fn request_of(&self, batch: &Batch, index: usize) -> Pending {
+    pub(in crate::core::shard) fn request_of(&self, batch: &Batch, index: usize) -> Pending {
         let Item { request, key, slot, record, horizon, .. } = batch.items[index].clone();
         let (level, hedges) = (batch.level, batch.hedges);
         let peers = batch

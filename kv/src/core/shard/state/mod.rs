@@ -412,7 +412,8 @@ impl Shard {
             "a batch has no timeout timer"
         );
         assert!(
-            self.batches.unanswered == 0 || self.hedge.before.is_some(),
+            self.batches.all.values().all(|batch| batch.unanswered == 0)
+                || self.hedge.before.is_some(),
             "a batch has no hedge timer"
         );
         self.hints.check(self.config.node);

@@ -1,0 +1,59 @@
+//! Batching policy: when a shard puts its requests in batches, and when it sends them.
+//!
+//! One pipeline is spread over all shards, so it fills no batch. The batches therefore stay open until the other clients that
+//! are ready have had their turn. A single request to an idle shard is sent at once.
+
+use super::{
+    env::{ShardTag, StepEnv},
+    step::StepOutputs,
+};
+use crate::{
+    core::{shard::Shard, time::Micros},
+    node::{
+        io::ports::{Alarm, Ports},
+        pause::detector::Times,
+        state::Node,
+        sync::locks::Lock as _,
+    },
+};
+
+/// The number of inputs, for all shards together, from which requests are batched.
+const MIN_BATCHED_INPUTS: usize = 2;
+
+impl<P: Ports> Node<P> {
+    /// Returns whether a shard should batch its requests among this many inputs.
+    #[inline]
+    pub(super) fn should_batch(&self, inputs: usize, shard: &Shard) -> bool {
+        inputs >= knob!(MIN_BATCHED_INPUTS) || self.ports.defers_batches() && shard.in_flight() > 0
+    }
+
+    /// Ends the requests of a shard's step. A shard whose batch was open before the step is deferred already.
+    #[inline]
+    pub(super) fn send_or_defer_batches(
+        &self,
+        shard: &mut Shard,
+        was_open: bool,
+        env: &mut StepEnv<'_, P, ShardTag>,
+    ) {
+        if !self.ports.defers_batches() || !shard.may_defer_batches() {
+            shard.send_batches(env);
+        } else if shard.has_open_batches() && !was_open {
+            let mut deferred = self.deferred.lock();
+            deferred.push(env.name.0);
+            let is_first = deferred.len() == 1;
+            drop(deferred);
+            if is_first {
+                self.ports.set_timer(Alarm::BATCHES, Micros(0));
+            }
+        }
+    }
+
+    /// Sends the open batches of the deferred shards.
+    pub(super) fn send_deferred_batches(&self, times: Times, outputs: &mut StepOutputs<'_>) {
+        let deferred = std::mem::take(&mut *self.deferred.lock());
+        for index in deferred {
+            let shard = &self.shards[usize::from(index)];
+            self.step(ShardTag(index), times, shard, outputs, |shard, env| shard.send_batches(env));
+        }
+    }
+}
