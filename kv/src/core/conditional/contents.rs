@@ -41,13 +41,16 @@ pub struct Batch {
     pub commands: Vec<Command>,
 }
 
+/// The id of a batch that has run, and its replies unless they are long.
+type AppliedBatch = (Timestamp, Option<Arc<[Reply]>>);
+
 /// The value on which the replicas of a slot agree.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Contents {
     /// The results that are not known to be on a majority.
     pub(super) pending: BTreeMap<Key, Record>,
-    /// The id and the replies of each coordinator's last batch. Long replies are left out.
-    pub(super) applied: BTreeMap<Process, (Timestamp, Option<Arc<[Reply]>>)>,
+    /// Each coordinator's last batch.
+    pub(super) applied: BTreeMap<Process, AppliedBatch>,
     /// Batches with ids up to this one are refused.
     pub(super) floor: Timestamp,
 }

@@ -39,6 +39,11 @@ pub struct Register {
 }
 
 impl Register {
+    /// Returns the accepted round, if there is one.
+    pub fn round(&self) -> Option<Round> {
+        self.accepted.as_ref().map(|(round, _)| *round)
+    }
+
     /// Returns the accepted contents, if there are any.
     pub fn contents(&self) -> Option<&Contents> {
         self.accepted.as_ref().map(|(_, contents)| &**contents)

@@ -30,7 +30,7 @@ pub use self::{
     command::{Command, Mode, NO_VERSION, Snapshot},
     contents::Contents,
     env::{RegisterConfig, RegisterEnv, RegisterInput},
-    message::{Register, RegisterBody, RegisterMessage},
+    message::{Register, RegisterBody, RegisterMessage, Round},
     operation::{Condition, Operation, OperationError, Ttl, TtlCondition},
     state::Registers,
 };

@@ -586,7 +586,7 @@ mod tests {
         assert!(first.may_be_followed_by(&next));
         let mutations: [fn(&mut RingValue); 6] = [
             |value| value.cluster.0 ^= 1,
-            |value| value.replication = 2,
+            |value| value.replication = Replication(2),
             |value| value.limits.key += 1,
             |value| value.epoch.0 += 1,
             |value| value.epoch.0 -= 1,

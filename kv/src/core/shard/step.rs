@@ -46,6 +46,8 @@ impl Shard {
             _ => None,
         };
         if inputs.len() > 1 {
+            let replicas = inputs.iter().filter_map(key).map(|(slot, _)| self.ring.owners(slot));
+            std::hint::black_box(replicas.map(|owners| owners.all().len()).sum::<usize>());
             self.store.prefetch(inputs.iter().filter_map(key));
         }
     }

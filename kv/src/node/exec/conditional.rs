@@ -137,6 +137,45 @@ impl<P: Ports> Node<P> {
         });
     }
 
+    /// Runs commands in order, up to the first that needs a round or for which `on_reply` returns false. The node must have
+    /// no journal, because the replies do not pass the durability barrier. The caller must flush the outbox afterwards.
+    #[allow(dead_code, reason = "only the server calls it")]
+    pub(crate) fn run_direct_in_memory(
+        &self,
+        (era, commands): (Era, &[(Slot, Command)]),
+        outbox: &mut Outbox,
+        mut on_reply: impl FnMut(Reply) -> bool,
+    ) {
+        let (times, mut outputs) = (self.times(), StepOutputs::new(outbox));
+        let guard = self.registers.lock();
+        let registers = &guard.machine;
+        let direct = commands.iter().take_while(|(slot, _)| registers.is_direct(*slot)).count();
+        let (commands, shard_of) =
+            (&commands[..direct], |(slot, _): &(Slot, _)| self.shard_of(*slot));
+        for (at, first) in commands.iter().enumerate().filter(|_| direct > 1) {
+            let is_alike = |other: &&(Slot, Command)| shard_of(other) == shard_of(first);
+            if !commands[..at].iter().any(|other| is_alike(&other)) {
+                let keys =
+                    commands.iter().filter(is_alike).map(|(slot, it)| (*slot, it.key.as_bytes()));
+                self.shards[shard_of(first)].lock().machine.prefetch_keys(keys);
+            }
+        }
+        let mut goes_on = true;
+        for run in commands.chunk_by(|left, right| shard_of(left) == shard_of(right)) {
+            let index = shard_of(&run[0]);
+            let name = ShardTag(u16::try_from(index).expect("at most 2^16 shards"));
+            self.step(name, times, &self.shards[index], &mut outputs, |shard, env| {
+                goes_on = goes_on
+                    && self.pauses.admits(era, shard.epoch())
+                    && run.iter().all(|(slot, command)| {
+                        registers.run_direct(shard, *slot, command, env).is_some_and(&mut on_reply)
+                    });
+            });
+        }
+        drop(guard);
+        self.submit(outputs);
+    }
+
     /// Delivers the register machine's inputs and requests, and then those that they cause. On a node without peers or a
     /// journal, all queued batches run here, so this is a loop rather than a recursion.
     pub(super) fn deliver_to_registers(

@@ -6,6 +6,10 @@ use std::ops::Range;
 /// The range of the command name within a plain GET or SET.
 pub const NAME: Range<usize> = 8..11;
 
+/// The same within an INCR.
+#[allow(dead_code, reason = "only the server uses it")]
+pub(crate) const INCREMENT_NAME: Range<usize> = 8..12;
+
 /// Maximum number of digits in the length of a valid argument.
 const MAX_DIGITS: usize = 7;
 
@@ -52,6 +56,16 @@ pub fn parse(bytes: &[u8]) -> Option<Plain<'_>> {
         false => (None, rest),
     };
     Some(Plain { key, value, size: bytes.len() - rest.len() })
+}
+
+/// Parses the command at the start of `bytes`, if it is a complete INCR. Returns its key and its size.
+#[inline]
+pub(super) fn parse_increment(bytes: &[u8]) -> Option<(&[u8], usize)> {
+    let (head, rest) = bytes.split_first_chunk::<14>()?;
+    if !head.eq_ignore_ascii_case(b"*2\r\n$4\r\nincr\r\n") {
+        return None;
+    }
+    bulk(rest).map(|(key, rest)| (key, bytes.len() - rest.len()))
 }
 
 /// Parses the bulk string at the start of `bytes`. Returns it and the remaining bytes.

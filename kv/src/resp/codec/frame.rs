@@ -157,6 +157,17 @@ impl Parser {
         Some(plain)
     }
 
+    /// Like [`Parser::plain`], for an INCR. Returns its key and its size.
+    #[inline]
+    #[allow(dead_code, reason = "only the server uses it")]
+    pub(crate) fn increment<'a>(&mut self, buffer: &'a [u8]) -> Option<(&'a [u8], usize)> {
+        let is_skipping = matches!(self.state, State::Skipping { .. });
+        let parsed = fast_path::parse_increment(buffer)
+            .filter(|(_, size)| !is_skipping && *size <= self.max_bytes)?;
+        (self.at, self.state) = (0, State::Start);
+        Some(parsed)
+    }
+
     /// Parses the command at the start of `buffer`. After [`Parsed::Incomplete`], call it again with the same bytes and
     /// more. After any other result, call it with the bytes that follow.
     pub fn parse(&mut self, buffer: &[u8]) -> Result<Parsed, FrameError> {

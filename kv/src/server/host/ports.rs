@@ -137,6 +137,11 @@ impl ServerPorts {
         &self.delivery.sessions
     }
 
+    /// Returns whether the node has a journal.
+    pub(crate) fn has_journal(&self) -> bool {
+        self.commit.is_some()
+    }
+
     /// Returns the pause statistics.
     pub fn pauses(&self) -> Pauses {
         *self.pauses.lock()

@@ -18,14 +18,14 @@ use crate::{
     },
     node::{FastPathOutcome, io::delivery::SessionRequest},
     resp::{
-        codec::{frame::Parser, reply},
+        codec::{fast_path, frame::Parser, reply},
         command::{Command, client::ReplyMode},
     },
     server::stats::commands::{self, CommandLabel},
 };
 
 /// Maximum number of commands that run together.
-const MAX_BATCH: usize = 32;
+pub(super) const MAX_BATCH: usize = 32;
 
 /// The outcome of one command on the fast path.
 #[derive(Clone, Debug)]
@@ -49,24 +49,27 @@ struct LocalBatch<'a> {
 }
 
 impl Session {
-    /// Runs the fast-path commands at offset `used` of the input. Returns the offset of the last one, or `None` if
-    /// there were none.
+    /// Runs the fast-path commands at offset `used` of the input. Returns the offset of the last one and the range of its name, or
+    /// `None` if there were none.
     #[inline]
     pub(super) fn try_fast_path(
         &mut self,
         parser: &mut Parser,
         input: &[u8],
         used: &mut usize,
-    ) -> Option<usize> {
+    ) -> Option<(usize, Range<usize>)> {
         if *used == input.len() || !self.can_use_fast_path() {
             return None;
+        }
+        if let Some(last) = self.try_increments(parser, input, used) {
+            return Some((last, fast_path::INCREMENT_NAME));
         }
         let run = self.gather(parser, input, *used);
         let last = run.count.checked_sub(1)?;
         self.run_local(&run);
         self.counters.commands += run.count as u64;
         *used = run.offsets[run.count];
-        Some(run.offsets[last])
+        Some((run.offsets[last], fast_path::NAME))
     }
 
     /// Starts the command at offset `at` of the input on the general path, if it is a plain GET or SET that needs no further
@@ -89,6 +92,7 @@ impl Session {
             Some(value) => Command::Set(key, Value::new(value, limits).ok()?, None),
             None => Command::Get(key),
         };
+        self.counters.commands += 1;
         let run = |session: &mut Self| Some(session.run_one(command, at..at + plain.size));
         Some((plain.size, self.measure(self.plain_label(plain.value.is_some()), run)?))
     }

@@ -118,15 +118,13 @@ impl Session {
             if self.is_closing {
                 break Stop::NeedsInput;
             }
-            if let Some(at) = self.try_fast_path(&mut parser, &input, used) {
-                (last, *at_once) = (Some((at, [fast_path::NAME, 0..0])), *at_once + LOCAL_WEIGHT);
+            if let Some((at, name)) = self.try_fast_path(&mut parser, &input, used) {
+                (last, *at_once) = (Some((at, [name, 0..0])), *at_once + LOCAL_WEIGHT);
                 continue;
             }
             if let Some((size, is_immediate)) = self.try_plain(&mut parser, &input, *used) {
-                *at_once += usize::from(is_immediate);
                 last = Some((*used, [fast_path::NAME, 0..0]));
-                self.counters.commands += 1;
-                *used += size;
+                (*used, *at_once) = (*used + size, *at_once + usize::from(is_immediate));
                 continue;
             }
             let blocked = self.blocked.take().map(|size| Ok(Parsed::Command(size)));

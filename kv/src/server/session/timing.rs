@@ -19,6 +19,8 @@ pub struct CommandTimer {
     /// Commands that have just been parsed: their numbers, and their ranges in the input.
     parsed: Vec<(u64, Range<usize>)>,
     running: VecDeque<RunningCommand>,
+    /// The first bytes of the running commands, one after another.
+    prefixes: VecDeque<u8>,
 }
 
 #[derive(Debug)]
@@ -26,7 +28,7 @@ struct RunningCommand {
     /// The command's number in the pipeline.
     number: u64,
     start: Instant,
-    bytes: [u8; PREFIX_BYTES],
+    /// The length of its prefix.
     length: u8,
 }
 
@@ -42,11 +44,10 @@ impl CommandTimer {
         for (number, range) in self.parsed.drain(..).filter(|(number, _)| *number >= first) {
             let command = &input[range];
             let length = command.len().min(PREFIX_BYTES);
-            let mut bytes = [0; PREFIX_BYTES];
-            bytes[..length].copy_from_slice(&command[..length]);
+            self.prefixes.extend(&command[..length]);
             let start = *now.get_or_insert_with(Instant::now);
             let length = u8::try_from(length).expect("the prefix length fits in u8");
-            self.running.push_back(RunningCommand { number, start, bytes, length });
+            self.running.push_back(RunningCommand { number, start, length });
         }
     }
 
@@ -67,6 +68,7 @@ impl CommandTimer {
     pub fn shrink(&mut self, capacity: usize) {
         self.parsed.shrink_to(capacity);
         self.running.shrink_to(capacity);
+        self.prefixes.shrink_to(capacity * PREFIX_BYTES);
     }
 
     /// Stops timing the commands numbered below `first`. Returns the duration and arguments of the slow ones.
@@ -74,8 +76,9 @@ impl CommandTimer {
         let (mut slow, mut now) = (Vec::new(), None);
         while let Some(done) = self.running.pop_front_if(|command| command.number < first) {
             let duration = *now.get_or_insert_with(Instant::now) - done.start;
+            let prefix = self.prefixes.drain(..usize::from(done.length));
             if duration >= SLOW_THRESHOLD {
-                slow.push((duration, frame::parse_truncated(&done.bytes[..done.length.into()])));
+                slow.push((duration, frame::parse_truncated(&Vec::from_iter(prefix))));
             }
         }
         slow

@@ -17,13 +17,15 @@ use crate::core::{
         batches::{Batch, Item, Share},
         requests::{Get, GetPhase, reply_found},
     },
-    time::Timestamp,
+    time::{Micros, Timestamp},
     types::{Key, NodeId, OpId, RequestId, Slot, Value},
 };
 
 /// A larger value travels alone, so that it delays no other request.
 const MAX_BATCHED_VALUE_BYTES: usize = 2 * 1024;
 
+/// For this long, the reads of all shards prefer the same peers, so that a pipeline's responses arrive together.
+const PEER_ROTATION: Micros = Micros::from_millis(16);
 /// The number of items for which a new batch reserves room.
 const INITIAL_ITEMS: usize = 16;
 
@@ -135,6 +137,7 @@ impl Shard {
         let mut encoded = Vec::with_capacity(
             count * size_of::<Key>() * 3 + if batch.is_write { batch.bytes } else { 0 },
         );
+        let turn = env.uptime().0 / PEER_ROTATION.0;
         let mut ends = [0; MAX_BATCH_ITEMS + 1];
         for (index, item) in batch.items.iter().enumerate() {
             let key = item.key.as_bytes();
@@ -150,7 +153,7 @@ impl Shard {
             }
             .encode(&mut encoded);
             ends[index + 1] = encoded.len() as u32;
-            self.assign(item, (index, batch.is_write, first), &mut batch.shares);
+            self.assign(item, (index, batch.is_write, turn), &mut batch.shares);
         }
         let header = BatchHeader { first, shards: self.config.shards };
         for share in &batch.shares {
@@ -172,13 +175,13 @@ impl Shard {
         self.limit_trailing_batches(env);
     }
 
-    /// Adds an item to the shares of its peers: all replicas for a write, and as few as needed for a read. The reads of a
-    /// batch prefer the same responsive peers, and the next batch others.
+    /// Adds an item to the shares of its peers: all replicas for a write, and as few as needed for a read. The reads of one
+    /// turn prefer the same responsive peers.
     #[inline]
     fn assign(
         &self,
         item: &Item,
-        (index, is_write, first): (usize, bool, OpId),
+        (index, is_write, turn): (usize, bool, u64),
         shares: &mut Vec<Share>,
     ) {
         const MIX: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -191,7 +194,7 @@ impl Shard {
                 .filter(|peer| *peer != self.config.node)
         };
         let rank = |peer: NodeId| {
-            let mixed = (first.sequence.wrapping_mul(MIX) >> 32
+            let mixed = ((turn + u64::from(self.config.node.0)).wrapping_mul(MIX) >> 32
                 ^ u64::from(peer.0).wrapping_mul(MIX))
             .wrapping_mul(MIX);
             (self.silent.contains(&peer), mixed, peer)

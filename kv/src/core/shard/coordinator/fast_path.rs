@@ -49,7 +49,13 @@ impl Shard {
     /// Prefetches the records that a batch of requests will access. This affects only performance.
     #[inline]
     pub fn prefetch_local<'a>(&self, requests: impl Iterator<Item = &'a LocalRequest<'a>>) {
-        self.store.prefetch(requests.map(|request| (request.slot, request.key)));
+        self.prefetch_keys(requests.map(|request| (request.slot, request.key)));
+    }
+
+    /// The same, for keys with their slots.
+    #[inline]
+    pub(crate) fn prefetch_keys<'a>(&self, keys: impl Iterator<Item = (Slot, &'a [u8])>) {
+        self.store.prefetch(keys);
     }
 
     /// Executes a request immediately. Returns `None` if nothing was applied, in which case the caller must submit it

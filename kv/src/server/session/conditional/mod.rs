@@ -1,6 +1,7 @@
 //! Conditional commands, transactions and scripts: the commands that [`Command`] cannot represent, or that need the
 //! register machine.
 
+mod increments;
 mod script_commands;
 mod script_runner;
 pub(super) mod transaction;

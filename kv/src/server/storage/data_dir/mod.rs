@@ -138,6 +138,7 @@ pub struct OpenJournal {
 }
 
 /// The last membership found in a data directory.
+#[expect(clippy::large_enum_variant, reason = "it is made once, at startup")]
 pub enum LastMember {
     /// The process has never been a member.
     Nothing,
