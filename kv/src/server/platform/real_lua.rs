@@ -63,9 +63,7 @@ pub(in crate::server) fn run_script(
     call: &mut dyn FnMut(&OwnedArgs) -> RespValue,
 ) -> Result<Vec<u8>, String> {
     let (deadline, call) = (Instant::now() + TIME_LIMIT, RefCell::new(call));
-    let check_time = move || {
-        if Instant::now() < deadline { Ok(()) } else { Err(mlua::Error::runtime("time limit")) }
-    };
+    let check_time = move || check_deadline(deadline);
     let run = |lua: Lua| {
         let script = compile(&lua, source)?;
         let triggers = HookTriggers::new().every_nth_instruction(INSTRUCTIONS_PER_CHECK);
@@ -93,7 +91,7 @@ pub(in crate::server) fn run_script(
         })?;
         let mut out = Vec::new();
         match has_returned {
-            true => encode(&result, &mut out, dialect, 0).map(|()| out),
+            true => encode(&result, &mut out, (dialect, deadline), 0).map(|()| out),
             false => Err(mlua::Error::runtime(
                 lua.coerce_string(result)?.map(|text| text.to_string_lossy()).unwrap_or_default(),
             )),
@@ -106,6 +104,10 @@ pub(in crate::server) fn run_script(
             TIME_LIMIT.as_secs()
         ),
     })
+}
+
+fn check_deadline(deadline: Instant) -> mlua::Result<()> {
+    if Instant::now() < deadline { Ok(()) } else { Err(mlua::Error::runtime("time limit")) }
 }
 
 /// Lua's text for a failed allocation.
@@ -165,14 +167,19 @@ fn to_lua(lua: &Lua, reply: RespValue) -> mlua::Result<Value> {
 }
 
 /// Encodes a script's result as Redis does. Runs no metamethod.
-fn encode(value: &Value, out: &mut Vec<u8>, dialect: Dialect, depth: usize) -> mlua::Result<()> {
+fn encode(
+    value: &Value,
+    out: &mut Vec<u8>,
+    (dialect, deadline): (Dialect, Instant),
+    depth: usize,
+) -> mlua::Result<()> {
     match value {
         Value::Integer(number) => reply::signed(out, *number),
         Value::Number(number) => reply::signed(out, *number as i64),
         Value::String(text) => reply::bulk(out, &text.as_bytes()),
         Value::Boolean(true) => reply::integer(out, 1),
         Value::Table(table) if depth < MAX_REPLY_DEPTH => {
-            encode_table(table, out, dialect, depth + 1)?
+            encode_table(table, out, (dialect, deadline), depth + 1)?
         }
         Value::Table(_) => return Err(reply_limit(&format!("{MAX_REPLY_DEPTH} levels"))),
         _ => reply::null(out, dialect),
@@ -187,9 +194,11 @@ fn encode(value: &Value, out: &mut Vec<u8>, dialect: Dialect, depth: usize) -> m
 fn encode_table(
     table: &Table,
     out: &mut Vec<u8>,
-    dialect: Dialect,
+    (dialect, deadline): (Dialect, Instant),
     depth: usize,
 ) -> mlua::Result<()> {
+    // A few tables that share their elements can stand for millions.
+    check_deadline(deadline)?;
     let line = |out: &mut Vec<u8>, kind: char, text: &str| match (kind, dialect) {
         (',' | '(', Dialect::Resp2) => reply::bulk(out, text.as_bytes()),
         _ => out.extend(format!("{kind}{}\r\n", text.replace(['\r', '\n'], " ")).bytes()),
@@ -205,8 +214,12 @@ fn encode_table(
                 let header = if field == "map" { reply::map } else { reply::set };
                 header(out, items.pairs::<Value, Value>().count(), dialect);
                 items.for_each(|key: Value, value: Value| {
-                    encode(&key, out, dialect, depth)?;
-                    if field == "map" { encode(&value, out, dialect, depth) } else { Ok(()) }
+                    encode(&key, out, (dialect, deadline), depth)?;
+                    if field == "map" {
+                        encode(&value, out, (dialect, deadline), depth)
+                    } else {
+                        Ok(())
+                    }
                 })?;
             }
             _ => continue,
@@ -214,7 +227,7 @@ fn encode_table(
         return Ok(());
     }
     reply::array(out, table.sequence_values::<Value>().count());
-    table.sequence_values().try_for_each(|item| encode(&item?, out, dialect, depth))
+    table.sequence_values().try_for_each(|item| encode(&item?, out, (dialect, deadline), depth))
 }
 
 fn reply_limit(limit: &str) -> mlua::Error {

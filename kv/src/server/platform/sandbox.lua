@@ -4,7 +4,7 @@
 local script, call, sha1hex, check_time = ...
 local error, pcall, rawget, select, tonumber, tostring, type = error, pcall, rawget, select, tonumber, tostring, type
 local find, format, gsub, sub, rep = string.find, string.format, string.gsub, string.sub, string.rep
-local insert, sort, unpack = table.insert, table.sort, unpack
+local insert, ipairs, max, sort, unpack = table.insert, ipairs, math.max, table.sort, unpack
 
 -- Matching recurses in C for each item of a pattern.
 local MAX_PATTERN_BYTES = 256
@@ -43,18 +43,65 @@ local function handled(handler, ok, ...)
 end
 function _G.xpcall(body, handler) return handled(handler, caught(pcall(body))) end
 
--- Refuses a match whose worst case is too large: each repetition may end anywhere after the one before it.
+-- Splits a pattern into its items, each with its repetition, and leaves out the parentheses. A balance or a back reference
+-- reads any number of bytes, so it counts as a repetition of any byte.
+local function items_of(pattern)
+    local items, at = {}, 1
+    while at <= #pattern do
+        local first, last, item = sub(pattern, at, at), at, nil
+        if find(pattern, "^%%[b%d]", at) then
+            item, last = { class = ".", times = "-" }, at + (sub(pattern, at + 1, at + 1) == "b" and 3 or 1)
+        elseif first == "%" then
+            last = at + 1
+        elseif first == "[" then
+            last = at + (sub(pattern, at + 1, at + 1) == "^" and 2 or 1)
+            repeat
+                last = last + (sub(pattern, last, last) == "%" and 2 or 1)
+            until last > #pattern or sub(pattern, last, last) == "]"
+        end
+        if not item and first ~= "(" and first ~= ")" then
+            local is_repeated = find(pattern, "^[*+?-]", last + 1)
+            item = { class = sub(pattern, at, last), times = is_repeated and sub(pattern, last + 1, last + 1) or "" }
+            last = last + #item.times
+        end
+        items[#items + 1], at = item, last + 1
+    end
+    return items
+end
+
+-- Returns whether a repetition can end in one place only: at the end of the text, or before a byte that it does not match.
+local function has_one_end(item, following, is_last)
+    local literal = following.times == "" and gsub(following.class, "^%%(%p)$", "%1")
+    if following.class == "$" then return is_last and literal end
+    return literal and #literal == 1 and following.class ~= "." and not find(literal, item.class)
+end
+
+-- Returns the number of nested scans of the text in the worst case of a match, and the number of optional items.
+local function count_choices(pattern)
+    local items, scans, optional, has_run = items_of(pattern), 0, 0, false
+    for index, item in ipairs(items) do
+        if item.times == "?" then
+            optional = optional + 1
+        -- A final greedy repetition ends the match.
+        elseif item.times ~= "" and (index < #items or item.times == "-") then
+            local is_run = index < #items and has_one_end(item, items[index + 1], index + 1 == #items)
+            scans, has_run = scans + (is_run and 0 or 1), has_run or is_run
+        end
+    end
+    return scans + (has_run and 1 or 0), optional
+end
+
+-- Refuses a match whose worst case is too large.
 local function check_match(text, pattern, is_plain, may_anchor)
     check_time()
     local length, size = #tostring(text), #tostring(pattern)
     local steps = length * size / 32
     if not is_plain then
         if size > MAX_PATTERN_BYTES then error("pattern exceeds the limit of 256 bytes", 3) end
-        local items, scans = gsub(tostring(pattern), "%%(.)", function(class) return find(class, "[b%d]") and "*" or "x" end)
-        items = gsub(items, "%[%^?.[^]]*%]", "x")
-        scans = select(2, gsub(items, "[*+-]", "")) + ((may_anchor and sub(items, 1, 1) == "^") and 0 or 1)
-        steps = (size / 8 + 1) * 2 ^ select(2, gsub(items, "%?", ""))
-        for scan = 1, scans do steps = steps * (length + scan) / scan end
+        local is_anchored = may_anchor and sub(pattern, 1, 1) == "^"
+        local scans, optional = count_choices(sub(pattern, is_anchored and 2 or 1))
+        steps = (size / 8 + 1) * 2 ^ optional
+        for scan = 1, max(scans + (is_anchored and 0 or 1), 1) do steps = steps * (length + scan) / scan end
     end
     if steps > MAX_MATCH_STEPS then error("pattern is too complex for a string of this length", 3) end
 end
@@ -144,4 +191,5 @@ setmetatable(_G, {
 
 local ok, result = pcall(script)
 if ok then return true, result end
-return false, type(result) == "table" and tostring(message_of(result)) or "ERR " .. tostring(result)
+if type(result) ~= "table" then return false, "ERR " .. tostring(result) end
+return false, type(message_of(result)) == "string" and message_of(result) or "ERR unknown error"

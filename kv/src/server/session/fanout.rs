@@ -34,7 +34,7 @@ impl Session {
     /// Reads one key.
     pub(crate) fn read(&mut self, kind: ReplyKind, key: Key) {
         let sequence = self.pipeline.begin(kind, 1);
-        self.send_or_park(Parked { sequence, key, value: None });
+        self.send_or_park(Parked { sequence, key, value: None, deadline: None });
     }
 
     /// Reads several keys.
@@ -46,21 +46,28 @@ impl Session {
     /// Writes one value.
     pub(crate) fn write(&mut self, key: Key, value: Value) {
         let sequence = self.pipeline.begin(ReplyKind::Written, 1);
-        self.send_or_park(Parked { sequence, key, value: Some(value) });
+        self.send_or_park(Parked { sequence, key, value: Some(value), deadline: None });
     }
 
     #[inline]
     fn send_or_park(&mut self, request: Parked) {
         let access = if request.value.is_some() { Access::Write } else { Access::Read };
+        if self.must_wait_for_key(&request.key, access) {
+            return self.pipeline.park(request);
+        }
+        self.pipeline.start_deadline(&request);
         match request {
-            _ if self.must_wait_for_key(&request.key, access) => self.pipeline.park(request),
-            Parked { sequence, key, value: None } => self.send_read(sequence, key),
-            Parked { sequence, key, value } => self.send_write(sequence, key, value),
+            Parked { sequence, key, value: None, .. } => self.send_read(sequence, key),
+            Parked { sequence, key, value, .. } => self.send_write(sequence, key, value),
         }
     }
 
-    /// Sends the parked requests that need not wait any longer.
+    /// Sends the parked requests that need not wait any longer. A killed connection starts none, because they could overwrite
+    /// what others write after the kill.
     pub(super) fn send_parked(&mut self) {
+        if self.memory.must_drain() {
+            return self.pipeline.reject_parked("ERR the connection was killed; nothing was done");
+        }
         self.pipeline.take_parked().for_each(|request| self.send_or_park(request));
     }
 

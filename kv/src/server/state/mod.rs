@@ -406,7 +406,14 @@ impl Server {
             Err(
                 "conditional writes are not enabled; upgrade every member, then run `orrery upgrade`",
             )
-        } else if !self.settings.node.allows_conditional_writes() {
+        } else {
+            self.check_gc_grace()
+        }
+    }
+
+    /// Checks that the members' grace periods of tombstones allow conditional writes.
+    pub(super) fn check_gc_grace(&self) -> Result<(), &'static str> {
+        if !self.settings.node.allows_conditional_writes() {
             Err(
                 "conditional writes need a --gc-grace of 0 or at least a minute, and four times the sum of twice the request timeout and the clock drift",
             )

@@ -61,6 +61,9 @@ pub enum RingError {
         "{0} is not connected, or runs an earlier release; upgrade and start every member first"
     )]
     NotUpgraded(NodeId),
+    /// The settings do not allow conditional writes.
+    #[error("{0}; nothing was changed")]
+    Unsuitable(&'static str),
     /// A membership change is in progress.
     #[error("a membership change is in progress; retry when it has completed")]
     Changing,
@@ -183,6 +186,7 @@ pub fn upgrade(server: &Server) -> Result<(), RingError> {
     if let Some(old) = ring.members().keys().find(is_old) {
         return Err(RingError::NotUpgraded(*old));
     }
+    server.check_gc_grace().map_err(RingError::Unsuitable)?;
     if ring.is_joint() {
         return Err(RingError::Changing);
     }

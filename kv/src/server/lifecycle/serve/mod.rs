@@ -319,6 +319,9 @@ async fn reject_handshake(tls: Arc<Tls>, socket: TcpStream) {
 
 /// Spawns the background tasks of one membership.
 fn spawn_tasks(server: &Arc<Server>, timers: Arc<Timers>, peer_listener: Arc<TcpListener>) {
+    if let Err(reason) = server.check_gc_grace() {
+        warn!(reason, "conditional writes are unavailable, and DEL is a plain write");
+    }
     server.spawn(timers.run(server.node.clone()));
     server.spawn(clock_skew::watch(server.clone()));
     server.spawn(health::monitor(server.clone()));

@@ -87,6 +87,10 @@ impl Session {
             true => users.anonymous(),
             false => users.get(old.name().as_bytes()).filter(|user| user.is_enabled()),
         };
+        // The commands of a block were checked when they were queued.
+        if let Some(multi) = &mut self.multi {
+            multi.is_aborted |= new.is_none_or(|new| !multi.is_permitted(new));
+        }
         self.auth.user = new.cloned();
         self.is_closing |= new.is_none();
     }

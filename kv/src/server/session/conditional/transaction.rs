@@ -13,6 +13,7 @@ use crate::{
         types::{Key, Value},
     },
     resp::{
+        acl::User,
         codec::{
             args::{Args, OwnedArgs},
             reply,
@@ -38,6 +39,8 @@ const MAX_KEY_WEIGHT_KIB: usize = 1_200;
 const OPERATION_BYTES: usize = 16;
 
 const ONE_KEY: &str = "ERR a transaction is atomic on one key only; start the node with --non-atomic-multi to run a block without WATCH as one transaction for each key";
+const ONE_WATCHED_KEY: &str =
+    "ERR a transaction is atomic on one key only; after WATCH it may name only the watched key";
 
 /// The state between MULTI and EXEC.
 #[derive(Debug, Default)]
@@ -50,6 +53,13 @@ pub struct MultiState {
     weights: BTreeMap<Key, usize>,
     /// The memory use in bytes.
     pub bytes: usize,
+}
+
+impl MultiState {
+    /// Returns whether a user may run all queued commands.
+    pub(in crate::server::session) fn is_permitted(&self, user: &User) -> bool {
+        self.commands.iter().all(|(spec, args)| user.check(spec, args.args()).is_ok())
+    }
 }
 
 /// A watched key.
@@ -179,7 +189,7 @@ impl Session {
                 let first =
                     self.watch.as_ref().map(|watch| &watch.key).or(multi.weights.keys().next());
                 if is_one_key && first.is_some_and(|first| *first != part.key) {
-                    return Err(ONE_KEY.into());
+                    return Err(if self.watch.is_some() { ONE_WATCHED_KEY } else { ONE_KEY }.into());
                 }
                 let weight = multi.weights.entry(part.key.clone()).or_default();
                 *weight += OPERATION_BYTES + part.operation.weight(&limits);

@@ -191,23 +191,6 @@ impl Pipeline {
             || access != Access::Update && is_in(&self.updates)
     }
 
-    /// Parks a request behind all that are parked already.
-    pub fn park(&mut self, request: Parked) {
-        self.held_bytes += request.bytes();
-        self.parked.push((hash(&request.key), request));
-    }
-
-    /// Returns whether any request is parked.
-    pub fn has_parked(&self) -> bool {
-        !self.parked.is_empty()
-    }
-
-    /// Removes the parked requests, in command order. The caller sends or parks each again.
-    pub fn take_parked(&mut self) -> impl Iterator<Item = Parked> + use<> {
-        self.held_bytes -= self.parked.iter().map(|(_, request)| request.bytes()).sum::<usize>();
-        std::mem::take(&mut self.parked).into_iter().map(|(_, request)| request)
-    }
-
     /// Adds a command that waits for `count` requests. Returns the sequence number of the first.
     pub(crate) fn begin(&mut self, kind: ReplyKind, count: usize) -> u32 {
         let first = self.next;
@@ -291,8 +274,6 @@ impl Pipeline {
                     requests.retain(is_other);
                     self.abandoned -= requests.len();
                 }
-                let unsent = self.parked.extract_if(.., |(_, request)| request.sequence == first);
-                self.held_bytes -= unsent.map(|(_, request)| request.bytes()).sum::<usize>();
                 match ranges.last_mut() {
                     // The ranges are usually adjacent.
                     Some((first, count)) if first.wrapping_add(*count) == entry.first => {
@@ -408,7 +389,12 @@ impl Pipeline {
             let Some(entry) = self.entries.pop_front_if(|entry| entry.pending == 0) else { return };
             self.first_number += 1;
             self.lists -= usize::from(entry.lists_keys());
-            self.due.pop_front_if(|(first, _)| entry.count > 0 && *first == entry.first);
+            // Usually the first matches. A command that was parked comes later.
+            if let Some(at) =
+                self.due.iter().position(|(first, _)| entry.count > 0 && *first == entry.first)
+            {
+                self.due.remove(at);
+            }
             let held_bytes = entry.held_bytes();
             if entry.is_silent {
                 self.held_bytes -= held_bytes;
