@@ -7,11 +7,10 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{command::Command, env::RegisterConfig};
+use super::command::Command;
 use crate::core::{
     env::Reply,
     record::{MAX_STEP, Record, Version},
-    ring::Ring,
     time::{Micros, Timestamp},
     types::{Incarnation, Key, Limits, NodeId},
 };
@@ -59,19 +58,14 @@ pub struct Contents {
 pub(super) struct Circumstances {
     /// The proposer's time.
     pub now: Timestamp,
-    gc_grace: Micros,
-    write_lifetime: Micros,
+    pub gc_grace: Micros,
+    pub write_lifetime: Micros,
     /// The slot's GC horizon at the proposer.
-    horizon: Timestamp,
+    pub horizon: Timestamp,
     pub limits: Limits,
 }
 
 impl Circumstances {
-    pub fn new(config: &RegisterConfig, ring: &Ring, now: Timestamp, horizon: Timestamp) -> Self {
-        let RegisterConfig { gc_grace, write_lifetime, .. } = *config;
-        Self { now, gc_grace, write_lifetime, horizon, limits: ring.limits() }
-    }
-
     fn ago(&self, duration: Micros) -> Timestamp {
         Timestamp::from_micros(self.now.micros().saturating_sub(duration.0))
     }

@@ -1,6 +1,6 @@
 //! The direct path: a slot's only replica runs a command in one step of its shard, without a round.
 
-use super::{command::Command, contents::Circumstances, state::Registers};
+use super::{command::Command, state::Registers};
 use crate::core::{
     env::{Env, Reply},
     shard::Shard,
@@ -32,7 +32,7 @@ impl Registers {
         if shard.epoch() != self.ring.epoch() || shard.check_clock(env).is_err() {
             return None;
         }
-        let at = Circumstances::new(&self.config, &self.ring, env.now(), shard.horizon(slot));
+        let at = self.circumstances(env.now(), shard.horizon(slot));
         let current = shard.record_in(slot, &command.key).map(|record| record.at(at.now));
         // Only another member can have a plain write in flight.
         let is_alone = self.ring.members().len() == 1;

@@ -200,7 +200,7 @@ impl Registers {
             if env.check_clock().is_err() {
                 return;
             }
-            let at = Circumstances::new(&self.config, &self.ring, env.now(), env.horizon(slot));
+            let at = self.circumstances(env.now(), env.horizon(slot));
             let answers = proposer.compute(&at);
             proposer.phase = Phase::Accepting(Tally::new(self.ring.owners(slot).clone()), answers);
             proposer.resend = Backoff::new(&self.config, proposer.contents.bytes(), env);

@@ -7,7 +7,7 @@ use std::{
 
 use super::{
     command::Command,
-    contents::{Batch, Contents, Process},
+    contents::{Batch, Circumstances, Contents, Process},
     env::{RegisterConfig, RegisterEnv},
     message::{Ballot, Proposal, Register, RegisterBody, RegisterMessage, Round},
 };
@@ -232,6 +232,12 @@ impl Registers {
     #[inline]
     pub fn is_own(request: RequestId) -> bool {
         request.0 >> u32::BITS == u64::from(REQUEST_PREFIX)
+    }
+
+    /// Returns the inputs of a round at this time, in a slot with this GC horizon.
+    pub(super) fn circumstances(&self, now: Timestamp, horizon: Timestamp) -> Circumstances {
+        let RegisterConfig { gc_grace, write_lifetime, .. } = self.config;
+        Circumstances { now, gc_grace, write_lifetime, horizon, limits: self.ring.limits() }
     }
 
     pub(super) fn process(&self) -> Process {

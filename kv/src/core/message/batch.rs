@@ -4,6 +4,8 @@
 //! replica that has anything to report about an item sends the ordinary answer instead. A peer of an earlier release gets
 //! the requests one by one ([`Message::unbatched`]).
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use super::{Body, Extension, KeyAnswer, KeyRequest, Message};
@@ -143,6 +145,20 @@ impl Body {
         let mut encoded = Extension::Batch.encode(&header, bytes);
         items.for_each(|item| encoded.extend_from_slice(item));
         Self::Gossip(encoded)
+    }
+
+    /// Formats a batch or its acknowledgement. Returns `None` for any other message.
+    pub(super) fn fmt_batch(&self, f: &mut fmt::Formatter<'_>) -> Option<fmt::Result> {
+        let parts: Vec<String> = match self.batch() {
+            Some((header, items)) => {
+                items.map(|item| format!("[{}]", item.to_request(header.first))).collect()
+            }
+            None => {
+                let BatchAck { first, items, .. } = self.decode_extension(Extension::BatchAck)?;
+                indices(items).map(|index| format!("#{}", first.plus(index).sequence)).collect()
+            }
+        };
+        Some(write!(f, "{} {}", self.name(), parts.join(" ")))
     }
 
     /// Returns the header and the items, if this is a batch. The items end at the first invalid one.

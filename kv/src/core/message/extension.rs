@@ -3,9 +3,8 @@
 //! [`Body`] is released as an exhaustive enum, so they travel in [`Body::Gossip`], behind a zero and their kind. A SWIM
 //! message starts with its sender's id, which is never zero.
 
-use serde::{Serialize, de::DeserializeOwned};
+use serde::Serialize;
 
-use super::Body;
 use crate::core::canonical;
 
 /// The bytes to reserve for a short extension.
@@ -33,27 +32,6 @@ impl Extension {
         bytes.extend([0, self as u8]);
         canonical::append(content, &mut bytes).expect("encoding into a Vec cannot fail");
         bytes
-    }
-}
-
-impl Body {
-    /// Encodes an extension.
-    pub(crate) fn from_extension(kind: Extension, content: &impl Serialize) -> Self {
-        Self::Gossip(kind.encode(content, 0))
-    }
-
-    /// Returns the kind and the encoded content of an extension.
-    #[inline]
-    pub(crate) fn extension(&self) -> Option<(Extension, &[u8])> {
-        let Self::Gossip(bytes) = self else { return None };
-        let [0, kind, content @ ..] = &bytes[..] else { return None };
-        Some((Extension::from_repr(*kind)?, content))
-    }
-
-    /// Decodes an extension, if it is a valid one of this kind.
-    #[inline]
-    pub(crate) fn decode_extension<T: DeserializeOwned>(&self, kind: Extension) -> Option<T> {
-        postcard::from_bytes(self.extension().filter(|(own, _)| *own == kind)?.1).ok()
     }
 }
 

@@ -11,7 +11,7 @@ mod topology;
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 pub(crate) use self::extension::Extension;
 pub use self::{
@@ -46,6 +46,25 @@ pub enum Body {
 }
 
 impl Body {
+    /// Encodes an extension.
+    pub(crate) fn from_extension(kind: Extension, content: &impl Serialize) -> Self {
+        Self::Gossip(kind.encode(content, 0))
+    }
+
+    /// Returns the kind and the encoded content of an extension.
+    #[inline]
+    pub(crate) fn extension(&self) -> Option<(Extension, &[u8])> {
+        let Self::Gossip(bytes) = self else { return None };
+        let [0, kind, content @ ..] = &bytes[..] else { return None };
+        Some((Extension::from_repr(*kind)?, content))
+    }
+
+    /// Decodes an extension, if it is a valid one of this kind.
+    #[inline]
+    pub(crate) fn decode_extension<T: DeserializeOwned>(&self, kind: Extension) -> Option<T> {
+        postcard::from_bytes(self.extension().filter(|(own, _)| *own == kind)?.1).ok()
+    }
+
     /// Returns the operation id of a single-key request or response.
     pub fn op(&self) -> Option<OpId> {
         match self {
@@ -117,19 +136,9 @@ impl fmt::Display for Body {
             Body::KeyRequest(request) => request.fmt(f),
             Body::Shard(body) => body.fmt(f),
             Body::Topology(body) => body.fmt(f),
-            Body::Gossip(bytes) => match (self.batch(), self.decode_extension(Extension::BatchAck))
-            {
-                (Some((header, mut items)), _) => {
-                    f.write_str("batch")?;
-                    items.try_for_each(|item| write!(f, " [{}]", item.to_request(header.first)))
-                }
-                (_, Some(batch::BatchAck { first, items, .. })) => {
-                    f.write_str("batch-ack")?;
-                    batch::indices(items)
-                        .try_for_each(|index| write!(f, " #{}", first.plus(index).sequence))
-                }
-                (None, None) => write!(f, "{} of {} bytes", self.name(), bytes.len()),
-            },
+            Body::Gossip(bytes) => self
+                .fmt_batch(f)
+                .unwrap_or_else(|| write!(f, "{} of {} bytes", self.name(), bytes.len())),
         }
     }
 }

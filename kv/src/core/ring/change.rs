@@ -400,13 +400,6 @@ impl Ring {
         }
     }
 
-    /// Returns the next ring with conditional writes enabled, unless they are already or the ring is joint.
-    pub(crate) fn upgraded(&self) -> Option<Ring> {
-        let next = (!self.has_conditional_writes() && !self.is_joint())
-            .then(|| self.next(self.members().clone()))?;
-        Some(next.ok()?.with_conditional_writes())
-    }
-
     /// Returns whether two rings have the same members, and differ in at least one address.
     fn differs_in_addresses_from(&self, next: &Ring) -> bool {
         let blank = |member: &Member| Member {

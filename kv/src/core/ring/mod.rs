@@ -364,6 +364,13 @@ impl Ring {
         RingValue { replication, ..self.value }.try_into().expect("the ring stays valid")
     }
 
+    /// Returns the next ring with conditional writes enabled, unless they are already or the ring is joint.
+    pub(crate) fn upgraded(&self) -> Option<Ring> {
+        let next = (!self.has_conditional_writes() && !self.is_joint())
+            .then(|| self.next(self.members().clone()))?;
+        Some(next.ok()?.with_conditional_writes())
+    }
+
     /// Returns the key and value limits.
     pub fn limits(&self) -> Limits {
         self.value.limits

@@ -222,16 +222,19 @@ fn clock_probe_of_one_shard_updates_all_shards() {
 fn detector_report_of_unresponsive_members_reaches_every_shard() {
     let ports = FakePorts { durable: Cell::new(u64::MAX), ..FakePorts::default() };
     let node = node(&ports, 3, 4);
-    let asked = || {
+    let asked_in_batches_of = |size: u64| {
         ports.messages.borrow_mut().clear();
         let mut batch = node.batch();
         for id in 0..100 {
             let (key, level) = (Key::trusted(&format!("k{id}")), Level::Quorum);
             node.request(&mut batch, RequestId(id), Request::Get { key, level, at_least: None });
+            if (id + 1) % size == 0 {
+                node.run_and_flush(&mut batch);
+            }
         }
-        node.run_and_flush(&mut batch);
         ports.messages.borrow().iter().map(|(to, _)| to.0).collect::<BTreeSet<_>>()
     };
+    let asked = || &asked_in_batches_of(1) | &asked_in_batches_of(100);
     assert_eq!(asked(), BTreeSet::from([2, 3]));
     let mut outbox = Outbox::default();
     outbox.internal().silent = Some(BTreeSet::from([NodeId(2)]));

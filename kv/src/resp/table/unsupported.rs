@@ -220,7 +220,7 @@ mod tests {
             assert!(!seen.contains(name.to_lowercase().as_str()), "{name} is supported");
             assert!(seen.insert(name), "{name} is listed twice");
         }
-        assert!(why(b"expire").unwrap().contains("read-modify-write"));
+        assert!(why(b"rename").unwrap().contains("one key"));
         assert_eq!(why(b"NOPE"), None);
     }
 }

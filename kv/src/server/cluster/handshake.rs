@@ -209,7 +209,7 @@ mod tests {
 
     #[test]
     fn acceptor_offers_the_nearest_version_that_it_speaks() {
-        for (requested, offered) in [(15, 16), (19, 18), (u16::MAX, 18)] {
+        for (requested, offered) in [(15, 16), (20, 19), (u16::MAX, 19)] {
             let frame = greeting(requested, "a:1", &Lineage::first());
             assert_eq!(decode_greeting(&frame), Err(Refusal::Protocol(offered)));
         }

@@ -110,13 +110,18 @@ pub async fn handle_request(
         return Welcome::Refused(refusal);
     }
     info!(address = %join.address, "received a join request");
+    await_decision(server, &request).await
+}
+
+/// Proposes a join until it is decided or refused, or until the joiner must ask again.
+async fn await_decision(server: &Server, request: &JoinRequest<'_>) -> Welcome {
     let (started, mut proposed) = (Instant::now(), None::<(Instant, Epoch)>);
     while started.elapsed() < DECISION_TIMEOUT {
         let ring = server.node.ring();
         if ring.reflects(&request.change) {
             return Welcome::Member(ring);
         }
-        if let Err(refusal) = check_allowed(server, &ring, &request) {
+        if let Err(refusal) = check_allowed(server, &ring, request) {
             return Welcome::Refused(refusal);
         }
         // Propose again on each new ring: other changes displace a proposal, and joins run one at a time.

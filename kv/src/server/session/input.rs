@@ -145,11 +145,7 @@ impl Session {
                     self.counters.commands += 1;
                     *used += size;
                 }
-                Ok(Parsed::Skipped(size, error)) => {
-                    self.refuse_unparsed(|session| session.refuse_next(&error));
-                    self.counters.commands += 1;
-                    *used += size;
-                }
+                Ok(Parsed::Skipped(size, error)) => *used += self.refuse_skipped(size, &error),
                 Ok(Parsed::Nothing(size)) => *used += size,
                 Ok(Parsed::Incomplete) => {
                     self.limit_unauthenticated(input.len() - *used);
@@ -212,6 +208,13 @@ impl Session {
             false => self.meter.complete(label, Outcome::of(&self.output[written..]), 1),
         }
         Some(result)
+    }
+
+    /// Rejects a command that the parser has skipped. Returns its size.
+    fn refuse_skipped(&mut self, size: usize, error: &impl fmt::Display) -> usize {
+        self.refuse_unparsed(|session| session.refuse_next(error));
+        self.counters.commands += 1;
+        size
     }
 
     /// Counts the rejection of input that has no command name.

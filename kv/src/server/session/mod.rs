@@ -35,7 +35,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use self::{
     admission::Admission,
     auth::state::Auth,
-    conditional::transaction::{MultiState, Watch},
+    conditional::state::{MultiState, Watch},
     guarantees::SessionVersions,
     node_handle::NodeHandle,
     pipeline::{

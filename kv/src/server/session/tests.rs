@@ -78,7 +78,7 @@ async fn client_deadline_replies_timeout_early_and_once() {
     let (server, timers) = isolated_node();
     let mut client = connect(&server);
     // The node's timers do not run, so only the client deadline can cause a timeout.
-    client.write_all(b"CLIENT DEADLINE 20\r\nGET a\r\nDEL b\r\nSELECT 0\r\n").await.unwrap();
+    client.write_all(b"CLIENT DEADLINE 20\r\nGET a\r\nUNLINK b\r\nSELECT 0\r\n").await.unwrap();
     let mut lines = BufReader::new(&mut client).lines();
     let mut next = async || lines.next_line().await.unwrap().unwrap();
     assert_eq!(next().await, "+OK");
@@ -289,7 +289,7 @@ async fn pending_tombstones_count_toward_in_flight_limit() {
     let mut session = session_at(&without_skew_guard());
     let mut del = |from: usize| {
         let keys = (from..from + 200).map(|key| format!(" k{key}")).collect::<String>();
-        replies(&mut session, &format!("DEL{keys}\r\n"));
+        replies(&mut session, &format!("UNLINK{keys}\r\n"));
         session.pipeline.in_flight()
     };
     assert_eq!([del(0), del(200), del(400), del(600)], [200, 400, 400, 400]);
@@ -344,7 +344,8 @@ async fn blocked_write_is_dropped_when_client_disconnects() {
     while !found().is_empty() {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
-    assert_eq!(server.process.outcomes.commands(), 1);
+    let stored = server.node.inspect_key(&Key::trusted("a"), |shard| shard.record("a"));
+    assert_eq!(stored.and_then(|record| record.value), Some(Value::trusted("1")));
 }
 
 /// Sends commands in one piece, and returns the replies that are ready.
@@ -353,6 +354,10 @@ fn replies(session: &mut Session, sent: &str) -> String {
     session.work();
     let mut replies = std::mem::take(&mut session.output);
     if session.blocked.is_some() && !replies.is_empty() {
+        session.work();
+        replies.append(&mut session.output);
+    }
+    while session.pipeline.has_parked() && session.pipeline.in_flight() == 0 {
         session.work();
         replies.append(&mut session.output);
     }
@@ -665,8 +670,8 @@ fn session_reads_are_serialized_and_monotonic() {
 fn consistency_waits_for_earlier_commands() {
     let (server, _) = isolated_node();
     let mut session = session_at(&server);
-    replies(&mut session, "DEL a\r\nCONSISTENCY READ session WRITE one\r\n");
-    // The DEL has yet to write its tombstone, and must use the level that applied when it started.
+    replies(&mut session, "UNLINK a\r\nCONSISTENCY READ session WRITE one\r\n");
+    // The UNLINK has yet to write its tombstone, and must use the level that applied when it started.
     let levels = (session.read_level, session.write_level);
     assert_eq!(levels, (Level::Quorum, Level::Quorum));
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod anti_entropy;
 pub(super) mod batches;
+mod detach;
 pub(super) mod handovers;
 pub(super) mod hints;
 pub(super) mod pulls;

@@ -7,15 +7,37 @@ mod parse;
 
 use std::collections::BTreeMap;
 
-pub(crate) use self::parse::StatementError;
 use super::value_query::ValueQuery;
 use crate::{
     core::{
         conditional::{Mode, Operation},
-        types::{Key, Limits, Value},
+        types::{Key, LimitError, Limits, Value},
     },
-    resp::codec::reply::{self, Dialect},
+    resp::{
+        codec::reply::{self, Dialect},
+        error::CommandError,
+    },
 };
+
+/// The reason why arguments are not a statement.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StatementError {
+    #[error(transparent)]
+    Command(#[from] CommandError),
+    #[error("ERR {0}")]
+    Argument(String),
+    /// The command is of a kind that neither a transaction nor a script can run.
+    #[error(
+        "ERR '{0}' is not allowed in a transaction or a script; only commands on string keys are"
+    )]
+    NotAllowed(&'static str),
+}
+
+impl From<LimitError> for StatementError {
+    fn from(error: LimitError) -> Self {
+        Self::Command(error.into())
+    }
+}
 
 /// The form of the reply to an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,11 +1,11 @@
 //! Parsing of statements. The errors, and their precedence, are those of Redis 7.0.
 
-use super::{Form, KeyOperation, Statement};
+use super::{Form, KeyOperation, Statement, StatementError};
 use crate::{
     core::{
         conditional::{Condition, Operation, Ttl, TtlCondition},
         time::Timestamp,
-        types::{Key, LimitError, Limits, Value},
+        types::{Key, Limits, Value},
     },
     resp::{
         codec::{args::Args, reply},
@@ -15,26 +15,6 @@ use crate::{
         ttl::{Expiry, Unit, capped},
     },
 };
-
-/// The reason why arguments are not a statement.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum StatementError {
-    #[error(transparent)]
-    Command(#[from] CommandError),
-    #[error("ERR {0}")]
-    Argument(String),
-    /// The command is of a kind that neither a transaction nor a script can run.
-    #[error(
-        "ERR '{0}' is not allowed in a transaction or a script; only commands on string keys are"
-    )]
-    NotAllowed(&'static str),
-}
-
-impl From<LimitError> for StatementError {
-    fn from(error: LimitError) -> Self {
-        Self::Command(error.into())
-    }
-}
 
 type Result<T> = std::result::Result<T, StatementError>;
 
@@ -269,12 +249,8 @@ impl Parser<'_> {
             }
             Command::Time => {
                 let micros = (self.now)().micros();
-                literal(&|out| {
-                    reply::command(
-                        out,
-                        &[micros / 1_000_000, micros % 1_000_000].map(|part| part.to_string()),
-                    )
-                })
+                let parts = [micros / 1_000_000, micros % 1_000_000].map(|part| part.to_string());
+                literal(&|out| reply::command(out, &parts))
             }
             Command::Accepted | Command::Transaction(Transaction::Unwatch) => {
                 Statement::All(Vec::new())

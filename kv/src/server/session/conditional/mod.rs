@@ -4,7 +4,8 @@
 mod increments;
 mod script_commands;
 mod script_runner;
-pub(super) mod transaction;
+pub(super) mod state;
+mod transaction;
 
 use std::fmt::Display;
 

@@ -4,16 +4,19 @@
 
 use std::{collections::BTreeMap, fmt::Display};
 
-use super::{Started, wait_if};
+use super::{
+    Started,
+    state::{MultiState, Watch},
+    wait_if,
+};
 use crate::{
     core::{
-        conditional::{Command as KeyCommand, Mode, Operation, Snapshot},
-        env::{Reply, Request},
+        conditional::{Command as KeyCommand, Mode, Operation},
+        env::Request,
         quorum::Level,
-        types::{Key, Value},
+        types::Key,
     },
     resp::{
-        acl::User,
         codec::{
             args::{Args, OwnedArgs},
             reply,
@@ -41,55 +44,6 @@ const OPERATION_BYTES: usize = 16;
 const ONE_KEY: &str = "ERR a transaction is atomic on one key only; start the node with --non-atomic-multi to run a block without WATCH as one transaction for each key";
 const ONE_WATCHED_KEY: &str =
     "ERR a transaction is atomic on one key only; after WATCH it may name only the watched key";
-
-/// The state between MULTI and EXEC.
-#[derive(Debug, Default)]
-pub struct MultiState {
-    /// A command in the block was rejected, so EXEC fails.
-    pub is_aborted: bool,
-    /// They are parsed again by EXEC, from which expiry times count.
-    commands: Vec<(&'static CommandSpec, OwnedArgs)>,
-    /// The weight of each key's operations.
-    weights: BTreeMap<Key, usize>,
-    /// The memory use in bytes.
-    pub bytes: usize,
-}
-
-impl MultiState {
-    /// Returns whether a user may run all queued commands.
-    pub(in crate::server::session) fn is_permitted(&self, user: &User) -> bool {
-        self.commands.iter().all(|(spec, args)| user.check(spec, args.args()).is_ok())
-    }
-}
-
-/// A watched key.
-#[derive(Debug)]
-pub struct Watch {
-    key: Key,
-    /// The sequence number of the read, while it is in flight.
-    read: Option<u32>,
-    /// The state and the value that the read found. Without them, EXEC fails.
-    seen: Option<(Snapshot, Option<Value>)>,
-}
-
-impl Watch {
-    /// Returns whether a key is the watched one.
-    pub fn covers(&self, key: &Key) -> bool {
-        self.key == *key
-    }
-
-    /// Takes note of a reply, if it is the one to the read.
-    pub fn on_reply(&mut self, sequence: u32, reply: &Reply) {
-        if let (Some(_), Reply::Found(record)) =
-            (self.read.take_if(|read| *read == sequence), reply)
-        {
-            self.seen = Some((
-                Snapshot::of(record.as_ref()),
-                record.clone().and_then(|record| record.value),
-            ));
-        }
-    }
-}
 
 impl Session {
     /// Runs MULTI, DISCARD or UNWATCH, with Redis's error messages.

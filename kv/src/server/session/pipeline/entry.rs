@@ -60,6 +60,20 @@ impl Entry {
         Some((keys, std::mem::replace(&mut self.is_silent, true)))
     }
 
+    /// Records a page of keys. Returns the number of additional bytes held.
+    fn record_page(&mut self, part: usize, mut keys: Vec<Key>, next: Option<u32>) -> usize {
+        if let ReplyKind::Keys(pattern) = &self.kind {
+            keys.retain(|key| pattern.matches(key.as_bytes()));
+        }
+        let bytes = size_of_keys(&keys);
+        match self.kind {
+            ReplyKind::Keys(_) | ReplyKind::Flush => self.results.bulk().keys.append(&mut keys),
+            _ => self.results.bulk().slots[part] = (keys, next),
+        }
+        self.results.bulk().bytes += bytes;
+        bytes
+    }
+
     /// Records the reply to request number `part`. Returns the number of additional bytes held.
     pub(crate) fn record_reply(&mut self, part: usize, reply: Reply) -> usize {
         // A guarded block that did not run gets the current record.
@@ -84,20 +98,7 @@ impl Entry {
                 None
             }
             Reply::Listed(..) if self.results.is_too_large => return 0,
-            Reply::Listed(mut keys, next) => {
-                if let ReplyKind::Keys(pattern) = &self.kind {
-                    keys.retain(|key| pattern.matches(key.as_bytes()));
-                }
-                let bytes = size_of_keys(&keys);
-                match self.kind {
-                    ReplyKind::Keys(_) | ReplyKind::Flush => {
-                        self.results.bulk().keys.append(&mut keys)
-                    }
-                    _ => self.results.bulk().slots[part] = (keys, next),
-                }
-                self.results.bulk().bytes += bytes;
-                return bytes;
-            }
+            Reply::Listed(keys, next) => return self.record_page(part, keys, next),
         };
         let length = value.as_ref().map_or(0, |value| value.as_bytes().len());
         self.results.found += u32::from(value.is_some());

@@ -4,6 +4,7 @@
 pub(crate) mod block;
 mod entry;
 pub(crate) mod parked;
+mod parking;
 pub(crate) mod reply_kind;
 pub(crate) mod results;
 pub(crate) mod unsent;

@@ -1,13 +1,9 @@
 //! Parked requests: single-key reads and writes that wait for an earlier request of their key. Their commands keep their
 //! place in the reply order, and later commands on other keys go ahead.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use super::{Pipeline, ReplyKind, hash};
-use crate::{
-    core::types::{Key, Value},
-    resp::codec::reply,
-};
+use crate::core::types::{Key, Value};
 
 /// A request that is not sent yet.
 #[derive(Debug)]
@@ -22,49 +18,7 @@ pub struct Parked {
 
 impl Parked {
     /// Returns the bytes that it holds outside its queue.
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.value.as_ref().map_or(0, |value| value.as_bytes().len())
-    }
-}
-
-impl Pipeline {
-    /// Parks a request behind all that are parked already, and stops the clock of its deadline.
-    pub fn park(&mut self, mut request: Parked) {
-        if self.due.pop_back_if(|(first, _)| *first == request.sequence).is_some() {
-            request.deadline = self.deadline;
-        }
-        self.held_bytes += request.bytes();
-        self.parked.push((hash(&request.key), request));
-    }
-
-    /// Returns whether any request is parked.
-    pub fn has_parked(&self) -> bool {
-        !self.parked.is_empty()
-    }
-
-    /// Removes the parked requests, in command order. The caller sends, rejects or parks each again.
-    pub fn take_parked(&mut self) -> impl Iterator<Item = Parked> + use<> {
-        self.held_bytes -= self.parked.iter().map(|(_, request)| request.bytes()).sum::<usize>();
-        std::mem::take(&mut self.parked).into_iter().map(|(_, request)| request)
-    }
-
-    /// Starts the deadline of a request that leaves the parked ones, if it has a deadline.
-    #[inline]
-    pub fn start_deadline(&mut self, request: &Parked) {
-        if let Some(deadline) = request.deadline {
-            self.due.push_back((request.sequence, Instant::now() + deadline));
-        }
-    }
-
-    /// Answers the commands of all parked requests with an error.
-    pub fn reject_parked(&mut self, error: &str) {
-        for request in self.take_parked() {
-            let index = self.index_of(request.sequence).expect("a parked command has no reply yet");
-            let mut bytes = Vec::new();
-            reply::error(&mut bytes, error);
-            self.held_bytes += bytes.len();
-            let entry = &mut self.entries[index];
-            (entry.kind, entry.pending) = (ReplyKind::Literal(bytes), 0);
-        }
     }
 }

@@ -1,0 +1,76 @@
+//! Detaching: a batch covers only the common case, in which every replica stores the records or agrees. For anything else an
+//! item becomes the put or get that it would have been on its own, under the same operation id.
+
+use super::{
+    Pending, Shard,
+    batches::{Batch, Item},
+    requests::{Attempt, Get, GetPhase, Put, PutPhase, ReadResponse},
+};
+use crate::core::{message::batch::indices, quorum::Tally, time::Timestamp, types::OpId};
+
+impl Shard {
+    /// Detaches an operation, if it is in a batch.
+    #[inline]
+    pub(crate) fn detach_op(&mut self, op: OpId) {
+        if let Some((first, index)) = self.batches.find(op) {
+            self.detach(first, 1 << index);
+        }
+    }
+
+    /// Detaches all items of the batches that `is_selected` chooses.
+    pub(crate) fn detach_all(&mut self, mut is_selected: impl FnMut(OpId, &Batch) -> bool) {
+        let selected = self.batches.all.iter().filter(|(first, batch)| is_selected(**first, batch));
+        for first in Vec::from_iter(selected.map(|(first, _)| *first)) {
+            self.detach(first, u64::MAX);
+        }
+    }
+
+    /// Detaches items of a batch. The timers that cover the batch cover them too.
+    pub(crate) fn detach(&mut self, first: OpId, items: u64) {
+        let Some(batch) = self.batches.all.get(&first) else { return };
+        for index in indices(batch.attached & items) {
+            let (op, is_answered) = (first.plus(index), batch.unanswered >> index & 1 == 0);
+            match self.request_of(batch, index) {
+                Pending::Put(put) if is_answered => {
+                    self.hints.trailing_bytes += put.bytes();
+                    self.hints.trailing.insert(op, put);
+                }
+                pending => drop(self.pending.insert(op, pending)),
+            }
+        }
+        self.batches.release(first, items);
+    }
+
+    /// Returns the put or get that an item stands for, with the responses so far.
+    pub(in crate::core::shard) fn request_of(&self, batch: &Batch, index: usize) -> Pending {
+        let Item { request, key, slot, record, horizon, .. } = batch.items[index].clone();
+        let (level, hedges) = (batch.level, batch.hedges);
+        let peers = batch
+            .shares
+            .iter()
+            .filter(|share| share.acknowledged >> index & 1 == 1)
+            .map(|share| share.peer);
+        let mut tally = Tally::new(self.ring.owners(slot).clone());
+        let responders: Vec<_> =
+            [self.config.node].into_iter().chain(peers).filter(|node| tally.count(*node)).collect();
+        if let Some(record) = record.clone().filter(|_| batch.is_write) {
+            let phase = PutPhase::Writing { record, acknowledged: tally, attempt: Attempt::First };
+            return Pending::Put(Put { request, key, slot, level, phase, hedges });
+        }
+        let answers = responders
+            .into_iter()
+            .map(|from| ReadResponse { from, record: record.clone(), horizon })
+            .collect();
+        let phase = GetPhase::Querying { answered: tally, answers };
+        Pending::Get(Get {
+            request,
+            key,
+            slot,
+            level,
+            at_least: None,
+            verified_upto: Timestamp(0),
+            phase,
+            hedges,
+        })
+    }
+}

@@ -1,0 +1,61 @@
+//! The state of a connection's transaction: its queued commands, and its watched key.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    core::{
+        conditional::Snapshot,
+        env::Reply,
+        types::{Key, Value},
+    },
+    resp::{acl::User, codec::args::OwnedArgs, table::spec::CommandSpec},
+};
+
+/// The state between MULTI and EXEC.
+#[derive(Debug, Default)]
+pub struct MultiState {
+    /// A command in the block was rejected, so EXEC fails.
+    pub is_aborted: bool,
+    /// They are parsed again by EXEC, from which expiry times count.
+    pub(super) commands: Vec<(&'static CommandSpec, OwnedArgs)>,
+    /// The weight of each key's operations.
+    pub(super) weights: BTreeMap<Key, usize>,
+    /// The memory use in bytes.
+    pub bytes: usize,
+}
+
+impl MultiState {
+    /// Returns whether a user may run all queued commands.
+    pub(in crate::server::session) fn is_permitted(&self, user: &User) -> bool {
+        self.commands.iter().all(|(spec, args)| user.check(spec, args.args()).is_ok())
+    }
+}
+
+/// A watched key.
+#[derive(Debug)]
+pub struct Watch {
+    pub(super) key: Key,
+    /// The sequence number of the read, while it is in flight.
+    pub(super) read: Option<u32>,
+    /// The state and the value that the read found. Without them, EXEC fails.
+    pub(super) seen: Option<(Snapshot, Option<Value>)>,
+}
+
+impl Watch {
+    /// Returns whether a key is the watched one.
+    pub fn covers(&self, key: &Key) -> bool {
+        self.key == *key
+    }
+
+    /// Takes note of a reply, if it is the one to the read.
+    pub fn on_reply(&mut self, sequence: u32, reply: &Reply) {
+        if let (Some(_), Reply::Found(record)) =
+            (self.read.take_if(|read| *read == sequence), reply)
+        {
+            self.seen = Some((
+                Snapshot::of(record.as_ref()),
+                record.clone().and_then(|record| record.value),
+            ));
+        }
+    }
+}
