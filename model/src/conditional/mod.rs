@@ -1,10 +1,11 @@
-//! Models of conditional commands. Each node runs the real register machine on a real shard.
+//! Models of conditional commands, and of batched replication. Each node runs the real register machine on a real shard.
 //!
 //! One property covers safety: the history is linearizable, also with one more read from any majority.
 //!
 //! To keep the models small, a response is delivered at once or lost, and a node's messages to itself take no time.
-//! Requests stay in the network for any time, in any order, or forever.
+//! Requests stay in the network for any time, in any order, or forever. A shard pulls from one source in one step.
 
+mod batches;
 mod history;
 mod node;
 mod scenarios;
@@ -14,8 +15,13 @@ use std::{collections::BTreeSet, time::Instant};
 
 use stateright::{Checker as _, Expectation, HasDiscoveries, Model as _};
 
-pub use self::{scenarios::all, world::ConditionalModel};
+pub use self::world::ConditionalModel;
 use crate::summary::{Counterexample, Summary};
+
+/// Returns all models of this module.
+pub fn all() -> Vec<ConditionalModel> {
+    [scenarios::all(), batches::all()].concat()
+}
 
 /// Explores a model exhaustively, or up to its first violation. Calls `progress` with the number of states so far.
 pub fn explore(model: &ConditionalModel, threads: usize, progress: &dyn Fn(usize)) -> Summary {
@@ -39,7 +45,7 @@ pub fn explore(model: &ConditionalModel, threads: usize, progress: &dyn Fn(usize
             path.clone().into_actions().iter().map(ToString::to_string).collect();
         let steps = story.len();
         story.extend(path.last_state().violation().map(String::from));
-        let no_file = Some("the simulator does not run conditional commands".into());
+        let no_file = Some("the simulator cannot replay the paths of this model".into());
         Counterexample { property: world::LINEARIZABLE, steps, file: None, no_file, story }
     });
     let required =

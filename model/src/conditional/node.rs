@@ -54,11 +54,20 @@ impl Payload {
         matches!(self, Self::Register(RegisterMessage { body: RegisterBody::Submit(..), .. }))
     }
 
+    /// Returns whether this is a request of a shard's pull.
+    pub fn is_pull(&self) -> bool {
+        matches!(
+            self,
+            Self::Shard(Message { body: Body::Shard(ShardBody::SlotsRequest { .. }), .. })
+        )
+    }
+
     pub fn is_response(&self) -> bool {
         use RegisterBody::{Accept, Prepare, Pull, Submit};
         match self {
             Self::Shard(Message { body, .. }) => {
                 matches!(body, Body::Shard(ShardBody::KeyAnswer(_) | ShardBody::SlotsAnswer { .. }))
+                    || body.name() == "batch-ack"
             }
             Self::Register(message) => {
                 !matches!(message.body, Submit(..) | Prepare(..) | Accept(..) | Pull(_))
@@ -70,8 +79,8 @@ impl Payload {
 /// An input of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
-    /// The client with this index sends its operation.
-    Client(usize, Op),
+    /// The operations of the clients with these indices arrive together.
+    Clients(Vec<(usize, Op)>),
     Message(NodeId, Payload),
     /// The monotonic clock advances by this much, and the register machine's timer fires.
     Tick(Micros),
@@ -105,6 +114,8 @@ pub struct Host {
     pub uptime: Micros,
     /// Whether the node takes all other members for unresponsive, and so proposes its own commands.
     pub proposes: bool,
+    /// Whether the shard sends its requests in batches.
+    pub batches: bool,
     /// The journal, if the node will restart.
     pub journal: Option<Recovered>,
     /// The clients' operations in flight, by their index.
@@ -120,6 +131,8 @@ pub struct Host {
 /// An input that one state machine has produced for one on the same node.
 enum Local {
     Shard(Input),
+    /// A peer's batch, or its acknowledgement of one.
+    Batch(NodeId, Message),
     Registers(RegisterInput),
 }
 
@@ -154,9 +167,9 @@ impl Node {
         let Self { mut shard, mut registers, mut host } = self.clone();
         let (slot, mut local) = (host.ring.slot_of(KEY), VecDeque::new());
         match event.clone() {
-            Event::Client(index, op) => {
-                host.ops.insert(index, op);
-                local.push_back(request(RequestId(index as u64), slot, op));
+            Event::Clients(ops) => {
+                local.extend(ops.iter().map(|(at, op)| request(RequestId(*at as u64), slot, *op)));
+                host.ops.extend(ops);
             }
             Event::Message(from, payload) => local.extend(route(from, slot, payload)),
             Event::Tick(time) => {
@@ -179,8 +192,13 @@ impl Node {
         let mut step = Step { host: &mut host, local, effects: Effects::default() };
         while let Some(input) = step.local.pop_front() {
             match input {
+                Local::Shard(input) if step.host.batches => shard.handle_in_batch(input, &mut step),
                 Local::Shard(input) => shard.handle(input, &mut step),
+                Local::Batch(from, message) => shard.handle_batches(&[(from, message)], &mut step),
                 Local::Registers(input) => registers.handle(input, &mut step),
+            }
+            if !matches!(step.local.front(), Some(Local::Shard(_))) {
+                shard.send_batches(&mut step);
             }
             (step.host.horizon, step.host.record) = (shard.horizon(slot), shard.record(KEY));
         }
@@ -216,7 +234,10 @@ fn route(from: NodeId, slot: Slot, payload: Payload) -> Option<Local> {
         Payload::Shard(Message { epoch, body: Body::Shard(body) }) => {
             Local::Shard(Input::Message(from, Message { epoch, body }))
         }
-        Payload::Shard(Message { body: Body::Topology(_) | Body::Gossip(_), .. }) => return None,
+        Payload::Shard(message @ Message { body: Body::Gossip(_), .. }) => {
+            Local::Batch(from, message)
+        }
+        Payload::Shard(Message { body: Body::Topology(_), .. }) => return None,
     })
 }
 

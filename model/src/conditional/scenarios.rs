@@ -17,7 +17,7 @@ use sim::{
 use super::{
     history::Outcome,
     node::GC_GRACE,
-    world::{ConditionalModel, Goal, Incident, Plan, World},
+    world::{ConditionalModel, Goal, Incident, Plan, Start, World},
 };
 use crate::world::{KEY, ring_of};
 
@@ -31,10 +31,11 @@ const FAILOVER: Micros = Micros::from_millis(250);
 const TIMEOUT: Micros = Micros::from_millis(1_000);
 const IDLE: Micros = Micros::from_millis(5_001);
 
-const ALL_ANSWERED: Goal = ("every operation is answered", |_, world| all_answered(world));
+pub(super) const ALL_ANSWERED: Goal =
+    ("every operation is answered", |_, world| all_answered(world));
 
 /// Returns all conditional models.
-pub fn all() -> Vec<ConditionalModel> {
+pub(super) fn all() -> Vec<ConditionalModel> {
     vec![
         contention(),
         batches(),
@@ -51,17 +52,18 @@ pub fn all() -> Vec<ConditionalModel> {
     ]
 }
 
-fn at(offset_ms: i64) -> Timestamp {
+pub(super) fn at(offset_ms: i64) -> Timestamp {
     Timestamp::from_micros(START_MS.saturating_add_signed(offset_ms) * 1_000)
 }
 
-fn base(name: &'static str, about: &'static str, states: usize) -> ConditionalModel {
+pub(super) fn base(name: &'static str, about: &'static str, states: usize) -> ConditionalModel {
     ConditionalModel {
         name,
         about,
         states,
         clocks: vec![at(0); 3],
         proposers: vec![1, 2],
+        batches: false,
         initial: None,
         plans: Vec::new(),
         script: Vec::new(),
@@ -71,31 +73,35 @@ fn base(name: &'static str, about: &'static str, states: usize) -> ConditionalMo
     }
 }
 
-fn via(via: u32, op: Op) -> Plan {
-    Plan { via, op, after: None }
+pub(super) fn via(via: u32, op: Op) -> Plan {
+    Plan { via, op, start: Start::Anytime }
 }
 
 impl Plan {
-    fn after(self, index: usize) -> Self {
-        Self { after: Some(index), ..self }
+    pub(super) fn after(self, index: usize) -> Self {
+        Self { start: Start::After(index), ..self }
+    }
+
+    pub(super) fn starting(self, start: Start) -> Self {
+        Self { start, ..self }
     }
 }
 
 /// Returns the record of a plain write of 10 through n1.
-fn written_at(timestamp: Timestamp) -> Record {
+pub(super) fn written_at(timestamp: Timestamp) -> Record {
     Record { version: Version { timestamp, node: NodeId(1) }, value: Some(value_of(10)) }
 }
 
-fn all_answered(world: &World) -> bool {
+pub(super) fn all_answered(world: &World) -> bool {
     (0..world.history.0.len())
         .all(|index| matches!(world.history.outcome(index), Some(Outcome::Answered(_))))
 }
 
-fn answers(world: &World, index: usize, response: Response) -> bool {
+pub(super) fn answers(world: &World, index: usize, response: Response) -> bool {
     world.history.outcome(index) == Some(Outcome::Answered(response))
 }
 
-fn counts(world: &World, index: usize, sum: i64) -> bool {
+pub(super) fn counts(world: &World, index: usize, sum: i64) -> bool {
     answers(world, index, Response::Value(Some(sum)))
 }
 
@@ -112,13 +118,20 @@ fn contention() -> ConditionalModel {
         script: vec![Incident::Tick(1, RESEND)],
         losses: 1,
         goals: vec![ALL_ANSWERED, first_is_second],
-        ..base("cas-contention", "two proposers increment; a response is lost, and one retries", 0)
+        ..base(
+            "cas-contention",
+            "two proposers increment; a response is lost, and one retries",
+            118_800,
+        )
     }
 }
 
 fn batches() -> ConditionalModel {
-    let model =
-        base("cas-batches", "one proposer runs the overlapping batches of two coordinators", 0);
+    let model = base(
+        "cas-batches",
+        "one proposer runs the overlapping batches of two coordinators",
+        20_579,
+    );
     let [first, second, _] = replicas(&model.rings[0])[..] else { unreachable!("three replicas") };
     let plans = [first, first, second].map(|node| via(node, Op::Increment)).into();
     ConditionalModel { proposers: Vec::new(), plans, ..model }
@@ -126,7 +139,7 @@ fn batches() -> ConditionalModel {
 
 fn failover() -> ConditionalModel {
     let model =
-        base("cas-failover", "a batch reaches two proposers, and the next one follows it", 0);
+        base("cas-failover", "a batch reaches two proposers, and the next one follows it", 25_732);
     let last = replicas(&model.rings[0])[2];
     ConditionalModel {
         proposers: Vec::new(),
@@ -149,7 +162,11 @@ fn timeout() -> ConditionalModel {
         script: vec![Incident::Tick(1, TIMEOUT)],
         losses: 1,
         goals: vec![late],
-        ..base("cas-timeout", "a proposer gives up at any point, and another one takes over", 0)
+        ..base(
+            "cas-timeout",
+            "a proposer gives up at any point, and another one takes over",
+            10_152,
+        )
     }
 }
 
@@ -157,7 +174,7 @@ fn restart() -> ConditionalModel {
     ConditionalModel {
         plans: vec![via(1, Op::Increment), via(2, Op::Increment)],
         script: vec![Incident::Restart(3), Incident::Restart(1)],
-        ..base("cas-restart", "two proposers increment; an acceptor and a proposer restart", 0)
+        ..base("cas-restart", "two proposers increment; an acceptor and a proposer restart", 15_063)
     }
 }
 
@@ -175,7 +192,7 @@ fn lock() -> ConditionalModel {
         ..base(
             "cas-lock",
             "a client acquires and releases a lock while another tries to acquire it",
-            0,
+            18_781,
         )
     }
 }
@@ -198,7 +215,7 @@ fn plain_write() -> ConditionalModel {
         ..base(
             "cas-plain",
             "a plain write with a slow clock, beside an increment and a compare-and-set",
-            0,
+            6_275,
         )
     }
 }
@@ -217,7 +234,7 @@ fn step_overflow() -> ConditionalModel {
         ..base(
             "cas-overflow",
             "an increment of a version at its last step, beside a plain write",
-            0,
+            3_550,
         )
     }
 }
@@ -234,13 +251,16 @@ fn expiry() -> ConditionalModel {
             ("the value expires for both", |_, world| answers(world, 1, Response::Applied(false))),
             ("the value is kept for both", |_, world| answers(world, 0, Response::Applied(true))),
         ],
-        ..base("cas-expiry", "two proposers disagree on whether the expiry time has passed", 0)
+        ..base("cas-expiry", "two proposers disagree on whether the expiry time has passed", 27_689)
     }
 }
 
 fn emptied() -> ConditionalModel {
-    let model =
-        base("cas-emptied", "a register is emptied while a copy of its batch is in the network", 0);
+    let model = base(
+        "cas-emptied",
+        "a register is emptied while a copy of its batch is in the network",
+        126_448,
+    );
     let [first, _, last] = replicas(&model.rings[0])[..] else { unreachable!("three replicas") };
     let is_empty: Goal = ("the register is empty again", |_, world| {
         let slot = world.newest_ring().slot_of(KEY);
@@ -279,12 +299,13 @@ fn collected() -> ConditionalModel {
         ..base(
             "cas-collected",
             "a result is deleted, and its tombstone purged, while it stays in the register",
-            0,
+            3_145,
         )
     }
 }
 
-fn ring_change() -> ConditionalModel {
+/// Returns the rings of a join in which n4 replaces one of the key's replicas, and that replica.
+pub(super) fn replacement() -> (Vec<Arc<Ring>>, u32) {
     let first = ring_of(3, SLOTS).with_conditional_writes();
     let joint =
         first.after(&[Change::Join(Joiner::new("node4:1", 4))].into(), false).expect("a join");
@@ -292,6 +313,11 @@ fn ring_change() -> ConditionalModel {
     let stays = replicas(&last);
     assert!(stays.contains(&4), "the joiner gains the key's slot");
     let leaves = (1..=3).find(|id| !stays.contains(id)).expect("a replica is replaced");
+    ([first, joint, last].map(Arc::new).into(), leaves)
+}
+
+fn ring_change() -> ConditionalModel {
+    let (rings, leaves) = replacement();
     let on_final_ring: Goal =
         ("both increments are answered, and the change completes", |model, world| {
             all_answered(world) && world.nodes.iter().all(|node| node.host.ring == model.rings[2])
@@ -299,10 +325,9 @@ fn ring_change() -> ConditionalModel {
     ConditionalModel {
         clocks: vec![at(0); 4],
         proposers: vec![leaves, 4],
-        plans: vec![via(leaves, Op::Increment), via(4, Op::Increment).after(0)],
-        script: vec![Incident::Tick(leaves, TIMEOUT)],
-        rings: [first, joint, last].map(Arc::new).into(),
+        plans: vec![via(leaves, Op::Increment), via(4, Op::Increment).starting(Start::OnLastRing)],
+        rings,
         goals: vec![on_final_ring],
-        ..base("cas-ring", "a proposer is replaced by a joiner, which proposes next", 0)
+        ..base("cas-ring", "a proposer is replaced by a joiner, which proposes next", 278_093)
     }
 }

@@ -30,7 +30,7 @@ use super::{
 use crate::world::{Hashed, KEY};
 
 pub const LINEARIZABLE: &str =
-    "linearizable: conditional commands take effect once, in one order with plain requests";
+    "P19: conditional commands and plain requests are linearizable together";
 
 /// A state that a model must reach, with its description.
 pub type Goal = (&'static str, fn(&ConditionalModel, &World) -> bool);
@@ -40,8 +40,19 @@ pub type Goal = (&'static str, fn(&ConditionalModel, &World) -> bool);
 pub struct Plan {
     pub via: u32,
     pub op: Op,
-    /// It starts only after the operation with this index has ended.
-    pub after: Option<usize>,
+    pub start: Start,
+}
+
+/// The earliest moment at which an operation starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    Anytime,
+    /// After the operation with this index has ended.
+    After(usize),
+    /// In the same step as the operation before it, at the same node.
+    Pipelined,
+    /// After all earlier operations have ended, and the last ring is decided.
+    OnLastRing,
 }
 
 /// An event of a model's script. Each happens at any time after the one before it.
@@ -72,6 +83,8 @@ pub struct ConditionalModel {
     pub(super) clocks: Vec<Timestamp>,
     /// The nodes that propose their own commands. The others submit them to the first replica.
     pub(super) proposers: Vec<u32>,
+    /// Whether shards send their requests in batches.
+    pub(super) batches: bool,
     /// The initial record, and the nodes that hold it.
     pub(super) initial: Option<(Record, Vec<u32>)>,
     pub(super) plans: Vec<Plan>,
@@ -106,7 +119,7 @@ pub enum Action {
     Start(usize, Op, NodeId),
     /// A request arrives, and whether its response is lost.
     Deliver(Envelope, bool),
-    /// A node learns the next ring.
+    /// A node learns the next ring. All nodes learn a final ring together.
     Adopt(NodeId),
     /// The next incident of the script happens.
     Script(Incident),
@@ -138,11 +151,14 @@ impl fmt::Display for Action {
 /// A node after an event, with its outputs.
 type Transition = Rc<(Hashed<Node>, Vec<Envelope>, Vec<(usize, Outcome)>)>;
 
+/// A history, and the value of a last read if there is one.
+type Check = (History, Option<Option<i64>>);
+
 thread_local! {
     /// The transitions by the fingerprints of the node and of the event. Most recur in many states.
     static TRANSITIONS: RefCell<FxHashMap<(u64, u64), Transition>> = RefCell::default();
-    /// The results of checks, by the history and the value of the last read.
-    static CHECKS: RefCell<FxHashMap<(History, Option<Option<i64>>), Option<Arc<str>>>> = RefCell::default();
+    /// The violation that each check has found.
+    static CHECKS: RefCell<FxHashMap<Check, Option<Arc<str>>>> = RefCell::default();
 }
 
 impl World {
@@ -183,6 +199,15 @@ impl World {
         let transition =
             self.transition(*to, envelope.fingerprint(), || Event::Message(*from, payload.clone()));
         self.apply(&transition, loses_response);
+    }
+
+    /// Delivers the remaining requests of a shard's pull from one source.
+    fn finish_pull(&mut self, from: NodeId, to: NodeId) {
+        let is_next = |it: &Envelope| (it.0, it.1) == (from, to) && it.2.is_pull();
+        while let Some(at) = self.network.iter().position(is_next) {
+            let envelope = self.network.remove(at);
+            self.deliver(&envelope, false);
+        }
     }
 
     fn apply(&mut self, transition: &Transition, loses_response: bool) {
@@ -341,6 +366,7 @@ impl Model for ConditionalModel {
                 now: *now,
                 uptime: Micros(0),
                 proposes: self.proposers.contains(&id),
+                batches: self.batches,
                 journal: self.script.contains(&Incident::Restart(id)).then(|| records.clone()),
                 ops: BTreeMap::new(),
                 horizon: Timestamp(0),
@@ -363,7 +389,15 @@ impl Model for ConditionalModel {
         let has_ended =
             |index| world.history.outcome(index).is_some_and(|it| it != Outcome::InFlight);
         for (index, plan) in self.plans.iter().enumerate() {
-            if world.history.outcome(index).is_none() && plan.after.is_none_or(has_ended) {
+            let may_start = match plan.start {
+                Start::Anytime => true,
+                Start::After(other) => has_ended(other),
+                Start::Pipelined => false,
+                Start::OnLastRing => {
+                    (0..index).all(has_ended) && self.rings.last() == Some(world.newest_ring())
+                }
+            };
+            if may_start && world.history.outcome(index).is_none() {
                 actions.push(Action::Start(index, plan.op, NodeId(plan.via)));
             }
         }
@@ -383,16 +417,27 @@ impl Model for ConditionalModel {
         let mut next = world.clone();
         match action {
             Action::Start(index, op, node) => {
-                next.history.start(index, op);
-                next.handle(node, Event::Client(index, op));
+                let later = self.plans[index + 1..].iter();
+                let pipelined = later.take_while(|plan| plan.start == Start::Pipelined);
+                let ops = [op].into_iter().chain(pipelined.map(|plan| plan.op));
+                let ops: Vec<_> = (index..).zip(ops).collect();
+                ops.iter().for_each(|(index, op)| next.history.start(*index, *op));
+                next.handle(node, Event::Clients(ops));
             }
             Action::Deliver(envelope, loses_response) => {
                 next.network.retain(|other| other.fingerprint() != envelope.fingerprint());
                 next.losses -= u8::from(loses_response);
                 next.deliver(&envelope, loses_response);
+                if envelope.2.is_pull() {
+                    next.finish_pull(envelope.0, envelope.1);
+                }
             }
             Action::Adopt(node) => {
-                next.handle(node, Event::Ring(self.next_ring(world, world.node(node))?.clone()))
+                let ring = self.next_ring(world, world.node(node))?;
+                let is_learner = |id: &NodeId| *id == node || !ring.is_joint();
+                for id in world.nodes.iter().map(|node| node.host.id).filter(is_learner) {
+                    next.handle(id, Event::Ring(ring.clone()));
+                }
             }
             Action::Script(incident) => self.run(&mut next, incident),
         }

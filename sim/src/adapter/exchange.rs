@@ -66,6 +66,8 @@ pub(crate) enum Exchange {
     Received { from: NodeId, epoch: Epoch, round: Round, slots: Vec<Slot>, next: Option<u32> },
     /// The state of the acceptor, as a vote reports it or as it was appended to the journal.
     Acceptor { epoch: Epoch, ballots: Ballots, is_vote: bool },
+    /// A vote for a round of this slot's register was sent before it was durable.
+    EarlyVote(Slot),
     /// An instruction to a peer to purge tombstones.
     Purge { to: NodeId, tombstones: Tombstones },
     /// A record was appended to the journal.

@@ -1,14 +1,18 @@
 //! A node's [`Ports`], implemented on the harness's I/O.
 
-use std::cell::{RefCell, RefMut};
+use std::{
+    cell::{RefCell, RefMut},
+    collections::BTreeMap,
+};
 
 use harness::system::{Io, System};
 use kv::{
     core::{
+        conditional::{Register, RegisterBody, RegisterMessage, Round},
         env::{Counter, Entry, Reply},
         message::{Body, Message},
         time::{Micros, Timestamp},
-        types::Epoch,
+        types::{Epoch, Slot},
     },
     node::{Alarm, Era, Outbox, Ports, Position},
 };
@@ -21,12 +25,27 @@ pub struct SimPorts<S: System> {
     /// The boxes of received messages. Outgoing messages reuse them while they are still in the CPU cache.
     spare: RefCell<Vec<S::Message>>,
     exchanges: RefCell<Vec<Exchange>>,
+    /// The journal position at which this process accepted each round of a register.
+    accepted_at: RefCell<BTreeMap<(Slot, Round), u64>>,
+    /// How long the node's batches stay open for further requests, in microseconds.
+    defer_us: u64,
 }
 
 impl<S: System<Message = Box<Message>>> SimPorts<S> {
     /// Creates the ports on a node's I/O handle.
     pub fn new(io: Io<S>) -> Self {
-        Self { io, spare: RefCell::default(), exchanges: RefCell::default() }
+        Self {
+            io,
+            spare: RefCell::default(),
+            exchanges: RefCell::default(),
+            accepted_at: RefCell::default(),
+            defer_us: 0,
+        }
+    }
+
+    /// Lets the node's batches stay open for this many microseconds.
+    pub(crate) fn deferring_batches(self, defer_us: u64) -> Self {
+        Self { defer_us, ..self }
     }
 
     /// Returns the exchanges that the step invariants have not taken yet.
@@ -67,7 +86,12 @@ where
     }
 
     fn set_timer(&self, alarm: Alarm, after: Micros) {
-        self.io.set_timer(alarm, after.0);
+        let sends_batches = after.0 == 0 && matches!(alarm, Alarm::Shard(u16::MAX, _));
+        self.io.set_timer(alarm, if sends_batches { self.defer_us } else { after.0 });
+    }
+
+    fn defers_batches(&self) -> bool {
+        self.defer_us > 0
     }
 
     fn append(&self, entry: Entry) -> Position {
@@ -87,7 +111,13 @@ where
             }
             _ => {}
         }
-        Position(self.io.append(entry))
+        let accepted =
+            Register::from_entry(&entry).and_then(|(slot, it)| Some((slot, it?.round()?)));
+        let position = self.io.append(entry);
+        if let Some(accepted) = accepted {
+            self.accepted_at.borrow_mut().entry(accepted).or_insert(position);
+        }
+        Position(position)
     }
 
     fn durable(&self) -> Position {
@@ -106,14 +136,25 @@ where
     }
 
     fn send(&self, outbox: &mut Outbox) {
-        let sent = outbox.messages.iter().filter_map(|(to, sent)| Exchange::of_sent(*to, sent));
+        for (to, message) in &outbox.messages {
+            if let Some(RegisterBody::Accepted(slot, round)) =
+                RegisterMessage::decode(message).map(|it| it.body)
+                && self.accepted_at.borrow().get(&(slot, round)) > Some(&self.io.durable())
+            {
+                self.exchanges().push(Exchange::EarlyVote(slot));
+            }
+            let requests = message.unbatched();
+            let requests = requests.as_deref().unwrap_or(std::slice::from_ref(message));
+            self.exchanges()
+                .extend(requests.iter().filter_map(|sent| Exchange::of_sent(*to, sent)));
+        }
         let replied = outbox.replies.iter().map(|(request, reply)| Exchange::Replied {
             ticket: request.0,
             is_ok: !matches!(reply, Reply::Failed(_)),
             written: if let Reply::Written(version) = reply { Some(*version) } else { None },
             next: if let Reply::Listed(_, next) = reply { *next } else { None },
         });
-        self.exchanges().extend(sent.chain(replied));
+        self.exchanges().extend(replied);
         self.io.send_all(outbox.messages.drain(..).map(|(to, message)| (to.0, self.pack(message))));
         outbox.replies.drain(..).for_each(|(request, reply)| self.io.answer(request.0, reply));
     }

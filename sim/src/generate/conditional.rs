@@ -13,10 +13,32 @@ enum Workload {
     Mixed(Level),
 }
 
-/// Adds clients of conditional commands to most scenarios whose settings allow them.
-pub(super) fn add(scenario: &mut TunedScenario) {
+impl Workload {
+    /// Draws a command and its level. The text of a read is empty. `last_set` is the value of the last plain write.
+    fn draw(self, unique: u64, last_set: &mut u64, random: &mut Random) -> (String, Level) {
+        match (self, random.random_range(0..10_u32)) {
+            (_, 0) => (String::new(), Level::Quorum),
+            (Workload::Lock, 1..6) => (format!("setnx {unique}"), Level::Quorum),
+            (Workload::Lock, _) | (Workload::Mixed(_), 1) => {
+                (format!("del {unique}"), Level::Quorum)
+            }
+            (Workload::Mixed(_), 2) => (format!("ifeq {last_set} {unique}"), Level::Quorum),
+            (Workload::Mixed(level), 3) | (Workload::Mixed(level @ Level::Linearizable), 4) => {
+                *last_set = unique;
+                (format!("set {unique}"), level)
+            }
+            (Workload::Counter | Workload::Mixed(_), _) => {
+                (format!("incr {unique}"), Level::Quorum)
+            }
+        }
+    }
+}
+
+/// Adds clients of conditional commands to most scenarios whose settings allow them, if the operations are free to vary.
+pub(super) fn add(scenario: &mut TunedScenario, is_free: bool) {
     let random = &mut Random::new(scenario.seed, "conditional commands");
-    if !scenario.cluster.config.allows_conditional_writes() || !random.random_bool(0.6) {
+    if !is_free || !scenario.cluster.config.allows_conditional_writes() || !random.random_bool(0.6)
+    {
         return;
     }
     let first = scenario.operations.iter().map(|operation| operation.client + 1).max().unwrap_or(0);
@@ -45,21 +67,7 @@ pub(super) fn add(scenario: &mut TunedScenario) {
         for turn in 0..count {
             unique += 1_000;
             let (key, workload) = keys[random.random_range(0..keys.len())].clone();
-            let (text, level) = match (workload, random.random_range(0..10_u32)) {
-                (_, 0) => (String::new(), Level::Quorum),
-                (Workload::Lock, 1..6) => (format!("setnx {unique}"), Level::Quorum),
-                (Workload::Lock, _) | (Workload::Mixed(_), 1) => {
-                    (format!("del {unique}"), Level::Quorum)
-                }
-                (Workload::Mixed(_), 2) => (format!("ifeq {last_set} {unique}"), Level::Quorum),
-                (Workload::Mixed(level), 3) | (Workload::Mixed(level @ Level::Linearizable), 4) => {
-                    last_set = unique;
-                    (format!("set {unique}"), level)
-                }
-                (Workload::Counter | Workload::Mixed(_), _) => {
-                    (format!("incr {unique}"), Level::Quorum)
-                }
-            };
+            let (text, level) = workload.draw(unique, &mut last_set, random);
             let action = if text.is_empty() {
                 Action::Get(key, level)
             } else {

@@ -9,7 +9,7 @@ use harness::{
 };
 use kv::core::time::Micros;
 
-use crate::scenario::{ChangeAsked, ChangeKind, Cluster, TunedCluster, TunedScenario};
+use crate::scenario::{ChangeAsked, ChangeKind, Cluster, Scheduling, TunedCluster, TunedScenario};
 
 /// Returns why a scenario exceeds the fault budget, if it does. Generated scenarios never do, but edited ones may.
 pub fn unfair(scenario: &TunedScenario) -> Option<&'static str> {
@@ -139,6 +139,14 @@ fn clock_jump_node(fault: &Fault) -> Option<u32> {
         FaultKind::ClockJump(node, _) => Some(node),
         _ => None,
     }
+}
+
+/// Returns whether a conditional command fits in the request timeout. It has twice the round trips of a plain request, and
+/// passes between the register machine and a shard four times.
+pub(crate) fn fits_conditional_command(scenario: &TunedScenario) -> bool {
+    let Scheduling { batch_us, preempt_us, .. } = Scheduling::current();
+    let plain_us = min_timeout_us(&scenario.cluster, &scenario.network) + 6 * batch_us;
+    2 * plain_us + 4 * preempt_us <= scenario.cluster.config.request_timeout.0
 }
 
 /// Returns the time that a request may need without faults.

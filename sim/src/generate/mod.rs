@@ -32,6 +32,7 @@ use kv::{
     node::config::NodeConfig,
 };
 
+pub(crate) use self::fault_budget::fits_conditional_command;
 pub use self::fault_budget::{is_fair, unfair};
 use self::fault_budget::{
     is_permanent_failure, max_cut_off, max_deaths, may_rot, min_members, min_timeout_us,
@@ -70,9 +71,8 @@ impl Fixed {
 /// Generates the scenario of a seed.
 pub fn scenario(seed: u64, fixed: &Fixed) -> TunedScenario {
     let mut scenario = if fixed.is_focused { focus::scenario(seed) } else { mixed(seed, fixed) };
-    if !fixed.is_focused && fixed.level.is_none() && fixed.operations.is_none() {
-        conditional::add(&mut scenario);
-    }
+    let is_free = !fixed.is_focused && fixed.level.is_none() && fixed.operations.is_none();
+    conditional::add(&mut scenario, is_free);
     scenario
 }
 

@@ -147,7 +147,7 @@ fn clients(ring: &Ring) -> BTreeMap<NodeId, &str> {
 fn transition_events(before: &Ring, after: &Ring) -> Option<Vec<Sometimes>> {
     let same = (before.cluster(), before.size(), before.replication())
         == (after.cluster(), after.size(), after.replication());
-    if !same {
+    if !same || before.has_conditional_writes() && !after.has_conditional_writes() {
         return None;
     }
     let has = |ring: &Ring, state| ring.members().values().filter(|m| m.state == state).count();
@@ -173,8 +173,10 @@ fn transition_events(before: &Ring, after: &Ring) -> Option<Vec<Sometimes>> {
     } else {
         let all = side(after, |_| true);
         if !before.is_joint() {
-            // Between two final rings, only client addresses may change.
-            return (all == old && is_moved).then(|| vec![Sometimes::ClientsMoved]);
+            // Between two final rings, only client addresses and features may change.
+            let is_upgraded = after.has_conditional_writes() && !before.has_conditional_writes();
+            events.extend(is_moved.then_some(Sometimes::ClientsMoved));
+            return (all == old && (is_moved || is_upgraded)).then_some(events);
         }
         if all != old && all != new {
             return None;

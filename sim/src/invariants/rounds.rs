@@ -121,7 +121,10 @@ impl Rounds {
                 let is_confirmed = rings.at(epoch)?.is_majority(&voters);
                 return (!is_confirmed).then(|| format!("confirmed {epoch} without a majority"));
             }
-            Exchange::Adopted(_) | Exchange::Resumed { .. } | Exchange::Acceptor { .. } => {}
+            Exchange::Adopted(_)
+            | Exchange::Resumed { .. }
+            | Exchange::Acceptor { .. }
+            | Exchange::EarlyVote(_) => {}
         }
         None
     }

@@ -118,7 +118,7 @@ impl StoreOperator {
             (node.0, Action::Put("audit".into(), value, Level::Quorum))
         };
         let mut audit_requests: Vec<(u32, Action)> = members.iter().map(put).collect();
-        if self.current().has_conditional_writes() {
+        if self.audits_increments && self.current().has_conditional_writes() {
             let increment = |node: &NodeId| {
                 let (key, text) =
                     (format!("{KEY_PREFIX}audit"), format!("incr by {node} among {among}"));

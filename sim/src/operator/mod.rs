@@ -30,13 +30,13 @@ use kv::{
 
 use self::{
     evictions::{can_evict, is_joiner},
-    permanent_failures::on_disk,
     verdicts::Verdicts,
 };
 use crate::{
     coverage::Sometimes,
+    generate,
     properties::evidence,
-    scenario::{Action, ChangeKind, Cluster, Scenario, conditional},
+    scenario::{Action, ChangeKind, Cluster, Scenario, conditional, tuned},
     system::{Done, Store, inspect, journal_view::OnDisk},
 };
 
@@ -103,6 +103,8 @@ pub struct StoreOperator {
     seen_alive: BTreeMap<NodeId, NodeMap<()>>,
     /// Whether failure detection is on.
     detects: bool,
+    /// Whether conditional commands must succeed once the faults are healed.
+    audits_increments: bool,
     verdicts: Option<Verdicts>,
     /// Whether a client will enable conditional writes.
     expects_upgrade: bool,
@@ -178,6 +180,7 @@ impl StoreOperator {
             disks_lost: BTreeMap::new(),
             seen_alive: BTreeMap::new(),
             detects: config.detect_every.0 > 0,
+            audits_increments: generate::fits_conditional_command(&tuned(scenario)),
             verdicts: Verdicts::of(scenario),
             expects_upgrade: scenario.operations.iter().any(|op| conditional::concerns(&op.action)),
         }
@@ -391,7 +394,7 @@ impl Operator<Store> for StoreOperator {
                 }
             });
         }
-        self.disks_lost.extend(on_disk(world, id).map(|disk| (id, disk)));
+        self.note_lost_disk(world, id);
         world.watch.never_starts(id);
     }
 

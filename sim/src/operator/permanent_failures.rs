@@ -83,12 +83,17 @@ impl StoreOperator {
 }
 
 /// Returns the durable versions on a node's disk.
-pub(super) fn on_disk(world: &World<Store>, id: NodeId) -> Option<OnDisk> {
+fn on_disk(world: &World<Store>, id: NodeId) -> Option<OnDisk> {
     let records = newest(&world.hosts.durable_entries(id.0)?);
     Some(records.into_iter().map(|(key, record)| (key, record.version)).collect())
 }
 
 impl StoreOperator {
+    /// Records the contents of a disk that is permanently lost.
+    pub(super) fn note_lost_disk(&mut self, world: &World<Store>, id: NodeId) {
+        self.disks_lost.extend(on_disk(world, id).map(|disk| (id, disk)));
+    }
+
     /// Returns the contents of each permanently lost disk, and of the disks of stranded nodes.
     pub fn disks_lost(&self, world: &World<Store>) -> BTreeMap<NodeId, OnDisk> {
         let stranded = self.stranded(&world.hosts);

@@ -64,15 +64,6 @@ impl Evidence {
         (first, ring): (&Arc<Ring>, &Arc<Ring>),
         disks_lost: BTreeMap<NodeId, OnDisk>,
     ) -> Self {
-        // P19 judges the keys of conditional commands. Their operations stay as failed reads, so that no index changes.
-        let masked = |op: &Done| match conditional::concerns(&op.action) {
-            true => Done {
-                action: Action::Get(op.action.key().into(), Level::One),
-                outcome: Outcome::Failed("conditional"),
-                ..op.clone()
-            },
-            false => op.clone(),
-        };
         let history: &[Done] = &history.iter().map(masked).collect::<Vec<_>>();
         let plain_records = |node| {
             let mut records = records(&world.hosts, node);
@@ -218,4 +209,16 @@ pub fn difference(
 pub fn keys(history: &[Done]) -> BTreeSet<String> {
     let keys: FxHashSet<&str> = history.iter().map(|op| op.action.key()).collect();
     keys.into_iter().map(str::to_string).collect()
+}
+
+/// Turns an operation on a key of conditional commands, which P19 judges, into a failed read, so that no index changes.
+fn masked(op: &Done) -> Done {
+    match conditional::concerns(&op.action) {
+        true => Done {
+            action: Action::Get(op.action.key().into(), Level::One),
+            outcome: Outcome::Failed("conditional"),
+            ..op.clone()
+        },
+        false => op.clone(),
+    }
 }

@@ -81,15 +81,7 @@ fn adapt(scenario: TunedScenario, draws: bool) -> TunedScenario {
         ..cluster.config.bounds
     };
     faults.retain(|fault| !UNSUPPORTED_FAULTS.contains(&FaultName::from(&fault.kind)));
-    changes.retain(|change| match ChangeName::from(change.kind) {
-        ChangeName::Join
-        | ChangeName::Leave
-        | ChangeName::Kill
-        | ChangeName::Replace
-        | ChangeName::Cancel
-        | ChangeName::Accuse => true,
-        ChangeName::KillJoiner | ChangeName::Client => false,
-    });
+    changes.retain(|change| is_supported(ChangeName::from(change.kind)));
     // Keep the partition only if every replica set and the cluster retain a majority, whichever nodes it cuts off.
     let (owners, cut_off_count) =
         (cluster.replication.min(cluster.nodes as usize), scenario.cut_off.len());
@@ -103,6 +95,19 @@ fn adapt(scenario: TunedScenario, draws: bool) -> TunedScenario {
         fitted.cluster.drill = eligibility::draw(&fitted);
     }
     fitted
+}
+
+/// Returns whether full servers can run a kind of membership change.
+fn is_supported(change: ChangeName) -> bool {
+    match change {
+        ChangeName::Join
+        | ChangeName::Leave
+        | ChangeName::Kill
+        | ChangeName::Replace
+        | ChangeName::Cancel
+        | ChangeName::Accuse => true,
+        ChangeName::KillJoiner | ChangeName::Client => false,
+    }
 }
 
 /// Checks that servers accept all commands of a scenario. A legitimate rejection would be mistaken for a wrong reply.

@@ -171,7 +171,7 @@ impl<'a> Run<'a> {
         let operator = spawn(self.operator.clone().run());
         let oracle = Oracle::of(self.scenario, &self.cluster, &self.recorder, self.max_skew_us());
         let oracle = oracle.map(|oracle| spawn(oracle.run_under_load()));
-        let contenders = oracle::contend(self.scenario, &self.cluster, &self.recorder);
+        let contenders = oracle::contenders::contend(self.scenario, &self.cluster, &self.recorder);
         self.apply_events(load).await;
         sleep_until(load + Duration::from_millis(self.scenario.heal_at_ms)).await;
         self.phase("heal");

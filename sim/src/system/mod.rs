@@ -38,7 +38,7 @@ use self::scheduler::Scheduler;
 use crate::{
     adapter::{journal, ports},
     coverage::Sometimes,
-    scenario::{Action, ChangeKind, Cluster},
+    scenario::{Action, ChangeKind, Cluster, Scheduling},
     text::{entries, messages},
 };
 
@@ -122,7 +122,8 @@ impl System for Store {
         entries: Vec<Entry>,
         io: Io<Self>,
     ) -> Running {
-        let (id, ports) = (NodeId(id), ports::SimPorts::new(io));
+        let defer_us = Scheduling::current().batch_us / 4;
+        let (id, ports) = (NodeId(id), ports::SimPorts::new(io).deferring_batches(defer_us));
         // The journal's own incarnation entries come later and take precedence.
         let before = Entry::Opened(Incarnation(setup.opened));
         let recovered = Recovered::replay([before].into_iter().chain(entries));
@@ -343,6 +344,8 @@ fn offset(node: &Node<SimPorts>, peer: NodeId) -> Option<i64> {
 fn affected_shards(input: &Input<Store>, all: usize) -> Range<usize> {
     let one = |shard: u16| usize::from(shard)..all.min(usize::from(shard) + 1);
     match input {
+        // The timers of batches, of registers and of the scheduler.
+        Input::Timer(Alarm::Shard(u16::MAX, _)) => 0..all,
         Input::Timer(Alarm::Shard(shard, _)) => one(*shard),
         Input::Message(_, message) => match &message.body {
             Body::Shard(ShardBody::KeyAnswer(answer)) => one(answer.op().shard),

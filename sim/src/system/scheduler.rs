@@ -190,9 +190,12 @@ where
     }
 
     fn receive(&mut self, node: &Node<SimPorts<S>>, from: u32, message: Box<Message>) {
-        let is_answer = Exchange::of_received(NodeId(from), &message)
-            .map(|exchange| node.ports().exchanges().push(exchange))
-            .is_some();
+        let (answers, before) = (message.unbatched(), node.ports().exchanges().len());
+        let answers = answers.as_deref().unwrap_or(std::slice::from_ref(&*message));
+        node.ports()
+            .exchanges()
+            .extend(answers.iter().filter_map(|it| Exchange::of_received(NodeId(from), it)));
+        let is_answer = node.ports().exchanges().len() > before;
         let is_echo = matches!(message.body, Body::Shard(ShardBody::SlotsAnswer { .. }));
         if self.spec.late_answers && (is_answer || is_echo) && self.random.random_bool(0.5) {
             self.answers.push_front((from, message.clone()));

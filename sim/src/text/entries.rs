@@ -1,7 +1,7 @@
 //! Descriptions of journal entries, for stories and reports.
 
 use harness::text::quoted;
-use kv::core::{env::Entry, record::Record, types::Key};
+use kv::core::{conditional::Register, env::Entry, record::Record, types::Key};
 
 use super::{
     as_text::AsText as _,
@@ -30,7 +30,10 @@ pub fn entry(entry: &Entry) -> String {
         Entry::Hint(node, key, hint) => {
             format!("hint for {node}: {:?} {}", key.as_str(), format_version(hint.version()))
         }
-        Entry::HintsOver(node, keys) => format!("end of hints for {node}: {}", list(keys)),
+        Entry::HintsOver(node, keys) => match Register::from_entry(entry) {
+            Some((slot, _)) => format!("register of slot {}", slot.0),
+            None => format!("end of hints for {node}: {}", list(keys)),
+        },
     }
 }
 

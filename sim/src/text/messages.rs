@@ -35,7 +35,8 @@ pub fn is_about_records(body: &Body) -> bool {
             },
             ShardBody::Probe { .. } | ShardBody::ProbeReply { .. } => false,
         },
-        Body::Topology(_) | Body::Gossip(_) => false,
+        Body::Gossip(_) => body.name().starts_with("batch"),
+        Body::Topology(_) => false,
     }
 }
 

@@ -5,7 +5,10 @@
 use std::{cell::Cell, time::Duration};
 
 use harness::violation::Violation;
-use kv::{core::time::Micros, server::Options};
+use kv::{
+    core::{quorum::Level, time::Micros},
+    server::Options,
+};
 use madsim::time::sleep;
 
 use super::{expect, process::DrillProcess, violated};
@@ -26,6 +29,8 @@ impl Run<'_> {
             let mut settings = self.cluster.take(id);
             let interval = if id == node { SYNC_INTERVAL } else { Micros(5 * SYNC_INTERVAL.0) };
             (settings.node.max_hints, settings.node.sync_every) = (0, interval);
+            // A write at ALL cannot succeed while the member is down.
+            settings.default_write = settings.default_write.weaker(Level::Quorum);
             settings
         };
         let settings = without_hints(node);

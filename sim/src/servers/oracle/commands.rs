@@ -111,7 +111,8 @@ impl Oracle {
             2 => Step::refused(&["SET", &key, &"é".repeat(limits.value + 1)]),
             3 => Step::refused(&["MSET", &key, "refused", &"k".repeat(limits.key + 1), "refused"]),
             4 => Step::refused(&["SET", &key, "refused", "PX", "0"]),
-            5 if spec.arity > 0 => {
+            // EXEC has an error of its own for this.
+            5 if spec.arity > 0 && spec.word != CommandId::Exec => {
                 Step::refused(&name(spec)).with(vec![key; spec.arity.unsigned_abs().into()])
             }
             _ => Step::refused(&["NO-SUCH-COMMAND", &key]),

@@ -8,7 +8,7 @@ mod audit;
 mod check;
 mod commands;
 mod conditional;
-mod contenders;
+pub(super) mod contenders;
 mod errors;
 mod model;
 mod session;
@@ -26,7 +26,6 @@ use kv::{
 };
 use madsim::time::sleep;
 
-pub use self::contenders::contend;
 use self::{
     errors::is_transient,
     model::{Model, Window},

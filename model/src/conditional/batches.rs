@@ -1,0 +1,96 @@
+//! The models of batched replication. Each has three replicas.
+
+use kv::core::env::ShardTimer;
+use sim::scenario::conditional::Op;
+
+use super::{
+    scenarios::{ALL_ANSWERED, at, base, counts, replacement, via, written_at},
+    world::{ConditionalModel, Goal, Incident, Start},
+};
+
+/// Returns all models of batches.
+pub(super) fn all() -> Vec<ConditionalModel> {
+    vec![quorum(), reissue(), increment(), ring_change()]
+}
+
+/// Returns a model in which a majority holds a record.
+fn batched(name: &'static str, about: &'static str, states: usize) -> ConditionalModel {
+    let initial = Some((written_at(at(-100)), vec![1, 2]));
+    ConditionalModel { batches: true, initial, ..base(name, about, states) }
+}
+
+fn quorum() -> ConditionalModel {
+    let finds_both: Goal =
+        ("one read finds the old value, and the next one a new value", |_, world| {
+            counts(world, 2, 10) && counts(world, 3, 30)
+        });
+    ConditionalModel {
+        plans: vec![
+            via(1, Op::Set(20)),
+            via(1, Op::Set(30)).starting(Start::Pipelined),
+            via(2, Op::Get),
+            via(3, Op::Get).after(2),
+        ],
+        script: vec![
+            Incident::Timer(2, ShardTimer::Hedge),
+            Incident::Timer(1, ShardTimer::Timeout),
+        ],
+        losses: 1,
+        goals: vec![ALL_ANSWERED, finds_both],
+        ..batched(
+            "batch-quorum",
+            "two writes in one batch, beside reads that send their version",
+            4_301,
+        )
+    }
+}
+
+fn reissue() -> ConditionalModel {
+    ConditionalModel {
+        clocks: vec![at(0), at(0), at(-500)],
+        plans: vec![
+            via(3, Op::Set(20)),
+            via(3, Op::Get).starting(Start::Pipelined),
+            via(1, Op::Get),
+            via(1, Op::Get).starting(Start::Pipelined),
+        ],
+        script: vec![Incident::Timer(3, ShardTimer::Hedge), Incident::Timer(1, ShardTimer::Hedge)],
+        losses: 1,
+        ..batched(
+            "batch-reissue",
+            "a write with a slow clock leaves its batch, and is reissued",
+            13_021,
+        )
+    }
+}
+
+fn increment() -> ConditionalModel {
+    let builds_on_it: Goal =
+        ("an increment builds on the plain write", |_, world| counts(world, 0, 21));
+    ConditionalModel {
+        plans: vec![via(1, Op::Increment), via(3, Op::Set(20)), via(2, Op::Get)],
+        goals: vec![ALL_ANSWERED, builds_on_it],
+        ..batched(
+            "batch-increment",
+            "a conditional command reads in a batch, beside plain requests",
+            3_345,
+        )
+    }
+}
+
+fn ring_change() -> ConditionalModel {
+    let (rings, leaves) = replacement();
+    let stays = if leaves == 1 { 2 } else { 1 };
+    ConditionalModel {
+        clocks: vec![at(0); 4],
+        plans: vec![via(leaves, Op::Set(20)), via(4, Op::Get).starting(Start::OnLastRing)],
+        initial: Some((written_at(at(-100)), vec![leaves, stays])),
+        script: vec![Incident::Timer(leaves, ShardTimer::Hedge)],
+        rings,
+        ..batched(
+            "batch-ring",
+            "a batch is in flight while a joiner replaces its coordinator",
+            5_708,
+        )
+    }
+}
