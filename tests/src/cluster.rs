@@ -12,7 +12,13 @@ use std::{
 use redis::Connection;
 use tempfile::TempDir;
 
-use crate::process::{Process, TEST_TIMEOUT, binary, eventually};
+use crate::{
+    process::{Process, TEST_TIMEOUT, binary, eventually},
+    session::Session,
+};
+
+/// Arguments for nodes whose test is not about timeouts, so that a busy machine causes none.
+pub const PATIENT: [&str; 4] = ["--request-timeout", "10s", "--max-clock-drift", "10s"];
 
 /// Number of attempts to start a cluster. Another program may take a free port before a node binds it.
 const ATTEMPTS: usize = 5;
@@ -176,6 +182,11 @@ impl Cluster {
     /// Opens a Redis client connection to a node.
     pub fn connect(&self, node: u16) -> Connection {
         connect(self.address(node))
+    }
+
+    /// Opens a text session with a node.
+    pub fn session(&self, node: u16) -> Session {
+        Session::open(self.address(node)).expect("the node is listening")
     }
 
     /// Opens a raw TCP connection to a node.

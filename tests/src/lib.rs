@@ -17,9 +17,11 @@ pub mod fuzz;
 pub mod history;
 pub mod kills;
 pub mod load;
+pub mod mock_peer;
 pub mod process;
 pub mod rings;
 pub mod rolling;
+pub mod session;
 
 /// Reports that a test is skipped. Unlike the output of `println!`, this is not captured, so `cargo verify` shows it.
 pub fn skip(reason: &str) {

@@ -110,6 +110,30 @@ const DEVELOPMENT: &[Entry] = &[
         PORTS,
     ),
     entry(
+        "redis-cli -p 7001 INCR visits",
+        &["redis-cli -p {port} INCR visits"],
+        Expect::Outputs("1"),
+        PORTS,
+    ),
+    entry(
+        "redis-cli -p 7001 SET visits 10 IFEQ 1",
+        &["redis-cli -p {port} SET visits 10 IFEQ 1"],
+        Expect::Outputs("OK"),
+        PORTS,
+    ),
+    entry(
+        "redis-cli -p 7001 SET lock:report 7f3a NX PX 30000",
+        &["redis-cli -p {port} SET lock:report 7f3a NX PX 30000"],
+        Expect::Outputs("OK"),
+        PORTS,
+    ),
+    entry(
+        "orrery upgrade --connect 10.0.0.1:7001",
+        &["orrery upgrade --connect {n1}"],
+        Expect::Exits(0),
+        "a local address, and a new cluster, which has nothing to enable",
+    ),
+    entry(
         "cargo run -p kv --example client -- 127.0.0.1:7001",
         &["example client {n1}"],
         Expect::Exits(0),
@@ -650,6 +674,18 @@ const BENCHMARKS: &[Entry] = &[
         DEBUG,
     ),
     entry(
+        "cargo run --release -p kv --example bench -- replicated",
+        &["example bench replicated memory wait --quick"],
+        Expect::Exits(0),
+        DEBUG,
+    ),
+    entry(
+        "cargo run --release -p kv --example bench -- conditional",
+        &["example bench conditional incr swap --quick"],
+        Expect::Exits(0),
+        DEBUG,
+    ),
+    entry(
         "cargo run --release -p kv --example bench -- disk space",
         &["example bench disk space --quick"],
         Expect::Exits(0),
@@ -734,8 +770,16 @@ const BENCHMARKS: &[Entry] = &[
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Benchmarks that need redis-server and redis-benchmark.
-const NEED_REDIS: [&str; 6] =
-    ["-- redis", "-- security", "-- metrics", "-- memory", "-- rebalance", "-- disk recovery"];
+const NEED_REDIS: [&str; 8] = [
+    "-- conditional",
+    "-- replicated",
+    "-- redis",
+    "-- security",
+    "-- metrics",
+    "-- memory",
+    "-- rebalance",
+    "-- disk recovery",
+];
 
 #[test]
 fn entries_match_the_documented_commands() {

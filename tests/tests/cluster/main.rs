@@ -3,6 +3,7 @@
 mod addresses;
 mod clock_skew;
 mod concurrent_changes;
+mod conditional;
 mod consistency_levels;
 mod deletes;
 mod expiry;
@@ -10,5 +11,6 @@ mod kill;
 mod membership;
 mod membership_changes;
 mod pause;
+mod pipelines;
 mod rejoin;
 mod scan;

@@ -5,12 +5,13 @@ use std::{
     net::TcpListener,
 };
 
-use kv::wire::{self, Greeting, Join, Purpose};
+use kv::wire::{Join, Purpose};
 use redis::{Commands as _, Connection};
 use rustix::process::Signal;
 use tests::{
     cluster::{Cluster, connect, consecutive_ports, local, stream},
     load::{Load, under_load},
+    mock_peer,
     process::{Process, eventually, orrery},
     rings::{ask, assert_filled, fill, members, ring, wait_for_members, wait_until_ready},
 };
@@ -145,12 +146,11 @@ fn cancel_aborts_a_stalled_join() {
     // A listener that never responds.
     let silent_listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = silent_listener.local_addr().unwrap().to_string();
-    let mut bytes = Vec::new();
     let join = |address, instance| {
         let client = "127.0.0.1:1".into();
-        Greeting::new(Purpose::Join(Join { cluster: None, address, client, instance }))
+        mock_peer::greeting(Purpose::Join(Join { cluster: None, address, client, instance }))
     };
-    wire::encode(&join(address, 7), &mut bytes);
+    let bytes = join(address, 7);
     let mut link = stream(cluster.peer_address(0));
     link.write_all(&bytes).unwrap();
     eventually("a joint ring", || ring(1, &cluster).filter(|ring| ring["joint"] == true));
@@ -163,8 +163,7 @@ fn cancel_aborts_a_stalled_join() {
     // A joiner with an unreachable address is rejected outright.
     drop(silent_listener);
     let unreachable = local(consecutive_ports(1)).to_string();
-    let mut bytes = Vec::new();
-    wire::encode(&join(unreachable, 8), &mut bytes);
+    let bytes = join(unreachable, 8);
     let mut link = stream(cluster.peer_address(0));
     link.write_all(&bytes).unwrap();
     cluster.nodes[0].logs("may not join");

@@ -12,11 +12,12 @@ use kv::{
         ring::{RING_SIZE, Ring},
         types::{Epoch, NodeId},
     },
-    wire::{self, Greeting, Hello, Join, Purpose, Refusal, Welcome},
+    wire::{self, Hello, Join, Purpose, Refusal, Welcome},
 };
 use redis::Commands as _;
 use tests::{
     cluster::{Cluster, consecutive_ports, local, stream},
+    mock_peer,
     process::{Process, TEST_TIMEOUT, eventually},
     rings::{ask, assert_filled, fill, wait_for_members, wait_until_ready},
 };
@@ -32,7 +33,7 @@ fn write(mut to: &TcpStream, encode: impl FnOnce(&mut Vec<u8>)) {
 }
 
 fn send_handshake(to: &TcpStream, purpose: Purpose) {
-    write(to, |bytes| wire::encode(&Greeting::new(purpose), bytes));
+    write(to, |bytes| *bytes = mock_peer::greeting(purpose));
 }
 
 fn welcome(to: &TcpStream, welcome: &Welcome) {
@@ -48,9 +49,9 @@ fn frame(mut from: &TcpStream) -> Vec<u8> {
     content
 }
 
-/// Reads a handshake, and returns its purpose.
+/// Reads a join request, and returns its purpose.
 fn purpose(from: &TcpStream) -> Purpose {
-    wire::decode_greeting(&frame(from)).unwrap().purpose
+    mock_peer::join_request(&frame(from)).unwrap()
 }
 
 /// Reads the reply to a handshake.
@@ -84,18 +85,12 @@ fn accept(listener: &TcpListener) -> TcpStream {
     stream
 }
 
-/// Accepts the next link as a node of the previous release would, rejecting newer protocol versions.
-fn accept_link(listener: &TcpListener) -> TcpStream {
-    eventually("a link at protocol 16", || {
-        let link = accept(listener);
-        match wire::decode_greeting(&frame(&link)) {
-            Ok(greeting) => matches!(greeting.purpose, Purpose::Link(_)).then_some(link),
-            Err(refusal) => {
-                welcome(&link, &Welcome::Refused(refusal));
-                None
-            }
-        }
-    })
+/// Accepts the next link, as the process with this instance id.
+fn accept_link(listener: &TcpListener, instance: u64) -> TcpStream {
+    let link = accept(listener);
+    frame(&link);
+    write(&link, |bytes| *bytes = mock_peer::linked(instance));
+    link
 }
 
 /// Binds an address, retrying while its previous listener still holds it.
@@ -218,11 +213,10 @@ fn unreachable_non_member_is_redialed_on_its_next_message() {
         client: CLIENT.into(),
     };
     send_handshake(&link, Purpose::Link(hello));
-    assert!(matches!(read_welcome(&link), Welcome::Accepted(_)));
+    assert_eq!(frame(&link)[0], mock_peer::LINKED);
     let assert_gets_reply = |listener: &TcpListener| {
         request_ring(&link);
-        let reply_link = accept_link(listener);
-        welcome(&reply_link, &Welcome::Accepted(INSTANCE));
+        let reply_link = accept_link(listener, INSTANCE);
         reply_link.set_read_timeout(Some(TEST_TIMEOUT / 100)).unwrap();
         // Keep sending: messages queued before the connection was up may be dropped as stale.
         eventually("a reply", || {

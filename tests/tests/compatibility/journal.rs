@@ -8,7 +8,7 @@ use kv::{
         types::{Epoch, Incarnation, NodeId},
     },
     journal::format::{
-        self, BATCH_HEAD, BatchHead, PAGE, ParsedHead, Pending, SegmentHead, read_batch_head,
+        BATCH_HEAD, BatchHead, PAGE, ParsedHead, Pending, SegmentHead, read_batch_head,
         read_entries, read_segment_head, segment_head, write_batch,
     },
 };
@@ -83,7 +83,7 @@ fn every_journal_entry_has_its_released_bytes() {
 fn segment_header_has_its_released_bytes() {
     const RELEASED: &str = "\
         6f7272657279206a6f75726e616c0a0004000000001000000807060504030201090000003a8c5383";
-    let head = SegmentHead { version: format::VERSION, folder: BATCH.folder, segment: 9 };
+    let head = SegmentHead { version: 4, folder: BATCH.folder, segment: 9 };
     assert_eq!(hex(&segment_head(head)), hex(&page(RELEASED)));
     assert_eq!(read_segment_head(&page(RELEASED)), ParsedHead::Segment(head));
 }

@@ -5,6 +5,7 @@
 #![allow(clippy::print_stdout, reason = "the test runner captures the output")]
 
 mod aliases;
+mod format_5;
 mod golden;
 mod gossip;
 mod journal;

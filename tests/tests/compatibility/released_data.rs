@@ -17,11 +17,16 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tests::{
     cluster::{Cluster, connect, local},
-    process::{Process, eventually, orrery},
+    process::{Process, eventually, orrery, refused},
     rings::wait_until_ready,
+    session::Session,
 };
 
-use crate::{golden::unhex, journal::entries};
+use crate::{
+    golden::unhex,
+    journal::entries,
+    upgrade::{assert_disabled, assert_enabled, journal_format, upgrade},
+};
 
 const MEMBERS: [u16; 4] = [1, 2, 3, 4];
 /// Member n listens at these ports plus n.
@@ -32,17 +37,30 @@ const LIMITS: [&str; 4] = ["--max-key", "512", "--max-value", "65536"];
 /// The value and the PEXPIRETIME of each key.
 type Contents = BTreeMap<Vec<u8>, (Option<Vec<u8>>, i64)>;
 
+/// Returns a private copy of the stored sample in this directory.
+pub fn unpack(sample: &str) -> TempDir {
+    let archive =
+        format!("{}/tests/compatibility/{sample}/data.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let copy = tempfile::tempdir().unwrap();
+    let tar = Command::new("tar").args(["-xzmf", &archive, "-C"]).arg(copy.path()).status();
+    assert!(tar.expect("tar runs").success());
+    copy
+}
+
+/// Locks the ports of a sample. They are fixed, so concurrent test runs on one machine take turns.
+pub fn lock_ports(first: u16) -> File {
+    let lock = std::env::temp_dir().join(format!("orrery-test-port-{first}.lock"));
+    let lock = File::open(&lock).or_else(|_| File::create(&lock)).unwrap();
+    lock.lock().unwrap();
+    lock
+}
+
 /// A private copy of the released data.
 struct Released(TempDir);
 
 impl Released {
     fn unpack() -> Self {
-        let archive =
-            concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compatibility/4475b2b/data.tar.gz");
-        let copy = tempfile::tempdir().unwrap();
-        let tar = Command::new("tar").args(["-xzmf", archive, "-C"]).arg(copy.path()).status();
-        assert!(tar.expect("tar runs").success());
-        Self(copy)
+        Self(unpack("4475b2b"))
     }
 
     fn path(&self, name: &str) -> String {
@@ -64,12 +82,16 @@ impl Released {
 
     /// Starts a member with the command line that it had in the release.
     fn start(&self, member: u16) -> Process {
+        self.start_with_gc_grace(member, "0")
+    }
+
+    fn start_with_gc_grace(&self, member: u16, gc_grace: &str) -> Process {
         let peer = |member| local(PEER_PORTS + member).to_string();
         let (client, name) = (local(CLIENT_PORTS + member).to_string(), format!("n{member}"));
         let (own, first, data) = (peer(member), [1, 2, 3].map(peer), self.path(&name));
         let initial = first.join(",");
         let mut args = vec!["serve", "--client", &client, "--peer", &own, "--data", &data];
-        args.extend(["--gc-grace", "0", "--evict-after", "0"]);
+        args.extend(["--gc-grace", gc_grace, "--evict-after", "0"]);
         match member {
             4 => args.extend(["--join", &first[0]]),
             _ => args.extend([&["--initial-cluster", &initial][..], &LIMITS].concat()),
@@ -104,13 +126,13 @@ fn read_all<'a>(
     Ok((contents, connection.scan()?.collect::<RedisResult<_>>()?))
 }
 
-fn succeeds(args: &[&str]) {
+pub fn succeeds(args: &[&str]) {
     let (code, out, log) = orrery(args);
     assert_eq!(code, Some(0), "{args:?}: {out}{log}");
 }
 
 /// The header and record lines of each part of a backup. Their order, and with it the checksum, differs between backups.
-fn backup_lines(backup: &str) -> BTreeSet<String> {
+pub fn backup_lines(backup: &str) -> BTreeSet<String> {
     let files = fs::read_dir(backup).unwrap().map(|file| file.unwrap().path());
     let parts = files.filter(|path| path.extension().is_some_and(|extension| extension == "jsonl"));
     let lines = parts.flat_map(|path| {
@@ -147,10 +169,7 @@ fn released_journals_are_intact_and_hold_every_kind_of_entry() {
 
 #[test]
 fn released_data_directories_serve_every_key_and_give_the_same_backup() {
-    // The ports are fixed, so concurrent test runs on one machine take turns.
-    let lock = std::env::temp_dir().join(format!("orrery-test-port-{PEER_PORTS}.lock"));
-    let lock = File::open(&lock).or_else(|_| File::create(&lock)).unwrap();
-    lock.lock().unwrap();
+    let _lock = lock_ports(PEER_PORTS);
     let released = Released::unpack();
     let mut nodes = MEMBERS.map(|member| released.start(member));
     assert_eq!(nodes.each_mut().map(wait_until_ready), ["n1", "n2", "n3", "n4"]);
@@ -162,6 +181,45 @@ fn released_data_directories_serve_every_key_and_give_the_same_backup() {
     let (old, new) = (backup_lines(&released.path("backup")), backup_lines(&backup));
     assert!(old.len() > 64, "64 headers and the records");
     assert_eq!(old.symmetric_difference(&new).collect::<Vec<_>>(), [""; 0]);
+}
+
+#[test]
+fn upgrade_is_refused_while_gc_grace_rules_out_conditional_writes() {
+    let _lock = lock_ports(PEER_PORTS);
+    let released = Released::unpack();
+    let mut nodes = MEMBERS.map(|member| released.start_with_gc_grace(member, "30s"));
+    nodes.iter_mut().for_each(|node| drop(wait_until_ready(node)));
+    nodes[0].logs("conditional writes are unavailable");
+    let address = local(CLIENT_PORTS + 1).to_string();
+    let names_the_cause = || refused(&["upgrade", "--connect", &address]).contains("--gc-grace");
+    eventually("a refusal that names the setting", || names_the_cause().then_some(()));
+    assert_eq!(journal_format(Path::new(&released.path("n1"))), 4);
+}
+
+#[test]
+fn released_cluster_gets_conditional_writes_and_new_formats_only_by_upgrade() {
+    let _lock = lock_ports(PEER_PORTS);
+    let released = Released::unpack();
+    let mut nodes = MEMBERS.map(|member| released.start(member));
+    nodes.iter_mut().for_each(|node| drop(wait_until_ready(node)));
+    let address = local(CLIENT_PORTS + 1);
+    let formats = || MEMBERS.map(|n| journal_format(Path::new(&released.path(&format!("n{n}")))));
+    let mut session = Session::open(address).unwrap();
+    assert_disabled(&mut session);
+    assert_eq!(formats(), [4; 4]);
+    upgrade(address);
+    for member in MEMBERS {
+        let mut session = Session::open(local(CLIENT_PORTS + member)).unwrap();
+        assert_enabled(&mut session, member);
+    }
+    // A successor of a record that the release wrote.
+    session.expect(&[("SET text:0 other NX GET", "written after its tombstone was purged")]);
+    session.expect(&[("APPEND expires:0 !", "8"), ("PEXPIRETIME expires:0", "4102444800000")]);
+    nodes.iter_mut().for_each(Process::kill);
+    assert_eq!(formats(), [5; 4]);
+    let mut nodes = MEMBERS.map(|member| released.start(member));
+    nodes.iter_mut().for_each(|node| drop(wait_until_ready(node)));
+    Session::open(address).unwrap().wait_for("GETEX expires:0", "in 2100!");
 }
 
 #[test]

@@ -1,17 +1,22 @@
-//! A rolling upgrade from the previous release, and a rollback, while clients write.
+//! A rolling upgrade from the previous release, a rollback, and then `orrery upgrade`, while clients write.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{collections::BTreeMap, net::SocketAddr, path::Path};
 
+use kv::journal::{directory::Directory, scan::scan};
 use redis::{Commands as _, RedisResult};
 use rustix::process::Signal;
 use tests::{
     cluster::Cluster,
-    process::{binary, eventually},
+    process::{Process, binary, eventually, orrery, refused},
     rings::{ask, fill, wait_for_members, wait_until_ready},
     rolling::{Progress, with_writers},
+    session::Session,
 };
 
-use crate::release::{self, COMMIT};
+use crate::{
+    release::{self, COMMIT},
+    released_data::backup_lines,
+};
 
 const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
 /// Records that the release writes before the upgrade.
@@ -71,6 +76,112 @@ fn wrong_keys<'a>(
     Ok(wrong)
 }
 
+/// Returns the highest format among the segments of a member's journal.
+pub fn journal_format(data: &Path) -> u32 {
+    let journal = Directory::open_to_read(&data.join("member-0001")).unwrap();
+    let segments = scan(&journal).unwrap().segments;
+    segments.values().filter_map(|segment| segment.version).max().unwrap()
+}
+
+/// Asserts that a node refuses the conditional commands, and says how to enable them.
+pub fn assert_disabled(session: &mut Session) {
+    let refusal = |name: &str| {
+        format!(
+            "ERR unknown command '{name}': conditional writes are not enabled; upgrade every member, then run `orrery upgrade`; nothing was done"
+        )
+    };
+    session.wait_for("SET counter 0", "OK");
+    session.expect(&[
+        ("INFO cluster", "…\nconditional_writes:disabled\r…"),
+        ("INCR counter", &refusal("INCR")),
+        ("EXPIRE counter 0", &refusal("EXPIRE")),
+        ("SET counter 1 XX", "ERR …`orrery upgrade`…"),
+        (r#"EVAL "return redis.call('INCR', KEYS[1])" 1 counter"#, &refusal("EVAL")),
+    ]);
+    session.pipeline("MULTI\nINCR counter\nEXEC");
+    session.wait_for("GET counter", "0");
+}
+
+/// Asserts that a node runs conditional commands, which bring the counter to `count`.
+pub fn assert_enabled(session: &mut Session, count: u16) {
+    session.wait_for("INFO cluster", "…\nconditional_writes:enabled\r…");
+    // These commands are safe to repeat after a timeout.
+    session.wait_for(&format!("SET counter {count} IFEQ {} GET", count - 1), &count.to_string());
+    session.wait_for("INCRBY counter 0", &count.to_string());
+    session.wait_for(r#"EVAL "return redis.call('GET', KEYS[1])" 1 counter"#, &count.to_string());
+}
+
+/// Runs `orrery upgrade` until it succeeds. It fails while a link to a restarted member is still missing.
+pub fn upgrade(node: SocketAddr) {
+    let run = || orrery(&["upgrade", "--connect", &node.to_string()]).0;
+    eventually("`orrery upgrade` succeeds", || (run() == Some(0)).then_some(()));
+    assert_eq!(run(), Some(0), "a second upgrade has nothing to do");
+}
+
+/// Asserts that `orrery upgrade` fails because of n2.
+fn assert_n2_blocks_upgrade(cluster: &Cluster) {
+    eventually("a refusal that names n2", || {
+        let error = refused(&["upgrade", "--connect", &cluster.address(0).to_string()]);
+        error.contains("n2").then(|| println!("{}", error.trim_end()))
+    });
+    assert_disabled(&mut cluster.session(0));
+}
+
+/// Runs the release to completion, and returns its exit code and its log.
+fn run_release(old: &Path, args: &[&str]) -> (Option<i32>, String) {
+    let args: Vec<String> = args.iter().map(ToString::to_string).collect();
+    let mut process = Process::start_program(COMMIT, old, &args);
+    (process.wait().code(), process.log())
+}
+
+/// Takes a backup with the current build, checks its format, and has the release restore it into a node of its own.
+fn restore_with_release(cluster: &Cluster, old: &Path, format: u32) -> (Option<i32>, String) {
+    let directory = tempfile::tempdir().unwrap();
+    let backup = directory.path().join("backup").display().to_string();
+    ask(cluster, 0, &["backup", &backup]);
+    let header = format!(r#"{{"orrery_backup":{format},"#);
+    assert_eq!(backup_lines(&backup).iter().filter(|line| line.contains(&header)).count(), 64);
+    let target = Cluster::start_program(old, 1, &[]);
+    run_release(old, &["restore", &backup, "--connect", &target.address(0).to_string()])
+}
+
+/// Enables conditional writes in a cluster in which only n2 runs the release.
+fn enable_conditional_writes(cluster: &mut Cluster, old: &Path, progress: &Progress) {
+    assert_n2_blocks_upgrade(cluster);
+    cluster.nodes[1].kill();
+    assert_n2_blocks_upgrade(cluster);
+    cluster.use_program(binary());
+    cluster.nodes[1] = cluster.process(1);
+    wait_until_ready(&mut cluster.nodes[1]);
+    (0..3).for_each(|node| assert_disabled(&mut cluster.session(node)));
+    let (code, log) = restore_with_release(cluster, old, 3);
+    assert_eq!(code, Some(0), "{log}");
+    upgrade(cluster.address(0));
+    (0..3).for_each(|node| assert_enabled(&mut cluster.session(node), node + 1));
+    progress.wait_for(WRITES_PER_STEP);
+}
+
+/// Asserts that the release can use neither the files of an upgraded cluster nor the cluster itself.
+fn assert_release_is_shut_out(cluster: &mut Cluster, old: &Path) {
+    let assert_refusal = |what: &str, (code, log): (Option<i32>, String), reason: &str| {
+        assert!(code == Some(1) && log.contains(reason), "{what}: {code:?}: {log}");
+        println!("{COMMIT} {what}: {}", log.lines().last().unwrap());
+    };
+    assert_refusal("restore", restore_with_release(cluster, old, 4), "version 4 of");
+    cluster.use_program(old);
+    let mut joiner = cluster.joiner(3, 0);
+    assert_refusal("join", (joiner.wait().code(), joiner.log()), "protocol");
+    cluster.nodes[2].kill();
+    assert_eq!(journal_format(&cluster.data(2)), 5);
+    let mut rolled_back = cluster.process(2);
+    assert_refusal("rollback", (rolled_back.wait().code(), rolled_back.log()), "version 5");
+    // The refusal has left the journal intact.
+    cluster.use_program(binary());
+    cluster.nodes[2] = cluster.process(2);
+    assert_eq!(wait_until_ready(&mut cluster.nodes[2]), "n3");
+    assert_enabled(&mut cluster.session(2), 4);
+}
+
 #[test]
 #[ignore = "builds the previous release; run by `cargo verify --long`"]
 fn rolling_upgrade_and_rollback_lose_no_acknowledged_write() {
@@ -87,7 +198,9 @@ fn rolling_upgrade_and_rollback_lose_no_acknowledged_write() {
             write_through_each_node(&cluster, step, &mut expected);
             println!("{} runs {}", MEMBERS[usize::from(*node)], program.display());
         }
+        enable_conditional_writes(&mut cluster, old, progress);
     });
+    assert_release_is_shut_out(&mut cluster, old);
     expected.extend(written.last.into_iter().map(|(key, value)| (key, Some(value))));
     // Each member is a replica of every key, and answers a read at ONE from its own store. This comes first, because QUORUM
     // reads would repair what replication missed.

@@ -50,7 +50,6 @@ fn document() -> String {
         entry.subcommands.iter().for_each(|entry| text += &line(entry));
     }
     text += "\n## Unsupported commands\n\nThese have no effect, and the error gives the reason.\n\n| Redis commands | Reason |\n| --- | --- |\n";
-    text += "| the options NX, XX, GET and KEEPTTL of SET | read-modify-write options are not supported |\n";
     for refused in UNSUPPORTED {
         writeln!(text, "| {} | {} |", refused.names.join(" "), refused.why).unwrap();
     }

@@ -36,7 +36,7 @@ const LAYERS: [(&str, &str, &str); 7] = [
     (
         "kv/src",
         "core",
-        "canonical time < types < node_map record < ring < message quorum store < env < clock detector session topology < shard",
+        "canonical time < types < node_map record < ring < message quorum store < env < clock detector session topology < shard < conditional",
     ),
     (
         "kv/src",

@@ -21,15 +21,11 @@ struct FrameworkResult {
     steps: BTreeMap<String, String>,
 }
 
-/// Extracts the rejected command or option from an error.
+/// Extracts the rejected command from an error. Returns any other error unchanged.
 fn rejected_command(error: &str) -> String {
-    let quoted = |before: &str| error.split_once(before)?.1.split('\'').next();
-    match (quoted("unknown command '"), quoted("does not support option '")) {
-        (Some(command), _) => command.to_uppercase(),
-        (_, Some(option)) => format!("SET {option}"),
-        (None, None) if error.contains("transactions are not supported") => "MULTI".into(),
-        (None, None) => error.to_string(),
-    }
+    let command =
+        error.split_once("unknown command '").and_then(|(_, rest)| rest.split('\'').next());
+    command.map_or_else(|| error.to_string(), str::to_uppercase)
 }
 
 #[test]

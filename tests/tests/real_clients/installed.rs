@@ -35,14 +35,16 @@ const ALL: [(&str, &str, &[u8]); 11] = [
     ("rust", "rustis", &[3]),
 ];
 
+/// Installs the packages of `requirements.txt` in the virtual environment `python`.
+pub const PIP_INSTALL: &str =
+    "python3 -m venv python && python/bin/pip install --quiet -r requirements.txt";
+/// Installs the packages of `package.json`.
+pub const NPM_INSTALL: &str = "npm install --no-audit --no-fund --ignore-scripts --silent";
+
 /// For each runtime: the files that specify its clients, and the command that installs them.
 const INSTALLERS: [(&str, &[&str], &str); 3] = [
-    (
-        "python",
-        &["requirements.txt"],
-        "python3 -m venv python && python/bin/pip install --quiet -r requirements.txt",
-    ),
-    ("node", &["package.json"], "npm install --no-audit --no-fund --ignore-scripts --silent"),
+    ("python", &["requirements.txt"], PIP_INSTALL),
+    ("node", &["package.json"], NPM_INSTALL),
     (
         "rust",
         &["rust.toml", "clients.rs"],

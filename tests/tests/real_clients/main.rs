@@ -3,8 +3,11 @@
 //!
 //! The clients are installed under `target/`. If that fails, the tests report them as skipped.
 
+mod benchmark;
 mod frameworks;
 mod installed;
+mod libraries;
+mod lint;
 mod page;
 mod resends;
 mod secure;

@@ -265,28 +265,3 @@ fn manual_lists_the_rules_that_cluster_clients_are_tested_with() {
     });
     page::compare("rules", "| client | extra rules in cluster mode |", &rows);
 }
-
-/// Installs a linter from the list of packages `list`, and asserts that the shell command `check` passes.
-fn lint(linter: &str, list: &str, install: &str, check: &str) {
-    if let Err(error) = installed::install(&SCRIPTS, linter, &[list], install) {
-        return installed::skip(&format!("{linter} cannot be installed here: {error}"));
-    }
-    let output = Command::new("sh").args(["-c", check]).current_dir(&*SCRIPTS).output();
-    let output = output.expect("a shell");
-    let report = [output.stdout, output.stderr].concat();
-    assert!(output.status.success(), "{check} failed:\n{}", String::from_utf8_lossy(&report));
-}
-
-#[test]
-fn python_script_passes_ruff() {
-    let install = "python3 -m venv python && python/bin/pip install --quiet -r requirements.txt";
-    let check = "python/bin/ruff check *.py && python/bin/ruff format --diff *.py";
-    lint("ruff", "requirements.txt", install, check);
-}
-
-#[test]
-fn javascript_passes_eslint() {
-    let install = "npm install --no-audit --no-fund --ignore-scripts";
-    let check = "node node_modules/eslint/bin/eslint.js --max-warnings=0 *.js";
-    lint("eslint", "package.json", install, check);
-}

@@ -1,8 +1,22 @@
-//! Redis conformance: compares a node's replies with those of Redis. `cases.txt` records both. A case that starts with
-//! `raw:` is sent as raw bytes; for one that starts with `whole:`, the full set of returned keys is compared.
+//! Redis conformance: compares a node's replies with those of Redis. The tables in this directory record both. A line has
+//! a command and the reply of Redis, and then the node's reply and the reason for it if that differs.
 //!
-//! If redis-server is installed, its recorded replies are checked too. To regenerate the table, run `RENEW_ANSWERS=1
+//! | Prefix of a case | Meaning |
+//! | --- | --- |
+//! | `raw:` | It is sent as raw bytes |
+//! | `whole:` | The full set of returned keys is compared |
+//! | `other:` | It is sent on a second connection |
+//! | `rounded:` | The reply is a time to live, which is rounded up to 100 s |
+//! | `resp2:`, `resp3:` | It runs only in that protocol. Other cases record RESP2, and only their nulls differ in RESP3 |
+//!
+//! One difference is not in the tables: Redis ends the error of a script with its hash and a line number.
+//!
+//! If redis-server is installed, its recorded replies are checked too. To regenerate the tables, run `RENEW_ANSWERS=1
 //! cargo test -p tests --test redis_conformance`.
+
+#![allow(clippy::print_stdout, reason = "the test runner captures the output")]
+
+mod ifeq;
 
 use std::{
     collections::BTreeSet,
@@ -10,13 +24,12 @@ use std::{
     fs,
     io::{self, BufRead, BufReader, Write as _},
     net::{Shutdown, SocketAddr, TcpStream},
-    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
 };
 
 use kv::resp::codec::{inline, reply_parser::RespValue};
 use tests::{
-    cluster::{Cluster, consecutive_ports, local, stream},
+    cluster::{Cluster, PATIENT, consecutive_ports, local, stream},
     process::eventually,
 };
 
@@ -26,7 +39,42 @@ const VERSION: &str = "v=7.0.15";
 /// The minimum percentage of replies that must equal those of Redis.
 const MIN_EQUAL_PERCENT: usize = 95;
 
-/// A line of the table.
+/// The conditions under which a table runs.
+#[derive(Clone, Copy, Debug)]
+struct Setup {
+    /// The version of RESP.
+    protocol: u8,
+    nodes: u16,
+}
+
+/// A sole owner runs conditional commands without consensus, so they are compared on three nodes too.
+const SETUPS: [Setup; 4] = [
+    Setup { protocol: 2, nodes: 1 },
+    Setup { protocol: 3, nodes: 1 },
+    Setup { protocol: 2, nodes: 3 },
+    Setup { protocol: 3, nodes: 3 },
+];
+
+impl Setup {
+    /// Converts a recorded reply to this protocol.
+    fn convert(self, reply: &str) -> String {
+        match self.protocol {
+            2 => reply.to_string(),
+            _ => reply.replace(r"$-1\r\n", r"_\r\n").replace(r"*-1\r\n", r"_\r\n"),
+        }
+    }
+
+    fn runs(self, case: &Case) -> bool {
+        case.protocol().is_none_or(|protocol| protocol == self.protocol)
+    }
+
+    /// Returns whether the table holds the case's replies from this setup.
+    fn records(self, case: &Case) -> bool {
+        self.nodes == 1 && case.protocol().unwrap_or(2) == self.protocol
+    }
+}
+
+/// A line of a table.
 struct Case {
     /// The command.
     sent: String,
@@ -52,6 +100,11 @@ impl Case {
         line
     }
 
+    /// Returns the only protocol in which the case runs, if it names one.
+    fn protocol(&self) -> Option<u8> {
+        self.sent.strip_prefix("resp")?.split_once(':')?.0.parse().ok()
+    }
+
     /// Returns the reply expected from a node.
     fn ours(&self) -> &str {
         self.difference.as_ref().map_or(&self.answer, |(ours, _)| ours)
@@ -66,12 +119,13 @@ struct Redis {
 
 impl Redis {
     /// Returns `None` if that release is not installed.
-    fn start() -> Option<Self> {
+    fn start(users: Option<&str>) -> Option<Self> {
         let version = Command::new("redis-server").arg("--version").output().ok()?;
         let is_known = String::from_utf8_lossy(&version.stdout).contains(VERSION);
         let port = is_known.then(|| consecutive_ports(1))?;
         let mut command = Command::new("redis-server");
         command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", ""]);
+        command.args(users.into_iter().flat_map(|users| ["--aclfile", users]));
         let process = command.stdout(Stdio::null()).spawn().ok()?;
         eventually("redis-server", || TcpStream::connect(local(port)).ok());
         Some(Self { process, address: local(port) })
@@ -146,30 +200,62 @@ fn all_keys(connection: &TcpStream, command: &str) -> Vec<u8> {
     }
 }
 
-/// Returns a server's replies to all cases. Commands share a connection until the server closes it; each `raw:` case
-/// gets its own.
-fn replies(address: SocketAddr, cases: &[Case]) -> Vec<String> {
-    let mut connection = stream(address);
-    let answer = |case: &Case| {
-        let mut bytes = Vec::new();
-        if let Some(raw) = case.sent.strip_prefix("raw:") {
-            let own = stream(address);
-            (&own).write_all(&unescaped(raw)).expect("the server accepts input");
-            own.shutdown(Shutdown::Write).expect("the connection is open");
-            // Closing a socket with unread input resets the connection.
-            let _ = io::copy(&mut &own, &mut bytes);
-        } else {
-            bytes = match case.sent.strip_prefix("whole:") {
-                Some(sent) => all_keys(&connection, sent),
-                None => send_command(&connection, &case.sent),
-            };
-            if bytes.starts_with(b"-ERR Protocol error") || case.sent.starts_with("QUIT") {
-                connection = stream(address);
-            }
+/// Rounds a positive integer reply up to a multiple of 100.
+fn rounded(reply: Vec<u8>) -> Vec<u8> {
+    match RespValue::read(&reply) {
+        Ok(Some((RespValue::Number(number @ 1..), _))) => {
+            format!(":{}\r\n", number.unsigned_abs().next_multiple_of(100)).into_bytes()
         }
-        bytes.escape_ascii().to_string()
+        _ => reply,
+    }
+}
+
+/// Removes the hash and the line that Redis appends to the error of a script. Orrery's errors end without them.
+fn without_script_location(reply: String) -> String {
+    match reply.rsplit_once(" script: ") {
+        Some((error, location)) if location.contains(", on @user_script:") => {
+            format!(r"{error}\r\n")
+        }
+        _ => reply,
+    }
+}
+
+/// Sends bytes on a connection of their own, and returns all that the server sends back.
+fn send_raw(address: SocketAddr, raw: &str) -> Vec<u8> {
+    let (own, mut bytes) = (stream(address), Vec::new());
+    (&own).write_all(&unescaped(raw)).expect("the server accepts input");
+    own.shutdown(Shutdown::Write).expect("the connection is open");
+    // Closing a socket with unread input resets the connection.
+    let _ = io::copy(&mut &own, &mut bytes);
+    bytes
+}
+
+/// Returns a server's replies to the cases that a setup runs. Commands share a connection until the server closes it.
+fn replies(address: SocketAddr, setup: Setup, cases: &[Case]) -> Vec<String> {
+    let open = || {
+        let connection = stream(address);
+        if setup.protocol == 3 {
+            assert!(send_command(&connection, "HELLO 3").starts_with(b"%"));
+        }
+        connection
     };
-    cases.iter().map(answer).collect()
+    let (mut connection, other) = (open(), open());
+    let answer = |case: &Case| {
+        let bytes = match case.sent.split_once(':') {
+            Some(("raw", raw)) => return send_raw(address, raw),
+            Some(("whole", sent)) => all_keys(&connection, sent),
+            Some(("other", sent)) => send_command(&other, sent),
+            Some(("rounded", sent)) => rounded(send_command(&connection, sent)),
+            Some(("resp2" | "resp3", sent)) => send_command(&connection, sent),
+            _ => send_command(&connection, &case.sent),
+        };
+        if bytes.starts_with(b"-ERR Protocol error") || case.sent.starts_with("QUIT") {
+            connection = open();
+        }
+        bytes
+    };
+    let replies = cases.iter().filter(|case| setup.runs(case)).map(answer);
+    replies.map(|bytes| bytes.escape_ascii().to_string()).collect()
 }
 
 /// Expands the escapes `\r` and `\n`.
@@ -182,45 +268,90 @@ fn is_case(line: &&str) -> bool {
     !line.is_empty() && !line.starts_with('#')
 }
 
-fn table() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/redis_conformance/cases.txt")
+fn path(name: &str) -> String {
+    format!("{}/tests/redis_conformance/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
-#[test]
-fn replies_match_redis_except_for_documented_differences() {
-    let text = fs::read_to_string(table()).expect("the table");
-    let mut cases: Vec<Case> = text.lines().filter(is_case).map(Case::read).collect();
-    let cluster = Cluster::start(1, &["--max-value", "1048576", "--max-key", "512"]);
-    let ours = replies(cluster.address(0), &cases);
-    let renews = std::env::var_os("RENEW_ANSWERS").is_some();
-    if let Some(redis) = Redis::start() {
-        let replies = replies(redis.address, &cases);
-        for (case, answer) in cases.iter_mut().zip(replies) {
-            assert!(renews || case.answer == answer, "Redis replies {answer} to {}", case.sent);
-            case.answer = answer;
+/// Runs the cases on both servers, and describes each reply that is not the recorded one. With `renews`, it first records
+/// the replies that this setup provides.
+fn mismatches(cases: &mut [Case], setup: Setup, users: Option<&str>, renews: bool) -> Vec<String> {
+    let mut args = [&PATIENT[..], &["--max-value", "1048576", "--max-key", "512"]].concat();
+    args.extend(users.into_iter().flat_map(|users| ["--acl-file", users]));
+    let cluster = Cluster::start(setup.nodes, &args);
+    let ours = replies(cluster.address(0), setup, cases);
+    let theirs = Redis::start(users).map(|redis| replies(redis.address, setup, cases));
+    if theirs.is_none() {
+        tests::skip(&format!("check of the recorded replies: no redis-server {VERSION}"));
+    }
+    let (mut theirs, mut mismatches) = (theirs.into_iter().flatten(), Vec::new());
+    for (case, ours) in cases.iter_mut().filter(|case| setup.runs(case)).zip(ours) {
+        let theirs =
+            theirs.next().map_or_else(|| setup.convert(&case.answer), without_script_location);
+        if renews && setup.records(case) {
+            let reason = case.difference.take().map(|(_, reason)| reason).unwrap_or_default();
+            case.difference = (theirs != ours).then(|| (ours.clone(), reason));
+            case.answer.clone_from(&theirs);
+        }
+        for (server, found, recorded) in
+            [("Redis", theirs, case.answer.as_str()), ("Orrery", ours, case.ours())]
+        {
+            if found != setup.convert(recorded) {
+                let sent = &case.sent;
+                mismatches
+                    .push(format!("{setup:?} {sent}: {server} replies {found}, not {recorded}"));
+            }
         }
     }
+    mismatches
+}
+
+/// Checks a table in each setup. At least `min_equal_percent` of its replies must equal those of Redis.
+fn compare(table: &str, setups: &[Setup], users: Option<&str>, min_equal_percent: usize) {
+    let text = fs::read_to_string(path(table)).expect("the table");
+    let mut cases: Vec<Case> = text.lines().filter(is_case).map(Case::read).collect();
+    let renews = std::env::var_os("RENEW_ANSWERS").is_some();
+    let run = |setup: &Setup| mismatches(&mut cases, *setup, users, renews);
+    let mut faults: Vec<String> = setups.iter().flat_map(run).collect();
     if renews {
-        for (case, ours) in cases.iter_mut().zip(&ours) {
-            let reason = case.difference.take().map(|(_, reason)| reason).unwrap_or_default();
-            case.difference = (case.answer != *ours).then(|| (ours.clone(), reason));
-        }
         let mut lines = cases.iter().map(Case::line);
         let new = text.lines().map(|line| match is_case(&line) {
             true => lines.next().expect("a case") + "\n",
             false => format!("{line}\n"),
         });
-        return fs::write(table(), new.collect::<String>()).expect("a file");
+        fs::write(path(table), new.collect::<String>()).expect("a file");
     }
-    for (case, ours) in cases.iter().zip(&ours) {
-        assert_eq!(case.ours(), ours, "reply to {}", case.sent);
-        let has_reason = case.difference.as_ref().is_none_or(|(_, reason)| !reason.is_empty());
-        assert!(has_reason, "{}: the table gives no reason for differing from Redis", case.sent);
-    }
+    let lacks_reason =
+        |case: &&Case| case.difference.as_ref().is_some_and(|(_, why)| why.is_empty());
+    let unexplained = cases.iter().filter(lacks_reason);
+    faults.extend(unexplained.map(|case| format!("no reason for differing: {}", case.line())));
+    assert!(faults.is_empty(), "{table}:\n{}", faults.join("\n"));
     let equal = cases.iter().filter(|case| case.difference.is_none()).count();
-    assert!(
-        100 * equal >= MIN_EQUAL_PERCENT * cases.len(),
-        "only {equal} of {} are equal",
-        cases.len()
-    );
+    println!("{table}: {equal} of {} replies equal those of Redis", cases.len());
+    assert!(100 * equal >= min_equal_percent * cases.len(), "too few replies are equal");
+}
+
+#[test]
+fn replies_match_redis_except_for_documented_differences() {
+    compare("cases.txt", &SETUPS[..1], None, MIN_EQUAL_PERCENT);
+}
+
+#[test]
+fn conditional_commands_reply_as_in_redis() {
+    compare("strings.txt", &SETUPS, None, MIN_EQUAL_PERCENT);
+}
+
+#[test]
+fn transactions_on_one_key_reply_as_in_redis() {
+    compare("transactions.txt", &SETUPS, None, MIN_EQUAL_PERCENT);
+}
+
+#[test]
+fn scripts_on_one_key_reply_as_in_redis() {
+    // A section of this table lists what scripts cannot do here.
+    compare("scripts.txt", &SETUPS, None, 85);
+}
+
+#[test]
+fn conditional_commands_need_the_same_permissions_as_in_redis() {
+    compare("permissions.txt", &SETUPS, Some(&path("users.acl")), MIN_EQUAL_PERCENT);
 }

@@ -1,8 +1,10 @@
-//! Safeguards of real processes: duplicate fencing, health checks and the memory limit.
+//! Safeguards of real processes: duplicate fencing, health checks, and the limits of memory, scripts and transactions.
 
 mod duplicates;
 mod health;
 mod max_memory;
+mod scripts;
+mod transactions;
 
 use redis::Connection;
 

@@ -1,7 +1,10 @@
 //! `--max-memory`.
 
 use redis::Connection;
-use tests::{cluster::Cluster, process::orrery};
+use tests::{
+    cluster::{Cluster, PATIENT},
+    process::orrery,
+};
 
 use crate::{await_info, await_reply, field, reply};
 
@@ -48,18 +51,51 @@ fn full_node_rejects_writes_and_serves_reads_deletes_and_restarts() {
 }
 
 #[test]
-fn deletes_of_absent_keys_stop_an_eighth_above_the_limit() {
+fn full_node_rejects_only_conditional_commands_that_can_grow_a_value() {
+    for nodes in [1, 3] {
+        let cluster = Cluster::start(nodes, &[&LIMITED[..], &PATIENT].concat());
+        let mut session = cluster.session(0);
+        session.expect(&[("CONSISTENCY WRITE all", "OK"), ("MSET n 1 m 1 l 1", "OK")]);
+        // At ALL, the replicas hold the same records, so they fill up together.
+        let mut filler = cluster.connect(0);
+        reply(&mut filler, &["CONSISTENCY", "WRITE", "all"]);
+        fill(&mut filler, "a");
+        let growing = "INCR n,DECRBY n 1,INCRBYFLOAT n 1,APPEND n 1,SETRANGE n 0 2,GETSET n 2,SETNX new 1,SET n 2 XX";
+        growing.split(',').for_each(|command| session.expect(&[(command, "OOM …")]));
+        session.expect(&[(r#"EVAL "return redis.call('INCR', KEYS[1])" 1 n"#, "OOM …")]);
+        let block = session.pipeline("MULTI\nINCR n\nEXEC").concat();
+        assert!(block.contains("OOM command not allowed"), "{block}");
+        session.expect(&[
+            ("MGET n new", "[1, nil]"),
+            ("EXPIRE n 1000", "1"),
+            ("PERSIST n", "1"),
+            ("GETEX n EX 1000", "1"),
+            ("GETDEL n", "1"),
+            (r#"EVAL "return redis.call('GET', KEYS[1])" 1 m"#, "1"),
+            (r#"EVAL "return redis.call('DEL', KEYS[1])" 1 m"#, "1"),
+        ]);
+        assert_eq!(session.pipeline("MULTI\nDEL l\nEXEC"), ["OK", "QUEUED", "[1]"]);
+        session.expect(&[("DEL {a}0 {a}1 {a}2", "3")]);
+        session.wait_for("INCR n", "1");
+    }
+}
+
+#[test]
+fn unlinks_of_absent_keys_stop_an_eighth_above_the_limit() {
     let cluster = Cluster::start(1, &LIMITED);
     let mut connection = cluster.connect(0);
     fill(&mut connection, "a");
     let is_rejected = |round: &usize| {
         let keys: Vec<String> = (0..100).map(|key| format!("absent {round} {key}")).collect();
-        let words: Vec<&str> = ["DEL"].into_iter().chain(keys.iter().map(String::as_str)).collect();
+        let words: Vec<&str> =
+            ["UNLINK"].into_iter().chain(keys.iter().map(String::as_str)).collect();
         reply(&mut connection, &words).starts_with("OOM")
     };
     (0..1_000).find(is_rejected).expect("no delete was rejected");
     assert!((LIMIT + LIMIT / 8..LIMIT + LIMIT / 4).contains(&dataset(&mut connection)));
-    assert_eq!(reply(&mut connection, &["DEL", "{a}0", "absent"]), "1");
+    assert_eq!(reply(&mut connection, &["UNLINK", "{a}0", "absent"]), "1");
+    // DEL writes nothing for an absent key, so it needs no room.
+    assert_eq!(reply(&mut connection, &["DEL", "{a}1", "missing"]), "1");
 }
 
 #[test]

@@ -140,10 +140,13 @@ fn reload_reaches_open_connections_unless_the_file_is_invalid() {
         assert_has(&admin.ask("INFO security"), &["reload_error:", cause]);
         assert_eq!(app.ask("SET app:key v"), "OK");
     }
+    assert_eq!([app.ask("MULTI"), app.ask("SET app:key queued")], ["OK", "QUEUED"]);
     let changed = USERS.replace("~app:*", "~new:*").replace("reader on", "reader off");
     files.write("users.acl", &format!("\u{feff}\r\n{}", changed.replace('\n', "\r\n\r\n")));
     node.nodes[0].signal(Signal::HUP);
     node.nodes[0].logs("reloaded");
+    assert_has(&app.ask("EXEC"), &["EXECABORT"]);
+    assert_eq!(admin.ask("GET app:key"), "v");
     assert_eq!(app.ask("GET app:key"), NO_KEY);
     assert!(reader.try_ask("GET app:key").is_err());
     assert_eq!(admin.ask("CLIENT KILL USER app"), "1");

@@ -17,6 +17,7 @@ use kv::{
 use redis::{Commands as _, Connection};
 use tests::{
     cluster::{Cluster, read_all, stream},
+    mock_peer,
     process::{eventually, raise_file_limit},
 };
 
@@ -160,23 +161,24 @@ fn handshake_with_old_protocol_or_wrong_identity_is_rejected() {
     };
     let mut older = hello(ours, 2, 1);
     older.protocol -= 1;
+    let mut too_old = Vec::new();
+    wire::encode(&older, &mut too_old);
+    let current = |greeting: Greeting| mock_peer::greeting(greeting.purpose);
     let mut elsewhere = hello(ours, 2, 1);
     if let Purpose::Link(hello) = &mut elsewhere.purpose {
         hello.address = "elsewhere:1".into();
     }
     for (greeting, refusal) in [
-        (older, Refusal::Protocol(PROTOCOL)),
-        (hello(theirs, 2, 1), Refusal::Cluster(ours)),
-        (hello(ours, 9, 2), Refusal::Identity),
-        (hello(ours, 1, 1), Refusal::Identity),
-        (elsewhere, Refusal::Identity),
-        (hello(ours, 2, 1), Refusal::Restarted),
+        (too_old, Refusal::Protocol(PROTOCOL)),
+        (current(hello(theirs, 2, 1)), Refusal::Cluster(ours)),
+        (current(hello(ours, 9, 2)), Refusal::Identity),
+        (current(hello(ours, 1, 1)), Refusal::Identity),
+        (current(elsewhere), Refusal::Identity),
+        (current(hello(ours, 2, 1)), Refusal::Restarted),
         // When several fields are wrong, `Restarted` takes priority, because the peer must act on it.
-        (hello(ours, 2, 2), Refusal::Restarted),
+        (current(hello(ours, 2, 2)), Refusal::Restarted),
     ] {
-        let mut bytes = Vec::new();
-        wire::encode(&greeting, &mut bytes);
-        let response = reply_to(stream(cluster.peer_address(0)), &bytes);
+        let response = reply_to(stream(cluster.peer_address(0)), &greeting);
         let logged = format!("refused: {refusal}");
         assert_eq!(welcome(&response), Welcome::Refused(refusal), "{greeting:?}");
         cluster.nodes[0].logs(&logged);

@@ -108,31 +108,21 @@ fn inline_commands_parse_quotes_as_redis_does() {
 /// If MULTI alone were rejected, the commands after it would run while the Python, Node.js and Rust clients report that
 /// nothing was applied.
 #[test]
-fn commands_inside_multi_are_rejected_and_not_applied() {
+fn aborted_and_discarded_transactions_apply_nothing() {
     let cluster = Cluster::start(1, &[]);
     let mut connection = cluster.connect(0);
     let mut pipeline = redis::pipe();
     let error = pipeline.atomic().set("a", "1").set("b", "2").query::<()>(&mut connection);
     let error = error.unwrap_err().to_string();
-    assert!(error.contains("transactions are not supported"), "{error}");
+    assert!(error.contains("atomic on one key only"), "{error}");
     assert_eq!(connection.exists::<_, usize>(&["a", "b"]).unwrap(), 0, "a write was applied");
 
-    let refused = "-ERR transactions are not supported: every command is rejected until \
-                   EXEC or DISCARD; send it without MULTI\r\n";
+    let queued = "+QUEUED\r\n";
     let aborted = "-EXECABORT Transaction discarded because of previous errors.\r\n";
-    let watched = "-ERR transactions are not supported: WATCH has no effect\r\n";
     for (sent, expected) in [
         (
-            "MULTI|SET a 1|MSET a 1 b 2|DEL a|EXEC",
-            &["+OK\r\n", refused, refused, refused, aborted][..],
-        ),
-        (
-            "MULTI|RING EVICT n1|PING|EXEC|PING",
-            &["+OK\r\n", refused, refused, aborted, "+PONG\r\n"],
-        ),
-        (
             "MULTI|SET a 1|DISCARD|EXEC",
-            &["+OK\r\n", refused, "+OK\r\n", "-ERR EXEC without MULTI\r\n"],
+            &["+OK\r\n", queued, "+OK\r\n", "-ERR EXEC without MULTI\r\n"][..],
         ),
         ("MULTI|EXEC", &["+OK\r\n", "*0\r\n"]),
         ("MULTI|MULTI|EXEC", &["+OK\r\n", "-ERR MULTI calls can not be nested\r\n", "*0\r\n"]),
@@ -141,9 +131,9 @@ fn commands_inside_multi_are_rejected_and_not_applied() {
             &["+OK\r\n", "-ERR WATCH inside MULTI is not allowed\r\n", "*0\r\n"],
         ),
         ("EXEC|DISCARD", &["-ERR EXEC without MULTI\r\n", "-ERR DISCARD without MULTI\r\n"]),
-        ("WATCH a|UNWATCH", &[watched, "+OK\r\n"]),
-        ("MULTI|SET a 1|RESET|SET c 1", &["+OK\r\n", refused, "+RESET\r\n", "+OK\r\n"]),
-        ("MULTI|SET a 1|QUIT|SET a 1", &["+OK\r\n", refused, "+OK\r\n"]),
+        ("WATCH a|UNWATCH", &["+OK\r\n", "+OK\r\n"]),
+        ("MULTI|SET a 1|RESET|SET c 1", &["+OK\r\n", queued, "+RESET\r\n", "+OK\r\n"]),
+        ("MULTI|SET a 1|QUIT|SET a 1", &["+OK\r\n", queued, "+OK\r\n"]),
         (
             "MULTI|NOPE|EXEC|DEL c",
             &[
@@ -166,7 +156,8 @@ fn commands_inside_multi_are_rejected_and_not_applied() {
 
 #[test]
 fn large_commands_run_and_oversized_ones_keep_the_connection() {
-    let cluster = Cluster::start(3, &[]);
+    // DEL has hundreds of consensus rounds in flight, which take long in a debug build on a busy machine.
+    let cluster = Cluster::start(3, &["--request-timeout", "10s"]);
     let mut connection = cluster.connect(0);
     for count in [2_048, 20_000] {
         let pairs: Vec<(String, String)> =

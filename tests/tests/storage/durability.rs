@@ -430,7 +430,8 @@ fn check_verifies_a_directory_without_changing_it() {
     let before = contents();
     let (code, text, _) = orrery(&["check", &data_path]);
     assert_eq!(code, Some(1));
-    assert!(text.contains("  corrupt: segment-00000001: "), "{text}");
+    // The first ring raises the journal's format, which starts a second segment.
+    assert!(text.contains("  corrupt: segment-00000002: "), "{text}");
     assert_eq!(json()["is_whole"], false);
     assert!(before == contents());
     let empty = tempfile::tempdir().unwrap();
@@ -483,7 +484,7 @@ fn corrupt_member_rejoins_with_a_new_id_and_intact_data() {
     assert_eq!(wait_until_ready(&mut cluster.nodes[2]), "n4");
     let log = cluster.nodes[2].log();
     assert!(
-        log.contains("acknowledged data is corrupt or missing in 1 place: segment-00000001:"),
+        log.contains("acknowledged data is corrupt or missing in 1 place: segment-00000002:"),
         "{log}"
     );
     assert!(log.contains("journal is corrupt; rejoining as a new member node=n3"), "{log}");
@@ -558,7 +559,7 @@ fn truncated_journal_is_reported_and_left_unchanged() {
     let mut restarted = cluster.process(0);
     assert_eq!(restarted.wait().code(), Some(1));
     let log = restarted.log();
-    assert!(log.contains(&format!("segment-00000001 was truncated at byte {middle}")), "{log}");
+    assert!(log.contains(&format!("segment-00000002 was truncated at byte {middle}")), "{log}");
     assert!(
         log.contains("nothing was changed; restore a copy of the directory, or start with"),
         "{log}"
@@ -568,14 +569,16 @@ fn truncated_journal_is_reported_and_left_unchanged() {
 
 /// The directory must not be mistaken for that of an unfinished join, and removed.
 #[test]
-fn later_members_journal_without_its_first_segment_is_kept() {
+fn later_members_journal_without_its_first_segments_is_kept() {
     let mut cluster = Cluster::start_with_data(1, &[]);
     fill(&cluster, 0, 3_000);
     cluster.nodes[0].kill();
     let data = cluster.data(0);
     let later = data.join("member-0002");
     fs::rename(data.join("member-0001"), &later).unwrap();
-    fs::remove_file(later.join("segment-00000001")).unwrap();
+    for name in ["segment-00000001", "segment-00000002"] {
+        fs::remove_file(later.join(name)).unwrap();
+    }
     let mut restarted = cluster.process(0);
     assert_eq!(restarted.wait().code(), Some(1));
     let log = restarted.log();

@@ -1,0 +1,41 @@
+//! The handshakes of a mock peer, in the protocol version that the members of a new cluster require.
+
+use kv::wire::{self, Greeting, Purpose};
+
+/// The version that added conditional writes.
+const VERSION: u16 = 19;
+
+/// The encoded settings of a joiner that expects none.
+const NO_SETTINGS: [u8; 3] = [0; 3];
+
+/// The encoded lineage of a first start.
+const LINEAGE: [u8; 4] = [1, 0, 1, 0];
+
+/// The first byte of the reply that accepts a link.
+pub const LINKED: u8 = 4;
+
+/// Returns the frame that opens a connection.
+pub fn greeting(purpose: Purpose) -> Vec<u8> {
+    let (mut greeting, mut frame) = (Greeting::new(purpose), Vec::new());
+    greeting.protocol = VERSION;
+    match greeting.purpose {
+        Purpose::Join(_) => wire::encode(&(greeting, NO_SETTINGS), &mut frame),
+        Purpose::Link(_) | Purpose::Form(_) => wire::encode(&(greeting, LINEAGE), &mut frame),
+    }
+    frame
+}
+
+/// Returns the frame with which a healthy process accepts a link.
+pub fn linked(instance: u64) -> Vec<u8> {
+    let mut frame = Vec::new();
+    wire::encode(&(LINKED, instance, LINEAGE, [0_u8; 2]), &mut frame);
+    frame
+}
+
+/// Returns the purpose in the payload of a greeting, if it is a join request without settings.
+pub fn join_request(payload: &[u8]) -> Option<Purpose> {
+    let mut released = payload.strip_suffix(&NO_SETTINGS)?.to_vec();
+    // The version follows the magic number.
+    *released.get_mut(4)? = u8::try_from(wire::PROTOCOL).ok()?;
+    Some(wire::decode_greeting(&released).ok()?.purpose)
+}

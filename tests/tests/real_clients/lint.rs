@@ -1,0 +1,45 @@
+//! Linters for the scripts of this test. Their versions and settings are in the `lint` directory.
+
+use std::{path::PathBuf, process::Command, sync::LazyLock};
+
+use super::installed::{self, NPM_INSTALL, PIP_INSTALL};
+
+/// The directories whose scripts are linted.
+const SOURCES: [&str; 2] = ["libraries", "secure"];
+
+/// A copy of the `lint` directory, with a copy of each directory of scripts in `sources`.
+static DIRECTORY: LazyLock<PathBuf> = LazyLock::new(|| {
+    let directory = installed::directory().join("lint");
+    installed::copy_files("tests/real_clients/lint", &directory);
+    // Drop the copies of scripts that have been removed. The first run has none.
+    let _ = std::fs::remove_dir_all(directory.join("sources"));
+    for name in SOURCES {
+        let copy = directory.join("sources").join(name);
+        installed::copy_files(&format!("tests/real_clients/{name}"), &copy);
+    }
+    directory
+});
+
+/// Installs a linter from the list of packages `list`, and asserts that the shell command `check` passes.
+fn lint(linter: &str, list: &str, install: &str, check: &str) {
+    if let Err(error) = installed::install(&DIRECTORY, linter, &[list], install) {
+        return installed::skip(&format!("{linter} cannot be installed here: {error}"));
+    }
+    let output = Command::new("sh").args(["-c", check]).current_dir(&*DIRECTORY).output();
+    let output = output.expect("a shell");
+    let report = [output.stdout, output.stderr].concat();
+    assert!(output.status.success(), "{check} failed:\n{}", String::from_utf8_lossy(&report));
+}
+
+#[test]
+fn python_scripts_pass_ruff() {
+    let check =
+        "python/bin/ruff check sources/*/*.py && python/bin/ruff format --diff sources/*/*.py";
+    lint("ruff", "requirements.txt", PIP_INSTALL, check);
+}
+
+#[test]
+fn javascript_passes_eslint() {
+    let check = "node node_modules/eslint/bin/eslint.js --max-warnings=0 sources/*/*.js";
+    lint("eslint", "package.json", NPM_INSTALL, check);
+}

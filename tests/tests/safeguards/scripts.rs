@@ -1,0 +1,235 @@
+//! The limits of scripts. A script that exceeds one writes nothing, and the node keeps serving.
+
+use std::thread;
+
+use tests::{
+    cluster::{Cluster, PATIENT},
+    session::{Session, is_like},
+};
+
+const TIME: &str = "ERR script exceeded its time limit of 1 s; nothing was written";
+const MEMORY: &str = "ERR script exceeded its memory limit of 16 MiB; nothing was written";
+const ANY_ERROR: &str = "ERR …";
+
+/// Returns a command whose script writes its key, and then runs `body`.
+fn after_write(key: &str, body: &str) -> String {
+    format!(r#"EVAL "redis.call('SET', KEYS[1], 'written') {body}" 1 {key}"#)
+}
+
+/// Runs the scripts concurrently, each on a key of its own. Asserts their errors, and that they wrote nothing.
+fn assert_stopped(cluster: &Cluster, cases: &[(&str, &str)]) {
+    thread::scope(|scope| {
+        for (number, (body, error)) in cases.iter().enumerate() {
+            let (mut session, key) = (cluster.session(0), format!("k{number}"));
+            scope.spawn(move || {
+                session.expect(&[
+                    (&format!("SET {key} before"), "OK"),
+                    (&after_write(&key, body), error),
+                    (&format!("GET {key}"), "before"),
+                    (&after_write(&key, "return 1"), "1"),
+                    (&format!("GET {key}"), "written"),
+                ]);
+            });
+        }
+    });
+}
+
+fn eval(session: &mut Session, script: &str) -> String {
+    session.ask(&format!(r#"EVAL "{script}" 0"#))
+}
+
+#[test]
+fn endless_loop_is_stopped_even_if_it_catches_errors() {
+    let endless = "function() while true do end end";
+    let bodies = [
+        "while true do end".into(),
+        "while true do redis.pcall('GET', KEYS[1]) end".into(),
+        format!("while true do pcall({endless}) end"),
+        format!("pcall({endless}) return 1"),
+        format!("while true do xpcall({endless}, {endless}) end"),
+        format!("table.sort({{1, 2}}, {endless})"),
+        "local function again() return again() end again()".into(),
+        // Few instructions, each of them slow.
+        "local s = ('a'):rep(2^21) while true do s:upper() end".into(),
+    ];
+    let cases = bodies.each_ref().map(|body: &String| (body.as_str(), TIME));
+    assert_stopped(&Cluster::start(1, &PATIENT), &cases);
+}
+
+#[test]
+fn other_clients_are_served_while_a_script_loops() {
+    let cluster = Cluster::start(1, &[&PATIENT[..], &["--workers", "1"]].concat());
+    let (mut looping, mut other) = (cluster.session(0), cluster.session(0));
+    looping.send(&after_write("k", "while true do end")).unwrap();
+    let waiting = thread::spawn(move || looping.receive().unwrap());
+    let mut rounds = 0;
+    while !waiting.is_finished() {
+        rounds += 1;
+        other.expect(&[
+            ("GET k", "nil"),
+            ("INCR n", &rounds.to_string()),
+            (&after_write("other", "return 1"), "1"),
+        ]);
+    }
+    assert_eq!(waiting.join().unwrap(), TIME);
+    // A node that is blocked by the script completes a round before it and one after it.
+    assert!(rounds > 5, "only {rounds} rounds");
+}
+
+#[test]
+fn script_that_outgrows_its_memory_is_stopped() {
+    let cluster = Cluster::start(1, &PATIENT);
+    let doubling = "local s = 'a' while true do s = s .. s end";
+    for body in [
+        doubling,
+        "return #('a'):rep(2^30)",
+        "local t = {} for i = 1, 1e9 do t[i] = {unpack(t, 1, 5000)} end",
+        &format!("pcall(function() {doubling} end) return 1"),
+    ] {
+        assert_stopped(&cluster, &[(body, MEMORY)]);
+    }
+    assert_eq!(eval(&mut cluster.session(0), "return #('a'):rep(2^10):rep(2^12)"), "4194304");
+    let peak = cluster.nodes[0].peak_memory();
+    assert!(peak < 256 << 20, "the node used {peak} bytes");
+}
+
+#[test]
+fn ordinary_patterns_run_on_long_strings() {
+    let cluster = Cluster::start(1, &[]);
+    let padded = "string.rep('x', 2000) .. ' 1970-01-02 10:20:30'";
+    let time = format!("return {{string.match({padded}, '(%d+)-(%d+)-(%d+) (%d+):(%d+):(%d+)')}}");
+    let fields = "return select(2, string.gsub(string.rep('ab,', 20000), '[^,]+', ''))";
+    cluster.session(0).expect(&[
+        (&format!(r#"EVAL "{time}" 0"#), "[1970, 01, 02, 10, 20, 30]"),
+        (&format!(r#"EVAL "{fields}" 0"#), "20000"),
+        (r#"EVAL "error({code = 1})" 0"#, "ERR unknown error"),
+    ]);
+}
+
+#[test]
+fn costly_patterns_are_refused_before_they_run() {
+    let cluster = Cluster::start(1, &PATIENT);
+    let backtracking = "('a'):rep(5000), ('a*'):rep(20) .. 'b'";
+    for body in [
+        format!("string.find({backtracking})"),
+        format!("string.match({backtracking})"),
+        format!("string.gmatch({backtracking})()"),
+        format!("string.gsub({backtracking}, '')"),
+        "local s = ('a'):rep(100) s:find(('a?'):rep(50) .. s)".into(),
+        "local s = ('a'):rep(2^10):rep(2^10) s:find('.-.-b')".into(),
+        "string.find('a', ('%a'):rep(129))".into(),
+    ] {
+        assert_stopped(&cluster, &[(&body, "ERR …pattern…")]);
+    }
+    let longest = "return string.find(('a'):rep(128), ('%a'):rep(128))";
+    assert_eq!(eval(&mut cluster.session(0), longest), "1");
+}
+
+#[test]
+fn deep_or_huge_reply_and_deep_recursion_write_nothing() {
+    let cluster = Cluster::start(1, &PATIENT);
+    let nested = |levels| format!("local t = 1 for i = 1, {levels} do t = {{t}} end return t");
+    for body in [
+        &nested(33),
+        &nested(50_000),
+        "local t = {} t[1] = t return t",
+        "return ('a'):rep(2^10):rep(2^12 + 1)",
+        // Small in Lua, because the elements share their contents.
+        "local t = {1} for i = 1, 30 do t = {t, t} end return t",
+        "local s, t = ('a'):rep(2^20), {} for i = 1, 1000 do t[i] = s end return t",
+        "local function deeper() return 1 + deeper() end return deeper()",
+        "local function deeper() return string.gsub('a', 'a', deeper) end return deeper()",
+    ] {
+        assert_stopped(&cluster, &[(body, ANY_ERROR)]);
+    }
+    let deepest = format!("{}1{}", "[".repeat(32), "]".repeat(32));
+    assert_eq!(eval(&mut cluster.session(0), &nested(32)), deepest);
+}
+
+#[test]
+fn script_has_no_files_no_loader_and_no_state_from_earlier_runs() {
+    let cluster = Cluster::start(1, &PATIENT);
+    let mut session = cluster.session(0);
+    let names = "os io debug package require module load loadstring loadfile dofile coroutine";
+    for name in names.split(' ') {
+        let present = format!(
+            "local ok, value = pcall(function() return {name} end) return ok and value ~= nil"
+        );
+        assert_eq!(eval(&mut session, &present), "nil", "{name}");
+    }
+    eval(&mut session, "pcall(rawset, _G, 'left', 1) pcall(rawset, string, 'len', 1)");
+    assert_eq!(
+        eval(&mut session, "return {type(rawget(_G, 'left')), string.len('ab')}"),
+        "[nil, 2]"
+    );
+}
+
+#[test]
+fn script_reaches_only_its_declared_key() {
+    let cluster = Cluster::start(1, &[&PATIENT[..], &["--allow-flush"]].concat());
+    let mut session = cluster.session(0);
+    session.expect(&[
+        ("SET other kept", "OK"),
+        (r#"EVAL "return 1" 2 a b"#, "ERR a script may declare one key at most; nothing was done"),
+        (r#"EVAL "return redis.call('DEL', 'other')" 0"#, ANY_ERROR),
+    ]);
+    for call in [
+        "'GET', 'other'",
+        "'SET', 'other', 'v'",
+        "'MGET', KEYS[1], 'other'",
+        "'MSET', KEYS[1], 'v', 'other', 'v'",
+        "'DEL', KEYS[1], 'other'",
+        "'KEYS', '*'",
+        "'FLUSHALL'",
+        "'RING'",
+        "'SET', KEYS[1], ('v'):rep(201)",
+        "'APPEND', KEYS[1], ('v'):rep(200)",
+    ] {
+        assert_stopped(&cluster, &[(&format!("return redis.call({call})"), ANY_ERROR)]);
+    }
+    session.expect(&[("GET other", "kept"), (&after_write(&"k".repeat(51), ""), ANY_ERROR)]);
+}
+
+#[test]
+fn each_call_of_a_script_needs_the_permission_of_its_user() {
+    let users = tempfile::NamedTempFile::new().unwrap();
+    let rules = "user app on nopass ~app:* +@all -del\nuser reader on nopass %R~* +@all\n";
+    std::fs::write(&users, rules).unwrap();
+    let acl = ["--acl-file", users.path().to_str().unwrap()];
+    let cluster = Cluster::start(1, &[&PATIENT[..], &acl].concat());
+    let (mut admin, mut session) = (cluster.session(0), cluster.session(0));
+    let delete = after_write("app:k", "return redis.call('DEL', KEYS[1])");
+    // The cached script must not keep the permissions of its first caller.
+    admin.expect(&[(&delete, "1"), ("SET app:k before", "OK")]);
+    session.expect(&[
+        ("AUTH app any", "OK"),
+        (&delete, "NOPERM …'del'…"),
+        (&after_write("other", ""), "NOPERM …"),
+        ("AUTH reader any", "OK"),
+        (&after_write("app:k", ""), "NOPERM …"),
+        (&after_write("app:k", "").replace("EVAL", "EVAL_RO"), "NOPERM …"),
+        (r#"EVAL_RO "return redis.call('GET', KEYS[1])" 1 app:k"#, "before"),
+    ]);
+    admin.expect(&[("MGET app:k other", "[before, nil]")]);
+}
+
+#[test]
+fn source_is_limited_and_the_cache_drops_its_oldest_scripts() {
+    const LIMIT: usize = 256 << 10;
+    let cluster = Cluster::start(1, &PATIENT);
+    let mut session = cluster.session(0);
+    let source =
+        |number: usize, size: usize| format!("'return {number:02}{}'", " ".repeat(size - 9));
+    for command in ["SCRIPT LOAD {}", "EVAL {} 0"] {
+        let reply = session.ask(&command.replace("{}", &source(0, LIMIT + 1)));
+        assert!(is_like(&reply, "ERR …the limit is 262144"), "{reply}");
+    }
+    // One more than fit in 8 MiB.
+    let load = |number| session.ask(&format!("SCRIPT LOAD {}", source(number, LIMIT)));
+    let hashes: Vec<String> = (0..=32).map(load).collect();
+    session.expect(&[
+        (&format!("EVALSHA {} 0", hashes[0]), "NOSCRIPT …"),
+        (&format!("EVALSHA {} 0", hashes[2]), "2"),
+        (&format!("EVALSHA {} 0", hashes[32]), "32"),
+    ]);
+}
