@@ -49,7 +49,7 @@ enum Part {
 
 const VALKEY: &str = "valkey-server";
 
-/// What all parts share.
+/// The settings of all parts.
 struct Suite<'a> {
     pairs: &'a pairs::Options,
     program: &'a Path,

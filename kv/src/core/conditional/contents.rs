@@ -141,7 +141,7 @@ impl Contents {
             Some((id, replies)) if *id == batch.id => return replies.clone(),
             Some((id, _)) if *id > batch.id => return None,
             _ if batch.id <= self.floor || batch.commands.is_empty() => return None,
-            _ => {}
+            Some(_) | None => {}
         }
         let newest = |pending: &BTreeMap<Key, Record>, key: &Key| {
             let known = pending.get(key).into_iter().chain(read.get(key));

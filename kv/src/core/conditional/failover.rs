@@ -1,6 +1,6 @@
 //! Proposer failover: a coordinator passes over a replica that falls silent, but not one that is merely slow.
 //!
-//! A rival would take a slow proposer's ballot, and then be as slow. So a proposer tells its coordinators that it is at work.
+//! A rival would take a slow proposer's ballot, and then be as slow. So a proposer sends progress reports.
 
 use std::collections::BTreeSet;
 

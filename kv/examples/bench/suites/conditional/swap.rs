@@ -81,7 +81,7 @@ impl Connection {
     }
 }
 
-/// Counters that the clients take in turn. The turn tells the value, so a swap fails only if it overtakes the last lap.
+/// Counters that the clients take in turn. The turn determines the value, so a swap fails only if it overtakes the last lap.
 #[derive(Clone)]
 struct Spread {
     keys: u64,

@@ -178,7 +178,7 @@ async fn run_all(
 
 /// Runs a script. One that does not return leaves the values as they were.
 fn run(server: &Server, call: &ScriptCall, key: Option<&Key>, values: &mut Values) -> Outcome {
-    // As in Redis, time stands still during a script.
+    // As in Redis, the clock is frozen during a script.
     let (limits, now, mut changed) =
         (server.node.ring().limits(), server.node.ports().now(), values.clone());
     let mut command = |args: &OwnedArgs| {
