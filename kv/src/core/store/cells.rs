@@ -115,10 +115,12 @@ impl Cells {
     }
 
     /// Prefetches a cell's first cache lines by reading a byte of each. Returns their XOR.
-    #[inline]
+    #[inline(always)]
     pub(super) fn touch(&self, cell_id: CellId) -> u32 {
-        let lines = self.bytes(cell_id).iter().step_by(CACHE_LINE).take(MAX_PREFETCH_LINES);
-        lines.fold(0, |all, byte| all ^ u32::from(*byte))
+        let bytes = self.bytes(cell_id);
+        // Cells are not aligned, so the last byte may have a line of its own.
+        let offsets = (0..MAX_PREFETCH_LINES).map(|line| (line * CACHE_LINE).min(bytes.len() - 1));
+        offsets.fold(0, |all, at| all ^ u32::from(bytes[at]))
     }
 
     #[inline(always)]

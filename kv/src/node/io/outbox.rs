@@ -73,7 +73,7 @@ impl Outbox {
     }
 
     /// Adds a shard's reply, for a client or for the register machine.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn reply(&mut self, request: RequestId, reply: Reply) {
         match Registers::is_own(request) {
             true => self.internal().registers.push(RegisterInput::Reply(request, reply)),

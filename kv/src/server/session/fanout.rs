@@ -32,6 +32,7 @@ const RECORDS_PER_WAVE: usize = 8_192;
 
 impl Session {
     /// Reads one key.
+    #[inline(always)]
     pub(crate) fn read(&mut self, kind: ReplyKind, key: Key) {
         let sequence = self.pipeline.begin(kind, 1);
         self.send_or_park(Parked { sequence, key, value: None, deadline: None });
@@ -49,7 +50,7 @@ impl Session {
         self.send_or_park(Parked { sequence, key, value: Some(value), deadline: None });
     }
 
-    #[inline]
+    #[inline(always)]
     fn send_or_park(&mut self, request: Parked) {
         let access = if request.value.is_some() { Access::Write } else { Access::Read };
         if self.must_wait_for_key(&request.key, access) {

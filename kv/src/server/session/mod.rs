@@ -21,13 +21,7 @@ mod socket;
 mod timing;
 pub(super) mod write_guard;
 
-use std::{
-    io,
-    net::SocketAddr,
-    sync::Arc,
-    task::{Context, Poll, Waker},
-    time::Instant,
-};
+use std::{io, net::SocketAddr, sync::Arc, time::Instant};
 
 use bytes::{Buf as _, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
@@ -318,6 +312,7 @@ impl Session {
             }
             () = idle_timeout(self.admission.idle_timeout()) => self.refuse_connection(),
         }
+        self.coalesce_replies().await;
         self.try_register();
         Ok(true)
     }
@@ -347,19 +342,6 @@ impl Session {
             + self.unsent.held_bytes()
             + received
             + self.multi.as_ref().map_or(0, |multi| multi.bytes)
-    }
-
-    /// Collects all queued replies without waiting, so that commands that have completed do not time out.
-    fn poll_replies(&mut self) {
-        let Some(handle) = &self.handle else { return };
-        let mut cx = Context::from_waker(Waker::noop());
-        let mut before = None;
-        while before != Some(self.received.len()) {
-            before = Some(self.received.len());
-            if handle.replies.poll_take(&mut cx, &mut self.received) == Poll::Ready(false) {
-                self.is_closing = true;
-            }
-        }
     }
 
     /// Processes the replies that have arrived, then starts as many commands as the limits allow.

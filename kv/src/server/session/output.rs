@@ -1,10 +1,10 @@
-//! Session output: writes replies, and keeps reading commands meanwhile.
+//! Session output: collects and writes replies, and keeps reading commands meanwhile.
 
 use std::{
     future::poll_fn,
     io,
     pin::Pin,
-    task::{Context, Poll, ready},
+    task::{Context, Poll, Waker, ready},
     time::Instant,
 };
 
@@ -38,6 +38,28 @@ impl Session {
         self.memory.wait_for_capacity().await;
         self.timer.pause(start.elapsed());
         !self.memory.must_close()
+    }
+
+    /// Collects all queued replies without waiting, so that commands that have completed do not time out.
+    pub(super) fn poll_replies(&mut self) {
+        let Some(handle) = &self.handle else { return };
+        let mut cx = Context::from_waker(Waker::noop());
+        let mut before = None;
+        while before != Some(self.received.len()) {
+            before = Some(self.received.len());
+            if handle.replies.poll_take(&mut cx, &mut self.received) == Poll::Ready(false) {
+                self.is_closing = true;
+            }
+        }
+    }
+
+    /// Yields once if only some replies have arrived. Those of a pipeline come from several peers, and a socket write for
+    /// each peer costs more than the wait.
+    pub(super) async fn coalesce_replies(&mut self) {
+        if (1..self.pipeline.in_flight()).contains(&self.received.len()) {
+            tokio::task::yield_now().await;
+            self.poll_replies();
+        }
     }
 
     /// Writes the buffered replies. Returns false if the connection must close before the client has read them.

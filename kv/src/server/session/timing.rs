@@ -16,38 +16,52 @@ const PREFIX_BYTES: usize = 220;
 /// Times the commands of a session that wait for replies.
 #[derive(Debug, Default)]
 pub struct CommandTimer {
-    /// Commands that have just been parsed: their numbers, and their ranges in the input.
-    parsed: Vec<(u64, Range<usize>)>,
-    running: VecDeque<RunningCommand>,
+    /// Commands that have just been parsed, in runs that are adjacent in the input: their numbers, and the range of their
+    /// prefixes.
+    parsed: Vec<(Range<u64>, Range<usize>)>,
+    running: VecDeque<Run>,
+    /// The prefix length of each running command, and then of each parsed one.
+    lengths: VecDeque<u8>,
     /// The first bytes of the running commands, one after another.
     prefixes: VecDeque<u8>,
 }
 
+/// Consecutive commands that started together.
 #[derive(Debug)]
-struct RunningCommand {
-    /// The command's number in the pipeline.
-    number: u64,
+struct Run {
+    /// Their numbers in the pipeline.
+    numbers: Range<u64>,
     start: Instant,
-    /// The length of its prefix.
-    length: u8,
 }
 
 impl CommandTimer {
     /// Records that the command at `range` of the input was added to the pipeline.
+    #[inline]
     pub fn track(&mut self, number: u64, range: Range<usize>) {
-        self.parsed.push((number, range));
+        let length = range.len().min(PREFIX_BYTES);
+        self.lengths.push_back(u8::try_from(length).expect("the prefix length fits in u8"));
+        match self.parsed.last_mut() {
+            Some((numbers, bytes)) if (numbers.end, bytes.end) == (number, range.start) => {
+                (numbers.end, bytes.end) = (number + 1, range.start + length);
+            }
+            _ => self.parsed.push((number..number + 1, range.start..range.start + length)),
+        }
     }
 
     /// Starts timing the recorded commands that are still in flight: those numbered `first` or higher.
     pub fn begin(&mut self, first: u64, input: &[u8]) {
         let mut now = None;
-        for (number, range) in self.parsed.drain(..).filter(|(number, _)| *number >= first) {
-            let command = &input[range];
-            let length = command.len().min(PREFIX_BYTES);
-            self.prefixes.extend(&command[..length]);
-            let start = *now.get_or_insert_with(Instant::now);
-            let length = u8::try_from(length).expect("the prefix length fits in u8");
-            self.running.push_back(RunningCommand { number, start, length });
+        let parsed: u64 = self.parsed.iter().map(|(numbers, _)| numbers.end - numbers.start).sum();
+        // Commands complete in order, so the lengths to drop always follow those of the running commands.
+        let at = self.lengths.len() - parsed as usize;
+        for (mut numbers, bytes) in self.parsed.drain(..) {
+            let complete = take_below(&mut numbers, first);
+            let skipped: usize = self.lengths.drain(at..at + complete).map(usize::from).sum();
+            if !numbers.is_empty() {
+                self.prefixes.extend(&input[bytes][skipped..]);
+                self.running
+                    .push_back(Run { numbers, start: *now.get_or_insert_with(Instant::now) });
+            }
         }
     }
 
@@ -68,21 +82,34 @@ impl CommandTimer {
     pub fn shrink(&mut self, capacity: usize) {
         self.parsed.shrink_to(capacity);
         self.running.shrink_to(capacity);
+        self.lengths.shrink_to(capacity);
         self.prefixes.shrink_to(capacity * PREFIX_BYTES);
     }
 
     /// Stops timing the commands numbered below `first`. Returns the duration and arguments of the slow ones.
     pub fn end(&mut self, first: u64) -> Vec<(Duration, Vec<Vec<u8>>)> {
         let (mut slow, mut now) = (Vec::new(), None);
-        while let Some(done) = self.running.pop_front_if(|command| command.number < first) {
-            let duration = *now.get_or_insert_with(Instant::now) - done.start;
-            let prefix = self.prefixes.drain(..usize::from(done.length));
-            if duration >= SLOW_THRESHOLD {
-                slow.push((duration, frame::parse_truncated(&Vec::from_iter(prefix))));
+        while let Some(run) = self.running.front_mut().filter(|run| run.numbers.start < first) {
+            let duration = *now.get_or_insert_with(Instant::now) - run.start;
+            let lengths =
+                self.lengths.drain(..take_below(&mut run.numbers, first)).map(usize::from);
+            if duration < SLOW_THRESHOLD {
+                self.prefixes.drain(..lengths.sum::<usize>());
+            } else {
+                let prefixes = lengths.map(|length| Vec::from_iter(self.prefixes.drain(..length)));
+                slow.extend(prefixes.map(|prefix| (duration, frame::parse_truncated(&prefix))));
             }
+            self.running.pop_front_if(|run| run.numbers.is_empty());
         }
         slow
     }
+}
+
+/// Removes the numbers below `first` from a range, and returns their count.
+fn take_below(numbers: &mut Range<u64>, first: u64) -> usize {
+    let count = first.clamp(numbers.start, numbers.end) - numbers.start;
+    numbers.start += count;
+    count as usize
 }
 
 #[cfg(test)]
@@ -105,6 +132,23 @@ mod tests {
         timer.running[0].start -= 2 * SLOW_THRESHOLD;
         timer.pause(2 * SLOW_THRESHOLD);
         assert!(timer.end(2).is_empty() && timer.is_empty());
+    }
+
+    #[test]
+    fn slow_commands_of_one_run_keep_their_own_arguments() {
+        let (mut timer, long) = (CommandTimer::default(), "d".repeat(300));
+        let mut input = String::new();
+        for (number, command) in [(0, "a"), (1, "bb"), (2, "ccc"), (3, &long), (4, "e"), (6, "ff")]
+        {
+            timer.track(number, input.len()..input.len() + command.len());
+            input += command;
+        }
+        timer.begin(1, input.as_bytes());
+        timer.end(2);
+        timer.running.iter_mut().for_each(|run| run.start -= SLOW_THRESHOLD);
+        let slow = Vec::from_iter(timer.end(7).into_iter().flat_map(|(_, args)| args));
+        assert_eq!(slow, ["ccc", &long[..PREFIX_BYTES], "e", "ff"].map(str::as_bytes));
+        assert!(timer.is_empty() && timer.lengths.is_empty() && timer.prefixes.is_empty());
     }
 
     #[tokio::test]

@@ -12,16 +12,18 @@ use super::commands::{CommandLabel, CommandTable, Outcome};
 pub struct CommandMeter {
     /// The commands of this turn that completed at once, with their counts.
     completed: Vec<(CommandLabel, Outcome, u32)>,
-    waiting: VecDeque<WaitingCommand>,
+    waiting: VecDeque<Run>,
 }
 
-/// A command in the pipeline. It owns the entries from `number` up to the next command's.
-#[derive(Debug)]
-struct WaitingCommand {
+/// Consecutive commands in the pipeline that are counted together. Each owns one entry, from `number` on, and the last also
+/// owns those up to the next run's.
+#[derive(Clone, Copy, Debug)]
+struct Run {
     number: u64,
+    count: u32,
     label: CommandLabel,
     outcome: Outcome,
-    /// `None` during the turn that parsed it.
+    /// `None` during the turn that parsed them.
     start: Option<Instant>,
 }
 
@@ -37,16 +39,45 @@ impl CommandMeter {
     }
 
     /// Records that a command entered the pipeline under this number.
+    #[inline]
     pub fn wait(&mut self, label: CommandLabel, number: u64) {
-        self.waiting.push_back(WaitingCommand { number, label, outcome: Outcome::Ok, start: None });
+        match self.waiting.back_mut() {
+            Some(run)
+                if run.number + u64::from(run.count) == number
+                    && (run.label, run.outcome, run.start) == (label, Outcome::Ok, None) =>
+            {
+                run.count += 1
+            }
+            _ => self.waiting.push_back(Run {
+                number,
+                count: 1,
+                label,
+                outcome: Outcome::Ok,
+                start: None,
+            }),
+        }
     }
 
     /// Records that a pipeline entry replied with an error.
     pub fn fail(&mut self, number: u64, outcome: Outcome) {
-        let next = self.waiting.partition_point(|command| command.number <= number);
-        if let Some(index) = next.checked_sub(1) {
+        self.split_at(number + 1);
+        if let Some(index) = self.split_at(number) {
             self.waiting[index].outcome = outcome;
         }
+    }
+
+    /// Makes the command that owns an entry the first of a run. Returns the index of that run.
+    fn split_at(&mut self, number: u64) -> Option<usize> {
+        let index = self.waiting.partition_point(|run| run.number <= number).checked_sub(1)?;
+        let run = self.waiting[index];
+        let before = (number - run.number).min(u64::from(run.count - 1)) as u32;
+        if before == 0 {
+            return Some(index);
+        }
+        self.waiting[index].count = before;
+        let rest = Run { number: run.number + u64::from(before), count: run.count - before, ..run };
+        self.waiting.insert(index + 1, rest);
+        Some(index + 1)
     }
 
     /// Ends a turn, after which the pipeline holds the entries in `pending`.
@@ -62,16 +93,15 @@ impl CommandMeter {
         for (label, outcome, count) in self.completed.drain(..) {
             record(label, outcome, turn.start, count);
         }
-        let is_complete = |waiting: &VecDeque<WaitingCommand>| {
-            waiting.get(1).map_or(pending.end, |next| next.number) <= pending.start
+        let complete = match pending.is_empty() {
+            true => self.waiting.len(),
+            false => self.split_at(pending.start).unwrap_or(0),
         };
-        while is_complete(&self.waiting)
-            && let Some(command) = self.waiting.pop_front()
-        {
-            record(command.label, command.outcome, command.start.unwrap_or(turn.start), 1);
+        for run in self.waiting.drain(..complete) {
+            record(run.label, run.outcome, run.start.unwrap_or(turn.start), run.count);
         }
-        let parsed = self.waiting.iter_mut().rev().take_while(|command| command.start.is_none());
-        parsed.for_each(|command| command.start = Some(turn.start));
+        let parsed = self.waiting.iter_mut().rev().take_while(|run| run.start.is_none());
+        parsed.for_each(|run| run.start = Some(turn.start));
     }
 
     /// Shrinks the queue to `capacity`.
@@ -85,6 +115,25 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    #[test]
+    fn commands_of_one_run_keep_their_own_outcomes_and_times() {
+        let (mut meter, mut table) = (CommandMeter::default(), CommandTable::default());
+        let start = Instant::now();
+        let at = |ms| start + Duration::from_millis(ms);
+        (0..6).for_each(|number| meter.wait(CommandLabel::UNKNOWN, number));
+        meter.fail(1, Outcome::Busy);
+        meter.end_turn(at(0)..at(1), 3..6, &mut table);
+        meter.wait(CommandLabel::UNKNOWN, 6);
+        meter.fail(5, Outcome::Timeout);
+        meter.end_turn(at(90)..at(100), 7..7, &mut table);
+        let found =
+            table.latencies.iter().map(|(series, of)| (series.1, of.count, of.sum.as_millis()));
+        assert_eq!(
+            Vec::from_iter(found),
+            [(Outcome::Ok, 5, 212), (Outcome::Busy, 1, 1), (Outcome::Timeout, 1, 100)]
+        );
+    }
 
     /// FLUSHALL lists keys in one entry, and deletes them in the next.
     #[test]

@@ -193,6 +193,7 @@ impl Pipeline {
     }
 
     /// Adds a command that waits for `count` requests. Returns the sequence number of the first.
+    #[inline(always)]
     pub(crate) fn begin(&mut self, kind: ReplyKind, count: usize) -> u32 {
         let first = self.next;
         let count = u32::try_from(count).expect("commands have a bounded number of arguments");
