@@ -4,13 +4,13 @@ use kv::core::env::ShardTimer;
 use sim::scenario::conditional::Op;
 
 use super::{
-    scenarios::{ALL_ANSWERED, at, base, counts, replacement, via, written_at},
+    scenarios::{ALL_ANSWERED, at, base, counts, replacement, replicas, via, written_at},
     world::{ConditionalModel, Goal, Incident, Start},
 };
 
 /// Returns all models of batches.
 pub(super) fn all() -> Vec<ConditionalModel> {
-    vec![quorum(), reissue(), increment(), ring_change()]
+    vec![quorum(), fetch(), reissue(), increment(), ring_change()]
 }
 
 /// Returns a model in which a majority holds a record.
@@ -41,6 +41,35 @@ fn quorum() -> ConditionalModel {
             "batch-quorum",
             "two writes in one batch, beside reads that send their version",
             4_301,
+        )
+    }
+}
+
+fn fetch() -> ConditionalModel {
+    let (mut rings, outsider) = replacement();
+    let ring = rings.pop().expect("the final ring");
+    let replicas = replicas(&ring);
+    let finds_both: Goal =
+        ("one read finds the old value, and the next one the new value", |_, world| {
+            counts(world, 1, 10) && counts(world, 3, 20)
+        });
+    ConditionalModel {
+        clocks: vec![at(0); 4],
+        proposers: Vec::new(),
+        plans: vec![
+            via(outsider, Op::Set(20)),
+            via(outsider, Op::Get),
+            via(outsider, Op::Get).starting(Start::Pipelined),
+            via(outsider, Op::Get).after(1),
+        ],
+        initial: Some((written_at(at(-100)), replicas[..2].to_vec())),
+        script: vec![Incident::Timer(outsider, ShardTimer::Hedge)],
+        rings: vec![ring],
+        goals: vec![ALL_ANSWERED, finds_both],
+        ..batched(
+            "batch-fetch",
+            "a coordinator that is no replica reads in batches, beside a write",
+            30_610,
         )
     }
 }

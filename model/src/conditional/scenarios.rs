@@ -106,7 +106,7 @@ pub(super) fn counts(world: &World, index: usize, sum: i64) -> bool {
 }
 
 /// Returns the key's replicas, in the order in which coordinators try them.
-fn replicas(ring: &Ring) -> Vec<u32> {
+pub(super) fn replicas(ring: &Ring) -> Vec<u32> {
     ring.owners(ring.slot_of(KEY)).all().iter().map(|id| id.0).collect()
 }
 

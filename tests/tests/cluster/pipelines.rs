@@ -10,7 +10,8 @@ use tests::{
 
 #[test]
 fn alternating_pipelines_read_their_own_writes_in_order() {
-    let cluster = Cluster::start(3, &["--request-timeout", "10s"]);
+    // Each coordinator is a replica of only some keys.
+    let cluster = Cluster::start(5, &["--replication", "3", "--request-timeout", "10s"]);
     for node in 0..3 {
         cluster.session(node).wait_for("SET ready 1", "OK");
     }

@@ -161,7 +161,7 @@ impl Suite<'_> {
         for nodes in [5, 9] {
             let (name, servers) =
                 (format!("{nodes} nodes / 3"), [&self.orrery(nodes, None)?, &three]);
-            self.pairs.compare_plain(&name, servers, &["set", "get"], 150_000)?;
+            self.pairs.compare_plain(&name, servers, &["set", "get"], 500_000)?;
         }
         Ok(())
     }
@@ -172,7 +172,7 @@ impl Suite<'_> {
         servers.iter().zip(keys).try_for_each(|(server, keys)| fill(server, 0..keys))?;
         for command in ["set", "get"] {
             let workloads = keys.map(|keys| test(command, PIPELINE, Some(keys)));
-            let operations = self.pairs.operations(200_000);
+            let operations = self.pairs.operations(500_000);
             let once =
                 |side: usize| measure(&servers[side], &[], workloads[side], operations, true);
             self.pairs.compare("10 times the keys / 1", &workloads[0].label(), once)?;

@@ -11,13 +11,22 @@ use serde::{Deserialize, Serialize};
 use super::{Body, Extension, KeyAnswer, KeyRequest, Message};
 use crate::core::{
     canonical,
-    record::{RecordRef, Version},
+    record::{Record, RecordRef, Version},
     time::{Deadline, Timestamp},
-    types::{Key, MAX_KEY_BYTES, MAX_VALUE_BYTES, OpId},
+    types::{Key, MAX_KEY_BYTES, MAX_VALUE_BYTES, OpId, Value},
 };
 
 /// The maximum number of items in a batch, so that a set of them fits in a word.
 pub(crate) const MAX_BATCH_ITEMS: usize = 64;
+
+/// A larger value travels alone, so that it delays no other request.
+const MAX_BATCHED_VALUE_BYTES: usize = 2 * 1024;
+
+/// Returns whether a value, or a tombstone, may travel in a batch or in its acknowledgement.
+#[inline]
+pub(crate) fn fits_in_batch(value: Option<impl AsRef<[u8]>>) -> bool {
+    value.is_none_or(|value| value.as_ref().len() <= knob!(MAX_BATCHED_VALUE_BYTES))
+}
 
 /// The start of a batch. The items follow.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -49,9 +58,60 @@ pub(crate) enum ItemRequest<'a> {
         Option<Deadline>,
         #[serde(serialize_with = "super::extension::byte_string::serialize")] &'a [u8],
     ),
+    /// A read from a coordinator that is no replica. The acknowledgement carries the record. Needs peer protocol 20.
+    Fetch,
 }
 
-/// The acknowledgement of the items that a replica has stored, or on which it agrees.
+/// A replica's response to an [`ItemRequest::Fetch`], which borrows its bytes.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum Fetched<'a> {
+    /// The replica has no record, and this GC horizon.
+    Absent(Timestamp),
+    Tombstone(Version),
+    Value(
+        Version,
+        Option<Deadline>,
+        #[serde(serialize_with = "super::extension::byte_string::serialize")] &'a [u8],
+    ),
+}
+
+impl<'a> Fetched<'a> {
+    /// Returns the response of a replica that holds this record.
+    #[inline]
+    pub(crate) fn of(RecordRef { version, value, deadline, .. }: RecordRef<'a>) -> Self {
+        value.map_or(Self::Tombstone(version), |value| Self::Value(version, deadline, value))
+    }
+
+    /// Appends the encoding, as the response to the item at an index.
+    #[inline]
+    pub(crate) fn encode(self, index: u8, out: &mut Vec<u8>) {
+        canonical::append(&(index, self), out).expect("encoding into a Vec cannot fail");
+    }
+
+    /// Returns the version, and the GC horizon as in [`KeyAnswer::Found`].
+    #[inline]
+    pub(crate) fn summary(self) -> (Option<Version>, Timestamp) {
+        match self {
+            Self::Absent(horizon) => (None, horizon),
+            Self::Tombstone(version) | Self::Value(version, ..) => (Some(version), Timestamp(0)),
+        }
+    }
+
+    /// Returns a copy of the record.
+    #[inline]
+    pub(crate) fn record(self) -> Option<Record> {
+        match self {
+            Self::Absent(_) => None,
+            Self::Tombstone(version) => Some(Record { version, value: None }),
+            Self::Value(version, deadline, value) => {
+                Some(Record { version, value: Some(Value::trusted(value).until(deadline)) })
+            }
+        }
+    }
+}
+
+/// The acknowledgement of the items that a replica has stored, or on which it agrees. The responses to fetches follow, each
+/// after its index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BatchAck {
     /// The id of the batch. It comes first, so that routing decodes nothing else.
@@ -71,7 +131,7 @@ impl OpId {
 }
 
 /// Returns the indices in a set of items, in ascending order.
-pub(crate) fn indices(mut items: u64) -> impl Iterator<Item = usize> {
+pub(crate) fn indices(mut items: u64) -> impl Iterator<Item = usize> + Clone {
     std::iter::from_fn(move || {
         let index = (items != 0).then(|| items.trailing_zeros() as usize)?;
         items &= items - 1;
@@ -103,7 +163,7 @@ impl<'a> BatchItem<'a> {
     #[inline]
     pub(crate) fn record(&self) -> Option<RecordRef<'a>> {
         let (version, deadline, value) = match self.request {
-            ItemRequest::Read(_) => return None,
+            ItemRequest::Read(_) | ItemRequest::Fetch => return None,
             ItemRequest::Delete(version) => (version, None, None),
             ItemRequest::Write(version, deadline, value) => (version, deadline, Some(value)),
         };
@@ -147,6 +207,30 @@ impl Body {
         Self::Gossip(encoded)
     }
 
+    /// Encodes an acknowledgement, with the encoded responses to fetches.
+    pub(crate) fn from_batch_ack(ack: &BatchAck, fetched: &[u8]) -> Self {
+        let mut encoded = Extension::BatchAck.encode(ack, fetched.len());
+        encoded.extend_from_slice(fetched);
+        Self::Gossip(encoded)
+    }
+
+    /// Returns the acknowledgement and the responses to fetches with their indices, if this is an acknowledgement. The
+    /// responses end at the first invalid one.
+    #[inline]
+    pub(crate) fn batch_ack(
+        &self,
+    ) -> Option<(BatchAck, impl Iterator<Item = (usize, Fetched<'_>)>)> {
+        let (Extension::BatchAck, content) = self.extension()? else { return None };
+        let (ack, rest) = postcard::take_from_bytes(content).ok()?;
+        let responses = decode_items(rest).map_while(|(index, fetched): (u8, Fetched<'_>)| {
+            let is_too_long =
+                matches!(fetched, Fetched::Value(.., value) if value.len() > MAX_VALUE_BYTES);
+            (usize::from(index) < MAX_BATCH_ITEMS && !is_too_long)
+                .then_some((index.into(), fetched))
+        });
+        Some((ack, responses))
+    }
+
     /// Formats a batch or its acknowledgement. Returns `None` for any other message.
     pub(super) fn fmt_batch(&self, f: &mut fmt::Formatter<'_>) -> Option<fmt::Result> {
         let parts: Vec<String> = match self.batch() {
@@ -154,8 +238,12 @@ impl Body {
                 items.map(|item| format!("[{}]", item.to_request(header.first))).collect()
             }
             None => {
-                let BatchAck { first, items, .. } = self.decode_extension(Extension::BatchAck)?;
-                indices(items).map(|index| format!("#{}", first.plus(index).sequence)).collect()
+                let (BatchAck { first, items, .. }, fetched) = self.batch_ack()?;
+                let acknowledged =
+                    indices(items).map(|index| format!("#{}", first.plus(index).sequence));
+                acknowledged
+                    .chain(fetched.map(|it| format!("[{}]", Body::from(answer_of(first, it)))))
+                    .collect()
             }
         };
         Some(write!(f, "{} {}", self.name(), parts.join(" ")))
@@ -165,32 +253,44 @@ impl Body {
     #[inline]
     pub(crate) fn batch(&self) -> Option<(BatchHeader, impl Iterator<Item = BatchItem<'_>>)> {
         let (Extension::Batch, content) = self.extension()? else { return None };
-        let (header, mut rest) = postcard::take_from_bytes(content).ok()?;
-        let items = std::iter::from_fn(move || {
-            let item: BatchItem<'_>;
-            (item, rest) = postcard::take_from_bytes(rest).ok()?;
-            item.is_valid().then_some(item)
-        });
-        Some((header, items.take(MAX_BATCH_ITEMS)))
+        let (header, rest) = postcard::take_from_bytes(content).ok()?;
+        Some((header, decode_items(rest).take_while(BatchItem::is_valid)))
+    }
+}
+
+/// Decodes consecutive items, up to the first that is malformed.
+#[inline]
+fn decode_items<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> impl Iterator<Item = T> {
+    let mut decoder = postcard::Deserializer::from_bytes(bytes);
+    std::iter::from_fn(move || T::deserialize(&mut decoder).ok()).take(MAX_BATCH_ITEMS)
+}
+
+/// Returns the answer that the response to a fetch stands for.
+fn answer_of(first: OpId, (index, fetched): (usize, Fetched<'_>)) -> KeyAnswer {
+    KeyAnswer::Found {
+        op: first.plus(index),
+        record: fetched.record(),
+        horizon: fetched.summary().1,
     }
 }
 
 impl Message {
-    /// Returns the requests that a batch stands for, or the answers that its acknowledgement stands for. An answer to a
-    /// read has no record here: it stands for the coordinator's own. Returns `None` for any other message.
+    /// Returns the requests that a batch stands for, or the answers that its acknowledgement stands for. An agreement
+    /// has no record here: it stands for the coordinator's own. Returns `None` for any other message.
     #[doc(hidden)]
     pub fn unbatched(&self) -> Option<Vec<Message>> {
         let message = |body| Message { epoch: self.epoch, body };
         if let Some((header, items)) = self.body.batch() {
             return Some(items.map(|item| message(item.to_request(header.first).into())).collect());
         }
-        let BatchAck { first, items, is_write, horizon } =
-            self.body.decode_extension(Extension::BatchAck)?;
+        let (BatchAck { first, items, is_write, horizon }, fetched) = self.body.batch_ack()?;
         let answer = |op| match is_write {
             true => KeyAnswer::Written { op, again: false, newer: None },
             false => KeyAnswer::Found { op, record: None, horizon },
         };
-        Some(indices(items).map(|index| message(answer(first.plus(index)).into())).collect())
+        let acknowledged = indices(items).map(|index| answer(first.plus(index)));
+        let answers = acknowledged.chain(fetched.map(|it| answer_of(first, it)));
+        Some(answers.map(|answer| message(answer.into())).collect())
     }
 }
 
@@ -221,5 +321,23 @@ mod tests {
         let described: Vec<_> =
             requests.iter().map(|it| (it.body.name(), it.body.op().unwrap().sequence)).collect();
         assert_eq!(described, [("write", 9), ("read", 10)]);
+    }
+
+    #[test]
+    fn fetch_responses_keep_their_bytes_and_end_at_an_invalid_index() {
+        let (first, version) =
+            (OpId { shard: 1, sequence: 7 }, Version { timestamp: Timestamp(5), node: NodeId(2) });
+        let mut bytes = Vec::new();
+        BatchItem { index: 3, key: b"r", request: ItemRequest::Fetch }.encode(&mut bytes);
+        assert_eq!(std::mem::take(&mut bytes), b"\x03\x01r\x03");
+        Fetched::Absent(Timestamp(4)).encode(1, &mut bytes);
+        Fetched::Tombstone(version).encode(2, &mut bytes);
+        Fetched::Value(version, None, b"v").encode(3, &mut bytes);
+        assert_eq!(bytes, b"\x01\0\x04\x02\x01\x05\x02\x03\x02\x05\x02\0\x01v");
+        Fetched::Tombstone(version).encode(64, &mut bytes);
+        let ack = BatchAck { first, items: 1, is_write: false, horizon: Timestamp(0) };
+        let body = Body::from_batch_ack(&ack, &bytes);
+        let answers = Message { epoch: Epoch(1), body }.unbatched().unwrap();
+        assert!(answers.iter().map(|it| it.body.op().unwrap().sequence).eq(7..=10));
     }
 }

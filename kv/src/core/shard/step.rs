@@ -8,7 +8,7 @@ use super::{
 };
 use crate::core::{
     env::{Counter, Env, Failure, Reply, Request, ShardTimer},
-    message::{Extension, KeyAnswer, Message, ShardBody, SlotsAnswer, SlotsRequest},
+    message::{KeyAnswer, Message, ShardBody, SlotsAnswer, SlotsRequest},
     ring::{MemberState, Ring},
     time::Micros,
     types::{Epoch, NodeId, OpId, RequestId, Slot},
@@ -93,9 +93,10 @@ impl Shard {
     pub fn handle_batches(&mut self, messages: &[(NodeId, Message)], env: &mut impl Env) {
         self.on_batches(messages, env);
         for (from, Message { epoch, body }) in messages {
-            if let Some(ack) = body.decode_extension(Extension::BatchAck)
+            if let Some((mut ack, fetched)) = body.batch_ack()
                 && self.check_epoch(*from, *epoch, None, env)
             {
+                ack.items |= self.on_fetched(*from, ack.first, fetched, env);
                 self.on_batch_ack(*from, ack, env);
             }
         }

@@ -2,6 +2,8 @@
 //!
 //! One pipeline is spread over all shards, so it fills no batch. The batches therefore stay open until the other clients that
 //! are ready have had their turn. A single request to an idle shard is sent at once.
+//!
+//! All shards send together, and never in the middle of a pipeline. A peer then gets one socket write, and so does a client.
 
 use super::{
     env::{ShardTag, StepEnv},
@@ -20,6 +22,9 @@ use crate::{
 /// The number of inputs, for all shards together, from which requests are batched.
 const MIN_BATCHED_INPUTS: usize = 2;
 
+/// Once a shard has this many closed batches, all shards send theirs, so that the replicas work while further requests arrive.
+const MAX_CLOSED_BATCHES: usize = 3;
+
 impl<P: Ports> Node<P> {
     /// Returns whether a shard should batch its requests among this many inputs.
     #[inline]
@@ -27,30 +32,42 @@ impl<P: Ports> Node<P> {
         inputs >= knob!(MIN_BATCHED_INPUTS) || self.ports.defers_batches() && shard.in_flight() > 0
     }
 
-    /// Ends the requests of a shard's step. A shard whose batch was open before the step is deferred already.
+    /// Ends the requests of a shard's step. A shard whose batch was open before the step is deferred already. Returns
+    /// whether so many requests wait that the caller must send the batches of all shards.
     #[inline]
     pub(super) fn send_or_defer_batches(
         &self,
         shard: &mut Shard,
         was_open: bool,
         env: &mut StepEnv<'_, P, ShardTag>,
-    ) {
+    ) -> bool {
         if !self.ports.defers_batches() || !shard.may_defer_batches() {
             shard.send_batches(env);
         } else if shard.has_open_batches() && !was_open {
             let mut deferred = self.deferred.lock();
-            deferred.push(env.name.0);
-            let is_first = deferred.len() == 1;
+            let is_first = deferred.is_empty();
+            if !deferred.contains(&env.name.0) {
+                deferred.push(env.name.0);
+            }
             drop(deferred);
             if is_first {
                 self.ports.set_timer(Alarm::BATCHES, Micros(0));
             }
         }
+        shard.closed_batches() >= knob!(MAX_CLOSED_BATCHES)
     }
 
-    /// Sends the open batches of the deferred shards.
-    pub(super) fn send_deferred_batches(&self, times: Times, outputs: &mut StepOutputs<'_>) {
-        let deferred = std::mem::take(&mut *self.deferred.lock());
+    /// Sends the batches of the deferred shards. Until the timer has fired they stay deferred, so that only one is armed.
+    pub(super) fn send_deferred_batches(
+        &self,
+        has_fired: bool,
+        times: Times,
+        outputs: &mut StepOutputs<'_>,
+    ) {
+        let deferred = match has_fired {
+            true => std::mem::take(&mut *self.deferred.lock()),
+            false => self.deferred.lock().clone(),
+        };
         for index in deferred {
             let shard = &self.shards[usize::from(index)];
             self.step(ShardTag(index), times, shard, outputs, |shard, env| shard.send_batches(env));

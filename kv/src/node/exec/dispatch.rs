@@ -159,6 +159,7 @@ impl<P: Ports> Node<P> {
         }
         let (mut outputs, count) =
             (StepOutputs::new(outbox), batch.shards.iter().map(Vec::len).sum());
+        let mut has_backlog = false;
         for (index, (inputs, messages)) in
             batch.shards.iter_mut().zip(&mut batch.peer_batches).enumerate()
         {
@@ -168,7 +169,7 @@ impl<P: Ports> Node<P> {
                     let (was_open, is_batched) =
                         (shard.has_open_batches(), self.should_batch(count, shard));
                     self.feed(inputs, (batch.era, is_batched), shard, env);
-                    self.send_or_defer_batches(shard, was_open, env);
+                    has_backlog |= self.send_or_defer_batches(shard, was_open, env);
                     if !messages.is_empty() {
                         shard.handle_batches(messages, env);
                         messages.clear();
@@ -176,8 +177,12 @@ impl<P: Ports> Node<P> {
                 });
             }
         }
-        if std::mem::take(&mut batch.sends_batches) {
-            self.send_deferred_batches(times, &mut outputs);
+        if batch.sends_batches || has_backlog {
+            self.send_deferred_batches(
+                std::mem::take(&mut batch.sends_batches),
+                times,
+                &mut outputs,
+            );
         }
         if !batch.registers.is_empty() {
             self.run_registers(&mut batch.registers, batch.era, times, &mut outputs);

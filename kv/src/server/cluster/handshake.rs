@@ -10,6 +10,7 @@
 //! | 17 | each side's [`Lineage`]; [`Status`] frames from the acceptor to the dialer |
 //! | 18 | links from a member at a new address; [`Vitals`](crate::server::state::status::Vitals) with each status; [`RingSettings`] in a join request |
 //! | 19 | batches, conditional writes and the exchange of scripts; the grace period of tombstones with each status |
+//! | 20 | fetches: batched reads from a coordinator that is no replica |
 
 use std::sync::Arc;
 
@@ -24,13 +25,15 @@ use crate::{
 };
 
 /// The newest version of the peer protocol.
-pub const NEWEST: u16 = 19;
+pub const NEWEST: u16 = 20;
 /// The version that added lineages and status frames.
 const WITH_STATUS: u16 = 17;
 /// The version that added address changes, vitals and the settings of a joiner.
 pub const WITH_MOVES: u16 = 18;
 /// The version that added conditional writes and batches.
 pub const WITH_CONDITIONAL_WRITES: u16 = 19;
+/// The version that added fetches to batches.
+pub const WITH_FETCHES: u16 = 20;
 
 /// The reply to a link's handshake. The first four variants are those of [`wire::Welcome`], byte for byte.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -209,7 +212,7 @@ mod tests {
 
     #[test]
     fn acceptor_offers_the_nearest_version_that_it_speaks() {
-        for (requested, offered) in [(15, 16), (20, 19), (u16::MAX, 19)] {
+        for (requested, offered) in [(15, 16), (21, 20), (u16::MAX, 20)] {
             let frame = greeting(requested, "a:1", &Lineage::first());
             assert_eq!(decode_greeting(&frame), Err(Refusal::Protocol(offered)));
         }

@@ -50,7 +50,7 @@ const DUPLICATE: &str =
 const MAX_REPLY_BYTES: usize = 4 * 1024 * 1024;
 
 /// The size of the smallest item of a batch.
-const MIN_ITEM_BYTES: usize = 4;
+const MIN_ITEM_BYTES: usize = 3;
 
 /// Accepts peer connections. Never returns.
 pub async fn listen(server: Arc<Server>, listener: Arc<TcpListener>) {

@@ -2,13 +2,16 @@
 //! pending entry.
 //!
 //! Each request still begins where it stands among the inputs, with its version and its local read or write. Only its
-//! messages wait, until the batch is full, the node sends it, or the shard gets an input that is no request.
+//! messages wait, until the node sends the batch or the shard gets an input that is no request.
 
 use crate::core::{
     env::{Counter, Env, Reply, Request},
     message::{
         Body,
-        batch::{BatchAck, BatchHeader, BatchItem, ItemRequest, MAX_BATCH_ITEMS, indices},
+        batch::{
+            BatchAck, BatchHeader, BatchItem, Fetched, ItemRequest, MAX_BATCH_ITEMS, fits_in_batch,
+            indices,
+        },
     },
     quorum::Level,
     record::{Record, RecordRef},
@@ -18,24 +21,21 @@ use crate::core::{
         requests::{Get, GetPhase, reply_found},
     },
     time::{Micros, Timestamp},
-    types::{Key, NodeId, OpId, RequestId, Slot, Value},
+    types::{Key, NodeId, OpId, RequestId, Slot},
 };
 
-/// A larger value travels alone, so that it delays no other request.
-const MAX_BATCHED_VALUE_BYTES: usize = 2 * 1024;
+/// A cluster that allows larger values sends no fetches. The coordinator does not know their sizes, and the responses to one
+/// batch could overflow the replica's send queue.
+const MAX_FETCHED_VALUE_BYTES: usize = 64 * 1024;
 
 /// For this long, the reads of all shards prefer the same peers, so that a pipeline's responses arrive together.
 const PEER_ROTATION: Micros = Micros::from_millis(16);
 /// The number of items for which a new batch reserves room.
 const INITIAL_ITEMS: usize = 16;
 
-fn is_small(value: Option<&Value>) -> bool {
-    value.is_none_or(|value| value.as_bytes().len() <= knob!(MAX_BATCHED_VALUE_BYTES))
-}
-
 impl Shard {
     /// Begins a request in an open batch. Returns the request if it must run on its own.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn add_to_batch(
         &mut self,
         id: RequestId,
@@ -49,10 +49,18 @@ impl Shard {
             return Some(request);
         }
         let missing = (request.level().count_of(owners.all().len()) - usize::from(is_owner)) as u8;
-        let item = |key, record, horizon| Item { request: id, key, slot, record, horizon, missing };
+        let item = |key, record, horizon| Item {
+            request: id,
+            key,
+            slot,
+            record,
+            horizon,
+            missing,
+            needs_record: false,
+        };
         match request {
             Request::Put { key, value, level }
-                if level != Level::Linearizable && is_small(value.as_ref()) =>
+                if level != Level::Linearizable && fits_in_batch(value.as_ref()) =>
             {
                 let record = Record { version: self.first_version(id, env)?, value };
                 if is_owner
@@ -64,31 +72,41 @@ impl Shard {
                 if missing == 0 {
                     env.reply(id, Reply::Written(record.version));
                 }
-                self.push_item(item(key, Some(record), Timestamp(0)), (true, level), env);
+                self.push_item(item(key, Some(record), Timestamp(0)), (true, level));
             }
-            Request::Get { key, level, at_least: None } if level.is_majority() && is_owner => {
-                let record = self.store.get_in(slot, key.as_bytes());
-                if !is_small(record.as_ref().and_then(|record| record.value.as_ref())) {
+            Request::Get { key, level, at_least: None } if !is_owner => {
+                if self.ring.limits().value > MAX_FETCHED_VALUE_BYTES {
                     return Some(Request::Get { key, level, at_least: None });
                 }
+                let fetch = Item { needs_record: true, ..item(key, None, Timestamp(0)) };
+                self.push_item(fetch, (false, level));
+            }
+            Request::Get { key, level, at_least: None } if level.is_majority() => {
+                let record = self.store.find(slot, key.as_bytes());
+                if !fits_in_batch(record.and_then(|record| record.value)) {
+                    return Some(Request::Get { key, level, at_least: None });
+                }
+                let record = record.map(|record| record.record());
                 let horizon = self.horizon_of(slot, record.as_ref());
-                self.push_item(item(key, record, horizon), (false, level), env);
+                self.push_item(item(key, record, horizon), (false, level));
             }
             other => return Some(other),
         }
         None
     }
 
-    #[inline]
-    fn push_item(&mut self, item: Item, (is_write, level): (bool, Level), env: &mut impl Env) {
-        let kind = usize::from(is_write);
-        if let Some(full) = self.batches.open[kind]
-            .take_if(|batch| batch.level != level || batch.items.len() == MAX_BATCH_ITEMS)
+    #[inline(always)]
+    fn push_item(&mut self, item: Item, (is_write, level): (bool, Level)) {
+        let open = &mut self.batches.open[usize::from(is_write)];
+        let mut capacity = INITIAL_ITEMS;
+        if let Some(closed) =
+            open.take_if(|batch| batch.level != level || batch.items.len() == MAX_BATCH_ITEMS)
         {
-            self.send_batch(full, env);
+            capacity = capacity.max(closed.items.len());
+            self.batches.closed.push(closed);
         }
-        let batch = self.batches.open[kind].get_or_insert_with(|| {
-            let (items, shares) = (Vec::with_capacity(INITIAL_ITEMS), Vec::new());
+        let batch = open.get_or_insert_with(|| {
+            let (items, shares) = (Vec::with_capacity(capacity), Vec::new());
             Batch {
                 is_write,
                 level,
@@ -109,10 +127,13 @@ impl Shard {
         batch.items.push(item);
     }
 
-    /// Sends the open batches.
+    /// Sends the unsent batches.
     #[doc(hidden)]
     #[inline]
     pub fn send_batches(&mut self, env: &mut impl Env) {
+        for batch in std::mem::take(&mut self.batches.closed) {
+            self.send_batch(batch, env);
+        }
         for kind in 0..self.batches.open.len() {
             if let Some(batch) = self.batches.open[kind].take() {
                 self.send_batch(batch, env);
@@ -125,9 +146,15 @@ impl Shard {
         self.batches.open.iter().any(Option::is_some)
     }
 
-    /// Returns whether the open batches may wait for more requests. A write that has its reply must not.
+    /// Returns the number of unsent batches that take no more requests.
+    pub(crate) fn closed_batches(&self) -> usize {
+        self.batches.closed.len()
+    }
+
+    /// Returns whether the unsent batches may wait for more requests. A write that has its reply must not.
     pub(crate) fn may_defer_batches(&self) -> bool {
-        self.batches.open.iter().flatten().all(|batch| batch.attached == batch.unanswered)
+        let mut unsent = self.batches.open.iter().flatten().chain(&self.batches.closed);
+        unsent.all(|batch| batch.attached == batch.unanswered)
     }
 
     fn send_batch(&mut self, mut batch: Batch, env: &mut impl Env) {
@@ -138,12 +165,16 @@ impl Shard {
             count * size_of::<Key>() * 3 + if batch.is_write { batch.bytes } else { 0 },
         );
         let turn = env.uptime().0 / PEER_ROTATION.0;
+        let mut peers = Vec::new();
         let mut ends = [0; MAX_BATCH_ITEMS + 1];
         for (index, item) in batch.items.iter().enumerate() {
             let key = item.key.as_bytes();
             match &item.record {
                 Some(record) if batch.is_write => {
                     BatchItem::write(index as u8, RecordRef::of(key, record))
+                }
+                _ if item.needs_record => {
+                    BatchItem { index: index as u8, key, request: ItemRequest::Fetch }
                 }
                 held => BatchItem {
                     index: index as u8,
@@ -153,13 +184,20 @@ impl Shard {
             }
             .encode(&mut encoded);
             ends[index + 1] = encoded.len() as u32;
-            self.assign(item, (index, batch.is_write, turn), &mut batch.shares);
+            self.select_peers(item, (batch.is_write, turn), &mut peers);
+            for &(_, peer) in &peers {
+                match batch.shares.iter_mut().find(|share| share.peer == peer) {
+                    Some(share) => share.sent |= 1 << index,
+                    None => batch.shares.push(Share { peer, sent: 1 << index, acknowledged: 0 }),
+                }
+            }
         }
         let header = BatchHeader { first, shards: self.config.shards };
         for share in &batch.shares {
             let items = indices(share.sent)
                 .map(|index| &encoded[ends[index] as usize..ends[index + 1] as usize]);
-            self.send(share.peer, Body::from_batch(header, items, encoded.len()), env);
+            let bytes = items.clone().map(<[u8]>::len).sum();
+            self.send(share.peer, Body::from_batch(header, items, bytes), env);
         }
         let (last, unanswered) = (first.plus(count - 1), batch.unanswered);
         self.batches.bytes += batch.bytes;
@@ -175,39 +213,55 @@ impl Shard {
         self.limit_trailing_batches(env);
     }
 
-    /// Adds an item to the shares of its peers: all replicas for a write, and as few as needed for a read. The reads of one
-    /// turn prefer the same responsive peers.
+    /// Lists the peers of an item, with their ranks: all replicas for a write, and as few as needed for a read. The reads of
+    /// one turn prefer the same responsive peers.
     #[inline]
-    fn assign(
+    fn select_peers(
         &self,
         item: &Item,
-        (index, is_write, turn): (usize, bool, u64),
-        shares: &mut Vec<Share>,
+        (is_write, turn): (bool, u64),
+        peers: &mut Vec<(u64, NodeId)>,
     ) {
         const MIX: u64 = 0x9e37_79b9_7f4a_7c15;
-        let peers = || {
-            self.ring
-                .owners(item.slot)
-                .all()
-                .iter()
-                .copied()
-                .filter(|peer| *peer != self.config.node)
-        };
-        let rank = |peer: NodeId| {
-            let mixed = ((turn + u64::from(self.config.node.0)).wrapping_mul(MIX) >> 32
-                ^ u64::from(peer.0).wrapping_mul(MIX))
-            .wrapping_mul(MIX);
-            (self.silent.contains(&peer), mixed, peer)
-        };
-        let is_asked = |peer| {
-            peers().filter(|other| rank(*other) < rank(peer)).count() < usize::from(item.missing)
-        };
-        for peer in peers().filter(|peer| is_write || is_asked(*peer)) {
-            match shares.iter_mut().find(|share| share.peer == peer) {
-                Some(share) => share.sent |= 1 << index,
-                None => shares.push(Share { peer, sent: 1 << index, acknowledged: 0 }),
+        let me = self.config.node;
+        let salt = (turn + u64::from(me.0)).wrapping_mul(MIX) >> 32;
+        peers.clear();
+        for peer in self.ring.owners(item.slot).all().iter().filter(|peer| **peer != me) {
+            let mixed = (salt ^ u64::from(peer.0).wrapping_mul(MIX)).wrapping_mul(MIX);
+            peers.push((u64::from(self.silent.contains(peer)) << 63 | mixed >> 1, *peer));
+        }
+        if !is_write {
+            peers.sort_unstable_by_key(|(rank, _)| *rank);
+            peers.truncate(item.missing.into());
+        }
+    }
+
+    /// Handles a replica's responses to fetches. Returns the items on which it agrees with the earlier responses, and
+    /// detaches the others.
+    pub(crate) fn on_fetched<'a>(
+        &mut self,
+        from: NodeId,
+        first: OpId,
+        responses: impl Iterator<Item = (usize, Fetched<'a>)>,
+        env: &mut impl Env,
+    ) -> u64 {
+        let mut batch = self.batches.all.get_mut(&first);
+        let bytes_before = batch.as_ref().map_or(0, |batch| batch.bytes);
+        let (mut agreed, mut others) = (0, Vec::new());
+        for (index, fetched) in responses {
+            let (version, horizon) = fetched.summary();
+            self.clock.observe(version.map_or(horizon, |version| version.timestamp), env);
+            match batch.as_mut().is_some_and(|batch| batch.accept(index, fetched)) {
+                true => agreed |= 1 << index,
+                false => others.push((first.plus(index), fetched.record(), horizon)),
             }
         }
+        self.batches.bytes += batch.map_or(0, |batch| batch.bytes) - bytes_before;
+        for (op, record, horizon) in others {
+            self.detach_op(op);
+            self.on_read_response(from, op, record, horizon, env);
+        }
+        agreed
     }
 
     /// Handles a replica's acknowledgement of a batch.

@@ -1,11 +1,11 @@
-//! The replica's side of a batch: it stores each record straight from the message, or compares versions, and acknowledges
-//! them together.
+//! The replica's side of a batch: it stores each record straight from the message, compares versions or returns records,
+//! and acknowledges them together.
 
 use crate::core::{
     env::{Counter, Env},
     message::{
-        Body, Extension, Message,
-        batch::{BatchAck, BatchItem, ItemRequest},
+        Body, Message,
+        batch::{BatchAck, BatchItem, Fetched, ItemRequest, fits_in_batch},
     },
     record::RecordRef,
     shard::state::Shard,
@@ -35,24 +35,42 @@ impl Shard {
             );
         }
         self.store.prefetch(items.iter().map(|(_, _, slot, item)| (*slot, item.key)));
+        let mut fetched = Vec::new();
         for batch in items.chunk_by(|left, right| left.0 == right.0) {
             let (number, first, _, item) = batch[0];
             let (from, is_write) = (messages[number].0, item.record().is_some());
             let mut ack = BatchAck { first, items: 0, is_write, horizon: Timestamp(0) };
             for (_, _, slot, item) in batch {
                 let is_owner = self.ring.owners(*slot).position(self.config.node).is_some();
-                match is_owner && self.serve_item(*slot, item, &mut ack, env) {
-                    true => ack.items |= 1 << item.index,
-                    false => self.on_key_request(from, *slot, item.to_request(first), env),
+                let is_fetch = matches!(item.request, ItemRequest::Fetch);
+                if is_owner
+                    && is_fetch
+                    && let Some(response) = self.fetch(*slot, item.key)
+                {
+                    response.encode(item.index, &mut fetched);
+                } else if is_owner && self.serve_item(*slot, item, &mut ack, env) {
+                    ack.items |= 1 << item.index;
+                } else {
+                    self.on_key_request(from, *slot, item.to_request(first), env);
                 }
             }
-            if ack.items != 0 {
-                self.send(from, Body::from_extension(Extension::BatchAck, &ack), env);
+            if ack.items != 0 || !fetched.is_empty() {
+                self.send(from, Body::from_batch_ack(&ack, &fetched), env);
+                fetched.clear();
             }
         }
     }
 
-    /// Serves an item. Returns false, and does nothing, if it needs an answer of its own.
+    /// Returns the response to a fetch, unless the value is too large for a batch.
+    #[inline]
+    fn fetch(&self, slot: Slot, key: &[u8]) -> Option<Fetched<'_>> {
+        match self.store.find(slot, key) {
+            Some(record) => fits_in_batch(record.value).then(|| Fetched::of(record)),
+            None => Some(Fetched::Absent(self.gc.horizon(slot))),
+        }
+    }
+
+    /// Stores a write, or agrees with a read. Returns false, and does nothing, if the item needs an answer of its own.
     #[inline]
     fn serve_item(
         &mut self,

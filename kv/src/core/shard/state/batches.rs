@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::core::{
+    message::batch::Fetched,
     quorum::Level,
     record::Record,
     time::Timestamp,
@@ -15,12 +16,14 @@ pub(crate) struct Item {
     pub(crate) request: RequestId,
     pub(crate) key: Key,
     pub(crate) slot: Slot,
-    /// The record to write, or the one that this node held when the read began.
+    /// The record to write, or that of a read's first response. A coordinator that is a replica responds first.
     pub(crate) record: Option<Record>,
-    /// For a read without a record, this node's GC horizon at that time.
+    /// For a read without a record, the GC horizon in that response.
     pub(crate) horizon: Timestamp,
     /// The number of acknowledgements that the reply still needs.
     pub(crate) missing: u8,
+    /// Whether this is a read without any response yet.
+    pub(crate) needs_record: bool,
 }
 
 /// A replica's part of a batch. The sets have one bit for each item.
@@ -47,14 +50,33 @@ pub(crate) struct Batch {
     pub(crate) hedges: u32,
 }
 
+impl Batch {
+    /// Keeps the first response to a fetch, or compares a later one with it. Returns whether the response counts as an
+    /// acknowledgement.
+    #[inline]
+    pub(crate) fn accept(&mut self, index: usize, fetched: Fetched<'_>) -> bool {
+        if self.is_write || self.attached >> index & 1 == 0 {
+            return false;
+        }
+        let (item, (version, horizon)) = (&mut self.items[index], fetched.summary());
+        if std::mem::take(&mut item.needs_record) {
+            (item.record, item.horizon) = (fetched.record(), horizon);
+            self.bytes += item.record.as_ref().map_or(0, |record| record.bytes(&item.key));
+        }
+        item.record.as_ref().map(|record| record.version) == version && item.horizon == horizon
+    }
+}
+
 /// A shard's batches in flight.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Batches {
     /// The batch of reads and the batch of writes that still take requests.
     pub(crate) open: [Option<Batch>; 2],
+    /// The ones that take no more requests, and will be sent with the open ones.
+    pub(crate) closed: Vec<Batch>,
     /// The sent ones, by the operation id of their first item.
     pub(crate) all: BTreeMap<OpId, Batch>,
-    /// The number of attached items, and of those without a reply, including the items of open batches.
+    /// The number of attached items, and of those without a reply, including the items of unsent batches.
     pub(crate) attached: usize,
     pub(crate) unanswered: usize,
     pub(crate) bytes: usize,

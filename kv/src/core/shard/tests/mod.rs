@@ -1,6 +1,7 @@
 //! Shard unit tests. The test decides whether and when each message is delivered.
 
 mod anti_entropy;
+mod batches;
 mod clock_probe;
 mod expiry;
 mod fast_path;
@@ -155,9 +156,13 @@ impl World {
     }
 
     fn step(&mut self, node: u32, input: Input) {
+        self.run(node, |shard, env| shard.handle(input, env));
+    }
+
+    fn run(&mut self, node: u32, action: impl FnOnce(&mut Shard, &mut Effects)) {
         let node = NodeId(node);
         let shard = self.shards.get_mut(&node).unwrap();
-        shard.handle(input, &mut self.effects);
+        action(shard, &mut self.effects);
         shard.check_invariants();
         for (to, message) in std::mem::take(&mut self.effects.sent) {
             self.waiting.push((node, to, message));
@@ -209,7 +214,11 @@ impl World {
                 Input::KeyRequest(from, slot, Message { epoch, body })
             }
             Body::Shard(body) => Input::Message(from, Message { epoch, body }),
-            Body::Topology(_) | Body::Gossip(_) => {
+            Body::Gossip(_) => {
+                let messages = [(from, Message { epoch, body })];
+                return self.run(node, |shard, env| shard.handle_batches(&messages, env));
+            }
+            Body::Topology(_) => {
                 panic!("a shard sent a non-shard message: {body}")
             }
         };
