@@ -302,9 +302,7 @@ impl Session {
             biased;
             () = self.memory.close_requested() => return Ok(!self.memory.must_close()),
             () = sleep_until(self.auth.deadline.or(self.pipeline.due())) => {}
-            open = replies => {
-                self.is_closing |= !open;
-            }
+            open = replies => self.is_closing |= !open,
             read = io.read_buf(&mut self.input), if may_read => {
                 let size = read?;
                 self.input_ended = size == 0;

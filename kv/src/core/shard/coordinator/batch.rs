@@ -25,8 +25,8 @@ use crate::core::{
 };
 
 /// A cluster that allows larger values sends no fetches. The coordinator does not know their sizes, and the responses to one
-/// batch could overflow the replica's send queue.
-const MAX_FETCHED_VALUE_BYTES: usize = 64 * 1024;
+/// batch could overflow the replica's send queue. At four bytes per character, they take at most 1 MiB.
+const MAX_FETCHED_VALUE_CHARS: usize = 4_096;
 
 /// For this long, the reads of all shards prefer the same peers, so that a pipeline's responses arrive together.
 const PEER_ROTATION: Micros = Micros::from_millis(16);
@@ -75,7 +75,7 @@ impl Shard {
                 self.push_item(item(key, Some(record), Timestamp(0)), (true, level));
             }
             Request::Get { key, level, at_least: None } if !is_owner => {
-                if self.ring.limits().value > MAX_FETCHED_VALUE_BYTES {
+                if self.ring.limits().value > MAX_FETCHED_VALUE_CHARS {
                     return Some(Request::Get { key, level, at_least: None });
                 }
                 let fetch = Item { needs_record: true, ..item(key, None, Timestamp(0)) };

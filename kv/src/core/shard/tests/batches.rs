@@ -1,7 +1,7 @@
 //! Batched reads through a coordinator that is no replica.
 
 use super::*;
-use crate::core::{message::batch::MAX_BATCH_ITEMS, time::Deadline};
+use crate::core::{message::batch::MAX_BATCH_ITEMS, time::Deadline, types::Limits};
 
 /// Returns four nodes, and the one that is no replica of the key.
 fn with_outsider() -> (World, u32) {
@@ -97,6 +97,17 @@ fn fetched_large_value_travels_in_its_own_response() {
     world.deliver(|_, _, _| true);
     assert_eq!(world.deliver(|_, _, name| name == "found"), 2);
     assert_eq!((world.replies().len(), world.waiting.len()), (2, 0));
+}
+
+#[test]
+fn cluster_that_allows_large_values_sends_no_fetches() {
+    for (value, expected) in [(4_096, "batch"), (4_097, "read")] {
+        let (mut world, outsider) = with_outsider();
+        let ring = Arc::into_inner(ring(4, 3)).unwrap().with_limits(Limits { key: 50, value });
+        world.run(outsider, |shard, _| shard.ring = Arc::new(ring.unwrap()));
+        world.read_batch(outsider, 1, Level::One);
+        assert_eq!(world.deliver(|_, _, name| name == expected), 1);
+    }
 }
 
 #[test]
