@@ -33,7 +33,7 @@ impl<P: Ports> Node<P> {
     }
 
     /// Ends the requests of a shard's step. A shard whose batch was open before the step is deferred already. Returns
-    /// whether so many requests wait that the caller must send the batches of all shards.
+    /// whether the shard has a backlog, in which case the caller must send the batches of all shards.
     #[inline]
     pub(super) fn send_or_defer_batches(
         &self,
