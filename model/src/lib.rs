@@ -10,6 +10,7 @@ mod aliases;
 pub mod actor;
 #[doc(hidden)]
 pub mod conditional;
+mod coverage;
 pub mod models;
 pub mod path;
 pub mod replay;
@@ -18,6 +19,7 @@ pub mod shortest;
 #[doc(hidden)]
 pub mod summary;
 pub mod trace;
+pub mod witness;
 pub mod world;
 
 use kv::core::quorum::Level;
@@ -35,8 +37,10 @@ pub fn all() -> Vec<world::ClusterModel> {
         models::register::model(),
         models::register::lossy(),
         models::tombstones::model(),
+        models::tombstones::repair(),
         models::expiry::over(),
         models::expiry::late(),
+        models::expiry::repair(),
         models::paxos::joint(),
         models::paxos::model(),
         models::ring_change::shrunk(),

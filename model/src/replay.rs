@@ -42,14 +42,10 @@ pub fn unsupported_reason<'a>(
     setup: &Setup,
     path: impl IntoIterator<Item = &'a Action>,
 ) -> Option<&'static str> {
-    let has_deadline = |ask: &PlannedRequest| {
-        let Request::Put { value: Some(value), .. } = &ask.request else { return false };
-        value.deadline().is_some()
-    };
     if !setup.rings.is_empty() {
         return Some(NO_RINGS);
     }
-    if setup.plans.iter().flatten().any(has_deadline) {
+    if setup.plans.iter().flatten().any(PlannedRequest::has_expiry_time) {
         return Some(NO_DEADLINES);
     }
     let loses_power = |action: &Action| matches!(action, Action::LosePower(_));

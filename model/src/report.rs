@@ -32,7 +32,7 @@ pub struct Explored {
     pub violated: Vec<ModelPath>,
     /// Reachability properties that were satisfied, each with an example path.
     pub seen: Vec<ModelPath>,
-    /// Reachability properties that were never satisfied.
+    /// Reachability properties that were never satisfied, and enabled actions that never had an effect.
     pub impossible: Vec<&'static str>,
 }
 
@@ -86,6 +86,7 @@ pub fn explore(
         std::thread::sleep(PROGRESS_INTERVAL.min(started.elapsed() / 8));
     }
     let checker = checker.join();
+    let unreached = checker.model().unreached_actions();
     let names_where = |expectation: Expectation, is_found: bool| -> Vec<&'static str> {
         let of_kind = properties.iter().filter(|p| p.expectation == expectation);
         let names = of_kind.map(|property| property.name);
@@ -124,7 +125,7 @@ pub fn explore(
         is_complete: checker.is_done() && !is_cut_short,
         violated,
         seen,
-        impossible: names_where(Expectation::Sometimes, false),
+        impossible: [names_where(Expectation::Sometimes, false), unreached].concat(),
         setup,
     }
 }

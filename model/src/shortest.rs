@@ -99,7 +99,7 @@ fn is_discovery(
     }
 }
 
-fn fingerprint(world: &ModelState) -> u64 {
+pub(crate) fn fingerprint(world: &impl std::hash::Hash) -> u64 {
     let mut hasher = Xxh3::new();
     std::hash::Hash::hash(world, &mut hasher);
     hasher.finish()

@@ -10,7 +10,7 @@ pub struct Counterexample {
     pub file: Option<String>,
     /// The reason why it has none.
     pub no_file: Option<String>,
-    /// The actions as text, if the simulator cannot replay any path of this model.
+    /// The actions as text, followed by any explanation of the violation.
     pub story: Vec<String>,
 }
 
@@ -34,7 +34,7 @@ pub struct Summary {
     pub violated: Vec<Counterexample>,
     /// Reachability properties that were satisfied.
     pub seen: Vec<&'static str>,
-    /// Reachability properties that were never satisfied.
+    /// Reachability properties that were never satisfied, and enabled actions that never had an effect.
     pub impossible: Vec<&'static str>,
 }
 

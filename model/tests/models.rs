@@ -2,9 +2,13 @@
 //! its required states. The simulator replays every reported path that a script can express, which excludes ring
 //! changes.
 
+use std::{
+    collections::BTreeSet, fmt::Display, hash::Hash, ops::RangeBounds, path::Path, process::Command,
+};
+
 use harness::scenario::script::ScriptStep;
 use kv::core::{
-    env::Reply,
+    env::{Reply, ShardTimer},
     message::{Body, KeyAnswer, ShardBody},
     quorum::Level,
     record::Record,
@@ -14,23 +18,22 @@ use model::{
     models::{put_get, register},
     path::ModelPath,
     replay,
-    report::{Explored, Options, explore},
+    report::{Options, explore},
     shortest::{Until, shortest},
+    witness::Witness,
     world::{Action, Budget, ClusterModel, Envelope, Hashed, Outcome, Setup, get, put},
 };
+use serde_json::{Value, json};
 use sim::{
     runner::nodes,
     scenario::TunedScenario,
     system::{self, Answer, Done, of_failure},
     text::as_text::AsText as _,
 };
+use stateright::Model;
 
-fn all() -> Vec<Explored> {
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    let options = Options { threads, ..Options::default() };
-    let explored = |model: ClusterModel| explore(model, &options, &|_, _, _| {});
-    model::all().into_iter().map(explored).collect()
-}
+/// The number of states from which a model counts as large.
+const LARGE: usize = 300_000;
 
 /// Returns whether an operation had the same outcome in the simulation as in the model.
 fn is_same(modelled: &Outcome, simulated: &Done) -> bool {
@@ -112,11 +115,26 @@ fn replay_distinguishes_messages_with_same_name() {
     assert!(is_replayed(&model.setup, path));
 }
 
-/// A single test, so that each model in turn has all cores.
 #[test]
-fn every_model_holds_and_its_paths_replay() {
+fn small_models_hold_and_their_paths_replay() {
+    let paths = check_models(&(..LARGE));
+    assert!(paths > 15, "{paths} paths were replayed");
+}
+
+#[test]
+fn large_models_hold_and_their_paths_replay() {
+    let paths = check_models(&(LARGE..));
+    assert!(paths > 5, "{paths} paths were replayed");
+}
+
+/// Explores the models whose pinned state count is in a range, each in turn on all cores. Returns the number of paths
+/// that the simulator replayed.
+fn check_models(sizes: &impl RangeBounds<usize>) -> usize {
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    let options = Options { threads, ..Options::default() };
     let mut paths = 0;
-    for explored in all() {
+    for model in model::all().into_iter().filter(|model| sizes.contains(&model.setup.states)) {
+        let explored = explore(model, &options, &|_, _, _| {});
         let name = explored.setup.name;
         let violated: Vec<&str> = explored.violated.iter().map(|path| path.property).collect();
         assert!(violated.is_empty(), "{name}: {violated:?} violated");
@@ -125,9 +143,7 @@ fn every_model_holds_and_its_paths_replay() {
         assert_eq!(explored.states, explored.setup.states, "{name}: states");
         paths += explored.seen.iter().filter(|path| is_replayed(&explored.setup, path)).count();
     }
-    assert!(paths > 15, "{paths} paths were replayed");
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    for model in model::conditional::all() {
+    for model in model::conditional::all().into_iter().filter(|it| sizes.contains(&it.states)) {
         let summary = model::conditional::explore(&model, threads, &|_| {});
         let stories: Vec<_> = summary.violated.iter().map(|path| &path.story).collect();
         let (name, states, impossible) = (summary.name, summary.states, &summary.impossible);
@@ -136,6 +152,7 @@ fn every_model_holds_and_its_paths_replay() {
             "{name}: {states} states, never seen {impossible:?}, {stories:#?}"
         );
     }
+    paths
 }
 
 const PLANTED: &str = "planted: no client is ever answered";
@@ -196,4 +213,140 @@ fn model_finds_stale_read_at_level_one() {
     let violated: Vec<&str> = explored.violated.iter().map(|path| path.property).collect();
     // Only the guarantee that needs QUORUM is violated.
     assert_eq!(violated, ["P3: a read after an ok write finds it"]);
+}
+
+#[test]
+fn coverage_names_actions_that_are_never_enabled_or_have_no_effect() {
+    // No node pulls on a stable ring, and the GC timer fires but finds no tombstone. Only the loss matters.
+    let model = ClusterModel::new(Setup {
+        clocks: vec![1, 1],
+        plans: vec![vec![put(1, "a", Level::Quorum)]],
+        budget: Budget { pulls: 1, collects: 1, losses: 1, ..Budget::default() },
+        ..Setup::default()
+    });
+    let mut explored = explore(model, &Options { threads: 1, ..Options::default() }, &|_, _, _| {});
+    assert_eq!(
+        explored.impossible,
+        ["action with an effect: Pull timer", "action with an effect: Collect timer"]
+    );
+    explored.setup.states = explored.states;
+    assert!(!explored.holds());
+}
+
+#[test]
+fn coverage_names_scripted_timer_without_effect() {
+    let model = model::conditional::all().into_iter().find(|it| it.name == "batch-increment");
+    let model = model.unwrap().with_timer(NodeId(1), ShardTimer::Hint);
+    let summary = model::conditional::explore(&model, 1, &|_| {});
+    assert_eq!(summary.impossible, ["action with an effect: fire Hint at n1 (incident 1)"]);
+}
+
+#[test]
+fn conditional_panic_is_a_violation_and_its_witness_replays() {
+    // The step panics because there is no such node.
+    let correct =
+        model::conditional::all().into_iter().find(|it| it.name == "cas-restart").unwrap();
+    let faulty = correct.clone().with_timer(NodeId(9), ShardTimer::Hint);
+    let summary = model::conditional::explore(&faulty, 2, &|_| {});
+    assert!(!summary.is_complete && summary.states < summary.pinned);
+    let path = &summary.violated[0];
+    let witness = Witness::new(summary.name, path.property, &path.story[..path.steps]);
+    assert_eq!(replayed(&witness, &faulty), (path.steps, vec![model::world::broken::INVARIANT]));
+    assert_eq!(replayed(&witness, &correct), (path.steps - 1, vec![]));
+}
+
+/// Writes, reads and replays a witness. Returns the number of steps followed, and the violated properties.
+fn replayed(
+    witness: &Witness,
+    model: &impl Model<State: Hash, Action: Display>,
+) -> (usize, Vec<&'static str>) {
+    let read: Witness = witness.to_string().parse().unwrap();
+    assert_eq!(read, *witness);
+    let replayed = read.replay(model).unwrap();
+    (replayed.followed, replayed.violated)
+}
+
+#[test]
+fn witness_fails_with_its_bug_and_passes_without() {
+    let options = Options { threads: 1, stop_at_first: true, ..Options::default() };
+    let explored = explore(put_get::model(Level::One), &options, &|_, _, _| {});
+    let path = &explored.violated[0];
+    let witness = Witness::new("put-get", path.property, &path.actions);
+    assert_eq!(replayed(&witness, &put_get::model(Level::One)), (2, vec![path.property]));
+    assert_eq!(replayed(&witness, &put_get::model(Level::Quorum)), (1, vec![]));
+}
+
+#[test]
+fn witness_follows_every_matching_action() {
+    let plans = vec![vec![put(1, "a", Level::One), put(1, "b", Level::One)]];
+    let model = ClusterModel::new(Setup { clocks: vec![1, 1], plans, ..Setup::default() })
+        .always("n2 lacks a", |_, world| !holds(&Reply::Found(world.nodes[1].record.clone()), "a"))
+        .always("n2 lacks b", |_, world| !holds(&Reply::Found(world.nodes[1].record.clone()), "b"));
+    let submit = "submit the next request of client 1";
+    let witness =
+        Witness::new("two writes", "any", &[submit, submit, "deliver write from n1 to n2"]);
+    assert_eq!(replayed(&witness, &model), (3, vec!["n2 lacks a", "n2 lacks b"]));
+}
+
+/// Replays arbitrary paths of a model as witnesses, and returns their steps.
+fn replay_walks(name: &str, model: &impl Model<State: Hash, Action: Display>) -> Vec<String> {
+    let walk = |seed: u64| {
+        let (mut state, mut steps) = (model.init_states().remove(0), Vec::new());
+        for depth in 0..40 {
+            let mut actions = Vec::new();
+            model.actions(&state, &mut actions);
+            let random = xxhash_rust::xxh3::xxh3_64_with_seed(&[depth], seed) as usize;
+            let Some(index) = random.checked_rem(actions.len()) else { break };
+            steps.push(actions[index].to_string());
+            state = model.next_state(&state, actions.swap_remove(index)).unwrap();
+        }
+        let witness = Witness::new(name, "none", &steps);
+        assert_eq!(replayed(&witness, model), (steps.len(), vec![]), "{witness}");
+        steps
+    };
+    (0..8).flat_map(walk).collect()
+}
+
+#[test]
+fn witness_expresses_paths_of_every_model() {
+    let cluster = model::all().into_iter().flat_map(|it| replay_walks(it.setup.name, &it));
+    let conditional =
+        model::conditional::all().into_iter().flat_map(|it| replay_walks(it.name, &it));
+    let steps: BTreeSet<String> = cluster.chain(conditional).collect();
+    assert!(steps.len() > 100 && steps.iter().all(|step| step.len() <= 76), "{steps:#?}");
+}
+
+#[test]
+fn replay_command_reports_steps_and_rejects_bad_files() {
+    let file =
+        Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("witness-{}", std::process::id()));
+    let run = |contents: &str| {
+        std::fs::write(&file, contents).unwrap();
+        let output = Command::new(env!("CARGO_BIN_EXE_model"))
+            .args(["replay", "--json"])
+            .arg(&file)
+            .output()
+            .unwrap();
+        std::fs::remove_file(&file).unwrap();
+        (output.status.code(), output.stdout, String::from_utf8(output.stderr).unwrap())
+    };
+    let clean =
+        "model: put-get\nproperty: P3: any\nsubmit the next request of client 1\ncrash n1\n";
+    for contents in [clean, &format!("\u{feff}# comment\n{}", clean.replace('\n', " \r\n\r\n"))] {
+        let (code, stdout, stderr) = run(contents);
+        assert_eq!(code, Some(0), "{stderr}");
+        let expected = json!({ "model": "put-get", "steps": 2, "followed": 1, "violated": [] });
+        assert_eq!(serde_json::from_slice::<Value>(&stdout).unwrap(), expected);
+        assert!(stderr.contains("step 2, which is not enabled: crash n1"), "{stderr}");
+    }
+    for (contents, error) in [
+        ("", "`model:` line is missing"),
+        ("model: put-get\ncrash n1", "`property:` line is missing"),
+        (&clean.replace("put-get", "other"), "unknown model \"other\"; choose from put-get"),
+        (&clean.replace("crash", "smash"), "line 4 is not an action"),
+        (&"\n".repeat(2 << 20), "too large"),
+    ] {
+        let (code, _, stderr) = run(contents);
+        assert!(code == Some(2) && stderr.contains(error), "{code:?}: {stderr}");
+    }
 }

@@ -1,6 +1,7 @@
 //! `cargo model`: explores all models.
 
 use std::{
+    io::Read as _,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -16,10 +17,16 @@ use model::{
     replay,
     report::{Explored, Options, Stage, explore},
     summary::{Counterexample, Summary},
+    witness::{Replayed, Witness},
     world::{self, ClusterModel},
 };
 use serde_json::{Value, json};
 use stateright::Model as _;
+
+/// The maximum number of models that get a line each. With more, each family gets one.
+const MAX_LINES: usize = 20;
+/// Far more than any witness takes, so that a wrong file is rejected without being read to its end.
+const MAX_WITNESS_BYTES: u64 = 1 << 20;
 
 /// A model of either kind.
 enum AnyModel {
@@ -48,7 +55,7 @@ struct Cli {
     /// Print JSON.
     #[arg(long)]
     json: bool,
-    /// Also describe each model, and print its depth and speed.
+    /// Describe each model, and print its states, depth and speed.
     #[arg(long, short)]
     verbose: bool,
     /// Stop at the first violation, and explore the small models first.
@@ -58,6 +65,9 @@ struct Cli {
     /// `cargo sim replay`. This doubles the run time.
     #[arg(long, value_name = "DIR")]
     write: Option<PathBuf>,
+    /// Write the path to the first violation to this file, for `cargo model replay`.
+    #[arg(long, value_name = "FILE")]
+    save: Option<PathBuf>,
     /// Number of threads [default: the number of cores].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=256))]
     threads: Option<u16>,
@@ -73,11 +83,19 @@ enum Command {
         #[arg(long, default_value = "127.0.0.1:3000")]
         address: String,
     },
+    /// Follow a path from `--save`, and check every state on it. Exits with 1 if a property is violated.
+    Replay {
+        /// The saved path.
+        file: PathBuf,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
 }
 
 fn main() -> ExitCode {
     world::transition::quiet_panics();
-    match run(Cli::parse()) {
+    match run(&Cli::parse()) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(1),
         Err(error) => {
@@ -87,19 +105,68 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(cli: Cli) -> Result<bool> {
-    if let Some(Command::Explore { name, address }) = cli.command {
-        let model = select(&[name])?.pop().context("no model selected")?;
-        // stateright exits silently if it cannot listen, so check first.
-        std::net::TcpListener::bind(&address).with_context(|| {
-            format!("cannot listen at {address}; choose another with --address")
-        })?;
-        text::tell(&format!("serving {} at http://{address}; Ctrl-C stops it", model.heading().0));
-        match model {
-            AnyModel::Cluster(model) => drop(model.checker().serve(address)),
-            AnyModel::Conditional(model) => drop(model.checker().serve(address)),
+fn run(cli: &Cli) -> Result<bool> {
+    match &cli.command {
+        Some(Command::Explore { name, address }) => serve(name, address).map(|()| true),
+        Some(Command::Replay { file, json }) => {
+            replay_witness(file, *json).with_context(|| format!("cannot replay {}", file.display()))
         }
-        return Ok(true);
+        None => explore_all(cli),
+    }
+}
+
+fn serve(name: &str, address: &str) -> Result<()> {
+    let model = select_one(name)?;
+    // stateright exits silently if it cannot listen, so check first.
+    std::net::TcpListener::bind(address)
+        .with_context(|| format!("cannot listen at {address}; choose another with --address"))?;
+    text::tell(&format!("serving {name} at http://{address}; Ctrl-C stops it"));
+    match model {
+        AnyModel::Cluster(model) => drop(model.checker().serve(address)),
+        AnyModel::Conditional(model) => drop(model.checker().serve(address)),
+    }
+    Ok(())
+}
+
+/// Replays a stored path, and returns whether every property holds on it.
+fn replay_witness(file: &Path, json: bool) -> Result<bool> {
+    let mut contents = String::new();
+    let mut reader = std::fs::File::open(file)?.take(MAX_WITNESS_BYTES);
+    reader.read_to_string(&mut contents)?;
+    ensure!(reader.limit() > 0, "the file is too large to be a witness");
+    let witness: Witness = contents.parse()?;
+    let Replayed { followed, violated, .. } = match select_one(&witness.model)? {
+        AnyModel::Cluster(model) => witness.replay(&*model)?,
+        AnyModel::Conditional(model) => witness.replay(&*model)?,
+    };
+    let (name, steps) = (&witness.model, witness.steps.len());
+    if let Some(step) = witness.steps.get(followed) {
+        text::tell(&format!("stopped at step {}, which is not enabled: {step}", followed + 1));
+    }
+    let verdict = if violated.is_empty() {
+        "no property is violated in these steps".into()
+    } else {
+        format!("FAILED {}", violated.join("; "))
+    };
+    text::print(&if json {
+        let result =
+            json!({ "model": name, "steps": steps, "followed": followed, "violated": violated });
+        format!("{result:#}")
+    } else {
+        format!("{name}: followed {followed} of {steps} steps\nverdict: {verdict}")
+    })?;
+    Ok(violated.is_empty())
+}
+
+/// Explores the selected models, and returns whether they all hold.
+fn explore_all(cli: &Cli) -> Result<bool> {
+    if let Some(file) = &cli.save {
+        let has_directory = std::path::absolute(file)?.parent().is_some_and(Path::is_dir);
+        ensure!(
+            has_directory && !file.is_dir(),
+            "cannot save to {}; name a file in an existing directory",
+            file.display()
+        );
     }
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let threads = cli.threads.map_or(cores, usize::from);
@@ -108,26 +175,68 @@ fn run(cli: Cli) -> Result<bool> {
         // Small models first, so that their violations are reported early.
         models.sort_by_key(|model| model.heading().2);
     }
+    let names: Vec<&str> = models.iter().map(|model| model.heading().0).collect();
     let mut all = Vec::new();
     for model in models {
-        let explored = explore_one(model, threads, &cli)?;
-        if !cli.json && !cli.verbose {
-            text::print(&as_line(&explored))?;
-        }
-        for line in explored.violated.iter().flat_map(|path| &path.story).filter(|_| !cli.json) {
-            text::tell(&format!("  {line}"));
-        }
+        let position = format!("[{}/{}]", all.len() + 1, names.len());
+        let explored = explore_one(model, &position, threads, cli)?;
         let violated = !explored.violated.is_empty();
         all.push(explored);
+        if !cli.json {
+            print_latest(&all, &names, cli.verbose)?;
+        }
         if violated && cli.stop_at_first {
             break;
         }
     }
-    report(&all, &cli)
+    let holds = report(&all, cli)?;
+    if let Some(file) = &cli.save {
+        save(&all, file)?;
+    }
+    Ok(holds)
+}
+
+/// Prints the latest result: at once and in full if it is a failure, and otherwise with the last model of its line.
+fn print_latest(all: &[Summary], names: &[&'static str], verbose: bool) -> Result<()> {
+    let Some(latest) = all.last() else { return Ok(()) };
+    if !latest.holds() {
+        text::print(&as_line(latest.name, &[latest], &verdict(latest)))?;
+    }
+    for path in &latest.violated {
+        text::tell(&format!("  {}\n    {}", path.property, path.story.join("\n    ")));
+    }
+    let line_of = |name: &'static str| match name.split_once('-') {
+        Some((family, _)) if names.len() > MAX_LINES => family,
+        _ => name,
+    };
+    let line = line_of(latest.name);
+    if verbose || names[all.len()..].iter().any(|name| line_of(name) == line) {
+        return Ok(());
+    }
+    let holding: Vec<_> = all.iter().filter(|it| it.holds() && line_of(it.name) == line).collect();
+    let label = match holding[..] {
+        [] => return Ok(()),
+        [only] => only.name.to_string(),
+        _ => format!("{line} ({} models)", holding.len()),
+    };
+    Ok(text::print(&as_line(&label, &holding, "holds"))?)
+}
+
+/// Writes the witness of the first violation, if there is one.
+fn save(all: &[Summary], file: &Path) -> Result<()> {
+    let Some((name, path)) = all.iter().find_map(|it| Some((it.name, it.violated.first()?))) else {
+        text::tell(&format!("no violation, so {} was not written", file.display()));
+        return Ok(());
+    };
+    let witness = Witness::new(name, path.property, &path.story[..path.steps]);
+    std::fs::write(file, witness.to_string())
+        .with_context(|| format!("failed to write {}", file.display()))?;
+    text::tell(&format!("saved the path: cargo model replay {}", file.display()));
+    Ok(())
 }
 
 /// Explores a model with a progress bar, and writes its paths if requested.
-fn explore_one(model: AnyModel, threads: usize, cli: &Cli) -> Result<Summary> {
+fn explore_one(model: AnyModel, position: &str, threads: usize, cli: &Cli) -> Result<Summary> {
     let (name, about, known) = model.heading();
     if cli.verbose && !cli.json {
         text::tell(&format!("{name}: {about} …"));
@@ -135,7 +244,7 @@ fn explore_one(model: AnyModel, threads: usize, cli: &Cli) -> Result<Summary> {
     let bar = if cli.json { ProgressBar::hidden() } else { ProgressBar::new(known as u64) };
     let style = "{prefix} {wide_bar} {human_pos}/{human_len} states, {per_sec} {msg}";
     bar.set_style(ProgressStyle::with_template(style).context("the bar's template")?);
-    bar.set_prefix(name);
+    bar.set_prefix(format!("{position} {name}"));
     let model = match model {
         AnyModel::Cluster(model) => *model,
         AnyModel::Conditional(model) => {
@@ -175,7 +284,7 @@ fn summarize(explored: &Explored) -> Summary {
             steps: path.actions.len(),
             file,
             no_file,
-            story: Vec::new(),
+            story: path.actions.iter().map(ToString::to_string).collect(),
         }
     };
     Summary {
@@ -202,6 +311,10 @@ fn report(all: &[Summary], cli: &Cli) -> Result<bool> {
     };
     text::print(&text)?;
     Ok(holds)
+}
+
+fn select_one(name: &str) -> Result<AnyModel> {
+    select(&[name.to_string()])?.pop().context("no model selected")
 }
 
 fn select(names: &[String]) -> Result<Vec<AnyModel>> {
@@ -262,9 +375,10 @@ fn verdict(explored: &Summary) -> String {
     }
 }
 
-fn as_line(explored: &Summary) -> String {
-    let (name, states) = (explored.name, HumanCount(explored.states as u64).to_string());
-    format!("{name:<22} {states:>11} states {:>6.1} s  {}", explored.seconds, verdict(explored))
+fn as_line(label: &str, models: &[&Summary], verdict: &str) -> String {
+    let states = HumanCount(models.iter().map(|it| it.states as u64).sum()).to_string();
+    let seconds: f64 = models.iter().map(|it| it.seconds).sum();
+    format!("{label:<22} {states:>11} states {seconds:>6.1} s  {verdict}")
 }
 
 fn as_table(all: &[Summary]) -> String {

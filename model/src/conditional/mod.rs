@@ -16,7 +16,10 @@ use std::{collections::BTreeSet, time::Instant};
 use stateright::{Checker as _, Expectation, HasDiscoveries, Model as _};
 
 pub use self::world::ConditionalModel;
-use crate::summary::{Counterexample, Summary};
+use crate::{
+    summary::{Counterexample, Summary},
+    world::broken::INVARIANT,
+};
 
 /// Returns all models of this module.
 pub fn all() -> Vec<ConditionalModel> {
@@ -35,23 +38,27 @@ pub fn explore(model: &ConditionalModel, threads: usize, progress: &dyn Fn(usize
         }
         checker.join()
     };
+    let safety = [world::LINEARIZABLE, INVARIANT];
     let mut checker = run(threads);
-    if threads > 1 && checker.discovery(world::LINEARIZABLE).is_some() {
-        // One thread finds a shortest path, and always the same.
+    if threads > 1 && safety.iter().any(|name| checker.discovery(name).is_some()) {
+        // One thread finds a short path, and always the same.
         checker = run(1);
     }
-    let violated = checker.discovery(world::LINEARIZABLE).map(|path| {
+    let violated = safety.into_iter().find_map(|property| {
+        let path = checker.discovery(property)?;
         let mut story: Vec<String> =
             path.clone().into_actions().iter().map(ToString::to_string).collect();
         let steps = story.len();
         story.extend(path.last_state().violation().map(String::from));
         let no_file = Some("the simulator cannot replay the paths of this model".into());
-        Counterexample { property: world::LINEARIZABLE, steps, file: None, no_file, story }
+        Some(Counterexample { property, steps, file: None, no_file, story })
     });
     let required =
         model.properties().into_iter().filter(|it| it.expectation == Expectation::Sometimes);
     let discovered: BTreeSet<_> = checker.discoveries().into_keys().collect();
-    let (seen, impossible) = required.map(|it| it.name).partition(|name| discovered.contains(name));
+    let (seen, mut impossible): (Vec<_>, Vec<_>) =
+        required.map(|it| it.name).partition(|name| discovered.contains(name));
+    impossible.extend(checker.model().unreached_actions());
     Summary {
         name: model.name,
         about: model.about,

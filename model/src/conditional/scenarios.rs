@@ -19,7 +19,10 @@ use super::{
     node::GC_GRACE,
     world::{ConditionalModel, Goal, Incident, Plan, Start, World},
 };
-use crate::world::{KEY, ring_of};
+use crate::{
+    coverage::Reached,
+    world::{KEY, ring_of},
+};
 
 /// The time at which the models start, in milliseconds.
 const START_MS: u64 = 100_000;
@@ -70,6 +73,7 @@ pub(super) fn base(name: &'static str, about: &'static str, states: usize) -> Co
         losses: 0,
         rings: vec![Arc::new(ring_of(3, SLOTS).with_conditional_writes())],
         goals: vec![ALL_ANSWERED],
+        reached: Reached::default(),
     }
 }
 
@@ -259,7 +263,7 @@ fn emptied() -> ConditionalModel {
     let model = base(
         "cas-emptied",
         "a register is emptied while a copy of its batch is in the network",
-        126_448,
+        37_194,
     );
     let [first, _, last] = replicas(&model.rings[0])[..] else { unreachable!("three replicas") };
     let is_empty: Goal = ("the register is empty again", |_, world| {
@@ -275,7 +279,6 @@ fn emptied() -> ConditionalModel {
             Incident::Tick(last, FAILOVER),
             Incident::Jump(first, IDLE),
             Incident::Tick(first, IDLE),
-            Incident::Tick(first, RESEND),
         ],
         goals: vec![ALL_ANSWERED, is_empty],
         ..model

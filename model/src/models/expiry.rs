@@ -3,6 +3,7 @@
 
 use kv::core::{env::Reply, quorum::Level, record::Record, ring::RING_SIZE};
 
+use super::tombstones::with_early_anti_entropy;
 use crate::world::{Budget, ClusterModel, KEY, ModelState, Setup, get, put, put_until, ring_of};
 
 /// The index of the reading client.
@@ -84,6 +85,25 @@ pub fn late() -> ClusterModel {
             let mut replies = world.replies(READER);
             replies.any(|reply| matches!(reply, Reply::Found(Some(found)) if has_deadline(found)))
         })
+}
+
+/// Returns the `expiry-repair` model: `expiry` with anti-entropy, on two replicas to stay small.
+pub(crate) fn repair() -> ClusterModel {
+    let ring = ring_of(2, RING_SIZE);
+    let first = ring.owners(ring.slot_of(KEY)).all()[0].0;
+    let (other, level) = (3 - first, Level::Quorum);
+    with_early_anti_entropy(Setup {
+        name: "expiry-repair",
+        about: "anti-entropy runs while a value expires and its tombstone is purged",
+        states: 65_722,
+        clocks: (1..=2).map(|node| if node == first { 5_000 } else { 4_000 }).collect(),
+        plans: vec![
+            vec![put(other, "a", level), put_until(other, "b", EXPIRES_AT_MS, level)],
+            vec![get(first, level)],
+        ],
+        budget: Budget { collects: 1, ..Budget::default() },
+        ..Setup::default()
+    })
 }
 
 fn newest(world: &ModelState) -> kv::core::record::Version {

@@ -1,9 +1,15 @@
 //! No resurrection (P11): a key is written and deleted, and its tombstone is purged while older messages are still in
-//! flight.
+//! flight, including those of anti-entropy.
 
-use kv::core::{env::Reply, quorum::Level, ring::RING_SIZE};
+use kv::core::{
+    env::Reply,
+    message::{Body, ShardBody, SlotsAnswer},
+    quorum::Level,
+    record::Record,
+    ring::RING_SIZE,
+};
 
-use crate::world::{Budget, ClusterModel, KEY, Setup, delete, get, put, ring_of};
+use crate::world::{Budget, ClusterModel, KEY, ModelState, Setup, delete, get, put, ring_of};
 
 /// The indices of the clients.
 const WRITER: usize = 0;
@@ -16,7 +22,7 @@ fn owners() -> (u32, u32) {
     (all[0].0, all[1].0)
 }
 
-/// Returns the `tombstones` model.
+/// Returns the `tombstones` model, in which anti-entropy runs after the requests, before or after the purge.
 pub fn model() -> ClusterModel {
     let (first, other) = owners();
     // The first replica's clock is ahead of the delete's, so the tombstone is due for GC.
@@ -28,10 +34,11 @@ pub fn model() -> ClusterModel {
     let setup = Setup {
         name: "tombstones",
         about: "a key is deleted, and its tombstone collected, while older messages are on their way",
-        states: 6_557,
+        states: 13_883,
         clocks,
         plans,
         budget: Budget { collects: 1, ..Budget::default() },
+        converges: true,
         ..Setup::default()
     };
     ClusterModel::new(setup)
@@ -47,4 +54,45 @@ pub fn model() -> ClusterModel {
             world.replies(WRITER).count() == 2
                 && world.held().any(|record| record.is_some_and(|record| record.value.is_some()))
         })
+}
+
+/// Returns the `tombstones-repair` model, in which anti-entropy races with the writes and the purge. It has no reader,
+/// which would multiply the states.
+pub(crate) fn repair() -> ClusterModel {
+    let mut setup = model().setup;
+    setup.plans.remove(READER);
+    with_early_anti_entropy(Setup {
+        name: "tombstones-repair",
+        about: "anti-entropy runs while a key is written, deleted and purged",
+        states: 80_288,
+        converges: false,
+        ..setup
+    })
+}
+
+/// Returns a model in which any one node starts anti-entropy during the requests, and a purge can overtake it.
+pub(super) fn with_early_anti_entropy(setup: Setup) -> ClusterModel {
+    ClusterModel::new(Setup { budget: Budget { syncs: 1, ..setup.budget }, ..setup })
+        .forbids_resurrection()
+        .sometimes("anti-entropy carries the tombstone", |_, world| {
+            is_in_repair(world, |record| record.value.is_none())
+        })
+        .sometimes(
+            "anti-entropy carries the old value after every replica has purged",
+            |_, world| {
+                world.nodes.iter().all(|node| node.record.is_none())
+                    && is_in_repair(world, |record| record.version.timestamp < world.collected())
+            },
+        )
+}
+
+/// Returns whether an anti-entropy message in flight has a matching record.
+fn is_in_repair(world: &ModelState, is_match: impl Fn(&Record) -> bool) -> bool {
+    world.network.iter().any(|envelope| match &envelope.message.body {
+        Body::Shard(ShardBody::Delta { records, .. }) => records.iter().any(|(_, it)| is_match(it)),
+        Body::Shard(ShardBody::SlotsAnswer {
+            answer: SlotsAnswer::Newer { parts, .. }, ..
+        }) => parts.iter().flat_map(|part| &part.records).any(|(_, it)| is_match(it)),
+        _ => false,
+    })
 }

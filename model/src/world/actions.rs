@@ -1,5 +1,7 @@
 //! The actions that are enabled in a state, and their cost to the fault budget.
 
+use std::fmt;
+
 use kv::{
     core::{
         env::{ShardTimer, TopologyTimer},
@@ -11,6 +13,27 @@ use stateright::actor::Id;
 
 use super::{Action, ClusterModel, Envelope, Hashed, ModelState, is_handover_message};
 use crate::actor::node_of;
+
+/// Formats the action as a step of a witness. Stored witnesses depend on this wording.
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let named = |Envelope { from, to, message }: &Envelope| {
+            format!("{} from {from} to {to}", message.body.name())
+        };
+        match self {
+            Self::Ask(client) => write!(f, "submit the next request of client {}", client + 1),
+            Self::Deliver(envelope) => write!(f, "deliver {}", named(envelope)),
+            Self::Lose(envelope) => write!(f, "lose {}", named(envelope)),
+            Self::Double(envelope) => write!(f, "duplicate {}", named(envelope)),
+            Self::Fire(node, timer) => write!(f, "fire {} at {node}", timer.name()),
+            Self::Crash(node) => write!(f, "crash {node}"),
+            Self::LosePower(node) => write!(f, "cut the power of {node}"),
+            Self::Decide => write!(f, "decide the next ring"),
+            Self::Learn(node, ring) => write!(f, "install ring {} at {node}", ring + 1),
+            Self::Change(change) => write!(f, "request ring change {}", change + 1),
+        }
+    }
+}
 
 impl ClusterModel {
     /// Returns whether a node may still crash.

@@ -4,6 +4,7 @@
 //! and it cannot bound the number of lost messages or crashes. The nodes are still stateright actors.
 
 mod actions;
+mod coverage;
 mod envelope;
 mod setup;
 pub mod steps;
@@ -38,7 +39,10 @@ pub use self::{
     },
     transition_cache::NodeState,
 };
-use crate::actor::{Node, node_of};
+use crate::{
+    actor::{Node, node_of},
+    coverage::Reached,
+};
 
 /// The outcome of a request, as its client sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -126,6 +130,7 @@ pub struct ClusterModel {
     /// For each ring that completes a change, the nodes that must report before it is decided.
     reporters: Vec<BTreeSet<NodeId>>,
     reactions: ReactionCache,
+    reached: Reached,
 }
 
 /// The names of the safety properties that a step can violate.
@@ -182,8 +187,8 @@ impl ClusterModel {
             .array_windows()
             .map(|two| if ends(two) { two[0].reporters() } else { BTreeSet::new() });
         let reporters = reporters.collect();
-        let reactions = ReactionCache::new();
-        Self { setup, rings, held, properties, prunes: true, reporters, reactions }
+        let (reactions, reached) = (ReactionCache::new(), Reached::default());
+        Self { setup, rings, held, properties, prunes: true, reporters, reactions, reached }
     }
 
     /// Disables pruning, so that every message stays in flight until it is delivered or lost, as in the simulation.
@@ -440,13 +445,13 @@ impl Model for ClusterModel {
             Action::Fire(node, timer) => self.fire(&mut next, node, timer),
             Action::Crash(node) => self.crash(&mut next, node, &Stimulus::Crashes),
             Action::LosePower(node) => self.crash(&mut next, node, &Stimulus::LosesPower),
-            Action::Lose(envelope) => next.remove(&envelope),
-            Action::Deliver(envelope) => {
-                next.remove(&envelope);
-                self.step(&mut next, envelope.to, &Stimulus::Arrives(&envelope));
+            Action::Lose(ref envelope) => next.remove(envelope),
+            Action::Deliver(ref envelope) => {
+                next.remove(envelope);
+                self.step(&mut next, envelope.to, &Stimulus::Arrives(envelope));
             }
-            Action::Double(envelope) => {
-                self.step(&mut next, envelope.to, &Stimulus::Arrives(&envelope));
+            Action::Double(ref envelope) => {
+                self.step(&mut next, envelope.to, &Stimulus::Arrives(envelope));
             }
             Action::Decide => next.decided += 1,
             Action::Learn(node, ring) => {
@@ -457,6 +462,7 @@ impl Model for ClusterModel {
                 self.step(&mut next, self.setup.changes[at].0, &Stimulus::Changes(at));
             }
         }
+        self.cover(world, &action, &next);
         Some(next)
     }
 

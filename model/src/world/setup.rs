@@ -24,6 +24,13 @@ pub struct PlannedRequest {
     pub request: Request,
 }
 
+impl PlannedRequest {
+    /// Returns whether the request writes a value that expires.
+    pub(crate) fn has_expiry_time(&self) -> bool {
+        matches!(&self.request, Request::Put { value: Some(value), .. } if value.deadline().is_some())
+    }
+}
+
 /// Plans a put through a node.
 pub fn put(node: u32, value: &str, level: Level) -> PlannedRequest {
     let (key, value) = (Key::trusted(KEY), Some(Value::trusted(value)));

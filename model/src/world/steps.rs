@@ -71,7 +71,7 @@ impl ClusterModel {
             self.prune_dead_messages(world);
             self.prune_fenced_messages(world);
         }
-        if world.has_two_values_of_one_version() {
+        if reaction.changes_record && world.has_two_values_of_one_version() {
             world.broken = Some(broken::P9);
         }
     }

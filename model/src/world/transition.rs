@@ -32,7 +32,8 @@ pub fn quiet_panics() {
     }));
 }
 
-fn quietly(act: impl FnOnce()) -> std::thread::Result<()> {
+/// Runs a step, and catches its panic.
+pub(crate) fn quietly<T>(act: impl FnOnce() -> T) -> std::thread::Result<T> {
     IN_STEP.set(true);
     let result = catch_unwind(AssertUnwindSafe(act));
     IN_STEP.set(false);
@@ -47,9 +48,15 @@ impl ClusterModel {
         before: &Hashed<NodeState>,
         stimulus: &Stimulus<'_>,
     ) -> Arc<Reaction> {
-        let mut hasher = DefaultHasher::new();
-        (node_index, stimulus).hash(&mut hasher);
-        let (state, stimulus_hash) = (before.fingerprint(), hasher.finish());
+        let stimulus_hash = if let Stimulus::Arrives(envelope) = stimulus {
+            // The most frequent stimulus already has a hash, which covers its receiver.
+            envelope.fingerprint()
+        } else {
+            let mut hasher = DefaultHasher::new();
+            (node_index, stimulus).hash(&mut hasher);
+            hasher.finish()
+        };
+        let state = before.fingerprint();
         let cached =
             self.reactions.partition(state).reactions.get(&(state, stimulus_hash)).cloned();
         cached.unwrap_or_else(|| {
@@ -97,6 +104,7 @@ impl ClusterModel {
             is_same: false,
             is_same_shard: false,
             has_regressed: false,
+            changes_record: false,
         };
         if result.is_ok() {
             let after = NodeState::new(state.into_owned());
@@ -105,6 +113,7 @@ impl ClusterModel {
             let is_collected = had.is_some_and(|had| had.timestamp <= horizon);
             // A power failure may lose unsynced records, which were never acknowledged.
             reaction.has_regressed = has < had && !(has.is_none() && is_collected) && !loses_power;
+            reaction.changes_record = after.record != before.record;
             reaction.is_same = after == *before;
             reaction.is_same_shard = after.shard == before.shard;
             reaction.after = Some(self.reactions.intern(Hashed::new(after)));

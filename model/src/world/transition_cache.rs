@@ -102,6 +102,8 @@ pub(super) struct Reaction {
     pub(super) is_same_shard: bool,
     /// Whether the key's version decreased, or its record vanished without a purge.
     pub(super) has_regressed: bool,
+    /// Whether the key's record changed.
+    pub(super) changes_record: bool,
 }
 
 /// An externally visible effect of a step.

@@ -1,9 +1,11 @@
 //! The states and actions of a conditional model.
 
+mod coverage;
+mod display;
+
 use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},
-    fmt,
     rc::Rc,
     sync::Arc,
 };
@@ -11,7 +13,6 @@ use std::{
 use kv::{
     core::{
         env::{Entry, ShardTimer},
-        message::Message,
         record::Record,
         ring::{NodeSet, Ring},
         time::{Micros, Timestamp},
@@ -27,7 +28,10 @@ use super::{
     history::{History, Outcome},
     node::{Effects, Event, Host, Node, Payload, number_in},
 };
-use crate::world::{Hashed, KEY};
+use crate::{
+    coverage::Reached,
+    world::{Hashed, KEY, broken::INVARIANT, transition::quietly},
+};
 
 pub const LINEARIZABLE: &str =
     "P19: conditional commands and plain requests are linearizable together";
@@ -94,6 +98,7 @@ pub struct ConditionalModel {
     /// The rings that are decided, in order.
     pub(super) rings: Vec<Arc<Ring>>,
     pub(super) goals: Vec<Goal>,
+    pub(super) reached: Reached,
 }
 
 /// A request in the network: its sender, its receiver and its content.
@@ -110,6 +115,8 @@ pub struct World {
     pub(super) incidents: usize,
     losses: u8,
     violation: Option<Arc<str>>,
+    /// Whether the violation is a panic.
+    has_panicked: bool,
 }
 
 /// A step of a model.
@@ -123,29 +130,6 @@ pub enum Action {
     Adopt(NodeId),
     /// The next incident of the script happens.
     Script(Incident),
-}
-
-impl fmt::Display for Action {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Start(_, op, node) => write!(f, "a client sends {op:?} to {node}"),
-            Self::Deliver(envelope, loses_response) => {
-                let (from, to, payload) = &**envelope;
-                let content = match payload {
-                    Payload::Shard(Message { body, .. }) => format!("{body:?}"),
-                    Payload::Register(message) => format!("{:?}", message.body),
-                };
-                let lost = if *loses_response { ", whose response is lost" } else { "" };
-                write!(
-                    f,
-                    "{from} -> {to}: {}{lost}",
-                    content.split([' ', '(']).take(2).collect::<Vec<_>>().join(" ")
-                )
-            }
-            Self::Adopt(node) => write!(f, "{node} learns the next ring"),
-            Self::Script(incident) => write!(f, "{incident:?}"),
-        }
-    }
 }
 
 /// A node after an event, with its outputs.
@@ -162,7 +146,7 @@ thread_local! {
 }
 
 impl World {
-    /// Returns why the history is not linearizable, if it is not.
+    /// Returns why the history is not linearizable, or the message of a panic.
     pub fn violation(&self) -> Option<&str> {
         self.violation.as_deref()
     }
@@ -276,6 +260,12 @@ impl World {
 }
 
 impl ConditionalModel {
+    /// Appends the firing of a shard's timer to the script.
+    pub fn with_timer(mut self, node: NodeId, timer: ShardTimer) -> Self {
+        self.script.push(Incident::Timer(node.0, timer));
+        self
+    }
+
     /// Returns the write that explains the initial record.
     fn initial_write(&self) -> Option<Op> {
         let value = self.initial.as_ref()?.0.value.as_ref()?;
@@ -324,6 +314,41 @@ impl ConditionalModel {
             | Incident::Timer(..)
             | Incident::Restart(_) => true,
         }
+    }
+
+    fn step(&self, world: &World, action: &Action) -> Option<World> {
+        let mut next = world.clone();
+        match *action {
+            Action::Start(index, op, node) => {
+                let later = self.plans[index + 1..].iter();
+                let pipelined = later.take_while(|plan| plan.start == Start::Pipelined);
+                let ops = [op].into_iter().chain(pipelined.map(|plan| plan.op));
+                let ops: Vec<_> = (index..).zip(ops).collect();
+                ops.iter().for_each(|(index, op)| next.history.start(*index, *op));
+                next.handle(node, Event::Clients(ops));
+            }
+            Action::Deliver(ref envelope, loses_response) => {
+                next.network.retain(|other| other.fingerprint() != envelope.fingerprint());
+                next.losses -= u8::from(loses_response);
+                next.deliver(envelope, loses_response);
+                if envelope.2.is_pull() {
+                    next.finish_pull(envelope.0, envelope.1);
+                }
+            }
+            Action::Adopt(node) => {
+                let ring = self.next_ring(world, world.node(node))?;
+                let is_learner = |id: &NodeId| *id == node || !ring.is_joint();
+                for id in world.nodes.iter().map(|node| node.host.id).filter(is_learner) {
+                    next.handle(id, Event::Ring(ring.clone()));
+                }
+            }
+            Action::Script(incident) => self.run(&mut next, incident),
+        }
+        let mut network = std::mem::take(&mut next.network);
+        network.retain(|envelope| !next.is_obsolete(envelope));
+        next.network = network;
+        next.violation = self.check(&next);
+        Some(next)
     }
 
     fn run(&self, world: &mut World, incident: Incident) {
@@ -382,10 +407,14 @@ impl Model for ConditionalModel {
             incidents: 0,
             losses: self.losses,
             violation: None,
+            has_panicked: false,
         }]
     }
 
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
+        if world.violation.is_some() {
+            return;
+        }
         let has_ended =
             |index| world.history.outcome(index).is_some_and(|it| it != Outcome::InFlight);
         for (index, plan) in self.plans.iter().enumerate() {
@@ -414,44 +443,22 @@ impl Model for ConditionalModel {
     }
 
     fn next_state(&self, world: &World, action: Action) -> Option<World> {
-        let mut next = world.clone();
-        match action {
-            Action::Start(index, op, node) => {
-                let later = self.plans[index + 1..].iter();
-                let pipelined = later.take_while(|plan| plan.start == Start::Pipelined);
-                let ops = [op].into_iter().chain(pipelined.map(|plan| plan.op));
-                let ops: Vec<_> = (index..).zip(ops).collect();
-                ops.iter().for_each(|(index, op)| next.history.start(*index, *op));
-                next.handle(node, Event::Clients(ops));
-            }
-            Action::Deliver(envelope, loses_response) => {
-                next.network.retain(|other| other.fingerprint() != envelope.fingerprint());
-                next.losses -= u8::from(loses_response);
-                next.deliver(&envelope, loses_response);
-                if envelope.2.is_pull() {
-                    next.finish_pull(envelope.0, envelope.1);
-                }
-            }
-            Action::Adopt(node) => {
-                let ring = self.next_ring(world, world.node(node))?;
-                let is_learner = |id: &NodeId| *id == node || !ring.is_joint();
-                for id in world.nodes.iter().map(|node| node.host.id).filter(is_learner) {
-                    next.handle(id, Event::Ring(ring.clone()));
-                }
-            }
-            Action::Script(incident) => self.run(&mut next, incident),
-        }
-        let mut network = std::mem::take(&mut next.network);
-        network.retain(|envelope| !next.is_obsolete(envelope));
-        next.network = network;
-        next.violation = self.check(&next);
-        Some(next)
+        let step = || self.step(world, &action).inspect(|next| self.cover(world, &action, next));
+        quietly(step).unwrap_or_else(|panic| {
+            let formatted = panic.downcast_ref::<String>().map(String::as_str);
+            let message = formatted.or_else(|| panic.downcast_ref::<&str>().copied());
+            let violation = Some(message.unwrap_or("a step panicked").into());
+            Some(World { violation, has_panicked: true, ..world.clone() })
+        })
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let safety = Property::always(LINEARIZABLE, |_, world: &World| world.violation.is_none());
+        let safety = Property::always(LINEARIZABLE, |_, world: &World| {
+            world.has_panicked || world.violation.is_none()
+        });
+        let invariant = Property::always(INVARIANT, |_, world: &World| !world.has_panicked);
         let goals =
             self.goals.iter().map(|(name, is_reached)| Property::sometimes(name, *is_reached));
-        [safety].into_iter().chain(goals).collect()
+        [safety, invariant].into_iter().chain(goals).collect()
     }
 }

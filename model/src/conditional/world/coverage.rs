@@ -1,0 +1,69 @@
+//! The actions that a conditional model enables, and what counts as an effect of each. Every operation and every
+//! incident of the script is a kind of its own.
+
+use super::{Action, ConditionalModel, Incident, KEY, Start, World};
+use crate::coverage::assertion_name;
+
+/// The indices of the kinds. The incidents follow the operations.
+const DELIVERY: usize = 0;
+const LOSS: usize = 1;
+const INSTALLATION: usize = 2;
+const FIRST_OPERATION: usize = 3;
+
+impl ConditionalModel {
+    /// Returns the assertions for the enabled kinds of action that have not had an effect so far.
+    pub(crate) fn unreached_actions(&self) -> Vec<&'static str> {
+        let mut kinds = vec![
+            (DELIVERY, "message delivery".to_string(), true),
+            (LOSS, "response loss".to_string(), self.losses > 0),
+            (INSTALLATION, "installation of the last ring".to_string(), self.rings.len() > 1),
+        ];
+        for (index, plan) in self.plans.iter().enumerate() {
+            let name = format!("request of client {}", index + 1);
+            kinds.push((FIRST_OPERATION + index, name, plan.start != Start::Pipelined));
+        }
+        for (index, incident) in self.script.iter().enumerate() {
+            let name = format!("{incident} (incident {})", index + 1);
+            kinds.push((self.incident_kind(index), name, true));
+        }
+        kinds.retain(|(kind, _, is_enabled)| *is_enabled && !self.reached.contains(*kind));
+        kinds.into_iter().map(|(_, name, _)| assertion_name(name)).collect()
+    }
+
+    fn incident_kind(&self, index: usize) -> usize {
+        FIRST_OPERATION + self.plans.len() + index
+    }
+
+    /// Records a step if it is the first of its kind with an effect.
+    pub(super) fn cover(&self, before: &World, action: &Action, after: &World) {
+        let kind = match action {
+            Action::Start(index, ..) => FIRST_OPERATION + index,
+            Action::Deliver(_, false) => DELIVERY,
+            Action::Deliver(_, true) => LOSS,
+            Action::Adopt(_) => INSTALLATION,
+            Action::Script(_) => self.incident_kind(before.incidents),
+        };
+        if !self.reached.contains(kind) && self.has_effect(before, action, after) {
+            self.reached.insert(kind);
+        }
+    }
+
+    fn has_effect(&self, before: &World, action: &Action, after: &World) -> bool {
+        match action {
+            Action::Deliver(envelope, true) => self
+                .step(before, &Action::Deliver(envelope.clone(), false))
+                .is_some_and(|without_loss| without_loss.nodes != after.nodes),
+            Action::Adopt(_) => self.rings.last() == Some(after.newest_ring()),
+            // Even an idle timer changes its node, which counts the tick.
+            Action::Script(Incident::Tick(..) | Incident::Timer(..)) => {
+                let mut nodes = before.nodes.iter().zip(&after.nodes);
+                before.history != after.history
+                    || after.network.iter().any(|envelope| !before.network.contains(envelope))
+                    || nodes.any(|(old, new)| old.shard.record(KEY) != new.shard.record(KEY))
+            }
+            Action::Start(..) | Action::Deliver(_, false) | Action::Script(_) => {
+                before.nodes != after.nodes
+            }
+        }
+    }
+}

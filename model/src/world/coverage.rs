@@ -1,0 +1,154 @@
+//! The kinds of action that a setup enables, and what counts as an effect of each.
+
+use kv::{
+    core::env::{Request, ShardTimer, TopologyTimer},
+    node::Alarm,
+};
+
+use super::{Action, Budget, ClusterModel, KEY, ModelState, PlannedRequest};
+use crate::coverage::assertion_name;
+
+#[derive(Clone, Copy)]
+enum ActionKind {
+    Request,
+    Delivery,
+    Loss,
+    Duplicate,
+    Crash,
+    PowerFailure,
+    Decision,
+    Installation,
+    Change,
+    Hedge,
+    EarlyTimeout,
+    IdleTimeout,
+    EarlySync,
+    FinalSync,
+    Pull,
+    Collect,
+    Hint,
+    Expire,
+    Propose,
+}
+
+impl ClusterModel {
+    /// Returns the assertions for the enabled kinds of action that have not had an effect so far.
+    pub(crate) fn unreached_actions(&self) -> Vec<&'static str> {
+        use ActionKind as Kind;
+        let setup = &self.setup;
+        let Budget {
+            losses,
+            doubles,
+            crashes,
+            hedges,
+            timeouts,
+            syncs,
+            proposals,
+            pulls,
+            collects,
+        } = setup.budget;
+        let requests = || setup.plans.iter().flatten();
+        let loses_records = crashes > 0 && requests().any(|it| self.may_be_lost_with_power(it));
+        let kinds = [
+            (Kind::Request, "client request", requests().next().is_some()),
+            (Kind::Delivery, "message delivery", setup.clocks.len() > 1),
+            (Kind::Loss, "message loss", losses > 0),
+            (Kind::Duplicate, "message duplication", doubles > 0),
+            (Kind::Crash, "crash", crashes > 0),
+            (Kind::PowerFailure, "power failure", loses_records),
+            (Kind::Decision, "decision of the last ring", self.rings.len() > 1),
+            (Kind::Installation, "ring installation", self.rings.len() > 1),
+            (Kind::Change, "ring change request", !setup.changes.is_empty()),
+            (Kind::Hedge, "Hedge timer", hedges > 0),
+            (Kind::EarlyTimeout, "early Timeout timer", timeouts > 0),
+            (Kind::IdleTimeout, "Timeout timer on an empty network", setup.max_hints > 0),
+            (Kind::EarlySync, "early Sync timer", syncs > 0),
+            (Kind::FinalSync, "final Sync timer", setup.converges),
+            (Kind::Pull, "Pull timer", pulls > 0),
+            (Kind::Collect, "Collect timer", collects > 0),
+            (Kind::Hint, "Hint timer", setup.max_hints > 0),
+            (Kind::Expire, "Expire timer", requests().any(PlannedRequest::has_expiry_time)),
+            (Kind::Propose, "Propose timer", proposals > 0),
+        ];
+        kinds
+            .into_iter()
+            .filter(|(kind, _, is_enabled)| *is_enabled && !self.reached.contains(*kind as usize))
+            .map(|(_, name, _)| assertion_name(name))
+            .collect()
+    }
+
+    /// Returns whether a request can leave a record that is not durable on a node that may crash. That takes a replica
+    /// that coordinates a write and waits for its peers, because any acknowledgement follows an fsync.
+    fn may_be_lost_with_power(&self, PlannedRequest { node, request }: &PlannedRequest) -> bool {
+        let (ring, frail) = (&self.rings[0], &self.setup.frail);
+        matches!(request, Request::Put { level, .. } if level.is_majority())
+            && ring.owners(ring.slot_of(KEY)).position(*node).is_some()
+            && (frail.is_empty() || frail.contains(node))
+    }
+
+    /// Records a step if it is the first of its kind with an effect.
+    pub(super) fn cover(&self, before: &ModelState, action: &Action, after: &ModelState) {
+        if let Some(kind) = self.kind_of(before, action)
+            && !self.reached.contains(kind as usize)
+            && self.has_effect(before, action, after)
+        {
+            self.reached.insert(kind as usize);
+        }
+    }
+
+    /// Returns `None` for the timers that no setup enables.
+    fn kind_of(&self, world: &ModelState, action: &Action) -> Option<ActionKind> {
+        Some(match action {
+            Action::Ask(_) => ActionKind::Request,
+            Action::Deliver(_) => ActionKind::Delivery,
+            Action::Lose(_) => ActionKind::Loss,
+            Action::Double(_) => ActionKind::Duplicate,
+            Action::Crash(_) => ActionKind::Crash,
+            Action::LosePower(_) => ActionKind::PowerFailure,
+            Action::Decide => ActionKind::Decision,
+            Action::Learn(..) => ActionKind::Installation,
+            Action::Change(_) => ActionKind::Change,
+            Action::Fire(_, Alarm::Shard(_, timer)) => match timer {
+                ShardTimer::Hedge => ActionKind::Hedge,
+                ShardTimer::Timeout if world.network.is_empty() => ActionKind::IdleTimeout,
+                ShardTimer::Timeout => ActionKind::EarlyTimeout,
+                ShardTimer::Sync if self.is_served(world) => ActionKind::FinalSync,
+                ShardTimer::Sync => ActionKind::EarlySync,
+                ShardTimer::Pull => ActionKind::Pull,
+                ShardTimer::Collect => ActionKind::Collect,
+                ShardTimer::Hint => ActionKind::Hint,
+                ShardTimer::Expire => ActionKind::Expire,
+                ShardTimer::Probe => return None,
+            },
+            Action::Fire(_, Alarm::Topology(TopologyTimer::Propose)) => ActionKind::Propose,
+            Action::Fire(_, Alarm::Topology(_) | Alarm::Detector) => return None,
+        })
+    }
+
+    fn has_effect(&self, before: &ModelState, action: &Action, after: &ModelState) -> bool {
+        let changes_record = || before.held().ne(after.held());
+        let has_output = || {
+            before.clients != after.clients
+                || after.network.iter().any(|envelope| !before.network.contains(envelope))
+        };
+        let matters = |world, envelope| {
+            let reaction = self.on_arrival(world, envelope);
+            !reaction.is_silent || !reaction.is_same
+        };
+        match action {
+            Action::Ask(_) | Action::Change(_) => has_output(),
+            Action::Deliver(envelope) | Action::Lose(envelope) => matters(before, envelope),
+            Action::Double(envelope) => {
+                after.network.contains(envelope) && matters(after, envelope)
+            }
+            Action::Crash(_) | Action::Learn(..) => before.nodes != after.nodes,
+            Action::LosePower(_) => changes_record(),
+            Action::Decide => after.decided == self.rings.len(),
+            // Even an idle timer changes its node, which counts the tick.
+            Action::Fire(node, _) => {
+                let hints = |world: &ModelState| world.nodes[node.0 as usize - 1].shard.hints();
+                has_output() || changes_record() || hints(before) != hints(after)
+            }
+        }
+    }
+}
