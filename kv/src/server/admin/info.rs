@@ -14,6 +14,7 @@ use crate::{
     resp::table::REDIS_VERSION,
     server::{
         cluster::clock_skew,
+        platform,
         state::{
             ProcessState, Server,
             memory_limit::dataset_bytes,
@@ -107,9 +108,9 @@ fn server_section(process: &ProcessState, lines: &mut Lines) {
     lines.add("redis_version", REDIS_VERSION);
     lines.add("orrery_version", env!("CARGO_PKG_VERSION"));
     lines.add("redis_mode", process.settings.mode());
-    lines.add("os", std::env::consts::OS);
+    lines.add("os", platform::OS);
     lines.add("arch_bits", usize::BITS);
-    lines.add("process_id", std::process::id());
+    lines.add("process_id", platform::process_id());
     lines.add("tcp_port", process.client_address.port());
     lines.add("uptime_in_seconds", uptime);
     lines.add("uptime_in_days", uptime / (24 * 60 * 60));
@@ -153,7 +154,7 @@ fn persistence_section(process: &ProcessState, lines: &mut Lines) {
         None => lines.add("durability", "none: records are in memory only"),
         Some(path) => {
             lines.add("durability", settings.durability);
-            lines.add("data_folder", path.display());
+            lines.add("data_folder", platform::reported_path(path).display());
         }
     }
 }

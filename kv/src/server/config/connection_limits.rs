@@ -1,9 +1,5 @@
 //! Connection limits: divides the open-file limit among clients, operators, peers and the journal.
 
-use anyhow::{Context as _, Result};
-use rustix::process::{Resource, getrlimit, setrlimit};
-use tracing::warn;
-
 /// The lowest open-file limit with which a node starts.
 pub const MIN_OPEN_FILES: usize = 64;
 /// Descriptors reserved for the process itself: listeners, the runtime, the spare descriptor, and other files.
@@ -26,42 +22,6 @@ pub struct ConnectionLimits {
 }
 
 impl ConnectionLimits {
-    /// Raises the soft open-file limit of this process to the hard limit, and derives the connection limits from it.
-    ///
-    /// `max_clients` is the desired number of clients; a warning is logged if fewer fit. `segments` is the number of
-    /// files that the journal will keep open.
-    ///
-    /// # Errors
-    ///
-    /// The open-file limit is too low for a node.
-    pub fn in_this_process(max_clients: usize, segments: usize) -> Result<Self> {
-        let mut limit = getrlimit(Resource::Nofile);
-        limit.current = limit.maximum;
-        if let Err(error) = setrlimit(Resource::Nofile, limit) {
-            warn!(error = %error, "failed to raise the open-file limit");
-            limit = getrlimit(Resource::Nofile);
-        }
-        // `None` means unlimited.
-        let files = limit.current;
-        let files = files.map_or(usize::MAX, |files| usize::try_from(files).unwrap_or(usize::MAX));
-        let open = segments + std::fs::read_dir("/proc/self/fd").map_or(8, Iterator::count);
-        let limits = Self::within(files, open, max_clients).with_context(|| {
-            format!(
-                "the open-file limit is {files} (ulimit -Hn), and {open} files are in use, {segments} of them by the journal; \
-                 raise it: a node needs at least {MIN_OPEN_FILES}, plus some for each peer and client"
-            )
-        })?;
-        if limits.clients < max_clients {
-            warn!(
-                effective = limits.clients,
-                requested = max_clients,
-                open_file_limit = files,
-                "lowered --max-clients to leave descriptors for peers and files; raise ulimit -Hn"
-            );
-        }
-        Ok(limits)
-    }
-
     /// Divides a limit of `files` descriptors, of which `open` are in use, among at most `max_clients` clients and all
     /// other uses. Returns `None` if no client would fit, or if `files` is below [`MIN_OPEN_FILES`].
     pub fn within(files: usize, open: usize, max_clients: usize) -> Option<Self> {

@@ -3,6 +3,7 @@
 pub(super) mod embedded;
 pub(super) mod listener;
 pub(super) mod member;
+mod open_files;
 pub(super) mod serve;
 pub(super) mod socketless;
 pub(super) mod watchdog;

@@ -1,10 +1,13 @@
-//! The platform layer: sockets, TLS, Lua, threads, files and blocking waits. The full-server simulation substitutes its own, and
-//! runs the rest of the server unchanged. Both implementations export the same names.
+//! The platform layer: sockets, TLS, Lua, threads, files, blocking waits, and facts about the process and its host. The
+//! full-server simulation substitutes its own, and runs the rest of the server unchanged. Both implementations export the
+//! same names.
 
 #[cfg(not(madsim))]
 mod real;
 #[cfg(not(madsim))]
 mod real_lua;
+#[cfg(not(madsim))]
+mod real_process;
 #[cfg(not(madsim))]
 mod real_tls;
 #[cfg(madsim)]
@@ -14,9 +17,11 @@ mod simulated_disk;
 #[cfg(madsim)]
 mod simulated_lua;
 #[cfg(madsim)]
+mod simulated_process;
+#[cfg(madsim)]
 mod simulated_tls;
 
 #[cfg(not(madsim))]
-pub use self::{real::*, real_lua::*};
+pub use self::{real::*, real_lua::*, real_process::*};
 #[cfg(madsim)]
-pub use self::{simulated::*, simulated_lua::*};
+pub use self::{simulated::*, simulated_lua::*, simulated_process::*};

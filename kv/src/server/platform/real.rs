@@ -171,11 +171,6 @@ pub fn disk_latency() -> Ready<()> {
     ready(())
 }
 
-/// Reads a file under `/proc`. Returns an empty string on failure.
-pub fn read_proc(name: &str) -> String {
-    std::fs::read_to_string(format!("/proc/{name}")).unwrap_or_default()
-}
-
 /// Fills a buffer from the operating system's secure generator.
 ///
 /// # Errors

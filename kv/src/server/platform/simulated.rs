@@ -188,8 +188,3 @@ pub async fn exit() {
     simnet::end_process();
     pending().await
 }
-
-/// Returns an empty string: reading the host's `/proc` would make runs nondeterministic.
-pub fn read_proc(_: &str) -> String {
-    String::new()
-}

@@ -2,9 +2,7 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use rustix::process::{Resource, getrlimit};
-
-use crate::server::platform::read_proc;
+use crate::server::platform::{memory_rlimit, read_proc};
 
 /// Returns the current and the peak resident set size, in bytes, or zeros if they are unavailable.
 pub fn memory() -> (u64, u64) {
@@ -25,9 +23,7 @@ pub fn available_memory() -> Option<u64> {
     let limits = [
         Some(ram),
         cgroup_limit(&read_proc("self/cgroup"), Path::new("/sys/fs/cgroup")),
-        // Allocators reserve address space that they never touch: glibc takes 64 MiB for each thread.
-        getrlimit(Resource::As).current.map(|limit| limit / 2),
-        getrlimit(Resource::Data).current,
+        memory_rlimit(),
     ];
     limits.into_iter().flatten().min()
 }

@@ -8,6 +8,7 @@ use std::{
 use crate::{
     node::sync::locks::Mutex,
     resp::{codec::reply, command::slowlog::SlowCommand},
+    server::platform::wall_clock,
 };
 
 /// Commands that take at least this long are logged as slow, as in Redis by default.
@@ -51,7 +52,7 @@ struct EventHistory {
 
 /// Returns the Unix time in seconds.
 fn now() -> u64 {
-    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
+    wall_clock().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
 impl SlowLog {

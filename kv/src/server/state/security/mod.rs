@@ -19,7 +19,7 @@ use crate::{
     secrets::{Password, read_text},
     server::{
         config::{options::Options, settings::Settings, tls_options::TlsMode},
-        platform::Tls,
+        platform::{Tls, reported_path},
     },
 };
 
@@ -169,6 +169,6 @@ fn load_users(options: &Options) -> Result<Arc<Users>> {
         }
         Ok(())
     };
-    load().with_context(|| format!("cannot use the ACL file {}", path.display()))?;
+    load().with_context(|| format!("cannot use the ACL file {}", reported_path(path).display()))?;
     Ok(Arc::new(users))
 }

@@ -15,7 +15,11 @@ use std::{
 use anyhow::{Result, bail};
 use tracing::warn;
 
-use crate::{journal::directory::is_at, node::sync::locks::Mutex, server::platform::watch};
+use crate::{
+    journal::directory::is_at,
+    node::sync::locks::Mutex,
+    server::platform::{list_proc, read_proc, watch},
+};
 
 /// The name of the lock file.
 pub const LOCK: &str = "lock";
@@ -146,11 +150,11 @@ fn removed_lock_is_held(directory: &Path) -> bool {
     let Some(directory) = directory.canonicalize().ok().filter(|_| !is_empty) else { return false };
     let removed = directory.join(format!("{LOCK} (deleted)"));
     // A line is `1: FLOCK ADVISORY WRITE pid device:inode 0 EOF`.
-    let locks = fs::read_to_string("/proc/locks").unwrap_or_default();
+    let locks = read_proc("locks");
     let flocks = locks.lines().filter(|line| line.contains(" FLOCK "));
     let holders = flocks.filter_map(|line| line.split_whitespace().nth(4)?.parse::<u32>().ok());
-    let descriptors = holders.filter_map(|pid| fs::read_dir(format!("/proc/{pid}/fd")).ok());
-    let mut targets = descriptors.flatten().filter_map(|fd| fs::read_link(fd.ok()?.path()).ok());
+    let descriptors = holders.filter_map(|pid| list_proc(&format!("{pid}/fd")));
+    let mut targets = descriptors.flatten().filter_map(|fd| fs::read_link(fd).ok());
     targets.any(|target| target == removed)
 }
 

@@ -1,0 +1,36 @@
+//! Facts about a simulated process. None comes from the real host, so that a seed gives the same run in every process.
+
+use std::path::{Path, PathBuf};
+
+/// The name of the operating system.
+pub const OS: &str = "simulated";
+
+/// Returns 1: each process has a host to itself.
+pub fn process_id() -> u32 {
+    1
+}
+
+/// Returns an empty string: a simulated host has no `/proc`.
+pub fn read_proc(_: &str) -> String {
+    String::new()
+}
+
+/// Returns `None`: a simulated host has no `/proc`.
+pub fn list_proc(_: &str) -> Option<Vec<PathBuf>> {
+    None
+}
+
+/// Returns `None`: memory is unlimited.
+pub fn memory_rlimit() -> Option<u64> {
+    None
+}
+
+/// Returns `None`: open files are unlimited.
+pub fn raise_open_file_limit() -> Option<u64> {
+    None
+}
+
+/// Returns a path as replies show it: only its last component, because each run has another temporary directory.
+pub fn reported_path(path: &Path) -> &Path {
+    path.file_name().map_or(path, Path::new)
+}
