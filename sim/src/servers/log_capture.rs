@@ -2,6 +2,7 @@
 
 use std::{
     fmt::{Debug, Write as _},
+    path::Path,
     sync::Arc,
 };
 
@@ -31,11 +32,15 @@ const LINK_TARGETS: [&str; 2] = ["kv::server::cluster::dialer", "kv::server::clu
 const EXPOSURE_TARGET: &str = "kv::server::lifecycle::serve::reload";
 
 /// A subscriber for the log lines of all servers on this thread.
-struct LogCapture(Arc<Recorder>);
+struct LogCapture {
+    recorder: Arc<Recorder>,
+    /// The run's temporary directory. Its name is random, so a story shows `DATA` instead.
+    dir: String,
+}
 
 /// Records the servers' log lines until the guard is dropped.
-pub fn capture_logs(recorder: &Arc<Recorder>) -> DefaultGuard {
-    set_default(LogCapture(recorder.clone()))
+pub fn capture_logs(recorder: &Arc<Recorder>, dir: &Path) -> DefaultGuard {
+    set_default(LogCapture { recorder: recorder.clone(), dir: dir.display().to_string() })
 }
 
 /// The message of a log line, and its other fields as ` name=value`.
@@ -125,20 +130,21 @@ impl Subscriber for LogCapture {
         let (node, target) = (node_on(pipes::machine()), event.metadata().target());
         if target == JOURNAL_TARGET {
             if let Some((node, event)) = node.zip(journal_event(event)) {
-                self.0.journal(node, event);
+                self.recorder.journal(node, event);
             }
             return;
         }
         let is_link = LINK_TARGETS.contains(&target);
         // Before the first operation, every pair of servers connects, which explains nothing.
-        if is_link && *event.metadata().level() == Level::INFO && self.0.operations() == 0 {
+        if is_link && *event.metadata().level() == Level::INFO && self.recorder.operations() == 0 {
             return;
         }
         let prefix = node.map_or_else(String::new, |node| format!("n{node}: "));
         let mut message = Message::default();
         event.record(&mut message);
         let label = if is_link { "link" } else { "log" };
-        self.0.narrate(label, format!("{prefix}{}{}", message.text, message.fields));
+        let line = format!("{prefix}{}{}", message.text, message.fields);
+        self.recorder.narrate(label, line.replace(&self.dir, "DATA"));
     }
 
     fn enter(&self, _: &Id) {}

@@ -98,7 +98,7 @@ async fn simulate(scenario: &TunedScenario, dir: &Path, keep_text: bool) -> Verd
     kv::knobs::set(scenario.cluster.tuning.knobs.clone());
     kv::server::set_journal(scenario.cluster.journal.map(|spec| spec.settings()));
     let recorder = Arc::new(Recorder::new(keep_text));
-    let _lines = keep_text.then(|| log_capture::capture_logs(&recorder));
+    let _lines = keep_text.then(|| log_capture::capture_logs(&recorder, dir));
     let timeout = Duration::from_micros(scenario.cluster.config.request_timeout.0) * TIMEOUT_FACTOR;
     let cluster = Cluster::new(scenario, network.clone(), recorder.clone(), dir.into());
     let cluster = Arc::new(cluster);
@@ -208,6 +208,7 @@ impl<'a> Run<'a> {
         if let Some(oracle) = oracle {
             self.finish_oracle(oracle).await?;
         }
+        self.until("answer INFO", || self.log_info()).await?;
         self.drill().await?;
         Ok(Converged { took_us, audit })
     }
@@ -423,6 +424,20 @@ impl<'a> Run<'a> {
             if !is_answered {
                 return Some(format!("n{} does not reply to a {behavior:?} client", server.1));
             }
+        }
+        None
+    }
+
+    /// Logs all sections of one node's INFO, so that a field that depends on the real host makes two logs differ. Returns a
+    /// complaint if there is no reply.
+    async fn log_info(&self) -> Option<String> {
+        let node = *self.cluster.nodes().first()?;
+        let info = self.text(node, &["INFO", "everything"]).await;
+        if !info.starts_with("# Server") {
+            return Some(format!("n{node} replies {info:?}"));
+        }
+        for section in info.trim_end().split("\r\n\r\n") {
+            self.recorder.log(format!("n{node} INFO {}", section.replace("\r\n", " ")));
         }
         None
     }

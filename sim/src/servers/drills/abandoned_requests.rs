@@ -54,7 +54,6 @@ impl Run<'_> {
             self.network.break_streams(OUTSIDE, machine(node));
         }
         sleep(MARGIN).await;
-        // Other sections contain the process id and paths, which differ between runs.
         let info = self.text(node, &["INFO", "node"]).await;
         let in_flight = info.lines().find_map(|line| line.strip_prefix("requests_in_flight:"));
         let cause = if is_reset { "a connection reset" } else { "their deadline" };

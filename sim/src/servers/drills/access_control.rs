@@ -192,9 +192,7 @@ async fn check_reload(node: u32, file: &Path) -> Result<(), Violation> {
     let get = words(&format!("GET {}", KEYS[0]));
     for (more_rules, expected) in [(" -get bogus", None), (" -get", Some("NOPERM"))] {
         fs::write(file, USERS.to_string() + more_rules).expect("the file is writable");
-        // An error would contain the file's path, which differs between runs.
-        admin.write(&[words("CLIENT REPLY SKIP"), words("ACL LOAD")]).await;
-        admin.check(&[(words("PING"), None)]).await?;
+        admin.check(&[(words("ACL LOAD"), None)]).await?;
         app.check(&[(get.clone(), expected)]).await?;
     }
     fs::write(file, USERS.to_string() + " off").expect("the file is writable");

@@ -79,7 +79,7 @@ impl Run<'_> {
     }
 
     /// Returns the text of a node's reply, or an empty string.
-    async fn text(&self, node: u32, words: &[&str]) -> String {
+    pub(super) async fn text(&self, node: u32, words: &[&str]) -> String {
         match self.command(node, words).await {
             Some(Reply::Bulk(text) | Reply::Simple(text) | Reply::Error(text)) => text,
             _ => String::new(),

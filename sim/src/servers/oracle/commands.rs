@@ -155,7 +155,7 @@ impl Oracle {
             Id::Ping | Id::Echo => with(&["a\r\nb"], Expect::Reply(bulk("a\r\nb"))),
             Id::Time => with(&[], Expect::Time),
             Id::Ring => with(&[], Expect::Ring),
-            // Other sections contain the process id and paths, which differ between runs.
+            // Each run requests all sections once, after the audit.
             Id::Info => with(&["keyspace"], Expect::Success),
             Id::CommandCount => with(&[], Expect::Reply(Reply::Integer(COMMANDS.len() as i64))),
             Id::CommandGetkeys => with(&["GET", "k"], Expect::Reply(Reply::Array(vec![bulk("k")]))),
