@@ -15,10 +15,9 @@ use pipes::{Link, Network};
 use sim::{
     generate::{self, Fixed},
     runner::World,
-    scenario::{Drill, untuned},
+    scenario::{TunedScenario, untuned},
     system::{Answer, Done, Store},
 };
-use strum::VariantNames as _;
 
 use crate::determinism::same;
 
@@ -36,15 +35,19 @@ fn sim(args: &[&str]) -> String {
     out
 }
 
-/// A sweep repeats only a few of its seeds, and a drill may ask for a reply that contains a path.
 #[test]
-fn every_drill_passes_with_the_same_log_twice() {
-    for name in Drill::VARIANTS {
-        let mut all = (0..1_000).map(|seed| World::Full.fit_tuned(generate::focus::scenario(seed)));
-        let found = all.find(|it| it.cluster.drill.map(<&str>::from) == Some(name));
-        let scenario = found.unwrap_or_else(|| panic!("no seed has the drill {name}"));
-        let [first, second] = [(); 2].map(|()| World::Full.run_tuned(&scenario, false));
-        assert_eq!((first.violation, first.hash), (None, second.hash), "{name}");
+fn oracle_forbids_conditional_timeouts_as_far_as_the_request_timeout_allows() {
+    let text = include_str!("../../regressions/conditional_command_outlasts_request_timeout.ron");
+    let mut scenario = TunedScenario::parse(text).unwrap();
+    for (timeout_us, expected) in
+        [(150_000, [false, false]), (280_000, [true, false]), (900_000, [true, true])]
+    {
+        scenario.cluster.config.request_timeout.0 = timeout_us;
+        let verdict = World::Full.run_tuned(&scenario, true);
+        let log = verdict.text.unwrap();
+        let checked = ["an unused slot", "any slot"]
+            .map(|scope| log.contains(&format!("no timeout is allowed in {scope}")));
+        assert_eq!((verdict.violation, checked), (None, expected), "{timeout_us} µs");
     }
 }
 

@@ -13,6 +13,7 @@ use madsim::time::sleep;
 use super::{
     Oracle,
     check::cursor_of,
+    errors::UNHEALTHY_CODES,
     session::Session,
     step::{Expect, Step},
 };
@@ -30,6 +31,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(400);
 const LOSSY_KNOBS: [&str; 3] = ["PEER_QUEUE", "QUEUE_BYTES", "MAX_HELD_BYTES"];
 /// The knobs with which listing all slots takes thousands of round trips.
 const SLOW_LISTING_KNOBS: [&str; 3] = ["MAX_IN_FLIGHT", "MAX_IN_FLIGHT_BYTES", "RECORDS_PER_WAVE"];
+/// The knobs with which a conditional command waits behind many batches, instead of one.
+const SMALL_BATCH_KNOBS: [&str; 2] = ["MAX_BATCH_COMMANDS", "MAX_MESSAGE_BYTES"];
 
 /// A record in a backup: its version, its value, and whether that expires.
 type Backed = ((u64, String), Option<String>, bool);
@@ -39,19 +42,16 @@ type Copies = BTreeMap<String, Vec<Backed>>;
 impl Oracle {
     /// Audits the cluster, once it has converged.
     pub async fn audit(&mut self) -> Result<(), Violation> {
-        let has_any =
-            |names: [&str; 3]| names.iter().any(|it| self.setup.tuning.knobs.contains_key(*it));
-        let has_room = self.setup.config.max_in_flight >= 1_024 && !has_any(LOSSY_KNOBS);
-        let may_list_all = has_room && !has_any(SLOW_LISTING_KNOBS);
-        // Each of a write's two rounds may wait at the coordinator and at a replica, for an fsync in progress and its own.
-        let has_time = self.setup.config.request_timeout.0 > 8 * self.setup.sync_us.1;
-        self.is_healthy = has_room && has_time && self.cluster.ring_stays();
+        let has_room = self.setup.config.max_in_flight >= 1_024 && !self.has_any(&LOSSY_KNOBS);
+        let may_list_all = has_room && !self.has_any(&SLOW_LISTING_KNOBS);
+        self.is_healthy = has_room && self.timing.fits_plain_request() && self.cluster.ring_stays();
         if self.load.is_none() {
             self.fill().await?;
         }
         for _ in 0..AUDIT_PIPELINES {
             self.pipeline().await?;
         }
+        self.audit_conditional_timeouts().await?;
         self.read_back().await?;
         self.back_up().await?;
         if has_room {
@@ -66,6 +66,31 @@ impl Oracle {
             self.read_back().await?;
         }
         self.is_healthy = false;
+        Ok(())
+    }
+
+    fn has_any(&self, knobs: &[&str]) -> bool {
+        knobs.iter().any(|name| self.setup.tuning.knobs.contains_key(*name))
+    }
+
+    /// Sends conditional commands that must not time out either, as far as the timing allows that.
+    async fn audit_conditional_timeouts(&mut self) -> Result<(), Violation> {
+        let has_commands = self.setup.config.allows_conditional_writes();
+        if !(self.is_healthy && has_commands && self.timing.fits_uncontended_batch()) {
+            return Ok(());
+        }
+        // A command that waits a request timeout for its batch fails with UNAVAILABLE.
+        self.unexplained_if_conditional =
+            if self.has_any(&SMALL_BATCH_KNOBS) { &["BUSY", "TIMEOUT"] } else { &UNHEALTHY_CODES };
+        self.recorder.log("oracle: no timeout is allowed in an unused slot");
+        self.increment_in_unused_slot().await?;
+        if self.timing.fits_any_batch() {
+            sleep(self.timing.proposers_agree_after()).await;
+            self.recorder.log("oracle: no timeout is allowed in any slot");
+            for _ in 0..AUDIT_PIPELINES {
+                self.pipeline().await?;
+            }
+        }
         Ok(())
     }
 

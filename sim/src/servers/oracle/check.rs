@@ -73,9 +73,14 @@ impl Oracle {
                     .into_iter()
                     .for_each(|(key, state)| self.model.maybe_write(&key, state, connection));
             }
+            let unexplained = if step.is_conditional || is_exact_delete {
+                self.unexplained_if_conditional
+            } else {
+                &UNHEALTHY_CODES
+            };
             let is_unexplained = self.is_healthy
                 && !self.session.has_deadline
-                && code.is_some_and(|code| UNHEALTHY_CODES.contains(&code));
+                && code.is_some_and(|code| unexplained.contains(&code));
             return is_unexplained.then(|| "nothing has failed".into());
         };
         count_checks(15, 1);

@@ -1,13 +1,17 @@
 //! The oracle's conditional commands, transactions and scripts. Each runs on a new key outside the map, so it has one right
 //! reply. The contenders cover their concurrency.
 
-use kv::resp::table::spec::CommandSpec;
+use harness::violation::Violation;
+use kv::{
+    core::{quorum::Level, ring::RING_SIZE},
+    resp::table::spec::CommandSpec,
+};
 
 use super::{
     KEY_MARK, Oracle,
     step::{Expect, Query, Step},
 };
-use crate::servers::client::reply_parser::Reply;
+use crate::{generate::keys::in_slot, servers::client::reply_parser::Reply};
 
 const UNKNOWN_SCRIPT: &str = "0123456789012345678901234567890123456789";
 
@@ -56,7 +60,20 @@ impl Oracle {
             "script|flush" => (&[], Step::ok(&[]).expect),
             other => panic!("the oracle does not know what to expect of {other}"),
         };
-        Step::new(&[&Vec::from_iter(spec.name.split('|')), args].concat(), self.if_allowed(expect))
+        let words = [&Vec::from_iter(spec.name.split('|')), args].concat();
+        Step { is_conditional: true, ..Step::new(&words, self.if_allowed(expect)) }
+    }
+
+    /// Pipelines increments of new keys in a slot that has had no proposer, so that no ballot can be refused.
+    pub(super) async fn increment_in_unused_slot(&mut self) -> Result<(), Violation> {
+        let unused = (0..RING_SIZE).find(|slot| !self.used_slots.contains(slot));
+        let Some(slot) = unused else { return Ok(()) };
+        let steps = ["~first", "~second", "~third"].map(|name| Step {
+            is_conditional: true,
+            ..Step::new(&["INCR", &in_slot(slot, name)], Expect::Reply(Reply::Integer(1)))
+        });
+        self.connect((Level::Quorum, Level::Quorum)).await?;
+        self.exchange(&steps, usize::MAX).await.map(drop)
     }
 
     /// Generates a MULTI block that is discarded or aborted, so that its commands must have no effect.

@@ -13,15 +13,20 @@ mod errors;
 mod model;
 mod session;
 mod step;
+mod timing;
 
 use std::{
+    collections::BTreeSet,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
 use harness::{random::Random, swarm::pick, tally::Topic, violation::Violation};
 use kv::{
-    core::quorum::Level,
+    core::{
+        quorum::Level,
+        ring::{RING_SIZE, slot_of},
+    },
     resp::table::{Lookup, spec::CommandSpec},
 };
 use madsim::time::sleep;
@@ -31,6 +36,7 @@ use self::{
     model::{Model, Window},
     session::Session,
     step::{Expect, Step},
+    timing::Timing,
 };
 use super::{
     client::{P15, reply_parser::Reply},
@@ -71,6 +77,8 @@ pub struct Oracle {
     slots: Slots,
     /// The slot of many keys.
     crowded_slot: u16,
+    /// The slots of the scenario's keys, and of all keys that the map has had.
+    used_slots: BTreeSet<u16>,
     /// The keys that the current connection uses.
     model: Model,
     /// The keys of connections at majority levels, while the current one has keys of its own.
@@ -81,8 +89,11 @@ pub struct Oracle {
     cursor: u64,
     /// A counter that makes keys and values unique.
     serial: u64,
-    /// Whether no fault or limit can explain a failed request.
+    /// Whether no fault or limit can explain a failed plain request.
     is_healthy: bool,
+    /// The errors of a conditional command that nothing can explain while the cluster is healthy.
+    unexplained_if_conditional: &'static [&'static str],
+    timing: Timing,
 }
 
 impl Oracle {
@@ -95,6 +106,7 @@ impl Oracle {
     ) -> Option<Self> {
         let setup = scenario.cluster.tuning.oracle.then(|| scenario.cluster.clone())?;
         let (slots, mut random) = (Slots::of(&setup), Random::new(scenario.seed, "oracle"));
+        let keys = scenario.operations.iter().map(|operation| operation.action.key());
         Some(Self {
             cluster: cluster.clone(),
             recorder: recorder.clone(),
@@ -102,6 +114,7 @@ impl Oracle {
             load: (!may_lose_writes(scenario)).then(|| Duration::from_millis(scenario.heal_at_ms)),
             skew_ms: skew_us.div_ceil(1_000),
             crowded_slot: slots.draw(&mut random),
+            used_slots: keys.map(|key| slot_of(key, RING_SIZE).0).collect(),
             random,
             slots,
             model: Model::default(),
@@ -111,6 +124,8 @@ impl Oracle {
             cursor: 0,
             serial: 0,
             is_healthy: false,
+            unexplained_if_conditional: &["BUSY"],
+            timing: Timing::of(scenario),
         })
     }
 
@@ -281,6 +296,7 @@ impl Oracle {
         self.serial += 1;
         let is_crowded = self.random.random_bool(0.4);
         let slot = if is_crowded { self.crowded_slot } else { self.slots.draw(&mut self.random) };
+        self.used_slots.insert(slot);
         let mut key = in_slot(slot, &format!("~{}", self.serial));
         if self.random.random_bool(0.05) {
             key += &"é".repeat(self.setup.config.limits.key - key.len());

@@ -12,6 +12,8 @@ pub struct Step {
     pub expect: Expect,
     /// Whether CLIENT REPLY suppresses the reply.
     pub is_silent: bool,
+    /// Whether the command may need a Paxos round at every consistency level.
+    pub is_conditional: bool,
 }
 
 /// The meaning of a command.
@@ -76,7 +78,12 @@ pub enum Ttl {
 
 impl Step {
     pub fn new(words: &[&str], expect: Expect) -> Self {
-        Self { words: words.iter().map(ToString::to_string).collect(), expect, is_silent: false }
+        Self {
+            words: words.iter().map(ToString::to_string).collect(),
+            expect,
+            is_silent: false,
+            is_conditional: false,
+        }
     }
 
     pub fn ok(words: &[&str]) -> Self {
