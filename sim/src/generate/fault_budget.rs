@@ -47,7 +47,8 @@ pub fn unfair(scenario: &TunedScenario) -> Option<&'static str> {
             "cluster.config.request_timeout is too short for the network and disk latencies",
         ),
         (
-            !changes.is_empty() && transfer_us(cluster) > scenario.converge_within_ms * 1_000 / 2,
+            !changes.is_empty()
+                && transfer_us(cluster, network) > scenario.converge_within_ms * 1_000 / 2,
             "cluster.config.bounds.slots_pulled is too low for a ring change to complete in time",
         ),
         (cluster.tuning.lacks_companion(), "a knob lacks the one that must be overridden with it"),
@@ -127,10 +128,12 @@ fn exceeds_drift_bound(
     max_drift_us > 0 && clock.offset_us.unsigned_abs() + drift_us > max_drift_us
 }
 
-/// Returns the time in which a node pulls all slots, if they are empty.
-fn transfer_us(cluster: &Cluster) -> u64 {
+/// Returns the time in which a node pulls all slots, if they are empty. A round waits for both the timer and the response
+/// to the last one, so it takes less than twice the longer of the two. The budget allows for that factor.
+fn transfer_us(cluster: &TunedCluster, network: &Network) -> u64 {
     let rounds = usize::from(cluster.slots).div_ceil(cluster.config.bounds.slots_pulled);
-    (rounds as u64).saturating_mul(cluster.config.pull_every.0)
+    let round_trip_us = 2 * (slowest_hop_us(cluster, network) + cluster.sync_us.1);
+    (rounds as u64).saturating_mul(cluster.config.pull_every.0.max(round_trip_us))
 }
 
 /// Returns the node whose clock a fault moves.
@@ -151,9 +154,12 @@ pub(crate) fn fits_conditional_command(scenario: &TunedScenario) -> bool {
 
 /// Returns the time that a request may need without faults.
 pub(super) fn min_timeout_us(cluster: &TunedCluster, network: &Network) -> u64 {
-    let links = network.links.iter().map(|(_, _, link)| link).chain([&network.usual]);
-    let slowest_us = links.map(|link| link.latency_us.1).max().unwrap_or(0);
-    let slowest_us = slowest_us + cluster.tuning.scheduling.batch_us;
     // A third of the timeout passes before silent replicas are replaced, and two round trips follow.
-    6 * slowest_us + 3 * cluster.sync_us.1
+    6 * slowest_hop_us(cluster, network) + 3 * cluster.sync_us.1
+}
+
+/// Returns the time that a message may need without faults.
+fn slowest_hop_us(cluster: &TunedCluster, network: &Network) -> u64 {
+    let links = network.links.iter().map(|(_, _, link)| link).chain([&network.usual]);
+    links.map(|link| link.latency_us.1).max().unwrap_or(0) + cluster.tuning.scheduling.batch_us
 }

@@ -51,6 +51,23 @@ fn scenario_subset_within_fault_budget_passes() {
     assert!(checked > 75, "{checked} of 150 scenarios are within the fault budget");
 }
 
+/// The shrinker enlarges the ring, which must not turn a real violation of P1 into a transfer that merely needs more time.
+#[test]
+fn fault_budget_excludes_transfers_that_cannot_end_in_time() {
+    let text = include_str!("../../regressions/slow_pull_keeps_ring_joint.ron");
+    let mut scenario = TunedScenario::parse(text).unwrap();
+    assert!(is_fair(&scenario));
+    scenario.converge_within_ms = 120_000;
+    // First the round trips are too slow, and then the timer.
+    for (latency_us, pull_every_us) in [((30_000, 80_000), 20_000), ((100, 100), 400_000)] {
+        scenario.network.usual.latency_us = latency_us;
+        scenario.cluster.config.pull_every.0 = pull_every_us;
+        let violation = run_caught(&scenario, false).violation.unwrap();
+        assert!(violation.what.ends_with("is joint"), "{violation:?}");
+        assert!(!is_fair(&scenario), "{}", scenario.text());
+    }
+}
+
 /// The shrinker must not spend its budget on settings and fault times while hundreds of operations remain.
 #[test]
 fn shrinker_removes_irrelevant_operations_first() {
