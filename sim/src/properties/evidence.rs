@@ -79,11 +79,16 @@ impl Evidence {
             let Some((_, version)) = written_at(op) else { continue };
             match &op.action {
                 Action::Delete(..) => deletes.push(op),
-                Action::PutFor(key, value, ..) => {
-                    written.entry((Key::trusted(key), version)).or_insert_with(|| {
+                Action::PutFor(key, value, ttl_ms, _) => {
+                    let record = (Key::trusted(key), version);
+                    // One replica may acknowledge the value without storing it, and another store it later.
+                    let horizon_at = collected.since(ring.slot_of(key), version);
+                    let may_be_unstored = !written.contains_key(&record)
+                        || horizon_at.is_some_and(|at| Some(at) <= op.returned_us);
+                    if may_be_unstored && may_have_expired(hosts, op, *ttl_ms) {
                         deletes.push(op);
-                        Some(Value::trusted(value))
-                    });
+                    }
+                    written.entry(record).or_insert_with(|| Some(Value::trusted(value)));
                 }
                 Action::Put(..) | Action::Get(..) | Action::List(_) => {}
             }
@@ -138,6 +143,17 @@ impl Evidence {
         }
         last
     }
+}
+
+/// Returns whether a write's TTL may have run out, by the clock of any node, before the write was acknowledged.
+fn may_have_expired(hosts: &Hosts<Store>, op: &Done, ttl_ms: u64) -> bool {
+    // The readings are unknown for a clock that has jumped since the write began.
+    let has_expired = |node| {
+        hosts.wall_us(node, op.invoked_us)?;
+        let expiry_ms = hosts.wall_us(op.node, op.invoked_us)? / 1_000 + ttl_ms;
+        Some(hosts.wall_us(node, op.returned_us?)? / 1_000 >= expiry_ms)
+    };
+    hosts.nodes().any(|node| has_expired(node).unwrap_or(true))
 }
 
 fn is_beyond_horizon(
