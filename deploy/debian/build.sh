@@ -44,13 +44,13 @@ for shell in bash zsh fish; do
 done
 
 # Debian policy requires a changelog. The commit's date makes it reproducible.
-version=$("$assets/orrery" --version)
+version=$("$assets/orrery" --version | cut -d ' ' -f 2)
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git -C "$root" log -1 --format=%ct 2>/dev/null || date +%s)}
 export SOURCE_DATE_EPOCH
 gzip -9n >"$assets/changelog.Debian.gz" <<END
-orrery (${version##* }-1) unstable; urgency=medium
+orrery ($version-1) unstable; urgency=medium
 
-  * Package Orrery ${version##* }.
+  * Package Orrery $version.
 
  -- The Orrery developers <maintainers@orrery.invalid>  $(date -uR -d "@$SOURCE_DATE_EPOCH")
 END

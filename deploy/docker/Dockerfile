@@ -1,8 +1,10 @@
-# Build from the root of the repository: docker build -f deploy/docker/Dockerfile -t orrery:0.1.0 .
+# Build from the root of the repository: docker build -f deploy/docker/Dockerfile -t orrery:0.1.2 .
 
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /src
 COPY . .
+# The commit for `orrery --version`, because the build context has no git history.
+ARG KV_BUILD_COMMIT
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     cargo build --release --locked -p kv --bin orrery \

@@ -9,7 +9,9 @@ pub mod ring;
 mod signals;
 mod transfer;
 
-use std::{ffi::OsString, os::unix::ffi::OsStrExt as _, path::PathBuf, process::ExitCode};
+use std::{
+    ffi::OsString, os::unix::ffi::OsStrExt as _, path::PathBuf, process::ExitCode, sync::LazyLock,
+};
 
 use anyhow::Result;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
@@ -21,9 +23,15 @@ use self::{
 };
 use crate::{core::types::NodeId, log};
 
+/// The version, and the commit if `build.rs` or the builder has supplied it.
+static VERSION: LazyLock<String> = LazyLock::new(|| match option_env!("KV_BUILD_COMMIT") {
+    None | Some("") => env!("CARGO_PKG_VERSION").into(),
+    Some(commit) => format!("{} ({commit})", env!("CARGO_PKG_VERSION")),
+});
+
 /// A leaderless, replicated key-value store that speaks the Redis protocol.
 #[derive(Parser)]
-#[command(name = "orrery", version)]
+#[command(name = "orrery", version = VERSION.as_str())]
 struct Cli {
     #[command(subcommand)]
     command: Command,

@@ -8,3 +8,4 @@ mod log;
 mod protocol;
 mod serve;
 mod sizes;
+mod version;

@@ -270,7 +270,8 @@ impl CommandSpec {
             keys: None,
             subcommands: &[],
             summary,
-            since: env!("CARGO_PKG_VERSION"),
+            // A command that a later release adds must override this.
+            since: "0.1.0",
             group: "server",
             complexity: "O(1)",
             arguments: &[],
