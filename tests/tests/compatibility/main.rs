@@ -1,6 +1,6 @@
-//! Compatibility with the previous release: its bytes, its data, its Rust API, and its nodes in the same cluster.
+//! Compatibility with each release: its bytes, its data, its Rust API, and its nodes in the same cluster.
 //!
-//! The ignored tests build that release from the git history. `cargo verify --long` runs them.
+//! The ignored tests build the releases from the git history. `cargo verify --long` runs them.
 
 #![allow(clippy::print_stdout, reason = "the test runner captures the output")]
 
@@ -10,6 +10,10 @@ mod golden;
 mod gossip;
 mod journal;
 mod messages;
+#[path = "4475b2b/program.rs"]
+mod program_4475b2b;
+#[path = "97f7b88/program.rs"]
+mod program_97f7b88;
 mod protocol_text;
 mod release;
 mod released_data;

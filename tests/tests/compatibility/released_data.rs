@@ -1,11 +1,13 @@
-//! Data directories and a backup written by the previous release. `4475b2b/README.md` describes them.
+//! Data directories and a backup written by each release. The README in its directory describes them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     mem::discriminant,
+    net::TcpListener,
     path::Path,
     process::Command,
+    time::UNIX_EPOCH,
 };
 
 use kv::{
@@ -16,7 +18,7 @@ use redis::{Commands as _, Connection, RedisResult};
 use serde_json::Value;
 use tempfile::TempDir;
 use tests::{
-    cluster::{Cluster, connect, local},
+    cluster::{Cluster, PATIENT, connect, local},
     process::{Process, eventually, orrery, refused},
     rings::wait_until_ready,
     session::Session,
@@ -25,14 +27,32 @@ use tests::{
 use crate::{
     golden::unhex,
     journal::entries,
+    release::{Release, V0_1_0, V0_1_1},
     upgrade::{assert_disabled, assert_enabled, journal_format, upgrade},
 };
 
 const MEMBERS: [u16; 4] = [1, 2, 3, 4];
-/// Member n listens at these ports plus n.
+/// Member n listens for clients at this port plus n.
 const CLIENT_PORTS: u16 = 30_460;
-const PEER_PORTS: u16 = 30_470;
-const LIMITS: [&str; 4] = ["--max-key", "512", "--max-value", "65536"];
+
+/// The settings with which a release wrote its sample.
+struct Sample {
+    release: Release,
+    /// Member n listens for peers at this port plus n.
+    peer_ports: u16,
+    max_value: &'static str,
+    /// The Unix time to which the nodes' clocks are set, if the sample's versions may lie in a machine's future.
+    clock_ms: Option<i128>,
+}
+
+const PLAIN: Sample =
+    Sample { release: V0_1_0, peer_ports: 30_470, max_value: "65536", clock_ms: None };
+const CONDITIONAL: Sample = Sample {
+    release: V0_1_1,
+    peer_ports: 28_100,
+    max_value: "1048576",
+    clock_ms: Some(1_798_405_200_000),
+};
 
 /// The value and the PEXPIRETIME of each key.
 type Contents = BTreeMap<Vec<u8>, (Option<Vec<u8>>, i64)>;
@@ -56,15 +76,27 @@ pub fn lock_ports(first: u16) -> File {
 }
 
 /// A private copy of the released data.
-struct Released(TempDir);
+struct Released {
+    sample: Sample,
+    copy: TempDir,
+    /// The flag that gives all nodes the same clock.
+    clock_offset: String,
+}
 
 impl Released {
-    fn unpack() -> Self {
-        Self(unpack("4475b2b"))
+    fn unpack(sample: Sample) -> Self {
+        let now_ms = UNIX_EPOCH.elapsed().unwrap().as_millis().cast_signed();
+        let offset = sample.clock_ms.map_or(0, |clock_ms| clock_ms - now_ms);
+        let clock_offset = format!("--clock-offset-ms={offset}");
+        Self { copy: unpack(sample.release.commit), sample, clock_offset }
+    }
+
+    fn limits(&self) -> [&str; 4] {
+        ["--max-key", "512", "--max-value", self.sample.max_value]
     }
 
     fn path(&self, name: &str) -> String {
-        self.0.path().join(name).display().to_string()
+        self.copy.path().join(name).display().to_string()
     }
 
     fn expected(&self) -> Contents {
@@ -80,23 +112,49 @@ impl Released {
         rows.iter().map(row).collect()
     }
 
-    /// Starts a member with the command line that it had in the release.
+    /// Starts a member with the cluster settings that it had in the release.
     fn start(&self, member: u16) -> Process {
-        self.start_with_gc_grace(member, "0")
+        self.start_with(member, &[&["--gc-grace", "0"][..], &PATIENT].concat())
     }
 
-    fn start_with_gc_grace(&self, member: u16, gc_grace: &str) -> Process {
-        let peer = |member| local(PEER_PORTS + member).to_string();
+    fn start_with(&self, member: u16, extra_args: &[&str]) -> Process {
+        let peer = |member| local(self.sample.peer_ports + member).to_string();
         let (client, name) = (local(CLIENT_PORTS + member).to_string(), format!("n{member}"));
         let (own, first, data) = (peer(member), [1, 2, 3].map(peer), self.path(&name));
         let initial = first.join(",");
         let mut args = vec!["serve", "--client", &client, "--peer", &own, "--data", &data];
-        args.extend(["--gc-grace", gc_grace, "--evict-after", "0"]);
+        args.extend(["--evict-after", "0", &self.clock_offset]);
+        args.extend(extra_args);
         match member {
             4 => args.extend(["--join", &first[0]]),
-            _ => args.extend([&["--initial-cluster", &initial][..], &LIMITS].concat()),
+            _ => args.extend([&["--initial-cluster", &initial][..], &self.limits()].concat()),
         }
+        eventually("a free peer port", || TcpListener::bind(&own).ok().map(drop));
         Process::start(&name, &args.into_iter().map(String::from).collect::<Vec<_>>())
+    }
+
+    /// Starts the cluster, and compares its keys and a new backup with the sample.
+    fn open(&self) -> [Process; 4] {
+        let mut nodes = MEMBERS.map(|member| self.start(member));
+        assert_eq!(nodes.each_mut().map(wait_until_ready), ["n1", "n2", "n3", "n4"]);
+        // n3 may lack the last writes.
+        self.assert_served(|| connect(local(CLIENT_PORTS + 3)), "quorum");
+        self.assert_served(|| connect(local(CLIENT_PORTS + 4)), "all");
+        let backup = self.path("new-backup");
+        succeeds(&["backup", &backup, "--connect", &local(CLIENT_PORTS + 1).to_string()]);
+        let (old, new) = (backup_lines(&self.path("backup")), backup_lines(&backup));
+        assert!(old.len() > 64, "64 headers and the records");
+        assert_eq!(old.symmetric_difference(&new).collect::<Vec<_>>(), [""; 0]);
+        nodes
+    }
+
+    /// Restores the backup into a new cluster, and compares its keys with the sample.
+    fn restore(&self) -> Cluster {
+        let cluster =
+            Cluster::start(1, &[&self.limits()[..], &PATIENT, &[&self.clock_offset]].concat());
+        succeeds(&["restore", &self.path("backup"), "--connect", &cluster.address(0).to_string()]);
+        self.assert_served(|| cluster.connect(0), "quorum");
+        cluster
     }
 
     /// Compares every key at a read level, and the keys that SCAN returns.
@@ -119,9 +177,13 @@ fn read_all<'a>(
 ) -> RedisResult<(Contents, BTreeSet<Vec<u8>>)> {
     redis::cmd("CONSISTENCY").arg("READ").arg(level).exec(connection)?;
     let mut contents = Contents::new();
-    for key in keys {
-        let expiry = redis::cmd("PEXPIRETIME").arg(key).query(connection)?;
-        contents.insert(key.clone(), (connection.get(key)?, expiry));
+    for keys in keys.collect::<Vec<_>>().chunks(100) {
+        let mut pipeline = redis::pipe();
+        for key in keys {
+            pipeline.get(key).cmd("PEXPIRETIME").arg(key);
+        }
+        let replies: Vec<(Option<Vec<u8>>, i64)> = pipeline.query(connection)?;
+        contents.extend(keys.iter().map(|key| key.to_vec()).zip(replies));
     }
     Ok((contents, connection.scan()?.collect::<RedisResult<_>>()?))
 }
@@ -145,7 +207,7 @@ pub fn backup_lines(backup: &str) -> BTreeSet<String> {
 
 #[test]
 fn released_journals_are_intact_and_hold_every_kind_of_entry() {
-    let released = Released::unpack();
+    let released = Released::unpack(PLAIN);
     let mut found: Vec<Entry> = Vec::new();
     for member in MEMBERS {
         let data = released.path(&format!("n{member}"));
@@ -169,25 +231,15 @@ fn released_journals_are_intact_and_hold_every_kind_of_entry() {
 
 #[test]
 fn released_data_directories_serve_every_key_and_give_the_same_backup() {
-    let _lock = lock_ports(PEER_PORTS);
-    let released = Released::unpack();
-    let mut nodes = MEMBERS.map(|member| released.start(member));
-    assert_eq!(nodes.each_mut().map(wait_until_ready), ["n1", "n2", "n3", "n4"]);
-    // n3 lacks the last writes.
-    released.assert_served(|| connect(local(CLIENT_PORTS + 3)), "quorum");
-    released.assert_served(|| connect(local(CLIENT_PORTS + 4)), "all");
-    let backup = released.path("new-backup");
-    succeeds(&["backup", &backup, "--connect", &local(CLIENT_PORTS + 1).to_string()]);
-    let (old, new) = (backup_lines(&released.path("backup")), backup_lines(&backup));
-    assert!(old.len() > 64, "64 headers and the records");
-    assert_eq!(old.symmetric_difference(&new).collect::<Vec<_>>(), [""; 0]);
+    let _lock = lock_ports(CLIENT_PORTS);
+    Released::unpack(PLAIN).open();
 }
 
 #[test]
 fn upgrade_is_refused_while_gc_grace_rules_out_conditional_writes() {
-    let _lock = lock_ports(PEER_PORTS);
-    let released = Released::unpack();
-    let mut nodes = MEMBERS.map(|member| released.start_with_gc_grace(member, "30s"));
+    let _lock = lock_ports(CLIENT_PORTS);
+    let released = Released::unpack(PLAIN);
+    let mut nodes = MEMBERS.map(|member| released.start_with(member, &["--gc-grace", "30s"]));
     nodes.iter_mut().for_each(|node| drop(wait_until_ready(node)));
     nodes[0].logs("conditional writes are unavailable");
     let address = local(CLIENT_PORTS + 1).to_string();
@@ -198,8 +250,8 @@ fn upgrade_is_refused_while_gc_grace_rules_out_conditional_writes() {
 
 #[test]
 fn released_cluster_gets_conditional_writes_and_new_formats_only_by_upgrade() {
-    let _lock = lock_ports(PEER_PORTS);
-    let released = Released::unpack();
+    let _lock = lock_ports(CLIENT_PORTS);
+    let released = Released::unpack(PLAIN);
     let mut nodes = MEMBERS.map(|member| released.start(member));
     nodes.iter_mut().for_each(|node| drop(wait_until_ready(node)));
     let address = local(CLIENT_PORTS + 1);
@@ -224,8 +276,31 @@ fn released_cluster_gets_conditional_writes_and_new_formats_only_by_upgrade() {
 
 #[test]
 fn released_backup_restores_every_key_into_a_new_cluster() {
-    let released = Released::unpack();
-    let cluster = Cluster::start(1, &LIMITS);
-    succeeds(&["restore", &released.path("backup"), "--connect", &cluster.address(0).to_string()]);
-    released.assert_served(|| cluster.connect(0), "quorum");
+    Released::unpack(PLAIN).restore();
+}
+
+/// Asserts that conditional writes build on those of the release.
+fn assert_continued(session: &mut Session) {
+    // Unlike an increment, this is safe to repeat while the nodes measure their clocks.
+    session.wait_for("INCRBY count:0 0", "3");
+    let increments: Vec<_> = (0..100).map(|number| format!("INCR count:{number}")).collect();
+    assert_eq!(session.pipeline(&increments.join("\n")), ["4"; 100]);
+}
+
+#[test]
+fn released_data_with_conditional_writes_serves_every_key_and_continues_its_counters() {
+    let _lock = lock_ports(CLIENT_PORTS);
+    let released = Released::unpack(CONDITIONAL);
+    for data in MEMBERS.map(|member| released.path(&format!("n{member}"))) {
+        succeeds(&["check", &data]);
+        assert_eq!(journal_format(Path::new(&data)), 5);
+    }
+    let _nodes = released.open();
+    assert_continued(&mut Session::open(local(CLIENT_PORTS + 2)).unwrap());
+}
+
+#[test]
+fn released_backup_with_conditional_writes_restores_every_key_and_continues_its_counters() {
+    let cluster = Released::unpack(CONDITIONAL).restore();
+    assert_continued(&mut cluster.session(0));
 }

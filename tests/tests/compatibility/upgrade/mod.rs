@@ -1,4 +1,6 @@
-//! A rolling upgrade from the previous release, a rollback, and then `orrery upgrade`, while clients write.
+//! A rolling upgrade from each release, a rollback, and `orrery upgrade` where it is needed, while clients write.
+
+mod counters;
 
 use std::{collections::BTreeMap, net::SocketAddr, path::Path};
 
@@ -9,12 +11,13 @@ use tests::{
     cluster::Cluster,
     process::{Process, binary, eventually, orrery, refused},
     rings::{ask, fill, wait_for_members, wait_until_ready},
-    rolling::{Progress, with_writers},
+    rolling::{Progress, Written, with_writers},
     session::Session,
 };
 
+use self::counters::Counters;
 use crate::{
-    release::{self, COMMIT},
+    release::{Release, V0_1_0, V0_1_1},
     released_data::backup_lines,
 };
 
@@ -44,17 +47,17 @@ fn write_through_each_node(cluster: &Cluster, step: usize, expected: &mut Expect
     }
 }
 
-/// Restarts a node on its data directory with another build.
-fn replace(cluster: &mut Cluster, node: u16, program: &Path, progress: &Progress) {
+/// Restarts a node on its data directory with another build. `wait_for_load` gets the nodes that are up.
+fn replace(cluster: &mut Cluster, node: u16, program: &Path, wait_for_load: impl Fn(&[u16])) {
     let index = usize::from(node);
     cluster.nodes[index].signal(Signal::TERM);
     assert!(cluster.nodes[index].wait().success());
-    progress.wait_for(WRITES_PER_STEP);
+    wait_for_load(&[(node + 1) % 3, (node + 2) % 3]);
     cluster.use_program(program);
     cluster.nodes[index] = cluster.process(node);
     assert_eq!(wait_until_ready(&mut cluster.nodes[index]), MEMBERS[index]);
     ask(cluster, node, &["ring", "--wait"]);
-    progress.wait_for(WRITES_PER_STEP);
+    wait_for_load(&[0, 1, 2]);
 }
 
 /// Returns the keys for which a node serves a wrong value at a read level.
@@ -130,7 +133,7 @@ fn assert_n2_blocks_upgrade(cluster: &Cluster) {
 /// Runs the release to completion, and returns its exit code and its log.
 fn run_release(old: &Path, args: &[&str]) -> (Option<i32>, String) {
     let args: Vec<String> = args.iter().map(ToString::to_string).collect();
-    let mut process = Process::start_program(COMMIT, old, &args);
+    let mut process = Process::start_program("release", old, &args);
     (process.wait().code(), process.log())
 }
 
@@ -165,7 +168,7 @@ fn enable_conditional_writes(cluster: &mut Cluster, old: &Path, progress: &Progr
 fn assert_release_is_shut_out(cluster: &mut Cluster, old: &Path) {
     let assert_refusal = |what: &str, (code, log): (Option<i32>, String), reason: &str| {
         assert!(code == Some(1) && log.contains(reason), "{what}: {code:?}: {log}");
-        println!("{COMMIT} {what}: {}", log.lines().last().unwrap());
+        println!("the release's {what}: {}", log.lines().last().unwrap());
     };
     assert_refusal("restore", restore_with_release(cluster, old, 4), "version 4 of");
     cluster.use_program(old);
@@ -182,41 +185,89 @@ fn assert_release_is_shut_out(cluster: &mut Cluster, old: &Path) {
     assert_enabled(&mut cluster.session(2), 4);
 }
 
-#[test]
-#[ignore = "builds the previous release; run by `cargo verify --long`"]
-fn rolling_upgrade_and_rollback_lose_no_acknowledged_write() {
-    let Some(old) = release::binary("rolling upgrade") else { return };
-    let (old, new) = (old.as_path(), binary());
-    let mut cluster = Cluster::start_program(old, 3, &["--evict-after", "0"]);
+/// Starts a cluster of the release, and fills it.
+fn start(old: &Path) -> (Cluster, Expected) {
+    let cluster = Cluster::start_program(old, 3, &["--evict-after", "0"]);
     fill(&cluster, 0, RECORDS);
-    let mut expected: Expected = (0..RECORDS).map(|n| (format!("k{n}"), Some(n as u64))).collect();
+    (cluster, (0..RECORDS).map(|n| (format!("k{n}"), Some(n as u64))).collect())
+}
+
+fn under_load(cluster: &mut Cluster, act: impl FnOnce(&mut Cluster, &Progress)) -> Written {
     let nodes: Vec<String> = (0..3).map(|node| cluster.address(node).to_string()).collect();
     // No key is written twice, so a later write cannot hide a lost one.
-    let written = with_writers(&nodes, WRITERS, u64::MAX, |progress| {
-        for (step, (node, program)) in [(0, new), (1, new), (2, new), (1, old)].iter().enumerate() {
-            replace(&mut cluster, *node, program, progress);
-            write_through_each_node(&cluster, step, &mut expected);
-            println!("{} runs {}", MEMBERS[usize::from(*node)], program.display());
-        }
-        enable_conditional_writes(&mut cluster, old, progress);
-    });
-    assert_release_is_shut_out(&mut cluster, old);
+    with_writers(&nodes, WRITERS, u64::MAX, |progress| act(cluster, progress))
+}
+
+/// Upgrades each node, and then rolls n2 back.
+fn roll(
+    cluster: &mut Cluster,
+    old: &Path,
+    expected: &mut Expected,
+    wait_for_load: impl Fn(&[u16]),
+) {
+    let new = binary();
+    for (step, (node, program)) in [(0, new), (1, new), (2, new), (1, old)].iter().enumerate() {
+        replace(cluster, *node, program, &wait_for_load);
+        write_through_each_node(cluster, step, expected);
+        println!("{} runs {}", MEMBERS[usize::from(*node)], program.display());
+    }
+}
+
+fn assert_nothing_lost(
+    cluster: &Cluster,
+    release: Release,
+    mut expected: Expected,
+    written: Written,
+) {
     expected.extend(written.last.into_iter().map(|(key, value)| (key, Some(value))));
     // Each member is a replica of every key, and answers a read at ONE from its own store. This comes first, because QUORUM
     // reads would repair what replication missed.
     for node in 0..3 {
-        wait_for_members(&cluster, node, &MEMBERS);
-        let wrong = || wrong_keys(&cluster, node, "one", &expected).ok();
+        wait_for_members(cluster, node, &MEMBERS);
+        let wrong = || wrong_keys(cluster, node, "one", &expected).ok();
         eventually("every write on every replica", || wrong().filter(Vec::is_empty));
     }
     for node in 0..3 {
-        let wrong = eventually("replies", || wrong_keys(&cluster, node, "quorum", &expected).ok());
+        let wrong = eventually("replies", || wrong_keys(cluster, node, "quorum", &expected).ok());
         assert_eq!(wrong, [""; 0], "keys lost at {}", MEMBERS[usize::from(node)]);
     }
     println!(
-        "upgrade from {COMMIT}: {} writes acknowledged, {} keys verified on each node, none lost; errors: {:?}",
+        "upgrade from {}: {} writes acknowledged, {} keys verified on each node, none lost; errors: {:?}",
+        release.commit,
         written.acknowledged,
         expected.len(),
         written.refused
     );
+}
+
+#[test]
+#[ignore = "builds a release; run by `cargo verify --long`"]
+fn rolling_upgrade_from_4475b2b_and_rollback_lose_no_acknowledged_write() {
+    let Some(old) = V0_1_0.binary("rolling upgrade") else { return };
+    let (mut cluster, mut expected) = start(&old);
+    let written = under_load(&mut cluster, |cluster, progress| {
+        roll(cluster, &old, &mut expected, |_| progress.wait_for(WRITES_PER_STEP));
+        enable_conditional_writes(cluster, &old, progress);
+    });
+    assert_release_is_shut_out(&mut cluster, &old);
+    assert_nothing_lost(&cluster, V0_1_0, expected, written);
+}
+
+#[test]
+#[ignore = "builds a release; run by `cargo verify --long`"]
+fn rolling_upgrade_from_97f7b88_and_rollback_lose_no_plain_or_conditional_write() {
+    let Some(old) = V0_1_1.binary("rolling upgrade") else { return };
+    let (mut cluster, mut expected) = start(&old);
+    let counters = Counters::start(&cluster);
+    counters.wait_for(&[0, 1, 2]);
+    let written = under_load(&mut cluster, |cluster, progress| {
+        roll(cluster, &old, &mut expected, |nodes| {
+            progress.wait_for(WRITES_PER_STEP);
+            counters.wait_for(nodes);
+        });
+    });
+    counters.stop_and_check(&cluster);
+    assert_nothing_lost(&cluster, V0_1_1, expected, written);
+    let (code, log) = restore_with_release(&cluster, &old, 4);
+    assert_eq!(code, Some(0), "{log}");
 }
