@@ -26,8 +26,8 @@ fn scenario(seed: u64) -> TunedScenario {
     scenario.cluster.config.detect_every = Micros(0);
     // Models have no disk: entries that are not durable are lost.
     (scenario.cluster.journal, scenario.cluster.opened) = (None, 0);
-    // Models have no pauses.
-    scenario.cluster.config.pause_after = Micros(u64::MAX);
+    // Models have no pauses, and no run lasts an hour.
+    scenario.cluster.config.pause_after = Micros::from_millis(3_600_000);
     (scenario.changes, scenario.stale) = (Vec::new(), None);
     scenario
 }

@@ -7,7 +7,7 @@ use harness::sweep::{Sweep, Swept};
 use crate::args::Settings;
 
 /// The flags and the number of seeds of each part. The first part has the coverage assertions. Together they take about
-/// half a minute on two cores.
+/// a minute on two cores.
 const PARTS: [(&str, u64); 5] = [
     ("", 400),
     ("--focused", 2_000),
